@@ -34,9 +34,9 @@ use std::time::Duration;
 #[cfg(test)]
 use client::names;
 use commands::{
-    apply, audit, bucket, cluster, cp, delete, download, du, explain, grant, group, heal, key, kv, leader, list,
-    locate, login, mkdir, mv, node, placement, rebalance, replication, scrub, search, share, stat, status, tier, top,
-    trash, update, upload, user, versions,
+    apply, audit, bucket, check, cluster, cp, delete, download, du, explain, grant, group, heal, key, kv, leader, list,
+    locate, login, mkdir, mv, node, placement, rebalance, replication, scrub, search, share, stat, status, sync, tier,
+    top, trash, update, upload, user, versions,
 };
 use context::Context;
 use futures::future::BoxFuture;
@@ -54,6 +54,8 @@ pub enum Command {
     Upload(upload::Args),
     #[command(visible_alias = "get")]
     Download(download::Args),
+    Sync(sync::Args),
+    Check(check::Args),
     #[command(visible_alias = "ls")]
     List(list::Args),
     #[command(visible_alias = "find")]
@@ -104,14 +106,18 @@ pub enum Command {
 /// How long `command` may take to stop after a signal.
 pub const fn grace(command: &Command) -> Duration {
     match command {
-        Command::Upload(_) | Command::Download(_) | Command::Update(_) | Command::Cp(_) | Command::Mv(_) => {
-            TRANSFER_GRACE
-        }
+        Command::Upload(_)
+        | Command::Download(_)
+        | Command::Sync(_)
+        | Command::Update(_)
+        | Command::Cp(_)
+        | Command::Mv(_) => TRANSFER_GRACE,
         _ => Duration::ZERO,
     }
 }
 
-/// Whether `command` changes something. Such a command continues even if no process reads its output.
+/// Whether `command` changes something. Such a command continues even if no process reads its output. So does
+/// `check`, whose result is its exit status.
 const fn changes_something(command: &Command) -> bool {
     match command {
         Command::Trash(args) => args.changes_something(),
@@ -193,6 +199,8 @@ async fn dispatch(context: &Context, command: Command) -> Result<(), Failure> {
     match command {
         Command::Upload(args) => upload::run(context, args).await,
         Command::Download(args) => download::run(context, args).await,
+        Command::Sync(args) => sync::run(context, args).await,
+        Command::Check(args) => check::run(context, args).await,
         Command::List(args) => list::run(context, args).await,
         Command::Search(args) => search::run(context, args).await,
         Command::Update(args) => update::run(context, args).await,

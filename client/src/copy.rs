@@ -122,6 +122,14 @@ impl Client {
         })
     }
 
+    /// Whether the content of `file` has the BLAKE3 `digest`. A file that [has parts](Entry::has_parts) is read.
+    ///
+    /// # Errors
+    /// The same as for [`Client::download`].
+    pub fn has_content<'a>(&'a self, file: &'a Entry, digest: Digest) -> BoxFuture<'a, Result<bool, Error>> {
+        Box::pin(async move { Ok(self.content_digest(file).await? == Some(digest)) })
+    }
+
     /// The BLAKE3 digest of the content of `file`.
     async fn content_digest(&self, file: &Entry) -> Result<Option<Digest>, Error> {
         if !file.has_parts() {

@@ -52,9 +52,20 @@ fn ignore_if(is_harmless: fn(&io::Error) -> bool, result: io::Result<()>, path: 
 ///
 /// # Errors
 /// Any operating system error, unless it only means that directories cannot be synced.
-#[allow(clippy::disallowed_methods, reason = "the directory is synced here, as far as the file system can")]
 pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
+    rename_with(from, to, true)
+}
+
+/// Like [`rename`], but syncs the directory only with `fsync`.
+///
+/// # Errors
+/// The same as for [`rename`].
+#[allow(clippy::disallowed_methods, reason = "the directory is synced here, as far as the file system can")]
+pub fn rename_with(from: &Path, to: &Path, fsync: bool) -> io::Result<()> {
     std::fs::rename(from, to)?;
+    if !fsync {
+        return Ok(());
+    }
     let directory = parent(to);
     ignore_if(is_missing, sync_directory(directory), directory)
 }

@@ -11,6 +11,8 @@ const GROUPS: [(&str, &[&str]); 6] = [
         &[
             "upload",
             "download",
+            "sync",
+            "check",
             "list",
             "search",
             "du",

@@ -106,9 +106,11 @@ impl std::fmt::Debug for Ended {
     }
 }
 
-const COMMANDS: [&str; 37] = [
+const COMMANDS: [&str; 39] = [
     "upload",
     "download",
+    "sync",
+    "check",
     "list",
     "search",
     "update",

@@ -55,6 +55,7 @@ mod sharing;
 mod signals;
 mod start_up;
 mod supernodes;
+mod sync;
 mod terminal;
 mod tier;
 mod torture;

@@ -60,6 +60,11 @@ fn only_changed_chunks_are_sent_and_the_file_is_salvaged() {
     content.truncate(4 * MIB);
     assert_eq!(update(&installation, path, &content), (0, 0), "a truncation at a chunk boundary");
     assert_eq!(update(&installation, path, &content), (0, 0), "no change");
+    content[2 * MIB] ^= 1;
+    let source = installation.scratch().join("source");
+    std::fs::write(&source, &content).unwrap();
+    let synced = installation.run(["sync", source.to_str().unwrap(), path, "--up"]).ok().out;
+    assert!(synced.contains("1 MiB sent"), "{synced}");
 
     let mut copy = content.clone();
     copy[0] ^= 1;

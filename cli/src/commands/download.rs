@@ -18,14 +18,16 @@ use crate::output::console::Console;
 use crate::output::failure::Failure;
 use crate::output::human;
 use crate::output::progress::ProgressDisplay;
-use crate::transfer::attributes::{self, LeftOut};
+use crate::transfer::attributes;
 use crate::transfer::batch::{BatchResult, Retry};
 use crate::transfer::destination::{self, Meaning};
 use crate::transfer::download_plan::{DownloadPlan, DownloadRequest, Item};
+use crate::transfer::local_target::{LocalTarget, TargetOptions};
 use crate::transfer::parallel::{self, Expected, Job, TransferOptions};
 use crate::transfer::remote::{profile_of, remotes, sources_and_destination};
 use crate::transfer::resolve::{self, Below, ResolvedSources};
 use crate::transfer::spool::SpoolPlace;
+use crate::transfer::symlink;
 use client::download::{ByteRange, DownloadOptions, DownloadReport, Sink, is_stdout};
 use client::{Client, Progress};
 
@@ -44,7 +46,9 @@ If DST ends in / or is . or .., it is a directory, and each source keeps its nam
 name of the copy, even if a directory exists there. With several sources or a pattern, DST must be a \
 directory.
 
--r restores the empty directories, modification times and executable bits that `upload -r` preserved.
+-r restores the empty directories, modification times and executable bits that `upload -r` preserved. --preserve also \
+restores the permission bits and symbolic links that `upload --preserve` stored. A symbolic link that leads out of a \
+downloaded directory is never followed.
 
 To resume an interrupted download, run the same command again.")]
 pub struct Args {
@@ -62,6 +66,12 @@ pub struct Args {
     /// Download this version instead of the current one
     #[arg(long, value_name = "VERSION")]
     version: Option<u64>,
+    /// Restore permission bits and symbolic links
+    #[arg(long, conflicts_with = "range")]
+    preserve: bool,
+    /// Do not wait for the disk; a power failure can then leave incomplete files
+    #[arg(long)]
+    no_fsync: bool,
 }
 
 /// Prints files to stdout.
@@ -90,6 +100,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         client: &connection.client,
         place: &SpoolPlace::of(context),
         recursive: args.transfer.recursive,
+        preserve: args.preserve,
         version: args.version.map(VersionId::new),
         selection: &selection,
         expected: &expected,
@@ -103,11 +114,17 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     if plan.is_for_stdout() && args.skip_damaged {
         return Err(Failure::usage("--skip-damaged is for files, not for stdout"));
     }
+    if plan.is_for_stdout() && args.preserve {
+        return Err(Failure::usage("--preserve is for files, not for stdout"));
+    }
     if args.range.is_some() && plan.count() > 1 {
         return Err(Failure::usage("--range is for one file"));
     }
     if args.version.is_some() && plan.count() > 1 {
         return Err(Failure::usage("--version is for one file"));
+    }
+    if let Some(left_out) = plan.left_out.words() {
+        context.console.note(&format!("left out {left_out} (--preserve restores links)"));
     }
     if args.transfer.dry_run {
         return plan.jobs().try_for_each(|job| print_planned(context, &job?));
@@ -136,19 +153,19 @@ pub(crate) async fn cat(context: &Context, args: CatArgs) -> Result<(), Failure>
     let mut bad_copies = BadCopies::new(&context.console, several);
     let mut parts = BatchResult::new(context, "printed");
     for entry in resolved.iter().flat_map(ResolvedSources::entries) {
-        let item = Item { from: entry?.path, to: None };
+        let from = entry?.path;
         if parts.is_stopped() {
-            parts.untried(item.from.as_str());
+            parts.untried(from.as_str());
             continue;
         }
         let options = DownloadOptions { shutdown: context.shutdown.clone(), ..DownloadOptions::default() };
-        match download_one(&connection.client, &item, options).await {
+        match print_file(&connection.client, &from, options).await {
             Ok(report) => {
-                bad_copies.print(&item.from, &report);
-                parts.done(item.from.as_str());
+                bad_copies.print(&from, &report);
+                parts.done(from.as_str());
             }
             Err(failure) if failure.is_silent() => return Err(failure),
-            Err(failure) => parts.failed(item.from.as_str(), failure),
+            Err(failure) => parts.failed(from.as_str(), failure),
         }
     }
     bad_copies.print_unreachable();
@@ -157,7 +174,7 @@ pub(crate) async fn cat(context: &Context, args: CatArgs) -> Result<(), Failure>
 }
 
 /// Waits for the client's background work, and warns if the shared cache did not work.
-async fn finish_downloads(context: &Context, client: &Client) {
+pub(crate) async fn finish_downloads(context: &Context, client: &Client) {
     client.finish_reports().await;
     if let Some(problem) = client.cache_problem() {
         context.console.warn(&format!("{problem} (DBFS_REDIS_URL)"));
@@ -167,7 +184,9 @@ async fn finish_downloads(context: &Context, client: &Client) {
 async fn download_all(context: &Context, client: &Client, plan: DownloadPlan, args: &Args) -> Result<(), Failure> {
     let (console, transfer) = (&context.console, &args.transfer);
     let began = context.seams.clock.now();
-    let all_exist = create_directories(&plan)?;
+    let options = TargetOptions { follow: plan.follow, preserve: args.preserve, fsync: !args.no_fsync };
+    let target = &LocalTarget::new(plan.base.clone().unwrap_or_default(), options, &SpoolPlace::of(context));
+    let all_exist = create_directories(&plan, target)?;
     let several = plan.count() > 1;
     let download = |item: Item, progress: Progress| {
         let options = DownloadOptions {
@@ -179,14 +198,14 @@ async fn download_all(context: &Context, client: &Client, plan: DownloadPlan, ar
             shutdown: context.shutdown.clone(),
         };
         async move {
-            match download_one(client, &item, options).await {
+            match download_one(client, target, &item, options).await {
                 Ok(report) if report.damaged.is_some() => {
                     print_report(console, &item, &report, several)?;
                     Err(damaged(&report).at(item.from.as_str()))
                 }
                 Ok(report) => {
-                    if let Some(local) = item.to.as_deref().filter(|_| transfer.recursive) {
-                        restore_attributes(console, local, &report.entry.metadata);
+                    if let Some(local) = item.to.as_deref().filter(|_| transfer.recursive || args.preserve) {
+                        restore_attributes(console, target, local, &report.entry.metadata);
                     }
                     Ok((item, report))
                 }
@@ -206,11 +225,11 @@ async fn download_all(context: &Context, client: &Client, plan: DownloadPlan, ar
     let verbs = ("downloading", "downloaded");
     let mut parts = parallel::run(context, verbs, jobs, transfer.files_at_once(client), download, print).await?;
     let (files, total) = (parts.count_done() as u64, parts.count() as u64);
-    if let Err(failure) = finish_directories(context, &plan, all_exist, &mut parts) {
+    if let Err(failure) = finish_directories(context, &plan, target, all_exist, &mut parts) {
         parts.list_failed(failure, None);
     }
     if transfer.recursive && console.is_json() {
-        console.object(&attributes::summary(files, bytes, LeftOut::default()))?;
+        console.object(&attributes::summary(files, bytes, plan.left_out, args.preserve))?;
     }
     if several && !console.is_json() {
         let (of_total, verified) = proof(files, total);
@@ -231,7 +250,7 @@ fn proof(files: u64, total: u64) -> (String, &'static str) {
 }
 
 /// Reports copies that could not be used.
-struct BadCopies<'a> {
+pub(crate) struct BadCopies<'a> {
     console: &'a Console,
     several: bool,
     /// The number of unreadable chunks per node, for the summary warning.
@@ -240,13 +259,13 @@ struct BadCopies<'a> {
 
 impl<'a> BadCopies<'a> {
     /// `several` is true if there may be more than one file.
-    fn new(console: &'a Console, several: bool) -> Self {
+    pub(crate) fn new(console: &'a Console, several: bool) -> Self {
         Self { console, several, unreachable: BTreeMap::new() }
     }
 
     /// Prints a warning for each unusable copy of the file `from`. When several files are read, copies on unreachable
     /// nodes are counted instead, to avoid repeating the same warning.
-    fn print(&mut self, from: &RemotePath, report: &DownloadReport) {
+    pub(crate) fn print(&mut self, from: &RemotePath, report: &DownloadReport) {
         for bad in &report.bad {
             if bad.kind == Kind::Corrupt || !self.several || self.console.verbosity() > 0 {
                 self.console.warn(&format!("{from}: {bad}; another copy was read instead"));
@@ -256,7 +275,7 @@ impl<'a> BadCopies<'a> {
         }
     }
 
-    fn print_unreachable(self) {
+    pub(crate) fn print_unreachable(self) {
         for (node, chunks) in self.unreachable {
             let chunks = human::count(chunks, "chunk");
             self.console.warn(&format!("cannot read from {node} ({chunks}); another copy was read instead"));
@@ -264,15 +283,12 @@ impl<'a> BadCopies<'a> {
     }
 }
 
-fn create_directory(path: &Path) -> Result<(), Failure> {
-    std::fs::create_dir_all(path).map_err(|error| Failure::local("cannot create", path, &error))
-}
-
 /// Creates the directories of `plan`, and returns whether all exist. Fails only if nothing can be downloaded.
-fn create_directories(plan: &DownloadPlan) -> Result<bool, Failure> {
+fn create_directories(plan: &DownloadPlan, target: &LocalTarget) -> Result<bool, Failure> {
     let mut all_exist = true;
     for (at, directory) in plan.directories().enumerate() {
-        match create_directory(&directory?.0) {
+        let (directory, metadata) = directory?;
+        match target.create_directory(&directory, attributes::stored_mode(&metadata, true)) {
             Ok(()) => {}
             Err(failure) if at == 0 && plan.has_one_source() => return Err(failure),
             Err(failure) if failure.is_disk_unwritable => return Ok(false),
@@ -288,6 +304,7 @@ fn create_directories(plan: &DownloadPlan) -> Result<bool, Failure> {
 fn finish_directories(
     context: &Context,
     plan: &DownloadPlan,
+    target: &LocalTarget,
     all_exist: bool,
     parts: &mut BatchResult,
 ) -> Result<(), Failure> {
@@ -295,7 +312,7 @@ fn finish_directories(
         plan.visit_empty_directories(&SpoolPlace::of(context), |from, local| {
             if parts.is_stopped() && !local.is_dir() {
                 parts.untried(from);
-            } else if let Err(failure) = create_directory(local) {
+            } else if let Err(failure) = target.create_directory(local, None) {
                 parts.failed(from, explain_conflict(Some(local), false, failure));
             }
         })?;
@@ -303,10 +320,11 @@ fn finish_directories(
     if parts.is_stopped() {
         return Ok(());
     }
+    target.restore_read_only()?;
     for directory in plan.directories() {
         let (directory, metadata) = directory?;
         if directory.is_dir() {
-            restore_attributes(&context.console, &directory, &metadata);
+            restore_attributes(&context.console, target, &directory, &metadata);
         }
     }
     Ok(())
@@ -325,20 +343,27 @@ fn explain_conflict(local: Option<&Path>, is_file: bool, failure: Failure) -> Fa
 }
 
 /// Restores the saved time and mode of a local file or directory. Warns if the local file system refuses.
-fn restore_attributes(console: &Console, local: &Path, metadata: &BTreeMap<String, String>) {
-    if let Err(failure) = attributes::restore(local, metadata) {
+fn restore_attributes(console: &Console, target: &LocalTarget, local: &Path, metadata: &BTreeMap<String, String>) {
+    if let Err(failure) = target.restore(local, metadata) {
         console.warn(&failure.message);
     }
 }
 
-async fn download_one(client: &Client, item: &Item, options: DownloadOptions) -> Result<DownloadReport, Failure> {
-    if let Some(local) = &item.to {
-        if let Some(parent) = local.parent().filter(|parent| !parent.as_os_str().is_empty()) {
-            create_directory(parent)?;
-        }
-        return Ok(client.download(&item.from, Sink::file(local), options).await?);
+async fn download_one(
+    client: &Client,
+    target: &LocalTarget,
+    item: &Item,
+    options: DownloadOptions,
+) -> Result<DownloadReport, Failure> {
+    match &item.to {
+        Some(local) if item.is_link => symlink::download(client, &item.from, target, local, options).await,
+        Some(local) => Ok(client.download(&item.from, target.sink(local, item.mode)?, options).await?),
+        None => print_file(client, &item.from, options).await,
     }
-    client.download(&item.from, Sink::writer(tokio::io::stdout()), options).await.map_err(|error| match &error {
+}
+
+async fn print_file(client: &Client, from: &RemotePath, options: DownloadOptions) -> Result<DownloadReport, Failure> {
+    client.download(from, Sink::writer(tokio::io::stdout()), options).await.map_err(|error| match &error {
         // A closed stdout is the end of the output, not a failure.
         client::Error::Local { source, .. } if source.kind() == std::io::ErrorKind::BrokenPipe => {
             Failure::output(source)

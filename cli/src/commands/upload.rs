@@ -4,7 +4,6 @@
 //! interrupted, `send.rs` first looks up the outcome of that upload and resumes it, to avoid sending data twice.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 
 use common::ids::VersionId;
 use common::path::RemotePath;
@@ -28,7 +27,9 @@ use crate::transfer::resume::ResumeStates;
 use crate::transfer::rights;
 use crate::transfer::send::send_one;
 use crate::transfer::stdin::StdinOptions;
+use crate::transfer::symlink;
 use crate::transfer::upload_plan::{UploadPlan, Work, left_out, roots};
+use crate::transfer::walk::Links;
 use client::access::Rights;
 use client::replication::ClusterAck;
 use client::upload::{Condition, UploadDetails, UploadOptions};
@@ -50,7 +51,7 @@ DST must end in /.
 
 -r preserves files, empty directories, their modification times and the executable bit. It does not preserve \
 the times of non-empty directories, owners, other permissions, extended attributes or hard links. It skips and \
-counts symbolic links and special files.
+counts symbolic links and special files. --preserve also stores permission bits, and the symbolic links inside directories.
 
 To resume an interrupted upload of a large file, run the same command again.")]
 pub struct Args {
@@ -62,6 +63,9 @@ pub struct Args {
     /// With -r: follow symbolic links instead of skipping them
     #[arg(long)]
     follow: bool,
+    /// Store permission bits, and with -r symbolic links
+    #[arg(long)]
+    preserve: bool,
     /// Store this metadata with the file (repeatable)
     #[arg(long, value_name = "KEY=VALUE")]
     meta: Vec<String>,
@@ -91,6 +95,9 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         if sources.len() > 1 {
             return Err(Failure::usage("stdin (-) can only be uploaded alone"));
         }
+        if args.preserve {
+            return Err(Failure::usage("--preserve is for files, not for stdin"));
+        }
         context.console.check_stdin()?;
     }
     let connection = context.connection(to.profile.as_deref()).await?;
@@ -100,7 +107,12 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let is_home = connection.access_key_id.is_none() && to.path.bucket() == Some(connection.user.as_str());
     let may_stat = is_home || !rights::is_blind(&connection.client, &to.path, Rights::WRITE).await?;
     let roots = roots(&connection.client, sources, &to, args.transfer.recursive, may_stat).await?;
-    let plan = UploadPlan::begin(context, roots, selection, args.follow);
+    let links = match (args.follow, args.preserve) {
+        (true, _) => Links::Follow,
+        (false, true) => Links::Keep,
+        (false, false) => Links::Skip,
+    };
+    let plan = UploadPlan::begin(context, roots, selection, links, args.preserve);
     if args.if_match.is_some() && plan.is_several {
         return Err(Failure::usage("--if-match is for one file"));
     }
@@ -135,7 +147,7 @@ async fn upload_all(
     let send = |work: Work, progress: Progress| {
         let options = UploadOptions { progress, ..options.clone() };
         let (client, states) = (connection.client.clone(), states.clone());
-        async move { Box::pin(upload_one(&client, &states, work, stdin, options, transfer.recursive)).await }
+        async move { Box::pin(upload_one(&client, &states, work, options, args)).await }
     };
     let (mut files, mut bytes) = (0, 0);
     let print = |done: Done| match done {
@@ -158,7 +170,7 @@ async fn upload_all(
     });
     print_left_out(context, left_out);
     if transfer.recursive && context.console.is_json() {
-        context.console.object(&attributes::summary(files, bytes, left_out))?;
+        context.console.object(&attributes::summary(files, bytes, left_out, args.preserve))?;
     }
     if several && !context.console.is_json() {
         let totals = parallel::totals(context, began, &human::count(files, "file"), files, bytes);
@@ -167,33 +179,34 @@ async fn upload_all(
     parts.end(None)
 }
 
-/// Uploads one file or directory of the plan. With `keeps_attributes`, also stores its modification time and mode.
+/// Uploads one entry of the plan. With `-r` or `--preserve`, also stores its modification time and mode.
 async fn upload_one(
     client: &Client,
     states: &ResumeStates,
     work: Work,
-    stdin: StdinOptions,
     mut options: UploadOptions,
-    keeps_attributes: bool,
+    args: &Args,
 ) -> Result<Done, Failure> {
-    // If the attributes cannot be read, the error is reported later, when the file is read.
-    let attributes_of =
-        |local: &Path| std::fs::metadata(local).map_or_else(|_| BTreeMap::new(), |found| attributes::of(&found));
     match work {
         Work::Refused(failure) => Err(failure),
-        Work::EmptyDirectory { local, to } => {
-            let made = client.make_directory(&to, attributes_of(&local)).await;
+        Work::Link { local, to } => {
+            let details =
+                symlink::upload(client, &local, &to, options).await.map_err(|failure| advise(failure, false))?;
+            Ok(Done::File(local.display().to_string(), Box::new(details)))
+        }
+        Work::Directory { local, to } => {
+            let made = client.make_directory(&to, attributes::read(&local, args.preserve)).await;
             made.map_err(|error| advise(error.into(), false))?;
             Ok(Done::Directory(to))
         }
         Work::File(item) => {
-            if let Some(local) = item.local.as_deref().filter(|_| keeps_attributes) {
-                for (key, value) in attributes_of(local) {
+            if let Some(local) = item.local.as_deref().filter(|_| args.transfer.recursive || args.preserve) {
+                for (key, value) in attributes::read(local, args.preserve) {
                     options.metadata.entry(key).or_insert(value);
                 }
             }
             let source = item.source();
-            match Box::pin(send_one(client, states, &item, stdin, options)).await {
+            match Box::pin(send_one(client, states, &item, args.stdin, options)).await {
                 Ok(details) => Ok(Done::File(source, Box::new(details))),
                 Err(failure) => Err(advise(failure, item.local.is_none()).at(&source)),
             }
@@ -220,7 +233,7 @@ fn print_left_out(context: &Context, left_out: LeftOut) {
     if let Some(left_out) = left_out.words()
         && !context.console.is_json()
     {
-        context.console.note(&format!("left out {left_out} (--follow follows links)"));
+        context.console.note(&format!("left out {left_out} (--follow follows links, --preserve stores them)"));
     }
 }
 
@@ -229,19 +242,21 @@ async fn print_plan(context: &Context, plan: UploadPlan) -> Result<(), Failure> 
     let mut parts = BatchResult::new(context, "planned");
     let mut jobs = plan.jobs;
     while let Some(job) = jobs.try_next().await? {
-        match job.work {
-            Work::File(item) => {
-                let to = item.to.as_str();
-                let planned = json!({ "source": item.source(), "path": to, "size": job.size, "dry_run": true });
-                console.item(&planned, || {
-                    let size = job.size.map_or_else(|| "?".to_owned(), |size| ByteCount::new(size).to_string());
-                    format!("{} -> {} ({size})", console.name_out(&job.name), console.name_out(to))
-                })?;
-                parts.done(&job.name);
+        let (source, to) = match job.work {
+            Work::File(item) => (item.source(), item.to),
+            Work::Link { local, to } => (local.display().to_string(), to),
+            Work::Directory { .. } => continue,
+            Work::Refused(failure) => {
+                parts.failed(&job.name, failure);
+                continue;
             }
-            Work::EmptyDirectory { .. } => {}
-            Work::Refused(failure) => parts.failed(&job.name, failure),
-        }
+        };
+        let planned = json!({ "source": source, "path": to.as_str(), "size": job.size, "dry_run": true });
+        console.item(&planned, || {
+            let size = job.size.map_or_else(|| "?".to_owned(), |size| ByteCount::new(size).to_string());
+            format!("{} -> {} ({size})", console.name_out(&job.name), console.name_out(to.as_str()))
+        })?;
+        parts.done(&job.name);
     }
     print_left_out(context, left_out(plan.walking).await?);
     parts.end(None)

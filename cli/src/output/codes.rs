@@ -124,6 +124,8 @@ codes! {
     Denied, Denied, "You are logged in but do not have permission: you or your access key lack a right at this \
         path, or the command is for administrators.",
         "`dbfs whoami` shows your login, and `dbfs grant explain PATH` shows your rights";
+    Different, Other, "`dbfs check` found differences between the local and the remote files.",
+        "`dbfs sync` with --checksum makes one side equal to the other";
     Digest, Usage, "A request contains an invalid digest. The sender runs an incompatible version.", "";
     DigestMismatch, Integrity, "The digest of the file does not match the digests of its chunks. Nothing was \
         stored.", "if it happens again, check the memory of this machine";
@@ -136,6 +138,8 @@ codes! {
     Durability, Usage, "With fewer than three nodes per cluster or fewer than three supernodes, DBFS cannot \
         keep two copies and a majority while one machine is down.", "use --durability reduced if you accept \
         that; receipts and `dbfs status` will show it";
+    EmptySource, Conflict, "The source of `dbfs sync --delete` has no selected files. Nothing was changed.",
+        "check the source, its mount and the filters; to empty the destination, use `dbfs delete -r` or `rm -r`";
     Exists, Conflict, "Something already exists at the target.", "choose another name, or replace a file with \
         --replace";
     Exposed, Denied, "Other users of this machine can read a file or directory with private keys, passwords or \
@@ -209,6 +213,8 @@ codes! {
         "see the chunkserver's log";
     LocalFile, Other, "A local file cannot be read or written. The message names the file and the reason.",
         "";
+    LocalLink, Conflict, "A download did not follow a symbolic link, because it could write outside its destination.",
+        "remove the link, or name the path that it points to as the destination";
     Locked, Conflict, "The version is protected by object lock: its retention has not ended, or it has a legal hold.",
         "wait for the retention to end, or change the lock through the S3 API";
     Login, Denied, "The user name or the password is wrong, the access key is wrong, expired or revoked, or the \

@@ -3,6 +3,7 @@
 //! `upload -r` stores them as metadata under reserved keys (`proto::metadata`), and `download -r` restores them. The
 //! result reports everything that is not preserved. Symbolic links and special files are skipped and counted. Owners,
 //! other permissions, extended attributes, hard links and the times of non-empty directories are ignored.
+//! `--preserve` adds permission bits, and symbolic links (`symlink.rs`).
 
 use std::collections::BTreeMap;
 use std::fs::{File, FileTimes, Metadata};
@@ -16,7 +17,13 @@ use serde::Serialize;
 use crate::output::failure::Failure;
 use crate::output::human;
 
-/// Properties that no command preserves.
+/// The metadata key of the permission bits, in octal. It lacks the reserved prefix, because servers refuse reserved
+/// keys that they do not know.
+const MODE: &str = "posix.mode";
+/// The permission bits and the sticky bit. Setuid and setgid are neither stored nor restored.
+const MODE_BITS: u32 = 0o1777;
+
+/// Properties that are not preserved by default.
 const NEVER_KEPT: [&str; 5] = [
     "modification times of directories that are not empty",
     "owners",
@@ -24,21 +31,51 @@ const NEVER_KEPT: [&str; 5] = [
     "extended attributes",
     "hard links",
 ];
+/// Properties that `--preserve` does not preserve either.
+const NEVER_PRESERVED: [&str; 4] = ["owners", "setuid and setgid", "extended attributes", "hard links"];
 
-/// Sets the execute bit for each of owner, group and others that has the read bit.
-const fn executable(mode: u32) -> u32 {
-    mode | ((mode & 0o444) >> 2)
+/// Sets the execute bit for each of owner, group and others that has the read bit, or clears all execute bits.
+pub(crate) const fn with_executable(mode: u32, is_executable: bool) -> u32 {
+    if is_executable { mode | ((mode & 0o444) >> 2) } else { mode & !0o111 }
 }
 
 /// The metadata to store with a file or directory.
 pub(crate) fn of(found: &Metadata) -> BTreeMap<String, String> {
     let mut kept = BTreeMap::new();
-    let nanos = found.mtime().checked_mul(1_000_000_000).and_then(|nanos| nanos.checked_add(found.mtime_nsec()));
-    kept.extend(nanos.map(|nanos| (MODIFIED_NANOS.to_owned(), nanos.to_string())));
+    kept.extend(modified_nanos(found).map(|nanos| (MODIFIED_NANOS.to_owned(), nanos.to_string())));
     if found.is_file() && found.mode() & 0o100 != 0 {
         kept.insert(EXECUTABLE.to_owned(), TRUE.to_owned());
     }
     kept
+}
+
+/// Like [`of`], with the permission bits if `preserve` is set. Empty if `local` cannot be read.
+pub(crate) fn read(local: &Path, preserve: bool) -> BTreeMap<String, String> {
+    let Ok(found) = std::fs::metadata(local) else { return BTreeMap::new() };
+    of(&found).into_iter().chain(preserve.then(|| mode_entry(mode_of(&found)))).collect()
+}
+
+pub(crate) fn modified_nanos(found: &Metadata) -> Option<i64> {
+    found.mtime().checked_mul(1_000_000_000)?.checked_add(found.mtime_nsec())
+}
+
+/// The owner can always list a directory, because later runs must scan it.
+const fn preserved_bits(mode: u32, is_directory: bool) -> u32 {
+    mode & MODE_BITS | if is_directory { 0o500 } else { 0 }
+}
+
+/// The bits of a local mode that `--preserve` keeps.
+pub(crate) fn mode_of(found: &Metadata) -> u32 {
+    preserved_bits(found.mode(), found.is_dir())
+}
+
+pub(crate) fn mode_entry(mode: u32) -> (String, String) {
+    (MODE.to_owned(), format!("{mode:04o}"))
+}
+
+/// The stored permission bits; `None` if they are absent or malformed.
+pub(crate) fn stored_mode(metadata: &BTreeMap<String, String>, is_directory: bool) -> Option<u32> {
+    Some(preserved_bits(u32::from_str_radix(metadata.get(MODE)?, 8).ok()?, is_directory))
 }
 
 /// Restores the stored properties of a local file or directory.
@@ -55,7 +92,7 @@ pub fn restore(local: &Path, metadata: &BTreeMap<String, String>) -> Result<(), 
         if found.is_file() && (is_executable || metadata.contains_key(MODIFIED_NANOS)) {
             let mut permissions = found.permissions();
             let mode = permissions.mode();
-            permissions.set_mode(if is_executable { executable(mode) } else { mode & !0o111 });
+            permissions.set_mode(with_executable(mode, is_executable));
             file.set_permissions(permissions)?;
         }
         let nanos = metadata.get(MODIFIED_NANOS).and_then(|text| text.parse().ok());
@@ -73,9 +110,10 @@ fn system_time(nanos: i64) -> Option<SystemTime> {
 }
 
 /// The JSON summary of a transfer of trees.
-pub(crate) fn summary(files: u64, bytes: u64, left_out: LeftOut) -> serde_json::Value {
+pub(crate) fn summary(files: u64, bytes: u64, left_out: LeftOut, preserve: bool) -> serde_json::Value {
+    let never_kept: &[&str] = if preserve { &NEVER_PRESERVED } else { &NEVER_KEPT };
     serde_json::json!({
-        "summary": true, "files": files, "bytes": bytes, "left_out": left_out, "never_kept": NEVER_KEPT,
+        "summary": true, "files": files, "bytes": bytes, "left_out": left_out, "never_kept": never_kept,
     })
 }
 

@@ -157,6 +157,10 @@ impl BatchResult {
         self.stop.is_some()
     }
 
+    pub(crate) const fn has_failures(&self) -> bool {
+        self.failed.count > 0 || self.is_stopped()
+    }
+
     fn add_remedy(&mut self, failure: &Failure) {
         // These errors persist until an operator starts or adds nodes.
         let needs_nodes =

@@ -14,14 +14,17 @@ use prost::Message;
 
 use crate::context::Context;
 use crate::output::failure::Failure;
+use crate::transfer::attributes::{self, LeftOut};
 use crate::transfer::destination::{self, Meaning, Pair, Targets};
 use crate::transfer::glob::Selection;
+use crate::transfer::local_target::Follow;
 use crate::transfer::name_collisions;
 use crate::transfer::parallel::{Expected, Job};
 use crate::transfer::remote::Remote;
 use crate::transfer::resolve::{self, Below, ResolvedSources};
 use crate::transfer::sorter::Sorter;
 use crate::transfer::spool::{Spool, SpoolPlace};
+use crate::transfer::symlink;
 use client::Client;
 use client::download::is_stdout;
 use client::names::{Entry, ListOptions};
@@ -32,6 +35,9 @@ pub(crate) struct Item {
     pub(crate) from: RemotePath,
     /// `None` for stdout.
     pub(crate) to: Option<PathBuf>,
+    pub(crate) is_link: bool,
+    /// The stored permission bits.
+    pub(crate) mode: Option<u32>,
 }
 
 /// A file or directory in the spooled list.
@@ -46,6 +52,10 @@ struct Listed {
     size: u64,
     #[prost(map = "string, string", tag = "4")]
     metadata: HashMap<String, String>,
+    #[prost(bool, tag = "5")]
+    is_link: bool,
+    #[prost(uint32, optional, tag = "6")]
+    mode: Option<u32>,
 }
 
 impl Listed {
@@ -55,6 +65,8 @@ impl Listed {
             skipped: u32::try_from(skipped).unwrap_or(u32::MAX),
             size: entry.size().get(),
             metadata: HashMap::new(),
+            is_link: symlink::is_link(entry),
+            mode: attributes::stored_mode(&entry.metadata, !entry.is_file()),
         }
     }
 
@@ -83,6 +95,8 @@ pub(crate) struct DownloadRequest<'a> {
     pub(crate) place: &'a SpoolPlace,
     /// Whether directories are downloaded with everything below them.
     pub(crate) recursive: bool,
+    /// Whether stored symbolic links are downloaded.
+    pub(crate) preserve: bool,
     /// The version to download instead of the current one.
     pub(crate) version: Option<VersionId>,
     /// The filter for files below the sources.
@@ -94,7 +108,9 @@ pub(crate) struct DownloadRequest<'a> {
 /// The files and directories to download.
 pub(crate) struct DownloadPlan {
     /// The local destination; `None` for stdout.
-    base: Option<PathBuf>,
+    pub(crate) base: Option<PathBuf>,
+    pub(crate) follow: Follow,
+    pub(crate) left_out: LeftOut,
     files: Spool<Listed>,
     directories: Spool<Listed>,
     /// The number of files and trees that the command names.
@@ -132,7 +148,12 @@ impl DownloadPlan {
             Ok(Job {
                 name: from.to_string(),
                 size: Some(listed.size),
-                work: Item { to: base.as_deref().map(|base| listed.local(base)).transpose()?, from },
+                work: Item {
+                    to: base.as_deref().map(|base| listed.local(base)).transpose()?,
+                    from,
+                    is_link: listed.is_link,
+                    mode: listed.mode,
+                },
             })
         })
     }
@@ -176,7 +197,12 @@ impl DownloadPlan {
         Ok(())
     }
 
-    fn add_file(&self, entry: &Entry, skipped: usize) -> Result<(), Failure> {
+    fn add_file(&mut self, entry: &Entry, skipped: usize) -> Result<(), Failure> {
+        // As a regular file, the text of the link would overwrite the file that an existing link points to.
+        if symlink::is_link(entry) && self.follow != Follow::Never && !self.is_for_stdout() {
+            self.left_out.symbolic_links += 1;
+            return Ok(());
+        }
         self.expected.add(Some(entry.size().get()));
         self.files.push(&Listed::new(entry, skipped))
     }
@@ -196,7 +222,9 @@ impl DownloadPlan {
         match self.count() {
             0 | 1 => Ok(()),
             _ => {
-                name_collisions::check_links(base, place, targets)?;
+                if self.follow != Follow::Never {
+                    name_collisions::check_links(base, place, targets)?;
+                }
                 name_collisions::check(base, place, targets())
             }
         }
@@ -208,8 +236,10 @@ impl DownloadRequest<'_> {
     pub(crate) async fn plan(&self, sources: &[Remote], to: &str) -> Result<DownloadPlan, Failure> {
         let resolved = self.resolve(sources).await?;
         let for_stdout = to == "-" || is_stdout(Path::new(to));
-        let plan = DownloadPlan {
+        let mut plan = DownloadPlan {
             base: (!for_stdout).then(|| PathBuf::from(to)),
+            follow: Follow::Always,
+            left_out: LeftOut::default(),
             files: Spool::new(self.place),
             directories: Spool::new(self.place),
             sources: resolved.count,
@@ -228,7 +258,13 @@ impl DownloadRequest<'_> {
         }
         let mut meaning = Meaning::As;
         if let Some(base) = &plan.base {
-            meaning = destination::meaning(to, resolve::are_several(sources, &resolved))?;
+            let several = resolve::are_several(sources, &resolved);
+            meaning = destination::meaning(to, several)?;
+            if self.preserve {
+                plan.follow = Follow::Never;
+            } else if several || resolved.directory.is_some() {
+                plan.follow = Follow::WithinTree(meaning);
+            }
             self.check_targets(base, meaning, &resolved)?;
         }
         for entry in resolved.entries() {
@@ -237,7 +273,7 @@ impl DownloadRequest<'_> {
             if entry.is_file() {
                 plan.add_file(&entry, skipped)?;
             } else {
-                self.add_tree(&plan, entry, skipped).await?;
+                self.add_tree(&mut plan, entry, skipped).await?;
             }
         }
         plan.expected.complete();
@@ -265,9 +301,13 @@ impl DownloadRequest<'_> {
         for entry in resolved.entries() {
             let entry = entry?;
             let local = Listed::new(&entry, skipped(meaning, &entry.path)).local(base)?;
+            let is_link = symlink::is_link(&entry);
+            if is_link && resolved.count == 1 && (!self.preserve || meaning == Meaning::As) {
+                return Err(symlink::not_a_source(&entry.path));
+            }
             // With `-r` and several sources, this check is skipped. A conflicting file or directory then fails only the
             // affected source, just as a conflict inside a tree fails only the affected file.
-            if !self.recursive || resolved.count == 1 {
+            if (!self.recursive || resolved.count == 1) && !is_link {
                 destination::check_local(&local, Meaning::As, entry.is_file())?;
             }
             targets.add(&Pair {
@@ -279,7 +319,7 @@ impl DownloadRequest<'_> {
         targets.check()
     }
 
-    async fn add_tree(&self, plan: &DownloadPlan, root: Entry, skipped: usize) -> Result<(), Failure> {
+    async fn add_tree(&self, plan: &mut DownloadPlan, root: Entry, skipped: usize) -> Result<(), Failure> {
         let options = ListOptions { recursive: true, directories: true, ..ListOptions::default() };
         let above = root.path.clone();
         plan.add_directory(root, skipped)?;

@@ -27,8 +27,10 @@ use client::{Client, Progress, chunks_at_once};
 /// A file above this size can use the full bandwidth alone, so only a few large files are transferred in parallel.
 const LARGE_FROM: ByteCount = ByteCount::mib(64);
 const LARGE_AT_ONCE_MAX: usize = 2;
+/// The default of `-j`. It is high enough that small files do not wait for each other's commits.
+pub(crate) const JOBS_DEFAULT: u64 = 16;
 /// The highest value of `-j`.
-const PARALLEL_MAX: u64 = 64;
+pub(crate) const PARALLEL_MAX: u64 = 64;
 
 /// The options that `upload` and `download` share.
 #[derive(Clone, Debug, clap::Args)]
@@ -37,8 +39,7 @@ pub(crate) struct TransferOptions {
     #[arg(short, long)]
     pub(crate) recursive: bool,
     /// The number of files to transfer in parallel
-    // The default is high enough that small files do not wait for each other's commits.
-    #[arg(short, long, value_name = "N", default_value_t = 16,
+    #[arg(short, long, value_name = "N", default_value_t = JOBS_DEFAULT,
           value_parser = clap::value_parser!(u64).range(1..=PARALLEL_MAX))]
     jobs: u64,
     /// With -r: transfer only files that match this glob (repeatable)
@@ -189,6 +190,23 @@ pub(crate) fn totals(context: &Context, began: Instant, files: &str, count: u64,
 pub(crate) async fn run<T, R, F, Fut>(
     context: &Context,
     (verb, past): (&'static str, &'static str),
+    jobs: (Arc<Expected>, impl Stream<Item = Result<Job<T>, Failure>>),
+    parallel: u64,
+    transfer: F,
+    print: impl FnMut(R) -> Result<String, Failure>,
+) -> Result<BatchResult, Failure>
+where
+    F: Fn(T, Progress) -> Fut,
+    Fut: Future<Output = Result<R, Failure>>,
+{
+    run_phase(context, verb, BatchResult::new(context, past), jobs, parallel, transfer, print).await
+}
+
+/// Like [`run`], but adds to `parts`, the result of the command's earlier phases.
+pub(crate) async fn run_phase<T, R, F, Fut>(
+    context: &Context,
+    verb: &'static str,
+    mut parts: BatchResult,
     (expected, jobs): (Arc<Expected>, impl Stream<Item = Result<Job<T>, Failure>>),
     parallel: u64,
     transfer: F,
@@ -224,7 +242,7 @@ where
         }
     });
     let mut ends = pin!(runs.buffer_unordered(width));
-    let mut parts = BatchResult::new(context, past);
+    let (earlier, earlier_done) = (parts.count() as u64, parts.count_done());
     let (mut interrupted, mut list_failure) = (0, None);
     while let Some(end) = ends.next().await {
         match end {
@@ -236,18 +254,18 @@ where
         }
     }
     drop(display);
-    let is_whole = total.expected.is_complete() && parts.count() as u64 == total.expected.files();
+    let is_whole = total.expected.is_complete() && parts.count() as u64 == earlier + total.expected.files();
     if interrupted > 0 || (context.shutdown.is_triggered() && !is_whole) {
         parts.print();
         let is_single = total.expected.is_complete() && total.expected.files() < 2;
         return Err(if is_single {
             Failure::interrupted()
         } else {
-            Failure::interrupted_while(verb, parts.count_done(), &total.files())
+            Failure::interrupted_while(verb, parts.count_done() - earlier_done, &total.files())
         });
     }
     if let Some(failure) = list_failure {
-        parts.list_failed(failure, total.expected.is_complete().then(|| total.expected.files()));
+        parts.list_failed(failure, total.expected.is_complete().then(|| earlier + total.expected.files()));
     }
     Ok(parts)
 }

@@ -25,11 +25,11 @@ pub(crate) async fn send_one(
         return Ok(client.upload_with_details(stdin.source(), &item.to, options).await?);
     };
     let Some(unfinished) = states.of(local, &item.to) else {
-        return Ok(client.upload_with_details(Source::file(local), &item.to, options).await?);
+        return Ok(upload(client, item, local, options).await?);
     };
     let options = UploadOptions { on_interrupt: OnInterrupt::Keep, ..options };
     if let Some(state) = unfinished.load() {
-        match resume(client, &unfinished, &state, local, &options).await? {
+        match resume(client, &unfinished, &state, item, local, &options).await? {
             ResumeResult::Done(details) => return Ok(*details),
             ResumeResult::Restart(why) => {
                 let name = local.display();
@@ -41,10 +41,17 @@ pub(crate) async fn send_one(
         unfinished.delete();
     }
     let kept = unfinished.keep(&options.checkpoint);
-    let result = client.upload_with_details(Source::file(local), &item.to, options.clone()).await;
+    let result = upload(client, item, local, options.clone()).await;
     drop(kept);
     unfinished.save_or_delete(&options, &result);
     Ok(result?)
+}
+
+async fn upload(client: &Client, item: &Item, local: &Path, options: UploadOptions) -> Result<UploadDetails, Error> {
+    match item.only_changes {
+        true => client.upload_changes(Source::file(local), &item.to, options).await,
+        false => client.upload_with_details(Source::file(local), &item.to, options).await,
+    }
 }
 
 enum ResumeResult {
@@ -57,6 +64,7 @@ async fn resume(
     client: &Client,
     unfinished: &ResumeFile,
     state: &ResumeState,
+    item: &Item,
     local: &Path,
     options: &UploadOptions,
 ) -> Result<ResumeResult, Failure> {
@@ -70,7 +78,10 @@ async fn resume(
         return Ok(ResumeResult::Restart("it began with other metadata".to_owned()));
     }
     let kept = unfinished.keep(&options.checkpoint);
-    let result = client.resume_upload_with_details(state, Source::file(local), options.clone()).await;
+    let result = match item.only_changes {
+        true => client.resume_upload_changes(state, Source::file(local), options.clone()).await,
+        false => client.resume_upload_with_details(state, Source::file(local), options.clone()).await,
+    };
     drop(kept);
     let details = match result {
         Err(error) if error.is_upload_over() => {

@@ -15,7 +15,7 @@ use crate::output::failure::Failure;
 use client::upload::{Source, UploadReceipt};
 
 /// The options for stdin that `upload` and `update` share.
-#[derive(Clone, Copy, Debug, clap::Args)]
+#[derive(Clone, Copy, Debug, Default, clap::Args)]
 pub(crate) struct StdinOptions {
     /// With stdin: store nothing unless exactly this many bytes arrive
     #[arg(long, value_name = "N")]

@@ -23,7 +23,7 @@ use crate::transfer::parallel::{Expected, Job};
 use crate::transfer::remote::Remote;
 use crate::transfer::resume;
 use crate::transfer::spool::{Reader, Spool, SpoolPlace};
-use crate::transfer::walk::{Found, Kind, RENAME_HINT, Walk, own_name};
+use crate::transfer::walk::{Found, Kind, Links, RENAME_HINT, Walk, own_name};
 use client::{Client, Error};
 
 /// The maximum number of targets that are checked before any transfer.
@@ -34,6 +34,8 @@ pub(crate) struct Item {
     /// The local file; `None` for stdin.
     pub(crate) local: Option<PathBuf>,
     pub(crate) to: RemotePath,
+    /// Whether to send only the chunks that differ from the remote file.
+    pub(crate) only_changes: bool,
 }
 
 impl Item {
@@ -47,8 +49,12 @@ impl Item {
 #[derive(Debug)]
 pub(crate) enum Work {
     File(Item),
+    Link {
+        local: PathBuf,
+        to: RemotePath,
+    },
     /// Creates the directory, with the metadata of the local one.
-    EmptyDirectory {
+    Directory {
         local: PathBuf,
         to: RemotePath,
     },
@@ -151,7 +157,6 @@ impl Root {
         let name = match (&self.local, found.relative.as_str()) {
             (None, _) => "stdin".to_owned(),
             (Some(_), "") => self.source.clone(),
-            (Some(_), shown) if found.kind() == Kind::Unnameable => shown.to_owned(),
             // Uses the same path format as receipts, so that the lists of completed and failed files are consistent.
             (Some((local, _)), relative) => local.join(relative).display().to_string(),
         };
@@ -175,15 +180,23 @@ impl Root {
             }
         };
         Ok(match (found.kind(), local) {
-            (Kind::EmptyDirectory, Some(local)) => Work::EmptyDirectory { local, to },
-            (_, local) => Work::File(Item { local, to }),
+            (Kind::EmptyDirectory | Kind::Directory, Some(local)) => Work::Directory { local, to },
+            (Kind::Link, Some(local)) => Work::Link { local, to },
+            (_, local) => Work::File(Item { local, to, only_changes: false }),
         })
     }
 }
 
 impl UploadPlan {
-    /// Starts to walk the trees below `roots`.
-    pub(crate) fn begin(context: &Context, roots: Vec<Root>, selection: Selection, follow: bool) -> Self {
+    /// Starts to walk the trees below `roots`. With `preserve`, the plan has all directories, for their modes.
+    pub(crate) fn begin(
+        context: &Context,
+        roots: Vec<Root>,
+        selection: Selection,
+        links: Links,
+        preserve: bool,
+    ) -> Self {
+        let reports_all = preserve && !selection.has_includes();
         let (place, roots) = (SpoolPlace::of(context), Arc::<[Root]>::from(roots));
         let (expected, spool) = (Arc::new(Expected::default()), Spool::new(&place));
         let is_several = roots.len() > 1 || roots.iter().any(Root::is_directory);
@@ -204,7 +217,9 @@ impl UploadPlan {
                         if !spool.has_readers() {
                             return Err(Failure::interrupted());
                         }
-                        if own.as_ref().is_some_and(|own| Path::new(&found.relative).starts_with(own)) {
+                        if found.kind() == Kind::Skipped
+                            || own.as_ref().is_some_and(|own| Path::new(&found.relative).starts_with(own))
+                        {
                             return Ok(());
                         }
                         expected.add(found.size.or(root.local.as_ref().map(|_| 0)));
@@ -212,7 +227,7 @@ impl UploadPlan {
                     };
                     match &root.local {
                         Some((local, found)) if found.is_dir() => {
-                            let walk = Walk { root: local, selection: &selection, follow, place: &place };
+                            let walk = Walk { root: local, selection: &selection, links, reports_all, place: &place };
                             left_out.add(walk.run(&mut see)?);
                         }
                         local => see(Found::file(String::new(), local.as_ref().map(|(_, found)| found.len())))?,
@@ -227,7 +242,7 @@ impl UploadPlan {
 }
 
 /// Returns the path of `inner` relative to `tree`, or `None` if `inner` is not below `tree`.
-fn below(tree: &Path, inner: &Path) -> Option<PathBuf> {
+pub(crate) fn below(tree: &Path, inner: &Path) -> Option<PathBuf> {
     let relative = inner.strip_prefix(std::path::absolute(tree).ok()?).ok()?;
     (!relative.as_os_str().is_empty()).then(|| relative.to_owned())
 }

@@ -12,7 +12,7 @@ use std::path::Path;
 use prost::{Enumeration, Message};
 
 use crate::output::failure::Failure;
-use crate::transfer::attributes::LeftOut;
+use crate::transfer::attributes::{self, LeftOut};
 use crate::transfer::glob::Selection;
 use crate::transfer::sorter::Sorter;
 use crate::transfer::spool::{Spool, SpoolPlace};
@@ -37,6 +37,13 @@ pub(crate) struct Found {
     /// Why the entry cannot be uploaded.
     #[prost(string, tag = "5")]
     pub(crate) problem: String,
+    #[prost(int64, optional, tag = "6")]
+    pub(crate) modified_nanos: Option<i64>,
+    /// See [`attributes::mode_of`].
+    #[prost(uint32, tag = "7")]
+    pub(crate) mode: u32,
+    #[prost(uint64, tag = "8")]
+    pub(crate) inode: u64,
 }
 
 /// The kind of an entry that the walk found.
@@ -51,11 +58,44 @@ pub(crate) enum Kind {
     Unnameable = 2,
     /// An entry that the local file system refuses to read.
     Unreadable = 3,
+    /// A symbolic link that the selection includes, with [`Links::Keep`].
+    Link = 4,
+    /// Any directory that is not excluded, with [`Walk::reports_all`].
+    Directory = 5,
+    /// An entry that is excluded or left out, with [`Walk::reports_all`].
+    Skipped = 6,
+}
+
+/// The treatment of symbolic links below the root.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Links {
+    Skip,
+    Follow,
+    Keep,
 }
 
 impl Found {
     pub(crate) fn file(relative: String, size: Option<u64>) -> Self {
         Self { kind: Kind::File.into(), relative, size, ..Self::default() }
+    }
+
+    pub(crate) fn new(kind: Kind, relative: String, found: &Metadata) -> Self {
+        Self {
+            kind: kind.into(),
+            relative,
+            size: (!found.is_dir()).then_some(found.len()),
+            modified_nanos: attributes::modified_nanos(found),
+            mode: attributes::mode_of(found),
+            inode: found.ino(),
+            ..Self::default()
+        }
+    }
+
+    fn stat(kind: Kind, relative: String, path: &Path) -> Self {
+        match if kind == Kind::Link { path.symlink_metadata() } else { path.metadata() } {
+            Ok(found) => Self::new(kind, relative, &found),
+            Err(error) => Self::unreadable(&relative, path, &error),
+        }
     }
 
     fn unreadable(relative: &str, path: &Path, why: &dyn std::fmt::Display) -> Self {
@@ -70,7 +110,7 @@ impl Found {
     /// Why the entry cannot be uploaded; `None` if it can.
     pub(crate) fn failure(&self) -> Option<Failure> {
         let (code, hint) = match self.kind() {
-            Kind::File | Kind::EmptyDirectory => return None,
+            Kind::File | Kind::EmptyDirectory | Kind::Link | Kind::Directory | Kind::Skipped => return None,
             Kind::Unnameable => (ErrorCode::Path, RENAME_HINT),
             Kind::Unreadable => (ErrorCode::LocalFile, "check the permissions and links that the errors name"),
         };
@@ -111,8 +151,9 @@ impl From<std::fs::FileType> for Type {
 pub(crate) struct Walk<'a> {
     pub(crate) root: &'a Path,
     pub(crate) selection: &'a Selection,
-    /// Whether to follow symbolic links.
-    pub(crate) follow: bool,
+    pub(crate) links: Links,
+    /// Whether to report every directory instead of only the empty ones, and also the skipped entries.
+    pub(crate) reports_all: bool,
     /// The place for temporary files of lists that do not fit in memory.
     pub(crate) place: &'a SpoolPlace,
 }
@@ -172,11 +213,13 @@ impl Walk<'_> {
         if let Some(error) = refused {
             open.is_empty = false;
             (open.see)(Found::unreadable(open.directory, &path, &error))?;
+        } else if self.reports_all {
+            (open.see)(Found::stat(Kind::Directory, open.directory.to_owned(), &path))?;
         }
         for name in names.sorted()? {
             self.visit(&path, &name?, &mut open)?;
         }
-        if open.is_empty && !self.selection.has_includes() {
+        if open.is_empty && !self.reports_all && !self.selection.has_includes() {
             (open.see)(Found {
                 kind: Kind::EmptyDirectory.into(),
                 relative: open.directory.to_owned(),
@@ -193,22 +236,13 @@ impl Walk<'_> {
         open: &mut OpenDirectory<'_, F>,
     ) -> Result<(), Failure> {
         let path = above.join(std::ffi::OsStr::from_bytes(&name.bytes));
-        let Ok(text) = std::str::from_utf8(&name.bytes) else {
-            let shown = path.display().to_string();
-            open.is_empty = false;
-            return (open.see)(Found {
-                kind: Kind::Unnameable.into(),
-                problem: format!("the name {shown:?} is not UTF-8, which remote names must be"),
-                relative: shown,
-                ..Found::default()
-            });
-        };
+        let text = String::from_utf8_lossy(&name.bytes);
         let relative = match open.directory {
-            "" => text.to_owned(),
+            "" => text.into_owned(),
             directory => format!("{directory}/{text}"),
         };
         let kind = match name.kind() {
-            Type::Link if self.follow => match self.follow_link(open.directory, &path) {
+            Type::Link if self.links == Links::Follow => match self.follow_link(open.directory, &path) {
                 Ok(found) => found.file_type().into(),
                 Err(error) => {
                     open.is_empty = false;
@@ -217,28 +251,34 @@ impl Walk<'_> {
             },
             kind => kind,
         };
-        match kind {
-            Type::Directory if self.selection.excludes_directory(&relative) => Ok(()),
-            Type::Directory => {
-                open.is_empty = false;
-                open.pending.push(&relative)
-            }
-            Type::File if self.selection.takes(&relative) => {
-                open.is_empty = false;
-                // If the file has been removed, the error is reported later, when the file is read.
-                let size = std::fs::metadata(&path).map_or(0, |found| found.len());
-                (open.see)(Found::file(relative, Some(size)))
-            }
-            Type::File => Ok(()),
-            Type::Link => {
+        let is_selected = match kind {
+            Type::Directory => !self.selection.excludes_directory(&relative),
+            Type::Link if self.links != Links::Keep => {
                 open.left_out.symbolic_links += 1;
-                Ok(())
+                false
             }
+            Type::File | Type::Link => self.selection.takes(&relative),
             Type::Special => {
                 open.left_out.special_files += 1;
-                Ok(())
+                false
             }
+        };
+        if !is_selected {
+            let skipped = Found { kind: Kind::Skipped.into(), relative, ..Found::default() };
+            return if self.reports_all { (open.see)(skipped) } else { Ok(()) };
         }
+        open.is_empty = false;
+        (open.see)(match kind {
+            _ if std::str::from_utf8(&name.bytes).is_err() => Found {
+                kind: Kind::Unnameable.into(),
+                problem: format!("the name {:?} is not UTF-8, which remote names must be", path.to_string_lossy()),
+                relative,
+                ..Found::default()
+            },
+            Type::Directory => return open.pending.push(&relative),
+            Type::Link => Found::stat(Kind::Link, relative, &path),
+            Type::File | Type::Special => Found::stat(Kind::File, relative, &path),
+        })
     }
 
     /// Returns the metadata of the target of the link at `path` in `directory`. Fails if the target is a directory that
@@ -280,7 +320,8 @@ mod tests {
     /// The entries that a walk finds, with their kinds, and what it skips.
     fn walk(root: &Path, selection: &Selection, follow: bool) -> (Vec<(Kind, String)>, LeftOut) {
         let spools = tempfile::tempdir().unwrap();
-        let walk = Walk { root, selection, follow, place: &place_in(spools.path()) };
+        let links = if follow { Links::Follow } else { Links::Skip };
+        let walk = Walk { root, selection, links, reports_all: false, place: &place_in(spools.path()) };
         let mut all = Vec::new();
         let left_out = walk.run(&mut |found| {
             all.push((found.kind(), found.relative));

@@ -51,7 +51,7 @@ pub(crate) use placement::placement;
 pub use placement::{PlacedChunk, PlacedCopy, Placement};
 pub(crate) use range::Extent;
 pub use range::{ByteRange, ParseRangeError};
-pub use sink::Sink;
+pub use sink::{FileOptions, Sink};
 
 use crate::durable;
 use crate::error::Error;
@@ -120,11 +120,12 @@ async fn deliver(parts: &Parts, first: Job, sink: Sink) -> Result<(Delivered, Op
     let delivered = match sink.0 {
         Target::Writer(output, window) => to_stream(parts, first, output, window).await?,
         Target::Discard => parts.by_chunk(first, None).await?,
-        Target::File(path) => match output_kind::find(path, &parts.known.router.settings.seams.clock).await? {
-            OutputKind::File(path) => return to_file(parts, first, path).await,
+        Target::File(path, file) if !file.follow => return to_file(parts, first, path, file).await,
+        Target::File(path, file) => match output_kind::find(path, &parts.known.router.settings.seams.clock).await? {
+            OutputKind::File(path) => return to_file(parts, first, path, file).await,
             OutputKind::Direct { output, path, disk } => {
                 let delivered = to_stream(parts, first, output, None).await?;
-                if let Some(disk) = disk {
+                if let Some(disk) = disk.filter(|_| file.fsync) {
                     let sync = move || durable::sync(&disk, &path).map_err(|error| Error::local("write", &path, error));
                     blocking(sync).await?;
                 }
@@ -143,8 +144,13 @@ async fn to_stream(parts: &Parts, first: Job, output: Output, window: Option<Byt
     parts.in_order(first, output, window).await
 }
 
-async fn to_file(parts: &Parts, first: Job, path: PathBuf) -> Result<(Delivered, Option<PathBuf>), Error> {
-    let guard = open_part(parts, path).await?;
+async fn to_file(
+    parts: &Parts,
+    first: Job,
+    path: PathBuf,
+    file: FileOptions,
+) -> Result<(Delivered, Option<PathBuf>), Error> {
+    let guard = open_part(parts, path, file).await?;
     match parts.by_chunk(first, Some(guard.part())).await {
         Ok(delivered) if delivered.missing.is_empty() => {
             blocking(move || guard.finish()).await?;
@@ -158,7 +164,11 @@ async fn to_file(parts: &Parts, first: Job, path: PathBuf) -> Result<(Delivered,
     }
 }
 
-async fn open_part(Parts { known, extent, options, .. }: &Parts, target: PathBuf) -> Result<PartGuard, Error> {
+async fn open_part(
+    Parts { known, extent, options, .. }: &Parts,
+    target: PathBuf,
+    file: FileOptions,
+) -> Result<PartGuard, Error> {
     let (keep, restart, length) = (options.resume && options.range.is_none(), !options.resume, extent.length());
     let seams = &known.router.settings.seams;
     let tag = if keep { RESUMABLE.to_owned() } else { format!("{:08x}", u32::from_be_bytes(seams.random.bytes())) };
@@ -167,7 +177,7 @@ async fn open_part(Parts { known, extent, options, .. }: &Parts, target: PathBuf
         if restart {
             Part::discard(&target, RESUMABLE);
         }
-        Part::open(&target, &tag, keep, length, &clock)
+        Part::open(&target, &tag, keep, length, file, &clock)
     })
     .await
 }

@@ -3,7 +3,7 @@
 //! Invariant: the target is either the old file or the complete new one, even after a power cut. An incomplete part
 //! file never has the target's name. A file lock ensures that only one process uses a part file at a time. After a
 //! failure, the part file is kept only if a later download can resume it. It is deleted if the local disk is full, the
-//! version is gone, or the part file is empty.
+//! version is gone, or the part file is empty. Without [`FileOptions::fsync`], the invariant excludes power cuts.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::{File, Metadata, OpenOptions};
@@ -22,6 +22,7 @@ use rustix::fs::{Advice, FallocateFlags, OFlags};
 
 use super::direct::DirectWriter;
 use super::manifest::Chunk;
+use super::sink::FileOptions;
 use super::sparse;
 use crate::buffer::{Buffers, FRAME_BYTES};
 use crate::durable;
@@ -43,6 +44,7 @@ pub(super) struct Part {
     file: File,
     path: PathBuf,
     target: PathBuf,
+    options: FileOptions,
     /// Whether it holds data that a later download may reuse.
     holds_something: AtomicBool,
     /// Whether an earlier download started this part file.
@@ -148,13 +150,21 @@ fn open_direct(file: &File, path: &Path) -> Option<File> {
 impl Part {
     /// Opens or creates the part file of `target` with `tag`, and sets its length to `length`. With `resume`, existing
     /// data is kept for reuse, and the file may be kept after a failure. Otherwise the file starts as zeros.
-    pub(super) fn open(target: &Path, tag: &str, resume: bool, length: u64, clock: &Clock) -> Result<PartGuard, Error> {
+    pub(super) fn open(
+        target: &Path,
+        tag: &str,
+        resume: bool,
+        length: u64,
+        options: FileOptions,
+        clock: &Clock,
+    ) -> Result<PartGuard, Error> {
         let path = path_of(target, tag)?;
         let file = OpenOptions::new()
             .read(true)
             .write(true)
             .create(true)
             .truncate(false)
+            .mode(options.mode & 0o777 | 0o600)
             .custom_flags(OFlags::NOFOLLOW.bits().cast_signed())
             .open(&path)
             .map_err(|error| Error::local("create", &path, error))?;
@@ -167,13 +177,14 @@ impl Part {
         // Adds owner permissions, so that a later download can write to the part file even if the target is read-only.
         take_permissions(&file, target, 0o600);
         let held = file.metadata().is_ok_and(|metadata| metadata.blocks() > 0);
-        let direct = if length >= DIRECT_FILE_BYTES_MIN { open_direct(&file, &path) } else { None };
+        let direct = if options.fsync && length >= DIRECT_FILE_BYTES_MIN { open_direct(&file, &path) } else { None };
         let part = Self {
             is_resumed: resume && file.metadata().is_ok_and(|metadata| metadata.len() > 0),
             preallocates: direct.is_some() && has_room(&file, length),
             file,
             path,
             target: target.to_owned(),
+            options,
             holds_something: AtomicBool::new(held),
             direct: direct.map(|file| DirectWriter::new(file, clock.clone())),
         };
@@ -231,7 +242,9 @@ impl Part {
 
     fn write_cached(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         self.file.write_all_at(bytes, offset)?;
-        if let Some((start, whole)) = ended_by(offset, bytes.len() as u64) {
+        if self.options.fsync
+            && let Some((start, whole)) = ended_by(offset, bytes.len() as u64)
+        {
             // Linux starts writing the range's dirty pages without waiting, and drops only clean pages. Without this
             // call the disk would be idle until the final flush.
             let _ = rustix::fs::fadvise(&self.file, start, Some(whole), Advice::DontNeed);
@@ -281,14 +294,16 @@ impl Part {
 
     /// Flushes the part and renames it to `target`.
     fn take_name(&self, target: &Path) -> Result<(), Error> {
-        durable::sync(&self.file, &self.path).map_err(|error| Error::local("write", &self.path, error))?;
+        if self.options.fsync {
+            durable::sync(&self.file, &self.path).map_err(|error| Error::local("write", &self.path, error))?;
+        }
         if self.direct.is_some() {
             // Some file systems keep read-ahead pages that a later direct write made stale.
             let _ = rustix::fs::fadvise(&self.file, 0, None, Advice::DontNeed);
         }
         // The target may have been replaced during the download.
         let free = match std::fs::symlink_metadata(target) {
-            Ok(found) => found.is_file(),
+            Ok(found) => found.is_file() || (found.is_symlink() && !self.options.follow),
             Err(error) => error.kind() == io::ErrorKind::NotFound,
         };
         if !free {
@@ -297,7 +312,8 @@ impl Part {
             return Err(Error::local("replace", target, error));
         }
         take_permissions(&self.file, target, 0);
-        durable::rename(&self.path, target).map_err(|error| Error::local("rename", &self.path, error))
+        durable::rename_with(&self.path, target, self.options.fsync)
+            .map_err(|error| Error::local("rename", &self.path, error))
     }
 }
 
@@ -358,7 +374,7 @@ mod tests {
     use super::*;
 
     fn open(target: &Path, resume: bool, length: u64) -> PartGuard {
-        Part::open(target, "01234567", resume, length, &Clock::real()).unwrap()
+        Part::open(target, "01234567", resume, length, FileOptions::default(), &Clock::real()).unwrap()
     }
 
     #[test]

@@ -35,6 +35,8 @@ fn every_command_prints_json_as_documented() {
     for (section, arguments) in rows::SUCCESSES {
         contract.succeeds(section, arguments);
     }
+    let differences = contract.run(&["check", "--preserve", "TREE", "/admin/t"]).out;
+    contract.page.check("check", &values(&differences)[0]);
     contract.change_disks();
     contract.watch();
     contract.examine();
@@ -164,9 +166,10 @@ impl Contract {
         }
         let printed = values(&ran.out);
         assert!(!printed.is_empty(), "{arguments:?} printed nothing");
+        let summary = if matches!(section, "sync" | "check") { &format!("{section} summary") } else { "summary" };
         for value in &printed {
             let is_summary = value.get("summary").is_some();
-            self.page.check(if is_summary { "summary" } else { section }, value);
+            self.page.check(if is_summary { summary } else { section }, value);
         }
     }
 

@@ -1,0 +1,224 @@
+//! `dbfs sync`: makes a remote tree a mirror of a local one, or the reverse.
+//!
+//! Invariant: both trees are compared completely before the first change. After a failure, no phase that deletes
+//! begins.
+
+use common::units::ByteCount;
+use serde::Serialize;
+use serde_json::json;
+
+use crate::commands::download::{BadCopies, finish_downloads};
+use crate::context::Context;
+use crate::output::console::Console;
+use crate::output::failure::Failure;
+use crate::output::human;
+use crate::output::json::With;
+use crate::transfer::attributes::LeftOut;
+use crate::transfer::batch::BatchResult;
+use crate::transfer::local_target::{Follow, LocalTarget, TargetOptions};
+use crate::transfer::parallel::{self, JOBS_DEFAULT, PARALLEL_MAX};
+use crate::transfer::remote::Remote;
+use crate::transfer::resume::ResumeStates;
+use crate::transfer::spool::SpoolPlace;
+use crate::transfer::sync::apply::{Applied, Executor};
+use crate::transfer::sync::compare;
+use crate::transfer::sync::plan::{self, Action, Phase, Step, Steps};
+use crate::transfer::sync::roots::{Direction, Roots};
+use crate::transfer::sync::scan::ScanOptions;
+
+/// Mirrors a directory up or down, and skips unchanged files.
+#[derive(Clone, Debug, clap::Args)]
+#[command(group = clap::ArgGroup::new("direction").required(true))]
+#[command(after_help = "\
+Examples:
+  dbfs sync photos /me/photos --up               upload new and changed files
+  dbfs sync /me/photos photos --down --delete    also delete local files that /me/photos lacks
+  dbfs sync photos /me/ --up -n                  print the changes to /me/photos
+
+If DST ends in / or is . or .., the source keeps its name in it. Otherwise DST is the mirror itself.
+
+A file is unchanged if its size and modification time are equal on both sides. Otherwise the source replaces the \
+destination, even if the destination is newer.
+
+--delete does not ask for confirmation. It refuses a source without files, never deletes excluded or skipped entries, \
+and does not start deleting after an error.")]
+pub struct Args {
+    /// The directory or file to read
+    #[arg(value_name = "SRC")]
+    source: String,
+    /// The mirror
+    #[arg(value_name = "DST")]
+    destination: String,
+    /// SRC is local and DST is remote
+    #[arg(long, group = "direction")]
+    up: bool,
+    /// SRC is remote and DST is local
+    #[arg(long, group = "direction")]
+    down: bool,
+    /// Delete the entries of DST that SRC lacks
+    #[arg(long)]
+    delete: bool,
+    /// Compare files by content instead of modification time
+    #[arg(long)]
+    checksum: bool,
+    #[command(flatten)]
+    scan: ScanOptions,
+    /// The number of files to transfer in parallel
+    #[arg(short, long, value_name = "N", default_value_t = JOBS_DEFAULT,
+          value_parser = clap::value_parser!(u64).range(1..=PARALLEL_MAX))]
+    jobs: u64,
+    /// Restart an interrupted transfer from the beginning instead of resuming it
+    #[arg(long)]
+    no_resume: bool,
+    /// With --down: do not wait for the disk; a power failure can then leave incomplete files
+    #[arg(long, conflicts_with = "up")]
+    no_fsync: bool,
+    /// Print the changes without making them
+    #[arg(short = 'n', long)]
+    dry_run: bool,
+}
+
+#[derive(Debug, Default, Serialize)]
+struct Summary {
+    files: u64,
+    bytes: u64,
+    transferred_bytes: u64,
+    unchanged: u64,
+    deleted: u64,
+    directories: u64,
+    modes: u64,
+    left_out: LeftOut,
+    dry_run: bool,
+}
+
+pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
+    let direction = if args.down { Direction::Down } else { Direction::Up };
+    let (local, remote) = direction.order(&args.source, &args.destination);
+    let hint = "write `dbfs sync LOCAL REMOTE --up` or `dbfs sync REMOTE LOCAL --down`";
+    let remote = remote.parse::<Remote>().map_err(|failure| failure.hint(hint))?;
+    let connection = context.connection(remote.profile.as_deref()).await?;
+    let (client, place) = (&connection.client, SpoolPlace::of(context));
+    let comparing = Box::pin(async {
+        let roots = Roots::find(client, direction, local, &remote).await?;
+        Ok((compare::run(context, client, &roots, &args.scan, args.checksum).await?, roots))
+    });
+    let (comparison, roots) = context.shutdown.guard(comparing).await.unwrap_or_else(|| Err(Failure::interrupted()))?;
+    let phases = plan::make(&roots, &comparison, args.delete, &place)?;
+    let (preserve, resume) = (args.scan.preserve, !args.no_resume);
+    let options = TargetOptions { follow: Follow::Never, preserve, fsync: !args.no_fsync };
+    let target = LocalTarget::new(roots.local.clone(), options, &place);
+    let states = ResumeStates::new(context, &connection, resume);
+    let executor = Executor { context, client, roots: &roots, states, target, preserve, resume };
+    let mut summary = Summary {
+        unchanged: comparison.unchanged,
+        left_out: comparison.left_out,
+        dry_run: args.dry_run,
+        ..Summary::default()
+    };
+    let parts = Box::pin(run_phases(&executor, &phases, &args, &mut summary)).await;
+    finish_downloads(context, client).await;
+    let parts = parts?;
+    if args.delete && parts.has_failures() {
+        context.console.warn("--delete was not completed because of errors");
+    }
+    print_left_out(&context.console, summary.left_out);
+    context.console.item(&With { extra: json!({ "summary": true }), object: &summary }, || summary.text(direction))?;
+    parts.end(None)
+}
+
+async fn run_phases(
+    executor: &Executor<'_>,
+    phases: &[Steps],
+    args: &Args,
+    summary: &mut Summary,
+) -> Result<BatchResult, Failure> {
+    let Executor { context, client, roots, .. } = *executor;
+    let mut parts = BatchResult::new(context, if args.dry_run { "planned" } else { "synced" });
+    let mut bad_copies = BadCopies::new(&context.console, true);
+    let apply = |step: Step, progress| async move {
+        match step.difference.failure() {
+            Some(failure) => Err(failure),
+            None if args.dry_run => Ok((Applied::default(), step)),
+            None => Ok((Box::pin(executor.apply(&step, progress)).await?, step)),
+        }
+    };
+    for steps in phases {
+        if steps.phase.deletes() && parts.has_failures() {
+            continue;
+        }
+        let print = |(applied, step): (Applied, Step)| {
+            if let Some(report) = &applied.download {
+                bad_copies.print(&report.entry.path, report);
+            }
+            summary.add(&step, &applied);
+            print_step(&context.console, roots, &step, &applied, args.dry_run)
+        };
+        let verb = if steps.phase.deletes() { "deleting" } else { "syncing" };
+        let at_once =
+            if steps.phase.is_sequential() || args.dry_run { 1 } else { args.jobs.min(client.files_at_once() as u64) };
+        let jobs = (steps.expected.clone(), futures::stream::iter(steps.jobs(roots)));
+        parts = parallel::run_phase(context, verb, parts, jobs, at_once, apply, print).await?;
+        executor.target.restore_read_only()?;
+        if parts.is_stopped() || (steps.phase == Phase::Root && parts.has_failures()) {
+            break;
+        }
+    }
+    bad_copies.print_unreachable();
+    Ok(parts)
+}
+
+/// Returns the path in the destination.
+fn print_step(
+    console: &Console,
+    roots: &Roots,
+    step: &Step,
+    applied: &Applied,
+    dry_run: bool,
+) -> Result<String, Failure> {
+    let (local, remote) = roots.names(step.difference.relative());
+    let destination = roots.direction.order(&local, &remote).1;
+    if console.is_json() || dry_run || console.verbosity() > 0 {
+        let (action, reason) = (human::word(&step.action), human::word(&step.difference.reason()));
+        let object = json!({
+            "action": action, "reason": reason, "kind": human::word(&step.kind), "local": local, "path": remote,
+            "size": step.size, "transferred_bytes": applied.transferred, "dry_run": dry_run,
+        });
+        console.item(&object, || format!("{action:<8}  {reason:<7}  {}", console.name_out(destination)))?;
+    }
+    Ok(destination.clone())
+}
+
+pub(crate) fn print_left_out(console: &Console, left_out: LeftOut) {
+    if let Some(words) = left_out.words().filter(|_| !console.is_json()) {
+        let advice = if left_out.symbolic_links > 0 { " (--preserve includes links)" } else { "" };
+        console.note(&format!("left out {words}{advice}"));
+    }
+}
+
+impl Summary {
+    const fn add(&mut self, step: &Step, applied: &Applied) {
+        self.bytes += step.size;
+        self.transferred_bytes += applied.transferred;
+        match step.action {
+            Action::Upload | Action::Download => self.files += 1,
+            Action::Mkdir => self.directories += 1,
+            Action::Chmod => self.modes += 1,
+            Action::Delete => self.deleted += 1,
+        }
+    }
+
+    fn text(&self, direction: Direction) -> String {
+        let (files, size) = (human::count(self.files, "file"), ByteCount::new(self.bytes));
+        let transferred = ByteCount::new(self.transferred_bytes);
+        let (copied, moved) = direction.order(("uploaded", "sent"), ("downloaded", "received")).0;
+        let mut phrases = vec![match self.dry_run {
+            true => format!("dry run: {files} {copied} ({size})"),
+            false => format!("{files} {copied} ({size}, {transferred} {moved})"),
+        }];
+        phrases.push(format!("{} unchanged, {} deleted", self.unchanged, self.deleted));
+        let directories = if self.directories == 1 { "directory" } else { "directories" };
+        phrases.extend((self.directories > 0).then(|| format!("{} {directories} created", self.directories)));
+        phrases.extend((self.modes > 0).then(|| format!("{} changed", human::count(self.modes, "mode"))));
+        phrases.join(", ")
+    }
+}

@@ -1,0 +1,224 @@
+//! Makes all changes below the local destination of a download or a sync.
+//!
+//! Invariant: a symbolic link below the destination never leads a change out of it. Every method checks each component
+//! of its path first. The command cannot invalidate that check itself: it calls the methods from one task, it creates
+//! links only if it follows none, and a link cannot replace the directory of a running download. Other processes that
+//! change the destination at the same time are not covered.
+
+use std::collections::BTreeMap;
+use std::ffi::OsStr;
+use std::fs::{DirBuilder, Permissions};
+use std::io;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+
+use common::disk::parent;
+use parking_lot::Mutex;
+use proto::error::ErrorCode;
+
+use crate::output::failure::Failure;
+use crate::transfer::attributes;
+use crate::transfer::destination::Meaning;
+use crate::transfer::spool::{Spool, SpoolPlace};
+use client::download::{FileOptions, Sink};
+use client::durable;
+
+/// The longest chain of links. The kernel has the same limit.
+const LINKS_MAX: usize = 40;
+const OWNER_WRITE: u32 = 0o200;
+const SETGID: u32 = 0o2000;
+
+/// The links below the destination that are followed. The destination itself is always followed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Follow {
+    /// The user has named the only file.
+    Always,
+    /// Links that stay within the copy of their source.
+    WithinTree(Meaning),
+    /// A file or link replaces a link, and a link in place of a directory is an error.
+    Never,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct TargetOptions {
+    pub(crate) follow: Follow,
+    /// Whether stored permission bits apply.
+    pub(crate) preserve: bool,
+    pub(crate) fsync: bool,
+}
+
+/// The methods take paths that begin with the destination.
+#[derive(Debug)]
+pub(crate) struct LocalTarget {
+    base: PathBuf,
+    options: TargetOptions,
+    place: SpoolPlace,
+    /// The read-only directories that are temporarily writable.
+    read_only: Mutex<Spool<Vec<u8>>>,
+}
+
+impl LocalTarget {
+    pub(crate) fn new(base: PathBuf, options: TargetOptions, place: &SpoolPlace) -> Self {
+        Self { base, options, place: place.clone(), read_only: Mutex::new(Spool::new(place)) }
+    }
+
+    /// Creates a directory and its parents. A private `mode` applies at once, so that new content is never exposed.
+    pub(crate) fn create_directory(&self, path: &Path, mode: Option<u32>) -> Result<(), Failure> {
+        self.check_links(path)?;
+        if path.is_dir() {
+            return Ok(());
+        }
+        if parent(path) != path {
+            self.prepare_parent(path)?;
+        }
+        let mode = mode.filter(|_| self.options.preserve).map_or(0o777, |mode| mode | 0o700);
+        let created = DirBuilder::new().recursive(true).mode(mode).create(path);
+        created.map_err(|error| Failure::local("cannot create", path, &error))
+    }
+
+    /// Prepares the download of a regular file with the stored `mode`.
+    pub(crate) fn sink(&self, path: &Path, mode: Option<u32>) -> Result<Sink, Failure> {
+        self.prepare_parent(path)?;
+        let mut file = FileOptions::default();
+        file.fsync = self.options.fsync;
+        file.follow = self.options.follow != Follow::Never || path == self.base;
+        file.mode = mode.filter(|_| self.options.preserve).unwrap_or(file.mode);
+        if file.follow {
+            self.check_links(path)?;
+        }
+        Ok(Sink::file_with(path, file))
+    }
+
+    /// Creates a link, which atomically replaces a file or link.
+    pub(crate) fn create_link(&self, path: &Path, text: &OsStr) -> Result<(), Failure> {
+        self.prepare_parent(path)?;
+        let temporary = path.with_file_name(format!(".dbfs-link-{}", std::process::id()));
+        // A killed process with the same id may have left this name behind.
+        let _ = std::fs::remove_file(&temporary);
+        let created = std::os::unix::fs::symlink(text, &temporary);
+        created.and_then(|()| durable::rename_with(&temporary, path, self.options.fsync)).map_err(|error| {
+            let _ = std::fs::remove_file(&temporary);
+            Failure::local("cannot create", path, &error)
+        })
+    }
+
+    /// Removes a file, a link or an empty directory.
+    pub(crate) fn remove(&self, path: &Path, is_directory: bool) -> Result<(), Failure> {
+        self.check_links(parent(path))?;
+        self.make_writable(parent(path))?;
+        match if is_directory { std::fs::remove_dir(path) } else { std::fs::remove_file(path) } {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(Failure::local("cannot delete", path, &error)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Restores the stored time and mode. Does nothing at or below a link that is not followed.
+    pub(crate) fn restore(&self, path: &Path, metadata: &BTreeMap<String, String>) -> Result<(), Failure> {
+        if self.check_links(path).is_err() {
+            return Ok(());
+        }
+        let restored = attributes::restore(path, metadata);
+        if self.options.preserve
+            && let Some(mode) = attributes::stored_mode(metadata, path.is_dir())
+        {
+            self.set_mode(path, mode)?;
+        }
+        restored
+    }
+
+    /// Sets the mode of a file or directory. A directory keeps its local setgid bit, which selects the group of new
+    /// files.
+    pub(crate) fn set_mode(&self, path: &Path, mode: u32) -> Result<(), Failure> {
+        self.check_links(path)?;
+        let set = path.metadata().and_then(|found| match found {
+            _ if found.is_dir() => chmod(path, mode | (found.mode() & SETGID)),
+            _ if found.is_file() => chmod(path, mode),
+            _ => Ok(()),
+        });
+        set.map_err(|error| Failure::local("cannot set the mode of", path, &error))
+    }
+
+    /// Takes the temporary write permission from read-only directories.
+    pub(crate) fn restore_read_only(&self) -> Result<(), Failure> {
+        let directories = std::mem::replace(&mut *self.read_only.lock(), Spool::new(&self.place));
+        for directory in directories.reader() {
+            let directory = PathBuf::from(OsStr::from_bytes(&directory?));
+            if let Ok(found) = directory.metadata() {
+                self.set_mode(&directory, attributes::mode_of(&found) & !OWNER_WRITE)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn prepare_parent(&self, path: &Path) -> Result<(), Failure> {
+        self.create_directory(parent(path), None)?;
+        self.make_writable(parent(path))
+    }
+
+    /// An earlier run with `--preserve` may have made the directory read-only.
+    fn make_writable(&self, directory: &Path) -> Result<(), Failure> {
+        if self.options.preserve
+            && directory.starts_with(&self.base)
+            && let Ok(found) = directory.metadata()
+            && found.mode() & OWNER_WRITE == 0
+            && chmod(directory, found.mode() | OWNER_WRITE).is_ok()
+        {
+            self.read_only.lock().push(&directory.as_os_str().as_bytes().to_vec())?;
+        }
+        Ok(())
+    }
+
+    /// Fails if `path`, or a parent below the destination, is a link that must not be followed.
+    fn check_links(&self, path: &Path) -> Result<(), Failure> {
+        // Any other path is a parent of the destination.
+        let Ok(relative) = path.strip_prefix(&self.base) else { return Ok(()) };
+        let mut at = self.base.clone();
+        for component in relative {
+            at.push(component);
+            if at.is_symlink() && !self.may_follow(&at, relative) {
+                return Err(not_followed(&at));
+            }
+        }
+        Ok(())
+    }
+
+    fn may_follow(&self, link: &Path, relative: &Path) -> bool {
+        let Follow::WithinTree(meaning) = self.options.follow else { return self.options.follow == Follow::Always };
+        let Ok(mut tree) = self.base.canonicalize() else { return false };
+        tree.extend(relative.iter().next().filter(|_| meaning == Meaning::Into));
+        resolve(link).is_some_and(|resolved| resolved.starts_with(tree))
+    }
+}
+
+impl Drop for LocalTarget {
+    fn drop(&mut self) {
+        // Directories remain only if the command has already failed.
+        let _ = self.restore_read_only();
+    }
+}
+
+pub(crate) fn not_followed(link: &Path) -> Failure {
+    let message = format!("{} is a symbolic link that could lead out of the destination", link.display());
+    Failure::of(ErrorCode::LocalLink, message)
+}
+
+fn chmod(path: &Path, mode: u32) -> io::Result<()> {
+    std::fs::set_permissions(path, Permissions::from_mode(mode))
+}
+
+/// The absolute path that `link` leads to. Only its last component may be missing.
+fn resolve(link: &Path) -> Option<PathBuf> {
+    let mut at = link.to_owned();
+    for _ in 0..LINKS_MAX {
+        let Some(name) = at.file_name() else { return at.canonicalize().ok() };
+        at = parent(&at).canonicalize().ok()?.join(name);
+        match at.read_link() {
+            Ok(text) => at = parent(&at).join(text),
+            Err(error) => {
+                return matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::InvalidInput).then_some(at);
+            }
+        }
+    }
+    None
+}

@@ -1,0 +1,76 @@
+//! Stores a symbolic link as a small file: its content is the text of the link, and a metadata key marks it. The
+//! servers never interpret it.
+
+use std::ffi::OsStr;
+use std::os::unix::ffi::{OsStrExt, OsStringExt};
+use std::path::Path;
+
+use common::path::RemotePath;
+use proto::error::ErrorCode;
+use tokio::io::AsyncReadExt;
+
+use crate::output::failure::Failure;
+use crate::transfer::local_target::LocalTarget;
+use client::Client;
+use client::download::{DownloadOptions, DownloadReport, Sink};
+use client::names::Entry;
+use client::upload::{Source, UploadDetails, UploadOptions};
+
+const TYPE: &str = "posix.type";
+const SYMLINK: &str = "symlink";
+/// The limit of Linux.
+const TEXT_BYTES_MAX: usize = 4095;
+
+pub(crate) fn is_link(entry: &Entry) -> bool {
+    entry.is_file() && entry.metadata.get(TYPE).is_some_and(|value| value == SYMLINK)
+}
+
+/// The error for a stored link as the only source. The destination itself never becomes a link, because the next run of
+/// the command would follow it.
+pub(crate) fn not_a_source(path: &RemotePath) -> Failure {
+    Failure::usage(format!("{path} is a symbolic link"))
+        .at(path.as_str())
+        .hint("`dbfs download --preserve PATH DIRECTORY/` restores the link, and `dbfs cat PATH` prints its text")
+}
+
+pub(crate) async fn upload(
+    client: &Client,
+    local: &Path,
+    to: &RemotePath,
+    mut options: UploadOptions,
+) -> Result<UploadDetails, Failure> {
+    let text = local.read_link().map_err(|error| Failure::local("cannot read", local, &error))?;
+    options.metadata.insert(TYPE.to_owned(), SYMLINK.to_owned());
+    Ok(client.upload_with_details(Source::bytes(text.into_os_string().into_vec()), to, options).await?)
+}
+
+pub(crate) async fn download(
+    client: &Client,
+    from: &RemotePath,
+    target: &LocalTarget,
+    local: &Path,
+    options: DownloadOptions,
+) -> Result<DownloadReport, Failure> {
+    let (writer, reader) = tokio::io::duplex(TEXT_BYTES_MAX);
+    let reading = async move {
+        let mut text = Vec::new();
+        // Reading from a pipe in memory cannot fail. Dropping the reader stops the download of a longer file.
+        let _ = reader.take(TEXT_BYTES_MAX as u64 + 1).read_to_end(&mut text).await;
+        text
+    };
+    let options = DownloadOptions { skip_damaged: false, ..options };
+    let (report, text) = tokio::join!(client.download(from, Sink::writer(writer), options), reading);
+    let invalid = || {
+        let message = format!("{from} is not a valid symbolic link: it needs 1 to {TEXT_BYTES_MAX} bytes without NUL");
+        Failure::of(ErrorCode::Metadata, message).hint(format!("upload the file again without the key {TYPE}"))
+    };
+    if text.len() > TEXT_BYTES_MAX || text.contains(&0) {
+        return Err(invalid());
+    }
+    let report = report?;
+    if text.is_empty() || !is_link(&report.entry) {
+        return Err(invalid());
+    }
+    target.create_link(local, OsStr::from_bytes(&text))?;
+    Ok(report)
+}

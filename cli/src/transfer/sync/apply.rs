@@ -1,0 +1,146 @@
+//! Executes the steps of a sync.
+//!
+//! Invariant: a file is deleted only if it has not changed since the scan.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use common::ids::VersionId;
+use common::path::RemotePath;
+use proto::error::ErrorCode;
+use proto::metadata::{EXECUTABLE, MODIFIED_NANOS, TRUE};
+
+use super::plan::{Action, Step};
+use super::roots::{Direction, Roots};
+use super::scan;
+use crate::context::Context;
+use crate::output::failure::{Exit, Failure};
+use crate::transfer::local_target::LocalTarget;
+use crate::transfer::resume::ResumeStates;
+use crate::transfer::send::send_one;
+use crate::transfer::stdin::StdinOptions;
+use crate::transfer::upload_plan::Item;
+use crate::transfer::walk::{Found, Kind};
+use crate::transfer::{attributes, symlink};
+use client::download::{DownloadOptions, DownloadReport};
+use client::names::DeleteOptions;
+use client::upload::UploadOptions;
+use client::{Client, Progress};
+
+/// The result of a step.
+#[derive(Debug, Default)]
+pub(crate) struct Applied {
+    /// The bytes that were sent or received.
+    pub(crate) transferred: u64,
+    pub(crate) download: Option<DownloadReport>,
+}
+
+pub(crate) struct Executor<'a> {
+    pub(crate) context: &'a Context,
+    pub(crate) client: &'a Client,
+    pub(crate) roots: &'a Roots,
+    pub(crate) states: ResumeStates,
+    pub(crate) target: LocalTarget,
+    pub(crate) preserve: bool,
+    pub(crate) resume: bool,
+}
+
+impl Executor<'_> {
+    pub(crate) async fn apply(&self, step: &Step, progress: Progress) -> Result<Applied, Failure> {
+        let local = self.roots.local_path(step.difference.relative());
+        let remote = self.roots.remote_path(step.difference.relative());
+        match (step.action, self.roots.direction) {
+            (Action::Upload, _) => return Box::pin(self.upload(step, &local, remote?, progress)).await,
+            (Action::Download, _) => return Box::pin(self.download(step, &remote?, &local, progress)).await,
+            (Action::Mkdir | Action::Chmod, Direction::Up) => self.write_remote_directory(step, &remote?).await?,
+            (Action::Mkdir | Action::Chmod, Direction::Down) => self.write_local_entry(step, &local)?,
+            (Action::Delete, Direction::Up) => self.delete_remote(step, &remote?).await?,
+            (Action::Delete, Direction::Down) => self.delete_local(step, &local)?,
+        }
+        Ok(Applied::default())
+    }
+
+    async fn upload(&self, step: &Step, local: &Path, to: RemotePath, progress: Progress) -> Result<Applied, Failure> {
+        let mut options = UploadOptions { progress, shutdown: self.context.shutdown.clone(), ..Default::default() };
+        let details = if step.kind == Kind::Link {
+            symlink::upload(self.client, local, &to, options).await?
+        } else {
+            let only_changes = step.difference.remote.as_ref().is_some_and(|stored| stored.kind() == Kind::File);
+            options.metadata = attributes::read(local, self.preserve);
+            let item = Item { local: Some(local.to_owned()), to, only_changes };
+            Box::pin(send_one(self.client, &self.states, &item, StdinOptions::default(), options)).await?
+        };
+        Ok(Applied { transferred: details.receipt.sent.get(), download: None })
+    }
+
+    async fn download(
+        &self,
+        step: &Step,
+        from: &RemotePath,
+        local: &Path,
+        progress: Progress,
+    ) -> Result<Applied, Failure> {
+        let shutdown = self.context.shutdown.clone();
+        let options = DownloadOptions { resume: self.resume, progress, shutdown, ..DownloadOptions::default() };
+        let report = if step.kind == Kind::Link {
+            symlink::download(self.client, from, &self.target, local, options).await?
+        } else {
+            let mode = step.difference.remote.as_ref().and_then(|stored| stored.mode);
+            self.client.download(from, self.target.sink(local, mode)?, options).await?
+        };
+        // A file without a stored time gets the time of its upload, so that the next run need not read it. It has no
+        // stored executable bit either, so it keeps the local one.
+        let mut metadata = report.entry.metadata.clone();
+        if metadata.insert(MODIFIED_NANOS.to_owned(), scan::modified_nanos(&report.entry).to_string()).is_none()
+            && step.difference.local.as_ref().is_some_and(|old| old.kind() == Kind::File && old.mode & 0o100 != 0)
+        {
+            metadata.insert(EXECUTABLE.to_owned(), TRUE.to_owned());
+        }
+        if let Err(failure) = self.target.restore(local, &metadata) {
+            self.context.console.warn(&failure.message);
+        }
+        Ok(Applied { transferred: report.delivered.get().saturating_sub(report.resumed.get()), download: Some(report) })
+    }
+
+    async fn write_remote_directory(&self, step: &Step, path: &RemotePath) -> Result<(), Failure> {
+        let mut metadata =
+            if step.action == Action::Chmod { self.client.stat(path).await?.metadata } else { BTreeMap::new() };
+        let source = step.difference.local.as_ref().filter(|_| self.preserve);
+        metadata.extend(source.map(|found| attributes::mode_entry(found.mode)));
+        self.client.make_directory(path, metadata).await?;
+        Ok(())
+    }
+
+    fn write_local_entry(&self, step: &Step, path: &Path) -> Result<(), Failure> {
+        let Some(source) = &step.difference.remote else { return Ok(()) };
+        let mut mode = source.mode.filter(|_| self.preserve);
+        if step.action == Action::Mkdir {
+            self.target.create_directory(path, mode)?;
+        } else if let (None, Some(found)) = (mode, &step.difference.local) {
+            mode = Some(attributes::with_executable(found.mode, source.is_executable));
+        }
+        mode.map_or(Ok(()), |mode| self.target.set_mode(path, mode))
+    }
+
+    async fn delete_remote(&self, step: &Step, path: &RemotePath) -> Result<(), Failure> {
+        let if_version = step.difference.remote.as_ref().and_then(|stored| stored.version).map(VersionId::new);
+        match self.client.delete(path, DeleteOptions { if_version, ..DeleteOptions::default() }).await {
+            Err(error) if error.kind() != common::error::Kind::NotFound => Err(error.into()),
+            _ => Ok(()),
+        }
+    }
+
+    fn delete_local(&self, step: &Step, path: &Path) -> Result<(), Failure> {
+        // This also protects a file that was just downloaded, if the file system ignores the case of its name.
+        if step.kind != Kind::Directory
+            && let (Some(scanned), Ok(now)) = (&step.difference.local, path.symlink_metadata())
+            && *scanned != Found::new(step.kind, scanned.relative.clone(), &now)
+        {
+            let message = format!("{} changed during the sync, and was not deleted", path.display());
+            return Err(
+                Failure::new(Exit::Conflict, ErrorCode::LocalFile, message).hint("run the command again to delete it")
+            );
+        }
+        self.target.remove(path, step.kind == Kind::Directory)
+    }
+}

@@ -1,0 +1,228 @@
+//! Turns the differences between two trees into phases of changes.
+//!
+//! Invariants: the plan deletes nothing if the comparison was incomplete or the source has no files. It deletes each
+//! entry by name and never recursively, so an entry that was skipped or created after the scan survives with its
+//! parents.
+
+use std::sync::Arc;
+
+use proto::error::ErrorCode;
+
+use super::compare::{Comparison, Difference, Reason};
+use super::roots::{Direction, Roots, is_below};
+use crate::output::failure::Failure;
+use crate::transfer::name_collisions;
+use crate::transfer::parallel::{Expected, Job};
+use crate::transfer::spool::{Spool, SpoolPlace};
+use crate::transfer::walk::Kind;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Action {
+    Upload,
+    Download,
+    Mkdir,
+    Chmod,
+    Delete,
+}
+
+/// One change of the destination.
+#[derive(Debug)]
+pub(crate) struct Step {
+    pub(crate) action: Action,
+    /// The kind of the entry that is written or deleted.
+    pub(crate) kind: Kind,
+    /// The bytes to transfer.
+    pub(crate) size: u64,
+    pub(crate) difference: Difference,
+}
+
+/// A phase ends before the next one begins.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Phase {
+    /// Creates the destination. If that fails, every other step would fail too.
+    Root,
+    /// Deletes the entries that are in the way of an entry of another type.
+    BlockingFiles,
+    BlockingDirectories,
+    Directories,
+    Files,
+    /// Runs only if no step has failed, so that the destination always has a copy of a renamed file.
+    ExtraFiles,
+    ExtraDirectories,
+}
+
+impl Phase {
+    const ALL: [Self; 7] = [
+        Self::Root,
+        Self::BlockingFiles,
+        Self::BlockingDirectories,
+        Self::Directories,
+        Self::Files,
+        Self::ExtraFiles,
+        Self::ExtraDirectories,
+    ];
+
+    pub(crate) const fn deletes(self) -> bool {
+        !matches!(self, Self::Root | Self::Directories | Self::Files)
+    }
+
+    /// A directory can be deleted only after its subdirectories.
+    pub(crate) const fn is_sequential(self) -> bool {
+        matches!(self, Self::BlockingDirectories | Self::ExtraDirectories)
+    }
+
+    fn step(self, direction: Direction, difference: Difference) -> Step {
+        let (source, destination) = difference.kinds(direction);
+        let kind = if self.deletes() { destination } else { source }.unwrap_or_default();
+        let (action, size) = match (kind, difference.reason(), direction) {
+            _ if self.deletes() => (Action::Delete, None),
+            // The metadata of a remote file changes only with a new version.
+            (Kind::Directory, Reason::Mode, _) | (_, Reason::Mode, Direction::Down) => (Action::Chmod, None),
+            (Kind::Directory, ..) => (Action::Mkdir, None),
+            (.., Direction::Up) => (Action::Upload, difference.local.as_ref().and_then(|found| found.size)),
+            (.., Direction::Down) => (Action::Download, difference.remote.as_ref().map(|stored| stored.size)),
+        };
+        Step { action, kind, size: size.unwrap_or(0), difference }
+    }
+}
+
+/// The steps of one phase.
+#[derive(Debug)]
+pub(crate) struct Steps {
+    pub(crate) phase: Phase,
+    pub(crate) expected: Arc<Expected>,
+    differences: Spool<Difference>,
+}
+
+impl Steps {
+    pub(crate) fn jobs(&self, roots: &Roots) -> impl Iterator<Item = Result<Job<Step>, Failure>> {
+        self.differences.reader().map(move |difference| {
+            let step = self.phase.step(roots.direction, difference?);
+            Ok(Job { name: roots.ordered_names(step.difference.relative()).1, size: Some(step.size), work: step })
+        })
+    }
+}
+
+/// Returns the phases that have steps, in order. With `delete`, entries that the source lacks are deleted.
+pub(crate) fn make(
+    roots: &Roots,
+    comparison: &Comparison,
+    delete: bool,
+    place: &SpoolPlace,
+) -> Result<Vec<Steps>, Failure> {
+    let phases = Phase::ALL.map(|phase| Steps { phase, expected: Arc::default(), differences: Spool::new(place) });
+    let deletes = delete && !comparison.has_failures;
+    let mut planner = Planner { roots, deletes, phases: phases.into(), open: Vec::new(), refused: None };
+    for difference in comparison.differences.reader() {
+        planner.add(difference?)?;
+    }
+    planner.close_directories("")?;
+    let mut phases = planner.phases;
+    phases.retain(|steps| steps.differences.count() > 0);
+    phases.iter().for_each(|steps| steps.expected.complete());
+    if comparison.source_files.count() == 0 && phases.iter().any(|steps| steps.phase.deletes()) {
+        let (source, destination) = roots.ordered_names("");
+        let message = format!("refusing to delete the content of {destination}: {source} has no selected files");
+        return Err(Failure::of(ErrorCode::EmptySource, message).at(&source));
+    }
+    if roots.direction == Direction::Down && phases.iter().any(|steps| steps.phase == Phase::Files) {
+        name_collisions::check_lengths(&roots.local, comparison.source_files.reader())?;
+        if comparison.source_files.count() > 1 {
+            name_collisions::check(&roots.local, place, comparison.source_files.reader())?;
+        }
+    }
+    Ok(phases)
+}
+
+/// A directory to delete, whose content is still being planned.
+struct OpenDirectory {
+    difference: Difference,
+    is_protected: bool,
+}
+
+struct Planner<'a> {
+    roots: &'a Roots,
+    deletes: bool,
+    phases: Vec<Steps>,
+    /// The outermost directory comes first.
+    open: Vec<OpenDirectory>,
+    /// The last entry with a type conflict. Its content is not planned.
+    refused: Option<String>,
+}
+
+impl Planner<'_> {
+    fn add(&mut self, difference: Difference) -> Result<(), Failure> {
+        self.close_directories(difference.relative())?;
+        if self.refused.as_ref().is_some_and(|refused| is_below(difference.relative(), refused)) {
+            return Ok(());
+        }
+        let (source, destination) = difference.kinds(self.roots.direction);
+        match difference.reason() {
+            Reason::Protected => {
+                self.open.iter_mut().for_each(|open| open.is_protected = true);
+                Ok(())
+            }
+            Reason::Type if destination == Some(Kind::Skipped) => {
+                self.refuse(difference, "it is excluded, a symbolic link or a special file", "move or delete it")
+            }
+            Reason::Type if ![source, destination].contains(&Some(Kind::Directory)) => self.write(difference),
+            Reason::Type if !self.deletes => self.refuse(
+                difference,
+                "only one side has a directory there",
+                "--delete replaces it if all other entries can be compared",
+            ),
+            Reason::Extra if !self.deletes => Ok(()),
+            Reason::Type | Reason::Extra if destination == Some(Kind::Directory) => {
+                self.open.push(OpenDirectory { difference, is_protected: false });
+                Ok(())
+            }
+            Reason::Type | Reason::Extra => self.delete(difference, Phase::BlockingFiles, Phase::ExtraFiles),
+            Reason::Missing | Reason::Size | Reason::Time | Reason::Content | Reason::Mode | Reason::Failed => {
+                self.write(difference)
+            }
+        }
+    }
+
+    /// Plans the open directories that do not contain the path `next`.
+    fn close_directories(&mut self, next: &str) -> Result<(), Failure> {
+        while let Some(open) = self.open.pop_if(|open| !is_below(next, open.difference.relative())) {
+            if !open.is_protected {
+                self.delete(open.difference, Phase::BlockingDirectories, Phase::ExtraDirectories)?;
+            } else if open.difference.reason() == Reason::Type {
+                self.refuse(open.difference, "it contains excluded or skipped entries", "move or delete them")?;
+            }
+        }
+        Ok(())
+    }
+
+    fn delete(&self, difference: Difference, blocking: Phase, extra: Phase) -> Result<(), Failure> {
+        if difference.reason() == Reason::Type {
+            self.push(blocking, difference.clone())?;
+            return self.write(difference);
+        }
+        let is_blocking = self.open.first().is_some_and(|open| open.difference.reason() == Reason::Type);
+        self.push(if is_blocking { blocking } else { extra }, difference)
+    }
+
+    fn write(&self, difference: Difference) -> Result<(), Failure> {
+        let phase = match difference.kinds(self.roots.direction) {
+            (Some(Kind::Directory), None) if difference.relative().is_empty() => Phase::Root,
+            (Some(Kind::Directory), _) => Phase::Directories,
+            _ => Phase::Files,
+        };
+        self.push(phase, difference)
+    }
+
+    fn refuse(&mut self, difference: Difference, why: &str, hint: &str) -> Result<(), Failure> {
+        self.refused = Some(difference.relative().to_owned());
+        let message = format!("{} cannot be replaced: {why}", self.roots.ordered_names(difference.relative()).1);
+        self.write(difference.failed(Failure::of(ErrorCode::Exists, message).hint(hint)))
+    }
+
+    fn push(&self, phase: Phase, difference: Difference) -> Result<(), Failure> {
+        let steps = self.phases.iter().find(|steps| steps.phase == phase).expect("the planner has every phase");
+        steps.differences.push(&difference)?;
+        steps.expected.add(Some(phase.step(self.roots.direction, difference).size));
+        Ok(())
+    }
+}

@@ -1,0 +1,128 @@
+//! The two paths of a sync.
+
+use std::fs::Metadata;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use common::path::RemotePath;
+use proto::error::ErrorCode;
+
+use crate::output::failure::Failure;
+use crate::transfer::destination::{self, Meaning};
+use crate::transfer::remote::Remote;
+use crate::transfer::walk::{RENAME_HINT, own_name};
+use crate::transfer::{local_target, rights, symlink};
+use client::Client;
+use client::access::Rights;
+use client::names::Entry;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Direction {
+    Up,
+    Down,
+}
+
+impl Direction {
+    /// Turns a local and a remote value into source and destination, or the reverse.
+    pub(crate) const fn order<T>(self, first: T, second: T) -> (T, T) {
+        match self {
+            Self::Up => (first, second),
+            Self::Down => (second, first),
+        }
+    }
+}
+
+/// The source exists. The destination is missing, or has the same type.
+#[derive(Clone, Debug)]
+pub(crate) struct Roots {
+    pub(crate) direction: Direction,
+    pub(crate) local: PathBuf,
+    pub(crate) remote: RemotePath,
+    pub(super) local_entry: Option<Metadata>,
+    pub(crate) remote_entry: Option<Entry>,
+}
+
+impl Roots {
+    pub(crate) async fn find(
+        client: &Client,
+        direction: Direction,
+        local: &str,
+        remote: &Remote,
+    ) -> Result<Self, Failure> {
+        if matches!(local, "" | "-") {
+            return Err(Failure::usage("the local path must name a file or directory, and cannot be empty or -"));
+        }
+        if remote.path.is_root() {
+            return Err(Failure::usage("the remote path must be a bucket or lie inside one").at("/"));
+        }
+        let roots = match direction {
+            Direction::Up => Self::find_up(client, Path::new(local), remote).await?,
+            Direction::Down => Self::find_down(client, local, remote).await?,
+        };
+        if roots.local_entry.as_ref().is_some_and(|found| !found.is_file() && !found.is_dir()) {
+            return Err(Failure::usage(format!("{} is neither a file nor a directory", roots.local.display())));
+        }
+        Ok(roots)
+    }
+
+    async fn find_up(client: &Client, local: &Path, to: &Remote) -> Result<Self, Failure> {
+        let found = local.metadata().map_err(|error| Failure::local("cannot read", local, &error))?;
+        let remote = if to.directory { to.path.join(&own_name(local)?)? } else { to.path.clone() };
+        destination::check_remote(client, &remote, !found.is_dir()).await?;
+        let remote_entry = destination::find(client, &remote).await?;
+        if remote_entry.is_none() && rights::is_blind(client, &remote, Rights::WRITE).await? {
+            let message = format!("comparing files with {remote} needs the right list");
+            return Err(Failure::of(ErrorCode::Denied, message).at(remote.as_str()));
+        }
+        Ok(Self { direction: Direction::Up, local: local.to_owned(), remote, local_entry: Some(found), remote_entry })
+    }
+
+    async fn find_down(client: &Client, to: &str, from: &Remote) -> Result<Self, Failure> {
+        let remote = from.path.clone();
+        let entry = client.stat(&remote).await.map_err(|error| Failure::from(error).at(remote.as_str()))?;
+        if symlink::is_link(&entry) {
+            return Err(symlink::not_a_source(&remote));
+        }
+        if from.directory && entry.is_file() {
+            return Err(destination::not_a_directory(remote.as_str()));
+        }
+        let mut local = PathBuf::from(to);
+        if destination::meaning(to, false)? == Meaning::Into {
+            local.extend(remote.name());
+            if local.is_symlink() {
+                return Err(local_target::not_followed(&local));
+            }
+        }
+        destination::check_local(&local, Meaning::As, entry.is_file())?;
+        let local_entry = match local.metadata() {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+            found => Some(found.map_err(|error| Failure::local("cannot read", &local, &error))?),
+        };
+        Ok(Self { direction: Direction::Down, local, remote, local_entry, remote_entry: Some(entry) })
+    }
+
+    pub(crate) fn local_path(&self, relative: &str) -> PathBuf {
+        if relative.is_empty() { self.local.clone() } else { self.local.join(relative) }
+    }
+
+    pub(crate) fn remote_path(&self, relative: &str) -> Result<RemotePath, Failure> {
+        self.names(relative).1.parse::<RemotePath>().map_err(|error| Failure::from(error).hint(RENAME_HINT))
+    }
+
+    /// The local and the remote path, for display.
+    pub(crate) fn names(&self, relative: &str) -> (String, String) {
+        let slash = if relative.is_empty() { "" } else { "/" };
+        (self.local_path(relative).display().to_string(), format!("{}{slash}{relative}", self.remote))
+    }
+
+    /// The path in the source and the path in the destination, for display.
+    pub(crate) fn ordered_names(&self, relative: &str) -> (String, String) {
+        let (local, remote) = self.names(relative);
+        self.direction.order(local, remote)
+    }
+}
+
+/// Whether the relative `path` lies below the relative path `directory`, which is empty for the root.
+pub(super) fn is_below(path: &str, directory: &str) -> bool {
+    directory.is_empty() || path.strip_prefix(directory).is_some_and(|rest| rest.starts_with('/'))
+}

@@ -1,0 +1,196 @@
+//! Lists the local and the remote tree at the same time, and pairs their entries by path.
+//!
+//! Invariants: every directory is directly followed by its content. Skipped entries are listed too, because they
+//! protect their counterparts and parents from deletion. A failed remote listing fails the whole scan.
+
+use std::cmp::Ordering;
+use std::path::Path;
+use std::sync::Arc;
+
+use prost::Message;
+use proto::metadata::{EXECUTABLE, MODIFIED_NANOS};
+
+use super::roots::{Direction, Roots};
+use crate::context::Context;
+use crate::output::failure::Failure;
+use crate::output::progress::ProgressDisplay;
+use crate::transfer::attributes::{self, LeftOut};
+use crate::transfer::glob::Selection;
+use crate::transfer::parallel::Expected;
+use crate::transfer::sorter::{Sorted, Sorter};
+use crate::transfer::spool::SpoolPlace;
+use crate::transfer::walk::{Found, Kind, Links, Walk};
+use crate::transfer::{destination, resume, symlink, upload_plan};
+use client::Client;
+use client::names::{Entry, ListOptions};
+
+/// The options that `sync` and `check` share.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct ScanOptions {
+    /// Include symbolic links and permission bits
+    #[arg(long)]
+    pub(crate) preserve: bool,
+    /// Select only files that match this glob, on both sides (repeatable)
+    #[arg(long, value_name = "GLOB")]
+    pub(crate) include: Vec<String>,
+    /// Ignore files that match this glob, on both sides (repeatable)
+    #[arg(long, value_name = "GLOB")]
+    exclude: Vec<String>,
+}
+
+/// A remote entry.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Stored {
+    #[prost(string, tag = "1")]
+    pub(super) relative: String,
+    #[prost(enumeration = "Kind", tag = "2")]
+    pub(super) kind: i32,
+    #[prost(uint64, tag = "3")]
+    pub(super) size: u64,
+    /// See [`modified_nanos`].
+    #[prost(int64, tag = "4")]
+    pub(super) modified_nanos: i64,
+    /// Whether the upload stored the time and the executable bit.
+    #[prost(bool, tag = "5")]
+    pub(super) has_attributes: bool,
+    #[prost(bool, tag = "6")]
+    pub(super) is_executable: bool,
+    #[prost(uint32, optional, tag = "7")]
+    pub(super) mode: Option<u32>,
+    #[prost(uint64, optional, tag = "8")]
+    pub(super) version: Option<u64>,
+    /// The BLAKE3 digest of the content; `None` for a multipart object.
+    #[prost(bytes = "vec", optional, tag = "9")]
+    pub(super) digest: Option<Vec<u8>>,
+}
+
+impl Stored {
+    fn new(kind: Kind, relative: &str, entry: &Entry) -> Self {
+        Self {
+            relative: relative.to_owned(),
+            kind: kind.into(),
+            size: entry.size().get(),
+            modified_nanos: modified_nanos(entry),
+            has_attributes: entry.metadata.contains_key(MODIFIED_NANOS),
+            is_executable: entry.metadata.contains_key(EXECUTABLE),
+            mode: attributes::stored_mode(&entry.metadata, !entry.is_file()),
+            version: entry.version().map(|version| version.get()),
+            digest: entry.digest().filter(|_| !entry.has_parts()).map(|digest| digest.bytes().to_vec()),
+        }
+    }
+}
+
+/// The stored modification time, or else the time of the upload.
+pub(super) fn modified_nanos(entry: &Entry) -> i64 {
+    let stored = entry.metadata.get(MODIFIED_NANOS).and_then(|text| text.parse().ok());
+    stored.unwrap_or_else(|| i64::try_from(i128::from(entry.modified.as_millis()) * 1_000_000).unwrap_or(i64::MAX))
+}
+
+/// The entries at one path. At least one exists.
+pub(super) type Pair = (Option<Found>, Option<Stored>);
+
+/// Sorts `a/b` before `a.b`. Neither the walk nor the servers use this order.
+fn sort_key(relative: &str) -> impl Iterator<Item = u8> {
+    relative.bytes().map(|byte| if byte == b'/' { 0 } else { byte })
+}
+
+/// Returns all pairs, and the entries of the source that were left out.
+pub(super) async fn run(
+    context: &Context,
+    client: &Client,
+    roots: &Roots,
+    options: &ScanOptions,
+) -> Result<(impl Iterator<Item = Result<Pair, Failure>> + use<>, LeftOut), Failure> {
+    let scan = Arc::new(Scan {
+        context: context.clone(),
+        roots: roots.clone(),
+        selection: Selection::new(&options.include, &options.exclude)?,
+        preserve: options.preserve,
+        found: Expected::default(),
+    });
+    let (shown, walked) = (Arc::clone(&scan), Arc::clone(&scan));
+    let _display = ProgressDisplay::start(&context.console, &context.seams.clock, move || shown.found.reading());
+    let walking = tokio::task::spawn_blocking(move || walked.walk());
+    let (remote, remote_left_out) = scan.list(client).await?;
+    let (local, local_left_out) = walking.await.map_err(client::Error::of_task)??;
+    Ok((pairs(local, remote), roots.direction.order(local_left_out, remote_left_out).0))
+}
+
+fn pairs(local: Sorted<Found>, remote: Sorted<Stored>) -> impl Iterator<Item = Result<Pair, Failure>> {
+    let (mut local, mut remote) = (local.peekable(), remote.peekable());
+    std::iter::from_fn(move || {
+        let order = match (local.peek(), remote.peek()) {
+            (None, None) => return None,
+            (Some(Ok(found)), Some(Ok(stored))) => sort_key(&found.relative).cmp(sort_key(&stored.relative)),
+            _ => Ordering::Equal,
+        };
+        let (found, stored) = (local.next_if(|_| order.is_le()), remote.next_if(|_| order.is_ge()));
+        Some(found.transpose().and_then(|found| Ok((found, stored.transpose()?))))
+    })
+}
+
+struct Scan {
+    context: Context,
+    roots: Roots,
+    selection: Selection,
+    preserve: bool,
+    /// Counts the entries of both sides.
+    found: Expected,
+}
+
+impl Scan {
+    fn walk(&self) -> Result<(Sorted<Found>, LeftOut), Failure> {
+        let (root, place) = (&self.roots.local, &SpoolPlace::of(&self.context));
+        let states = resume::directory(&self.context).and_then(|states| upload_plan::below(root, &states));
+        let (mut sorter, mut left_out) = (Sorter::new(place), LeftOut::default());
+        let mut see = |mut found: Found| {
+            if self.context.shutdown.is_triggered() {
+                return Err(Failure::interrupted());
+            }
+            let is_state = states.as_ref().is_some_and(|states| Path::new(&found.relative).starts_with(states));
+            if is_state || (found.kind() == Kind::Unnameable && self.roots.direction == Direction::Down) {
+                found.set_kind(Kind::Skipped);
+            }
+            self.found.add(None);
+            sorter.push(sort_key(&found.relative).collect::<Vec<u8>>(), &found)
+        };
+        match &self.roots.local_entry {
+            Some(found) if found.is_dir() => {
+                let links = if self.preserve { Links::Keep } else { Links::Skip };
+                left_out = Walk { root, selection: &self.selection, links, reports_all: true, place }.run(&mut see)?;
+            }
+            Some(found) => see(Found::new(Kind::File, String::new(), found))?,
+            None => {}
+        }
+        Ok((sorter.sorted()?, left_out))
+    }
+
+    async fn list(&self, client: &Client) -> Result<(Sorted<Stored>, LeftOut), Failure> {
+        let (mut sorter, mut left_out) = (Sorter::new(&SpoolPlace::of(&self.context)), LeftOut::default());
+        let mut see = |relative: &str, entry: &Entry| {
+            let (kind, is_selected) = match symlink::is_link(entry) {
+                true => (Kind::Link, self.preserve && self.selection.takes(relative)),
+                false if entry.is_file() => (Kind::File, self.selection.takes(relative)),
+                false => (Kind::Directory, !self.selection.excludes_directory(relative)),
+            };
+            left_out.symbolic_links += u64::from(kind == Kind::Link && !self.preserve);
+            let kind = if is_selected || relative.is_empty() { kind } else { Kind::Skipped };
+            self.found.add(None);
+            sorter.push(sort_key(relative).collect::<Vec<u8>>(), &Stored::new(kind, relative, entry))
+        };
+        let (root, entry) = (&self.roots.remote, self.roots.remote_entry.as_ref());
+        entry.map(|entry| see("", entry)).transpose()?;
+        if entry.is_some_and(|entry| !entry.is_file()) {
+            let prefix = format!("{root}/");
+            let mut pages = client.list(root, ListOptions { recursive: true, directories: true, ..Default::default() });
+            while let Some(page) = pages.next_page().await.map_err(|error| Failure::from(error).at(root.as_str()))? {
+                for entry in &page {
+                    // A file has replaced the directory.
+                    let replaced = || destination::not_a_directory(root.as_str());
+                    see(entry.path.as_str().strip_prefix(&prefix).ok_or_else(replaced)?, entry)?;
+                }
+            }
+        }
+        Ok((sorter.sorted()?, left_out))
+    }
+}

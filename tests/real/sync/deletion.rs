@@ -1,0 +1,98 @@
+//! The entries that `sync --delete` must keep (P6).
+
+use std::process::Stdio;
+
+use dbfs_tests::{DiskFault, until};
+
+use super::Scenario;
+use crate::sharing::actor::Running;
+
+/// Creates the equal trees `s`, `d` and `@/t`.
+fn create_trees(case: &Scenario<'_>) {
+    case.shell("mkdir -p s/dir/sub; echo 1 | tee s/file s/dir/sub/x s/extra; cp -a s d");
+    case.ok("sync s @/t --up");
+}
+
+pub(super) fn type_changes_need_delete(case: &Scenario<'_>) {
+    case.ok(&format!("bucket set {} --versioning on", case.bucket));
+    create_trees(case);
+    case.shell("cd s; mv dir swap; mv file dir; mv swap file");
+    for arguments in ["s @/t --up", "@/t d --down"] {
+        assert!(case.exits(6, &format!("sync {arguments}")).err.contains("--delete"));
+        assert_eq!(case.sync(&format!("{arguments} --delete")).len(), 8);
+    }
+    case.shell("diff -r s d");
+}
+
+pub(super) fn empty_source_deletes_nothing(case: &Scenario<'_>) {
+    create_trees(case);
+    case.shell("mkdir -p empty/mount");
+    case.ok("sync empty @/empty --up --delete");
+    for arguments in ["empty @/t --up", "empty/mount @/t --up --yes", "@/empty d --down", "s/dir @/t --up --exclude x"]
+    {
+        assert!(case.exits(6, &format!("sync {arguments} --delete")).err.contains("E_EMPTY_SOURCE"));
+    }
+    case.exits(3, "sync absent @/t --up --delete");
+    case.exits(3, "sync @/absent d --down --delete");
+    assert_eq!(case.ok("check d @/t"), "3 files equal, 0 differences\n");
+}
+
+pub(super) fn unreadable_source_deletes_nothing(case: &Scenario<'_>) {
+    create_trees(case);
+    case.shell("rm s/extra s/file; mkdir s/file; touch s/new; chmod 0 s/dir");
+    case.exits(9, "sync s @/t --up --delete");
+    case.exits(9, "check s @/t");
+    case.shell("chmod 755 s/dir");
+    case.ok("check d @/t --exclude new");
+}
+
+pub(super) fn failed_listing_deletes_nothing(case: &Scenario<'_>) {
+    create_trees(case);
+    let reader = Scenario { actor: case.actor.create_key("--rights read").script, ..case.clone() };
+    reader.exits(4, "sync @/t d --down --delete");
+    case.shell("diff -r s d");
+}
+
+pub(super) fn failed_transfer_deletes_nothing(case: &Scenario<'_>) {
+    create_trees(case);
+    case.shell("mv s/file s/renamed; chmod 0 s/renamed; touch s/new");
+    case.exits(9, "sync s @/t --up --delete");
+    case.ok("stat @/t/file");
+}
+
+pub(super) fn skipped_entries_are_kept(case: &Scenario<'_>) {
+    create_trees(case);
+    case.shell("rm -r s/dir s/extra; ln -s file s/dir");
+    assert!(case.sync("s @/t --up --delete --exclude extra").is_empty());
+    case.shell("rm s/dir");
+    assert!(case.sync("s @/t --up --delete --include file").is_empty());
+    assert_eq!(case.sync("s @/t --up --delete --exclude x"), ["delete extra s/extra"]);
+    case.shell("touch s/dir");
+    case.exits(6, "sync s @/t --up --delete --exclude sub");
+    case.shell("mkdir -p d/a d/b d/c/cache; ln -s ../file d/a/link; mkfifo d/b/pipe; touch d/c/cache/f");
+    assert_eq!(case.sync("@/t d --down --delete --exclude cache"), ["delete extra d/extra"]);
+}
+
+pub(super) fn remote_file_changed_after_the_scan_is_kept(case: &Scenario<'_>) {
+    create_trees(case);
+    case.shell("mkdir s/new; mv s/extra s/new/");
+    case.faults.begin(DiskFault::Hang, &case.directory.join("s/new"));
+    let mut sync = Running(case.command("sync s @/t --up --delete -q").stdout(Stdio::null()).spawn().unwrap());
+    until("the first change", || case.command("stat @/t/new").output().unwrap().status.success());
+    case.ok("upload s/file @/t/extra");
+    case.faults.end();
+    assert_eq!(sync.0.wait().unwrap().code(), Some(9));
+    case.ok("stat @/t/extra");
+}
+
+pub(super) fn local_file_changed_after_the_scan_is_kept(case: &Scenario<'_>) {
+    create_trees(case);
+    case.ok("mv @/t/extra @/t/new/");
+    case.faults.begin(DiskFault::Hang, &case.directory.join("d/new"));
+    let mut sync = Running(case.command("sync @/t d --down --delete -q").stdout(Stdio::null()).spawn().unwrap());
+    until("the first change", || case.directory.join("d/new").exists());
+    case.shell("echo 2 >> d/extra");
+    case.faults.end();
+    assert_eq!(sync.0.wait().unwrap().code(), Some(9));
+    case.shell("test -f d/extra");
+}

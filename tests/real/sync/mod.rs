@@ -1,0 +1,121 @@
+//! `dbfs sync`, `dbfs check`, `--preserve` and `--no-fsync`. The scenarios share one installation.
+
+mod deletion;
+mod mirror;
+mod preserve;
+
+use std::path::PathBuf;
+use std::process::Command;
+
+use dbfs_tests::{DiskFaults, Installation, Ran, Shape};
+use serde_json::Value;
+
+use crate::sharing::actor::Actor;
+
+const SCENARIOS: &[fn(&Scenario<'_>)] = &[
+    mirror::second_run_changes_nothing,
+    mirror::changes_are_found_by_size_time_or_content,
+    mirror::files_without_stored_times_are_compared_by_content,
+    mirror::single_files_and_bad_arguments,
+    mirror::only_no_fsync_skips_the_flush,
+    deletion::type_changes_need_delete,
+    deletion::empty_source_deletes_nothing,
+    deletion::unreadable_source_deletes_nothing,
+    deletion::failed_listing_deletes_nothing,
+    deletion::failed_transfer_deletes_nothing,
+    deletion::skipped_entries_are_kept,
+    deletion::remote_file_changed_after_the_scan_is_kept,
+    deletion::local_file_changed_after_the_scan_is_kept,
+    preserve::links_and_modes_survive_a_round_trip,
+    preserve::setuid_and_invalid_links_are_not_restored,
+    preserve::links_do_not_lead_out_of_the_destination,
+];
+
+#[test]
+fn trees_are_mirrored_safely() {
+    let installation = Installation::start(Shape { supernodes: 1, clusters: 1, nodes: 1 });
+    let admin = Actor::admin(&installation);
+    let faults = DiskFaults::prepare(&installation.scratch().join("faults"));
+    let failed = SCENARIOS.iter().enumerate().filter(|(number, run)| {
+        let bucket = format!("case{number}");
+        admin.ok(&format!("bucket create {bucket}"));
+        let directory = installation.scratch().join(&bucket);
+        std::fs::create_dir(&directory).unwrap();
+        let scenario =
+            Scenario { installation: &installation, actor: admin.clone(), faults: &faults, bucket, directory };
+        std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| run(&scenario))).is_err()
+    });
+    assert_eq!(failed.count(), 0, "scenarios failed");
+}
+
+/// A working directory and a bucket. In commands and their output, `@` stands for the path of the bucket.
+#[derive(Clone)]
+struct Scenario<'a> {
+    installation: &'a Installation,
+    actor: Actor,
+    faults: &'a DiskFaults,
+    bucket: String,
+    directory: PathBuf,
+}
+
+impl Scenario<'_> {
+    #[track_caller]
+    fn shell(&self, script: &str) -> String {
+        Ran::from(Command::new("sh").args(["-ec", script]).current_dir(&self.directory).output().unwrap()).ok().out
+    }
+
+    /// File permissions apply to the command even if the test runs as root.
+    fn command(&self, line: &str) -> Command {
+        let dbfs = self.actor.command(&line.replace('@', &format!("/{}", self.bucket)));
+        let mut command = Command::new("setpriv");
+        if rustix::process::geteuid().is_root() {
+            command.args(["--inh-caps=-all", "--bounding-set=-dac_override,-dac_read_search"]);
+        }
+        for (name, value) in dbfs.get_envs() {
+            match value {
+                Some(value) => command.env(name, value),
+                None => command.env_remove(name),
+            };
+        }
+        command
+            .arg(dbfs.get_program())
+            .args(dbfs.get_args())
+            .current_dir(&self.directory)
+            .envs(self.faults.environment());
+        command
+    }
+
+    #[track_caller]
+    fn exits(&self, code: i32, line: &str) -> Ran {
+        let mut ran = Ran::from(self.command(line).output().unwrap());
+        assert_eq!(ran.code, code, "dbfs {line}\n{}{}", ran.out, ran.err);
+        ran.out = ran.out.replace(&format!("/{}", self.bucket), "@");
+        ran
+    }
+
+    #[track_caller]
+    fn ok(&self, line: &str) -> String {
+        self.exits(0, line).out
+    }
+
+    /// The sorted `fields` of all JSON objects but the summary.
+    #[track_caller]
+    fn rows(&self, code: i32, line: &str, fields: &[&str]) -> Vec<String> {
+        let out = self.exits(code, &format!("{line} --json")).out;
+        let rows = out.lines().map(|row| serde_json::from_str::<Value>(row).unwrap());
+        let text = |row: Value| fields.iter().map(|field| row[field].as_str().unwrap()).collect::<Vec<_>>().join(" ");
+        let mut rows: Vec<String> = rows.filter(|row| row.get("summary").is_none()).map(text).collect();
+        rows.sort();
+        rows
+    }
+
+    /// Runs a sync and returns its steps. Checks that a dry run predicts them, and that a second run has none.
+    #[track_caller]
+    fn sync(&self, arguments: &str) -> Vec<String> {
+        let (line, fields) = (format!("sync {arguments}"), ["action", "reason", "local"]);
+        let planned = self.rows(0, &format!("{line} -n"), &fields);
+        assert_eq!(self.rows(0, &line, &fields), planned);
+        assert_eq!(self.rows(0, &line, &fields), [""; 0]);
+        planned
+    }
+}

@@ -1,0 +1,71 @@
+//! Symbolic links and permission bits (P9).
+
+use super::Scenario;
+
+fn describe(case: &Scenario<'_>, tree: &str) -> String {
+    case.shell(&format!("find {tree} -printf '%P %y %m %l\\n' | sort"))
+}
+
+pub(super) fn links_and_modes_survive_a_round_trip(case: &Scenario<'_>) {
+    case.shell("mkdir -p s/ro s/tmp; cd s; echo 1 | tee f g ro/f; ln -s f link; ln -s ro dir; ln -s absent ro/broken");
+    case.shell("cd s; chmod 600 f; chmod 444 ro/f; chmod 555 ro; chmod 1777 tmp; chmod 750 .");
+    case.ok("upload -r --preserve s @");
+    case.ok("check s @ --preserve");
+    for _ in 0..2 {
+        case.ok("download -r --preserve @ one");
+        assert_eq!(describe(case, "one"), describe(case, "s"));
+    }
+    case.sync("@ two --down --preserve");
+    assert_eq!(describe(case, "two"), describe(case, "s"));
+    assert!(case.exits(0, "download -r @ plain").err.contains("left out 3 symbolic links"));
+    case.shell(
+        "cd s; chmod 755 ro; mv ro/f ro/g; chmod 500 ro; chmod 640 f; ln -sf g link; rm dir; mv g dir; ln -s f g",
+    );
+    let differences = case.rows(1, "check s @ --preserve", &["difference"]);
+    assert_eq!(differences, ["content", "local-only", "mode", "mode", "remote-only", "type", "type"]);
+    case.sync("s @ --up --preserve --delete");
+    case.sync("@ two --down --preserve --delete");
+    assert_eq!(describe(case, "two"), describe(case, "s"));
+    case.shell("chmod -R u+w .");
+}
+
+pub(super) fn setuid_and_invalid_links_are_not_restored(case: &Scenario<'_>) {
+    case.shell("touch empty; seq 5000 > long");
+    case.ok("upload --meta posix.mode=6755 empty @/f");
+    case.ok("download --preserve @/f one");
+    case.ok("sync --preserve @/f two --down");
+    assert_eq!(case.shell("stat -c %a one two"), "755\n755\n");
+    case.ok("upload --meta posix.type=symlink empty long @/");
+    assert_eq!(case.exits(9, "download -r --preserve @ d").err.matches("not a valid symbolic link").count(), 2);
+}
+
+pub(super) fn links_do_not_lead_out_of_the_destination(case: &Scenario<'_>) {
+    case.shell("mkdir -p outside links/t s/dir/sub; echo old > outside/f; echo new | tee s/dir/f s/file s/broken s/ok");
+    case.shell(
+        "chmod -R 700 s; cd links/t; ln -s ../../outside dir; ln -s dir gone; ln -s dir/f file; ln -s dir/new broken",
+    );
+    case.ok("upload -r --preserve links @/");
+    case.ok("upload -r --preserve s @/t");
+    let outside = || case.shell("find outside -printf '%P %m %T@ %C@\\n'; cat outside/f");
+    let before = outside();
+    for (code, line) in [
+        (9, "download -r @/t d/t --exclude file"),
+        (9, "download -r @/t d/ --exclude dir"),
+        (9, "download -r @/t/* d/t/ --exclude f"),
+        (6, "download -r @/t/dir d/t/"),
+        (9, "download -r --preserve @/t d/t"),
+        (0, "download --preserve @/t/file d/t/"),
+        (2, "download --preserve @/links/t/dir d/new"),
+        (2, "download @/links/t/file d/t/"),
+        (9, "sync @/t d/t --down --delete"),
+        (6, "sync @/t/dir d/t/ --down --delete"),
+        (9, "sync @/t d/t --down --preserve"),
+        (0, "sync @/t d/t --down --preserve --delete"),
+    ] {
+        case.shell("rm -rf d");
+        case.ok("download -r --preserve @/links d");
+        case.exits(code, line);
+        assert_eq!(outside(), before, "{line}");
+    }
+    assert_eq!(describe(case, "d/t"), describe(case, "s"));
+}
