@@ -63,7 +63,7 @@ pub struct Args {
     checksum: bool,
     #[command(flatten)]
     scan: ScanOptions,
-    /// The number of files to transfer in parallel
+    /// The number of files to transfer in parallel; at most 8 of 1 to 64 MiB, and 2 larger ones
     #[arg(short, long, value_name = "N", default_value_t = JOBS_DEFAULT,
           value_parser = clap::value_parser!(u64).range(1..=PARALLEL_MAX))]
     jobs: u64,

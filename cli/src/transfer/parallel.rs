@@ -27,8 +27,11 @@ use client::{Client, Progress, chunks_at_once};
 /// A file above this size can use the full bandwidth alone, so only a few large files are transferred in parallel.
 const LARGE_FROM: ByteCount = ByteCount::mib(64);
 const LARGE_AT_ONCE_MAX: usize = 2;
-/// The default of `-j`. It is high enough that small files do not wait for each other's commits.
-pub(crate) const JOBS_DEFAULT: u64 = 16;
+/// A file above this size has several chunks in flight, each with its own connection and buffers.
+const MEDIUM_FROM: ByteCount = ByteCount::mib(1);
+const MEDIUM_AT_ONCE_MAX: usize = 8;
+/// The default of `-j`. It is high enough that small files share requests and commits.
+pub(crate) const JOBS_DEFAULT: u64 = 64;
 /// The highest value of `-j`.
 pub(crate) const PARALLEL_MAX: u64 = 64;
 
@@ -38,7 +41,7 @@ pub(crate) struct TransferOptions {
     /// Transfer directories with all their content
     #[arg(short, long)]
     pub(crate) recursive: bool,
-    /// The number of files to transfer in parallel
+    /// The number of files to transfer in parallel; at most 8 of 1 to 64 MiB, and 2 larger ones
     #[arg(short, long, value_name = "N", default_value_t = JOBS_DEFAULT,
           value_parser = clap::value_parser!(u64).range(1..=PARALLEL_MAX))]
     jobs: u64,
@@ -228,16 +231,17 @@ where
         let total = Arc::clone(&total);
         move || total.reading()
     });
-    let large = Semaphore::new(LARGE_AT_ONCE_MAX);
+    let size_classes = [(LARGE_FROM, LARGE_AT_ONCE_MAX), (MEDIUM_FROM, MEDIUM_AT_ONCE_MAX)]
+        .map(|(from, files)| (from, Semaphore::new(files)));
     let width = usize::try_from(parallel.clamp(1, PARALLEL_MAX)).unwrap_or(1);
     let width = width.min(chunks_at_once(context.options.bwlimit));
     // After an interruption, no more jobs are read from the list.
     let jobs = jobs.take_until(context.shutdown.triggered());
     let runs = jobs.enumerate().map(|(index, job)| {
-        let (total, large, transfer) = (&total, &large, &transfer);
+        let (total, size_classes, transfer) = (&total, &size_classes, &transfer);
         async move {
             let job = job?;
-            let result = run_job(context, total, large, transfer, index, job.work, (&job.name, job.size)).await;
+            let result = run_job(context, total, size_classes, transfer, index, job.work, (&job.name, job.size)).await;
             Ok::<_, Failure>((job.name, result))
         }
     });
@@ -274,7 +278,7 @@ where
 async fn run_job<T, R, F, Fut>(
     context: &Context,
     total: &TotalProgress,
-    large: &Semaphore,
+    size_classes: &[(ByteCount, Semaphore)],
     transfer: &F,
     index: usize,
     work: T,
@@ -284,9 +288,11 @@ where
     F: Fn(T, Progress) -> Fut,
     Fut: Future<Output = Result<R, Failure>>,
 {
-    let is_large = size.is_some_and(|size| size > LARGE_FROM.get());
     // The semaphore is never closed, so `acquire` cannot fail.
-    let _permit = if is_large { large.acquire().await.ok() } else { None };
+    let _permit = match size_classes.iter().find(|(from, _)| size > Some(from.get())) {
+        Some((_, files)) => files.acquire().await.ok(),
+        None => None,
+    };
     if context.shutdown.is_triggered() {
         return Some(Err(Failure::interrupted()));
     }

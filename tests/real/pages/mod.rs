@@ -16,8 +16,15 @@ use page::{Block, Command, blocks};
 use shell::Shell;
 
 /// Pages that share the installation that the README starts with `dbfs up`.
-const FOR_USERS: [&str; 6] =
-    ["README.md", "docs/http.md", "docs/sharing.md", "docs/sync.md", "docs/using.md", "docs/versions.md"];
+const FOR_USERS: [&str; 7] = [
+    "README.md",
+    "docs/http.md",
+    "docs/sharing.md",
+    "docs/sync.md",
+    "docs/updates.md",
+    "docs/using.md",
+    "docs/versions.md",
+];
 
 /// A page that starts and deletes its own installation.
 const QUICK_START: &str = "docs/quick-start.md";
