@@ -262,7 +262,7 @@ impl DownloadRequest<'_> {
             meaning = destination::meaning(to, several)?;
             if self.preserve {
                 plan.follow = Follow::Never;
-            } else if several || resolved.directory.is_some() {
+            } else if several || self.recursive {
                 plan.follow = Follow::WithinTree(meaning);
             }
             self.check_targets(base, meaning, &resolved)?;

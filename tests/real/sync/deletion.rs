@@ -77,7 +77,8 @@ pub(super) fn remote_file_changed_after_the_scan_is_kept(case: &Scenario<'_>) {
     create_trees(case);
     case.shell("mkdir s/new; mv s/extra s/new/");
     case.faults.begin(DiskFault::Hang, &case.directory.join("s/new"));
-    let mut sync = Running(case.command("sync s @/t --up --delete -q").stdout(Stdio::null()).spawn().unwrap());
+    let mut sync =
+        Running(case.command("sync s @/t --up --delete").stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap());
     until("the first change", || case.command("stat @/t/new").output().unwrap().status.success());
     case.ok("upload s/file @/t/extra");
     case.faults.end();
@@ -89,7 +90,9 @@ pub(super) fn local_file_changed_after_the_scan_is_kept(case: &Scenario<'_>) {
     create_trees(case);
     case.ok("mv @/t/extra @/t/new/");
     case.faults.begin(DiskFault::Hang, &case.directory.join("d/new"));
-    let mut sync = Running(case.command("sync @/t d --down --delete -q").stdout(Stdio::null()).spawn().unwrap());
+    let mut sync = Running(
+        case.command("sync @/t d --down --delete").stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap(),
+    );
     until("the first change", || case.directory.join("d/new").exists());
     case.shell("echo 2 >> d/extra");
     case.faults.end();

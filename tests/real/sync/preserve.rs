@@ -53,6 +53,7 @@ pub(super) fn links_do_not_lead_out_of_the_destination(case: &Scenario<'_>) {
         (9, "download -r @/t d/ --exclude dir"),
         (9, "download -r @/t/* d/t/ --exclude f"),
         (6, "download -r @/t/dir d/t/"),
+        (6, "download -r @/t/file d/t/"),
         (9, "download -r --preserve @/t d/t"),
         (0, "download --preserve @/t/file d/t/"),
         (2, "download --preserve @/links/t/dir d/new"),
