@@ -111,7 +111,7 @@ fn everything_is_seen_and_faults_fire_alerts() {
     );
 
     // Four faults: a stopped S3 server, a nearly full disk, a damaged copy, and a killed node.
-    let holders = holders(&installation, "/admin/f").unwrap().concat();
+    let holders = holders(&installation, "/admin/f").unwrap().remove(0);
     let names = ["alpha-1", "alpha-2", "alpha-3"];
     let other = names.into_iter().find(|name| !holders.contains(&(*name).to_owned())).unwrap();
     let is_firing = |name: &str, node: &str| prometheus.firing().contains(&(name.to_owned(), node.to_owned()));

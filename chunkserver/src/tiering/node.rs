@@ -21,7 +21,7 @@ use tier::bucket::Buckets;
 use crate::cache::ReadCache;
 use crate::cache::read_through::CacheAccess;
 use crate::cluster::Cluster;
-use crate::cluster::store::{chunk, version};
+use crate::cluster::store::{chunk, manifest, version};
 use crate::peers::Peers;
 
 /// Limit on cached S3 clients. It exceeds the number of tiers that can exist at once.
@@ -106,7 +106,7 @@ pub(super) fn file_name(number: u64) -> String {
 
 /// Everything needed to read and verify one chunk.
 #[derive(Clone, Copy)]
-pub(super) struct Described {
+pub(crate) struct Described {
     pub(super) chunk: Statement,
     /// The length of every chunk of its file but the last.
     pub(super) chunk_bytes: u64,
@@ -114,10 +114,10 @@ pub(super) struct Described {
 
 impl Described {
     /// `None` if the chunk is doomed or deleted.
-    pub(super) fn find(tables: &Connection, attempt: AttemptId) -> rusqlite::Result<Option<Self>> {
+    pub(crate) fn find(tables: &Connection, attempt: AttemptId) -> rusqlite::Result<Option<Self>> {
         let Some(row) = chunk::find(tables, attempt)?.filter(|row| row.state.may_be_named()) else { return Ok(None) };
         let chunk::ChunkRow { version, index, length, digest, .. } = row;
-        Ok(version::find(tables, version)?.map(|file| Self {
+        Ok(version::find(tables, manifest::newest_holder(tables, &row)?)?.map(|file| Self {
             chunk: Statement { upload: file.number, version, index, attempt, length, digest },
             chunk_bytes: file.chunk_bytes,
         }))

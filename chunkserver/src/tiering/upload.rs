@@ -25,7 +25,7 @@ use crate::cluster::store::tiering::chunks::{self, Task};
 use crate::cluster::store::tiering::objects;
 use crate::peers::reader::{ChunkReader, Located, Sources};
 
-/// Chunks shorter than this are packed together into shared objects.
+/// Chunks of up to this length are packed together into shared objects.
 const PACKED_BYTES_MAX: u64 = 1 << 20;
 const PACK_BYTES_MAX: u64 = 16 << 20;
 /// Limits on one step, so that the worker's other steps are not delayed for long.
@@ -113,7 +113,7 @@ fn select(tables: &Connection, tier: u64, after: AttemptId, rewritten: &BTreeSet
 
 /// Groups chunks into objects.
 fn pack(chunks: Vec<Described>) -> Vec<Vec<Described>> {
-    let (small, large): (Vec<_>, Vec<_>) = chunks.into_iter().partition(|it| it.chunk.length < PACKED_BYTES_MAX);
+    let (small, large): (Vec<_>, Vec<_>) = chunks.into_iter().partition(|it| it.chunk.length <= PACKED_BYTES_MAX);
     let (mut packs, mut bytes) = (Vec::<Vec<Described>>::new(), 0);
     for described in small {
         bytes += described.chunk.length;

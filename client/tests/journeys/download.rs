@@ -137,13 +137,13 @@ async fn copies_that_cannot_be_read_are_reported_to_their_cluster() {
             "damaged" => *fake.nodes[0].get_fault.lock() = Some(GetFault::FlipByte),
             _ => fake.nodes[0].down.store(true, Ordering::SeqCst),
         }
-        let mut bad = 0;
-        while bad == 0 {
+        let bad = dbfs_tests::eventually("a read from the faulty node", async || {
             let memory = Memory::default();
             let report = client.download(&path("/me/f"), memory.sink(), Default::default()).await.unwrap();
             assert!(memory.take() == bytes);
-            bad = report.bad.len();
-        }
+            Some(report.bad.len()).filter(|bad| *bad > 0)
+        })
+        .await;
         client.finish_reports().await;
         let reported = fake.world.state().reported.len();
         assert_eq!(reported, if fault == "down" { 0 } else { bad }, "{fault}");

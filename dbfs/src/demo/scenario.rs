@@ -103,7 +103,6 @@ async fn read_names(demo: &DemoEnvironment, client: &Client, material: &SampleFi
     demo.dbfs(&["list", "-l", "/admin"], Exit::Ok).await?;
     demo.dbfs(&["search", "/admin", "*.bin", "--size", "+1K"], Exit::Ok).await?;
     demo.dbfs(&["stat", FIRST], Exit::Ok).await?;
-    demo.dbfs(&["placement", FIRST], Exit::Ok).await?;
     let placement = client.placement(&path(FIRST)?, None).await?;
     let two = placement.chunks.iter().all(|chunk| {
         let nodes: BTreeSet<NodeId> = chunk.copies.iter().map(|copy| copy.node).collect();

@@ -374,7 +374,10 @@ pub(crate) async fn prepare(installation: &Installation, name: &'static str) -> 
     let source = installation.scratch().join("large");
     write_generated(&source, FILE_BYTES, 2);
     let large = format!("/{name}/large");
-    installation.run(["upload", source.to_str().unwrap(), &large]).ok();
+    // From stdin, the file becomes one chunk, which is too large for the buffers of a reader's socket.
+    let mut upload = installation.command();
+    upload.args(["upload", "-", &large]).stdin(std::fs::File::open(&source).unwrap());
+    assert!(upload.output().unwrap().status.success());
     let large = names::ResolveRequest { path: large, ..names::ResolveRequest::default() };
     let resolved = names.resolve(user.request(large)).await.unwrap().into_inner();
     // Only the leader plans chunks, but any member can return the manifest.

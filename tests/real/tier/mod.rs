@@ -18,7 +18,7 @@ use crate::settings::{Overrides, SMALL_SEGMENTS};
 use objects::Objects;
 use proxy::Proxy;
 
-const CHUNK: u64 = 1 << 20;
+const CHUNK: u64 = 2 << 20;
 /// Two chunks that get an object each, and a short one that is packed.
 const LENGTH: u64 = 2 * CHUNK + 70_001;
 
@@ -27,7 +27,8 @@ const THREE_NODES: Shape = Shape { nodes: 3, ..ONE_NODE };
 
 /// The cache is off, so that every read of a moved chunk goes to S3.
 const DEFAULTS: Overrides = &[
-    ("DBFS__SUPERNODE__LIMITS__CHUNK_BYTES", "1MiB"),
+    ("DBFS__SUPERNODE__LIMITS__CHUNK_BYTES", "2MiB"),
+    ("DBFS__SUPERNODE__LIMITS__CHUNK_BYTES_MIN", "2MiB"),
     ("DBFS__CHUNKSERVER__TIER__PERIOD", "200ms"),
     ("DBFS__CHUNKSERVER__CACHE__BYTES_MAX", "0"),
 ];

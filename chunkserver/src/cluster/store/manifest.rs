@@ -9,6 +9,7 @@ use service::row::{self, sql};
 
 use super::chunk::{self, ChunkRow};
 use super::replica::ReplicaRow;
+use super::version::VersionRow;
 use super::{replica, tiering, version};
 use crate::cluster::core::durability::Spread;
 
@@ -126,33 +127,41 @@ pub(super) fn names_of(tables: &Connection, chunk: &ChunkRow) -> rusqlite::Resul
     row::all(tables, query, params![sql(chunk.version), chunk.index, sql(chunk.attempt)])
 }
 
-/// Whether `chunk` is in the manifest of a version that still holds its chunks.
-pub(super) fn is_held(tables: &Connection, chunk: &ChunkRow) -> rusqlite::Result<bool> {
-    for (version, _) in names_of(tables, chunk)? {
-        if version::holds_chunks(tables, version)? {
-            return Ok(true);
-        }
+/// The newest version that holds `chunk` and has a replication factor of at least `copies_min`. A file that is often
+/// updated has thousands of holders, so the search stops at the first.
+fn find_holder(tables: &Connection, chunk: &ChunkRow, copies_min: u32) -> rusqlite::Result<Option<VersionRow>> {
+    let keeping = "SELECT * FROM (SELECT version AS holder FROM manifest WHERE shared = 1 AND attempt = ?1)
+                   CROSS JOIN versions ON version = holder WHERE state IN (1, 2, 4) AND copies >= ?2
+                   ORDER BY holder DESC LIMIT 1";
+    if let Some(row) = row::first(tables, keeping, params![sql(chunk.attempt), copies_min])? {
+        return Ok(Some(row));
     }
-    Ok(false)
+    Ok(version::find(tables, chunk.version)?.filter(|row| row.state.holds_chunks() && row.copies >= copies_min))
 }
 
-/// The newest version that holds `chunk`, or else the version that it was written for. A chunk that an update has kept
-/// outlives the row of its first version.
+/// Whether `chunk` is in the manifest of a version that still holds its chunks.
+pub(super) fn is_held(tables: &Connection, chunk: &ChunkRow) -> rusqlite::Result<bool> {
+    Ok(find_holder(tables, chunk, 0)?.is_some())
+}
+
+/// The newest version that holds `chunk`, or else the newest whose manifest lists it. Use this version to learn about
+/// the chunk's file, because a chunk that an update has kept outlives the row of the version that it was written for.
 pub(crate) fn newest_holder(tables: &Connection, chunk: &ChunkRow) -> rusqlite::Result<VersionId> {
-    for (version, _) in names_of(tables, chunk)?.into_iter().rev() {
-        if version::holds_chunks(tables, version)? {
-            return Ok(version);
-        }
+    match find_holder(tables, chunk, 0)? {
+        Some(row) => Ok(row.version),
+        None => Ok(names_of(tables, chunk)?.last().map_or(chunk.version, |(version, _)| *version)),
     }
-    Ok(chunk.version)
 }
 
 /// The highest replication factor of the versions that hold `chunk`; `None` if none holds it.
 pub(super) fn copies_wanted(tables: &Connection, chunk: &ChunkRow) -> rusqlite::Result<Option<u32>> {
     let mut copies = None;
-    for (version, _) in names_of(tables, chunk)? {
-        let holder = version::find(tables, version)?.filter(|row| row.state.holds_chunks());
-        copies = copies.max(holder.map(|row| row.copies));
+    while let Some(row) = find_holder(tables, chunk, copies.map_or(0, |copies| copies + 1))? {
+        copies = Some(row.copies);
+        // No holder wants more replicas than the chunk's row states, unless the chunk was moved to a tier.
+        if row.copies == chunk.copies || row.copies >= proto::COPIES_MAX {
+            break;
+        }
     }
     Ok(copies)
 }
@@ -160,10 +169,12 @@ pub(super) fn copies_wanted(tables: &Connection, chunk: &ChunkRow) -> rusqlite::
 /// Sets a chunk's replication factor to the maximum over the versions that still hold it. Called when a version has
 /// released the chunk.
 pub(super) fn settle_copies(tables: &Connection, chunk: &ChunkRow) -> rusqlite::Result<()> {
-    match copies_wanted(tables, chunk)? {
-        Some(copies) if copies != chunk.copies && !chunk.is_moved() => chunk::set_copies(tables, chunk, copies),
-        _ => Ok(()),
+    if !chunk.is_moved()
+        && let Some(copies) = copies_wanted(tables, chunk)?.filter(|copies| *copies != chunk.copies)
+    {
+        chunk::set_copies(tables, chunk, copies)?;
     }
+    Ok(())
 }
 
 /// Removes a chunk from a manifest. Returns how many versions lost their last chunk.

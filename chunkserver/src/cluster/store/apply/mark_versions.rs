@@ -2,7 +2,7 @@
 //! or spared after the undo window ([`super::doom_chunks`]).
 
 use common::ids::VersionId;
-use common::lifecycle::ChunkEvent;
+use common::lifecycle::{Chunk, ChunkEvent};
 use common::time::ClusterTime;
 use proto::cluster_log::v1 as log;
 use rusqlite::params;
@@ -44,6 +44,8 @@ fn mark(
     let marked_to = attempts.last().map_or(row.marked_to, |(index, _)| index + 1);
     for (index, attempt) in attempts {
         match chunk::find(at.tables, attempt)? {
+            // Another version that shares the chunk has marked it. Its holders are checked again before it is doomed.
+            Some(chunk) if chunk.state == Chunk::Marked => {}
             Some(chunk) if !manifest::is_held(at.tables, &chunk)? => {
                 if let Ok(next) = chunk.state.next(ChunkEvent::Mark) {
                     chunk::set_state(at.tables, attempt, next, deadline)?;

@@ -92,6 +92,10 @@ fn assign(at: ApplyContext<'_>, assignment: &log::Assignment) -> rusqlite::Resul
         if (known.is_some() || wanted != 0)
             && let Some(chunk) = chunk::find(tables, attempt)?.filter(|chunk| chunk.state.may_be_named())
         {
+            // The newest version of a shared chunk decides when the chunk moves.
+            let is_newest = manifest::newest_holder(tables, &chunk)? == version;
+            let planned = known.and_then(|row| row.move_at).filter(|_| !is_newest);
+            let move_at = move_at.map(|time| planned.unwrap_or(time));
             chunks::set(tables, TierChunk { wanted, move_at, ..known.unwrap_or(TierChunk::untiered(&chunk)) })?;
         }
     }
@@ -122,11 +126,7 @@ fn end_object(at: ApplyContext<'_>, command: &log::EndObject) -> rusqlite::Resul
             count += 1;
         }
         if is_lost {
-            let holder = manifest::newest_holder(tables, &chunk)?;
-            // A version without a row would never leave the queue.
-            if version::find(tables, holder)?.is_some() {
-                queue::add(tables, holder)?;
-            }
+            queue::add(tables, manifest::newest_holder(tables, &chunk)?)?;
         }
     }
     let (state, shrunk) = (ObjectState::Stored, (count as usize != read.records.len()).then_some(at.now));

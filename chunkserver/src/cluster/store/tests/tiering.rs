@@ -1,6 +1,6 @@
 //! The commands of tiers keep an intact record or the replicas of every chunk (P6).
 
-use proto::cluster_log::v1::{command::Command as C, reply::Reply};
+use proto::cluster_log::v1::{ForgetUploads, PublishOutcomes, command::Command as C, reply::Reply};
 use proto::tier::v1::{Definition, Definitions};
 use proto::tier_log::v1::{self as wire, step::Step};
 use service::recovery;
@@ -9,6 +9,7 @@ use super::log::{Log, attempt, attempt_bytes, chunk as sealed_chunk, seal_wantin
 use crate::cluster::store::chunk;
 use crate::cluster::store::tiering::chunks::{self, TierChunk};
 use crate::cluster::store::tiering::objects::{self, ObjectState};
+use crate::tiering::node::Described;
 
 const TIER: u64 = 7;
 
@@ -87,4 +88,30 @@ fn recalled_chunk_gets_the_replication_factor_of_the_update_that_kept_it() {
     log.end_object(1, false);
     log.step(Step::Verified(verified(1, true)));
     assert_eq!(chunk::find(&log.connection, attempt(1)).unwrap().unwrap().copies, 3);
+}
+
+#[test]
+fn newest_version_decides_when_a_shared_chunk_moves() {
+    let mut log = moving();
+    let number = log.open(2);
+    log.apply(seal_wanting(2, 2, number, vec![sealed_chunk(1, &[])]));
+    log.outcome(2, true);
+    let assign = |(version, millis)| wire::Assignment { version, tier_id: Some(TIER), move_in_millis: Some(millis) };
+    log.step(Step::Assign(wire::Assign { versions: [(2, 60_000), (1, 0)].map(assign).to_vec() }));
+    log.end_object(1, false);
+    assert!(log.tier_chunk().object == 1 && !log.tier_chunk().moved);
+}
+
+#[test]
+fn kept_chunk_can_be_read_from_a_tier_after_its_first_version_is_forgotten() {
+    let mut log = moving();
+    let number = log.open(2);
+    log.apply(seal_wanting(2, 2, number, vec![sealed_chunk(1, &[])]));
+    log.outcome(2, true);
+    log.release(&[(1, 1)]);
+    log.mark(1, 10);
+    log.apply(C::PublishOutcomes(PublishOutcomes { outcomes: Vec::new(), acknowledged: vec![1] }));
+    let forget = ForgetUploads { ended_before_millis: log.now + 1, upload_ids: vec![1] };
+    assert_eq!(log.apply(C::ForgetUploads(forget)), Reply::Rows(1));
+    assert!(Described::find(&log.connection, attempt(1)).unwrap().is_some());
 }
