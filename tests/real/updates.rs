@@ -96,7 +96,7 @@ fn only_changed_chunks_are_sent_and_the_file_is_salvaged() {
 
 #[test]
 fn kept_chunks_outlive_their_first_version_and_are_repaired() {
-    let mut installation = Installation::start_with(THREE_NODES, &[DOOM_SOON, DROP_SOON, DEAD_SOON].concat());
+    let mut installation = Installation::with_one_supernode(THREE_NODES, &[DOOM_SOON, DROP_SOON, DEAD_SOON].concat());
     let (path, mut content) = ("/admin/file", upload(&installation, "/admin/file"));
     content[MIB] ^= 1;
     assert_eq!(update(&installation, path, &content), (1, MIB));
@@ -112,7 +112,8 @@ fn kept_chunks_outlive_their_first_version_and_are_repaired() {
 
 #[test]
 fn unchanged_chunks_with_one_live_replica_are_sent_again() {
-    let mut installation = Installation::start_with(THREE_NODES, &[("DBFS__CHUNKSERVER__TIMINGS__DEAD_AFTER", "1h")]);
+    let mut installation =
+        Installation::with_one_supernode(THREE_NODES, &[("DBFS__CHUNKSERVER__TIMINGS__DEAD_AFTER", "1h")]);
     let (path, content) = ("/admin/file", upload(&installation, "/admin/file"));
     let before = holders(&installation, path).unwrap();
     let victim = &before[0][0];

@@ -395,7 +395,7 @@ async fn each_item_of_a_batch_needs_its_own_ticket() {
     for (upload, length) in [(1, 10), (2, 10), (3, 10), (4, CHUNK + 1), (5, 10)] {
         items.push(member.store(upload, &content(length)).await);
     }
-    (items[1].ticket, items[2].ticket) = (items[0].ticket.clone(), Vec::new().into());
+    (items[1].ticket, items[2].ticket) = (items[0].ticket.clone(), vec![0xff; 8].into());
     member.names.act_as_grantee();
     items.push(member.store(6, &content(10)).await);
     let too_many = wire::BatchSealRequest { items: vec![items[0].clone(); proto::ITEMS_PER_REQUEST_MAX + 1] };

@@ -27,7 +27,7 @@ async fn chunks_are_kept_only_with_the_uploaders_read_ticket_of_the_same_bucket(
     let member = Member::start().await;
     let (request, names, cluster) = (update(&member).await, &member.names, member.cluster_id());
     let mut tickets = vec![
-        Vec::new().into(),
+        vec![0xff; 8].into(),
         names.read_ticket(cluster, 3),
         names.read_ticket_in("other", cluster, 1),
         names.upload_ticket(cluster, 1, CHUNK as u64),
