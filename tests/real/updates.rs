@@ -42,11 +42,16 @@ fn assert_content(installation: &Installation, path: &str, content: &[u8]) {
     assert!(std::fs::read(copy).unwrap() == content, "{path} has other content");
 }
 
-/// Empties the trash, and waits until only `count` chunks are left.
-fn reclaim(installation: &Installation, count: u64) {
+/// Empties the trash, and waits until the number of chunks has dropped from `before` to `after`.
+fn reclaim(installation: &Installation, before: u64, after: u64) {
+    wait_for_chunks(installation, before);
     installation.run(["trash", "empty", "--yes"]).ok();
+    wait_for_chunks(installation, after);
+}
+
+fn wait_for_chunks(installation: &Installation, count: u64) {
     let leader = installation.leader_of("alpha");
-    until("the reclaimed chunks", || installation.metric(&leader, "dbfs_chunks") == count as f64);
+    until(&format!("{count} chunks"), || installation.metric(&leader, "dbfs_chunks") == count as f64);
 }
 
 #[test]
@@ -100,14 +105,14 @@ fn kept_chunks_outlive_their_first_version_and_are_repaired() {
     let (path, mut content) = ("/admin/file", upload(&installation, "/admin/file"));
     content[MIB] ^= 1;
     assert_eq!(update(&installation, path, &content), (1, MIB));
-    reclaim(&installation, 4);
+    reclaim(&installation, 5, 4);
     let victim = holders(&installation, path).unwrap()[0][0].clone();
     installation.process(&victim).kill();
     let is_repaired = |nodes: &Vec<String>| nodes.len() == 2 && !nodes.contains(&victim);
     until("the repair", || holders(&installation, path).is_some_and(|chunks| chunks.iter().all(is_repaired)));
     assert_content(&installation, path, &content);
     installation.run(["delete", path]).ok();
-    reclaim(&installation, 0);
+    reclaim(&installation, 4, 0);
 }
 
 #[test]
@@ -125,14 +130,14 @@ fn unchanged_chunks_with_one_live_replica_are_sent_again() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn update_that_races_with_a_delete_is_complete_or_refused() {
-    let installation = Installation::start_with(Shape { nodes: 1, ..THREE_NODES }, DOOM_SOON);
-    let (client, path) = (connect(&installation).await, "/admin/file".parse::<RemotePath>().unwrap());
-    for (condition, is_reclaimed, chunks_sent) in [
-        (Condition::Present, false, None),
-        (Condition::Present, true, None),
-        (Condition::Any, true, Some(4)),
-        (Condition::Any, false, Some(1)),
+    for (condition, is_reclaimed, chunks_sent, chunks_with_trash) in [
+        (Condition::Present, false, None, 4),
+        (Condition::Present, true, None, 0),
+        (Condition::Any, true, Some(4), 4),
+        (Condition::Any, false, Some(1), 5),
     ] {
+        let installation = Installation::start_with(Shape { nodes: 1, ..THREE_NODES }, DOOM_SOON);
+        let (client, path) = (connect(&installation).await, "/admin/file".parse::<RemotePath>().unwrap());
         let mut content = upload(&installation, path.as_str());
         content[0] ^= 1;
         let (checkpoint, digest) = (Checkpoint::new(), blake3::hash(&content));
@@ -146,11 +151,11 @@ async fn update_that_races_with_a_delete_is_complete_or_refused() {
         }
         installation.run(["delete", path.as_str()]).ok();
         if is_reclaimed {
-            reclaim(&installation, 0);
+            reclaim(&installation, 4, 0);
         }
         let sent = updating.await.map(|details| details.receipt.chunks_sent);
         assert_eq!(sent.as_ref().ok(), chunks_sent.as_ref(), "{condition:?}, {is_reclaimed}: {sent:?}");
-        reclaim(&installation, if sent.is_ok() { 4 } else { 0 });
+        reclaim(&installation, chunks_with_trash, if sent.is_ok() { 4 } else { 0 });
         let read = client.download(&path, Sink::discard(), DownloadOptions::default()).await;
         assert_eq!(read.ok().map(|read| *read.entry.digest().unwrap().bytes()), sent.ok().map(|_| *digest.as_bytes()));
     }

@@ -223,7 +223,15 @@ async fn download_all(context: &Context, client: &Client, plan: DownloadPlan, ar
     };
     let jobs = (plan.expected(), futures::stream::iter(plan.jobs()));
     let verbs = ("downloading", "downloaded");
-    let mut parts = parallel::run(context, verbs, jobs, transfer.files_at_once(client), download, print).await?;
+    let mut parts = parallel::run(
+        context,
+        verbs,
+        jobs,
+        transfer.files_at_once(client).min(parallel::DOWNLOADS_MAX),
+        download,
+        print,
+    )
+    .await?;
     let (files, total) = (parts.count_done() as u64, parts.count() as u64);
     if let Err(failure) = finish_directories(context, &plan, target, all_exist, &mut parts) {
         parts.list_failed(failure, None);

@@ -63,7 +63,7 @@ pub struct Args {
     checksum: bool,
     #[command(flatten)]
     scan: ScanOptions,
-    /// The number of files to transfer in parallel; at most 8 of 1 to 64 MiB, and 2 larger ones
+    /// The most files to transfer in parallel; fewer if they are large, and at most 64 downloads
     #[arg(short, long, value_name = "N", default_value_t = JOBS_DEFAULT,
           value_parser = clap::value_parser!(u64).range(1..=PARALLEL_MAX))]
     jobs: u64,
@@ -142,6 +142,7 @@ async fn run_phases(
             None => Ok((Box::pin(executor.apply(&step, progress)).await?, step)),
         }
     };
+    let most = if args.down { args.jobs.min(parallel::DOWNLOADS_MAX) } else { args.jobs };
     for steps in phases {
         if steps.phase.deletes() && parts.has_failures() {
             continue;
@@ -155,7 +156,7 @@ async fn run_phases(
         };
         let verb = if steps.phase.deletes() { "deleting" } else { "syncing" };
         let at_once =
-            if steps.phase.is_sequential() || args.dry_run { 1 } else { args.jobs.min(client.files_at_once() as u64) };
+            if steps.phase.is_sequential() || args.dry_run { 1 } else { most.min(client.files_at_once() as u64) };
         let jobs = (steps.expected.clone(), futures::stream::iter(steps.jobs(roots)));
         parts = parallel::run_phase(context, verb, parts, jobs, at_once, apply, print).await?;
         executor.target.restore_read_only()?;

@@ -1,5 +1,6 @@
 //! Works on many files at once: resolves sources and destinations, plans, runs in parallel, and resumes.
 
+mod admission;
 pub(crate) mod attributes;
 pub(crate) mod batch;
 pub(crate) mod copy_plan;

@@ -14,26 +14,22 @@ use common::time::Instant;
 use common::units::ByteCount;
 use futures::{Stream, StreamExt};
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
 
 use crate::context::Context;
 use crate::output::failure::{Exit, Failure};
 use crate::output::human;
 use crate::output::progress::{ProgressDisplay, Reading};
+use crate::transfer::admission::Admission;
 use crate::transfer::batch::BatchResult;
 use crate::transfer::glob::Selection;
 use client::{Client, Progress, chunks_at_once};
 
-/// A file above this size can use the full bandwidth alone, so only a few large files are transferred in parallel.
-const LARGE_FROM: ByteCount = ByteCount::mib(64);
-const LARGE_AT_ONCE_MAX: usize = 2;
-/// A file above this size has several chunks in flight, each with its own connection and buffers.
-const MEDIUM_FROM: ByteCount = ByteCount::mib(1);
-const MEDIUM_AT_ONCE_MAX: usize = 8;
 /// The default of `-j`. It is high enough that small files share requests and commits.
-pub(crate) const JOBS_DEFAULT: u64 = 64;
+pub(crate) const JOBS_DEFAULT: u64 = 256;
 /// The highest value of `-j`.
-pub(crate) const PARALLEL_MAX: u64 = 64;
+pub(crate) const PARALLEL_MAX: u64 = 256;
+/// Each download needs its own connection and fsync, unlike the upload of a small file.
+pub(crate) const DOWNLOADS_MAX: u64 = 64;
 
 /// The options that `upload` and `download` share.
 #[derive(Clone, Debug, clap::Args)]
@@ -41,7 +37,7 @@ pub(crate) struct TransferOptions {
     /// Transfer directories with all their content
     #[arg(short, long)]
     pub(crate) recursive: bool,
-    /// The number of files to transfer in parallel; at most 8 of 1 to 64 MiB, and 2 larger ones
+    /// The most files to transfer in parallel; fewer if they are large, and at most 64 downloads
     #[arg(short, long, value_name = "N", default_value_t = JOBS_DEFAULT,
           value_parser = clap::value_parser!(u64).range(1..=PARALLEL_MAX))]
     jobs: u64,
@@ -231,17 +227,16 @@ where
         let total = Arc::clone(&total);
         move || total.reading()
     });
-    let size_classes = [(LARGE_FROM, LARGE_AT_ONCE_MAX), (MEDIUM_FROM, MEDIUM_AT_ONCE_MAX)]
-        .map(|(from, files)| (from, Semaphore::new(files)));
+    let admission = Admission::new();
     let width = usize::try_from(parallel.clamp(1, PARALLEL_MAX)).unwrap_or(1);
     let width = width.min(chunks_at_once(context.options.bwlimit));
     // After an interruption, no more jobs are read from the list.
     let jobs = jobs.take_until(context.shutdown.triggered());
     let runs = jobs.enumerate().map(|(index, job)| {
-        let (total, size_classes, transfer) = (&total, &size_classes, &transfer);
+        let (total, admission, transfer) = (&total, &admission, &transfer);
         async move {
             let job = job?;
-            let result = run_job(context, total, size_classes, transfer, index, job.work, (&job.name, job.size)).await;
+            let result = run_job(context, total, admission, transfer, index, job.work, (&job.name, job.size)).await;
             Ok::<_, Failure>((job.name, result))
         }
     });
@@ -278,7 +273,7 @@ where
 async fn run_job<T, R, F, Fut>(
     context: &Context,
     total: &TotalProgress,
-    size_classes: &[(ByteCount, Semaphore)],
+    admission: &Admission,
     transfer: &F,
     index: usize,
     work: T,
@@ -288,11 +283,7 @@ where
     F: Fn(T, Progress) -> Fut,
     Fut: Future<Output = Result<R, Failure>>,
 {
-    // The semaphore is never closed, so `acquire` cannot fail.
-    let _permit = match size_classes.iter().find(|(from, _)| size > Some(from.get())) {
-        Some((_, files)) => files.acquire().await.ok(),
-        None => None,
-    };
+    let _permit = admission.admit(size.unwrap_or(0)).await;
     if context.shutdown.is_triggered() {
         return Some(Err(Failure::interrupted()));
     }
@@ -301,7 +292,9 @@ where
     }
     let progress = Progress::new();
     total.active.lock().insert(index, (name.to_owned(), progress.clone()));
+    let began = context.seams.clock.now();
     let result = transfer(work, progress.clone()).await;
+    admission.record(size.filter(|_| result.is_ok()).unwrap_or(0), context.seams.clock.now().since(began));
     total.active.lock().remove(&index);
     total.files_done.fetch_add(1, Ordering::Relaxed);
     let counted = size.unwrap_or_else(|| progress.now().bytes_done);
