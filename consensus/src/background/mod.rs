@@ -8,7 +8,6 @@
 //! | `presence` | 1 s | every member | announces this member's record; learns the addresses of others |
 //! | `fencing` | 2 s | every member | stops this member if the group was rebuilt without it |
 //! | `maintenance` | 1 s | every member | fsyncs the state, purges the log, scrubs pages, measures disk space |
-//! | `ticks` | half of `timings.election_min` | followers | stops Raft's timer while the leader is in contact |
 //! | `ticks` | `timings.heartbeat` | the leader | sends heartbeats |
 //! | `publish` | on each change, and every 500 ms | every member | the status that watchers receive |
 
