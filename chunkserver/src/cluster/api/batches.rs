@@ -109,6 +109,8 @@ impl Item for wire::GetManifestRequest {
     }
 
     fn is_small(&self, ticket: &Body) -> bool {
-        matches!(&ticket.purpose, Some(Purpose::Read(read)) if (1..=BATCHED_FILE_BYTES_MAX).contains(&read.size))
+        // The handler denies a ticket that is not for reading.
+        let Some(Purpose::Read(read)) = &ticket.purpose else { return true };
+        (1..=BATCHED_FILE_BYTES_MAX).contains(&read.size)
     }
 }
