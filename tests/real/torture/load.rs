@@ -8,6 +8,8 @@ use std::time::{Duration, Instant};
 use common::random::Random;
 use dbfs_tests::{Caller, Ran, digest_of, write_generated};
 
+use super::plan::BAD_SUPERNODE;
+
 /// Number of paths per client. It is small, so that most uploads replace a file.
 const PATHS: u64 = 6;
 /// The longest pause between two commands of a client. Pauses leave CPU time for other tests.
@@ -145,8 +147,9 @@ impl Load {
 
     fn failed(&mut self, ran: &Ran) {
         self.tally.failed += 1;
-        // Under any server fault, the only permitted error is "unavailable".
-        if ran.code != 5 {
+        // The only permitted error is "unavailable", except that the plan fills the metadata disk of one supernode.
+        let is_disk_full = ran.code == 7 && ran.err.contains(&format!("({BAD_SUPERNODE}) is nearly full"));
+        if ran.code != 5 && !is_disk_full {
             self.tally.violations.push(format!("unexpected error: {ran:?}"));
         }
     }
