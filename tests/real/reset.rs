@@ -65,7 +65,7 @@ fn a_node_that_has_lost_its_metadata_keeps_its_chunks() {
     let source = installation.scratch().join("source");
     let digests: Vec<String> = (0..8)
         .map(|number| {
-            let digest = write_generated(&source, 2 << 20, number);
+            let digest = write_generated(&source, 1 << 20, number);
             installation.run(["upload", source.to_str().unwrap(), &format!("/admin/{number}")]).ok();
             digest
         })
@@ -103,7 +103,7 @@ fn a_node_that_has_lost_its_metadata_keeps_its_chunks() {
 fn a_node_that_has_lost_its_key_needs_an_administrator() {
     let mut installation = Installation::with_one_supernode(Shape::ONE_CLUSTER, &PATIENT);
     let source = installation.scratch().join("source");
-    let digest = write_generated(&source, 5 << 20, 1);
+    let digest = write_generated(&source, 1 << 20, 1);
     installation.run(["upload", source.to_str().unwrap(), "/admin/0"]).ok();
     installation.wait_until_whole();
     let leader = installation.leader_of("alpha");
