@@ -74,7 +74,7 @@ const MEASUREMENTS: [(&str, fn()); 21] = [
 fn main() -> ExitCode {
     let find = |name: String| MEASUREMENTS.into_iter().find(|(known, _)| *known == name);
     let arguments = std::env::args().skip(1).filter(|argument| argument != "--bench");
-    // Only these measurements have options. They follow the names.
+    // Only these measurements have options. The options follow the measurement names on the command line.
     let has_options =
         std::env::args().any(|argument| [peers::NAME, changes::NAME, kv::NAME, s3::NAME].contains(&&*argument));
     let names = arguments.take_while(|argument| !(has_options && argument.starts_with("--")));

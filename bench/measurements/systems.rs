@@ -61,7 +61,7 @@ impl Server {
 }
 
 /// Calls `measure` with each system and round number, and returns the results by system and round. Each round begins
-/// with another system.
+/// with a different system.
 pub(crate) fn run_rounds<S: Copy, T>(systems: &[S], rounds: u32, measure: impl Fn(S, usize) -> T) -> Vec<Vec<T>> {
     let mut results: Vec<Vec<T>> = systems.iter().map(|_| Vec::new()).collect();
     for round in 0..rounds as usize {

@@ -12,7 +12,7 @@ pub(super) fn header_page(header: &Header, place: RecordPlace) -> Bytes {
     page.freeze()
 }
 
-/// Completes `parts`, which end with the last bytes of the payload.
+/// Appends the padding and the trailer to `parts`, which must end with the last bytes of the payload.
 pub(super) fn append_trailer(parts: &mut Vec<Bytes>, trailer: &Trailer, place: RecordPlace) {
     let rest = split_off_last_page(parts, trailer.length);
     parts.push(last_part(&rest, &trailer.encode(place)));

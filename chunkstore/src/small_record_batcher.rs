@@ -243,7 +243,7 @@ impl Task {
     }
 }
 
-/// Awaits `writing`. While the disk hangs, refuses the waiting records, because other disks need their memory.
+/// Awaits `writing`. While the disk hangs, refuses the waiting records, to free their memory for writes to other disks.
 async fn refuse_while_hung<F: Future>(disk: &StoreDisk, inbox: &mut mpsc::Receiver<Request>, writing: F) -> F::Output {
     let mut writing = pin!(writing);
     loop {

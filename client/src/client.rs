@@ -111,7 +111,7 @@ impl Client {
     /// Like [`Client::upload_with_details`], but sends only the chunks that differ from the current version of `to`.
     /// Sends everything if `source` is a stream, or if there is no version that the caller can read.
     ///
-    /// The chunk size depends on that version, so a retry with only the key may be refused. Use
+    /// The chunk size depends on that version, so a retry that reuses only the idempotency key may be refused. Use
     /// [`Client::resume_upload_changes`] instead.
     ///
     /// # Errors

@@ -22,8 +22,8 @@ const STORED: [(u64, usize); 8] =
 const DROPPED: [u64; 3] = [1, 4, 7];
 const ROTTEN: u64 = 9;
 
-/// A disk after a crash: with a checkpoint, journals, segments beyond them, dropped and damaged records, and remains
-/// of abandoned ones.
+/// Returns a disk after a crash. It has a checkpoint, journals, and segments that these do not cover yet. Some of its
+/// records are dropped, damaged, or abandoned after a partial write.
 async fn crashed(seed: u64) -> Lab {
     let mut lab = Lab::simulated(seed, 1);
     lab.config_mut().segment_bytes = common::units::ByteCount::new(128 << 10);
@@ -188,7 +188,7 @@ fn io_error_at_any_step_of_startup_loses_nothing() {
     assert_eq!(met, BTreeSet::from(all), "a start makes every kind of call");
 }
 
-/// Records after pages that the medium fails to return are neither truncated nor sealed.
+/// Recovery neither truncates nor seals a segment with an unreadable page, so the records after that page survive.
 #[tokio::test]
 async fn temporarily_unreadable_records_are_recovered() {
     let lengths = [100_000, 3000, 150_000];

@@ -37,7 +37,7 @@ pub(super) enum Lab {
     Simulated { disks: Vec<SimulatedDisk>, config: StoreConfig, random: Random },
 }
 
-/// Streams every record above one block, so that short records test both ways of writing.
+/// Streams every record above one block, so that short records can test both streaming and group commit.
 fn small_config() -> StoreConfig {
     StoreConfig {
         reserve_bytes: ByteCount::mib(2),
@@ -65,7 +65,7 @@ impl Lab {
         Lab::Simulated { disks: (0..count).map(disk).collect(), config: small_config(), random }
     }
 
-    /// Uses group commit up to the default length, and thus for both layouts.
+    /// Restores the default length limit for group commit, so that both packed and bulk records use it.
     pub(super) fn with_group_commit(mut self) -> Self {
         self.config_mut().small_record_bytes_max = StoreConfig::default().small_record_bytes_max;
         self

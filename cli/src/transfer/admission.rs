@@ -1,7 +1,8 @@
 //! Limits concurrent transfers by file size, in addition to the limit of `-j`.
 //!
-//! Small files are fastest in large numbers, because they share requests and commits. On a slow link, however, they
-//! would queue until their grants expire. Their window starts small, and grows only while transfers are quick.
+//! Small files transfer fastest at high concurrency, because they share requests and commits. On a slow link, however,
+//! they would queue until their grants expire. A window therefore limits their total size. It starts small, and grows
+//! only while transfers are quick.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -10,7 +11,8 @@ use proto::bulk::pipeline::PIPELINED_BYTES_MAX;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 const SMALL_BYTES_MAX: u64 = PIPELINED_BYTES_MAX as u64;
-/// The number of concurrent files above each size. Every chunk in flight has its own connection and buffers.
+/// Pairs of a size and the concurrency limit for files above that size. Every chunk in flight has its own connection
+/// and buffers.
 const SIZE_CLASSES: [(u64, usize); 3] = [(64 << 20, 2), (1 << 20, 8), (SMALL_BYTES_MAX, 32)];
 const WINDOW_BYTES_FIRST: u64 = 4 << 20;
 const WINDOW_BYTES_MAX: u64 = 32 << 20;

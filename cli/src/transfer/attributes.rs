@@ -59,7 +59,7 @@ pub(crate) fn modified_nanos(found: &Metadata) -> Option<i64> {
     found.mtime().checked_mul(1_000_000_000)?.checked_add(found.mtime_nsec())
 }
 
-/// The owner can always list a directory, because later runs must scan it.
+/// A directory's mode always lets its owner list it, because later runs must scan the directory.
 const fn preserved_bits(mode: u32, is_directory: bool) -> u32 {
     mode & MODE_BITS | if is_directory { 0o500 } else { 0 }
 }

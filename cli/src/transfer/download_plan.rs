@@ -198,7 +198,8 @@ impl DownloadPlan {
     }
 
     fn add_file(&mut self, entry: &Entry, skipped: usize) -> Result<(), Failure> {
-        // As a regular file, the text of the link would overwrite the file that an existing link points to.
+        // Skip a stored link. Writing it as a regular file would follow an existing local link and overwrite that
+        // link's target.
         if symlink::is_link(entry) && self.follow != Follow::Never && !self.is_for_stdout() {
             self.left_out.symbolic_links += 1;
             return Ok(());

@@ -1,9 +1,9 @@
 //! Makes all changes below the local destination of a download or a sync.
 //!
-//! Invariant: a symbolic link below the destination never leads a change out of it. Every method checks each component
-//! of its path first. The command cannot invalidate that check itself: it calls the methods from one task, it creates
-//! links only if it follows none, and a link cannot replace the directory of a running download. Other processes that
-//! change the destination at the same time are not covered.
+//! Invariant: a symbolic link below the destination never causes a change outside the destination. Every method checks
+//! each component of its path first. The command cannot invalidate that check itself: it calls the methods from one
+//! task, it creates links only with [`Follow::Never`], and a link cannot replace the directory of a running download.
+//! Other processes that change the destination at the same time are not covered.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -32,11 +32,12 @@ const SETGID: u32 = 0o2000;
 /// The links below the destination that are followed. The destination itself is always followed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Follow {
-    /// The user has named the only file.
+    /// Follows every link. Used when the user downloads one file by name.
     Always,
-    /// Links that stay within the copy of their source.
+    /// Follows a link only if its target is within the same downloaded tree.
     WithinTree(Meaning),
-    /// A file or link replaces a link, and a link in place of a directory is an error.
+    /// Follows no link. A downloaded file or link replaces a local link. A local link in place of a directory is an
+    /// error.
     Never,
 }
 
@@ -63,7 +64,8 @@ impl LocalTarget {
         Self { base, options, place: place.clone(), read_only: Mutex::new(Spool::new(place)) }
     }
 
-    /// Creates a directory and its parents. A private `mode` applies at once, so that new content is never exposed.
+    /// Creates a directory and its parents. A restrictive `mode` is set at creation, so that new content is never
+    /// exposed.
     pub(crate) fn create_directory(&self, path: &Path, mode: Option<u32>) -> Result<(), Failure> {
         self.check_links(path)?;
         if path.is_dir() {
@@ -139,7 +141,7 @@ impl LocalTarget {
         set.map_err(|error| Failure::local("cannot set the mode of", path, &error))
     }
 
-    /// Takes the temporary write permission from read-only directories.
+    /// Makes the temporarily writable directories read-only again.
     pub(crate) fn restore_read_only(&self) -> Result<(), Failure> {
         let directories = std::mem::replace(&mut *self.read_only.lock(), Spool::new(&self.place));
         for directory in directories.reader() {
@@ -171,7 +173,7 @@ impl LocalTarget {
 
     /// Fails if `path`, or a parent below the destination, is a link that must not be followed.
     fn check_links(&self, path: &Path) -> Result<(), Failure> {
-        // Any other path is a parent of the destination.
+        // A path outside `base` is a parent of the destination, and needs no check.
         let Ok(relative) = path.strip_prefix(&self.base) else { return Ok(()) };
         let mut at = self.base.clone();
         for component in relative {
@@ -193,7 +195,7 @@ impl LocalTarget {
 
 impl Drop for LocalTarget {
     fn drop(&mut self) {
-        // Directories remain only if the command has already failed.
+        // Ignore errors: directories are left to restore only if the command has already failed.
         let _ = self.restore_read_only();
     }
 }

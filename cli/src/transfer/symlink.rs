@@ -1,4 +1,4 @@
-//! Stores a symbolic link as a small file: its content is the text of the link, and a metadata key marks it. The
+//! Stores a symbolic link as a small file: its content is the link's target path, and a metadata key marks it. The
 //! servers never interpret it.
 
 use std::ffi::OsStr;
@@ -18,15 +18,15 @@ use client::upload::{Source, UploadDetails, UploadOptions};
 
 const TYPE: &str = "posix.type";
 const SYMLINK: &str = "symlink";
-/// The limit of Linux.
+/// The maximum length of a link's target path on Linux.
 const TEXT_BYTES_MAX: usize = 4095;
 
 pub(crate) fn is_link(entry: &Entry) -> bool {
     entry.is_file() && entry.metadata.get(TYPE).is_some_and(|value| value == SYMLINK)
 }
 
-/// The error for a stored link as the only source. The destination itself never becomes a link, because the next run of
-/// the command would follow it.
+/// The error returned when the only source is a stored link. The destination itself never becomes a link, because the
+/// next run of the command would follow it.
 pub(crate) fn not_a_source(path: &RemotePath) -> Failure {
     Failure::usage(format!("{path} is a symbolic link"))
         .at(path.as_str())

@@ -188,7 +188,8 @@ impl Root {
 }
 
 impl UploadPlan {
-    /// Starts to walk the trees below `roots`. With `preserve`, the plan has all directories, for their modes.
+    /// Starts to walk the trees below `roots`. With `preserve`, the plan includes every directory, so that its mode is
+    /// stored.
     pub(crate) fn begin(
         context: &Context,
         roots: Vec<Root>,

@@ -25,8 +25,8 @@ pub(crate) struct Base {
 }
 
 impl Base {
-    /// Returns the current version of `path` if its chunks can be kept. No error matters, because the update can still
-    /// send the whole file.
+    /// Returns the current version of `path` if its chunks can be kept. Returns `None` on any error, because the update
+    /// can still send the whole file.
     pub(crate) async fn find(router: &Arc<Router>, path: &RemotePath) -> Option<Arc<Self>> {
         let found = Self::read(router, path).await.inspect_err(|error| {
             if error.kind() != Kind::NotFound {
@@ -60,7 +60,8 @@ impl Base {
         Ok(Some(Self { version, cluster: first.cluster.id, chunk_bytes: first.chunk_bytes, digests }))
     }
 
-    /// Names the chunks at `indices` for a seal. If the ticket cannot be renewed, the cluster asks for these chunks.
+    /// Builds the seal's list of kept chunks from `indices`. If the read ticket cannot be renewed, the cluster asks the
+    /// client to send these chunks.
     pub(crate) async fn keep(&self, indices: Vec<u32>) -> files::KeptChunks {
         files::KeptChunks { ticket: self.version.fresh_ticket().await, version: self.version.version.get(), indices }
     }

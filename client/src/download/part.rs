@@ -3,7 +3,8 @@
 //! Invariant: the target is either the old file or the complete new one, even after a power cut. An incomplete part
 //! file never has the target's name. A file lock ensures that only one process uses a part file at a time. After a
 //! failure, the part file is kept only if a later download can resume it. It is deleted if the local disk is full, the
-//! version is gone, or the part file is empty. Without [`FileOptions::fsync`], the invariant excludes power cuts.
+//! version is gone, or the part file is empty. Without [`FileOptions::fsync`], the invariant may not hold after a power
+//! cut.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::{File, Metadata, OpenOptions};

@@ -1,7 +1,8 @@
 //! Batches the control calls of concurrent transfers of small files: open, plan, seal and manifest.
 //!
 //! A batch is only a first attempt. All four calls are idempotent, so an item without a reply is repeated as a single
-//! call, which retries, renews tickets and reports errors. Servers without batch calls need no other handling.
+//! call, which retries, renews tickets and reports errors. This fallback also covers servers that do not support batch
+//! calls.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -64,7 +65,7 @@ impl Router {
     async fn send_batches<Q: Batched>(self: Arc<Self>, owner: Arc<Q::Owner>) {
         let (queue, clock) = (Q::queue(&owner), &self.settings.seams.clock);
         loop {
-            // Transfers that got their replies together can queue their next items first.
+            // Yield, so that the transfers of the previous batch can queue their next items for this batch.
             tokio::task::yield_now().await;
             let Some((items, waiters)) = queue.items.next_request(Overlap::WhenFull) else { return };
             if clock.now() < *queue.paused_until.lock() {

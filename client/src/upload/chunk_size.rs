@@ -3,18 +3,18 @@
 use common::units::CHUNK_BYTES_MAX;
 use proto::CHUNKS_PER_VERSION_MAX;
 
-/// An update changes to larger chunks once the file has more than this many, well before the limit per version.
+/// An update switches to a larger chunk size above this number of chunks, which is well below the limit per version.
 const KEPT_CHUNKS_MAX: u64 = CHUNKS_PER_VERSION_MAX as u64 / 4;
 
-/// The chunk size for a new file of `size` bytes. Both the size and the number of chunks grow with the square root of
-/// the file size, and 1 GiB gives 128 chunks of 8 MiB.
+/// The chunk size for a new file of `size` bytes. The chunk size and the number of chunks both grow with the square
+/// root of the file size. For example, 1 GiB gives 128 chunks of 8 MiB.
 pub(super) fn for_new_file(size: u64, smallest: u64) -> u64 {
     let exponent = (size.max(1).ilog2() + 16) / 2;
     (1_u64 << exponent).max(smallest).min(CHUNK_BYTES_MAX)
 }
 
-/// Whether an update to `size` bytes should use the chunk size of its base. A base of one chunk does not decide the
-/// size, because any change replaces that chunk.
+/// Whether an update to `size` bytes should use the chunk size of its base. A base with only one chunk is ignored,
+/// because any change replaces that chunk.
 pub(super) const fn follows_base(size: u64, base_chunk_bytes: u64, base_chunks: usize) -> bool {
     base_chunks > 1 && size.div_ceil(base_chunk_bytes) <= KEPT_CHUNKS_MAX
 }

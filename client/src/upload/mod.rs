@@ -111,7 +111,7 @@ pub(crate) async fn run(
     {
         return Ok(UploadDetails::unreplicated(receipt));
     }
-    // A stream keeps no chunks, because it could not send them later if the cluster asks for them.
+    // An upload from a stream keeps no chunks of the base, because it cannot reread them if the cluster asks for them.
     let base = match scope == Scope::Changes && input.repeatable().is_some() {
         true => options.shutdown.guard(Box::pin(Base::find(router, path))).await.flatten(),
         false => None,

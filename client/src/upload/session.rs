@@ -111,7 +111,7 @@ pub(super) async fn open(
     };
     let batched = if request.repeatable { router.try_batch(router, request.clone()).await } else { None };
     let wire = match batched.map(|outcome| router.outcome("open upload", outcome.reply, outcome.refusal)) {
-        // A single call logs in again if it can.
+        // If the token was rejected, fall back to an unbatched call, which logs in again if it can.
         Some(result) if !result.as_ref().is_err_and(Error::is_token_rejected) => result?,
         _ => send_open(router, &request).await?,
     };

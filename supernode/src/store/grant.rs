@@ -32,7 +32,7 @@ pub(crate) fn prefix_of(path: &RemotePath) -> String {
     format!("{}/", path.as_str().trim_end_matches('/'))
 }
 
-/// The first text that sorts after all paths with this prefix. `0` is the character after the slash.
+/// The smallest string that sorts after all paths with this prefix. `0` is the character after the slash.
 fn end_of(prefix: &str) -> String {
     format!("{}0", prefix.trim_end_matches('/'))
 }

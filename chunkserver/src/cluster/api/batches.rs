@@ -1,7 +1,7 @@
 //! `BatchPlanChunks`, `BatchSeal` and `BatchGetManifest`: the calls for several small files in one request.
 //!
 //! Invariants: each item is authorized by its own ticket (P9), and runs to completion even if another item fails. A
-//! batch is charged to the user of its first ticket, so it holds only that user's items, and only cheap ones (P10).
+//! batch is charged to the user of its first ticket, so it may contain only that user's calls for small files (P10).
 
 use std::sync::Arc;
 

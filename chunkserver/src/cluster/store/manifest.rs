@@ -127,8 +127,8 @@ pub(super) fn names_of(tables: &Connection, chunk: &ChunkRow) -> rusqlite::Resul
     row::all(tables, query, params![sql(chunk.version), chunk.index, sql(chunk.attempt)])
 }
 
-/// The newest version that holds `chunk` and has a replication factor of at least `copies_min`. A file that is often
-/// updated has thousands of holders, so the search stops at the first.
+/// The newest version that holds `chunk` and has a replication factor of at least `copies_min`. Thousands of versions
+/// can hold a chunk of a frequently updated file, so the search stops at the first match.
 fn find_holder(tables: &Connection, chunk: &ChunkRow, copies_min: u32) -> rusqlite::Result<Option<VersionRow>> {
     let keeping = "SELECT * FROM (SELECT version AS holder FROM manifest WHERE shared = 1 AND attempt = ?1)
                    CROSS JOIN versions ON version = holder WHERE state IN (1, 2, 4) AND copies >= ?2
@@ -144,8 +144,8 @@ pub(super) fn is_held(tables: &Connection, chunk: &ChunkRow) -> rusqlite::Result
     Ok(find_holder(tables, chunk, 0)?.is_some())
 }
 
-/// The newest version that holds `chunk`, or else the newest whose manifest lists it. Use this version to learn about
-/// the chunk's file, because a chunk that an update has kept outlives the row of the version that it was written for.
+/// The newest version that holds `chunk`, or else the newest whose manifest lists it. Use the result instead of
+/// `chunk.version` to look up the chunk's file: a kept chunk can outlive the row of its original version.
 pub(crate) fn newest_holder(tables: &Connection, chunk: &ChunkRow) -> rusqlite::Result<VersionId> {
     match find_holder(tables, chunk, 0)? {
         Some(row) => Ok(row.version),
@@ -158,7 +158,7 @@ pub(super) fn copies_wanted(tables: &Connection, chunk: &ChunkRow) -> rusqlite::
     let mut copies = None;
     while let Some(row) = find_holder(tables, chunk, copies.map_or(0, |copies| copies + 1))? {
         copies = Some(row.copies);
-        // No holder wants more replicas than the chunk's row states, unless the chunk was moved to a tier.
+        // No holder has a replication factor above `chunk.copies`, unless the chunk was moved to a tier.
         if row.copies == chunk.copies || row.copies >= proto::COPIES_MAX {
             break;
         }

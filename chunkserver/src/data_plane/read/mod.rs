@@ -5,8 +5,8 @@
 //! user grant has expired, so a read never loses bytes that it still needs (P7). Nothing is sent after the grant's
 //! login has ended either (P9). Memory for each part is reserved before the part is read, and is held until the part is
 //! sent. Users take turns to reserve memory. Read-ahead is limited to the few responses queued on a connection. A
-//! reader below the minimum rate loses its slot (P10). The same holds for a get from the read cache, with the reader's
-//! ticket in place of a grant.
+//! reader below the minimum rate loses its slot (P10). These invariants also hold for a get from the read cache, with
+//! the reader's ticket in place of a grant.
 
 pub(crate) mod cached;
 pub(crate) mod heat;
@@ -131,7 +131,7 @@ impl AdmittedGet {
     }
 }
 
-/// Sends a part within the time that the reader has `left`. Returns false if the connection is closed.
+/// Sends a part within `left`, the reader's remaining time. Returns false if the connection is closed.
 async fn send_part(
     plane: &DataPlane,
     request: RequestNumber,

@@ -77,8 +77,9 @@ impl NameFilter {
     }
 }
 
-/// Maps all cases of a letter to one character. The step through upper case unites variants such as `σ` and `ς`.
-/// Mappings to several characters (`ß` to `SS`) are skipped, because they would change the meaning of `?` and of sets.
+/// Maps all cases of a letter to one character. Converting to upper case first makes variants such as `σ` and `ς`
+/// equal. Mappings to several characters (`ß` to `SS`) are skipped, because they would change the meaning of `?` and of
+/// sets.
 fn fold_case(text: &str) -> String {
     fn single(mut letters: impl Iterator<Item = char>) -> Option<char> {
         letters.next().filter(|_| letters.next().is_none())

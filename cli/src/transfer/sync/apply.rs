@@ -131,7 +131,8 @@ impl Executor<'_> {
     }
 
     fn delete_local(&self, step: &Step, path: &Path) -> Result<(), Failure> {
-        // This also protects a file that was just downloaded, if the file system ignores the case of its name.
+        // On a case-insensitive file system, this check also protects a file that was just downloaded under a name that
+        // differs only in case.
         if step.kind != Kind::Directory
             && let (Some(scanned), Ok(now)) = (&step.difference.local, path.symlink_metadata())
             && *scanned != Found::new(step.kind, scanned.relative.clone(), &now)

@@ -27,7 +27,7 @@ use crate::transfer::spool::{Spool, SpoolPlace};
 use crate::transfer::walk::{Found, Kind};
 use client::Client;
 
-/// The time resolutions of file systems that round times range from NTFS to FAT.
+/// File systems that round timestamps have resolutions from 100 ns (NTFS) to 2 s (FAT).
 const ROUNDING_NANOS_MIN: i64 = 100;
 const ROUNDING_NANOS_MAX: u64 = 2_000_000_000;
 /// The bytes that are hashed between two checks for an interruption.

@@ -183,7 +183,7 @@ impl Planner<'_> {
         }
     }
 
-    /// Plans the open directories that do not contain the path `next`.
+    /// Plans the deletion of the open directories that do not contain the path `next`.
     fn close_directories(&mut self, next: &str) -> Result<(), Failure> {
         while let Some(open) = self.open.pop_if(|open| !is_below(next, open.difference.relative())) {
             if !open.is_protected {

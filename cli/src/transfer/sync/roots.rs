@@ -23,7 +23,7 @@ pub(crate) enum Direction {
 }
 
 impl Direction {
-    /// Turns a local and a remote value into source and destination, or the reverse.
+    /// Reorders a (local, remote) pair into (source, destination), or the reverse.
     pub(crate) const fn order<T>(self, first: T, second: T) -> (T, T) {
         match self {
             Self::Up => (first, second),

@@ -35,7 +35,7 @@ impl World {
         self.placement = Planner::new(&self.nodes, &all, 77, &mut new_id).revise(all[0].clone());
     }
 
-    /// Makes the preferred replica of the first shard report that it leads a group with the replicas on `nodes`.
+    /// Simulates a report from the first shard's preferred leader. The reported members are the replicas on `nodes`.
     fn report_members(&mut self, nodes: &[u64]) {
         let shard = &self.placement.shards[0];
         let members = shard.replicas.iter().filter(|replica| nodes.contains(&replica.node_id));

@@ -93,7 +93,7 @@ pub(crate) fn census(connection: &Connection) -> rusqlite::Result<Census> {
 }
 
 /// The totals of everything at or below `path`, which `caller` is about to delete. If the caller may not see the
-/// totals, returns those of one empty file.
+/// totals, returns 1 file and 0 bytes.
 pub(crate) fn below(connection: &Connection, caller: Caller, path: &RemotePath) -> Result<Total, ApplyError> {
     let permit = access::authorize(connection, caller, path, Rights::DELETE)?;
     let hidden = Total { files: 1, bytes: 0 };

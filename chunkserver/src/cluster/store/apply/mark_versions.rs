@@ -44,7 +44,8 @@ fn mark(
     let marked_to = attempts.last().map_or(row.marked_to, |(index, _)| index + 1);
     for (index, attempt) in attempts {
         match chunk::find(at.tables, attempt)? {
-            // Another version that shares the chunk has marked it. Its holders are checked again before it is doomed.
+            // The chunk was already marked for another version that shares it. Before the chunk is doomed, the state
+            // machine checks again that no version holds it.
             Some(chunk) if chunk.state == Chunk::Marked => {}
             Some(chunk) if !manifest::is_held(at.tables, &chunk)? => {
                 if let Ok(next) = chunk.state.next(ChunkEvent::Mark) {

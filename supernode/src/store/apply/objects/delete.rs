@@ -32,7 +32,8 @@ pub(super) fn apply(request: Request<'_>) -> Result<Outcome, ApplyError> {
         removed
     } else {
         check_condition(path.as_str(), condition, slot.current)?;
-        // Deleting a file must work at the entry limit. A marker for a key without a file need not.
+        // Deleting a file must succeed even at the entry limit. Adding a delete marker for a key that has no file may
+        // be refused.
         check_entries(at, editor.bucket.owner, usize::from(editor.keeps_history() && slot.current.is_none()))?;
         match editor.delete(&slot)? {
             Some(marker) => (marker.get(), editor.settings.versioning() == VersioningState::Enabled, true),
