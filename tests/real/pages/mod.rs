@@ -37,12 +37,8 @@ const S3: &str = "docs/s3.md";
 
 /// Pages that share the manually created installation. Each page continues from the state that the previous page
 /// leaves.
-const FOR_OPERATORS: [&str; 4] = [
-    BY_HAND,
-    "docs/operate/nodes-and-disks.md",
-    "docs/operate/recovery.md",
-    "docs/operate/upgrade-and-certificates.md",
-];
+const FOR_OPERATORS: [&str; 3] =
+    ["docs/operate/nodes-and-disks.md", "docs/operate/recovery.md", "docs/operate/upgrade-and-certificates.md"];
 const BY_HAND: &str = "docs/install/by-hand.md";
 
 /// A page that starts and deletes an installation with three clusters.
@@ -165,7 +161,7 @@ fn salvage_examples_work() {
 #[test]
 fn operator_examples_work() {
     // The pages add a node and a supernode.
-    let mut reader = Reader::new(Shape::ONE_CLUSTER.processes() + 2, &ports());
+    let mut reader = Reader::install_by_hand(Shape::ONE_CLUSTER.processes() + 2);
     for page in FOR_OPERATORS {
         reader.follow(page);
     }
@@ -173,8 +169,7 @@ fn operator_examples_work() {
 
 #[test]
 fn alert_examples_work() {
-    let mut reader = Reader::new(Shape::ONE_CLUSTER.processes(), &ports());
-    reader.follow(BY_HAND);
+    let mut reader = Reader::install_by_hand(Shape::ONE_CLUSTER.processes());
     until("a store", || reader.shell.run("dbfs kv info sessions || dbfs kv create sessions --shards 1").1 == 0);
     reader.replaced.extend(OPEN.map(|(word, value)| (word.to_owned(), value.to_owned())));
     reader.follow(ALERTS);
@@ -182,8 +177,7 @@ fn alert_examples_work() {
 
 #[test]
 fn recovery_and_backup_examples_work() {
-    let mut reader = Reader::new(Shape::ONE_CLUSTER.processes(), &ports());
-    reader.follow(BY_HAND);
+    let mut reader = Reader::install_by_hand(Shape::ONE_CLUSTER.processes());
     REBUILDS.into_iter().for_each(|page| reader.follow(page));
 }
 
@@ -198,6 +192,7 @@ fn ports() -> [(&'static str, String); 3] {
 fn every_page_with_commands_is_run_or_says_why_not() {
     let known: BTreeSet<&str> = FOR_USERS
         .into_iter()
+        .chain([BY_HAND])
         .chain(FOR_OPERATORS)
         .chain(REBUILDS)
         .chain([QUICK_START, KEY_VALUE, S3, SALVAGE, LOST_CLUSTER, OVERLAY, ENCRYPTION, TIER, ALERTS, machines::PAGE])
@@ -233,6 +228,14 @@ impl Reader {
     fn new(servers: u32, replaced: &[(&str, String)]) -> Self {
         let replaced = replaced.iter().map(|(text, by)| ((*text).to_owned(), by.clone())).collect();
         Self { shell: Shell::open(servers), replaced }
+    }
+
+    /// Starts the installation of [`BY_HAND`], which then accepts files even if this machine's disk is over 90 % full.
+    fn install_by_hand(servers: u32) -> Self {
+        let mut reader = Self::new(servers, &ports());
+        reader.shell.run("export DBFS__SUPERNODE__PLACEMENT__HIGH_WATER_PERCENT=100");
+        reader.follow(BY_HAND);
+        reader
     }
 
     /// Runs the commands of `page`.
