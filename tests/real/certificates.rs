@@ -154,11 +154,13 @@ fn certificates_are_renewed(installation: &Installation, ca: &str) {
         let identities = installation.run(all.iter().chain(more)).ok().json()["identities"].clone();
         identities.as_array().unwrap().iter().filter(|identity| identity["renewed"] == true).count()
     };
-    let before = installation.metric("alpha-1", EXPIRY);
+    // A process that has just restarted does not report the metric yet.
+    let expiry = |name: &str| Some(installation.metric(name, EXPIRY)).filter(|seconds| *seconds > 0.0);
+    let before = until("the expiry time of the old certificate", || expiry("alpha-1"));
     assert_eq!(renew(&["--before", "30d"]), 0);
     assert_eq!(renew(&["--valid-for", "10d"]), installation.processes.len());
     until("the new certificates to be used", || {
-        let is_new = |name: &str| installation.metric(name, EXPIRY) < before;
+        let is_new = |name: &str| expiry(name).is_some_and(|seconds| seconds < before);
         installation.processes.iter().all(|process| is_new(&process.name)).then_some(())
     });
     for command in ["status", "doctor"] {
