@@ -291,7 +291,7 @@ impl Contract {
         assert!(refused.code == 5 && refused.err.contains("E_NOT_ENOUGH_CLUSTERS"), "a sync upload: {}", refused.err);
         self.succeeds("down", &["down", "--data", &data]);
         self.installation.processes.clear();
-        crate::upgrade::unpack(&crate::upgrade::released_fixtures()[0], self.local("OLD").as_ref());
+        crate::upgrade::unpack(&crate::upgrade::fixtures().join("0.1.0.tar.gz"), self.local("OLD").as_ref());
         self.succeeds("salvage", &["salvage", "OLD", "--to", "SALVAGED"]);
         self.succeeds("down", &["down", "--purge", "--yes", "--data", &data]);
     }
