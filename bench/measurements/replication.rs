@@ -67,7 +67,7 @@ fn measure_burst(installation: &Installation, clock: &Clock) {
 /// Starts a download, and sends the signal `name` to every node of the cluster that serves it. Returns the longest
 /// pause in the download.
 fn longest_pause(installation: &Installation, clock: &Clock, name: &str) -> Duration {
-    installation.wait_until_whole();
+    installation.wait_until_healthy();
     let entry = installation.run(["stat", "--json", "/admin/large-0"]).ok().json();
     let nodes = installation.processes.iter().filter(|process| entry["clusters"][0] == process.cluster);
     let send = |name| nodes.clone().for_each(|node| signal(node.pid.unwrap(), name));

@@ -71,7 +71,7 @@ pub(crate) async fn how_long_stalls_are() {
             if name == "KILL" {
                 installation.restart(victim, &[]);
             }
-            installation.wait_until_whole();
+            installation.wait_until_healthy();
         }
     }
 }

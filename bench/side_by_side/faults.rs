@@ -79,7 +79,7 @@ pub(crate) async fn measure(
             if matches!(fault, Fault::DiskIsSlow) {
                 let environment = disk.environment();
                 installation.restart(&victim, &environment.each_ref().map(|(name, value)| (&**name, &**value)));
-                installation.wait_until_whole();
+                installation.wait_until_healthy();
             }
             let before = run(work, load).await?;
             match fault {
@@ -89,7 +89,7 @@ pub(crate) async fn measure(
             rows.push(Row { fault, work, before, during: run(work, load).await? });
             disk.end();
             installation.start_missing();
-            installation.wait_until_whole();
+            installation.wait_until_healthy();
         }
     }
     Ok(rows)

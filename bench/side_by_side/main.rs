@@ -166,7 +166,7 @@ fn start_other(program: &std::path::Path) -> anyhow::Result<Installation> {
 }
 
 async fn connect(installation: &Installation, args: &Args, shutdown: &Shutdown) -> anyhow::Result<Client> {
-    installation.wait_until_whole();
+    installation.wait_until_healthy();
     let command = installation.command();
     let variables = command.get_envs().filter_map(|(name, value)| Some((name.to_str()?, value?.to_str()?)));
     let mut context = Context::of_process(Options::default(), Environment::of(variables), shutdown.clone());

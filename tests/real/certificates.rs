@@ -55,7 +55,7 @@ fn the_ca_is_replaced_while_people_work() {
         for name in ["supernode-1", "alpha-1", "alpha-2"] {
             installation.process(name).kill();
             installation.restart(name, &[]);
-            installation.wait_until_whole();
+            installation.wait_until_healthy();
         }
         drop(ending);
         load.join().unwrap()
@@ -144,7 +144,7 @@ fn a_node_gets_a_foreign_certificate(installation: &mut Installation, foreign: &
     let log = installation.process("alpha-2").log.clone();
     until("the identity reload", || std::fs::read_to_string(&log).unwrap().contains("identity reloaded").then_some(()));
     installation.restart("alpha-2", &[]);
-    installation.wait_until_whole();
+    installation.wait_until_healthy();
 }
 
 fn certificates_are_renewed(installation: &Installation, ca: &str) {

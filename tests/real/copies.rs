@@ -98,7 +98,7 @@ fn a_copied_directory_runs_neither_beside_its_original_nor_in_its_place() {
     for name in &originals {
         installation.restart(name, &[]);
     }
-    installation.wait_until_whole();
+    installation.wait_until_healthy();
     for (name, copy) in originals.iter().zip(&copies) {
         copy.is_refused(&[&copy.original, "is a copy of that node's", "stop one of the two"]);
         let log = installation.process(name).log.clone();
@@ -140,7 +140,7 @@ fn a_copied_directory_runs_neither_beside_its_original_nor_in_its_place() {
         let probes = installation.process(name).metrics.clone();
         until(&format!("{name} to serve from the old copy"), || is_ready(&probes).then_some(()));
     }
-    installation.wait_until_whole();
+    installation.wait_until_healthy();
     let back = installation.scratch().join("back");
     installation.run(["download", "/admin/f", back.to_str().unwrap()]).ok();
     assert_eq!(digest_of(&back), digest);

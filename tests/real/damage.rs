@@ -120,7 +120,7 @@ impl Damaged {
             self.installation.process(other).kill();
             self.check_files();
             self.installation.restart(other, &[]);
-            self.installation.wait_until_whole();
+            self.installation.wait_until_healthy();
         }
     }
 }
@@ -298,6 +298,6 @@ fn rolled_back_disk_is_brought_up_to_date() {
         let copied = copied_bytes(&damaged.installation, &nodes) - before;
         (copied >= (late as u64 * LATE_BYTES) as f64).then_some(())
     });
-    damaged.installation.wait_until_whole();
+    damaged.installation.wait_until_healthy();
     damaged.check_copies();
 }

@@ -115,6 +115,6 @@ fn client_flood_does_not_cut_off_any_member_from_its_group() {
     }
     installation.restart(&names, &[]);
     installation.restart(&alpha, &[]);
-    installation.wait_until_whole();
+    installation.wait_until_healthy();
     installation.run(["download", "/admin/during", "-"]).ok();
 }

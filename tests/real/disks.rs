@@ -93,7 +93,7 @@ fn an_emptied_directory_is_a_missing_disk_until_it_is_replaced() {
 
     stored.change_disk(&victim, "replace", &disk).ok();
     until("the new disk to work", || stored.shows_disk(&victim, &[" ok ", "free", "fsync"]).then_some(()));
-    stored.installation.wait_until_whole();
+    stored.installation.wait_until_healthy();
     stored.check_file();
 }
 
@@ -130,7 +130,7 @@ fn an_io_error_at_read_write_or_fsync_takes_out_the_disk_alone() {
     let mut paths = (0..).map(|number| format!("/admin/{number}"));
     // The fsync fault comes last, because it disables the disk until the node is restarted.
     for fault in [DiskFault::Read, DiskFault::Write, DiskFault::Sync] {
-        stored.installation.wait_until_whole();
+        stored.installation.wait_until_healthy();
         let victim = stored.two_holders("").remove(0);
         faults.begin(fault, &stored.first_disk(&victim));
         until(&format!("{fault:?} to fail the disk of {victim}"), || {
@@ -154,7 +154,7 @@ fn an_io_error_at_read_write_or_fsync_takes_out_the_disk_alone() {
 fn machines_are_replaced_one_after_the_other() {
     let rounds = std::env::var("DBFS_REPLACEMENTS").map_or(2, |text| text.parse::<usize>().unwrap());
     let mut stored = WithFile::start(DEAD_SOON);
-    stored.installation.wait_until_whole();
+    stored.installation.wait_until_healthy();
     let mut survivor = stored.two_holders("").remove(0);
     for round in 1..=rounds {
         // Destroy the older copy, so that the file depends on the copy made in the previous round.
@@ -176,7 +176,7 @@ fn machines_are_replaced_one_after_the_other() {
             (nodes.len() == NODES.len() && nodes.iter().all(|node| node["node"] != old && node["voter"] == true))
                 .then_some(())
         });
-        stored.installation.wait_until_whole();
+        stored.installation.wait_until_healthy();
         stored.two_holders("");
         stored.check_file();
         eprintln!("replacement {round}: {victim}, which was node {old}");

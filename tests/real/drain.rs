@@ -69,7 +69,7 @@ fn a_node_is_drained_under_load_switched_off_and_retired() {
     let log = std::fs::read_to_string(&installation.process(&victim).log).unwrap();
     assert!(log.contains("was retired from the group permanently"), "{log}");
     rejoin_on_retained_volumes(&mut installation, &victim);
-    installation.wait_until_whole();
+    installation.wait_until_healthy();
 }
 
 /// Starts the retired node `name` as a StatefulSet does when it is scaled up again.

@@ -49,7 +49,7 @@ fn upload_survives_the_death_of_a_receiving_node() {
     check_download(&installation, "/admin/f", &digest);
     // The file is still complete once the killed node is back.
     installation.restart(&victim, &[]);
-    installation.wait_until_whole();
+    installation.wait_until_healthy();
     check_download(&installation, "/admin/f", &digest);
 }
 
@@ -78,7 +78,7 @@ fn upload_survives_the_death_of_a_supernode() {
     upload.finish().ok();
     check_download(&installation, "/admin/f", &digest);
     installation.restart(&leader, &[]);
-    installation.wait_until_whole();
+    installation.wait_until_healthy();
     check_download(&installation, "/admin/f", &digest);
 }
 
@@ -97,7 +97,7 @@ fn upload_survives_a_suspension_of_all_processes() {
     all.iter().for_each(|pid| signal(*pid, "CONT"));
     upload.finish().ok();
     check_download(&installation, "/admin/f", &digest);
-    installation.wait_until_whole();
+    installation.wait_until_healthy();
 }
 
 #[test]
@@ -138,7 +138,7 @@ fn an_emptied_disk_is_a_new_node_and_the_old_one_is_retired() {
     check_download(&installation, "/admin/f", &digest);
     until("the old one to be retired", || (retire_dead_nodes(&installation) == 1).then_some(()));
     // The new node becomes a voter now, long before a silent voter would be replaced automatically.
-    installation.wait_until_whole();
+    installation.wait_until_healthy();
 }
 
 /// The databases are restored from the other members, and the node keeps its chunks.
@@ -168,7 +168,7 @@ fn members_with_damaged_databases_fetch_them_from_the_others() {
         let is_damaged = |path: &PathBuf| std::fs::read(path).is_ok_and(|bytes| bytes.starts_with(&[0xa5]));
         (!damaged.iter().any(is_damaged)).then_some(())
     });
-    installation.wait_until_whole();
+    installation.wait_until_healthy();
     assert_eq!(ids(&installation), before, "the nodes keep their ids");
     check_download(&installation, "/admin/f", &digest);
 }

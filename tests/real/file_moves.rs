@@ -70,7 +70,7 @@ async fn inline_files_move_to_a_cluster_despite_leader_deaths() {
 
     for (round, (role, point)) in points.into_iter().enumerate() {
         restart_all(&mut installation, role, &[(VARIABLE, point)]);
-        installation.wait_until_whole();
+        installation.wait_until_healthy();
         let first = KEPT + round * MOVED;
         for_each(first..first + MOVED, async |number| store(&client, number).await).await;
         until(&format!("a process to reach {point}"), || (installation.start_missing() > 0).then_some(()));

@@ -34,7 +34,7 @@ impl SmallDisk {
         let disk = Self::mount(at, "256m")?;
         let directories = format!(r#"[{{"path": "{}/chunks"}}]"#, disk.0.display());
         installation.restart(node, &[SMALL[0], SMALL[1], ("DBFS__CHUNKSERVER__STORE__DIRECTORIES", &directories)]);
-        installation.wait_until_whole();
+        installation.wait_until_healthy();
         Some(disk)
     }
 
@@ -93,7 +93,7 @@ fn a_full_disk_takes_no_chunks_until_there_is_room() {
     installation.run(["delete", "/admin/0"]).ok();
 
     std::fs::remove_file(&filler).unwrap();
-    installation.wait_until_whole();
+    installation.wait_until_healthy();
     until("the disk to be used again", || {
         upload_many();
         (copies() > before).then_some(())

@@ -99,7 +99,7 @@ fn chunks_of_a_dead_node_are_repaired_and_surplus_is_dropped_on_its_return() {
     assert_eq!(digest_of(&back), digest);
 
     installation.restart(victim, &[]);
-    installation.wait_until_whole();
+    installation.wait_until_healthy();
     wait_for_two_copies(&installation, "/admin/large", "");
     let back = installation.scratch().join("back-small");
     installation.run(["download", "-r", "/admin/small", back.to_str().unwrap()]).ok();
@@ -125,7 +125,7 @@ fn a_node_returns_while_it_is_replaced() {
     let has_copied = |name| installation.metric(name, "dbfs_data_copied_bytes_total") > 0.0;
     until("copies to have begun", || others.clone().any(has_copied).then_some(()));
     installation.restart(victim, &[]);
-    installation.wait_until_whole();
+    installation.wait_until_healthy();
     wait_for_two_copies(&installation, "/admin/f", "");
     let back = installation.scratch().join("back");
     installation.run(["download", "/admin/f", back.to_str().unwrap()]).ok();
@@ -258,7 +258,7 @@ fn missing_copies_reported_by_readers_are_repaired() {
     installation.process(victim).kill();
     remove_records(&installation.data().join(victim));
     installation.restart(victim, &[]);
-    installation.wait_until_whole();
+    installation.wait_until_healthy();
 
     let missed = until(&format!("a reader to miss a copy at {victim}"), || {
         let ran = installation.run(["download", "-r", "--json", "/admin/d", back.to_str().unwrap()]).ok();
@@ -301,7 +301,7 @@ fn a_damaged_copy_is_replaced() {
             find(&installation.data().join(&node), &damaged).is_none().then_some(())
         });
     }
-    installation.wait_until_whole();
+    installation.wait_until_healthy();
 }
 
 /// The scrubber finds a damaged copy that no client reads.

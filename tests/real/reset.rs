@@ -70,7 +70,7 @@ fn a_node_that_has_lost_its_metadata_keeps_its_chunks() {
             digest
         })
         .collect();
-    installation.wait_until_whole();
+    installation.wait_until_healthy();
     let leader = installation.leader_of("alpha");
     let victim = ["alpha-1", "alpha-2", "alpha-3"].into_iter().find(|name| *name != leader).unwrap();
     let before = once_counted(&installation, 2 * digests.len() as u64, victim);
@@ -87,7 +87,7 @@ fn a_node_that_has_lost_its_metadata_keeps_its_chunks() {
     reset(&installation, victim, &[]).ok();
     installation.restart(victim, &[]);
     wait_until_back(&installation, victim, &before);
-    installation.wait_until_whole();
+    installation.wait_until_healthy();
 
     // Destroy another node's chunks, so that some files depend on the copies of the reset node.
     let other = ["alpha-1", "alpha-2", "alpha-3"].into_iter().find(|name| ![victim, &leader].contains(name)).unwrap();
@@ -105,7 +105,7 @@ fn a_node_that_has_lost_its_key_needs_an_administrator() {
     let source = installation.scratch().join("source");
     let digest = write_generated(&source, 1 << 20, 1);
     installation.run(["upload", source.to_str().unwrap(), "/admin/0"]).ok();
-    installation.wait_until_whole();
+    installation.wait_until_healthy();
     let leader = installation.leader_of("alpha");
     let victim = ["alpha-1", "alpha-2", "alpha-3"].into_iter().find(|name| *name != leader).unwrap();
     let before = once_counted(&installation, 2, victim);
@@ -132,7 +132,7 @@ fn a_node_that_has_lost_its_key_needs_an_administrator() {
 #[test]
 fn no_node_founds_its_cluster_again() {
     let mut installation = Installation::with_one_supernode(Shape::ONE_CLUSTER, &PATIENT);
-    installation.wait_until_whole();
+    installation.wait_until_healthy();
     let nodes = ["alpha-1", "alpha-2", "alpha-3"];
     nodes.iter().for_each(|name| installation.process(name).kill());
     lose_metadata(&installation, nodes[0]);

@@ -54,7 +54,7 @@ fn an_installation_moves_to_other_addresses_all_at_once() {
     installation.processes.clear();
     installation.run(["up", "--detach", "--data", data.to_str().unwrap()]).ok();
     installation.adopt();
-    installation.wait_until_whole();
+    installation.wait_until_healthy();
     let copy = installation.scratch().join("copy");
     installation.run(["download", "/admin/kept", copy.to_str().unwrap()]).ok();
     assert_eq!(digest_of(&copy), digest);
@@ -96,7 +96,7 @@ fn a_rolling_restart_fails_no_command() {
                 (!process.is_running()).then_some(())
             });
             installation.restart(&name, &[]);
-            installation.wait_until_whole();
+            installation.wait_until_healthy();
         }
         drop(ending);
         load.join().unwrap()
@@ -149,7 +149,7 @@ fn start_in_order(installation: &mut Installation, round: u64) {
     for name in names {
         installation.restart(&name, &[]);
     }
-    installation.wait_until_whole();
+    installation.wait_until_healthy();
 }
 
 #[test]
@@ -217,7 +217,7 @@ fn up_starts_what_is_missing(installation: &mut Installation) {
     installation.run(up).ok();
     installation.processes.clear();
     installation.adopt();
-    installation.wait_until_whole();
+    installation.wait_until_healthy();
     assert!(installation.run(up).ok().out.contains("is already running"));
 }
 

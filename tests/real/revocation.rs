@@ -240,7 +240,7 @@ async fn a_login_that_has_ended_is_refused_everywhere() {
         let first = ended.try_all(&installation).await;
         assert!(first.iter().all(|(_, outcome)| outcome.is_err()), "{first:#?}");
     }
-    installation.wait_until_whole();
+    installation.wait_until_healthy();
     for ended in [&disabled, &changed, &left] {
         ended.is_over(&installation).await;
     }

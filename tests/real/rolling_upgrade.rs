@@ -55,7 +55,7 @@ fn each_process_is_upgraded_while_people_work() {
             ann.iter().for_each(check_private_access);
             end(&mut installation, name);
             installation.restart(name, &[]);
-            installation.wait_until_whole();
+            installation.wait_until_healthy();
         }
         until("the groups to work at the level of the new release", || {
             let is_raised = |name: &String| {
@@ -112,7 +112,7 @@ fn go_back(installation: &mut Installation, name: &str, previous: &Path, known: 
     previous.clone_into(&mut installation.process(name).program);
     installation.restart(name, &[]);
     if level <= known {
-        installation.wait_until_whole();
+        installation.wait_until_healthy();
         return;
     }
     until(&format!("{name} to refuse newer data"), || is_over(installation.process(name)).then_some(()));
@@ -120,5 +120,5 @@ fn go_back(installation: &mut Installation, name: &str, previous: &Path, known: 
     assert!(said.contains("upgrade this member"), "{said}");
     installation.process(name).program = dbfs_binary();
     installation.restart(name, &[]);
-    installation.wait_until_whole();
+    installation.wait_until_healthy();
 }

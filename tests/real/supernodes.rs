@@ -114,5 +114,5 @@ fn leaders_move_and_a_supernode_is_replaced_by_order() {
     });
     let log = std::fs::read_to_string(&installation.process(&victim).log).unwrap();
     assert!(log.contains("was retired from the group permanently"), "{log}");
-    installation.wait_until_whole();
+    installation.wait_until_healthy();
 }

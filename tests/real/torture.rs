@@ -189,7 +189,7 @@ impl Torture {
             Isolation::Inside => Network::Hosts(Hosts::of(&mut installation)),
             _ => Network::Relay(Relay::between(&mut installation)),
         };
-        installation.wait_until_whole();
+        installation.wait_until_healthy();
         if faults == Scope::Clusters {
             installation.run(["bucket", "set", "admin", "--clusters", "2"]).ok();
         }
@@ -329,7 +329,7 @@ impl Torture {
         });
         let healed = healing.elapsed();
         retire_dead_nodes(&self.installation);
-        self.installation.wait_until_whole();
+        self.installation.wait_until_healthy();
         healed
     }
 

@@ -320,9 +320,13 @@ impl Installation {
         self.processes.iter_mut().for_each(Process::kill);
     }
 
-    /// Waits until every group has a leader and nothing is wrong.
-    pub fn wait_until_whole(&self) {
+    /// Waits until the installation is healthy and the processes that the test restarted are ready.
+    pub fn wait_until_healthy(&self) {
         until("the installation to be healthy", || {
+            // The status does not show a restart until the process has missed several heartbeats.
+            if let Some(process) = self.processes.iter().find(|process| process.is_restarting()) {
+                return transient(Err(format!("{} is not ready", process.name)));
+            }
             let status = self.status()?;
             transient(if status["health"] == "healthy" { Ok(()) } else { Err(status["problems"].to_string()) })
         });

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
+use crate::installation::is_ready;
 use crate::wait::until;
 
 /// The role of a process.
@@ -50,6 +51,12 @@ impl Process {
     /// Whether the process still runs. A zombie does not count.
     pub fn is_running(&self) -> bool {
         self.pid.is_some_and(is_running)
+    }
+
+    /// Whether the test has restarted the process and it is not ready yet. Always false for a process in its own
+    /// network namespace, where the test cannot reach the readiness probe.
+    pub(crate) fn is_restarting(&self) -> bool {
+        self.child.is_some() && self.network_namespace.is_none() && self.is_running() && !is_ready(&self.metrics)
     }
 
     /// Sends SIGKILL and waits until the process has ended.

@@ -109,7 +109,7 @@ fn servers_convert_one_at_a_time_and_then_store_no_markers() {
         assert!(crashed.err.contains("fail point"), "{crashed:?}");
         installation.restart(&name, &encrypted);
         until("the converted server", || is_ready(&address).then_some(()));
-        installation.wait_until_whole();
+        installation.wait_until_healthy();
         if name == "alpha-1" {
             assert!(installation.run(["status"]).ok().out.contains("not encrypted (2 servers)"));
             assert!(!all_servers_encrypt(&installation));

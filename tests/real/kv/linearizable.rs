@@ -56,7 +56,7 @@ fn histories_under_faults_are_linearizable_and_increments_count_once() {
     let rounds = std::env::var("DBFS_KV_ROUNDS").map_or(1, |text| text.parse().unwrap());
     let mut installation = start(3, &[]);
     let relay = Relay::between(&mut installation);
-    installation.wait_until_whole();
+    installation.wait_until_healthy();
     create_store(&installation, "data", 1, 3);
     let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     let clients = Arc::new(Clients {

@@ -32,7 +32,7 @@ async fn replicas_leave_dead_and_drained_nodes() {
     wait_until_files_are_deleted(&installation, dead);
     contents.check_through(&direct, &[dead]).await;
 
-    installation.wait_until_whole();
+    installation.wait_until_healthy();
     installation.run(["node", "drain", "--wait", drained]).ok();
     // If any vote were still on the drained node, its shard would now have no majority.
     installation.process(drained).kill();

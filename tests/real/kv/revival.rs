@@ -56,7 +56,7 @@ async fn killed_nodes_return_in_any_order_and_on_other_ports() {
             installation.restart(victim, &[]);
             installation.metrics(victim);
         }
-        installation.wait_until_whole();
+        installation.wait_until_healthy();
         direct = Direct::connect(&installation, "data").await;
         contents.check_through(&direct, &NODES).await;
         contents.wait_for_replicas(&direct, &NODES).await;

@@ -63,7 +63,7 @@ fn restoring_one_backup_twice_reuses_no_ids_and_reclaims_nothing_until_confirmed
     assert_eq!(replicas(&installation), 6.0);
 
     destroy_and_restore(&mut installation, "");
-    installation.wait_until_whole();
+    installation.wait_until_healthy();
     assert!(first < second && second < put(&installation, "third", CHUNKED));
     assert_eq!(report(&installation)["affected"], json!([]));
     assert_eq!(replicas(&installation), 8.0);
@@ -92,7 +92,7 @@ fn a_restored_cluster_finds_chunks_that_have_moved_since_the_backup() {
     destroy_and_restore(&mut installation, "alpha");
     assert_intact(&installation, "moved");
     confirm(&installation);
-    installation.wait_until_whole();
+    installation.wait_until_healthy();
     // The restored cluster has lost its record of an earlier release, and must not wait for that release again.
     purge(&installation, "moved");
     wait_for_replicas(&installation, 0);

@@ -26,7 +26,7 @@ fn wait_until_moved(tiered: &Tiered, point: &str) {
         status["moved_bytes"] == files * LENGTH && status["objects"] == listed && listed == files * 3
     });
     tiered.settle();
-    tiered.installation.wait_until_whole();
+    tiered.installation.wait_until_healthy();
 }
 
 #[test]

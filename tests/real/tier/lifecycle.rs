@@ -20,7 +20,7 @@ fn files_are_mirrored_then_moved_then_brought_back() {
 
     assert_eq!(tiered.set_mode("move --tier-after 0s")["moved_bytes"], LENGTH);
     tiered.wait_until_dropped();
-    tiered.installation.wait_until_whole();
+    tiered.installation.wait_until_healthy();
     let (start, end) = (CHUNK as usize - 5, CHUNK as usize + 70_000);
     assert!(tiered.download(&format!("--range {start}-{end} {FILE}")).unwrap() == tiered.files[FILE][start..=end]);
     assert!(tiered.total("dbfs_tier_read_bytes_total") < CHUNK, "a short range fetches only its blocks");
