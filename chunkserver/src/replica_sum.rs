@@ -2,6 +2,14 @@
 //! keeps them in a table. If both sums are equal, the range need not be compared replica by replica.
 //!
 //! A sum does not depend on the order of the replicas, so it can be updated incrementally.
+//!
+//! A new leader must compare the log with every disk before it drops anything. Listing every replica after each
+//! election is expensive and almost always finds no difference. So for each disk and each range of 1,024 attempt ids,
+//! the cluster stores the number of replicas and a sum of their hashed ids. Because ids are consecutive, the hash must
+//! be strong: with a linear checksum, different sets of ids would often have equal sums.
+//!
+//! Rejected alternatives: computing the sums after an election would read every row. A node cannot reuse an earlier
+//! leader's confirmation, because the new leader's log may differ.
 
 use std::ops::{Add, Sub};
 

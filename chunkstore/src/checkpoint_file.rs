@@ -1,9 +1,22 @@
 //! The format of checkpoint files ([`super::checkpoint`]). They are written and read in pieces, because their size
 //! grows with the number of records on the disk.
 //!
-//! A file is one page of head and a body. Head: `tag | version | cluster | disk | number | first journal needed |
-//! highest segment | epoch | counts | body length | body checksum | head checksum`. Body: segments (25 bytes each),
-//! records (66 bytes each) and tombstones (24 bytes each), padded to a page.
+//! A file is one page of head and a body. The head holds the tag `DBFS.chk` (8), version (2), cluster (16) and disk
+//! (16), followed by these fields of 8 bytes each:
+//!
+//! - the checkpoint number and the number of the first journal that is not included;
+//! - the highest segment id and the highest epoch;
+//! - the segment count, the record count and the tombstone count;
+//! - the length and the `crc64` of the body.
+//!
+//! The positional checksum is stored at offset 504. It is computed with the checkpoint number as the seed and 0 as the
+//! offset. The body consists of three lists, and is padded to a page:
+//!
+//! - Segments, 25 bytes each: id (8), seed (8), end (8), sealed (1).
+//! - Records, 66 bytes each: replica id (24), upload number (8), version id (8), chunk index (4), segment (8), first
+//!   page (4), pages (4), payload length (4), layout (1), state (1: 1 stored, 2 suspect, 3 dropped).
+//! - Tombstones: replica id (24). The list has the latest 262,144 tombstones, and older ones whose data is still on
+//!   disk.
 
 use bytes::{Buf, BufMut};
 use common::checksum::Crc64;

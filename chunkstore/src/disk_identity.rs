@@ -3,6 +3,10 @@
 //! Invariant (P7, P11): a directory is refused and left unchanged if it belongs to another cluster or node, or holds
 //! files that DBFS did not create. The error names the owner or one of the foreign files. The identity is durable
 //! before the first segment is created.
+//!
+//! The file is one page of text, padded with newlines: `dbfs data directory`, `format: 2`, `cluster: <32 hex>`,
+//! `node: <decimal>`, `disk: <32 hex>` and `check: <16 hex>`, the `crc64` of the preceding lines. An encrypted
+//! directory has format 3.
 
 use std::path::Path;
 

@@ -1,10 +1,10 @@
 //! The journal of one disk: small entries that must be durable immediately. One task writes it; concurrent callers
 //! share a sync (group commit).
 //!
-//! A journal file is a sequence of self-contained pages: `tag | version | count | disk | number | entries | checksum`.
-//! A page torn by a crash therefore invalidates no other page. The checksum is bound to the disk, the file's number and
-//! the page's offset. An entry is a kind (1 byte) followed by 24 bytes of content. Kind 1 is a tombstone and kind 3
-//! marks a suspect record. Both contain a replica id. Kind 2 contains an epoch, followed by 16 zero bytes.
+//! A journal file is a sequence of self-contained pages. A page torn by a crash therefore invalidates no other page.
+//! The checksum is bound to the disk, the file's number and the page's offset. An entry is a kind (1 byte) followed by
+//! 24 bytes of content. Kind 1 is a tombstone and kind 3 marks a suspect record. Both contain a replica id. Kind 2
+//! contains an epoch, followed by 16 zero bytes.
 //!
 //! Invariant: entries are applied to the index after the sync that covers them and before their callers get a result.
 //! The task that applies them also rotates the files. After it rotates from file N to the next, the index therefore
@@ -12,6 +12,15 @@
 //!
 //! Space for a file is allocated in advance and the next file is created early, so that deletions can be persisted on
 //! a full disk (P11).
+//!
+//! # Format
+//!
+//! A file has 1 MiB. Each page contains the tag `DBFS.jnl` (8), version (2), entry count (2), zero (4), disk (16),
+//! journal number (8), up to 161 entries, zeros, and a positional checksum in the last 8 bytes. The checksum's seed is
+//! `a ^ rotl(b, 1) ^ rotl(number, 32)`, where `a` and `b` are the halves of the disk id.
+//!
+//! A page of zeros is unwritten. A single damaged page is treated as a torn write, whose entries were never
+//! acknowledged. If more pages are damaged, the store reports them to the operator.
 
 use bytes::{Buf, BufMut};
 use std::sync::Arc;

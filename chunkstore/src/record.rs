@@ -11,6 +11,34 @@
 //!   follows at the next multiple of 8 bytes; the record is written with one write from one buffer.
 //!
 //! Invariant: header and trailer decode only at the segment and offset for which they were encoded.
+//!
+//! # Format
+//!
+//! The layout field is 1 for bulk and 2 for packed. [`super::schema`] defines the units and the positional checksum.
+//!
+//! | Size | Record header |
+//! |---|---|
+//! | 8, 2, 2 | tag `DBFS.rec`, version, layout |
+//! | 4 | block length |
+//! | 16, 24 | cluster, replica id |
+//! | 8, 8, 4 | upload number, version id, chunk index |
+//! | 4 | length of the path hint, at most 384 |
+//! | 8 | payload length, or its upper bound |
+//! | 8 | `settled`: the segment was durable up to this offset when the record was started |
+//! | 8, 8 | segment id, record offset |
+//! | | path hint, then zeros up to offset 504 |
+//! | 8 | positional checksum with the record's offset |
+//!
+//! | Size | Record trailer |
+//! |---|---|
+//! | 8, 2, 2 | tag `DBFS.end`, version, layout |
+//! | 4 | number of blocks |
+//! | 24, 8, 8, 4 | replica id, upload number, version id, chunk index |
+//! | 4 | zero |
+//! | 8, 8 | record offset, payload length |
+//! | 32 | chunk digest as stated by the client |
+//! | 8 each | block checksums |
+//! | 8 | positional checksum with the record's offset |
 
 use bytes::{Buf, BufMut};
 use common::ids::{ClusterId, ClusterUploadSeq, Digest, DiskId, ReplicaId, VersionId};

@@ -12,6 +12,17 @@
 //!   is held instead. A held disk serves only the records that are known to be valid, and nothing on it changes until
 //!   the whole recovery succeeds ([`super::disk_retry`]). Damage (bytes that are readable but wrong) does not cause a
 //!   disk to be held.
+//!
+//! Recovery scans each segment that the checkpoint does not list as sealed, starting at the segment's recorded end. It
+//! then applies all journals. Without an intact checkpoint it scans all segments.
+//!
+//! The result depends on the time of the crash:
+//!
+//! - A crash between a record's first write and its fsync leaves any subset of its sectors. Recovery syncs and keeps
+//!   the record if it is complete, and otherwise truncates it.
+//! - A crash between the fsync and the acknowledgement leaves a complete record, which is kept.
+//! - A crash after a tombstone is written, but before the next checkpoint has synced the hole, can leave the record's
+//!   data. The hole is punched again.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;

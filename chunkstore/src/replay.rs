@@ -9,6 +9,14 @@
 //! - A damaged record is discarded only if the crash cut it short. It is kept as suspect in three cases: it was written
 //!   completely; unreadable pages may be its only damage; or a later header, the journal or the checkpoint proves that
 //!   it was once durable.
+//!
+//! An invalid record is treated as a torn write and truncated if all of the following are true:
+//!
+//! - It starts at or after the highest `settled` offset in the scanned headers, so it is not known to have been
+//!   durable.
+//! - No journal mentions it.
+//! - It looks incomplete: its header or trailer is invalid, or a block that fails its checksum contains a sector of
+//!   zeros.
 
 use std::collections::BTreeSet;
 use std::ops::Range;

@@ -2,6 +2,11 @@
 //!
 //! Invariant: a record is reported as whole only if its header, its trailer and every block match. The scan steps
 //! over everything else page by page, so that damage affects only the record in which it lies (P5).
+//!
+//! The scan tests each page for a record header, then looks for the trailer at the position that the header's length
+//! implies. That length may be only an upper bound. So if a bulk record has no trailer at that position, the scan tries
+//! each page after the header, until it reaches that position or the next header. A trailer without a header identifies
+//! a record whose header is corrupt.
 
 use std::collections::BTreeSet;
 use std::ops::Range;

@@ -11,6 +11,12 @@
 //! A version follows each tag. To change the format, add a version here, a decoder for the old version, and a frozen
 //! fixture in `tests/` (P12). Data with an unsupported version is refused, and never treated as damaged. Version 1 is
 //! unsupported: it has no generations, and no release wrote it.
+//!
+//! In the layouts of this crate, sizes are in bytes. A page has 4,096 bytes. A replica id (24) is an attempt's epoch
+//! (8) and sequence number (8), followed by a generation (8).
+//!
+//! A *positional checksum* is `crc64(bytes) ^ mix(seed ^ mix(offset))`, with the file's seed and the offset in the file
+//! (see [`common::checksum`]). It makes a header or page valid only where it was written.
 
 use bytes::Buf;
 use common::checksum::crc64;

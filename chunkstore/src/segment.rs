@@ -37,6 +37,19 @@
 //! **Shrinking.** Once a dropped record's tombstone is durable, a hole is punched in place of the record. A sealed
 //! segment without records is deleted. Without hole punching, segments are rewritten instead ([`super::compaction`]).
 //! Segment ids are never reused.
+//!
+//! **File names.** Ids, seeds and numbers in file names are 16 hex digits. Ids and numbers increase and are never
+//! reused. Files named `*.new` are incomplete, and are removed at startup.
+//!
+//! **The head** has these fields, with sizes in bytes. [`super::schema`] defines the positional checksum.
+//!
+//! | Size | Field |
+//! |---|---|
+//! | 8, 2 | tag `DBFS.seg`, version |
+//! | 16, 8, 16 | cluster, node, disk |
+//! | 8, 8 | segment id, seed |
+//! | | zeros up to offset 504 |
+//! | 8 | positional checksum with offset 0, then zeros to the end of the page |
 
 use bytes::{Buf, BufMut};
 use common::disk::buffer::AlignedBuf;

@@ -3,6 +3,9 @@
 //! Invariant: a batch is durable before any of its records is entered in the index or acknowledged, and the next batch
 //! begins only after that. So in the batcher's segment, as in every other, everything before the last batch is durable
 //! ([`super::segment`]).
+//!
+//! Small files share their fsyncs, but each keeps its own chunk, so it can be deleted, repaired and salvaged
+//! individually. Packing several files into one chunk would need compaction to free the space of deleted files.
 
 use std::pin::pin;
 use std::sync::Arc;

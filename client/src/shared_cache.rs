@@ -7,6 +7,9 @@
 //!   Failed writes pause only writes.
 //! - The cache cannot read its content: an entry's name and encryption key are derived from the digest, which only
 //!   readers of the file know (P9).
+//!
+//! The cache holds only the content of files of up to 1 MiB. Versions are immutable, so entries are never stale.
+//! Caching manifests would save nothing, because each reader needs its own grants.
 
 mod link;
 

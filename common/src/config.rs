@@ -4,6 +4,9 @@
 //! A configuration is a struct with `#[serde(default, deny_unknown_fields)]`, declared with
 //! [`settings!`](crate::settings); sizes and durations have types from [`crate::units`]. Overrides name a key by its
 //! dotted path: `chunkserver.store.segment_bytes=64MiB`.
+//!
+//! The product parses YAML only through this module. It uses `serde-saphyr`, which is maintained and reports the line
+//! and column of an error. `serde_yaml` is archived.
 
 use std::path::{Path, PathBuf};
 

@@ -5,6 +5,10 @@
 //! is also a power of two, so each chunk forms its own subtree (BLAKE3 paper, section 2.1; `blake3::hazmat`). A chunk's
 //! digest ([`ChunkHasher::finish`]) therefore depends on its offset in the file. For the digest of a file, use
 //! [`empty`] if it has no chunks, [`ChunkHasher::finish_single`] if it has one, and [`combine`] if it has several.
+//!
+//! Each chunk is hashed once, and chunks can be hashed in any order.
+//!
+//! Rejected alternatives: a hash of chunk hashes matches no standard tool. SHA-256 is slower.
 
 use blake3::hazmat::{HasherExt, Mode, merge_subtrees_non_root, merge_subtrees_root};
 

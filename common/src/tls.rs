@@ -11,6 +11,9 @@
 //! An identity consists of `ca.pem`, `node.pem` (the process's certificate, then the authority's) and `node.key` (mode
 //! 0600). The key distinguishes a process from others with the same role (see [`key_of`]). The authority's own key
 //! `ca.key` stays with the operator. [`Reloadable`] replaces configurations without a restart.
+//!
+//! A server presents its certificate and then the CA chain, ending with the self-signed certificate. If `node.pem` does
+//! not contain the CA's certificate, the server adds it.
 
 mod authority;
 mod certificate;

@@ -1,4 +1,6 @@
 //! openraft's types as this crate instantiates them, and their conversion to and from [`crate::schema`].
+//!
+//! Members accept a change of voters only through a joint configuration, so DBFS proposes these entries itself.
 
 use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};

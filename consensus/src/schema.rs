@@ -18,6 +18,21 @@
 //! A log entry is one tag byte, then its content: nothing ([`TAG_BLANK`]), an [`Entry`] ([`TAG_ENTRY`]) or a
 //! [`Membership`] ([`TAG_MEMBERSHIP`]). Members send each other the same bytes. In `log.db` each row has a
 //! [`row_checksum`] over index, term and content.
+//!
+//! The row checksum is the `crc64` of the index, the term and `crc64(payload)`, each as 8 big-endian bytes. The table
+//! `log` has no gaps after the entry that `meta` records as `purged`. The key `committed` is written every 256 entries.
+//! Unsigned integers are stored by their bit pattern.
+//!
+//! In the state machine, the table `consensus_state` has one row with a `Position` and a `Membership`, each followed by
+//! its `crc64` ([`seal`]). The table `consensus_members` stores for each node:
+//!
+//! - its join nonce;
+//! - its status (0 deactivated, 1 active, 2 forgotten, 3 retired);
+//! - its record (addresses, name, zone, host, highest known feature level, key digests);
+//! - its time of deactivation and its `VotePolicy`.
+//!
+//! `identity`, `key.pem` and `state.current` are replaced atomically and durably. A start removes the `state-N.db`
+//! files of other generations.
 
 use std::io;
 

@@ -1,5 +1,8 @@
 //! Timelines distinguish a rebuilt group from members that still have its old history
 //! (`docs/internals/decisions.md#rebuilding-a-group`).
+//!
+//! When a timeline starts, cluster time advances by the age of the source (the survivor's data or the backup) plus 10
+//! minutes. Nodes discard any cluster time that the supernodes reported before the rebuild.
 
 use common::time::WallTime;
 

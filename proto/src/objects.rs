@@ -3,6 +3,16 @@
 //! Most keys are also paths. A key such as `a//b` or `dir/` is not. Its leading valid components name directories, and
 //! the remainder becomes one file with an [`alias`] as its name. Aliases are replicated state, so changing them needs a
 //! new feature level.
+//!
+//! # Formats
+//!
+//! An alias is `STEM~HASH.EXTENSION`. It is also used if the remainder is a valid name that is already taken. `STEM` is
+//! about the first 200 bytes of the remainder, with `/`, `%` and control characters percent-encoded. `HASH` is the
+//! first 8 hex digits of the BLAKE3 digest of an attempt number (4 bytes, big endian) and the remainder. The attempt
+//! number starts at 0 and grows until the name is free.
+//!
+//! [`digest_of_parts`] is BLAKE3 in key derivation mode, with the context `dbfs digest of parts 1`, over the size (8
+//! bytes, big endian) and digest (32 bytes) of each part that is not empty.
 
 use std::fmt::Write as _;
 
@@ -27,7 +37,7 @@ pub const NULL_VERSION: u64 = 0;
 /// The size limit of a request. It has room for the ids of [`PARTS_MAX`] parts.
 pub const REQUEST_BYTES_MAX: usize = 512 << 10;
 
-/// The metadata key under which an upload carries a [`v1::Write`]. It is not stored.
+/// The metadata key under which an upload carries a [`v1::Write`], in Base64. It is not stored.
 pub const WRITE_KEY: &str = "dbfs.write";
 
 const ALIAS_STEM_BYTES_MAX: usize = 200;

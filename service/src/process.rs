@@ -8,6 +8,9 @@
 //! members need this member's replies.
 //!
 //! Invariant: if a part ends unexpectedly, the whole process exits. A supervisor restarts it.
+//!
+//! SIGTERM triggers the handover, so it works the same under Kubernetes, systemd and Docker. A `preStop` hook would
+//! need credentials in every pod or an unauthenticated endpoint.
 
 use std::path::PathBuf;
 use std::sync::Arc;

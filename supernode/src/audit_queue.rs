@@ -2,6 +2,9 @@
 //!
 //! `background/audit_log.rs` commits them one batch at a time, so that a flood of denials takes only a small share of
 //! the Raft log. A record stays queued until its commit is confirmed, even if the leader changes.
+//!
+//! Reads and denied requests write no Raft entry of their own, and may be handled by followers. One commit per denial
+//! would let any client flood the Raft log.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -1,7 +1,23 @@
-//! The format of the objects that hold chunks (docs/internals/formats.md): a header, and one record per chunk.
+//! The format of the objects that hold chunks: a header, and one record per chunk.
 //!
 //! Invariant (P3): a record consists of blocks that are verified one at a time, so that no byte of a range is returned
 //! unverified. A block from another chunk or another position fails verification.
+//!
+//! An object is never modified. Sizes are in bytes, and integers are big endian.
+//!
+//! | Size | Field |
+//! |---|---|
+//! | 8 | `DBFSTIR1` |
+//! | 4 | 1 if the records are encrypted, otherwise 0 |
+//! | 4 | number of records, at most 1,000 |
+//! | 16, 8 per record | attempt id and chunk length |
+//! | 8 | `crc64` of the fields above |
+//! | | the records, in the same order |
+//!
+//! An unencrypted record is the chunk's blocks, each followed by its block checksum (8). An encrypted record is an
+//! encrypted object ([`common::encryption::object`]) whose name is the attempt id in 32 hexadecimal digits. Its data
+//! key is derived from the tier's random secret (32) followed by the cluster id, using BLAKE3's key derivation mode
+//! with the context `dbfs tier key 1`. Clusters receive only the derived key.
 
 use std::ops::Range;
 

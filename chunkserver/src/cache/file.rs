@@ -1,9 +1,32 @@
-//! The file of one cached chunk (docs/internals/formats.md): a header, the checksums of the blocks, and the data.
+//! The file of one cached chunk: a header, the checksums of the blocks, and the data.
 //!
 //! Invariant: the header is written last, so a file without a valid header is an interrupted fill. The file's
 //! modification time is the time of its last use. All functions block.
 //!
 //! With encryption, the header and the data are encrypted, and the stored checksums cover the ciphertext.
+//!
+//! The cache uses the data key of the node's Raft directory. A file's encryption domain is the `crc64` of its name.
+//! Before encryption, the chunk is padded with zeros to a multiple of 16 bytes. Files that were written with another
+//! key or without encryption are deleted at startup.
+//!
+//! # Format
+//!
+//! A chunk's *cache key* is the first 16 bytes of a BLAKE3 hash of the version id, the file's digest and the chunk
+//! index. The hash uses key derivation mode with the context `dbfs cache key 1`. The key takes the place of the attempt
+//! id in gets and in block checksums. For a chunk from the cluster's own tier, the key is the attempt id.
+//!
+//! Each chunk has one file, `KEY-RANDOM.cached`. A file with an invalid header or length is deleted at startup. A file
+//! with a damaged block is deleted when it is read. Sizes are in bytes, and integers are big endian.
+//!
+//! | Size | Field |
+//! |---|---|
+//! | 8 | `DBFSCCH1` |
+//! | 16 | cache key |
+//! | 8, 8 | the file's chunk size, and the length of this chunk |
+//! | 32 | chunk digest |
+//! | 8 | `crc64` of the fields above |
+//! | 8 per block | block checksums, padded with zeros to a multiple of 4 KiB from the start of the file |
+//! | | the chunk's bytes |
 
 use std::borrow::Cow;
 use std::fs::{self, File, OpenOptions};

@@ -7,6 +7,9 @@
 //! - The cache stays within its budget, and shrinks when its file system gets full (P10, P11).
 //! - Each chunk is filled once, however many readers miss it. They read the file while it grows.
 //!
+//! Each cached chunk is a separate file. The chunk store would be a slow cache: it serves only synced records, and
+//! would sync a tombstone for each eviction.
+//!
 //! The callers check permissions. Read `read_through.rs` first, then `entry.rs`, `index.rs` and `file.rs`.
 
 pub(crate) mod config;

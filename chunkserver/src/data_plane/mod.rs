@@ -2,7 +2,7 @@
 //!
 //! [`server`] accepts connections and admits requests, [`write`] receives a chunk and forwards it to the delegate,
 //! [`read`] sends a chunk, [`copy`] fetches one from another node and is throttled under client load ([`copy_pace`]).
-//! The frames are those of `proto::bulk`; docs/internals/formats.md specifies them. Read [`server`] first.
+//! `proto::bulk` specifies the protocol. Read [`server`] first.
 
 pub mod server;
 

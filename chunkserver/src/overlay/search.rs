@@ -3,6 +3,10 @@
 //! The searching node knows the whole graph and asks each cluster itself. Forwarding the search from neighbour to
 //! neighbour would need duplicate suppression for cycles, and would miss the clusters that are reachable only through a
 //! dead cluster.
+//!
+//! No metadata records cached chunks. Rendezvous hashing assigns each chunk to one node per cluster, and the search
+//! asks these nodes. Registering cached copies with the supernodes would cost a commit for each miss and each eviction.
+//! Relaying data from neighbour to neighbour would multiply the traffic.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

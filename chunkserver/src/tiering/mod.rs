@@ -6,6 +6,18 @@
 //! tables. Every node serves reads from a tier through its cache (`read.rs`).
 //!
 //! The tables and their invariants are in `cluster/store/tiering/`.
+//!
+//! S3 can be slow or down, or return wrong data. A leader can crash between any two requests. None of these failures
+//! may lose a chunk, leak an object or delay a client's upload.
+//!
+//! A chunk that was moved to a tier has a replication factor of 0. When the factor is raised again, ordinary repair
+//! fetches the chunk from the tier. Each object lists its chunks, so a cluster restored from a backup finds the objects
+//! written since that backup. Small chunks share objects, because S3 charges per request.
+//!
+//! Rejected alternatives: writing to S3 before the acknowledgement would make uploads fail whenever S3 does. An ETag
+//! does not prove that the server returns the right bytes. If every node uploaded objects, the leader would need leases
+//! to tell slow uploads from abandoned ones. Presigned URLs would require clients to reach S3 and to hold the
+//! decryption key.
 
 pub(crate) mod config;
 pub(crate) mod node;

@@ -2,6 +2,11 @@
 //! request is several times the cost of one item.
 //!
 //! Invariant (P2): an item is sent in a request that starts after its call began, and gets its own outcome.
+//!
+//! The client never waits for a batch to fill.
+//!
+//! Rejected alternatives: a streaming RPC would need its own admission control and retries. A name cache would be stale
+//! or depend on clocks.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

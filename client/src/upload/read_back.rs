@@ -7,6 +7,9 @@
 //! from the stream (P3). At most [`crate::Limits::stream_chunks_held_max`] chunks are in memory (P10). A chunk without
 //! a readable copy is skipped, and the next seal requests it again. If the chunk's nodes are known to be unreachable,
 //! it is skipped without a read attempt.
+//!
+//! Rejected alternatives: a temporary file would need space for the whole stream. If the seal counted copies on
+//! unresponsive nodes, it could acknowledge a chunk that has only one replica.
 
 use std::io;
 use std::pin::Pin;

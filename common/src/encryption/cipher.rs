@@ -6,6 +6,24 @@
 //!
 //! Invariant: a sector of zeros on the medium decrypts to zeros. Holes, preallocated space and sectors that a crash
 //! left unwritten therefore read as they do without encryption.
+//!
+//! Rejected alternatives: AES-GCM per page would detect tampering, but not the replay of an old page. Storing GCM's
+//! nonces and tags would require a second record layout and another page size in snapshots. Damage to a record's
+//! trailer would also make the record's blocks unreadable. A counter mode without stored nonces would reuse its key
+//! stream on every overwrite.
+//!
+//! # Format
+//!
+//! Files are divided into units, and each unit is encrypted under the page key (`data_key.rs`). The tweak is the unit's
+//! offset (8 bytes) followed by the file's *domain* (8 bytes). Both are little endian. The invariant above applies to
+//! each 512-byte sector of a unit.
+//!
+//! | Files | Stored name | Units | Domain |
+//! |---|---|---|---|
+//! | Segments, journals and checkpoints | `NAME.enc` | Pages | `crc64` of `NAME` without `.new` |
+//! | Databases and snapshots | Unchanged | Pages | 1 |
+//! | SQLite write-ahead logs | Unchanged | The header (32), each frame header (24) and each page | 2 |
+//! | Read cache files | Unchanged | See `chunkserver/src/cache/file.rs` | `crc64` of the name |
 
 use std::fs::File;
 use std::io;

@@ -1,4 +1,13 @@
 //! Data keys, and their wrapping with a master key.
+//!
+//! `derive(key, info)` is HKDF-SHA-256, with an empty salt unless one is stated. Master keys and data keys have 32
+//! bytes.
+//!
+//! - **Key id**: 8 bytes of `derive(master key, "dbfs key id 1")`.
+//! - **Wrapped key**: `ID-NONCE-SEALED` in hexadecimal: the key id, a random nonce (12), and the data key sealed with
+//!   AES-256-GCM under `derive(master key, "dbfs key wrapping 1")` (48).
+//! - **Page key**: 64 bytes of `derive(data key, "dbfs pages 1")`.
+//! - **Object key**: `derive(data key, "dbfs object 1" + name)`, with the object's salt.
 
 use std::fmt;
 use std::path::Path;

@@ -3,6 +3,10 @@
 //! Losing the key loses the whole directory, so there are two copies. Both always hold the same data key, so either
 //! copy is sufficient. They are replaced one after the other, so a crash can leave them wrapped with different master
 //! keys.
+//!
+//! The files are `data-key` and `data-key.copy`. Each is one page of text, padded with newlines: `dbfs data key`,
+//! `format: 1`, `key: <wrapped key>` and `check: <16 hex>`, the `crc64` of the preceding lines. In a Raft directory,
+//! `superseded-N/` and `rebuild.*/` use the key of their parent.
 
 use std::path::Path;
 

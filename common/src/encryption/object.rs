@@ -6,6 +6,9 @@
 //!
 //! Invariant: no nonce is used twice with one key. The key is derived from the salt, which is new for every
 //! [`Sealer`], and the nonce is the index of the frame.
+//!
+//! The salt has 32 bytes. Each frame is sealed under the object key (`data_key.rs`), and is followed by its tag (16
+//! bytes). The nonce is the frame's index (8 bytes, little endian) and 4 zero bytes.
 
 use std::io::{self, Read};
 

@@ -2,6 +2,9 @@
 //!
 //! Only the subject determines the role. The subject alternative names (SANs) hold the host names. They also repeat the
 //! role's name, for clients that verify only SANs.
+//!
+//! The subject is a single common name, encoded as a UTF8String or PrintableString. A key is identified by the BLAKE3
+//! digest of its DER-encoded SubjectPublicKeyInfo.
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};

@@ -1,5 +1,10 @@
 //! Triggers the leader's heartbeats in place of openraft's timer, whose period is fixed. To save CPU time, the leader
 //! of an idle group sends a heartbeat only every `election_min / 2`.
+//!
+//! A group is idle after 10 s without changes. The longer interval does not slow failure detection.
+//!
+//! Rejected alternatives: stopping heartbeats would require another failure detector. Always using long heartbeat
+//! intervals would cause false elections under load.
 
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;

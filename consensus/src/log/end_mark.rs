@@ -7,6 +7,10 @@
 //! Invariant: the mark is never ahead of the durable log. The mark is written after the commit and before the
 //! acknowledgement. It is fsynced for votes but not for appends, so that an append needs no second fsync. After a power
 //! cut, the mark may therefore lag behind the log.
+//!
+//! The file, `log.db-end`, has four big-endian fields of 8 bytes each: the term of the vote, the term of the last
+//! entry, the index of the last entry, and the `crc64` of the first three fields. If the log ends before the entry
+//! recorded here, the log is damaged. If this file is missing or damaged, it is ignored.
 
 use std::fs::File;
 use std::io;

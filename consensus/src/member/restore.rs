@@ -4,6 +4,9 @@
 //! Invariant (P1): the member's votes and acknowledgements are lost. The identity written here therefore has no nonce.
 //! When `start.rs` finds such an identity, it asks the group to remove the member from the Raft configuration before
 //! the member participates again.
+//!
+//! `dbfs node reset --keep-chunks` reads the node id from the chunk disks. This step is manual, because a process that
+//! took its id from any disk could impersonate that disk's node. Keys are never stored on chunk disks.
 
 use common::ids::{ClusterId, NodeId};
 use futures::future::join_all;

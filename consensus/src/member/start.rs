@@ -14,6 +14,9 @@
 //! - A member is bound to its key ([`OwnKey`]), which is durable before it joins.
 //! - Only one process acts as a given member ([`duplicate_identity`]): a copied directory does not start while the
 //!   original runs, and an old copy never starts.
+//!
+//! A member that rejoins chooses a new join nonce. A process started from a backup of the data directory has the old
+//! nonce and is rejected. See also `log/end_mark.rs` and `transport/probation.rs`.
 
 use std::collections::BTreeMap;
 use std::io;

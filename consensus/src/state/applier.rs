@@ -4,6 +4,8 @@
 //! of a majority, and if a crash loses the transaction, the entry is replayed from there. Queries wait for the commit
 //! ([`Shared::flush_applied`]), so that they see everything that was acknowledged. Any error fails the member: if it
 //! continued, its state would diverge from that of the other members.
+//!
+//! Rejected alternatives: `synchronous=OFF` risks a corrupt database. In-memory state would have to fit in RAM.
 
 use std::any::Any;
 use std::io;

@@ -1,4 +1,8 @@
 //! Snapshots: the state machine's file, pinned at one position and copied for a peer, or received from one.
+//!
+//! A snapshot is sent in resumable parts with its length and BLAKE3 digest (`raft.proto`). The receiver verifies and
+//! syncs it, renames it to `state-(N+1).db`, and then replaces `state.current`. Snapshots are sent decrypted, and their
+//! digests cover the decrypted content.
 
 use std::io;
 use std::path::{Path, PathBuf};

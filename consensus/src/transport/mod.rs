@@ -7,6 +7,10 @@
 //!
 //! Read `wire.rs` for the conversions, `peers.rs` for the addresses of members, `client.rs` for the calls that
 //! openraft makes, and `service.rs` for the server side.
+//!
+//! This crate has its own peer client and loops, because members know their leader from Raft, authenticate each other
+//! by key and react to Raft state. Reusing the shared RPC client would add three modes to it, each with only one
+//! caller.
 
 mod client;
 mod elections;

@@ -7,6 +7,8 @@
 //!
 //! Some file systems cannot preallocate (NFS before 4.2), or only pretend to (ZFS). There the ballast is filled with
 //! random bytes, which cannot be compressed or deduplicated.
+//!
+//! The ballast takes 1/16 of `disk_reserve_bytes`.
 
 use std::fs::File;
 use std::io;

@@ -19,6 +19,17 @@
 //! If a write finds the disk full, space comes from the ballast (`ballast.rs`).
 //!
 //! `shim.rs` contains the C interface, the only unsafe code of this crate.
+//!
+//! Rejected alternatives: SQLite's `cksumvfs` is not in the bundled build and does not cover the offset. A complete VFS
+//! in Rust would have to reimplement locking and shared memory. Checksums on rows would not cover indexes or identify
+//! the bad page.
+//!
+//! # Format
+//!
+//! Every 4,096-byte page of a main database file ends in 8 reserved bytes (byte 20 of the file is 8). They hold a
+//! `crc64`. Its input is the page's file offset (8 bytes) followed by the page's first 4,088 bytes. The offset and the
+//! checksum are little endian. A bad checksum, a page of zeros or a read past the end of the file stops the member.
+//! Only SQLite's lock page at offset 2³⁰ may be a hole.
 
 #[allow(unsafe_code, reason = "SQLite asks for a table of C functions; see the safety notes there")]
 mod shim;

@@ -1,8 +1,12 @@
 //! `dbfs node disk`: adds, removes and replaces the disks of a running node, on its machine.
 //!
 //! The configuration file is the only list of disks. The commands edit that file, ask the node to reload it, and wait
-//! for the node (`docs/internals/decisions.md#smaller-decisions`). Invariants: the commands never delete data on a
-//! disk, and an interrupted command can be repeated.
+//! for the node. Invariants: the commands never delete data on a disk, and an interrupted command can be repeated.
+//!
+//! An edit removes the comments inside `store.directories`.
+//!
+//! Rejected alternatives: with a remote command, anyone logged in as an administrator could write to any path on the
+//! node. A list in `data_dir` would be lost with the system disk.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};

@@ -2,6 +2,10 @@
 //!
 //! Invariants: all bytes before a reported offset are stored durably, and any gateway can continue the upload from that
 //! offset. The offset equals the length only after the file is published (P1).
+//!
+//! A resumable upload is an ordinary open upload whose progress the supernodes store
+//! (`client/src/upload/chunked/mod.rs`). Storing the parts as temporary files would allow longer pauses. However, every
+//! byte would be written twice and count twice against the quota, and the uploader would need the `read` right.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

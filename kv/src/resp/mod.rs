@@ -1,6 +1,9 @@
 //! Serves the Redis protocol (RESP2 and RESP3) for all stores of the cluster. A connection's access key selects its
 //! store. Requests for other nodes are forwarded, so clients never see `MOVED`.
 //!
+//! Forwarded requests are retried during an election. A client with an outdated slot map only incurs an extra network
+//! hop. Redirecting with `MOVED` would break clients that are not cluster-aware.
+//!
 //! Read `connection.rs` first, then `session.rs` and `operations.rs`.
 
 mod connection;

@@ -5,6 +5,41 @@
 //! are in the body ([`super::blocks`]), so no byte is checksummed twice.
 //!
 //! Pure: no I/O here. [`super::transport`] reads and writes frames.
+//!
+//! # Format
+//!
+//! Sizes are in bytes, and integers are big endian. The header has 24 bytes.
+//!
+//! | Size | Header field |
+//! |---|---|
+//! | 1 | marker `0xdb` |
+//! | 1 | type |
+//! | 2 | flags, always 0 |
+//! | 4 | request number; 0 for `HELLO`, `GOODBYE` and `PROGRESS` |
+//! | 4 | body length, at most 16 KiB |
+//! | 4 | payload length, at most 1 MiB |
+//! | 4 | low 32 bits of `crc64(body)` |
+//! | 4 | low 32 bits of the `crc64` of the preceding 20 bytes |
+//!
+//! | Type | Name | Sender | Body (`bulk.proto`) | Meaning |
+//! |---|---|---|---|---|
+//! | 1 | `HELLO` | both | `Hello` | First frame |
+//! | 2 | `GOODBYE` | both | `Goodbye` | Last frame, with a reason |
+//! | 16 | `PUT_BEGIN` | client | `PutBegin` | Starts a put |
+//! | 17 | `DATA` | both | see below | Consecutive blocks |
+//! | 18 | `PUT_END` | client | `PutEnd` | Ends a put, with length and digest |
+//! | 19 | `CANCEL` | client | empty | Cancels a request |
+//! | 20 | `GET` | client | `Get` | Requests a byte range |
+//! | 21 | `PROGRESS` | both | empty | Keepalive |
+//! | 32 | `STORED` | server | `Stored` | The chunk is durable on every node in the receipt |
+//! | 33 | `GET_END` | server | `GetEnd` | All blocks were sent |
+//! | 34 | `FAILED` | server | `Failed` | The request failed; names the node and the remedy |
+//!
+//! The body of `DATA` is the index of its first block (4) and one checksum per block (8 each). Successive frames leave
+//! no gaps.
+//!
+//! A bad marker, checksum, type, flag, length or body, or an unexpected frame, ends the connection with `GOODBYE`
+//! `E_MALFORMED`. A stream that ends inside a frame closes the connection silently.
 
 use common::checksum::crc64;
 

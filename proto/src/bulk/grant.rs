@@ -5,6 +5,31 @@
 //! Invariant (P7, P9): a node accepts only a grant that names it and that has not expired by cluster time. If the grant
 //! permits a destructive operation, its epoch must not be below the highest epoch that the node has persisted. Write
 //! and read grants stay valid after a change of leader until they expire, so that transfers in flight continue.
+//!
+//! Nodes accept the current data-plane key and the earlier keys that they still have. An unknown key id is a retryable
+//! error.
+//!
+//! # Format
+//!
+//! A grant has 142 bytes. Sizes are in bytes, and integers are big endian. Operations 2 and 4 are accepted only from
+//! the peer node named in the grant.
+//!
+//! | Size | Field |
+//! |---|---|
+//! | 1 | version, 3 |
+//! | 1 | operation: 1 write as primary, 2 write as delegate, 3 read, 4 copy between nodes |
+//! | 8 | key id |
+//! | 8 | node that serves the request |
+//! | 8 | peer node: the delegate, the primary or the copying node; 0 for none |
+//! | 16 | attempt id |
+//! | 8 | upload number |
+//! | 8 | version id |
+//! | 4 | chunk index |
+//! | 8 | maximum length to write, or length of the chunk |
+//! | 8 | epoch |
+//! | 8 | expiry in milliseconds of cluster time, exclusive |
+//! | 8, 8, 8 | user, user generation, login number |
+//! | 32 | HMAC-SHA-256 with the data-plane key over `dbfs-grant-3:` and the fields above |
 
 use crate::error::ErrorCode;
 use aws_lc_rs::hmac;

@@ -1,5 +1,15 @@
 //! The first frames of a connection: both sides identify themselves and agree on a protocol version, or one side
 //! refuses the other and states the reason.
+//!
+//! The client sends the 8 bytes `DBFSBULK` and a `HELLO` frame. The server replies with `DBFSBULK` and its own `HELLO`,
+//! which names the node so that the client can detect a reassigned address. The connection uses the highest version
+//! that both sides support, and the features that they have in common. No features are defined yet. The server refuses
+//! a connection in three cases:
+//!
+//! - If the cluster is wrong or there is no common version (`E_PROTOCOL_VERSION`), it sends `GOODBYE` instead of
+//!   `HELLO`.
+//! - If it has too many connections, it sends `GOODBYE` after `HELLO`.
+//! - If the connection does not start with `DBFSBULK`, it sends no reply.
 
 use crate::error::ErrorCode;
 use common::error::Kind;

@@ -1,5 +1,9 @@
 //! Receipts prove what nodes have stored. Each node that holds a copy authenticates the same statement together with
 //! its own node and disk ids. The leader therefore accepts only statements from nodes of its cluster (P1).
+//!
+//! A receipt is a `ChunkReceipt` of `files.proto`. Each replica in it has an HMAC-SHA-256, computed with the data-plane
+//! key over these fields: `dbfs-receipt-1:`, upload number (8), version id (8), chunk index (4), attempt id (16),
+//! length (8), digest (32), node (8) and disk (16). Sizes are in bytes, and integers are big endian.
 
 use bytes::BufMut;
 use common::ids::{AttemptId, ClusterUploadSeq, Digest, DiskId, KeyId, NodeId, VersionId};

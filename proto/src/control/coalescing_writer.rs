@@ -4,6 +4,8 @@
 //! flushed separately, so a call of a few hundred bytes would become four packets, each encrypted, sent and received on
 //! its own. Here a flush first yields to all ready tasks, and then sends their writes together with its own. It never
 //! waits for a timer.
+//!
+//! Rejected alternatives: a flush timer would delay a single call. `TCP_CORK` saves no TLS records or system calls.
 
 use std::io;
 use std::pin::{Pin, pin};

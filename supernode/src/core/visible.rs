@@ -1,6 +1,9 @@
 //! The part of a directory tree that a listing may show: some subtrees, and the directories that lead to them.
 //!
 //! Paths here are relative to the listed directory and end with a slash. The directory itself is the empty path.
+//!
+//! If the caller may see only part of a directory, the listing is built from the caller's grants and never reads a
+//! hidden name. Filtering an ordinary listing would leak hidden names through page tokens.
 
 use std::collections::BTreeSet;
 use std::ops::Bound::{Excluded, Unbounded};

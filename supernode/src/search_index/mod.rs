@@ -1,5 +1,4 @@
-//! The search index: finds the ranges of file names that may contain a text
-//! (`docs/internals/decisions.md#search-index`).
+//! The search index: finds the ranges of file names that may contain a text.
 //!
 //! Each supernode derives its index from its tables, asynchronously and in a separate database. The index only speeds
 //! up searches. While it is missing, damaged or being built, searches walk the directory tree.
@@ -7,6 +6,16 @@
 //! A block is a range of consecutive file names in one directory. Invariant: every file is in a block that has all
 //! n-grams of the file's name. The only exceptions are name changes that the index has not processed yet. Blocks may
 //! yield false positives.
+//!
+//! Search must be paginated in path order and linearizable, and renaming a directory must stay a one-row change. The
+//! index therefore stores no paths. An SQLite full-text index (FTS5) maps each n-gram to blocks of up to 64 names, and
+//! is updated once per second. A search reads the candidate blocks from the tables, and also scans the name changes
+//! that are not indexed yet. The index is rebuilt if it is damaged or lags by more than 65,536 changes. A search also
+//! walks the tree if the pattern has no literal text in the file name, or if too many blocks match.
+//!
+//! Rejected alternatives: if each name were indexed separately, every page of results would require sorting all
+//! matches. An index in the state machine would slow down every commit and snapshot. An in-memory index would grow with
+//! the namespace and be rebuilt at every start.
 //!
 //! Read `schema.rs` first, then `terms.rs`, `update.rs` and `lookup.rs`. This file owns the database's file.
 

@@ -3,6 +3,8 @@
 //! Records fall into four classes, each with a quarter of the size limit. A flood of denials or uploads therefore
 //! cannot evict the history of permission changes. A row's key is its class followed by its sequence number, so the
 //! table needs no index.
+//!
+//! The audit log is replicated because it must survive a failover: local log files are lost with their machine.
 
 use common::ids::UploadId;
 use prost::Message;

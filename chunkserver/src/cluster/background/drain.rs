@@ -1,4 +1,6 @@
 //! Tells the Raft group which nodes are leaving, and marks a draining node as drained once it is empty.
+//!
+//! A draining node gives up its leadership and its vote early, so that an unreliable machine does not lead for hours.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -9,6 +9,9 @@
 //! - If this cluster never reserved the upload's sequence number, the attempt proves that state was lost.
 //!
 //! Open uploads that exist only in the current leader's memory are not evaluated.
+//!
+//! Sequence numbers are reserved 128 at a time, when 64 remain. The check for lost state can therefore miss the latest
+//! 192 uploads.
 
 use common::ids::{ClusterUploadSeq, VersionId};
 use common::lifecycle::Upload;

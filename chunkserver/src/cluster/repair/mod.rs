@@ -11,6 +11,13 @@
 //!
 //! Invariants: a copy is committed as `Writing`, with its own generation, before its first byte is written (P7).
 //! Nothing is copied or dropped during a suspected correlated outage ([`super::core::outage`], P6).
+//!
+//! Because each copy has its own generation, a delayed order to drop an older replica cannot affect the new one.
+//! Deleted files are still reclaimed during a suspected outage.
+//!
+//! Nodes pull their work, so all of them repair in parallel and none waits for a slow node. To assign the work itself,
+//! the leader would need the current load of every node. A queue replicated through Raft would need one huge command to
+//! add all chunks of a dead node.
 
 pub(crate) mod damage_log;
 pub(crate) mod hot_chunks;

@@ -4,6 +4,13 @@
 //! [`crate::cluster::core::spread`] and [`crate::cluster::core::balance`] choose the moves. A move is an ordinary copy,
 //! followed by an ordinary drop of the old copy. The state machine validates both steps (P1, P6). If the node or the
 //! leader fails during a move, the only cost is the bytes already transferred.
+//!
+//! Placement affects only new data. Without rebalancing, a new node stays almost empty while the others are full. Moves
+//! keep the replicas spread over zones and hosts, so zones of very different size stay unevenly filled. Replicas move
+//! between the disks of one node only by way of other nodes.
+//!
+//! Rejected alternatives: a manual balancer, as in HDFS, is easy to forget. Sending all new data to the new disks
+//! creates a hot spot and does nothing for a read-mostly cluster.
 
 use std::collections::BTreeMap;
 use std::future::pending;

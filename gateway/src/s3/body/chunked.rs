@@ -2,6 +2,9 @@
 //!
 //! Data is passed on as it arrives, and a chunk's signature is checked at its end. Memory use therefore does not depend
 //! on the chunk size that the client chose (P10).
+//!
+//! The decoder of the `s3s` crate is not used, because it accepts a body that lacks the final chunk or a declared
+//! trailer.
 
 use aws_lc_rs::{digest, hmac};
 use bytes::{Buf, Bytes};

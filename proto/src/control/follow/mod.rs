@@ -15,6 +15,11 @@
 //!
 //! A lost attempt (no answer, or an "outcome unknown" answer) may have been applied. Requests that change state are
 //! therefore idempotent, or carry a key by which the servers recognise a retry (P4).
+//!
+//! Control requests carry the caller's deadline. Just before the deadline, the server replies `E_DEADLINE` if its group
+//! has a quorum, and `E_NO_LEADER` otherwise. A client gives up after 7 s without any response. That limit rises to 35
+//! s if the server appears overloaded rather than dead. A request to a server with a hung disk therefore also takes 35
+//! s to fail.
 
 mod group;
 mod retry;

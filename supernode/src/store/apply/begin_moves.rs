@@ -3,6 +3,11 @@
 //!
 //! A move is an ordinary upload without a user. It is ended, reported and reclaimed like any other upload, and only its
 //! publication differs (`finish_move.rs`). The names group keeps the content until the move is published.
+//!
+//! A move that is unfinished after 10 s is aborted and retried. Clusters with reduced durability receive no files.
+//! Empty files stay inline, and files never move back.
+//!
+//! The cluster fetches the content. To push it, the supernodes would need a data-plane client.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
 //! Rows of earlier versions and delete markers. They belong to a key, so they stay in place when a file is moved.
+//! A rename therefore remains one small commit.
 
 use common::ids::{BucketId, UserId, VersionId};
 use common::time::ClusterTime;

@@ -2,6 +2,12 @@
 //!
 //! Invariants: a name in a directory is still a file or a directory, never both, and every file has a valid path. A
 //! key whose name is invalid or taken is therefore stored under an alias. The table `aliases` maps it back.
+//!
+//! Paths, grants and existing clients rely on these invariants. S3 listings merge files, directories and aliases in
+//! byte order.
+//!
+//! Rejected alternatives: separate flat buckets would hide S3 objects from the other interfaces. Allowing any name in
+//! the tree would let a download write outside its target.
 
 use common::ids::{DirectoryId, VersionId};
 use common::path::RemotePath;

@@ -1,5 +1,8 @@
 //! The committed availability of clusters. It is in the tables so that the command that publishes a version can choose
 //! the target of a copy.
+//!
+//! The supernodes commit a cluster's availability and load when these change significantly. Choosing the target then
+//! needs no second commit.
 use common::ids::ClusterId;
 use rusqlite::Connection;
 use service::row::{self, sql};
