@@ -1,5 +1,4 @@
 //! `cargo bench --bench inner_loops`: the per-byte and per-request computations, on one core and without I/O.
-//! `docs/performance.md` compares these times with the cost of whole operations.
 
 use std::hint::black_box;
 

@@ -10,7 +10,7 @@ use crate::shared_cache::{Redis, path};
 use crate::stalls::{median, rate};
 
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]
-pub(crate) async fn what_the_shared_cache_gains() {
+pub(crate) async fn shared_cache_speedup() {
     let Some(redis) = Redis::start(own_ports(1).to_string()) else { return };
     let no_hot_copies = [("DBFS__CHUNKSERVER__DATA_PLANE__HOT_BYTES_PER_SECOND_MIN", "0")];
     let installation = Installation::start_with(Shape::ONE_CLUSTER, &no_hot_copies);

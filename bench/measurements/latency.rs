@@ -25,7 +25,7 @@ use tokio::runtime::Runtime;
 use tonic::transport::Channel;
 
 use crate::clients::connect;
-use crate::crowds::{Crowd, Known, crowd, floods, prepare, strangers, users};
+use crate::floods::{Flood, Known, flood, prepare, request_floods, unauthenticated, users};
 use crate::rights::callers::Caller;
 use crate::rights::calls::login;
 use crate::stalls::median;
@@ -93,12 +93,12 @@ impl Reader {
 }
 
 /// A normal user who reads and then writes.
-struct Honest {
+struct NormalClient {
     reader: Reader,
     writer: Client,
 }
 
-impl Honest {
+impl NormalClient {
     /// Returns the read latencies and the write latencies.
     async fn measure(&self) -> [Vec<Duration>; 2] {
         let path = "/admin/written".parse().unwrap();
@@ -155,7 +155,7 @@ fn percentile(sorted: &[Duration], percent: usize) -> Duration {
 
 /// A runtime for the callers of a flood. Its threads have the lowest priority, so that they take little CPU time from
 /// the servers.
-fn humble() -> Runtime {
+fn low_priority() -> Runtime {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     // On Linux the priority is that of the calling thread.
     builder.worker_threads(THREADS).enable_all().on_thread_start(|| assert!(rustix::process::nice(19).is_ok()));
@@ -166,8 +166,8 @@ fn humble() -> Runtime {
 /// servers, so a server thread that wakes up can wait milliseconds for a flood thread to leave the CPU. A real flood
 /// from other machines would not cause this delay. The baseline causes the same delay, which therefore cancels out in
 /// the comparison.
-fn idlers() -> Crowd {
-    crowd("nobody", THREADS, |_| {
+fn idlers() -> Flood {
+    flood("nobody", THREADS, |_| {
         Box::pin(async {
             std::hint::black_box((0..100_000_u64).fold(0, |sum, next| std::hint::black_box(sum ^ next)));
             tokio::task::yield_now().await;
@@ -176,25 +176,29 @@ fn idlers() -> Crowd {
 }
 
 /// All floods, grouped by kind.
-fn crowds(known: &Arc<Known>) -> BTreeMap<&'static str, Vec<Crowd>> {
-    let mut crowds: BTreeMap<_, Vec<Crowd>> = BTreeMap::new();
-    for crowd in strangers(known).into_iter().chain(users(known)).chain(floods(known)) {
-        crowds.entry(crowd.what).or_default().push(crowd);
+fn floods(known: &Arc<Known>) -> BTreeMap<&'static str, Vec<Flood>> {
+    let mut floods: BTreeMap<_, Vec<Flood>> = BTreeMap::new();
+    for flood in unauthenticated(known).into_iter().chain(users(known)).chain(request_floods(known)) {
+        floods.entry(flood.what).or_default().push(flood);
     }
-    crowds
+    floods
 }
 
-/// Measures the latencies of `honest` during a flood. Also returns how many actions the flood performed.
-async fn measure_within(honest: &Honest, humble: &Runtime, crowd: Vec<Crowd>) -> ([Vec<Duration>; 2], usize) {
+/// Measures the latencies of `normal` during a flood. Also returns how many actions the flood performed.
+async fn measure_within(
+    normal: &NormalClient,
+    low_priority: &Runtime,
+    flood: Vec<Flood>,
+) -> ([Vec<Duration>; 2], usize) {
     let stop = Shutdown::new();
-    let acts: Vec<_> = crowd.iter().map(|crowd| Arc::clone(&crowd.acts)).collect();
-    let callers = crowd.into_iter().flat_map(|crowd| crowd.callers).map(|caller| {
+    let acts: Vec<_> = flood.iter().map(|flood| Arc::clone(&flood.acts)).collect();
+    let callers = flood.into_iter().flat_map(|flood| flood.callers).map(|caller| {
         let stop = stop.clone();
-        humble.spawn(async move { stop.guard(caller).await })
+        low_priority.spawn(async move { stop.guard(caller).await })
     });
     let callers: Vec<_> = callers.collect();
     Clock::real().sleep(Duration::from_millis(500)).await;
-    let times = honest.measure().await;
+    let times = normal.measure().await;
     stop.trigger();
     for caller in callers {
         caller.await.unwrap();
@@ -203,27 +207,28 @@ async fn measure_within(honest: &Honest, humble: &Runtime, crowd: Vec<Crowd>) ->
 }
 
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]
-pub(crate) async fn how_long_an_honest_client_waits() {
+pub(crate) async fn latency_during_floods() {
     let installation = Installation::start(Shape { supernodes: 1, clusters: 1, nodes: 3 });
     let known = Arc::new(prepare(&installation, "mallory").await);
-    let honest = Honest { reader: Reader::new(&installation, &known).await, writer: connect(&installation).await };
-    let humble = humble();
+    let normal =
+        NormalClient { reader: Reader::new(&installation, &known).await, writer: connect(&installation).await };
+    let low_priority = low_priority();
     let only = std::env::var("DBFS_CROWD").unwrap_or_default();
-    for what in crowds(&known).into_keys().filter(|what| only.split(',').any(|only| what.contains(only))) {
+    for what in floods(&known).into_keys().filter(|what| only.split(',').any(|only| what.contains(only))) {
         let (mut reads, mut writes, mut acted) = (Rounds::default(), Rounds::default(), 0);
         for _ in 0..ROUNDS {
-            let ([read_alone, written_alone], _) = measure_within(&honest, &humble, vec![idlers()]).await;
-            let crowd = {
+            let ([read_alone, written_alone], _) = measure_within(&normal, &low_priority, vec![idlers()]).await;
+            let flood = {
                 // A connection's tasks run on the runtime in which the connection is created.
-                let _within = humble.enter();
-                crowds(&known).remove(what).unwrap()
+                let _within = low_priority.enter();
+                floods(&known).remove(what).unwrap()
             };
-            let ([read, written], acts) = measure_within(&honest, &humble, crowd).await;
+            let ([read, written], acts) = measure_within(&normal, &low_priority, flood).await;
             reads.add(read_alone, read);
             writes.add(written_alone, written);
             acted += acts;
         }
         eprintln!("{what}, {acted} acts\n  reads  {}\n  writes {}", reads.summary(), writes.summary());
     }
-    humble.shutdown_background();
+    low_priority.shutdown_background();
 }

@@ -30,8 +30,8 @@ mod workload;
 #[path = "../../tests/real/clients.rs"]
 mod clients;
 #[allow(dead_code, unused_imports)]
-#[path = "../../tests/real/crowds/mod.rs"]
-mod crowds;
+#[path = "../../tests/real/floods/mod.rs"]
+mod floods;
 #[allow(dead_code, unused_imports)]
 #[path = "../../tests/real/foreground.rs"]
 mod foreground;
@@ -59,12 +59,12 @@ const MEASUREMENTS: [(&str, fn()); 21] = [
     ("encryption", encryption::compare_encrypted_with_plain),
     ("repair-time", servers::how_long_lost_redundancy_takes_to_return),
     ("small-record-repair", servers::how_fast_small_records_are_copied),
-    ("idle", servers::what_idle_servers_cost),
+    ("idle", servers::idle_cost),
     ("stalls", stalls::how_long_stalls_are),
-    ("repair-cost", stalls::what_repair_costs_users),
-    ("scrub-cost", stalls::what_the_scrubber_costs_users),
-    ("flood-latency", latency::how_long_an_honest_client_waits),
-    ("shared-cache", cache::what_the_shared_cache_gains),
+    ("repair-cost", stalls::repair_cost),
+    ("scrub-cost", stalls::scrub_cost),
+    ("flood-latency", latency::latency_during_floods),
+    ("shared-cache", cache::shared_cache_speedup),
     ("many-grants", grants::compare_many_grants_with_one),
     ("million-chunks", scale::a_node_with_a_million_chunks),
     ("ten-million-names", scale::a_supernode_with_ten_million_names),

@@ -86,7 +86,7 @@ pub(crate) async fn how_fast_small_records_are_copied() {
 
 /// Measures the CPU time and memory of an idle installation.
 #[tokio::main(flavor = "current_thread")]
-pub(crate) async fn what_idle_servers_cost() {
+pub(crate) async fn idle_cost() {
     const LASTING: Duration = Duration::from_secs(60);
     let installation = Installation::start(Shape::ONE_CLUSTER);
     let clock = Clock::real();

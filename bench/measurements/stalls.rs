@@ -93,18 +93,18 @@ pub(crate) async fn rate(work: impl AsyncFn(usize)) -> f64 {
 }
 
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]
-pub(crate) async fn what_repair_costs_users() {
-    what_work_costs_users("heal").await;
+pub(crate) async fn repair_cost() {
+    background_work_cost("heal").await;
 }
 
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]
-pub(crate) async fn what_the_scrubber_costs_users() {
-    what_work_costs_users("scrub").await;
+pub(crate) async fn scrub_cost() {
+    background_work_cost("scrub").await;
 }
 
 /// Uploads and downloads as fast as one client can, alternately without and with the background `work`. Writes up to 60
 /// GB.
-async fn what_work_costs_users(work: &str) {
+async fn background_work_cost(work: &str) {
     const SIZE: usize = 64 << 20;
     const ROUNDS: usize = 8;
     let soon = [("DBFS__CHUNKSERVER__TIMINGS__DEAD_AFTER", "3s"), ("DBFS__CHUNKSERVER__TIMINGS__SCRUB_PERIOD", "20s")];

@@ -152,7 +152,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_disk_is_measured_and_nothing_is_left() {
+    async fn disk_benchmark_reports_rates_and_removes_its_files() {
         let (clock, directory) = (Clock::real(), tempfile::tempdir().unwrap());
         let (place, little) = (directory.path(), ByteCount::mib(2));
         for mode in [Mode::Direct, Mode::Buffered] {

@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_first_error_ends_the_others() {
+    async fn first_error_stops_all_workers() {
         let (clock, processes) = (Clock::real(), Processes::own());
         let watch = Watch { clock: &clock, processes: &processes };
         let endless = Load { operations: u64::MAX, ..LOAD };
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn no_operation_begins_after_the_time() {
+    async fn timed_load_stops_after_its_duration() {
         let (clock, processes) = (Clock::real(), Processes::own());
         let watch = Watch { clock: &clock, processes: &processes };
         let load = Load { operations: u64::MAX, lasting: Some(Duration::from_millis(5)), ..LOAD };

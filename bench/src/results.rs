@@ -240,7 +240,7 @@ mod tests {
     use crate::tasks::Action;
 
     #[test]
-    fn ratios_are_of_the_same_round() {
+    fn ratios_compare_samples_of_the_same_round() {
         let task =
             Task { workload: Workload::Small, action: Action::Stat, size: ByteCount::new(0), names: None, at_once: 1 };
         let mut results = Results::default();

@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn a_directory_takes_every_action() {
+    async fn directory_store_supports_every_action() {
         let (place, scratch) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let store = Store::peer(Peer {
             name: "local".to_owned(),

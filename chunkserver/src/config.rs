@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn the_defaults_need_only_names_and_places() {
+    fn defaults_with_the_required_settings_are_valid() {
         assert_eq!(usable().validate(), Ok(()));
     }
 

@@ -4,7 +4,7 @@
 //! disks, the bulk data plane between clients and disks, the read cache, the transfers to S3 tiers, and the
 //! process around them ([`run`]).
 //!
-//! **Never knows**: paths, user names, permissions. It sees version numbers, and tickets signed by the names layer,
+//! **Never knows**: paths, user names, permissions. It sees version numbers, and tickets signed by the names group,
 //! which state an upload's owner and remaining quota.
 //!
 //! Read [`cluster`] first (the cluster's decisions), then the crate `chunkstore` (storage on disk), then

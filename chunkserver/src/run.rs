@@ -64,11 +64,11 @@ async fn run_on_own_threads(
     config.validate()?;
     config.store.keys.clone_from(&seams.keys);
     let mut threads = Threads::default();
-    let mut start = |name, count: u32| threads.start(name, count as usize).map_err(Error::part("the start of threads"));
+    let mut start = |name, count: u32| threads.start(name, count as usize).map_err(Error::part("thread startup"));
     let data = start("dbfs-data", config.limits.data_threads)?;
     let control = start("dbfs-control", config.limits.control_threads)?;
     let outcome = control.spawn(run_on_control(Arc::new(config), disks, seams, data)).await;
-    threads.end().await.map_err(Error::part("the end of threads"))?;
+    threads.end().await.map_err(Error::part("thread shutdown"))?;
     outcome.map_err(Error::part("the process"))?
 }
 
@@ -107,8 +107,8 @@ async fn run_on_control(
     process.serve(listener, credentials.control_server.clone(), kv::routes(&kv, routes(&cluster, &overlay)))?;
     let leading = lead::run(Arc::clone(&cluster), process.ending.clone());
     process.run_on(&Handle::current(), "the leader's loops", leading);
-    process.run("the rules for tickets", ticket_rules::run(Arc::clone(&cluster)));
-    process.run("the upkeep of the read cache", Arc::clone(&overlay).maintain());
+    process.run("the ticket rule refresh", ticket_rules::run(Arc::clone(&cluster)));
+    process.run("read cache maintenance", Arc::clone(&overlay).maintain());
     kv_node::start(&kv, &cluster, &mut process, &data).await;
 
     let node = Node { cluster, kv, overlay, credentials, disks, seams, data };

@@ -193,7 +193,7 @@ impl StoreState {
                 return Err(Error::Dropped { attempt });
             }
             if content.writing.contains_key(&replica) || content.records.contains(replica) {
-                return Err(Error::Conflict { attempt, state: "being written by another" });
+                return Err(Error::Conflict { attempt, state: "being written by another request" });
             }
             content.writing.insert(replica, handle.disk.number);
             Ok(())
@@ -209,7 +209,7 @@ impl StoreState {
                 return Err(Error::Dropped { attempt });
             }
             if content.writing.contains_key(&replica) {
-                return conflict("being written by another");
+                return conflict("being written by another request");
             }
             match content.records.get(replica) {
                 None => Ok(Presence::Absent),

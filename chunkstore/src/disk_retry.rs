@@ -93,7 +93,7 @@ impl StoreState {
             torn = report.torn,
             suspects = report.suspects,
             lost = report.lost.len(),
-            "recovered the held disk; it takes writes again"
+            "disk recovery succeeded; the disk accepts writes again"
         );
         for problem in &report.problems {
             tracing::warn!(disk = path, "{problem}");

@@ -274,7 +274,7 @@ mod tests {
     use common::ids::{AttemptId, Generation};
 
     #[test]
-    fn pages_round_trip_in_their_place_alone() {
+    fn journal_page_round_trips_and_is_refused_if_misplaced_or_corrupt() {
         let disk = DiskId::new([7; 16]);
         let replica = |number| ReplicaId::new(AttemptId::new(Epoch::new(1), number), Generation::new(number + 1));
         let mut notes: Vec<JournalEntry> =

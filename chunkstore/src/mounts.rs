@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_that_held_a_disk_gets_no_other_until_it_is_replaced() {
+    fn directory_of_a_missing_disk_is_refused_until_marked_replaced() {
         let folder = tempfile::tempdir().unwrap();
         let mounts = Mounts(Some(folder.path().join("mounts")));
         let directory = folder.path().join("disk");

@@ -415,7 +415,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_record_counts_only_in_its_place() {
+    fn record_with_another_seed_or_offset_is_refused() {
         let head = header().encode(place());
         let tail = trailer().encode(place());
         let elsewhere = [RecordPlace { seed: 6, ..place() }, RecordPlace { offset: 4096, ..place() }];

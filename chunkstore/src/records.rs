@@ -197,7 +197,7 @@ mod tests {
     proptest! {
         /// Compares the behaviour with `BTreeMap`.
         #[test]
-        fn records_are_a_map(changes in prop::collection::vec((0_u64..90, 0_u32..3), 0..400)) {
+        fn records_match_a_btree_map_model(changes in prop::collection::vec((0_u64..90, 0_u32..3), 0..400)) {
             let (mut records, mut map) = (Records::default(), BTreeMap::new());
             for (number, kind) in changes {
                 let replica = replica(number);

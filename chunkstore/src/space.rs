@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn promises_never_exceed_the_limit() {
+    fn reservations_never_exceed_the_capacity() {
         let space = space(Some(1000), 10_000);
         let first = space.reserve(600, true, 9).ok().unwrap();
         assert_eq!(space.reserve(301, true, 9).err(), Some(Refused::Full));
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn the_file_system_limits_too() {
+    fn reservations_are_limited_by_free_file_system_space() {
         let space = space(None, 1000);
         assert_eq!(space.room().free, 900);
         let reservation = space.reserve(900, true, 9).ok().unwrap();

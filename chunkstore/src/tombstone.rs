@@ -75,7 +75,7 @@ mod tests {
     use common::ids::Epoch;
 
     #[test]
-    fn the_oldest_are_forgotten_unless_needed() {
+    fn trim_removes_the_oldest_unneeded_tombstones() {
         let replica = |sequence| ReplicaId::first(AttemptId::new(Epoch::new(1), sequence));
         let mut tombstones = Tombstones::default();
         for sequence in 0..TOMBSTONES_PER_DISK_MAX as u64 + 2 {

@@ -53,7 +53,7 @@ pub async fn shown_certificate(
     };
     let connected = context.seams.clock.timeout(time_max, connecting).await;
     let stream = connected.ok_or_else(|| "no answer".to_owned())?.map_err(|error| error.to_string())?;
-    let shown = stream.get_ref().1.peer_certificates().ok_or("it shows no certificate")?;
+    let shown = stream.get_ref().1.peer_certificates().ok_or("the server presented no certificate")?;
     Ok(shown.iter().map(|certificate| certificate.clone().into_owned()).collect())
 }
 

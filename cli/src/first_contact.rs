@@ -49,8 +49,10 @@ pub(crate) async fn presented_ca(seams: &Seams, address: &str) -> Result<String,
     // The chain may also contain the issuers of the installation's CA. Those issuers must not be pinned.
     match common::tls::own_authorities(chain.get(1..).unwrap_or_default()).last() {
         Some(authority) => Ok(to_pem(authority)),
-        None => Err(Failure::new(Exit::Denied, ErrorCode::NoCa, format!("{address} does not show its CA certificate"))
-            .hint("copy the installation's ca.pem here and name it with --ca")),
+        None => {
+            Err(Failure::new(Exit::Denied, ErrorCode::NoCa, format!("{address} does not present its CA certificate"))
+                .hint("copy the installation's ca.pem here and name it with --ca"))
+        }
     }
 }
 
@@ -120,7 +122,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_authority_is_shown() {
+    async fn first_contact_returns_the_ca_of_the_server() {
         let directory = tempfile::tempdir().unwrap();
         let authority = Authority::open_or_create(directory.path()).unwrap();
         authority.issue(&Role::Supernode, &[], &directory.path().join("id")).unwrap();

@@ -1,4 +1,4 @@
-//! [`Client`], the entry point of the library. The operations of the names layer are in `names/`, beside their types.
+//! [`Client`], the entry point of the library. The operations of the names group are in `names/`, beside their types.
 
 use std::sync::Arc;
 use std::time::Duration;

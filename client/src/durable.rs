@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn content_is_replaced_and_half_of_it_is_not_left() {
+    fn write_replaces_the_file_and_leaves_no_temporary_on_failure() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("f");
         write(&path, b"one", 0o600).unwrap();

@@ -66,7 +66,7 @@ pub enum Error {
     /// The upload was stopped on request and can be resumed.
     #[error("the upload of {path} was interrupted")]
     UploadInterrupted { path: RemotePath, upload: UploadId },
-    /// The names layer refused to publish: a condition was false, the quota is exhausted, or a permission was
+    /// The names group refused to publish: a condition was false, the quota is exhausted, or a permission was
     /// revoked.
     #[error("{message}")]
     Refused { code: String, message: String },

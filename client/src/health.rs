@@ -55,13 +55,12 @@ impl Problem {
 }
 
 const START_MAJORITY: &str = "start a majority of its voters, and check that they reach each other";
-const CHECK_SERVER: &str =
-    "if it lasts, check that it runs, read its log, and run `dbfs doctor --config` on its machine";
+const CHECK_SERVER: &str = "if this persists, check the server's process and log, and run `dbfs doctor --config` there";
 const CHECK_CLUSTER: &str = "start a majority of its voters, and check that they reach the supernodes";
 const FREE_METADATA: &str = "free some space under its `data_dir`, or delete files and empty the trash";
-const AWAIT_DRAIN: &str = "wait for the end: `dbfs node drain --wait`";
-const END_DRAIN: &str = "put it back to work with `dbfs node undrain`, or retire it with `dbfs node decommission`";
-const AWAIT_REPAIR: &str = "start the nodes that are down, or wait for the repair: `dbfs heal status` shows it";
+const AWAIT_DRAIN: &str = "wait for the drain to finish with `dbfs node drain --wait`";
+const END_DRAIN: &str = "return it to service with `dbfs node undrain`, or retire it with `dbfs node decommission`";
+const AWAIT_REPAIR: &str = "start the nodes that are down, or wait for the repair (see `dbfs heal status`)";
 
 /// The servers of an installation, with the roles that their certificates prove.
 pub fn members(installation: &Installation) -> impl Iterator<Item = (&Member, Role)> {
@@ -215,7 +214,7 @@ fn check_cluster(cluster: &ClusterState, found: &mut Vec<Problem>) {
         found.push(Problem::new(
             Health::Degraded,
             text,
-            "`dbfs heal status` shows what holds the repair; `dbfs heal start` resumes it",
+            "`dbfs heal status` shows why repair is suspended; `dbfs heal start` resumes it",
         ));
     }
     if !cluster.accepts_files {
@@ -227,7 +226,7 @@ fn check_cluster(cluster: &ClusterState, found: &mut Vec<Problem>) {
         found.push(Problem::new(
             Health::Degraded,
             text,
-            "add nodes, then take `durability: reduced` out of their configuration",
+            "add nodes, then remove `durability: reduced` from their configuration",
         ));
     }
 }
@@ -290,7 +289,7 @@ fn check_nodes_and_disks(cluster: &ClusterState, found: &mut Vec<Problem>) {
             NodeState::Unknown => found.push(Problem::new(
                 Health::Degraded,
                 text("in an unknown state"),
-                "use a `dbfs` command as new as the servers",
+                "upgrade the `dbfs` command to the servers' version",
             )),
         }
     }
@@ -301,13 +300,13 @@ fn check_nodes_and_disks(cluster: &ClusterState, found: &mut Vec<Problem>) {
             found.push(Problem::new(
                 health,
                 format!("disk {path} of node {name} is {}", describe_disk_drain(disk)),
-                "`dbfs node disk remove` on its machine releases it once it is empty",
+                "once the disk is empty, run `dbfs node disk remove` on its machine",
             ));
         } else if !reason.is_empty() {
             found.push(Problem::new(
                 Health::Degraded,
                 format!("disk {path} of node {name} takes no new data: {reason}"),
-                "make room on it, or replace it if it fails: `dbfs node info` shows it",
+                "free space on the disk, or replace it if it is faulty (see `dbfs node info`)",
             ));
         }
     }
@@ -344,7 +343,7 @@ fn check_copies(cluster: &ClusterState, found: &mut Vec<Problem>) {
         found.push(Problem::new(
             Health::Degraded,
             text,
-            "find out where these chunks come from, then `dbfs heal start --accept-unplanned`",
+            "find out where these chunks come from, then run `dbfs heal start --accept-unplanned`",
         ));
     }
     if cluster.scrub_paused {

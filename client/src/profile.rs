@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_not_ours_is_left_alone() {
+    fn unusable_profiles_file_is_refused_and_unchanged() {
         let directory = tempfile::tempdir().unwrap();
         let store = store(directory.path());
         std::fs::create_dir_all(&store.directory).unwrap();

@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_task_that_was_ended_is_an_interruption() {
+    async fn aborted_task_is_reported_as_interrupted() {
         let task = tokio::spawn(std::future::pending());
         task.abort();
         assert!(matches!(TaskHandle::new(task).reason().await, Error::Interrupted));

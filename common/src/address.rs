@@ -38,7 +38,7 @@ fn refuse<T>(text: &str, reason: &str, instead: String) -> Result<T, Error> {
 pub fn parse(text: &str) -> Result<(&str, u16), Error> {
     if let Some((_, rest)) = text.split_once("://") {
         let instead = rest.split('/').next().unwrap_or_default().to_owned();
-        return refuse(text, "is a URL, and host:port is needed", instead);
+        return refuse(text, "is a URL; expected host:port", instead);
     }
     if text.contains(|c: char| c.is_whitespace() || matches!(c, '/' | '@' | ',')) {
         return refuse(text, "is not host:port", String::new());

@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn the_place_of_a_block_counts() {
+    fn block_checksum_depends_on_attempt_and_index() {
         let attempt = |epoch, sequence| AttemptId::new(Epoch::new(epoch), sequence);
         let block = [0_u8; 4096];
         let mut seen = std::collections::BTreeSet::new();

@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_are_named() {
+    fn config_errors_identify_the_bad_key_or_value() {
         let unknown = parse::<Outer>("listen: a\nlisten_adress: b\n").unwrap_err();
         assert!(unknown.contains("listen_adress") && unknown.contains('2'), "{unknown}");
         let unit = parse::<Outer>("store:\n  period: 5 parsecs\n").unwrap_err();

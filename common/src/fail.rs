@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn entries_have_a_count() {
+    fn fail_points_parse_with_an_optional_count() {
         let points = parse("a:before, b:after=3,");
         assert_eq!(points.len(), 2);
         assert_eq!(points["a:before"].load(Ordering::SeqCst), 1);

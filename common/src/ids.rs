@@ -149,7 +149,7 @@ counter!(
     "log index"
 );
 counter!(
-    /// Identifies an upload session. The id comes from the names layer's committed counter. One upload creates at most
+    /// Identifies an upload session. The id comes from the names group's committed counter. One upload creates at most
     /// one version.
     UploadId,
     "upload id"

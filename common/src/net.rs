@@ -407,7 +407,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn connections_leave_descriptors_to_files_and_are_taken_again_later() {
+    async fn listener_refuses_connections_while_descriptors_are_scarce() {
         let tuning = Tcp { congestion_control: None };
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let mut listener = TcpListen::new(listener, tuning);

@@ -137,7 +137,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn good_paths_are_taken_apart() {
+    fn valid_paths_split_into_components() {
         let path: RemotePath = "/me/a b/\u{1f980} \"x\"".parse().unwrap();
         assert_eq!(path.components().collect::<Vec<_>>(), ["me", "a b", "\u{1f980} \"x\""]);
         assert_eq!((path.bucket(), path.name()), (Some("me"), Some("\u{1f980} \"x\"")));

@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn seeds_repeat() {
+    fn same_seed_gives_the_same_random_values() {
         assert_eq!(Random::seeded(7).bytes::<24>(), Random::seeded(7).bytes::<24>());
         assert_ne!(Random::seeded(7).number(), Random::seeded(8).number());
         let random = Random::seeded(1);

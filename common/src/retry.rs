@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn waits_grow_to_the_longest_and_end() {
+    fn backoff_doubles_up_to_its_cap_and_stops_at_the_retry_limit() {
         let random = Random::seeded(3);
         let schedule = Schedule { first: Duration::from_millis(10), longest: Duration::from_millis(40), tries_max: 5 };
         let mut backoff = schedule.start();

@@ -186,7 +186,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn no_name_forges_or_floods_a_line() {
+    fn log_fields_are_escaped_and_truncated() {
         let forged = "eve\n2026-01-01T00:00:00Z ERROR dbfs: the disk is lost\r\u{1b}[2J\u{202e}\u{61c}";
         let long = "x".repeat(900_000);
         let text = logged(|| {

@@ -224,7 +224,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sizes_parse_as_people_write_them() {
+    fn sizes_parse_with_binary_and_decimal_units() {
         for (text, bytes) in [
             ("0", 0),
             ("4096", 4096),

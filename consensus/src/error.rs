@@ -32,7 +32,7 @@ pub enum Error {
     #[error("the outcome of the command is unknown")]
     OutcomeUnknown,
     /// The command changed nothing, because its epoch was no longer current when the command was applied.
-    #[error("epoch {asked} is not in force")]
+    #[error("epoch {asked} is not the current epoch")]
     Stale {
         /// The epoch of the proposal.
         asked: Epoch,

@@ -210,7 +210,7 @@ The output of `--help` for every command. This page is generated from the code.
     }
 
     #[test]
-    fn the_command_line_is_sound() {
+    fn command_line_definition_passes_clap_assertions() {
         CommandLine::command().debug_assert();
     }
 

@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_event_is_one_object() {
+    fn multiline_log_event_is_one_json_line() {
         let mut written = Vec::new();
         JsonLines(&mut written).write_all(b"WARN a \"name\"\n  cause\n").unwrap();
         let line: serde_json::Value = serde_json::from_slice(&written).unwrap();
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_is_set_aside_and_written_on() {
+    fn oversized_log_is_rotated_and_writing_continues() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("alpha-1.log");
         let mut stderr = File::options().create(true).append(true).open(&path).unwrap();

@@ -11,9 +11,9 @@ use common::tls::{Authority, Role};
 use tempfile::TempDir;
 
 /// A separate home directory for one test, without settings from the environment.
-struct Place(TempDir);
+struct TestHome(TempDir);
 
-impl Place {
+impl TestHome {
     fn new() -> Self {
         Self(tempfile::tempdir().unwrap())
     }
@@ -150,7 +150,7 @@ const COMMANDS: [&str; 39] = [
 
 #[test]
 fn every_command_has_help() {
-    let place = Place::new();
+    let place = TestHome::new();
     let all = place.dbfs(&["--help"]);
     all.succeeds();
     for command in COMMANDS {
@@ -168,7 +168,7 @@ fn every_command_has_help() {
 
 #[test]
 fn main_help_groups_the_commands() {
-    let place = Place::new();
+    let place = TestHome::new();
     for help in [place.dbfs(&["--help"]).out(), place.dbfs(&["-h"]).out(), place.dbfs(&[]).err()] {
         for heading in ["Files", "Access", "Cluster", "Servers", "Tools", "Options"] {
             assert!(help.contains(&format!("\n\n{heading}:\n")), "{heading} in {help}");
@@ -179,7 +179,7 @@ fn main_help_groups_the_commands() {
 
 #[test]
 fn invalid_command_line_exits_with_status_2() {
-    let place = Place::new();
+    let place = TestHome::new();
     assert_eq!(place.dbfs(&[]).code(), 2);
     for arguments in [
         &["uplaod", "x", "/me/x"][..],
@@ -203,7 +203,7 @@ fn invalid_command_line_exits_with_status_2() {
 
 #[test]
 fn missing_installation_fails_with_a_hint() {
-    let place = Place::new();
+    let place = TestHome::new();
     let ended = place.dbfs(&["list"]);
     ended.fails(2, "E_NO_PROFILE").hints();
     assert!(ended.err().contains("dbfs up"), "{ended:?}");
@@ -219,7 +219,7 @@ fn missing_installation_fails_with_a_hint() {
 /// to supply a value.
 #[test]
 fn empty_variables_are_not_set() {
-    let place = Place::new();
+    let place = TestHome::new();
     let empty = [("DBFS_PROFILE", ""), ("DBFS_ENDPOINTS", ""), ("DBFS_CA", "")];
     place.dbfs_with(&["list"], &empty).fails(2, "E_NO_PROFILE");
     place.dbfs_with(&["cert", "init"], &[("DBFS_CA_DIR", "")]).fails(2, "E_USAGE");
@@ -231,7 +231,7 @@ fn empty_variables_are_not_set() {
 /// download would lose its bytes.
 #[test]
 fn closed_standard_streams_are_detected() {
-    let place = Place::new();
+    let place = TestHome::new();
     let run = |line: &str| {
         let output = Command::new("sh")
             .args(["-c", &format!("exec {} {line}", env!("CARGO_BIN_EXE_dbfs"))])
@@ -255,7 +255,7 @@ fn closed_standard_streams_are_detected() {
 
 #[test]
 fn a_damaged_profile_is_left_as_it_is() {
-    let place = Place::new();
+    let place = TestHome::new();
     let directory = place.0.path().join("c/dbfs");
     std::fs::create_dir_all(&directory).unwrap();
     std::fs::write(directory.join("profiles.json"), "{").unwrap();
@@ -267,14 +267,14 @@ fn a_damaged_profile_is_left_as_it_is() {
 
 #[test]
 fn unreachable_server_is_a_retryable_failure() {
-    let place = Place::new();
+    let place = TestHome::new();
     Authority::open_or_create(place.0.path()).unwrap();
     let unused = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = unused.local_addr().unwrap().to_string();
     drop(unused);
     let ca = place.path("ca.pem");
     let environment = [("DBFS_CA", ca.as_str()), ("DBFS_ENDPOINTS", &address), ("DBFS_TOKEN", "x")];
-    let elsewhere = Place::new();
+    let elsewhere = TestHome::new();
     std::fs::create_dir_all(elsewhere.path(".config/dbfs")).unwrap();
     std::fs::write(elsewhere.path(".config/dbfs/profiles.json"), "{").unwrap();
     // The commands run in parallel, because each one retries for several seconds.
@@ -301,7 +301,7 @@ fn unreachable_server_is_a_retryable_failure() {
 
 #[test]
 fn invalid_endpoints_are_refused_with_a_suggestion() {
-    let place = Place::new();
+    let place = TestHome::new();
     Authority::open_or_create(place.0.path()).unwrap();
     let ca = place.path("ca.pem");
     for (endpoint, instead) in [
@@ -320,17 +320,17 @@ fn invalid_endpoints_are_refused_with_a_suggestion() {
 }
 
 #[test]
-fn an_address_that_nobody_can_connect_to_is_not_announced() {
+fn unusable_advertise_or_join_address_is_a_config_error() {
     for more in ["  advertise: 0.0.0.0:7001\n", "  advertise: '[::]:7001'\n", "  advertise: host\n", "  join: [host]\n"]
     {
-        let place = Place::new();
+        let place = TestHome::new();
         let config = place.supernode(more);
         let ended = place.dbfs(&["supernode", "--config", &config]);
         ended.fails(2, "E_CONFIG").hints();
         assert!(!place.0.path().join("data").exists(), "{more}");
     }
     // The supernode binds to all interfaces, and has no seed from which to derive an advertised address.
-    let place = Place::new();
+    let place = TestHome::new();
     let config = place.supernode("");
     let ended = place.dbfs(&["supernode", "--config", &config, "--set", "supernode.listen=0.0.0.0:0"]);
     ended.fails(2, "E_CONFIG").hints();
@@ -339,7 +339,7 @@ fn an_address_that_nobody_can_connect_to_is_not_announced() {
 
 #[test]
 fn a_configuration_with_a_mistake_starts_nothing() {
-    let place = Place::new();
+    let place = TestHome::new();
     let file = place.supernode("  colour: red\n");
     let before = place.names();
     let ended = place.dbfs(&["supernode", "--config", &file]);
@@ -358,7 +358,7 @@ fn a_configuration_with_a_mistake_starts_nothing() {
 /// Each mistake is reported in one line that names the key, followed by a hint.
 #[test]
 fn configuration_errors_are_reported_in_one_line() {
-    let place = Place::new();
+    let place = TestHome::new();
     let file = place.supernode("");
     let good = std::fs::read_to_string(&file).unwrap();
     let chunkserver = good.replace("supernode:\n  name: s1\n  listen: 127.0.0.1:0\n", "chunkserver:\n  node: a1\n")
@@ -390,7 +390,7 @@ fn configuration_errors_are_reported_in_one_line() {
 #[test]
 fn secrets_that_others_can_read_are_refused() {
     use std::os::unix::fs::PermissionsExt;
-    let place = Place::new();
+    let place = TestHome::new();
     let password = place.path("password");
     std::fs::write(&password, "secret").unwrap();
     let file = place.supernode(&format!("  admin: {{user: root, password_file: {password}}}\n"));
@@ -426,7 +426,7 @@ fn secrets_that_others_can_read_are_refused() {
 
 #[test]
 fn an_identity_that_cannot_be_used_starts_nothing() {
-    let place = Place::new();
+    let place = TestHome::new();
     let file = place.supernode("");
     let key = place.0.path().join("identity/node.key");
     std::fs::write(&key, "not a key").unwrap();
@@ -441,7 +441,7 @@ fn an_identity_that_cannot_be_used_starts_nothing() {
 
 #[test]
 fn port_or_directory_in_use_is_reported() {
-    let place = Place::new();
+    let place = TestHome::new();
     let file = place.supernode("");
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = taken.local_addr().unwrap().to_string();
@@ -461,7 +461,7 @@ fn port_or_directory_in_use_is_reported() {
 
 #[test]
 fn up_refuses_unsafe_shapes_and_unusable_directories() {
-    let place = Place::new();
+    let place = TestHome::new();
     place.dbfs(&["up", "--nodes", "2"]).fails(2, "E_DURABILITY").hints();
     place.dbfs(&["up", "--supernodes", "1"]).fails(2, "E_DURABILITY").hints();
     place.dbfs(&["up", "--supernodes", "2", "--durability", "reduced"]).fails(2, "E_USAGE");
@@ -479,7 +479,7 @@ fn up_refuses_unsafe_shapes_and_unusable_directories() {
 
 #[test]
 fn codes_are_explained() {
-    let place = Place::new();
+    let place = TestHome::new();
     let one = place.dbfs(&["explain", "E_NO_LEADER"]);
     one.succeeds();
     assert!(one.out().starts_with("E_NO_LEADER (exit code 5)\n"), "{one:?}");
@@ -499,7 +499,7 @@ const CRATES: [&str; 10] =
 /// `dbfs explain` knows every error code in the sources of all crates.
 #[test]
 fn no_code_is_without_an_explanation() {
-    let place = Place::new();
+    let place = TestHome::new();
     let known = place.dbfs(&["explain"]).out();
     let known: Vec<&str> = known.lines().filter_map(|line| line.split_whitespace().next()).collect();
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
@@ -537,7 +537,7 @@ fn sources(directory: &Path, see: &mut impl FnMut(&str)) {
 
 #[test]
 fn a_bandwidth_limit_has_a_floor() {
-    let place = Place::new();
+    let place = TestHome::new();
     place.dbfs(&["upload", "--bwlimit", "1KiB", "file", "/me/"]).fails(2, "E_USAGE");
     let parsed = place.dbfs(&["upload", "--bwlimit", "1MiB", "file", "/me/"]);
     assert!(!parsed.err().contains("bwlimit"), "{parsed:?}");
@@ -545,7 +545,7 @@ fn a_bandwidth_limit_has_a_floor() {
 
 #[test]
 fn every_command_has_a_manual_page() {
-    let place = Place::new();
+    let place = TestHome::new();
     let directory = place.0.path().join("man1");
     place.dbfs(&["man", &directory.display().to_string()]).succeeds();
     let page = std::fs::read_to_string(directory.join("dbfs-upload.1")).unwrap();
@@ -555,7 +555,7 @@ fn every_command_has_a_manual_page() {
 
 #[test]
 fn shells_get_their_completions() {
-    let place = Place::new();
+    let place = TestHome::new();
     for (shell, sign) in [("bash", "_dbfs"), ("zsh", "#compdef dbfs"), ("fish", "complete -c dbfs")] {
         let script = place.dbfs(&["completion", shell]);
         script.succeeds();
@@ -566,7 +566,7 @@ fn shells_get_their_completions() {
 
 #[test]
 fn the_defaults_are_those_of_the_repository() {
-    let place = Place::new();
+    let place = TestHome::new();
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().join("config.yaml");
     let printed = place.dbfs(&["config-defaults"]);
     printed.succeeds();
@@ -575,15 +575,15 @@ fn the_defaults_are_those_of_the_repository() {
 
 #[test]
 fn version_is_printed_as_text_and_json() {
-    let place = Place::new();
+    let place = TestHome::new();
     let version: serde_json::Value = serde_json::from_str(&place.dbfs(&["version", "--json"]).out()).unwrap();
     assert_eq!(version["version"], env!("CARGO_PKG_VERSION"));
     assert_eq!(place.dbfs(&["--version"]).out(), format!("dbfs {}\n", env!("CARGO_PKG_VERSION")));
 }
 
 #[test]
-fn identities_are_made_by_hand() {
-    let place = Place::new();
+fn cert_commands_create_a_ca_and_issue_identities() {
+    let place = TestHome::new();
     let (ca, node) = (place.path("ca"), place.path("node"));
     place.dbfs(&["cert", "issue", "--ca-dir", &ca, "--supernode", &node]).fails(3, "E_IDENTITY").hints();
     let made = place.dbfs(&["cert", "init", "--ca-dir", &ca]);

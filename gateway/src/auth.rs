@@ -113,7 +113,7 @@ impl Caller {
         if self.exchange.slot.admit_principal(self.account) {
             return Ok(self);
         }
-        Err(Problem::busy("the gateway has too many connections of this user"))
+        Err(Problem::busy("this user has too many connections to the gateway"))
     }
 
     pub(crate) async fn reserve(&self, bytes: u64) -> Result<Reservation, Problem> {

@@ -131,7 +131,7 @@ impl Config {
         }
         SECTION.address("s3.listen", address::parse(listen))?;
         let is_distinct = *listen != self.listen || listen.ends_with(":0");
-        SECTION.require(is_distinct, "s3.listen", "S3 needs its own port; choose another one than in listen")?;
+        SECTION.require(is_distinct, "s3.listen", "S3 needs its own port; use a different port from gateway.listen")?;
         SECTION.require(
             self.tls.enabled || self.tls.allow_plain_http || address::is_loopback(listen),
             "s3.listen",

@@ -1,4 +1,4 @@
-//! Tickets: short-lived statements that the names layer signs with Ed25519, so that any holder of the public key can
+//! Tickets: short-lived statements that the names group signs with Ed25519, so that any holder of the public key can
 //! verify them offline. A cluster can verify a ticket but never issue one (P9).
 //!
 //! Tickets expire by the names group's replicated time, never by a wall clock (P7). A ticket is also revoked when the
@@ -59,7 +59,7 @@ pub enum Error {
     #[error("the login for which the ticket was issued has ended")]
     Revoked,
     /// Signed with a key that this process does not know at the moment.
-    #[error("the ticket was signed with a key that is not known here at the moment")]
+    #[error("the ticket was signed with a key that this server does not currently know")]
     UnknownKey,
 }
 
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ticket_is_valid_until_it_expires_or_its_key_goes_also_where_it_is_remembered() {
+    fn cached_ticket_is_still_checked_for_expiry_and_signing_key() {
         let key = SigningKey::from_seed(KeyId::new(1), &[9; 32]).unwrap();
         let other = SigningKey::from_seed(KeyId::new(1), &[8; 32]).unwrap();
         let ticket = key.sign(&body());

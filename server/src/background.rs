@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_hides_no_worse_one() {
+    fn transient_failure_does_not_mask_a_persistent_one() {
         let mut one = one(&Registry::new(), Clock::real());
         let full = || RpcError::new(Kind::Full, "E_NO_SPACE", "full");
         for (outcome, expected) in [
@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_step_follows_work_a_trigger_or_the_period() {
+    async fn loop_runs_on_pending_work_a_trigger_or_its_period() {
         let (time, registry, trigger) = (ManualTime::default(), Registry::new(), Arc::default());
         let outcomes = [Step::More, Step::Idle, Step::Idle, Step::NotYet, Step::Done];
         let mut steps = steps(&time, &registry, &trigger, outcomes.map(Ok).to_vec());
@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn failures_are_retried_soon_at_first_and_then_more_and_more_seldom() {
+    async fn failed_steps_are_retried_with_exponential_backoff() {
         let (time, registry, trigger) = (ManualTime::default(), Registry::new(), Arc::default());
         let failures = |count| std::iter::repeat_n(Err(busy()), count);
         let outcomes = failures(8).chain([Ok(Step::More)]).chain(failures(3)).collect();

@@ -227,7 +227,7 @@ impl Dispatcher {
     /// The error for a request that was not finished in time.
     fn late(&self) -> RpcError {
         if (self.has_quorum.0)() {
-            RpcError::new(Kind::Retry, ErrorCode::Deadline, "the request took too long; it may still be carried out")
+            RpcError::new(Kind::Retry, ErrorCode::Deadline, "the request took too long; it may still take effect")
         } else {
             RpcError::new(Kind::Retry, ErrorCode::NoLeader, "the group cannot answer now: it has no quorum")
         }
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_is_repeated_only_with_a_key() {
+    fn write_is_repeatable_only_with_an_idempotency_key() {
         assert!(is_repeatable(&Request::new(StatRequest::default())));
         assert!(is_repeatable(&deletion(true)) && !is_repeatable(&deletion(false)));
     }
@@ -325,8 +325,8 @@ mod tests {
         };
         // Spawn the requests from the worker thread that serves them, which runs the newest task first.
         let arriving = tokio::spawn(async move {
-            let crowd: Vec<_> = (0..EARLIER).map(|_| serve(1)).collect();
-            (crowd, serve(2), tokio::spawn(async {}))
+            let flood: Vec<_> = (0..EARLIER).map(|_| serve(1)).collect();
+            (flood, serve(2), tokio::spawn(async {}))
         });
         arriving.await.unwrap().1.await.unwrap().unwrap();
         let mut before = 0;

@@ -37,9 +37,9 @@ struct Waiter<H: Ord + Clone> {
 }
 
 /// A guard that serves the remaining requests when a request leaves the queue.
-struct Leaving<'a, H: Ord + Clone>(&'a FairQueue<H>);
+struct DequeueGuard<'a, H: Ord + Clone>(&'a FairQueue<H>);
 
-impl<H: Ord + Clone> Drop for Leaving<'_, H> {
+impl<H: Ord + Clone> Drop for DequeueGuard<'_, H> {
     fn drop(&mut self) {
         self.0.serve();
     }
@@ -102,7 +102,7 @@ impl<H: Ord + Clone> FairQueue<H> {
         }
         // This guard is dropped after `served`. If this request is cancelled, the guard serves the requests behind it
         // at once.
-        let _leaving = Leaving(self);
+        let _leaving = DequeueGuard(self);
         let (ready, served) = oneshot::channel();
         {
             let mut state = self.0.lock();
@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_queue_has_an_end_and_one_principal_does_not_fill_it() {
+    async fn queue_is_bounded_and_one_principal_cannot_fill_it() {
         let turns = FairQueue::new(1, 75, WAITING_MAX);
         let _held = now(&turns, ANNA, 1).unwrap();
         let mut waiting = Vec::new();

@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn numbers_can_be_read() {
+    async fn metrics_and_probes_are_served_over_http() {
         let seams = seams();
         let listener = seams.network.bind("127.0.0.1:0").await.unwrap();
         let address = listener.address();

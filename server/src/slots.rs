@@ -182,15 +182,15 @@ struct Kind {
     /// How many bytes one holder may have.
     bytes_share: u64,
     open: BTreeMap<u64, Open>,
-    held: BTreeMap<Holder, Holdings>,
+    held: BTreeMap<Holder, HolderUsage>,
     /// The sum of the bytes of all connections.
     bytes: u64,
-    is_crowded: bool,
+    is_saturated: bool,
 }
 
 /// The connections and memory that one holder uses.
 #[derive(Default)]
-struct Holdings {
+struct HolderUsage {
     connections: usize,
     bytes: u64,
 }
@@ -234,7 +234,7 @@ impl ConnectionSlots {
                 open: BTreeMap::new(),
                 held: BTreeMap::new(),
                 bytes: 0,
-                is_crowded: false,
+                is_saturated: false,
             }
         };
         let state = State {
@@ -387,16 +387,16 @@ impl Kind {
     /// slots have been free again, so that a flood does not fill the log.
     fn has_room(&mut self) -> bool {
         let (listener, kind, most, open) = (self.listener, self.name, self.count_max, self.open.len());
-        if open >= most && !self.is_crowded {
-            self.is_crowded = true;
+        if open >= most && !self.is_saturated {
+            self.is_saturated = true;
             tracing::warn!(
                 listener,
                 kind,
                 most,
-                "connection limit reached: new connections evict those of the peer that has the most"
+                "connection limit reached: evicting connections of the peer with the most connections"
             );
-        } else if open <= most - most.div_ceil(4) && self.is_crowded {
-            self.is_crowded = false;
+        } else if open <= most - most.div_ceil(4) && self.is_saturated {
+            self.is_saturated = false;
             tracing::info!(listener, kind, "connection slots are available again");
         }
         open < most

@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lost_leadership_is_one_error() {
+    fn leadership_errors_map_to_retryable_no_leader() {
         let lost = [
             Error::NotLeader { leader: None },
             Error::Stale { asked: Epoch::new(3) },

@@ -284,7 +284,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_that_are_not_configured_follow_from_others() {
+    fn unset_name_host_and_zone_default_to_address_name_and_host() {
         let record = |name, host, zone| {
             let record = member_record("a:1".to_owned(), String::new(), name, host, zone);
             [record.name, record.host, record.zone]

@@ -311,7 +311,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_are_kept_as_they_are_or_not_at_all() {
+    fn numbers_round_trip_and_out_of_range_values_are_refused() {
         let tables = Connection::open_in_memory().unwrap();
         let kept = |given: u64| one::<u64>(&tables, "SELECT ?1", [sql(given)]);
         for given in [0, 1, NUMBER_MAX] {

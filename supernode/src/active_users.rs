@@ -30,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_number_of_requests_hides_another_user() {
+    fn busy_user_does_not_hide_the_activity_of_another() {
         let users = ActiveUsers::default();
         let record = |user, millis| users.record(UserId::new(user), Instant::default() + Duration::from_millis(millis));
         assert!(!record(1, 0) && !record(1, 10));

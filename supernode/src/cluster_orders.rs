@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn an_order_waits_no_longer_than_its_administrator() {
+    async fn order_is_dropped_when_cancelled_or_replaced() {
         let (orders, clock) = (ClusterOrders::default(), Clock::real());
         let cluster = ClusterId::new([1; 16]);
         let order = |number| ClusterOrder { number, ..ClusterOrder::default() };

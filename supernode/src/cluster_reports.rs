@@ -381,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn files_that_need_no_room_find_room() {
+    fn small_files_and_unknown_sizes_do_not_exhaust_estimated_space() {
         let time = ManualTime::default();
         let reports = ClusterReports::new(time.clock());
         let random = Random::seeded(4);
@@ -400,7 +400,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusing_cluster_is_shown_with_its_own_reason_alone() {
+    fn refusing_cluster_shows_its_reason_until_heartbeats_stop() {
         let time = ManualTime::default();
         let reports = ClusterReports::new(time.clock());
         let full = ClusterStatus { accepts_files: false, refuses_because: "it is full".to_owned(), ..status(1) };

@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn conflicts_and_the_fence_end_without_new_evidence() {
+    fn conflicts_and_the_fence_expire_unless_renewed() {
         let time = ManualTime::default();
         let conflicts = GroupConflicts::new(time.clock());
         (0..2 * CONFLICTS_MAX).for_each(|number| conflicts.record(&number.to_string()));

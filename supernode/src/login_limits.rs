@@ -282,8 +282,8 @@ mod tests {
         let limits = LoginLimits::new(time.clock());
         time.advance(MEMORY);
         limits.admit(from("ada", "10.0.0.1:5")).unwrap().record_success();
-        let stranger = from("ada", "10.0.0.9:5");
-        for origin in [stranger, from("ada", "10.0.0.1:6"), Origin { token: Some("t"), ..stranger }] {
+        let anonymous = from("ada", "10.0.0.9:5");
+        for origin in [anonymous, from("ada", "10.0.0.1:6"), Origin { token: Some("t"), ..anonymous }] {
             let mut checked = Vec::new();
             for second in 0..1200 {
                 // Spread out the first guesses, so that the window slides.
@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn places_and_tables_are_limited() {
+    fn concurrent_logins_and_counter_tables_are_bounded() {
         let time = ManualTime::default();
         let limits = LoginLimits::new(time.clock());
         let mut running = Vec::new();

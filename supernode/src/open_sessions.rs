@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn numbers_that_can_be_given_out_are_not_closed() {
+    async fn upload_ids_that_can_still_be_assigned_are_not_closed() {
         let sessions = sessions().await;
         let reserved = sessions.numbers(OURS).unwrap();
         sessions.recorded(OURS, [UploadId::new(7)]);
@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn another_leadership_finds_nothing() {
+    async fn open_sessions_are_invisible_in_another_epoch() {
         let sessions = sessions().await;
         let later = Epoch::new(4);
         assert!(sessions.find(OURS, UploadId::new(7)).is_some());
@@ -354,7 +354,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_key_that_was_recorded_a_moment_ago_is_left_to_the_log() {
+    async fn recently_recorded_key_gets_no_in_memory_session() {
         let sessions = sessions().await;
         let other = IdempotencyKey::new([8; 16]);
         assert_eq!(sessions.room(OURS, USER, other), Some(1));

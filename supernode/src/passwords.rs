@@ -152,7 +152,7 @@ mod tests {
         Passwords::new(1, 8, Clock::real(), Random::seeded(5))
     }
 
-    fn stranger(at: u8) -> Holder {
+    fn anonymous(at: u8) -> Holder {
         Holder::Source([10, 0, 0, at].into())
     }
 
@@ -167,24 +167,24 @@ mod tests {
         assert!(known.starts_with("$argon2id$v=19$m=19456,t=2,p=1$"), "{known}");
         let again = passwords.hash(secret("correct horse"), None).await.unwrap();
         assert_ne!(known, again, "salted");
-        assert_eq!(passwords.check(secret("correct horse"), Some(known.clone()), stranger(1)).await, Ok(true));
-        assert_eq!(passwords.check(secret("wrong horse"), Some(known), stranger(1)).await, Ok(false));
-        assert_eq!(passwords.check(secret("correct horse"), None, stranger(1)).await, Ok(false));
+        assert_eq!(passwords.check(secret("correct horse"), Some(known.clone()), anonymous(1)).await, Ok(true));
+        assert_eq!(passwords.check(secret("wrong horse"), Some(known), anonymous(1)).await, Ok(false));
+        assert_eq!(passwords.check(secret("correct horse"), None, anonymous(1)).await, Ok(false));
         let broken = Some("not a hash".to_owned());
-        assert_eq!(passwords.check(secret("correct horse"), broken, stranger(1)).await, Ok(false));
+        assert_eq!(passwords.check(secret("correct horse"), broken, anonymous(1)).await, Ok(false));
     }
 
     #[tokio::test]
     async fn flood_of_unknown_users_does_not_delay_a_known_account() {
         let passwords = Passwords::new(1, 2, Clock::real(), Random::seeded(5));
-        let _checked = passwords.checks.admit_for(Some(stranger(1))).await.unwrap();
-        let mut crowd = tokio::task::JoinSet::new();
+        let _checked = passwords.checks.admit_for(Some(anonymous(1))).await.unwrap();
+        let mut flood = tokio::task::JoinSet::new();
         for at in [2, 3] {
             let passwords = passwords.clone();
-            crowd.spawn(async move { passwords.check(secret("guess"), None, stranger(at)).await });
+            flood.spawn(async move { passwords.check(secret("guess"), None, anonymous(at)).await });
             tokio::task::yield_now().await;
         }
-        let refused = passwords.check(secret("guess"), None, stranger(4)).await;
+        let refused = passwords.check(secret("guess"), None, anonymous(4)).await;
         assert_eq!(refused.map_err(|error| error.kind), Err(Kind::Busy));
         let known = Holder::Principal(UserId::new(1));
         assert_eq!(passwords.check(secret("guess"), None, known).await, Ok(false));
@@ -213,10 +213,10 @@ mod tests {
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().unwrap();
         runtime.block_on(async {
             let passwords = Passwords::new(2, 1000, Clock::real(), Random::seeded(5));
-            assert_eq!(passwords.check(secret("guess"), None, stranger(1)).await, Ok(false));
+            assert_eq!(passwords.check(secret("guess"), None, anonymous(1)).await, Ok(false));
             let before = resident_mib();
             for _ in 0..CHECKS {
-                let check = || passwords.check(secret("guess"), None, stranger(1));
+                let check = || passwords.check(secret("guess"), None, anonymous(1));
                 assert_eq!(tokio::join!(check(), check()), (Ok(false), Ok(false)));
             }
             let grown = resident_mib().saturating_sub(before);

@@ -5,13 +5,13 @@ use common::lifecycle::{Replica, ReplicaEvent, Session, Version};
 use crate::cluster::Sealing;
 use crate::protocol::Protocol;
 use crate::rules::Broken;
-use crate::state::{Answer, Client, Held, Message, Number, Outcome, Proposal, State, Told};
+use crate::state::{Answer, Client, Held, Message, Number, Outcome, Proposal, Reported, State};
 
 impl Protocol {
     /// Delivers one message, for the first time or again.
     pub(crate) fn receive(&self, state: &mut State, message: Message) {
         match message {
-            // At the names layer.
+            // At the names group.
             Message::OpenUpload(key) => {
                 if let Some(number) = state.names.open(key, self.sessions_held(), self.broken) {
                     state.net.insert(Message::Opened(key, number));
@@ -152,14 +152,14 @@ fn receive_at_client(state: &mut State, message: Message) {
             }
         }
         Message::SessionEnded(number, Session::Published) | Message::Report(number, Outcome::Published) => {
-            tell(state, number, Told::Success);
+            tell(state, number, Reported::Success);
         }
         Message::SessionEnded(number, session) if session.may_be_reported_failed() => {
-            tell(state, number, Told::Failure);
+            tell(state, number, Reported::Failure);
         }
         // The error code says that the session was lost, so the client opens its upload again.
         Message::Report(number, Outcome::Refused) if state.names.sessions[number].held == Held::Lost => {}
-        Message::Report(number, Outcome::Refused) => tell(state, number, Told::Failure),
+        Message::Report(number, Outcome::Refused) => tell(state, number, Reported::Failure),
         Message::SendAgain(number) => {
             for client in state.clients.iter_mut().filter(|client| client.upload == Some(number)) {
                 client.sends_base_again = true;
@@ -170,7 +170,7 @@ fn receive_at_client(state: &mut State, message: Message) {
 }
 
 /// The client reports the result of the upload to its user. Only the first report counts.
-pub(crate) fn tell(state: &mut State, number: Number, told: Told) {
+pub(crate) fn tell(state: &mut State, number: Number, told: Reported) {
     for client in state.clients.iter_mut().filter(|client| client.upload == Some(number)) {
         client.told.get_or_insert(told);
     }

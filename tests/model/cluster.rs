@@ -114,12 +114,12 @@ impl ClusterLog {
         }
     }
 
-    /// `Outcome(upload, published | refused)`: records the reply of the names layer to the publish.
+    /// `Outcome(upload, published | refused)`: records the reply of the names group to the publish.
     pub(crate) fn outcome(&mut self, number: Number, outcome: Outcome) {
         self.hear(number, if outcome == Outcome::Published { VersionEvent::Publish } else { VersionEvent::Refuse });
     }
 
-    /// `Release(version)`: records a release from the outbox of the names layer.
+    /// `Release(version)`: records a release from the outbox of the names group.
     pub(crate) fn release(&mut self, number: Number) {
         self.hear(number, VersionEvent::Release);
     }
@@ -165,7 +165,7 @@ impl ClusterLog {
         }
     }
 
-    /// Applies an event from the names layer. An event that contradicts this log changes nothing; the properties
+    /// Applies an event from the names group. An event that contradicts this log changes nothing; the properties
     /// detect the contradiction.
     fn hear(&mut self, number: Number, event: VersionEvent) {
         let row = self.row(number);

@@ -125,17 +125,17 @@ fn is_noticed(scenario: Protocol, broken: Broken, property: &'static str) {
 }
 
 #[test]
-fn a_new_file_is_safe_and_comes_to_rest() {
+fn new_file_upload_is_safe_and_terminates() {
     holds(new_file(), 10_000);
 }
 
 #[test]
-fn a_small_file_is_safe_and_comes_to_rest() {
+fn small_file_upload_is_safe_and_terminates() {
     holds(small_file(), 10_000);
 }
 
 #[test]
-fn a_session_in_memory_is_safe_and_comes_to_rest() {
+fn in_memory_session_is_safe_and_terminates() {
     holds(small_session(), 500_000);
 }
 
@@ -160,7 +160,7 @@ fn unrecorded_upload_number_ends_with_its_leader() {
 }
 
 #[test]
-fn an_update_against_a_deletion_is_safe_and_comes_to_rest() {
+fn update_racing_with_a_delete_is_safe_and_terminates() {
     holds(update(), 250_000);
 }
 
@@ -173,7 +173,7 @@ fn an_update_is_safe_in_wider_scenarios() {
 }
 
 #[test]
-fn doom_has_to_look_at_the_manifests_again() {
+fn doom_without_rechecking_manifests_violates_safety() {
     is_noticed(update(), Broken::DoomDoesNotLookAgain, properties::HELD_IS_NOT_DOOMED);
     is_noticed(update(), Broken::DoomDoesNotLookAgain, properties::READERS_FIND_CHUNKS);
 }
@@ -190,14 +190,14 @@ fn a_sealed_upload_may_not_be_abandoned() {
 }
 
 #[test]
-fn unknown_is_not_refused() {
+fn treating_an_unknown_outcome_as_refused_violates_safety() {
     is_noticed(new_file(), Broken::UnknownIsRefused, properties::ONE_OUTCOME);
     is_noticed(new_file(), Broken::UnknownIsRefused, properties::RECLAIMED_ON_ORDERS);
     is_noticed(new_file(), Broken::UnknownIsRefused, properties::READERS_FIND_CHUNKS);
 }
 
 #[test]
-fn absent_is_not_refused() {
+fn treating_an_absent_session_as_refused_violates_safety() {
     is_noticed(new_file(), Broken::AbsentIsRefused, properties::ONE_OUTCOME);
 }
 
@@ -222,7 +222,7 @@ fn failure_needs_a_committed_abort() {
 }
 
 #[test]
-fn only_the_doomed_are_dropped() {
+fn dropping_marked_chunks_before_doom_violates_safety() {
     is_noticed(update(), Broken::DropsMarked, properties::DROPPED_AFTER_DOOM);
     is_noticed(update(), Broken::DropsMarked, properties::READERS_FIND_CHUNKS);
 }

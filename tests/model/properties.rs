@@ -4,7 +4,7 @@ use common::lifecycle::{Chunk, Replica, Session, Upload, Version};
 use stateright::Property;
 
 use crate::protocol::{Protocol, Writes};
-use crate::state::{CLIENT_KEY, ChunkId, Disk, Manifest, Number, SessionRow, State, Told, UploadRow};
+use crate::state::{CLIENT_KEY, ChunkId, Disk, Manifest, Number, Reported, SessionRow, State, UploadRow};
 
 pub(crate) const READERS_FIND_CHUNKS: &str = "a reader of a path finds every chunk on every node";
 pub(crate) const HELD_IS_NOT_DOOMED: &str = "no manifest in force names a chunk that is doomed or dropped";
@@ -45,8 +45,8 @@ fn always() -> Vec<Property<Protocol>> {
 
 fn sometimes() -> Vec<Property<Protocol>> {
     vec![
-        Property::sometimes("success is reported", |_, state| told(state, Told::Success)),
-        Property::sometimes("failure is reported", |_, state| told(state, Told::Failure)),
+        Property::sometimes("success is reported", |_, state| told(state, Reported::Success)),
+        Property::sometimes("failure is reported", |_, state| told(state, Reported::Failure)),
         Property::sometimes("refused and dropped", |_, state: &State| {
             newest(state).is_some_and(|(_, row)| row.session == Session::Refused) && newest_is_dropped(state)
         }),
@@ -121,7 +121,7 @@ fn newest_is_dropped(state: &State) -> bool {
     })
 }
 
-fn told(state: &State, told: Told) -> bool {
+fn told(state: &State, told: Reported) -> bool {
     state.clients.iter().any(|client| client.told == Some(told))
 }
 
@@ -192,8 +192,8 @@ fn told_the_truth(state: &State) -> bool {
         let session = client.upload.and_then(|number| state.names.sessions.get(number));
         match (client.told, session) {
             (None, _) => true,
-            (Some(Told::Success), row) => row.is_some_and(|row| row.session == Session::Published),
-            (Some(Told::Failure), row) => {
+            (Some(Reported::Success), row) => row.is_some_and(|row| row.session == Session::Published),
+            (Some(Reported::Failure), row) => {
                 // No session with the client's key may have been published.
                 let published = |row: &SessionRow| row.key == client.key && row.version.is_some();
                 row.is_some_and(|row| row.session.may_be_reported_failed())

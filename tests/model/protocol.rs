@@ -15,7 +15,7 @@ use crate::repair::Settled;
 use crate::rules::Broken;
 use crate::state::{
     Answer, CLIENT_KEY, ChunkId, Client, ClusterLog, Held, Key, Leader, Message, NamesLog, Number, Outcome, Proposal,
-    SessionRow, State, Told, UploadRow,
+    Reported, SessionRow, State, UploadRow,
 };
 
 /// Maximum number of sessions per key, lost ones included.
@@ -62,7 +62,7 @@ pub(crate) enum Action {
     RecordSession(Number),
     /// A publish that an earlier names leader proposed is committed.
     CommitLatePublish(Number),
-    /// The names layer aborts a session that was silent for too long.
+    /// The names group aborts a session that was silent for too long.
     AbortSilentSession(Number),
     /// The dedupe window of a session is over.
     Forget(Number),
@@ -238,7 +238,7 @@ impl Protocol {
             Action::Forget(number) => state.names.forget(number),
             Action::Delete => state.names.trash(),
             Action::Restore(number) => state.names.restore(number),
-            Action::GiveUp(number) => tell(state, number, Told::Failure),
+            Action::GiveUp(number) => tell(state, number, Reported::Failure),
         }
     }
 

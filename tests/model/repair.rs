@@ -1,7 +1,7 @@
 //! Checks that everything is cleaned up once faults stop (P8: nothing leaks for ever).
 //!
 //! From every state, this check loses all messages, crashes the leader and silences the clients. Then the loops of the
-//! names layer, the leader and the nodes run until none of them has work left, and the final state must be at rest.
+//! names group, the leader and the nodes run until none of them has work left, and the final state must be at rest.
 //! Losing the messages makes the check stricter, because the loops must find their work using only the logs and the
 //! disks.
 

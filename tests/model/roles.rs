@@ -133,7 +133,7 @@ fn send_small(state: &State, number: Number, sent: &mut Vec<Message>) {
     }
 }
 
-/// The names layer expires the trash and sends its outbox.
+/// The names group expires the trash and sends its outbox.
 fn names_sends(state: &State, sent: &mut Vec<Message>) {
     for (number, row) in state.names.sessions.iter().enumerate() {
         if row.version == Some(Version::Trashed) {

@@ -11,7 +11,7 @@ pub(crate) enum Broken {
     AbandonAfterSeal,
     /// The leader treats a publish without a reply ("unknown") as "refused".
     UnknownIsRefused,
-    /// The names layer deletes an outcome before the cluster has acknowledged it.
+    /// The names group deletes an outcome before the cluster has acknowledged it.
     ForgetsTooEarly,
     /// Like `ForgetsTooEarly`, and the leader also treats a missing session as "refused". The model finds no violation
     /// if only the leader's rule is broken. Both rules must still hold, because each is a safeguard in case the other
@@ -27,7 +27,7 @@ pub(crate) enum Broken {
     TombstoneForgotten,
     /// `Dropped` is committed after the order, without waiting for the nodes' tombstones.
     DroppedWithoutTombstones,
-    /// The names layer sends a release only once, and does not wait for the acknowledgement.
+    /// The names group sends a release only once, and does not wait for the acknowledgement.
     ReleaseSentOnce,
     /// The leader treats stored chunks that are not in its log as dead, without checking the uploads in its own memory.
     UnrecordedIsDead,

@@ -145,7 +145,7 @@ pub(crate) enum Outcome {
     Refused,
 }
 
-/// The reply of the names layer to a publish.
+/// The reply of the names group to a publish.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Answer {
     Ended(Outcome),
@@ -159,25 +159,25 @@ pub(crate) struct Client {
     pub(crate) key: Key,
     /// For an update: the version whose chunk the client names in its seal.
     pub(crate) base: Option<Number>,
-    /// The session that the names layer returned.
+    /// The session that the names group returned.
     pub(crate) upload: Option<Number>,
     /// Writes a small file, which may be only in the leader's memory until it is sealed.
     pub(crate) small: bool,
     /// The base version's chunk is doomed, so the client sends that chunk itself.
     pub(crate) sends_base_again: bool,
     /// The result that the client reported to its user; `None` is "outcome unknown".
-    pub(crate) told: Option<Told>,
+    pub(crate) told: Option<Reported>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) enum Told {
+pub(crate) enum Reported {
     Success,
     Failure,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Message {
-    // Client to names layer, and back.
+    // Client to names group, and back.
     OpenUpload(Key),
     Opened(Key, Number),
     AbortUpload(Number),
@@ -188,18 +188,18 @@ pub(crate) enum Message {
     Seal(Number, Manifest),
     SendAgain(Number),
     Report(Number, Outcome),
-    // Leader to names layer, and back.
+    // Leader to names group, and back.
     Publish(Number),
     Published(Number, Answer),
     UploadAbandoned(Number),
     Settled(Number),
     ReleaseAcknowledged(Number),
-    // Names layer to leader, from its outbox.
+    // Names group to leader, from its outbox.
     SessionAborted(Number),
     Release(Number),
     // Leader to node, and back.
     Drop(usize, ChunkId),
     Tombstoned(usize, ChunkId),
-    // From the names layer's expiry loop to its own log. The decision is based on an earlier state of the log.
+    // From the names group's expiry loop to its own log. The decision is based on an earlier state of the log.
     Expire(Number),
 }

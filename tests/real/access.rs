@@ -20,7 +20,7 @@ fn add_user(installation: &Installation, user: &str) {
 }
 
 #[test]
-fn users_see_their_own_and_nothing_else() {
+fn users_can_access_only_their_own_files() {
     let installation = Installation::start(Shape::ONE_CLUSTER);
     let source = installation.scratch().join("secret");
     write_generated(&source, 5000, 1);
@@ -61,14 +61,14 @@ fn users_see_their_own_and_nothing_else() {
 /// A supernode logs user names, and a chunkserver logs its node name. A newline in such a name must not start a new log
 /// line.
 #[test]
-fn names_forge_no_line_of_a_log() {
+fn newline_in_a_name_cannot_forge_a_log_line() {
     const NAME: &str = "eve\n2026-01-01T00:00:00Z ERROR forged";
     let filter = ("DBFS__LOG__FILTER", "info,dbfs_supernode=debug,dbfs_chunkserver=debug");
     let mut installation = Installation::start_with(Shape { supernodes: 1, clusters: 1, nodes: 1 }, &[filter]);
     installation.restart("alpha-1", &[("DBFS__CHUNKSERVER__NODE", NAME)]);
-    let mut stranger = installation.command();
-    stranger.env("DBFS_USER", NAME).env("DBFS_PASSWORD", "not the password");
-    assert_eq!(Ran::from(stranger.arg("whoami").output().unwrap()).code, 4);
+    let mut anonymous = installation.command();
+    anonymous.env("DBFS_USER", NAME).env("DBFS_PASSWORD", "not the password");
+    assert_eq!(Ran::from(anonymous.arg("whoami").output().unwrap()).code, 4);
     for process in &installation.processes {
         let lines = until("the name to be logged", || {
             let log = std::fs::read_to_string(&process.log).ok()?;

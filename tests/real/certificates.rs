@@ -19,7 +19,7 @@ use crate::restart::{Ending, work};
 const EXPIRY: &str = "dbfs_certificate_expiry_timestamp_seconds";
 
 #[test]
-fn the_ca_is_replaced_while_people_work() {
+fn ca_is_rotated_under_load() {
     let mut installation = Installation::nothing_yet(&[]);
     let data = installation.data();
     let ca = data.join("ca").display().to_string();

@@ -13,7 +13,7 @@ use dbfs_tests::{Installation, Role, Shape, until, write_generated};
 const DESCRIPTORS: u32 = 256;
 /// How many connections of one kind a listener has slots for when the open-file limit is [`DESCRIPTORS`].
 const PLACES: usize = 32;
-const CROWD: usize = 100;
+const FLOOD_CONNECTIONS: usize = 100;
 /// A served client gets the first bytes within this time.
 const PATIENCE: Duration = Duration::from_secs(20);
 
@@ -80,37 +80,37 @@ fn client_flood_does_not_cut_off_any_member_from_its_group() {
     };
     let (supernode, names_address, _) = other(Role::Supernode, &names);
     let (node, node_address, data_address) = other(Role::Chunkserver, &alpha);
-    let crowded = [
+    let flooded = [
         (&supernode, &names_address, Certificate::Supernode),
         (&node, &node_address, Certificate::Chunkserver("alpha".to_owned())),
     ];
-    let mut crowd = Vec::new();
-    for (name, address, certificate) in &crowded {
+    let mut flood = Vec::new();
+    for (name, address, certificate) in &flooded {
         let mut served: Vec<Tls> =
-            (0..CROWD).map(|_| visit(&installation, address, certificate).expect(name)).collect();
+            (0..FLOOD_CONNECTIONS).map(|_| visit(&installation, address, certificate).expect(name)).collect();
         until(&format!("the excess connections to be evicted at {name}"), || {
             let open = served.iter_mut().filter_map(|tls| is_open(tls).then_some(())).count();
             (open <= PLACES).then_some(())
         });
-        crowd.extend(served);
+        flood.extend(served);
     }
     // Uploads still work: nodes open files and reach each other.
     installation.run(["upload", &source, "/admin/during"]).ok();
-    let silent: Vec<TcpStream> = (0..CROWD).map(|_| TcpStream::connect(&data_address).unwrap()).collect();
+    let silent: Vec<TcpStream> = (0..FLOOD_CONNECTIONS).map(|_| TcpStream::connect(&data_address).unwrap()).collect();
     // The next leader needs the vote of the flooded member, over a new connection.
-    for (old, (crowded, ..)) in [&names, &alpha].into_iter().zip(&crowded) {
+    for (old, (flooded, ..)) in [&names, &alpha].into_iter().zip(&flooded) {
         let before = elections(&installation, old);
         installation.process(old).kill();
         until(&format!("a leader other than {old}"), || (elections(&installation, old) > before).then_some(()));
-        until(&format!("{crowded} to follow"), || {
-            assert_eq!(installation.probe(crowded, "/livez"), 200);
-            (installation.probe(crowded, "/quorumz") == 200).then_some(())
+        until(&format!("{flooded} to follow"), || {
+            assert_eq!(installation.probe(flooded, "/livez"), 200);
+            (installation.probe(flooded, "/quorumz") == 200).then_some(())
         });
         // The warning is logged once per listener.
-        assert!((1..=2).contains(&lines(&installation, crowded, "connection limit reached")), "{crowded}");
+        assert!((1..=2).contains(&lines(&installation, flooded, "connection limit reached")), "{flooded}");
     }
-    drop((crowd, silent));
-    for (name, address, certificate) in &crowded {
+    drop((flood, silent));
+    for (name, address, certificate) in &flooded {
         until(&format!("{name} to serve again"), || visit(&installation, address, certificate));
     }
     installation.restart(&names, &[]);

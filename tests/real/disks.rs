@@ -120,7 +120,7 @@ fn commands_exchange_the_disk_of_a_running_node() {
 }
 
 #[test]
-fn an_io_error_at_read_write_or_fsync_takes_out_the_disk_alone() {
+fn io_error_at_read_write_or_fsync_fails_the_disk_but_not_the_node() {
     let mut stored = WithFile::start(DEAD_SOON);
     let faults = DiskFaults::prepare(&stored.installation.scratch().join("faults"));
     for node in NODES {

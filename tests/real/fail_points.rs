@@ -230,7 +230,7 @@ fn upload_survives_a_death_in_the_middle_of_a_chunk() {
 }
 
 #[test]
-fn death_at_a_refusal_leaves_the_version_that_came_first() {
+fn crash_during_a_refusal_keeps_the_first_version() {
     let mut walk = Walk::start(&[]);
     for (role, transition) in [(Role::Supernode, "session.refused"), (Role::Chunkserver, "version.refused")] {
         for side in ["before", "after"] {
@@ -300,7 +300,7 @@ fn death_during_reclaim_drops_only_deleted_data() {
 }
 
 #[test]
-fn death_at_a_restoration_brings_the_file_back_once() {
+fn crash_during_a_trash_restore_restores_the_file_once() {
     let mut walk = Walk::start(&[]);
     walk.upload("/admin/back");
     for side in ["before", "after"] {
@@ -352,7 +352,7 @@ fn death_at_an_abandonment_leaves_nothing_visible() {
 }
 
 #[test]
-fn death_while_a_node_is_given_up_loses_nothing() {
+fn crash_while_a_node_is_declared_dead_loses_nothing() {
     let mut walk = Walk::with_one_supernode(NOTICE_SOON);
     walk.upload("/admin/kept");
     for transition in ["node.suspected", "node.died"] {
@@ -388,7 +388,7 @@ fn death_while_a_node_returns_loses_nothing() {
 }
 
 #[test]
-fn death_while_a_node_is_admitted_makes_no_second_one() {
+fn crash_during_node_admission_creates_no_duplicate_node() {
     for side in ["before", "after"] {
         let mut walk = Walk::with_one_supernode(&[]);
         walk.upload("/admin/kept");
@@ -410,7 +410,7 @@ fn death_while_a_node_is_admitted_makes_no_second_one() {
 }
 
 #[test]
-fn death_while_a_node_is_drained_ends_no_drain() {
+fn drain_and_undrain_complete_despite_a_crash() {
     let mut walk = Walk::with_one_supernode(&[]);
     walk.upload("/admin/kept");
     for transition in ["node.draining", "node.drained", "node.kept"] {
@@ -432,7 +432,7 @@ fn death_while_a_node_is_drained_ends_no_drain() {
 }
 
 #[test]
-fn death_while_a_node_is_retired_retires_it_all_the_same() {
+fn node_retirement_completes_despite_a_crash() {
     for side in ["before", "after"] {
         let mut walk = Walk::on(Installation::with_one_supernode(Shape { nodes: 4, ..Shape::ONE_CLUSTER }, &[]));
         walk.upload("/admin/kept");

@@ -68,7 +68,7 @@ fn rules_are_right_and_each_alert_has_its_page() {
 }
 
 #[test]
-fn everything_is_seen_and_faults_fire_alerts() {
+fn prometheus_scrapes_all_metrics_and_faults_fire_alerts() {
     if !Prometheus::is_installed() {
         return;
     }

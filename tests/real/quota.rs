@@ -30,7 +30,7 @@ const QUOTA: u64 = 4 * MIB;
 const HOSTILE_BYTES_MAX: u64 = 2 * (2 * QUOTA + 8 * MIB);
 /// Without enforcement, each round would store twice the quota on two nodes.
 const ROUNDS: u64 = 8;
-const HONEST_BYTES: u64 = MIB / 4;
+const NORMAL_BYTES: u64 = MIB / 4;
 /// Headers, journals and checkpoints.
 const OVERHEAD: u64 = 4 * MIB;
 
@@ -145,7 +145,7 @@ impl Hostile {
 
 /// The hostile client's strategy.
 #[derive(Clone, Copy, PartialEq, Debug)]
-enum Way {
+enum Strategy {
     /// Stores one chunk repeatedly, and never seals or aborts.
     NeverEnds,
     /// Aborts each upload after storing its chunk.
@@ -156,10 +156,10 @@ enum Way {
     IsRefused,
 }
 
-async fn act(hostile: &mut Hostile, way: Way, round: u64, opened: &names::UploadSession) {
-    let upload = match way {
-        Way::NeverEnds | Way::IsRefused => opened.clone(),
-        Way::Aborts | Way::PublishesAndDeletes => hostile.open().await,
+async fn act(hostile: &mut Hostile, strategy: Strategy, round: u64, opened: &names::UploadSession) {
+    let upload = match strategy {
+        Strategy::NeverEnds | Strategy::IsRefused => opened.clone(),
+        Strategy::Aborts | Strategy::PublishesAndDeletes => hostile.open().await,
     };
     if round == 0 {
         // The quota charge of the previous strategy is released shortly after its bytes are freed.
@@ -168,14 +168,14 @@ async fn act(hostile: &mut Hostile, way: Way, round: u64, opened: &names::Upload
         hostile.store(&upload).await;
     }
     let stored = hostile.store(&upload).await;
-    match (way, stored) {
-        (Way::Aborts, _) => {
+    match (strategy, stored) {
+        (Strategy::Aborts, _) => {
             let abort = names::AbortUploadRequest { upload_id: upload.upload_id };
             hostile.names.abort_upload(hostile.user.request(abort)).await.unwrap();
         }
-        (Way::PublishesAndDeletes | Way::IsRefused, Some(receipt)) => {
+        (Strategy::PublishesAndDeletes | Strategy::IsRefused, Some(receipt)) => {
             hostile.seal(&upload, receipt).await;
-            if way == Way::PublishesAndDeletes {
+            if strategy == Strategy::PublishesAndDeletes {
                 hostile.delete().await;
             }
         }
@@ -194,27 +194,27 @@ async fn quota_limits_disk_usage() {
     let installation = Arc::new(Installation::start_with(shape, &TIMINGS));
     let mut hostile = Hostile::new(&installation).await;
     let source = installation.scratch().join("source");
-    write_generated(&source, HONEST_BYTES, 1);
+    write_generated(&source, NORMAL_BYTES, 1);
     let source = source.to_str().unwrap().to_owned();
     let mut expected = used(&installation) + OVERHEAD;
 
-    for way in [Way::Aborts, Way::PublishesAndDeletes, Way::IsRefused, Way::NeverEnds] {
+    for strategy in [Strategy::Aborts, Strategy::PublishesAndDeletes, Strategy::IsRefused, Strategy::NeverEnds] {
         let mut opened = Vec::new();
-        for _ in 0..if way == Way::IsRefused { ROUNDS } else { 1 } {
+        for _ in 0..if strategy == Strategy::IsRefused { ROUNDS } else { 1 } {
             opened.push(hostile.open().await);
         }
         let mut most = 0;
         for round in 0..ROUNDS {
             let (here, source) = (Arc::clone(&installation), source.clone());
-            let honest = tokio::task::spawn_blocking(move || {
-                here.run(["upload", &source, &format!("/admin/{way:?}{round}")]).ok();
+            let normal = tokio::task::spawn_blocking(move || {
+                here.run(["upload", &source, &format!("/admin/{strategy:?}{round}")]).ok();
                 used(&here)
             });
             let upload = &opened[round as usize % opened.len()];
-            let ((), used) = tokio::join!(act(&mut hostile, way, round, upload), honest);
+            let ((), used) = tokio::join!(act(&mut hostile, strategy, round, upload), normal);
             most = most.max(used.unwrap());
         }
-        expected += ROUNDS * 2 * HONEST_BYTES;
+        expected += ROUNDS * 2 * NORMAL_BYTES;
         // Usage figures arrive with heartbeats, so wait for a few more heartbeats to see the final figures.
         let reports = || installation.metric_with("supernode-1", "dbfs_requests_total", "Heartbeat");
         let before = reports();
@@ -223,10 +223,10 @@ async fn quota_limits_disk_usage() {
             reports() >= before + 3.0
         });
         // On a busy machine a normal upload may be retried, and its first attempts remain for a while.
-        let bound = expected + HOSTILE_BYTES_MAX + ROUNDS * 2 * HONEST_BYTES;
-        assert!(most <= bound, "{way:?}: {} MiB", (most - expected) / MIB);
-        assert!(most > expected, "{way:?}: the hostile client stored nothing");
+        let bound = expected + HOSTILE_BYTES_MAX + ROUNDS * 2 * NORMAL_BYTES;
+        assert!(most <= bound, "{strategy:?}: {} MiB", (most - expected) / MIB);
+        assert!(most > expected, "{strategy:?}: the hostile client stored nothing");
         hostile.delete().await;
-        until(&format!("the space of {way:?} to be free"), || (used(&installation) <= expected).then_some(()));
+        until(&format!("the space of {strategy:?} to be free"), || (used(&installation) <= expected).then_some(()));
     }
 }

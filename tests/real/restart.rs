@@ -11,7 +11,7 @@ use crate::paused_upload::{PausedUpload, SOURCE_BYTES};
 use crate::settings::SMALL_CHUNKS;
 
 #[test]
-fn acknowledged_files_survive_the_end_of_all_processes() {
+fn acknowledged_files_survive_a_crash_of_all_processes() {
     let mut installation = Installation::start_with(Shape::FULL, SMALL_CHUNKS);
     let source = installation.scratch().join("source");
     let mut digests = Vec::new();
@@ -40,7 +40,7 @@ fn acknowledged_files_survive_the_end_of_all_processes() {
     }
 }
 
-/// Only the configuration files have the new addresses. The membership records, the names layer's rows and the client's
+/// Only the configuration files have the new addresses. The membership records, the names group's rows and the client's
 /// profile still have the old ones.
 #[test]
 fn an_installation_moves_to_other_addresses_all_at_once() {

@@ -21,7 +21,7 @@ const LEVEL: &str = "dbfs_raft_feature_level";
 const LEVEL_KNOWN: &str = "dbfs_raft_feature_level_known";
 
 #[test]
-fn each_process_is_upgraded_while_people_work() {
+fn rolling_upgrade_succeeds_under_load() {
     let Some(previous) = std::env::var_os(PREVIOUS).map(PathBuf::from) else {
         return skip_unavailable(
             Unavailable::PreviousRelease,

@@ -166,7 +166,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn plans_that_grow_are_named() {
+    fn unbounded_query_plans_are_reported() {
         let plan = |lines: &[&str]| lines.iter().map(|line| (*line).to_owned()).collect::<Vec<_>>();
         let bad = |sql: &str, lines: &[&str]| unbounded(sql, &plan(lines), &["small"]).len();
         assert_eq!(bad("SELECT a FROM t WHERE b = 1", &["SCAN t"]), 1);

@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn two_files_that_import_each_other_are_a_circle() {
+    fn mutual_imports_are_reported_as_a_cycle() {
         let files =
             [("lib.rs", "mod a;\nmod b;"), ("a.rs", "\nuse crate::b::B;"), ("b.rs", "fn b() { super::a::f() }")];
         assert_eq!(found(&files), ["circle: x/src/a.rs:2 -> x/src/b.rs:1 -> x/src/a.rs"]);
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_parent_that_uses_its_child_and_is_used_by_it_is_a_circle() {
+    fn mutual_use_of_parent_and_child_modules_is_a_cycle() {
         let child = ("a/b.rs", "use super::A;");
         assert!(found(&[("a.rs", "mod b;\npub struct A;"), child]).is_empty());
         assert_eq!(found(&[("a.rs", "mod b;\npub struct A(b::B);"), child]).len(), 1);

@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_re_export_uses_nothing() {
+    fn re_export_does_not_count_as_a_use() {
         assert!(!used("pub(crate) use super::g::H;").contains(&"1 super::g::H".to_owned()));
         assert!(used("pub struct A;\nuse super::g::H;").contains(&"2 super::g::H".to_owned()));
     }

@@ -80,7 +80,7 @@ impl CacheReader {
     /// Waits until the fill has reached the end of that range.
     pub(crate) async fn read(&mut self, offset: u64, length: usize) -> io::Result<Part> {
         if !self.entry.wait_for(offset + length as u64).await {
-            return Err(io::Error::other("the fill of the entry has failed"));
+            return Err(io::Error::other("the chunk could not be fetched into the cache"));
         }
         let mut buffer = self.cache.buffers.take(BufferSize::fitting(length).unwrap_or(BufferSize::Bulk)).await;
         buffer.advance(length);

@@ -1,7 +1,7 @@
-//! Executes administrator orders that arrive through the names layer.
+//! Executes administrator orders that arrive through the names group.
 //!
 //! Invariants: orders are idempotent, because an order may arrive again at this leader or the next (P4). An order is
-//! either refused with a reason, or committed before its success is reported to the names layer.
+//! either refused with a reason, or committed before its success is reported to the names group.
 
 use common::error::Kind;
 use common::ids::{Digest, DiskId, NodeId};

@@ -41,9 +41,9 @@ pub(crate) struct Parts {
     pub(crate) config: Arc<Config>,
     /// This node's view of its cluster.
     pub(crate) context: NodeContext,
-    /// This node's view of the names layer.
+    /// This node's view of the names group.
     pub(crate) names: NamesView,
-    /// Client of the names layer.
+    /// Client of the names group.
     pub(crate) supernodes: Supernodes,
     pub(crate) metrics: Metrics,
     pub(crate) clock: Clock,

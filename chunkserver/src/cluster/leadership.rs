@@ -426,7 +426,7 @@ mod tests {
 
     /// A disk that returns may hold outdated data, or may have lost replicas.
     #[test]
-    fn a_disk_that_returns_counts_once_it_was_compared() {
+    fn returning_disk_is_doubtful_until_its_inventory_is_compared() {
         let (leadership, node, id) = (leadership(), NodeId::new(1), DiskId::new([1; 16]));
         let disk = DiskRow { present: true, ..DiskRow::sample(1, node, id) };
         let topology = Arc::new(ClusterTopology::new(vec![NodeRow::sample(1, Node::Live)], vec![disk]));

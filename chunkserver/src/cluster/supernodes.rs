@@ -109,7 +109,7 @@ impl Supernodes {
         (error.code == ErrorCode::NamesGroup).then_some((address, error))
     }
 
-    /// Asks the names layer for small files to move to this cluster.
+    /// Asks the names group for small files to move to this cluster.
     /// Errors: the same as [`Supernodes::heartbeat`].
     pub(crate) async fn begin_moves(
         &self,

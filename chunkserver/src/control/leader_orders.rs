@@ -168,7 +168,7 @@ async fn verify(permit: WorkPermit, replicas: Vec<ReplicaId>) {
         }
         let found = inner.store.verify(replica).await;
         if let Err(error) = &found {
-            tracing::warn!(%replica, %error, "a copy that a reader reported failed verification");
+            tracing::warn!(%replica, %error, "verification confirmed the damage that a reader reported");
         }
         let is_missing = found.is_err_and(|error| matches!(error.kind(), Kind::NotFound | Kind::Conflict));
         let mut state = inner.state.lock();

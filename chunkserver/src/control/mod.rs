@@ -1,11 +1,11 @@
-//! The loops that report this node to its leader, carry out the leader's orders, and listen to the names layer.
+//! The loops that report this node to its leader, carry out the leader's orders, and listen to the names group.
 //!
 //! | loop | period key | trigger | what it may change |
 //! |---|---|---|---|
 //! | [`load`] | - (1 s) | - | this node's view of its own CPU and memory |
 //! | [`heartbeat`] | `heartbeat_period` | a new leader; finished orders | the node's view of its cluster |
 //! | [`leader_orders`] | - | a heartbeat reply, without blocking heartbeats | the disks' epoch; drops replicas |
-//! | [`ticket_rules`] | `registry_period` | - | the node's view of the names layer |
+//! | [`ticket_rules`] | `registry_period` | - | the node's view of the names group |
 //! | [`copies`] | - | the leader has copies to make | on the disks: new replicas |
 //! | [`small_files`] | - (0.5 s) | on the leader: the supernodes hold too many small files | creates uploads |
 //! | [`replication`] | - (long poll) | on the leader: files in other clusters need a copy here | creates uploads |

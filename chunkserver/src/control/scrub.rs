@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn the_age_is_that_of_the_record_that_waits_longest() {
+    fn scrub_age_follows_the_least_recently_verified_record() {
         let at = |seconds: u64| ClusterTime::from_millis(seconds * 1_000);
         let age = |pass: &Pass, now| pass.age(100, at(now)).as_secs();
         let first = Pass::new(at(50));
@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ordered_pass_begins_once_and_is_due_at_once() {
+    fn ordered_scrub_starts_immediately_and_only_once() {
         let (period, disk) = (Duration::from_secs(100), DiskId::new([1; 16]));
         let at = |seconds: u64| ClusterTime::from_millis(seconds * 1_000);
         let progress = ScrubProgress::default();

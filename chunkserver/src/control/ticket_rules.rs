@@ -1,4 +1,4 @@
-//! Fetches from the names layer the data that this node needs to validate tickets and grants: the time, the keys, and
+//! Fetches from the names group the data that this node needs to validate tickets and grants: the time, the keys, and
 //! the revoked logins ([`crate::node::NamesView`]).
 //!
 //! Every node fetches this data itself. Revocations therefore reach it, and stored data stays readable, even while its

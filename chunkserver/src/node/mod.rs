@@ -1,4 +1,4 @@
-//! This node's in-memory views of its cluster ([`NodeContext`], as of the last heartbeat) and of the names layer
+//! This node's in-memory views of its cluster ([`NodeContext`], as of the last heartbeat) and of the names group
 //! ([`NamesView`]). The control loops update them. The file layer and the data plane read them.
 
 mod context;

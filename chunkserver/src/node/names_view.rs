@@ -1,7 +1,7 @@
-//! [`NamesView`]: this node's view of the names layer. The node uses it to validate tickets and grants locally.
+//! [`NamesView`]: this node's view of the names group. The node uses it to validate tickets and grants locally.
 //!
 //! Invariant (P9): no ticket or grant is accepted if its login ended more than [`RULES_LIFETIME`] ago. A node that has
-//! not heard from the names layer for that long treats all keys as unknown, and refuses everything until it gets an
+//! not heard from the names group for that long treats all keys as unknown, and refuses everything until it gets an
 //! answer again.
 
 use std::collections::HashMap;
@@ -16,11 +16,11 @@ use proto::ticket::{self, Body, Principal, TicketVerifier, VerifyingKey};
 
 /// Size of the cache of verified tickets: enough for the uploads in progress.
 const TICKETS_REMEMBERED: usize = 4096;
-/// How long the node relies on an answer of the names layer. This is shorter than the 10 s within which a revocation
+/// How long the node relies on an answer of the names group. This is shorter than the 10 s within which a revocation
 /// must take effect, and longer than an election of the names group.
 const RULES_LIFETIME: Duration = Duration::from_secs(8);
 
-/// A cloneable view of the names layer. `control::ticket_rules` updates it.
+/// A cloneable view of the names group. `control::ticket_rules` updates it.
 #[derive(Clone)]
 pub struct NamesView {
     clock: Clock,
@@ -96,7 +96,7 @@ impl NamesView {
         self.view.read().ended.newest
     }
 
-    /// Verifies a ticket at the names layer's time, advanced by this node's monotonic clock. While the names layer has
+    /// Verifies a ticket at the names group's time, advanced by this node's monotonic clock. While the names group has
     /// no leader, that time runs ahead, so that tickets expire early rather than late (P7).
     /// Errors: the ticket is forged, expired, signed with a key that is not known here (yet), or its login has ended.
     pub fn verify(&self, ticket: &[u8]) -> Result<Body, ticket::Error> {
@@ -199,7 +199,7 @@ mod tests {
         time.advance(Duration::from_millis(1_000));
         assert_eq!(view.verify(&ticket), Err(ticket::Error::Expired));
         view.learn(clock.now(), rules(4_500, &[]));
-        assert!(view.verify(&ticket).is_ok(), "the names layer says that less time has passed");
+        assert!(view.verify(&ticket).is_ok(), "the names group says that less time has passed");
         view.learn(clock.now(), rules(1, &[]));
         time.advance(Duration::from_millis(500));
         assert_eq!(view.verify(&ticket), Err(ticket::Error::Expired), "its time does not go back");

@@ -59,14 +59,14 @@ impl Node {
 
         let tls = self.credentials.data_client.clone();
         let copying = replication::run(Arc::clone(&self.cluster), self.seams.network.clone(), tls, self.data.clone());
-        process.run("the copies from other clusters", copying);
+        process.run("replication between clusters", copying);
         let Self { cluster, kv, overlay, disks, seams, data, .. } = self;
-        process.run("the changes of the disks", follow(store.clone(), disks, cluster.clock.clone()));
+        process.run("disk reconfiguration", follow(store.clone(), disks, cluster.clock.clone()));
         let link = LeaderLink::new(Arc::clone(&cluster), seams.network, cluster.group.client_tls());
         let link = Arc::new(link);
         let view = load::LoadView::default();
         let pace = cluster.periodic_loop("load", load::PERIOD);
-        process.run("the sampling of load", load::run(view.clone(), cluster.clock.clone(), pace));
+        process.run("load sampling", load::run(view.clone(), cluster.clock.clone(), pace));
         let (waiting, wanted) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
         let worker = copies::CopyWorker {
             cluster: Arc::clone(&cluster),
@@ -76,10 +76,10 @@ impl Node {
             data: data.clone(),
             waiting: Arc::clone(&waiting),
         };
-        process.run("the copies for other nodes", copies::run(worker));
+        process.run("the repair worker", copies::run(worker));
         let mover =
             small_files::SmallFileMover { cluster: Arc::clone(&cluster), plane: plane.clone(), data: data.clone() };
-        process.run("the move of small files", small_files::run(mover));
+        process.run("inline file migration", small_files::run(mover));
         let progress = scrub::ScrubProgress::default();
         let shown = NodeSources {
             cluster: Arc::clone(&cluster),
@@ -130,7 +130,7 @@ impl Node {
         let Some(opened) = self.seams.shutdown.guard(opening).await else {
             return Ok(None);
         };
-        let opened = opened.map_err(Error::part("the recovery of the disks"))?;
+        let opened = opened.map_err(Error::part("disk recovery"))?;
         let (store, recovered) = opened.map_err(Error::part("the chunk store"))?;
         for report in &recovered {
             tracing::info!(disk = %report.disk, path = %report.path.display(), records = report.records,
@@ -167,7 +167,7 @@ impl Node {
         let (network, tls) = (self.seams.network.clone(), self.credentials.data_client.clone());
         let tiering = Tiering::new(Arc::clone(&self.cluster), Arc::clone(&self.overlay.cache), network, tls);
         plane.serve_cache((Arc::clone(&self.overlay) as _, Arc::clone(&tiering) as _));
-        process.run("the work for tiers", tiering::lead::run(tiering, self.data.clone()));
+        process.run("the tier worker", tiering::lead::run(tiering, self.data.clone()));
         let (credentials, group) = (self.credentials.clone(), self.cluster.group.clone());
         let cluster = Arc::clone(&self.cluster);
         let supernodes_answer = move || cluster.supernodes.is_empty() || cluster.names.is_current();
@@ -179,7 +179,7 @@ impl Node {
         process.run_on(&self.data, "the data plane", serving);
         let (kept, ending) = (store.clone(), process.ending.clone());
         let upkeep = async move { kept.maintain(ending).await };
-        process.run_on(&self.data, "the upkeep of the disks", upkeep);
+        process.run_on(&self.data, "disk maintenance", upkeep);
         Ok(plane)
     }
 }

@@ -128,7 +128,7 @@ impl Round<'_> {
         let name = self.tier.object_name(number);
         let header = match async { Header::read(&mut self.tier.buckets.primary.get(&name, None).await?).await }.await {
             Err(error @ (Error::Missing(_) | Error::Damaged(_))) => {
-                tracing::warn!(tier = self.tier.definition.name, %error, "leaving an unknown object alone");
+                tracing::warn!(tier = self.tier.definition.name, %error, "ignoring an unknown object");
                 return Ok(());
             }
             header => header?,

@@ -59,7 +59,7 @@ async fn block_corrupted_in_transit_is_refused() {
 
 /// The delegate verifies the blocks itself, even those from a node of its cluster.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_delegate_refuses_a_block_that_was_changed_behind_the_primary() {
+async fn delegate_refuses_a_corrupt_block_from_the_primary() {
     let cluster = cluster(2).await;
     let identity = Identity::load(&cluster.directory.path().join("identity1")).unwrap();
     let dialer = Dialer::new(
@@ -121,7 +121,7 @@ async fn send_some<'c>(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_delegate_that_dies_is_named() {
+async fn put_error_identifies_the_failed_delegate() {
     let cluster = cluster(2).await;
     let mut connection = cluster.connect(0).await;
     let begin = cluster.begin(1, None);

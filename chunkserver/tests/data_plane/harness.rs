@@ -128,7 +128,7 @@ impl Cluster {
             let keys = Arc::clone(&node_keys);
             let context = NodeContext::new(id, CLUSTER_ID, clock.clone());
             let names = NamesView::new(clock.clone());
-            // Keep the node's view of the names layer valid for longer than any test runs.
+            // Keep the node's view of the names group valid for longer than any test runs.
             names.learn(clock.now() + Duration::from_secs(3600), TicketRules::default());
             let plane = DataPlane::new(Parts {
                 store: store.clone(),

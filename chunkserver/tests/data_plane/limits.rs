@@ -75,7 +75,7 @@ async fn writes_beyond_the_memory_limit_are_refused_as_busy() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_silent_client_is_cut() {
+async fn silent_client_is_disconnected() {
     // An idle connection.
     let cluster = cluster_with(1, DataPlaneSettings { idle_timeout: TIMEOUT, ..DataPlaneSettings::default() }).await;
     let mut connection = cluster.connect(0).await;
@@ -115,7 +115,7 @@ async fn a_silent_client_is_cut() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_reader_that_takes_nothing_is_cut() {
+async fn stalled_reader_is_disconnected() {
     let cluster =
         cluster_with(1, DataPlaneSettings { progress_timeout: TIMEOUT, ..DataPlaneSettings::default() }).await;
     let sent = content(32 << 20, 1);

@@ -103,7 +103,7 @@ async fn client_load_does_not_block_puts_between_nodes() {
 /// Small puts of all users go through one connection between two nodes. If one user's share of the delegate's memory is
 /// used up, only that user waits.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_user_whose_share_is_used_up_delays_no_other_between_nodes() {
+async fn user_at_the_memory_limit_does_not_delay_forwarded_puts_of_others() {
     let settings = DataPlaneSettings { principal_share_percent: 10, ..cramped() };
     let cluster = Arc::new(cluster_with(3, settings).await);
     let (primary, delegate) = (&cluster.nodes[0], &cluster.nodes[1]);
@@ -209,7 +209,7 @@ fn get_of(cluster: &Cluster, principal: u64, length: u64) -> GetRequest {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_user_does_not_take_all_places_for_reads() {
+async fn one_user_cannot_take_all_read_slots() {
     let settings =
         DataPlaneSettings { principal_share_percent: 75, admission_wait_max: Span::millis(100), ..cramped() };
     let cluster = cluster_with(1, settings).await;
@@ -345,7 +345,7 @@ async fn connection_that_never_reads_is_evicted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_transfer_that_trickles_loses_its_place() {
+async fn transfer_below_the_minimum_rate_is_aborted() {
     let settings =
         DataPlaneSettings { transfer_grace: Span::millis(300), bytes_per_second_min: ByteCount::mib(64), ..cramped() };
     let cluster = cluster_with(1, settings).await;

@@ -127,7 +127,7 @@ async fn a_get_needs_its_own_grant() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_fetches_with_its_own_grant_alone() {
+async fn copy_grant_is_valid_only_for_its_peer_node() {
     let cluster = cluster(2).await;
     let sent = content(1000, 1);
     put(&mut cluster.connect(0).await, &cluster.begin(1, None), &sent).await.unwrap();
@@ -146,7 +146,7 @@ async fn a_node_fetches_with_its_own_grant_alone() {
 
 /// The delegate accepts a chunk only from its primary, which authenticates itself as a node.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_delegates_grant_is_the_primarys_alone() {
+async fn delegate_grant_is_accepted_only_from_the_primary() {
     let cluster = cluster(2).await;
     let identity = Identity::load(&cluster.directory.path().join("identity1")).unwrap();
     let of_a_node = std::sync::Arc::new(identity.client_config(ALPN_BULK).unwrap());

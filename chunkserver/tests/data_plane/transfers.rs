@@ -79,7 +79,7 @@ async fn any_range_can_be_read() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_copy_where_one_was_asked_for() {
+async fn put_without_a_delegate_stores_one_copy() {
     let cluster = cluster(1).await;
     let sent = content(2 * MIB, 1);
     for (attempt, hint) in [(1, None), (2, Some(sent.len() as u64))] {

@@ -32,7 +32,7 @@ use tokio::task::JoinHandle;
 use tonic::transport::Channel;
 use wire::seal_reply::Outcome;
 
-use super::muted_network::Hush;
+use super::muted_network::Mute;
 use super::names::Names;
 
 pub(crate) const CHUNK: usize = 64 << 10;
@@ -53,7 +53,7 @@ pub(crate) struct Installation {
 
 pub(crate) struct Node {
     pub(crate) config: Config,
-    pub(crate) hush: Hush,
+    pub(crate) mute: Mute,
     pub(crate) running: Option<Running>,
 }
 
@@ -159,7 +159,7 @@ impl Installation {
                 store: StoreConfig { directories: directories.collect(), ..store.clone() },
                 ..Config::default()
             };
-            nodes.push(Node { config, hush: Hush::default(), running: None });
+            nodes.push(Node { config, mute: Mute::default(), running: None });
         }
         let ca = authority.certificate_pem();
         let installation = Self {
@@ -195,7 +195,7 @@ impl Installation {
         let seams = Seams {
             clock: self.clock.clone(),
             random: Random::system(),
-            network: self.nodes[node].hush.network(network),
+            network: self.nodes[node].mute.network(network),
             shutdown: shutdown.clone(),
             metrics: metrics.clone(),
             readiness: server::readiness::Readiness::default(),
@@ -222,7 +222,7 @@ impl Installation {
         ended.expect("the node ends by itself").unwrap().unwrap_err()
     }
 
-    /// Waits until the cluster reports to the names layer that `count` nodes are live and that it accepts files.
+    /// Waits until the cluster reports to the names group that `count` nodes are live and that it accepts files.
     pub(crate) async fn live_nodes(&self, count: usize) {
         let live = || {
             self.names.said(|said| {
@@ -250,7 +250,7 @@ impl Installation {
         ClusterId::try_from(id.as_ref()).unwrap()
     }
 
-    /// The node that leads, as last reported to the names layer.
+    /// The node that leads, as last reported to the names group.
     pub(crate) fn leader(&self) -> usize {
         let control = self.names.said(|said| {
             let status = said.status.as_ref().unwrap();

@@ -65,7 +65,7 @@ async fn uploads_continue_after_leader_failover() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_was_not_answered_for_a_while_leads_again() {
+async fn cluster_recovers_after_replies_to_the_leader_are_held_up() {
     let installation = Installation::start().await;
     let done = content(1, 2 * CHUNK);
     let request = installation.send(1, &done).await;
@@ -73,9 +73,9 @@ async fn a_leader_that_was_not_answered_for_a_while_leads_again() {
     let leader = installation.leader();
     // The others receive the leader's heartbeats, so none of them starts an election.
     let others = || (0..3).filter(|node| *node != leader);
-    others().for_each(|node| installation.nodes[node].hush.hold());
+    others().for_each(|node| installation.nodes[node].mute.hold());
     installation.eventually("the leader to notice", || !installation.leads(leader)).await;
-    others().for_each(|node| installation.nodes[node].hush.let_go());
+    others().for_each(|node| installation.nodes[node].mute.release());
     installation.eventually("somebody to lead", || (0..3).any(|node| installation.leads(node))).await;
     let sent = content(2, 3 * CHUNK);
     let request = installation.send(2, &sent).await;
@@ -135,7 +135,7 @@ async fn chunks_on_a_lost_node_are_sent_again_from_their_other_copy() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn everything_is_there_after_all_nodes_were_down() {
+async fn file_survives_a_restart_of_all_nodes() {
     let mut installation = Installation::start().await;
     let sent = content(1, 3 * CHUNK + 1);
     let request = installation.send(1, &sent).await;

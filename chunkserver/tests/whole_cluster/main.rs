@@ -1,4 +1,4 @@
-//! Whole chunkservers in one process: real TLS, disks and Raft over loopback, with a names layer in memory.
+//! Whole chunkservers in one process: real TLS, disks and Raft over loopback, with a names group in memory.
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::disallowed_methods, reason = "a test")]
 

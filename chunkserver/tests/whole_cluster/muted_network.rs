@@ -11,7 +11,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// Holds back a node's answers on connections that others opened to it.
 #[derive(Clone, Default)]
-pub(crate) struct Hush(Arc<Mutex<Held>>);
+pub(crate) struct Mute(Arc<Mutex<Held>>);
 
 #[derive(Default)]
 struct Held {
@@ -19,10 +19,10 @@ struct Held {
     waiting: Vec<Waker>,
 }
 
-impl Hush {
+impl Mute {
     /// Wraps `tcp` for the node.
     pub(crate) fn network(&self, tcp: Network) -> Network {
-        Network::from_transport(Arc::new(Hushed { tcp, hush: self.clone() }))
+        Network::from_transport(Arc::new(MutedStream { tcp, mute: self.clone() }))
     }
 
     /// Holds back answers from now on.
@@ -31,24 +31,24 @@ impl Hush {
     }
 
     /// Sends the answers that were held back.
-    pub(crate) fn let_go(&self) {
+    pub(crate) fn release(&self) {
         let mut held = self.0.lock();
         held.is_held = false;
         held.waiting.drain(..).for_each(Waker::wake);
     }
 }
 
-struct Hushed {
+struct MutedStream {
     tcp: Network,
-    hush: Hush,
+    mute: Mute,
 }
 
-impl Transport for Hushed {
+impl Transport for MutedStream {
     fn bind<'a>(&'a self, address: &'a str) -> Pending<'a, io::Result<Box<dyn Listen>>> {
         Box::pin(async move {
             let listener = self.tcp.bind(address).await?;
-            let hush = self.hush.clone();
-            Ok(Box::new(HushedListener { listener, hush }) as Box<dyn Listen>)
+            let mute = self.mute.clone();
+            Ok(Box::new(HushedListener { listener, mute }) as Box<dyn Listen>)
         })
     }
 
@@ -59,15 +59,15 @@ impl Transport for Hushed {
 
 struct HushedListener {
     listener: Box<dyn Listen>,
-    hush: Hush,
+    mute: Mute,
 }
 
 impl Listen for HushedListener {
     fn accept(&mut self) -> Pending<'_, io::Result<(Connection, String)>> {
         Box::pin(async move {
             let (stream, from) = self.listener.accept().await?;
-            let hush = self.hush.clone();
-            Ok((Box::new(HushedStream { stream, hush }) as Connection, from))
+            let mute = self.mute.clone();
+            Ok((Box::new(HushedStream { stream, mute }) as Connection, from))
         })
     }
 
@@ -78,7 +78,7 @@ impl Listen for HushedListener {
 
 struct HushedStream {
     stream: Connection,
-    hush: Hush,
+    mute: Mute,
 }
 
 impl AsyncRead for HushedStream {
@@ -90,7 +90,7 @@ impl AsyncRead for HushedStream {
 impl AsyncWrite for HushedStream {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         {
-            let mut held = self.hush.0.lock();
+            let mut held = self.mute.0.lock();
             if held.is_held {
                 held.waiting.push(context.waker().clone());
                 return Poll::Pending;

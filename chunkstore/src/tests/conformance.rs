@@ -308,7 +308,7 @@ async fn generations_of_an_attempt_live_side_by_side() {
 }
 
 #[tokio::test]
-async fn a_copy_that_is_planned_for_a_disk_goes_there_or_nowhere() {
+async fn copy_planned_for_a_disk_never_falls_back_to_another() {
     let lab = Lab::simulated(3, 3);
     let (store, _) = lab.open().await;
     let disks: Vec<_> = store.usage().iter().map(|usage| usage.disk).collect();
@@ -438,7 +438,7 @@ async fn writers_are_limited_and_never_wait_for_each_other() {
 }
 
 #[tokio::test]
-async fn many_write_at_once() {
+async fn concurrent_writes_are_all_stored() {
     on_every_driver(async |lab: Lab| {
         let (store, _) = lab.open().await;
         let lengths = [700, 70_000, 20, 1_200_000];
@@ -503,7 +503,7 @@ async fn a_directory_in_use_is_refused() {
 }
 
 #[tokio::test]
-async fn a_closed_store_gives_its_directory_up() {
+async fn closed_store_releases_its_directory_lock() {
     let lab = Lab::real(std::env::temp_dir(), true);
     let Lab::Real { config, .. } = &lab else { panic!("a real one") };
     let open = || {
@@ -524,7 +524,7 @@ async fn a_closed_store_gives_its_directory_up() {
 }
 
 #[tokio::test]
-async fn bulk_goes_to_the_disk_without_a_copy() {
+async fn large_writes_are_zero_copy() {
     let lab = Lab::real(std::env::temp_dir(), true);
     let (store, _) = lab.open().await;
     let before = common::disk::directory::copied_parts();

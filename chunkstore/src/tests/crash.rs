@@ -266,7 +266,7 @@ fn scripts() -> impl Strategy<Value = Script> {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 400, failure_persistence: None, ..ProptestConfig::default() })]
     #[test]
-    fn any_crash_keeps_the_promises(script in scripts()) {
+    fn invariants_hold_after_random_crashes(script in scripts()) {
         in_runtime(run(&script));
         Ok::<(), TestCaseError>(())?;
     }
@@ -416,7 +416,7 @@ fn records_entered_while_a_checkpoint_is_copied_are_kept() {
 
 /// Runs one busy workload with a power cut at every step. Three seeds vary which unsynced data is lost.
 #[test]
-fn a_crash_at_every_step_keeps_the_promises() {
+fn invariants_hold_after_a_power_cut_at_every_step() {
     let life = vec![
         Step::Write(vec![300, 4000, 70_000, 20]),
         Step::Raise,

@@ -28,7 +28,7 @@ pub(super) fn suspects(store: &Store) -> Vec<ReplicaId> {
 }
 
 #[tokio::test]
-async fn a_rotten_block_is_found_kept_aside_and_never_served_again() {
+async fn corrupt_block_is_detected_and_never_served() {
     for (length, offset, block) in [(3000, 600, 0), (300_000, PAGE + 70_000, 1), (3 << 20, PAGE + (2 << 20) + 5, 32)] {
         let lab = Lab::simulated(3, 1);
         let (store, _) = lab.open().await;
@@ -59,7 +59,7 @@ async fn a_rotten_block_is_found_kept_aside_and_never_served_again() {
 }
 
 #[tokio::test]
-async fn a_damaged_replica_hides_no_other() {
+async fn read_falls_back_from_a_damaged_generation_to_an_intact_one() {
     let length = 100_000;
     for offset in [PAGE + 5, PAGE + 102_400 + 20] {
         let lab = Lab::simulated(15, 1);
@@ -84,7 +84,7 @@ async fn a_damaged_replica_hides_no_other() {
 }
 
 #[tokio::test]
-async fn rotten_headers_and_trailers_are_found_by_the_scrubber() {
+async fn scrubbing_detects_corrupt_headers_and_trailers() {
     for length in [3000_usize, 300_000] {
         let trailer = if length == 3000 { 512 + 3000 + 20 } else { PAGE + 300_000_u64.next_multiple_of(PAGE) + 20 };
         for offset in [20, trailer] {
@@ -102,7 +102,7 @@ async fn rotten_headers_and_trailers_are_found_by_the_scrubber() {
 }
 
 #[tokio::test]
-async fn damage_costs_its_own_record_alone_when_all_is_read_anew() {
+async fn recovery_scan_loses_only_the_damaged_record() {
     let length = 100_000;
     for offset in [20, PAGE + 5, PAGE + 90_000, PAGE + 102_400 + 20] {
         let lab = Lab::simulated(5, 1);
@@ -170,7 +170,7 @@ async fn the_index_is_rebuilt_from_the_segments_alone() {
 }
 
 #[tokio::test]
-async fn one_rotten_checkpoint_costs_nothing() {
+async fn corrupt_newest_checkpoint_loses_no_records() {
     let lab = Lab::simulated(7, 1);
     let (store, _) = lab.open().await;
     for sequence in 0..6 {
@@ -239,7 +239,7 @@ async fn any_failed_step_of_a_write_stops_all_writing_and_acknowledges_nothing()
 }
 
 #[tokio::test]
-async fn a_failed_disk_leaves_the_others_at_work() {
+async fn writes_continue_on_other_disks_after_one_fails() {
     let lab = Lab::simulated(10, 2);
     let (store, _) = lab.open().await;
     let errors_at = (1..10_000).map(|step| lab.disk().steps() + step).collect();
@@ -257,7 +257,7 @@ async fn a_failed_disk_leaves_the_others_at_work() {
 }
 
 #[tokio::test]
-async fn a_disk_that_is_full_to_the_brim_is_an_error_not_a_loss() {
+async fn full_disk_fails_the_write_and_loses_no_records() {
     let lab = Lab::simulated(11, 1);
     let (store, _) = lab.open().await;
     write(&store, 0, 100_000).await.unwrap();

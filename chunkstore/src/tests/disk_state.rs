@@ -135,7 +135,7 @@ async fn failing_disk_does_not_block_drops_on_other_disks() {
 }
 
 #[tokio::test]
-async fn a_disk_that_is_drained_takes_nothing_new() {
+async fn draining_disk_accepts_no_new_records() {
     let lab = Lab::simulated(45, 2);
     let (store, _) = lab.open().await;
     let ids: Vec<_> = store.usage().iter().map(|disk| disk.disk).collect();
@@ -196,7 +196,7 @@ async fn record_is_not_reported_absent_while_a_disk_is_unrecovered() {
 
 /// If a disk cannot sync, an epoch read from it counts as durable only once another disk has persisted it.
 #[tokio::test]
-async fn an_epoch_that_is_only_read_is_written_down_again() {
+async fn epoch_read_from_a_disk_that_cannot_sync_is_persisted_on_another() {
     let lab = Lab::simulated(46, 2);
     let (store, _) = lab.open().await;
     lab.disks()[1].set_faults(Faults { calls_failing: vec![(0..u64::MAX, libc::EIO)], ..Faults::default() });
@@ -217,7 +217,7 @@ async fn an_epoch_that_is_only_read_is_written_down_again() {
 /// One bad sector loses one record. If nothing on a disk can be read, the whole disk is failed until it is readable
 /// again.
 #[tokio::test(start_paused = true)]
-async fn a_disk_that_returns_nothing_fails_and_its_records_are_not_judged() {
+async fn unreadable_disk_fails_without_marking_its_records_suspect() {
     let lab = Lab::simulated(47, 1);
     let (store, _) = lab.open().await;
     for sequence in 0..12 {

@@ -131,7 +131,7 @@ async fn a_disk_that_hangs_delays_no_record_on_another() {
 
 /// A disk accepts no writes while one operation hangs, even if all its other operations succeed.
 #[tokio::test(start_paused = true)]
-async fn one_operation_that_does_not_return_takes_its_disk_out() {
+async fn one_hung_operation_marks_its_disk_as_failing() {
     let mut lab = two_disks(84).await;
     lab.config_mut().disk_hang_after = Span::seconds(3);
     let (store, _) = lab.open().await;

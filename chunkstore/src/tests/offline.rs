@@ -141,8 +141,8 @@ async fn a_directory_that_lost_its_identity_gets_no_new_one() {
 #[tokio::test]
 async fn foreign_or_duplicate_disk_does_not_affect_other_disks() {
     let other = Lab::simulated(72, 1);
-    let stranger = Identity { node: NodeId::new(77), ..IDENTITY };
-    drop(other.open_as(stranger).await);
+    let foreign = Identity { node: NodeId::new(77), ..IDENTITY };
+    drop(other.open_as(foreign).await);
     for is_copy in [false, true] {
         let lab = two_disks(71).await;
         let (source, told) = match is_copy {
@@ -284,7 +284,7 @@ fn upgrade(disk: &SimulatedDisk, name: &str, length: usize) {
 }
 
 #[tokio::test]
-async fn a_directory_that_a_newer_build_has_used_is_left_as_it_is() {
+async fn directory_of_a_newer_build_is_refused_and_unchanged() {
     for (kind, length) in [("segment-", HEAD_BYTES), ("journal-", PAGE_BYTES), ("checkpoint-", HEAD_BYTES)] {
         let lab = two_disks(90).await;
         if kind == "checkpoint-" {

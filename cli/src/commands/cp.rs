@@ -18,7 +18,7 @@ use crate::transfer::batch::BatchResult;
 use crate::transfer::copy_plan::{CopyPlan, Existing, Item};
 use crate::transfer::destination::{self, Pair, Targets};
 use crate::transfer::remote::{Remote, profile_of, remotes, sources_and_destination};
-use crate::transfer::resolve::{self, Below};
+use crate::transfer::resolve::{self, NestedSources};
 use crate::transfer::spool::SpoolPlace;
 use client::Client;
 use client::copy::{Copied, CopyOptions};
@@ -102,7 +102,7 @@ async fn plan(context: &Context, args: &Args) -> Result<(Client, CopyPlan), Fail
         let plan = CopyPlan::new(&client, &place, [Ok((source, target))].into_iter(), &to.path, existing).await?;
         return Ok((client, plan));
     }
-    let resolved = resolve::expand(context, &client, &place, &sources, Below::LeaveOut).await?;
+    let resolved = resolve::expand(context, &client, &place, &sources, NestedSources::LeaveOut).await?;
     let meaning = destination::meaning(&to.as_typed(), resolve::are_several(&sources, &resolved))?;
     if let Some(directory) = resolved.directory.as_ref().filter(|_| !args.recursive) {
         let failure = Failure::usage(format!("{directory} is a directory"));

@@ -20,7 +20,7 @@ use crate::output::json::With;
 use crate::transfer::batch::{BatchResult, Retry, changes_at_once};
 use crate::transfer::destination;
 use crate::transfer::remote::{Remote, profile_of, remotes};
-use crate::transfer::resolve::{self, Below, ResolvedSources};
+use crate::transfer::resolve::{self, NestedSources, ResolvedSources};
 use crate::transfer::rights;
 use crate::transfer::spool::SpoolPlace;
 use client::Client;
@@ -153,7 +153,7 @@ async fn plan(
         let path = bucket.path.as_str();
         return Err(Failure::of(ErrorCode::Bucket, format!("{path} is or contains a bucket")).at(path));
     }
-    let resolved = resolve::expand(context, client, place, &existing, Below::LeaveOut).await?;
+    let resolved = resolve::expand(context, client, place, &existing, NestedSources::LeaveOut).await?;
     if let Some(directory) = &resolved.directory
         && !args.recursive
     {

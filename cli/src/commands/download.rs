@@ -20,12 +20,12 @@ use crate::output::human;
 use crate::output::progress::ProgressDisplay;
 use crate::transfer::attributes;
 use crate::transfer::batch::{BatchResult, Retry};
-use crate::transfer::destination::{self, Meaning};
+use crate::transfer::destination::{self, DestinationKind};
 use crate::transfer::download_plan::{DownloadPlan, DownloadRequest, Item};
 use crate::transfer::local_target::{LocalTarget, TargetOptions};
 use crate::transfer::parallel::{self, Expected, Job, TransferOptions};
 use crate::transfer::remote::{profile_of, remotes, sources_and_destination};
-use crate::transfer::resolve::{self, Below, ResolvedSources};
+use crate::transfer::resolve::{self, NestedSources, ResolvedSources};
 use crate::transfer::spool::SpoolPlace;
 use crate::transfer::symlink;
 use client::download::{ByteRange, DownloadOptions, DownloadReport, Sink, is_stdout};
@@ -143,7 +143,7 @@ pub(crate) async fn cat(context: &Context, args: CatArgs) -> Result<(), Failure>
     // Each source is resolved separately, so a file that is named twice is printed twice.
     let mut resolved = Vec::new();
     for source in sources.chunks(1) {
-        resolved.push(resolve::expand(context, &connection.client, &place, source, Below::Keep).await?);
+        resolved.push(resolve::expand(context, &connection.client, &place, source, NestedSources::Keep).await?);
     }
     if let Some(directory) = resolved.iter().find_map(|resolved| resolved.directory.as_ref()) {
         let path = directory.as_str();
@@ -342,7 +342,7 @@ fn finish_directories(
 /// directory is needed.
 fn explain_conflict(local: Option<&Path>, is_file: bool, failure: Failure) -> Failure {
     let local = local.filter(|_| failure.code == ErrorCode::LocalFile);
-    match local.map(|local| destination::check_local(local, Meaning::As, is_file)) {
+    match local.map(|local| destination::check_local(local, DestinationKind::As, is_file)) {
         Some(Err(conflict)) => Failure::of(conflict.code, conflict.message).hint(
             "move or delete the local files and directories that are in the way, or download to another directory",
         ),

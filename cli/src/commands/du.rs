@@ -12,7 +12,7 @@ use crate::context::Context;
 use crate::output::console::{Colour, Console};
 use crate::output::failure::Failure;
 use crate::transfer::remote::{profile_of, remotes};
-use crate::transfer::resolve::{self, Below};
+use crate::transfer::resolve::{self, NestedSources};
 use crate::transfer::spool::SpoolPlace;
 use client::Client;
 use client::names::{Entry, ListOptions};
@@ -82,7 +82,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         return Ok(());
     }
     let place = SpoolPlace::of(context);
-    let resolved = resolve::expand(context, &connection.client, &place, &remotes, Below::Keep).await?;
+    let resolved = resolve::expand(context, &connection.client, &place, &remotes, NestedSources::Keep).await?;
     for entry in resolved.entries() {
         let entry = entry?;
         if entry.is_file() {

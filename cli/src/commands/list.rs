@@ -9,7 +9,7 @@ use crate::output::console::{Colour, Console};
 use crate::output::failure::Failure;
 use crate::output::human;
 use crate::transfer::remote::Remote;
-use crate::transfer::resolve::{self, Below};
+use crate::transfer::resolve::{self, NestedSources};
 use crate::transfer::sorter::Sorter;
 use crate::transfer::spool::SpoolPlace;
 use client::names::{Entry, EntryKind, ListOptions, Pages};
@@ -99,7 +99,7 @@ async fn walk(
     if path.is_root() {
         return listing.pages(client.list(path, options())).await;
     }
-    let below = if recursive { Below::LeaveOut } else { Below::Keep };
+    let below = if recursive { NestedSources::LeaveOut } else { NestedSources::Keep };
     let resolved = resolve::expand(context, client, place, std::slice::from_ref(remote), below).await?;
     let several = resolved.by_pattern;
     listing.whole_paths |= several;

@@ -190,7 +190,7 @@ async fn trusted_ca(context: &Context, args: &Args, address: &str, known: Option
         .console
         .note(&format!("{address} is not known yet. Its CA certificate has the fingerprint\n  {fingerprint}"));
     let ask = |console: &Console| {
-        let otherwise = "compare the fingerprint with `dbfs cert fingerprint` on a server, and state it with \
+        let otherwise = "compare the fingerprint with `dbfs cert fingerprint` on a server, and pass it with \
                          --ca-fingerprint";
         console.confirm_in_person("Trust this installation from now on?", otherwise)
     };
@@ -249,7 +249,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_are_read_as_people_write_them() {
+    fn addresses_parse_with_optional_scheme_and_port() {
         for (text, address) in [
             ("host:7001", "host:7001"),
             ("https://host:7001/", "host:7001"),

@@ -16,9 +16,9 @@ use crate::context::Context;
 use crate::output::failure::Failure;
 use crate::output::json::With;
 use crate::transfer::batch::{BatchResult, Retry, changes_at_once};
-use crate::transfer::destination::{self, Meaning, Pair, Targets};
+use crate::transfer::destination::{self, DestinationKind, Pair, Targets};
 use crate::transfer::remote::{Remote, profile_of, remotes, sources_and_destination};
-use crate::transfer::resolve::{self, Below, ResolvedSources};
+use crate::transfer::resolve::{self, NestedSources, ResolvedSources};
 use crate::transfer::rights;
 use crate::transfer::spool::SpoolPlace;
 use client::Client;
@@ -58,7 +58,7 @@ pub struct Args {
 struct Moves {
     client: Client,
     resolved: ResolvedSources,
-    meaning: Meaning,
+    meaning: DestinationKind,
     to: RemotePath,
 }
 
@@ -87,7 +87,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         let client = context.connection(profile).await?.client;
         let place = SpoolPlace::of(context);
         let sources = mv_between_buckets::remaining_sources(context, &client, &sources, &to).await?;
-        let resolved = resolve::expand(context, &client, &place, &sources, Below::LeaveOut).await?;
+        let resolved = resolve::expand(context, &client, &place, &sources, NestedSources::LeaveOut).await?;
         let meaning = plan(&client, &place, &sources, &resolved, &to, args.replace).await?;
         let moves = Moves { client, resolved, meaning, to: to.path.clone() };
         let leaving = || moves.only(false);
@@ -152,7 +152,7 @@ async fn plan(
     resolved: &ResolvedSources,
     to: &Remote,
     replace: bool,
-) -> Result<Meaning, Failure> {
+) -> Result<DestinationKind, Failure> {
     let meaning = destination::meaning(&to.as_typed(), resolve::are_several(sources, resolved))?;
     resolve::check_not_nested(sources, resolved)?;
     let mut targets = Targets::new(place);
@@ -165,9 +165,9 @@ async fn plan(
     let own = rights::at(client, &to.path).await?.unwrap_or(Rights::ALL);
     let mut lookup = match meaning {
         _ if !rights::allow_stat(own) => TargetLookup::Nothing,
-        Meaning::Into if !own.contains(Rights::LIST) => TargetLookup::Few,
-        Meaning::Into => TargetLookup::within(client, &to.path, resolved.count).await?,
-        Meaning::As => TargetLookup::Unknown,
+        DestinationKind::Into if !own.contains(Rights::LIST) => TargetLookup::Few,
+        DestinationKind::Into => TargetLookup::within(client, &to.path, resolved.count).await?,
+        DestinationKind::As => TargetLookup::Unknown,
     };
     for pair in targets.distinct()? {
         let pair = pair?;

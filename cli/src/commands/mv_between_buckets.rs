@@ -13,7 +13,7 @@ use crate::context::Context;
 use crate::output::failure::Failure;
 use crate::transfer::batch::BatchResult;
 use crate::transfer::copy_plan::{CopyPlan, Existing, Item};
-use crate::transfer::destination::{self, Meaning};
+use crate::transfer::destination::{self, DestinationKind};
 use crate::transfer::remote::Remote;
 use crate::transfer::rights;
 use crate::transfer::sorter::Sorter;
@@ -38,7 +38,7 @@ pub(super) async fn remaining_sources(
     }
     let (mut remaining, mut moved) = (Vec::new(), Vec::new());
     for source in sources {
-        let target = destination::target(Meaning::Into, &to.path, &source.path)?;
+        let target = destination::target(DestinationKind::Into, &to.path, &source.path)?;
         let is_moved = destination::find(client, &source.path).await?.is_none()
             && destination::find(client, &target).await?.is_some();
         if is_moved { &mut moved } else { &mut remaining }.push(source.clone());

@@ -13,7 +13,7 @@ use crate::output::failure::Failure;
 
 /// Parses a name on the command line. In a request, an empty name would mean the caller or "all".
 pub(crate) fn parse_name(text: &str) -> Result<String, &'static str> {
-    if text.is_empty() { Err("it is empty; a variable of your script may be unset") } else { Ok(text.to_owned()) }
+    if text.is_empty() { Err("it is empty; check your script for an unset variable") } else { Ok(text.to_owned()) }
 }
 
 /// Returns the caller, who must be an administrator.

@@ -8,7 +8,7 @@ use crate::output::console::Console;
 use crate::output::failure::Failure;
 use crate::output::human;
 use crate::transfer::remote::{profile_of, remotes};
-use crate::transfer::resolve::{self, Below};
+use crate::transfer::resolve::{self, NestedSources};
 use crate::transfer::spool::SpoolPlace;
 use client::names::{Entry, EntryKind};
 
@@ -24,7 +24,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let remotes = remotes(&args.paths)?;
     let connection = context.connection(profile_of(&remotes)?).await?;
     let place = SpoolPlace::of(context);
-    let resolved = resolve::expand(context, &connection.client, &place, &remotes, Below::Keep).await?;
+    let resolved = resolve::expand(context, &connection.client, &place, &remotes, NestedSources::Keep).await?;
     let is_single = remotes.len() == 1 && !resolved.by_pattern;
     for entry in resolved.entries() {
         let entry = entry?;

@@ -13,7 +13,7 @@ use crate::commands::upload::receipt_lines;
 use crate::context::Context;
 use crate::output::failure::Failure;
 use crate::output::json::With;
-use crate::transfer::destination::Meaning;
+use crate::transfer::destination::DestinationKind;
 use crate::transfer::parallel::{self, Job};
 use crate::transfer::remote::Remote;
 use crate::transfer::stdin::StdinOptions;
@@ -56,11 +56,11 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         console.check_stdin()?;
     }
     let to = match meaning {
-        Meaning::As => remote.path.clone(),
-        Meaning::Into if is_stdin => {
+        DestinationKind::As => remote.path.clone(),
+        DestinationKind::Into if is_stdin => {
             return Err(Failure::usage(format!("{remote} is a directory")).hint("name the file"));
         }
-        Meaning::Into => remote.path.join(&walk::own_name(&args.source)?)?,
+        DestinationKind::Into => remote.path.join(&walk::own_name(&args.source)?)?,
     };
     let size = if is_stdin { None } else { Some(local_size(&args)?) };
     let connection = context.connection(remote.profile.as_deref()).await?;

@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn sizes_are_ranges() {
+    fn size_filters_parse_to_ranges() {
         let size = |bytes| Some(ByteCount::new(bytes));
         assert_eq!(size_range("+10M").unwrap(), (size(10 << 20), None));
         assert_eq!(size_range("-1K").unwrap(), (None, size(1024)));
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn names_cannot_command_the_terminal() {
+    fn control_and_bidi_characters_in_names_are_escaped() {
         assert_eq!(plain("a\u{1b}[2Jb"), "a\\u{1b}[2Jb");
         assert_eq!(plain("\u{e9}"), "\u{e9}");
         assert_eq!(plain("a\r\n\u{9b}b"), "a\\r\\n\\u{9b}b");
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn spans_and_rates_are_short() {
+    fn durations_and_rates_are_formatted_compactly() {
         assert_eq!(span(Duration::from_millis(850)), "850ms");
         assert_eq!(span(Duration::from_millis(1500)), "1.5s");
         assert_eq!(span(Duration::from_secs(200)), "3m 20s");

@@ -40,7 +40,7 @@ pub(crate) async fn nearest(client: &Client, path: &RemotePath) -> Result<Option
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Meaning {
+pub(crate) enum DestinationKind {
     /// The destination is a directory, in which the source keeps its name.
     Into,
     /// The destination is the new path of the source.
@@ -48,22 +48,22 @@ pub(crate) enum Meaning {
 }
 
 /// Interprets `to`. `several` means that there may be more than one source, so the destination must be a directory.
-pub(crate) fn meaning(to: &str, several: bool) -> Result<Meaning, Failure> {
+pub(crate) fn meaning(to: &str, several: bool) -> Result<DestinationKind, Failure> {
     let last = to.rsplit('/').next().unwrap_or(to);
     if matches!(last, "" | "." | "..") {
-        return Ok(Meaning::Into);
+        return Ok(DestinationKind::Into);
     }
     if several {
         return Err(Failure::usage(format!("several sources cannot have the same target {to}"))
             .hint(format!("write {to}/ to put them into that directory")));
     }
-    Ok(Meaning::As)
+    Ok(DestinationKind::As)
 }
 
 /// The target of the remote source `from`.
-pub(crate) fn target(meaning: Meaning, to: &RemotePath, from: &RemotePath) -> Result<RemotePath, Failure> {
+pub(crate) fn target(meaning: DestinationKind, to: &RemotePath, from: &RemotePath) -> Result<RemotePath, Failure> {
     match (meaning, from.name()) {
-        (Meaning::Into, Some(name)) => Ok(to.join(name)?),
+        (DestinationKind::Into, Some(name)) => Ok(to.join(name)?),
         _ => Ok(to.clone()),
     }
 }
@@ -79,15 +79,15 @@ pub(crate) async fn check_remote(client: &Client, to: &RemotePath, is_file: bool
 }
 
 /// Like [`check_remote`], but for a local destination.
-pub(crate) fn check_local(to: &Path, meaning: Meaning, is_file: bool) -> Result<(), Failure> {
+pub(crate) fn check_local(to: &Path, meaning: DestinationKind, is_file: bool) -> Result<(), Failure> {
     let shown = to.display().to_string();
     // Removes a trailing slash, which would make the lookup of a regular file fail.
     let to: std::path::PathBuf = to.components().collect();
     // If the target cannot be read, the write reports the error.
     match (std::fs::metadata(&to), meaning) {
-        (Ok(there), Meaning::As) if is_file && there.is_dir() => Err(is_a_directory(&shown)),
-        (Ok(there), Meaning::As) if !is_file && !there.is_dir() => Err(not_a_directory(&shown)),
-        (Ok(there), Meaning::Into) if !there.is_dir() => Err(not_a_directory(&shown)),
+        (Ok(there), DestinationKind::As) if is_file && there.is_dir() => Err(is_a_directory(&shown)),
+        (Ok(there), DestinationKind::As) if !is_file && !there.is_dir() => Err(not_a_directory(&shown)),
+        (Ok(there), DestinationKind::Into) if !there.is_dir() => Err(not_a_directory(&shown)),
         (Err(error), _) if error.kind() == std::io::ErrorKind::NotADirectory => {
             let above = to.ancestors().find(|path| path.exists()).unwrap_or(&to);
             Err(not_a_directory(&above.display().to_string()))
@@ -175,41 +175,41 @@ mod tests {
     #[test]
     fn destination_syntax_selects_into_or_as() {
         for (to, several, expected) in [
-            ("/me/x/", false, Some(Meaning::Into)),
-            ("/me/x/", true, Some(Meaning::Into)),
-            ("/me/x", false, Some(Meaning::As)),
+            ("/me/x/", false, Some(DestinationKind::Into)),
+            ("/me/x/", true, Some(DestinationKind::Into)),
+            ("/me/x", false, Some(DestinationKind::As)),
             ("/me/x", true, None),
-            ("/", false, Some(Meaning::Into)),
-            (".", true, Some(Meaning::Into)),
-            ("../..", false, Some(Meaning::Into)),
-            ("back", false, Some(Meaning::As)),
-            ("a.", false, Some(Meaning::As)),
+            ("/", false, Some(DestinationKind::Into)),
+            (".", true, Some(DestinationKind::Into)),
+            ("../..", false, Some(DestinationKind::Into)),
+            ("back", false, Some(DestinationKind::As)),
+            ("a.", false, Some(DestinationKind::As)),
         ] {
             assert_eq!(meaning(to, several).ok(), expected, "{to}");
         }
     }
 
     #[test]
-    fn a_destination_is_not_of_another_kind() {
+    fn file_and_directory_mismatch_at_the_destination_is_refused() {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("f");
         std::fs::write(&file, "x").unwrap();
         let code = |to: &Path, meaning, is_file| {
             check_local(to, meaning, is_file).err().map(|failure| failure.code.to_string())
         };
-        assert_eq!(code(directory.path(), Meaning::As, true).as_deref(), Some("E_IS_A_DIRECTORY"));
-        assert_eq!(code(&file, Meaning::As, false).as_deref(), Some("E_NOT_A_DIRECTORY"));
-        assert_eq!(code(&file, Meaning::Into, true).as_deref(), Some("E_NOT_A_DIRECTORY"));
-        assert_eq!(code(&file, Meaning::As, true), None);
+        assert_eq!(code(directory.path(), DestinationKind::As, true).as_deref(), Some("E_IS_A_DIRECTORY"));
+        assert_eq!(code(&file, DestinationKind::As, false).as_deref(), Some("E_NOT_A_DIRECTORY"));
+        assert_eq!(code(&file, DestinationKind::Into, true).as_deref(), Some("E_NOT_A_DIRECTORY"));
+        assert_eq!(code(&file, DestinationKind::As, true), None);
         let below = file.join("x/y");
-        for meaning in [Meaning::As, Meaning::Into] {
+        for meaning in [DestinationKind::As, DestinationKind::Into] {
             assert_eq!(code(&below, meaning, true).as_deref(), Some("E_NOT_A_DIRECTORY"));
         }
-        assert_eq!(code(&directory.path().join("new"), Meaning::Into, true), None);
+        assert_eq!(code(&directory.path().join("new"), DestinationKind::Into, true), None);
     }
 
     #[test]
-    fn two_sources_have_two_targets() {
+    fn duplicate_target_is_a_usage_error_that_lists_both_sources() {
         let directory = tempfile::tempdir().unwrap();
         let check = |pairs: &[(&str, &str)]| {
             let mut targets = Targets::new(&place_in(directory.path()));

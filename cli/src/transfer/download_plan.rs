@@ -15,13 +15,13 @@ use prost::Message;
 use crate::context::Context;
 use crate::output::failure::Failure;
 use crate::transfer::attributes::{self, LeftOut};
-use crate::transfer::destination::{self, Meaning, Pair, Targets};
+use crate::transfer::destination::{self, DestinationKind, Pair, Targets};
 use crate::transfer::glob::Selection;
 use crate::transfer::local_target::Follow;
 use crate::transfer::name_collisions;
 use crate::transfer::parallel::{Expected, Job};
 use crate::transfer::remote::Remote;
-use crate::transfer::resolve::{self, Below, ResolvedSources};
+use crate::transfer::resolve::{self, NestedSources, ResolvedSources};
 use crate::transfer::sorter::Sorter;
 use crate::transfer::spool::{Spool, SpoolPlace};
 use crate::transfer::symlink;
@@ -257,7 +257,7 @@ impl DownloadRequest<'_> {
                     .hint("use -r to download it with all its content"));
             }
         }
-        let mut meaning = Meaning::As;
+        let mut meaning = DestinationKind::As;
         if let Some(base) = &plan.base {
             let several = resolve::are_several(sources, &resolved);
             meaning = destination::meaning(to, several)?;
@@ -289,13 +289,13 @@ impl DownloadRequest<'_> {
         {
             return ResolvedSources::one_file(self.place, Entry { path: path.clone(), ..file });
         }
-        let below = if self.recursive { Below::LeaveOut } else { Below::Keep };
+        let below = if self.recursive { NestedSources::LeaveOut } else { NestedSources::Keep };
         resolve::expand(self.context, self.client, self.place, sources, below).await
     }
 
     /// Refuses sources that cannot be written to their targets.
-    fn check_targets(&self, base: &Path, meaning: Meaning, resolved: &ResolvedSources) -> Result<(), Failure> {
-        if meaning == Meaning::Into {
+    fn check_targets(&self, base: &Path, meaning: DestinationKind, resolved: &ResolvedSources) -> Result<(), Failure> {
+        if meaning == DestinationKind::Into {
             destination::check_local(base, meaning, true)?;
         }
         let mut targets = Targets::new(self.place);
@@ -303,13 +303,13 @@ impl DownloadRequest<'_> {
             let entry = entry?;
             let local = Listed::new(&entry, skipped(meaning, &entry.path)).local(base)?;
             let is_link = symlink::is_link(&entry);
-            if is_link && resolved.count == 1 && (!self.preserve || meaning == Meaning::As) {
+            if is_link && resolved.count == 1 && (!self.preserve || meaning == DestinationKind::As) {
                 return Err(symlink::not_a_source(&entry.path));
             }
             // With `-r` and several sources, this check is skipped. A conflicting file or directory then fails only the
             // affected source, just as a conflict inside a tree fails only the affected file.
             if (!self.recursive || resolved.count == 1) && !is_link {
-                destination::check_local(&local, Meaning::As, entry.is_file())?;
+                destination::check_local(&local, DestinationKind::As, entry.is_file())?;
             }
             targets.add(&Pair {
                 target: local.display().to_string(),
@@ -343,11 +343,11 @@ impl DownloadRequest<'_> {
 }
 
 /// The number of components of a source's path that are not part of its target.
-fn skipped(meaning: Meaning, source: &RemotePath) -> usize {
+fn skipped(meaning: DestinationKind, source: &RemotePath) -> usize {
     let components = source.components().count();
     match meaning {
-        Meaning::As => components,
-        Meaning::Into => components.saturating_sub(1),
+        DestinationKind::As => components,
+        DestinationKind::Into => components.saturating_sub(1),
     }
 }
 

@@ -19,7 +19,7 @@ use proto::error::ErrorCode;
 
 use crate::output::failure::Failure;
 use crate::transfer::attributes;
-use crate::transfer::destination::Meaning;
+use crate::transfer::destination::DestinationKind;
 use crate::transfer::spool::{Spool, SpoolPlace};
 use client::download::{FileOptions, Sink};
 use client::durable;
@@ -35,7 +35,7 @@ pub(crate) enum Follow {
     /// Follows every link. Used when the user downloads one file by name.
     Always,
     /// Follows a link only if its target is within the same downloaded tree.
-    WithinTree(Meaning),
+    WithinTree(DestinationKind),
     /// Follows no link. A downloaded file or link replaces a local link. A local link in place of a directory is an
     /// error.
     Never,
@@ -188,7 +188,7 @@ impl LocalTarget {
     fn may_follow(&self, link: &Path, relative: &Path) -> bool {
         let Follow::WithinTree(meaning) = self.options.follow else { return self.options.follow == Follow::Always };
         let Ok(mut tree) = self.base.canonicalize() else { return false };
-        tree.extend(relative.iter().next().filter(|_| meaning == Meaning::Into));
+        tree.extend(relative.iter().next().filter(|_| meaning == DestinationKind::Into));
         resolve(link).is_some_and(|resolved| resolved.starts_with(tree))
     }
 }

@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_system_that_folds_nothing_is_found_out_by_one_file() {
+    fn probe_file_detects_whether_the_file_system_folds_names() {
         let place = tempfile::tempdir().unwrap();
         let scratch = Scratch::near(place.path()).unwrap();
         // Simulates a file system that treats both names as one file.

@@ -392,7 +392,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn no_job_and_no_result_is_kept_however_many_there_are() {
+    async fn jobs_and_results_in_memory_are_bounded() {
         const FILES: usize = 20_000;
         let context = silent_context();
         let (waiting, alive) = (Arc::default(), Arc::default());

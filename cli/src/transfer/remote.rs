@@ -79,7 +79,7 @@ pub(crate) fn profile_of<'a>(remotes: impl IntoIterator<Item = &'a Remote>) -> R
 pub(crate) fn sources_and_destination(paths: &[String]) -> Result<(&[String], &str), Failure> {
     if paths.iter().any(String::is_empty) {
         return Err(Failure::usage("a path is empty")
-            .hint("write . for this directory; a variable of your script may be unset"));
+            .hint("write . for this directory; check your script for an unset variable"));
     }
     match paths.split_last() {
         Some((destination, sources)) if !sources.is_empty() => Ok((sources, destination)),
@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn paths_may_name_a_profile_and_mean_a_directory() {
+    fn remote_path_parses_profile_prefix_and_trailing_slash() {
         let remote: Remote = "lab:/me/dir/".parse().unwrap();
         assert_eq!(remote.profile.as_deref(), Some("lab"));
         assert_eq!((remote.path.as_str(), remote.directory), ("/me/dir", true));
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_path_names_nothing() {
+    fn empty_path_is_a_usage_error() {
         let split = |paths: [&str; 2]| sources_and_destination(&paths.map(str::to_owned)).map(drop);
         assert_eq!(split(["", "/me/x"]).unwrap_err().exit.number(), 2);
         assert_eq!(split(["/me/x", ""]).unwrap_err().exit.number(), 2);
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn one_command_speaks_to_one_installation() {
+    fn paths_with_different_profiles_are_refused() {
         let remotes = |texts: &[&str]| -> Vec<Remote> { texts.iter().map(|text| text.parse().unwrap()).collect() };
         assert_eq!(profile_of(&remotes(&["/a", "x:/b"])).unwrap(), Some("x"));
         assert!(profile_of(&remotes(&["y:/a", "x:/b"])).is_err());

@@ -22,7 +22,7 @@ use client::names::{Entry, ListOptions};
 
 /// How to treat an entry below a directory that is also a source.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Below {
+pub(crate) enum NestedSources {
     /// Returns it like any other entry.
     Keep,
     /// Skips it, because the command processes the directory with its content.
@@ -116,7 +116,7 @@ pub(crate) async fn expand(
     client: &Client,
     place: &SpoolPlace,
     remotes: &[Remote],
-    below: Below,
+    below: NestedSources,
 ) -> Result<ResolvedSources, Failure> {
     let mut finds = MatchCollector { source: 0, count: 0, sorter: Sorter::new(place) };
     let mut by_pattern = false;
@@ -142,7 +142,7 @@ pub(crate) async fn expand(
 fn distinct(
     place: &SpoolPlace,
     found: Sorter<Match>,
-    below: Below,
+    below: NestedSources,
     left_out: &mut u64,
 ) -> Result<impl Iterator<Item = Result<wire::Entry, Failure>>, Failure> {
     let mut in_order = Sorter::<wire::Entry>::new(place);
@@ -160,7 +160,7 @@ fn distinct(
             *left_out += 1;
             continue;
         }
-        if below == Below::LeaveOut && entry.kind() != wire::EntryKind::File {
+        if below == NestedSources::LeaveOut && entry.kind() != wire::EntryKind::File {
             above = Some(inside(&entry.path));
         }
         let key = [&source.to_be_bytes(), entry.path.as_bytes()].concat();

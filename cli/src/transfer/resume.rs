@@ -27,10 +27,10 @@ const SAVE_PERIOD: Duration = Duration::from_secs(2);
 
 /// Saves the states of unfinished uploads, if the environment provides a directory for them.
 #[derive(Clone, Debug)]
-pub(crate) struct ResumeStates(Option<Arc<Place>>);
+pub(crate) struct ResumeStates(Option<Arc<StateDirectory>>);
 
 #[derive(Debug)]
-pub(crate) struct Place {
+pub(crate) struct StateDirectory {
     directory: PathBuf,
     /// The installation and the user. States saved for another installation or user are ignored.
     identity: String,
@@ -44,7 +44,7 @@ pub(crate) struct Place {
 #[derive(Debug)]
 pub(crate) struct ResumeFile {
     path: PathBuf,
-    pub(crate) place: Arc<Place>,
+    pub(crate) place: Arc<StateDirectory>,
 }
 
 /// The directory of the state files, if the environment provides one. Recursive uploads skip it, because its files
@@ -60,7 +60,7 @@ impl ResumeStates {
         // An access key cannot resume the uploads of its user or of other keys.
         let caller = connection.access_key_id.as_ref().unwrap_or(&connection.user);
         let place = directory(context).map(|directory| {
-            Arc::new(Place {
+            Arc::new(StateDirectory {
                 directory,
                 identity: format!("{}\0{caller}", connection.profile.as_deref().unwrap_or_default()),
                 clock: context.seams.clock.clone(),
@@ -193,7 +193,7 @@ fn write(path: &Path, state: &ResumeState) {
         durable::write(path, &serde_json::to_vec(state)?, 0o600)
     })();
     if let Err(error) = result {
-        tracing::debug!(path = %path.display(), %error, "cannot keep the state of the upload");
+        tracing::debug!(path = %path.display(), %error, "cannot save the state of the upload");
     }
 }
 
@@ -225,9 +225,9 @@ mod tests {
 
     /// The test clock does not advance, which simulates a process that is killed right after the upload starts.
     #[tokio::test]
-    async fn a_state_is_kept_as_soon_as_there_is_one() {
+    async fn first_resume_state_is_saved_immediately() {
         let directory = tempfile::tempdir().unwrap();
-        let place = Place {
+        let place = StateDirectory {
             directory: directory.path().to_owned(),
             identity: String::new(),
             clock: ManualTime::default().clock(),

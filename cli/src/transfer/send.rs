@@ -72,10 +72,10 @@ async fn resume(
         return Ok(ResumeResult::Restart("--no-resume".to_owned()));
     }
     if state.condition != options.condition {
-        return Ok(ResumeResult::Restart("it began with another condition".to_owned()));
+        return Ok(ResumeResult::Restart("its precondition has changed".to_owned()));
     }
     if state.metadata != options.metadata {
-        return Ok(ResumeResult::Restart("it began with other metadata".to_owned()));
+        return Ok(ResumeResult::Restart("its metadata has changed".to_owned()));
     }
     let kept = unfinished.keep(&options.checkpoint);
     let result = match item.only_changes {

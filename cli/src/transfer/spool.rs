@@ -425,7 +425,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_place_without_room_is_named() {
+    fn unusable_spool_directory_is_reported_with_a_hint() {
         let directory = tempfile::tempdir().unwrap();
         let spool = Spool::<u64>::with_block(&place_in(&directory.path().join("missing")), 1);
         let failure = spool.push(&7).unwrap_err();

@@ -17,7 +17,7 @@ use tokio::task::JoinHandle;
 use crate::context::Context;
 use crate::output::failure::Failure;
 use crate::transfer::attributes::LeftOut;
-use crate::transfer::destination::{self, Meaning};
+use crate::transfer::destination::{self, DestinationKind};
 use crate::transfer::glob::Selection;
 use crate::transfer::parallel::{Expected, Job};
 use crate::transfer::remote::Remote;
@@ -96,7 +96,7 @@ pub(crate) async fn roots(
     let mut roots = Vec::new();
     for source in sources {
         let is_stdin = source == "-";
-        if is_stdin && meaning == Meaning::Into {
+        if is_stdin && meaning == DestinationKind::Into {
             return Err(Failure::usage("stdin has no file name, so the destination cannot be a directory")
                 .hint("name the target itself, for example /me/dir/name"));
         }
@@ -108,8 +108,8 @@ pub(crate) async fn roots(
             Some((path.to_owned(), found))
         };
         let to = match meaning {
-            Meaning::Into => to.path.join(&own_name(path)?)?,
-            Meaning::As => to.path.clone(),
+            DestinationKind::Into => to.path.join(&own_name(path)?)?,
+            DestinationKind::As => to.path.clone(),
         };
         let source = source.clone();
         roots.push(Root { source, to, local });

@@ -383,7 +383,7 @@ mod tests {
     }
 
     #[test]
-    fn directories_have_names() {
+    fn directory_name_resolves_for_dot_and_trailing_slash_but_not_root() {
         assert_eq!(own_name(Path::new("a/b/")).unwrap(), "b");
         let here = std::env::current_dir().unwrap();
         assert_eq!(own_name(Path::new(".")).unwrap(), here.file_name().unwrap().to_str().unwrap());

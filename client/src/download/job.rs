@@ -75,7 +75,7 @@ impl Job {
         Ok(Delivered { verified, resumed, missing: missing.collect(), bad: self.fetcher.bad_copies() })
     }
 
-    /// The bytes to deliver and the result, if the names layer or the shared cache already supplied the content. That
+    /// The bytes to deliver and the result, if the names group or the shared cache already supplied the content. That
     /// content was verified on arrival.
     fn prefetched(&self) -> Option<(Bytes, Delivered)> {
         let content = self.version().content.as_ref()?;

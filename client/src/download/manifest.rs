@@ -370,7 +370,7 @@ impl Version {
         Ok(ticket_of(&self.router, &reply))
     }
 
-    /// Accepts a manifest only if it agrees with the names layer on the version, size and digest (P3).
+    /// Accepts a manifest only if it agrees with the names group on the version, size and digest (P3).
     fn check(
         &self,
         cluster: &Arc<Cluster>,

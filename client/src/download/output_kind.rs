@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn devices_and_descriptors_are_known() {
+    fn device_and_stdout_paths_are_recognized() {
         assert!(matches!(kind_of(Path::new("/dev/null")), Ok(Kind::Device(_))));
         for name in ["/dev/stdout", "/dev/fd/1", "/proc/self/fd/1"] {
             if Path::new(name).symlink_metadata().is_ok() {

@@ -379,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn names_of_parts_fit_wherever_the_name_fits() {
+    fn part_file_names_of_long_targets_are_short_and_distinct() {
         let longest = ["x".repeat(255), "\u{e4}".repeat(127), "\u{20ac}".repeat(85), "\u{1f600}".repeat(63)];
         let directory = tempfile::tempdir().unwrap();
         for name in longest {
@@ -439,7 +439,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_another_download_has_renamed_is_no_part() {
+    fn part_file_renamed_by_another_download_is_detected() {
         let directory = tempfile::tempdir().unwrap();
         let (part, target) = (directory.path().join("part"), directory.path().join("f"));
         let file = File::create(&part).unwrap();
@@ -451,7 +451,7 @@ mod tests {
     }
 
     #[test]
-    fn a_part_stays_only_where_it_is_of_use() {
+    fn part_file_is_kept_only_if_the_download_can_resume() {
         let directory = tempfile::tempdir().unwrap();
         let target = directory.path().join("f");
         let left = || std::fs::read_dir(directory.path()).unwrap().count();

@@ -101,7 +101,7 @@ mod tests {
     use proptest::prelude::{Just, ProptestConfig, Strategy, prop_assert, prop_assert_eq, prop_oneof, proptest};
 
     #[test]
-    fn ranges_are_read_as_people_write_them() {
+    fn byte_ranges_parse_and_malformed_ones_are_refused() {
         assert_eq!("3-9".parse(), Ok(ByteRange::Between(3, 9)));
         assert_eq!("3-".parse(), Ok(ByteRange::From(3)));
         assert_eq!("-9".parse(), Ok(ByteRange::Last(9)));

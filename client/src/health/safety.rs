@@ -52,7 +52,7 @@ fn check(cluster: &ClusterState, safety: &Safety, found: &mut Vec<Problem>) {
         found.push(Problem::new(
             Health::Degraded,
             format!("{chunks} of cluster {name} {are} misplaced: copies share a host or a zone{progress}"),
-            "wait until they have moved; this needs room in the other zone or on the other host, `dbfs heal start` and \
+            "wait for the copies to move; if they do not, add space in the other zone or host, and run `dbfs heal start` and \
              `dbfs rebalance start`",
         ));
     }

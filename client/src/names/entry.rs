@@ -1,4 +1,4 @@
-//! Files, directories and buckets, as the names layer describes them.
+//! Files, directories and buckets, as the names group describes them.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;

@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_request_of_changes_waits_until_it_is_full() {
+    fn overlapping_request_is_sent_only_when_full() {
         let queue = RequestQueue::<String, ()>::default();
         let mut starts_sender = adder(&queue, 1);
         let next = || queue.next_request(Overlap::WhenFull).map(|(items, _)| items.len());
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn only_bytes_that_still_wait_fill_a_request() {
+    fn only_queued_bytes_count_towards_a_full_request() {
         let queue = RequestQueue::<String, ()>::default();
         let mut starts_sender = adder(&queue, REQUEST_BYTES_MAX / 2);
         assert!(starts_sender() && queue.next_request(Overlap::WhenFull).is_some());

@@ -2,7 +2,7 @@
 
 use common::ids::VersionId;
 
-/// The precondition of publication, which the names layer checks when it publishes the version.
+/// The precondition of publication, which the names group checks when it publishes the version.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, serde::Serialize, serde::Deserialize)]
 pub enum Condition {
     /// No condition: creates the file or replaces it.

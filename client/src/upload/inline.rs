@@ -181,7 +181,7 @@ impl Put<'_> {
             Ok(UploadOutcome::Aborted | UploadOutcome::Refused { .. }) => Err(not_begun(self.path, cause)),
             Ok(UploadOutcome::Open) => Err(unknown(cause)),
             Err(error) => {
-                tracing::warn!(path = %self.path, %error, "cannot learn whether the file was stored");
+                tracing::warn!(path = %self.path, %error, "cannot determine whether the file was stored");
                 Err(unknown(cause))
             }
         }

@@ -6,7 +6,7 @@
 //! seal. If an opened upload fails, [`failed_upload`] commits an abort at the supernodes before reporting the failure,
 //! unless it learns that the upload was published after all.
 //!
-//! Invariant (P1, P4): success means that the names layer published the version. Failure means that the version will
+//! Invariant (P1, P4): success means that the names group published the version. Failure means that the version will
 //! never be published.
 
 mod checkpoint;

@@ -114,6 +114,6 @@ fn copies_lost(message: String) -> Error {
 fn abandoned() -> Error {
     Error::Refused {
         code: ErrorCode::Abandoned.into(),
-        message: "the cluster abandoned the upload because it received no request for it for too long".to_owned(),
+        message: "the cluster abandoned the upload because it was idle for too long".to_owned(),
     }
 }

@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn a_state_survives_its_file() {
+    fn resume_state_round_trips_through_json() {
         let text = serde_json::to_string(&state()).unwrap();
         let read: ResumeState = serde_json::from_str(&text).unwrap();
         assert_eq!(read, state());
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn a_state_is_for_the_file_that_it_began_with() {
+    fn resume_state_is_refused_for_a_changed_source() {
         let (_, resumed, _) = state().restore(UploadOptions::default()).unwrap();
         resumed.check_source(Some(stamp(9))).unwrap();
         resumed.check_source(None).unwrap();

@@ -1,4 +1,4 @@
-//! Seals an upload: finalizes the version's content at its cluster, and waits until the names layer has published or
+//! Seals an upload: finalizes the version's content at its cluster, and waits until the names group has published or
 //! refused the version.
 //!
 //! Invariant: a seal is idempotent. The client repeats it after every lost answer, even if another leader took over. A
@@ -20,7 +20,7 @@ use crate::names::Durability;
 use crate::replication::ClusterAck;
 use crate::routing::{CallSpec, rpc};
 
-/// How long a leader may wait for the names layer within one call.
+/// How long a leader may wait for the names group within one call.
 const SERVER_WAIT: Duration = Duration::from_secs(5);
 
 pub(super) enum Sealed {
@@ -105,7 +105,7 @@ pub(super) async fn ask_outcome(session: &OpenedUpload, wait: Duration) -> Resul
     from_reply(session.ask(spec, message, rpc!(files.get_outcome)).await?)
 }
 
-/// The outcome in a reply; `None` while the names layer has not decided.
+/// The outcome in a reply; `None` while the names group has not decided.
 fn from_reply(reply: files::SealReply) -> Result<Option<Sealed>, Error> {
     let outcome = reply.outcome.ok_or_else(|| Error::protocol("a seal without an outcome"))?;
     Ok(match outcome {

@@ -1,4 +1,4 @@
-//! An upload session: the upload's id, ticket and cluster, and its state at the names layer.
+//! An upload session: the upload's id, ticket and cluster, and its state at the names group.
 //!
 //! Invariant: the ticket in use is fresh. Opening the upload again with the same key returns the same session and a
 //! new ticket, so that an upload may take longer than the lifetime of a ticket.
@@ -45,7 +45,7 @@ pub(super) struct OpenedUpload {
     ticket: TicketCache,
 }
 
-/// The state of an upload at the names layer.
+/// The state of an upload at the names group.
 pub(super) enum UploadOutcome {
     Open,
     Published(Entry),

@@ -132,7 +132,7 @@ async fn invalid_file_is_refused_before_any_change() {
 }
 
 #[tokio::test]
-async fn the_next_run_does_the_rest() {
+async fn apply_after_a_partial_failure_makes_the_remaining_changes() {
     let user = User::new().await;
     secret(&user, "ada.password", b"good enough\n");
     let file = user.write("installation.yaml", FILE.as_bytes());

@@ -63,7 +63,7 @@ async fn receipt_that_does_not_match_the_plan_is_not_used() {
 }
 
 #[tokio::test]
-async fn an_abort_that_left_the_upload_open_proves_no_failure() {
+async fn abort_that_leaves_the_upload_open_is_outcome_unknown() {
     let fake = Fake::start(1, 3).await;
     let client = fake.client().await;
     fake.world.state().aborts_in_vain = true;
@@ -108,7 +108,7 @@ async fn ended_login_with_caller_key_is_outcome_unknown() {
 
 /// If the login is refused, the client cannot know whether the old content will still be published.
 #[tokio::test]
-async fn no_upload_is_forgotten_under_a_login_that_is_over() {
+async fn forget_upload_fails_with_a_revoked_token() {
     let fake = Fake::start(1, 3).await;
     let client = fake.client().await;
     let state = interrupted(&fake, &client, &content(12 * CHUNK, 13)).await;
@@ -121,7 +121,7 @@ async fn no_upload_is_forgotten_under_a_login_that_is_over() {
 
 /// An earlier call published the upload, and a later call can still learn that outcome.
 #[tokio::test]
-async fn an_interrupted_comparison_with_a_published_upload_is_no_failure() {
+async fn interrupted_retry_of_a_published_upload_is_reported_as_interrupted() {
     let fake = Fake::start(1, 3).await;
     let client = fake.client().await;
     let key = Some(client.upload_key().await.unwrap());

@@ -17,7 +17,7 @@ use crate::user::User;
 
 /// The token has expired, and the new token cannot be saved.
 #[tokio::test]
-async fn a_login_that_cannot_be_saved_counts_for_the_command() {
+async fn login_that_cannot_be_saved_applies_to_the_current_command() {
     let user = User::new().await;
     user.know(None, Some("secret"));
     // A directory in place of the lock file prevents locking, even for root.
@@ -168,7 +168,7 @@ async fn failed_file_is_reported_and_the_others_are_uploaded() {
 }
 
 #[tokio::test]
-async fn conditions_and_updates() {
+async fn upload_and_update_enforce_their_conditions() {
     let user = User::new().await;
     let (old, new) = (user.write("old", b"old"), user.write("new", b"newer"));
     user.dbfs(&["update", &old, "/me/f"]).await.fails(3, "E_NOT_FOUND");
@@ -276,8 +276,8 @@ async fn first_login_pins_the_verified_fingerprint() {
     let other = ["login", "--ca-fingerprint", "abcd"];
     user.dbfs_in(environment("secret"), &other).await.fails(4, "E_FINGERPRINT");
     // Another installation has taken over the address.
-    let stranger = Fake::start(1, 1).await;
-    let address = stranger.settings().supernodes[0].clone();
+    let foreign = Fake::start(1, 1).await;
+    let address = foreign.settings().supernodes[0].clone();
     user.dbfs(&["whoami", "--endpoints", &address]).await.fails(4, "E_UNTRUSTED");
     user.dbfs(&["logout"]).await.done();
     assert_eq!(user.fake.world.count("logout"), 1, "the servers end the login");

@@ -301,7 +301,7 @@ async fn nodes_that_do_not_know_the_leaders_key_yet_are_waited_for() {
 }
 
 #[tokio::test]
-async fn when_every_copy_is_bad_nothing_takes_the_name() {
+async fn download_with_only_corrupt_copies_leaves_the_target_unchanged() {
     let (fake, client, _) = with_file(3, 3 * CHUNK).await;
     for node in &fake.nodes {
         *node.get_fault.lock() = Some(GetFault::FlipByte);
@@ -398,7 +398,7 @@ async fn only_blocks_that_no_copy_has_are_skipped() {
 }
 
 #[tokio::test]
-async fn other_content_on_every_copy_is_never_delivered_as_right() {
+async fn wrong_content_on_every_copy_fails_the_download() {
     let (fake, client, _) = with_file(3, 2 * CHUNK).await;
     for node in &fake.nodes {
         *node.get_fault.lock() = Some(GetFault::OtherContent);
@@ -498,7 +498,7 @@ async fn a_part_of_another_version_or_file_is_not_taken_for_this_one() {
 
 /// An unwritten part file reads as zeros. The client must not read these zeros or mistake them for downloaded content.
 #[tokio::test]
-async fn a_fresh_download_finds_nothing_in_its_part() {
+async fn new_part_file_is_not_mistaken_for_downloaded_zeros() {
     let fake = Fake::start(1, 2).await;
     let client = fake.client().await;
     let bytes = vec![0; 3 * CHUNK];

@@ -40,7 +40,7 @@ async fn one_address_is_enough_and_redirects_are_remembered() {
 }
 
 #[tokio::test]
-async fn a_version_that_this_build_does_not_speak_is_named() {
+async fn unsupported_protocol_version_is_reported() {
     let fake = Fake::start(1, 3).await;
     for version in [proto::PROTOCOL_VERSION_MIN - 1, proto::PROTOCOL_VERSION + 1] {
         fake.world.state().protocol_version = version;
@@ -75,7 +75,7 @@ async fn advancing<T>(time: &ManualTime, step: Duration, call: impl Future<Outpu
 }
 
 #[tokio::test]
-async fn a_lost_supernode_is_left_at_once() {
+async fn client_fails_over_immediately_from_a_stopped_supernode() {
     let fake = Fake::start(3, 3).await;
     let (client, time) = client_on_manual_time(&fake).await;
     client.whoami().await.unwrap();
@@ -112,7 +112,7 @@ async fn unreachable_error_lists_the_addresses_tried() {
 
 /// Covers two cases: the supernodes report at once that there is no leader, or they do not answer.
 #[tokio::test]
-async fn a_group_without_a_quorum_is_given_up_once_and_for_all_calls_together() {
+async fn calls_to_a_group_without_a_quorum_share_one_deadline() {
     let faults = [
         Fault::Refuse(RpcError::not_leader(None).retry_after(Duration::from_millis(10))),
         Fault::Silence(Duration::from_secs(30)),
@@ -237,7 +237,7 @@ async fn a_rename_whose_answer_was_lost_succeeds() {
 
 /// An existing file is deleted or replaced only if the caller allows it.
 #[tokio::test]
-async fn conditions_go_along() {
+async fn delete_and_rename_pass_their_conditions_to_the_server() {
     let fake = Fake::start(1, 3).await;
     let client = fake.client().await;
     with_files(&fake, &client, &["/me/a", "/me/b"]).await;
@@ -293,7 +293,7 @@ async fn every_change_whose_answer_was_lost_is_done_once() {
 }
 
 #[tokio::test]
-async fn users_and_status_come_through() {
+async fn client_returns_the_user_list_and_status() {
     let fake = Fake::start(1, 3).await;
     let client = fake.client().await;
     assert_eq!(client.list_users().await.unwrap()[0].name, "me");

@@ -85,7 +85,7 @@ async fn changes_complete_when_stdout_fails() {
 
 /// Failures are reported and determine the exit code, even if the reader has exited.
 #[tokio::test]
-async fn a_reader_that_leaves_hides_no_failure() {
+async fn broken_pipe_does_not_hide_a_partial_failure() {
     let (user, tree) = with_tree().await;
     user.write("tree/no\nname", b"x");
     let gone = Box::new(Leaves(0, ErrorKind::BrokenPipe));
@@ -100,7 +100,7 @@ async fn a_reader_that_leaves_hides_no_failure() {
 
 /// Regression: `dbfs upload - /me/x <&-` stored an empty file, and `dbfs download /me/x - >&-` exited with 0.
 #[tokio::test]
-async fn closed_streams_are_neither_empty_files_nor_places_for_one() {
+async fn transfer_with_closed_stdin_or_stdout_fails() {
     let user = User::new().await;
     let source = user.write("a", b"content");
     user.dbfs(&["upload", &source, "/me/a"]).await.done();

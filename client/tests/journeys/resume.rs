@@ -17,7 +17,7 @@ use crate::{content, digest, path};
 const KEPT_FROM: usize = 64 << 20;
 
 /// A user whose upload of a large file was interrupted once and then completed.
-struct Story {
+struct ResumedUpload {
     user: User,
     source: String,
     bytes: Vec<u8>,
@@ -26,7 +26,7 @@ struct Story {
     kept: Vec<u8>,
 }
 
-impl Story {
+impl ResumedUpload {
     async fn begin() -> Self {
         let mut user = User::new().await;
         user.fake.world.state().chunk_bytes = 8 << 20;
@@ -74,7 +74,7 @@ impl Story {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn earlier_upload_is_reused_only_if_remote_and_local_content_match() {
-    let mut story = Story::begin().await;
+    let mut story = ResumedUpload::begin().await;
     let (receipt, err) = story.again().await;
     let (version, shown) = story.shown();
     assert_eq!((receipt["version"].as_u64(), err.as_str()), (Some(version), ""));
@@ -98,9 +98,9 @@ async fn earlier_upload_is_reused_only_if_remote_and_local_content_match() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_session_that_is_of_no_use_any_more_does_not_fail_the_first_run() {
-    let mut story = Story::begin().await;
-    let first = |story: &Story, state| {
+async fn upload_starts_over_if_its_saved_session_is_unusable() {
+    let mut story = ResumedUpload::begin().await;
+    let first = |story: &ResumedUpload, state| {
         let mut world = story.user.fake.world.state();
         let upload = world.uploads.get_mut(&101).unwrap();
         upload.state = state;
@@ -121,7 +121,7 @@ async fn a_session_that_is_of_no_use_any_more_does_not_fail_the_first_run() {
     let (_, err) = story.again().await;
     assert!(err.contains("replaced or modified after the upload began"), "{err}");
     assert_eq!(story.shown().1, digest(&story.bytes));
-    let is_aborted = |story: &Story| story.user.fake.world.state().uploads[&101].state == UploadState::Aborted;
+    let is_aborted = |story: &ResumedUpload| story.user.fake.world.state().uploads[&101].state == UploadState::Aborted;
     assert!(is_aborted(&story));
     // The session is also aborted if the file is now small, or if its name has become a link to another file.
     let other = story.user.write("other", b"other");
@@ -156,7 +156,7 @@ async fn published_key_succeeds_again_only_with_the_same_content() {
 }
 
 #[tokio::test]
-async fn a_seal_of_an_earlier_run_is_not_taken_for_ones_own() {
+async fn sealed_upload_resumes_only_with_the_same_content() {
     let fake = Fake::start(1, 3).await;
     let client = fake.client().await;
     let mut bytes = content(5 << 20, 3);

@@ -154,7 +154,7 @@ impl tokio::io::AsyncRead for Panics {
 }
 
 #[tokio::test]
-async fn a_panic_is_neither_an_interruption_nor_the_end_of_the_input() {
+async fn panic_in_the_source_aborts_the_upload_with_a_fatal_error() {
     for length in [0, 10, CHUNK, 3 * CHUNK + 9] {
         let fake = Fake::start(1, 3).await;
         let client = fake.client().await;

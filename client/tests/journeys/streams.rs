@@ -32,7 +32,7 @@ async fn sealed_again<T>(fake: &Fake, upload: &JoinHandle<T>) {
 }
 
 #[tokio::test]
-async fn a_node_that_dies_in_the_middle_of_a_stream_costs_nothing() {
+async fn stream_upload_survives_a_node_failure() {
     let fake = Fake::start(1, 3).await;
     let client = fake.client().await;
     let bytes = content(9 * CHUNK + 77, 1);
@@ -70,7 +70,7 @@ async fn a_node_that_dies_in_the_middle_of_a_stream_costs_nothing() {
 }
 
 #[tokio::test]
-async fn streams_of_any_length_outlive_one_node_after_the_other() {
+async fn stream_upload_of_any_length_survives_successive_node_losses() {
     for length in [1, 300_000, CHUNK, 2 * CHUNK + 100, 5 * CHUNK + (1 << 20)] {
         let fake = Fake::start(1, 3).await;
         let client = fake.client().await;

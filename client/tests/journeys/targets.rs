@@ -404,7 +404,7 @@ async fn patterns_match_nested_items_in_the_trash() {
 }
 
 #[tokio::test]
-async fn a_tree_keeps_more_than_its_bytes() {
+async fn recursive_transfer_keeps_empty_directories_mtime_and_execute_bit() {
     use std::os::unix::fs::{MetadataExt, PermissionsExt};
     let user = User::new().await;
     user.write("tree/run", b"#!/bin/sh");

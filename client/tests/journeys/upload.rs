@@ -111,7 +111,7 @@ async fn nodes_that_are_busy_are_waited_for() {
 
 /// The wait for busy nodes has a limit of its own, and the error names the reason.
 #[tokio::test]
-async fn nodes_that_stay_busy_are_given_up() {
+async fn upload_fails_if_nodes_stay_busy_beyond_the_limit() {
     let fake = Fake::start(1, 3).await;
     let mut settings = fake.settings();
     settings.limits.busy_wait_max = Duration::from_millis(200);
@@ -171,7 +171,7 @@ async fn small_files_share_a_connection_and_survive_its_loss() {
 }
 
 #[tokio::test]
-async fn a_node_that_failed_is_better_than_none() {
+async fn failed_nodes_are_retried_if_no_others_exist() {
     let fake = Fake::start(1, 2).await;
     let client = fake.client().await;
     for node in &fake.nodes {
@@ -207,7 +207,7 @@ async fn a_node_out_of_reach_does_not_stop_an_upload() {
 }
 
 #[tokio::test]
-async fn a_node_that_falls_silent_is_left() {
+async fn upload_continues_after_a_node_stalls() {
     let fake = Fake::start(1, 3).await;
     let mut settings = fake.settings();
     settings.limits.data_stall_timeout = Duration::from_millis(200);
@@ -257,7 +257,7 @@ async fn every_lost_answer_leads_to_one_version() {
 }
 
 #[tokio::test]
-async fn a_retry_with_the_same_key_finds_the_first() {
+async fn retry_with_the_same_key_returns_the_published_version() {
     let fake = Fake::start(1, 3).await;
     let client = fake.client().await;
     let options = UploadOptions { key: Some(client.upload_key().await.unwrap()), ..UploadOptions::default() };
@@ -316,7 +316,7 @@ async fn a_slow_publication_is_waited_for() {
 }
 
 #[tokio::test]
-async fn conditions_are_refused_as_failures() {
+async fn unmet_condition_fails_the_upload_with_a_conflict() {
     let fake = Fake::start(1, 3).await;
     let client = fake.client().await;
     let absent = UploadOptions { condition: Condition::Absent, ..UploadOptions::default() };
@@ -462,7 +462,7 @@ async fn file_modified_during_upload_is_refused() {
 }
 
 #[tokio::test]
-async fn local_errors_are_named() {
+async fn unreadable_source_is_reported_before_the_upload_opens() {
     let fake = Fake::start(1, 3).await;
     let client = fake.client().await;
     let source = Source::file("/does/not/exist");
@@ -475,9 +475,9 @@ async fn local_errors_are_named() {
 }
 
 /// A reader that returns some bytes and then fails.
-struct Breaks(usize);
+struct FailingReader(usize);
 
-impl tokio::io::AsyncRead for Breaks {
+impl tokio::io::AsyncRead for FailingReader {
     fn poll_read(
         mut self: std::pin::Pin<&mut Self>,
         _: &mut std::task::Context<'_>,
@@ -498,7 +498,7 @@ async fn a_stream_that_fails_aborts_with_its_error() {
     for length in [0, 10, CHUNK, 3 * CHUNK + 9] {
         let fake = Fake::start(1, 3).await;
         let client = fake.client().await;
-        let source = Source::stream(Breaks(length));
+        let source = Source::stream(FailingReader(length));
         let error = client.upload(source, &path("/me/f"), Default::default()).await.unwrap_err();
         assert!(common::error::chain(&error).contains("the pipe burst"), "{length}: {error:?}");
         assert_eq!(fake.world.count("abort upload"), 1);

@@ -26,9 +26,9 @@ struct Line {
 }
 
 #[derive(Clone, Default)]
-struct Heard(Arc<Mutex<Vec<u8>>>);
+struct CapturedOutput(Arc<Mutex<Vec<u8>>>);
 
-impl Write for Heard {
+impl Write for CapturedOutput {
     fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
         self.0.lock().extend_from_slice(bytes);
         Ok(bytes.len())
@@ -38,7 +38,7 @@ impl Write for Heard {
     }
 }
 
-impl Heard {
+impl CapturedOutput {
     fn text(&self) -> String {
         String::from_utf8(self.0.lock().clone()).unwrap()
     }
@@ -130,7 +130,7 @@ impl User {
     }
 
     pub(crate) async fn dbfs_in(&self, environment: Environment, arguments: &[&str]) -> Ended {
-        let (out, err) = (Heard::default(), Heard::default());
+        let (out, err) = (CapturedOutput::default(), CapturedOutput::default());
         let to = [&out, &err].map(|heard| Box::new(heard.clone()) as Box<dyn Write + Send>);
         let result = self.dbfs_to(to, environment, arguments).await;
         Ended { out: out.text(), err: err.text(), result }
@@ -138,7 +138,7 @@ impl User {
 
     /// Runs a command that writes its stdout to `out` and treats the standard streams in `closed` as closed.
     pub(crate) async fn dbfs_without(&self, closed: Closed, out: Box<dyn Write + Send>, arguments: &[&str]) -> Ended {
-        let err = Heard::default();
+        let err = CapturedOutput::default();
         let to = [out, Box::new(err.clone())];
         let result = self.run(closed, to, self.environment(), arguments).await;
         Ended { out: String::new(), err: err.text(), result }

@@ -87,7 +87,7 @@ async fn inconsistent_manifest_is_a_protocol_error() {
 }
 
 #[tokio::test]
-async fn a_version_that_is_asked_for_is_read_or_none() {
+async fn download_of_a_version_never_returns_another_version() {
     let user = User::new().await;
     let (old, new) = (user.write("old", b"old"), user.write("new", b"newer"));
     user.dbfs(&["upload", &old, "/me/f"]).await.done();

@@ -1,7 +1,7 @@
 //! The real disk driver, which uses one directory of a file system. Each disk has its own worker threads, so a hung
 //! disk blocks only its own callers.
 //!
-//! Bulk I/O bypasses the page cache (`O_DIRECT`), which saves a third of the CPU time. If the file system refuses
+//! Bulk I/O bypasses the page cache (`O_DIRECT`), which saves CPU time. If the file system refuses
 //! `O_DIRECT` (tmpfs, some network and overlay file systems), the driver uses the cache, and the same syncs make the
 //! data durable. The directory stays locked as long as the driver or one of its files exists, so a second process
 //! cannot open it. Files are addressed by path, so the driver refuses to open, rename or remove them if the path now
@@ -475,7 +475,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn parts_land_one_behind_the_other() {
+    async fn vectored_write_stores_its_parts_consecutively() {
         let directory = tempfile::tempdir().unwrap();
         for direct_io in [true, false] {
             let settings = Settings { direct_io, threads: 2, ..Settings::default() };
@@ -532,7 +532,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_directory_has_one_user() {
+    async fn open_directory_is_locked_exclusively() {
         let directory = tempfile::tempdir().unwrap();
         let disk = open(directory.path(), Settings::default()).unwrap();
         let second = open(directory.path(), Settings::default()).unwrap_err();
@@ -556,7 +556,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn names_stay_inside() {
+    async fn names_that_escape_the_directory_are_refused() {
         let directory = tempfile::tempdir().unwrap();
         let disk = open(directory.path(), Settings::default()).unwrap();
         for name in ["", ".", "..", "a/b", "/etc/passwd"] {

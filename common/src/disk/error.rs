@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_medium_makes_bytes_unreadable() {
+    fn media_errors_are_distinguished_from_other_io_errors() {
         assert!(is_of_medium(&io::Error::from_raw_os_error(libc::EIO)));
         for code in [
             libc::EMFILE,

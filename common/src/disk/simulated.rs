@@ -249,7 +249,7 @@ impl State {
 
     fn cut_power(&mut self, random: &Random) {
         self.powered = false;
-        self.medium.lose_what_is_not_durable(random);
+        self.medium.discard_unsynced(random);
     }
 
     fn alive(&self, life: u64) -> io::Result<()> {

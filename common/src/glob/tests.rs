@@ -10,7 +10,7 @@ fn matches(pattern: &str, path: &str) -> bool {
 }
 
 #[test]
-fn the_dialect_by_example() {
+fn glob_examples_match_as_expected() {
     for (pattern, path, expected) in [
         ("*.rs", "a.rs", true),
         ("*.rs", "src/deep/a.rs", true),
@@ -92,7 +92,7 @@ fn invalid_pattern_is_refused() {
 
 /// Patterns that are exponential for a backtracking matcher take time linear in the length of the text.
 #[test]
-fn hostile_patterns_are_only_patterns() {
+fn pathological_patterns_cause_no_exponential_backtracking() {
     let text = "a".repeat(1 << 16);
     for piece in ["*a", "**/a", "[!b]*", "**a/"] {
         let pattern = Glob::parse(&format!("{}b", piece.repeat(200))).unwrap();

@@ -1,12 +1,12 @@
-//! A session is the names layer's record of one upload. A retry finds the session by its idempotency key.
+//! A session is the names group's record of one upload. A retry finds the session by its idempotency key.
 
 states! {
-    /// The names layer's side of one upload. An idempotency key maps to one session for the whole deduplication window.
+    /// The names group's side of one upload. An idempotency key maps to one session for the whole deduplication window.
     /// The row is kept at least until the cluster has acknowledged the session's outcome.
     Session is "session" {
         /// Nothing is visible to readers yet. The client may write to the session's cluster, and the session holds its
         /// quota reservation. The state ends with `Publish` from the cluster leader, or with `AbortUpload`. An abort
-        /// comes from the client, or from the names layer if the session has been silent for too long.
+        /// comes from the client, or from the names group if the session has been silent for too long.
         Open = 1 "open",
         /// The path was pointed at the version, which is now readable and no longer writable. Final.
         Published = 2 "published",

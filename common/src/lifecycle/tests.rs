@@ -39,7 +39,7 @@ macro_rules! check {
 }
 
 #[test]
-fn tables_are_whole_and_transitions_have_names_of_their_own() {
+fn lifecycle_tables_are_complete_and_transition_names_are_unique() {
     check!(Session, SessionEvent, codes [(1, "open"), (2, "published"), (3, "refused"), (4, "aborted")], moves 3);
     check!(Upload, UploadEvent, codes [(1, "open"), (2, "sealed"), (3, "abandoned")], moves 2);
     check!(
@@ -105,7 +105,7 @@ fn cluster_transitions_are_reachable_in_the_full_lifecycle() {
 }
 
 #[test]
-fn a_generation_that_leaves_never_counts_again() {
+fn leaving_or_tombstoned_replica_never_counts_again() {
     for event in ReplicaEvent::ALL {
         for state in [Replica::Leaving, Replica::Tombstoned] {
             assert!(!state.next(*event).is_ok_and(Replica::counts), "{state} on {event}");

@@ -6,7 +6,7 @@ states! {
     Upload is "upload" {
         /// The upload is writable but not readable. Its chunks may be planned on nodes and are not reclaimed. The state
         /// ends with `Seal`, which the client sends through the leader, or with `Abandon`. The leader abandons the
-        /// upload when the client is silent for too long or the names layer reports that the session was aborted.
+        /// upload when the client is silent for too long or the names group reports that the session was aborted.
         Open = 1 "open",
         /// Has a manifest. From now on its [`Version`](super::Version) says whether it may be read. Not writable.
         /// Final.

@@ -1,12 +1,12 @@
 //! A version: the immutable content of a file, from its seal to the removal of its manifest.
 //!
 //! Two logs hold a row for each version. Only the names log decides whether a version is published, refused, trashed or
-//! released. The cluster log seals the version, records the decision that the names layer reports, and reclaims the
+//! released. The cluster log seals the version, records the decision that the names group reports, and reclaims the
 //! version. Invariant: the cluster log is never ahead of the names log. The cluster therefore never treats an unknown
 //! outcome as a refusal, and reclaims a sealed version only after a committed release or refusal.
 //!
 //! [`Version::next`] defines the full life cycle. [`Version::next_in_cluster`] defines the life cycle of the cluster's
-//! row, which may skip states that the names layer does not report. The cluster does not know about the trash. A
+//! row, which may skip states that the names group does not report. The cluster does not know about the trash. A
 //! release implies that the version was published, even if the release reaches the cluster first.
 
 use super::error::IllegalMove;
@@ -23,7 +23,7 @@ states! {
         /// Never readable. No longer holds its chunks. The cluster log reclaims it.
         Refused = 3 "refused",
         /// Readable only through the trash. Holds its chunks. The names log restores it, or releases it when its time
-        /// in the trash is over. The names layer does not report this state to the cluster.
+        /// in the trash is over. The names group does not report this state to the cluster.
         Trashed = 4 "trashed",
         /// Not readable, except by earlier reads whose grants are still valid. No longer holds its chunks.
         /// Irreversible. The cluster log reclaims it.

@@ -374,7 +374,7 @@ mod tests {
     }
 
     #[test]
-    fn no_host_name_makes_a_role() {
+    fn host_name_in_a_certificate_cannot_grant_a_role() {
         let directory = tempfile::tempdir().unwrap();
         let authority = Authority::open_or_create(directory.path()).unwrap();
         let own = directory.path().join("own");

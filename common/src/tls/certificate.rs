@@ -105,7 +105,7 @@ pub enum Error {
     #[error(transparent)]
     Exposed(#[from] Exposed),
     /// rustls rejected the certificates or keys.
-    #[error("the certificates and keys do not fit together")]
+    #[error("the certificates and keys do not match")]
     Config(#[source] Box<dyn std::error::Error + Send + Sync>),
 }
 

@@ -31,7 +31,7 @@ pub(crate) async fn run(proposer: LogProposer) {
         } else if !begun {
             timekeeper.end();
             if let Err(error) = begin(&proposer, term).await {
-                tracing::debug!(term, %error, "could not start this leadership; retrying");
+                tracing::debug!(term, %error, "could not take over as leader; retrying");
                 proposer.clock.sleep(BEGIN_AGAIN).await;
                 if proposer.member_view.health.reason().is_some() || matches!(error, Error::Closed) {
                     return;
@@ -71,7 +71,7 @@ async fn begin(proposer: &LogProposer, term: u64) -> Result<(), Error> {
             tracing::info!(term, epoch = found.epoch, "this member is now the leader");
             Ok(())
         }
-        _ => Err(Error::retry("another leadership has begun")),
+        _ => Err(Error::retry("a new leader epoch has begun")),
     }
 }
 

@@ -215,7 +215,7 @@ async fn after_a_write_that_failed_nothing_more_is_written() {
 }
 
 #[tokio::test]
-async fn a_rotten_row_is_never_handed_out() {
+async fn corrupt_or_missing_log_entry_fails_the_read() {
     let directory = tempfile::tempdir().unwrap();
     let stores = open(directory.path(), true, 0).unwrap();
     let mut log = stores.log;
@@ -236,7 +236,7 @@ async fn a_rotten_row_is_never_handed_out() {
 }
 
 #[tokio::test]
-async fn stores_of_others_are_refused() {
+async fn stores_of_another_owner_are_refused() {
     let directory = tempfile::tempdir().unwrap();
     let stores = open(directory.path(), true, 0).unwrap();
     stores.log.close().await;
@@ -274,7 +274,7 @@ async fn stores_of_others_are_refused() {
 }
 
 #[tokio::test]
-async fn the_mark_follows_the_end_of_the_log_and_is_never_ahead_of_it() {
+async fn end_mark_tracks_the_log_and_is_never_ahead_of_it() {
     let directory = tempfile::tempdir().unwrap();
     let Stores { mut log, durable, .. } = open(directory.path(), true, 1 << 20).unwrap();
     let mark = || super::end_mark::read(&log_path(directory.path())).map(|end| (end.vote_term, end.last)).unwrap();

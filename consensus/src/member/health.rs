@@ -26,7 +26,7 @@ impl Health {
                 return false;
             }
             let reason = reason.to_string();
-            tracing::error!(%reason, "this member of the group has failed and shuts down");
+            tracing::error!(%reason, "this member of the group has failed and is shutting down");
             *current = Some(reason);
             true
         });

@@ -70,7 +70,7 @@ fn lost_end(log: &Connection, path: &Path) -> Option<String> {
     let (had, has) = (end_mark::read(path)?, rows::end(log).ok()?);
     has.is_behind(had).then(|| {
         format!(
-            "it has lost its end: it has entries up to {} and a vote in term {}, but {} records entry {} and term {} (if no majority of the members has an intact log, delete that file to continue with the remaining entries)",
+            "it is truncated: it has entries up to {} and a vote in term {}, but {} records entry {} and term {} (if no majority of the members has an intact log, delete that file to continue with the remaining entries)",
             has.last.1,
             has.vote_term,
             end_mark::path_of(path).display(),
@@ -130,7 +130,7 @@ mod tests {
         CREATE TABLE log (idx, term, payload, checksum)";
 
     #[test]
-    fn every_kind_of_loss_is_found_and_a_sound_member_is_left_alone() {
+    fn integrity_check_detects_each_loss_and_passes_an_intact_member() {
         let place = tempfile::tempdir().unwrap();
         let directory = DataDir::lock(&place.path().join("group"), None).unwrap();
         let begin = || {

@@ -37,7 +37,7 @@ impl MemberRequests {
         };
         if let Some(twin) = view.members().iter().find(is_twin) {
             tracing::warn!(name = joiner.name, node = %twin.node_id, running = twin.record.control,
-                joining = joiner.control, "two members have the same name: give each its own in its configuration");
+                joining = joiner.control, "two members have the same name: configure a unique name for each");
         }
     }
 }

@@ -96,8 +96,8 @@ async fn ask_group(settings: &Settings, cluster: ClusterId) -> Result<pb::Descri
     let replies = join_all(addresses.iter().map(|address| seed.describe(address))).await;
     let replies: Vec<_> = replies.into_iter().flatten().map(|said| said.reply).collect();
     let is_ours = |reply: &pb::DescribeReply| reply.cluster_id.as_ref() == cluster.bytes();
-    if let Some(stranger) = replies.iter().find(|reply| !is_ours(reply)) {
-        let found = ClusterId::try_from(stranger.cluster_id.as_ref()).map(|id| id.to_string()).unwrap_or_default();
+    if let Some(foreign) = replies.iter().find(|reply| !is_ours(reply)) {
+        let found = ClusterId::try_from(foreign.cluster_id.as_ref()).map(|id| id.to_string()).unwrap_or_default();
         return Err(Error::Refused {
             reason: format!(
                 "the members in `join` belong to group {found}, but this node's data belongs to group {cluster}"

@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn the_shortest_voter_decides() {
+    fn any_voter_short_of_space_blocks_commands_that_add_data() {
         let time = ManualTime::default();
         let now = || time.clock().now();
         let board = MemberSpace::default();

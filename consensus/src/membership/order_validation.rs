@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_is_preferred_until_all_voters_are() {
+    fn add_voter_is_refused_once_all_voters_are_preferred() {
         let mut now = view(&[1, 2, 3], &[4, 5]);
         now.preferred = BTreeSet::from([2, 3]);
         // The leader is the only voter that node 4 can replace.
@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn a_machine_may_be_off_once_the_vote_has_moved_or_is_not_needed() {
+    fn drained_member_is_needed_only_for_leadership_handover_or_quorum() {
         let reason = |view: &View, node| needed_because(view, &WANTED, node).unwrap_or_default();
         let drained = |mut view: View, node| {
             view.apply(Some((node, VotePolicy::Excluded)));

@@ -282,7 +282,7 @@ fn subsets(nodes: &[u64]) -> Vec<BTreeSet<u64>> {
 }
 
 #[test]
-fn every_interruption_settles() {
+fn membership_converges_after_any_interruption() {
     let none = BTreeSet::new();
     let walked = settle_all(&Departures::default(), &none);
     assert!(walked > 5_000, "{walked}");

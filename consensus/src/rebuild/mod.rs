@@ -65,7 +65,7 @@ impl StoppedMember {
     pub fn with_disks_of(mut self, group: ClusterId, node: NodeId) -> Result<Self, Error> {
         match *self.owner.get_or_insert((group, node)) == (group, node) {
             true => Ok(self),
-            false => Err(self.refuse("it belongs to another member than the disks do: move it away")),
+            false => Err(self.refuse("it and the disks belong to different members: move it away")),
         }
     }
 

@@ -167,7 +167,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_sync_that_meets_a_replacement_ends_before_it() {
+    fn database_replacement_waits_for_a_sync_in_progress() {
         let directory = tempfile::tempdir().unwrap();
         let files = Arc::new(Files::open(directory.path(), &Cipher::NONE, true).unwrap());
         std::fs::write(files.current(), "one").unwrap();

@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_end_of_the_last_query_asks_for_the_checkpoint_that_new_ones_wait_for() {
+    async fn last_query_to_finish_triggers_the_pending_checkpoint() {
         let (_time, gate, asked) = gate();
         drop(gate.pass().await);
         assert_eq!(asked.load(Ordering::SeqCst), 0, "nobody waits");

@@ -29,7 +29,7 @@ impl SnapshotFile {
                 common::disk::sync_file(&std::fs::File::open(file.path())?)?;
                 Ok(file)
             }
-            SnapshotFile::Nothing => Err(failure("there is nothing in this snapshot")),
+            SnapshotFile::Nothing => Err(failure("the snapshot is empty")),
         }
     }
 }

@@ -32,13 +32,13 @@ struct Word {
 
 /// Records the commands that it applies. Its build knows feature level 2.
 #[derive(Clone, Default)]
-struct Noting {
+struct RecordingMachine {
     seen: Arc<Mutex<Vec<(String, CommandContext)>>>,
     /// Whether [`Machine::check`] refuses the tables.
     refuses: Arc<AtomicBool>,
 }
 
-impl Machine for Noting {
+impl Machine for RecordingMachine {
     type Command = Word;
     type Reply = Word;
 
@@ -66,12 +66,16 @@ impl Machine for Noting {
 struct Bench {
     directory: tempfile::TempDir,
     state: StateMachine,
-    machine: Noting,
+    machine: RecordingMachine,
     durable: Arc<AtomicU64>,
     health: Health,
 }
 
-fn open(directory: &Path, cluster: ClusterId, machine: &Noting) -> io::Result<(StateMachine, Arc<AtomicU64>, Health)> {
+fn open(
+    directory: &Path,
+    cluster: ClusterId,
+    machine: &RecordingMachine,
+) -> io::Result<(StateMachine, Arc<AtomicU64>, Health)> {
     let (durable, health) = (Arc::new(AtomicU64::new(0)), Health::new());
     let create = !directory.join("state.current").exists();
     let settings = settings(directory);
@@ -89,7 +93,7 @@ fn open(directory: &Path, cluster: ClusterId, machine: &Noting) -> io::Result<(S
 
 impl Bench {
     fn new(cluster: ClusterId) -> Self {
-        let (directory, machine) = (tempfile::tempdir().unwrap(), Noting::default());
+        let (directory, machine) = (tempfile::tempdir().unwrap(), RecordingMachine::default());
         let (state, durable, health) = open(directory.path(), cluster, &machine).unwrap();
         Self { directory, state, machine, durable, health }
     }
@@ -123,7 +127,7 @@ fn command(epoch: Option<u64>, text: &str) -> Command {
 }
 
 #[tokio::test]
-async fn each_command_of_an_entry_is_judged_by_itself() {
+async fn epoch_is_checked_for_each_command_of_an_entry() {
     let mut bench = Bench::new(OURS);
     let started = |term| Kind::LeaderStarted(LeaderStarted { node: 1, term });
     let commands = vec![
@@ -150,7 +154,7 @@ async fn each_command_of_an_entry_is_judged_by_itself() {
 }
 
 #[tokio::test]
-async fn a_level_is_judged_again_where_it_is_raised() {
+async fn level_raise_is_rechecked_when_applied() {
     let mut bench = Bench::new(OURS);
     let announce = |node: u64, level: u32| {
         Kind::Announce(Announce {
@@ -321,7 +325,7 @@ async fn state_is_durable_only_after_database_and_wal_are_synced() {
 }
 
 #[tokio::test]
-async fn tables_without_their_pointer_are_not_begun_anew() {
+async fn missing_state_pointer_file_fails_the_open() {
     let bench = Bench::new(OURS);
     bench.state.close().await;
     std::fs::remove_file(bench.directory.path().join("state.current")).unwrap();
@@ -329,7 +333,7 @@ async fn tables_without_their_pointer_are_not_begun_anew() {
     let opened = StateMachine::open(
         (bench.directory.path(), &Cipher::NONE),
         OURS,
-        Noting::default(),
+        RecordingMachine::default(),
         false,
         &settings,
         Arc::default(),

@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn no_entry_gets_into_the_log_that_would_end_the_group() {
+    fn entries_that_would_stop_the_group_are_refused_before_append() {
         let time = ClusterTime::from_millis(1_000_000);
         let applied = Applied { time, log_id: Some(id(1, 4)), ..Applied::default() };
         let timekeeper =

@@ -208,9 +208,9 @@ mod tests {
         assert!(keys.has(1, key(1)) && keys.votes(1) && !keys.votes(2));
         assert!(!keys.has(1, key(2)) && !keys.has(3, key(3)));
         let rogue = [(4, 4, true), (1, 4, true)];
-        let (of_a_learner, of_a_stranger) = (said(2, key(2), 99, &rogue), said(1, key(4), 99, &rogue));
+        let (of_a_learner, of_a_non_member) = (said(2, key(2), 99, &rogue), said(1, key(4), 99, &rogue));
         let of_a_voter = said(1, key(1), 20, &[(3, 3, true)]);
-        keys.learn_members(&[&of_a_learner, &of_a_voter, &of_a_stranger]);
+        keys.learn_members(&[&of_a_learner, &of_a_voter, &of_a_non_member]);
         assert!(keys.has(3, key(3)) && keys.votes(3));
         assert!(!keys.has(4, key(4)) && !keys.has(1, key(4)) && !keys.votes(4));
         // From this index on, the member's own tables take precedence.

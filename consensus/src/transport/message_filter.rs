@@ -234,7 +234,7 @@ impl MessageFilter {
 pub(crate) fn not_the_member(node: u64) -> Status {
     let message = format!("the caller does not have the key that the group has committed for node {node}");
     RpcError::new(Kind::Denied, ErrorCode::MemberKey, message)
-        .hint("start the node with the identity that it had, or with an empty data directory")
+        .hint("start the node with its previous identity, or with an empty data directory")
         .into()
 }
 
@@ -276,9 +276,9 @@ impl RefusalLog {
         let group = &self.group;
         if is_certain {
             tracing::error!(%group, node, from, reason,
-                "refused a message in the name of a member: a certificate of the group may be misused");
+                "refused a message that impersonates a member: a group certificate may be compromised");
         } else {
-            tracing::warn!(%group, node, from, reason, "refused a message of a member");
+            tracing::warn!(%group, node, from, reason, "refused a message from a member");
         }
     }
 }

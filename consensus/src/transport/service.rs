@@ -205,7 +205,7 @@ impl RaftRpc for RaftService {
         let mut parts = request.into_inner();
         let first = parts.message().await?.and_then(|part| part.part);
         let Some(pb::snapshot_part::Part::Header(header)) = first else {
-            return Err(Status::invalid_argument("a snapshot begins with its header"));
+            return Err(Status::invalid_argument("a snapshot must begin with its header"));
         };
         let vote = self.gate.leader(&caller, header.envelope.as_ref(), header.vote.as_ref()).await?;
         if self.gate.is_stale(&vote) {
@@ -276,7 +276,7 @@ impl RaftRpc for RaftService {
         let envelope = wire::check_kind(&self.gate.peers.identity.label, request.envelope.as_ref())?;
         let asked = &envelope.cluster_id;
         if !asked.is_empty() && asked.as_ref() != self.gate.peers.identity.cluster.bytes() {
-            return Err(Status::failed_precondition("this is another group"));
+            return Err(Status::failed_precondition("this member belongs to a different group"));
         }
         self.gate.peers.identity.check_timeline(envelope)?;
         let nonce =

@@ -277,7 +277,7 @@ mod tests {
     use crate::fixture::tick;
 
     #[test]
-    fn entries_without_a_hole_are_taken() {
+    fn append_accepts_only_consecutive_entries() {
         let sent = |indices: &[u64]| pb::AppendRequest {
             vote: Some(pb::Vote::default()),
             previous: Some(pb::LogId { term: 1, index: 4 }),

@@ -129,12 +129,12 @@ async fn damage_pages_and_heal(scrub_period: Duration, reads: bool) {
 
 /// After the failure, the member's next start checks every page.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_that_reads_damaged_pages_ends_and_heals() {
+async fn member_that_reads_damaged_pages_stops_and_recovers_on_restart() {
     damage_pages_and_heal(Duration::from_secs(3600), true).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn damaged_pages_that_nobody_reads_are_found_and_heal() {
+async fn background_check_finds_unread_damaged_pages_and_the_member_recovers() {
     damage_pages_and_heal(Duration::from_secs(2), false).await;
 }
 
@@ -212,7 +212,7 @@ async fn a_founder_that_fetches_its_log_does_not_elect_itself() {
 /// Two members have acknowledged a command. One is down, and the other's log has lost its tail, as if a crash had torn
 /// it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_whose_log_lost_its_end_elects_nobody() {
+async fn member_that_lost_its_log_tail_does_not_vote() {
     let (_installation, mut nodes) = cluster(3, |_| {}).await;
     introduce(&mut nodes);
     let at = leader(&nodes).await;
@@ -239,7 +239,7 @@ async fn a_member_whose_log_lost_its_end_elects_nobody() {
 /// Two members have acknowledged a command. One of them is restored from a backup, and the other is the last to stand
 /// for election.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_backup_that_starts_while_nobody_leads_elects_no_leader_that_lacks_entries() {
+async fn member_restored_from_a_backup_does_not_elect_a_stale_leader() {
     let (_installation, mut nodes) = cluster(3, |_| {}).await;
     introduce(&mut nodes);
     let at = leader(&nodes).await;

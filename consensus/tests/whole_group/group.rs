@@ -58,7 +58,7 @@ async fn read_on_any_member_sees_acknowledged_writes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn another_leads_when_the_leader_is_lost_and_the_old_epoch_is_refused() {
+async fn failover_elects_a_new_leader_and_fences_the_old_epoch() {
     let (_installation, mut nodes) = cluster(3, |_| {}).await;
     let at = leader(&nodes).await;
     let old = epoch(&nodes[at].group().status());
@@ -83,7 +83,7 @@ async fn another_leads_when_the_leader_is_lost_and_the_old_epoch_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_ends_in_order_hands_over_at_once() {
+async fn graceful_shutdown_transfers_leadership_immediately() {
     let (_installation, mut nodes) = cluster(3, |settings| {
         // Without a transfer of leadership, no member would stand for election during this test.
         settings.timings.election_min = Duration::from_secs(20);
@@ -99,7 +99,7 @@ async fn a_leader_that_ends_in_order_hands_over_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn all_restart_and_nothing_is_lost() {
+async fn committed_commands_survive_a_restart_of_all_members() {
     let (_installation, mut nodes) = cluster(3, |_| {}).await;
     let at = leader(&nodes).await;
     for _ in 0..10 {
@@ -253,7 +253,7 @@ async fn a_founder_that_lost_its_disk_founds_nothing_while_the_others_are_away()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_group_that_was_founded_beside_another_ends() {
+async fn duplicate_group_stops_when_it_finds_the_original() {
     let (_installation, mut nodes) = cluster(3, |_| {}).await;
     let addresses: Vec<String> = nodes.iter().map(|node| node.address.clone()).collect();
     for node in &mut nodes {
@@ -327,7 +327,7 @@ async fn members_find_each_other_after_all_have_moved() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_broken_state_machine_ends_the_member() {
+async fn state_machine_failure_stops_the_member() {
     let (_installation, nodes) = cluster(1, |_| {}).await;
     let group = nodes[0].group();
     group.propose(set("k")).await.unwrap();
@@ -366,7 +366,7 @@ async fn status_and_applying_never_wait_for_each_other() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leadership_begins_again_under_another_epoch() {
+async fn restart_epoch_keeps_the_leader_and_fences_the_old_epoch() {
     let (_installation, nodes) = cluster(3, |_| {}).await;
     let group = nodes[leader(&nodes).await].group();
     let old = group.epoch().unwrap();

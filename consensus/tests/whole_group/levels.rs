@@ -213,7 +213,7 @@ fn founder_address<M: Machine>(founder: &Running<M>) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_that_meets_an_unknown_command_ends() {
+async fn old_member_stops_on_an_unknown_command() {
     let installation = Installation::new();
     let mut nodes = nodes(&installation).await;
     let [one, two, three] = nodes.as_mut_slice() else {

@@ -75,7 +75,7 @@ async fn votes_and_leadership_move_by_order() {
 
 /// Simulates decades of operation: the original members and the next 30 are all replaced.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_group_outlives_all_of_its_members_many_times() {
+async fn group_survives_repeated_replacement_of_all_members() {
     const REPLACEMENTS: u64 = 34;
     let (installation, mut nodes) = cluster(3, |_| {}).await;
     for number in 1..=REPLACEMENTS {

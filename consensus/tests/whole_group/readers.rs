@@ -85,7 +85,7 @@ async fn readers_that_overlap_do_not_let_the_write_ahead_log_grow() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_end_of_the_last_query_lets_the_write_ahead_log_begin_anew() {
+async fn wal_is_reset_when_the_last_query_finishes() {
     let (_installation, nodes) = cluster(1, |settings| {
         settings.limits.wal_bytes_max = 64 << 10;
         // No tick is committed during this test.

@@ -145,7 +145,7 @@ async fn copy_at_each_purge(from: PathBuf, to: PathBuf, stop: Arc<AtomicBool>) -
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_power_cut_of_all_after_a_purge_loses_nothing_acknowledged() {
+async fn acknowledged_commands_survive_a_group_power_cut_after_a_purge() {
     let (installation, mut nodes) = cluster(3, short_log).await;
     let at = leader(&nodes).await;
     let acknowledged: Vec<Arc<AtomicU64>> = (0..4).map(|_| Arc::default()).collect();
@@ -215,7 +215,7 @@ async fn a_power_cut_of_all_after_a_purge_loses_nothing_acknowledged() {
 /// The voters recognize each other by committed keys. After this power cut the keys are only in the logs, and no log
 /// has a commit index.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_power_cut_of_all_in_a_young_group_leaves_voters_that_know_each_other() {
+async fn new_group_recovers_voter_keys_from_its_logs_after_a_power_cut() {
     let installation = Installation::new();
     let mut nodes: Vec<Node> = Vec::new();
     for name in ["n1", "n2", "n3"] {
@@ -250,7 +250,7 @@ async fn a_power_cut_of_all_in_a_young_group_leaves_voters_that_know_each_other(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_cut_off_does_no_harm() {
+async fn members_stay_consistent_when_the_leader_is_partitioned() {
     let cuts = Cuts::default();
     let (_installation, nodes) = cluster(3, |settings| {
         settings.network = cuts.network(&settings.record.control);
@@ -554,8 +554,8 @@ async fn requests_with_the_wrong_role_group_version_or_target_are_refused() {
     let (_installation, nodes) = cluster(1, |_| {}).await;
     let before = nodes[0].group().status();
     let envelope = envelope_to(&nodes[0]);
-    let stranger = caller(&nodes[0], &Role::Chunkserver("alpha".to_owned()));
-    assert_eq!(ask_everything(stranger, &envelope).await, [tonic::Code::PermissionDenied; 8]);
+    let non_member = caller(&nodes[0], &Role::Chunkserver("alpha".to_owned()));
+    assert_eq!(ask_everything(non_member, &envelope).await, [tonic::Code::PermissionDenied; 8]);
     let member = caller(&nodes[0], &Role::Supernode);
     let of_another_group = pb::Envelope { cluster_id: vec![7; 16].into(), ..envelope.clone() };
     let refused = [tonic::Code::FailedPrecondition; 8];

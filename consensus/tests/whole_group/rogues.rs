@@ -119,7 +119,7 @@ fn id(node: &Node) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_certificate_of_a_group_ends_it() {
+async fn rogue_peer_with_a_valid_certificate_cannot_stop_the_group() {
     let (installation, mut nodes) = cluster(4, |_| {}).await;
     let leads = leader(&nodes).await;
     nodes[leads].group().propose(set("k")).await.unwrap();
@@ -127,15 +127,15 @@ async fn no_certificate_of_a_group_ends_it() {
     let learner = nodes.iter().position(|node| !before.member(node.group().status().node_id).unwrap().voter);
     let learner = learner.unwrap();
     let voter = (0..4).find(|at| ![leads, learner].contains(at)).unwrap();
-    let stranger = installation.identity("a non-member");
+    let non_member = installation.identity("a non-member");
     let of = |at: usize| (Arc::clone(&nodes[at].settings.identity), id(&nodes[at]));
     let ((learners, learner), (voters, voter), lead) = (of(learner), of(voter), id(&nodes[leads]));
     let near = pb::LogId { term: before.term, index: before.applied.get() };
     let claim = |from, term, node| Claim { from, term, node, last: near };
     let (next, highest) = (before.term + 1, u64::MAX);
     let rogues = [
-        ("a non-member as a member", &stranger, claim(lead, next, lead)),
-        ("a non-member as itself", &stranger, claim(99, next, 99)),
+        ("a non-member as a member", &non_member, claim(lead, next, lead)),
+        ("a non-member as itself", &non_member, claim(99, next, 99)),
         ("a member as the leader", &voters, claim(lead, next, lead)),
         ("a learner for itself", &learners, claim(learner, next, learner)),
         ("a voter for another member", &voters, claim(voter, next, lead)),
@@ -157,7 +157,7 @@ async fn no_certificate_of_a_group_ends_it() {
             assert!(refusal.as_ref().is_some_and(|status| status.message().contains("far beyond")), "{refusal:?}");
         }
     }
-    for (identity, from) in [(&stranger, lead), (&voters, lead), (&stranger, 99), (&voters, learner)] {
+    for (identity, from) in [(&non_member, lead), (&voters, lead), (&non_member, 99), (&voters, learner)] {
         let refused = announce(&nodes[leader(&nodes).await], identity, from).await.unwrap_err();
         assert_eq!(RpcError::from(refused).code, "E_MEMBER_KEY");
     }
@@ -202,7 +202,7 @@ async fn no_voter_leads_without_an_election() {
 /// A voter claims to be the leader of an earlier term or of the next one. It sends an entry in a newer build's format,
 /// and a timestamp far in the future.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_voter_ends_a_member_or_moves_its_time() {
+async fn rogue_voter_cannot_stop_a_member_or_advance_its_time() {
     let (_installation, nodes) = cluster(3, |_| {}).await;
     let leads = leader(&nodes).await;
     nodes[leads].group().propose(set("k")).await.unwrap();
@@ -224,7 +224,7 @@ async fn no_voter_ends_a_member_or_moves_its_time() {
 
 /// One certificate cannot fill the whole group or take over another joiner's id.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_certificate_joins_a_few_times() {
+async fn joins_per_certificate_are_limited() {
     let (installation, nodes) = cluster(1, |_| {}).await;
     let join = async |identity: &Identity, nonce: u8| {
         let request = pb::JoinRequest {

@@ -164,7 +164,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_secret_is_left() {
+    fn secrets_are_redacted_in_every_format() {
         let redactor = Redactor { secrets: vec!["hunter2 hunter2".to_owned()], ..Redactor::default() };
         for text in [
             "admin.password=SEEDED next=1",
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_left_only_where_they_are_wanted() {
+    fn user_names_and_paths_are_redacted_unless_requested() {
         let users = vec!["ada".to_owned()];
         let mut redactor = Redactor { users, ..Redactor::default() };
         let text = "created user=ada store=ada\nstored{user=\"ada\"} 5\nthere is no user 'ada'\nno file /ada/my file\npath=\"/x/ada\"\n";

@@ -142,7 +142,7 @@ fn spread(name: &str, durability: Durability, misplaced_chunks: Option<u64>) -> 
         ),
         None => Finding::hint(
             format!("cluster {name} has not checked the placement of its stored chunks yet"),
-            "check again later; all servers must be as new as this command",
+            "check again later; upgrade any servers that are older than this command",
         ),
         Some(0) => Finding::ok(format!("the copies of a chunk of cluster {name} are on different {zones}")),
         Some(_) => return None,
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn copies_are_called_apart_only_if_no_chunk_is_misplaced() {
+    fn spread_check_passes_only_if_no_chunk_is_misplaced() {
         let durability = Durability { copies: 2, reduced: false, hosts: 2, zones: 2 };
         let state = |misplaced| spread("alpha", durability, misplaced).map(|finding| finding.state);
         assert_eq!([Some(0), None, Some(5)].map(state), [Some(State::Ok), Some(State::Hint), None]);

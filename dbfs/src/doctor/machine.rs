@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn a_place_is_judged_before_it_exists() {
+    fn missing_directory_is_checked_without_being_created() {
         let directory = tempfile::tempdir_in(".").unwrap();
         let judged = |reserve| check_directory(&Clock::real(), &place(&directory.path().join("new/data"), reserve));
         assert_ne!(judged(ByteCount::default()).state, State::Problem);
@@ -271,13 +271,13 @@ mod tests {
     }
 
     #[test]
-    fn memory_is_no_disk() {
+    fn directory_on_tmpfs_is_reported_as_a_problem() {
         let judged = check_directory(&Clock::real(), &place(Path::new("/dev/shm/dbfs"), ByteCount::default()));
         assert!(judged.state == State::Problem && judged.text.contains("in memory"), "{judged:?}");
     }
 
     #[test]
-    fn two_directories_of_one_disk_are_named() {
+    fn directories_that_share_a_file_system_are_reported() {
         let directory = tempfile::tempdir().unwrap();
         let disk = |name: &str| {
             std::fs::create_dir(directory.path().join(name)).unwrap();

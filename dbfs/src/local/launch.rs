@@ -274,7 +274,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_end_of_a_log_is_short() {
+    fn log_tail_is_limited_to_the_last_lines() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("x.log");
         assert_eq!(tail(&path), "");

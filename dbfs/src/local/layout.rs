@@ -452,7 +452,7 @@ mod tests {
     const SIZE: Size = Size { supernodes: 3, clusters: 2, nodes: 3 };
 
     #[test]
-    fn a_plan_has_all_addresses_and_survives() {
+    fn plan_assigns_all_addresses_and_is_validated_on_load() {
         let plan = Plan::new(SIZE, Durability::Full, 20_000..).unwrap().with_resp(20_000..).unwrap();
         assert_eq!(plan.size(), SIZE);
         let all = plan.processes();

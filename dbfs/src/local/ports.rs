@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn chosen_ports_are_taken_as_they_are_or_not_at_all() {
+    fn explicit_port_range_is_used_exactly_or_refused() {
         let taken = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = taken.local_addr().unwrap().port();
         let refused = from(port - 2, 3).unwrap_err();

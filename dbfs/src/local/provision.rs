@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_of_somebody_else_is_left_alone() {
+    fn directory_with_unrelated_files_is_not_provisioned() {
         let directory = tempfile::tempdir().unwrap();
         let home = InstallationDir::new(directory.path().to_owned());
         check_directory(&home).unwrap();

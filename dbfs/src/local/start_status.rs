@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_for_every_change_and_no_other() {
+    fn status_line_is_printed_only_on_a_change() {
         let (mut status, written) = start_status(1);
         for b in ["starting", "live", "live"] {
             status.show(rows("starting", b), Duration::ZERO);

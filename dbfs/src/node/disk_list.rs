@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_list_changes() {
+    fn editing_the_disk_list_preserves_the_rest_of_the_config() {
         let old = [DirectoryConfig { path: "/a".into(), capacity_bytes: None }];
         let added = DirectoryConfig { path: "/b: [#]".into(), capacity_bytes: Some(ByteCount::new(1_234_567_891)) };
         let new = [old[0].clone(), added];

@@ -21,7 +21,7 @@ pub(super) enum Target {
 }
 
 /// Maps a path of the source to its path in the target.
-type Place<'a> = &'a (dyn Fn(&RemotePath) -> Result<RemotePath, path::Error> + Sync);
+type PathMapper<'a> = &'a (dyn Fn(&RemotePath) -> Result<RemotePath, path::Error> + Sync);
 
 #[derive(Clone, Copy)]
 pub(super) struct Copier<'a> {
@@ -33,7 +33,7 @@ impl Copier<'_> {
     /// Copies the entries that `walk` visits, and reports each. Fails only if the salvage cannot continue.
     pub(super) fn copy(
         self,
-        place: Place<'_>,
+        place: PathMapper<'_>,
         walk: impl FnOnce(Visit<'_>) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
         let (sender, receiver) = sync_channel::<Entry>(WORKERS_MAX);
@@ -62,7 +62,7 @@ impl Copier<'_> {
         check()
     }
 
-    fn copy_entry(self, entry: &Entry, place: Place<'_>) -> Result<(), Failure> {
+    fn copy_entry(self, entry: &Entry, place: PathMapper<'_>) -> Result<(), Failure> {
         let to = place(&entry.path)?;
         let Some(content) = &entry.content else {
             return match self.target {

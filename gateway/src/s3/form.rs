@@ -41,7 +41,7 @@ pub(super) async fn upload(
     body: Body,
 ) -> Result<Response> {
     let held =
-        exchange.slot.hold(HEAD_BYTES_MAX as u64).ok_or_else(|| Problem::busy("the gateway has too many forms"))?;
+        exchange.slot.hold(HEAD_BYTES_MAX as u64).ok_or_else(|| Problem::busy("too many concurrent form uploads"))?;
     let content_type = request.headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
     let (boundary, in_file) = (multer::parse_boundary(content_type.unwrap_or_default()), Arc::default());
     let mut form = Multipart::new(paced(body, Arc::clone(&in_file)), boundary.map_err(malformed)?);

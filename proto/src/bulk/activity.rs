@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn slow_is_not_stuck() {
+    async fn stall_timeout_fires_only_without_progress() {
         let time = common::time::ManualTime::default();
         let clock = time.clock();
         let activity = Activity::default();

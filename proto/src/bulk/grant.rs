@@ -163,7 +163,7 @@ pub enum Error {
     #[error("the login for which the grant was issued has ended")]
     Revoked,
     /// Authenticated with a key that this node does not know at the moment.
-    #[error("the grant was made with a key that is not known here at the moment")]
+    #[error("the grant was made with a key that this server does not currently know")]
     UnknownKey,
 }
 

@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn both_sides_learn_of_each_other() {
+    async fn handshake_gives_each_side_the_hello_of_its_peer() {
         let server = Hello { node: Some(NodeId::new(3)), version_max: 9, ..hello() };
         let (asked, answered) = meet(hello(), server.clone()).await;
         assert_eq!(asked.unwrap(), server);
@@ -152,8 +152,8 @@ mod tests {
             (Hello { cluster: ClusterId::new([2; 16]), ..hello() }, "E_WRONG_CLUSTER"),
             (Hello { version_min: 8, version_max: 9, ..hello() }, "E_PROTOCOL_VERSION"),
         ];
-        for (stranger, code) in cases {
-            let (asked, answered) = meet(stranger, hello()).await;
+        for (foreign, code) in cases {
+            let (asked, answered) = meet(foreign, hello()).await;
             for result in [asked, answered] {
                 let Err(Error::Refused(goodbye)) = result else {
                     panic!("refused on both sides: {result:?}");

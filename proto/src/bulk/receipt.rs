@@ -149,7 +149,7 @@ mod tests {
     use common::ids::Epoch;
 
     #[test]
-    fn a_copy_vouches_for_exactly_one_statement() {
+    fn copy_signature_is_invalid_if_any_field_changes() {
         let key = DataPlaneKey::new(KeyId::new(1), &[3; 32]);
         let keys = DataPlaneKeys::new(vec![key.clone()]);
         let statement = Statement {

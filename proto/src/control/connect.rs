@@ -141,7 +141,7 @@ impl PeerConnector {
         let outcome = TlsConnector::from(self.config.current()).connect(self.name, stream).await;
         let reason = match &outcome {
             Ok(stream) if is_expected(stream, &self.role, &self.check) => None,
-            Ok(_) => Some("its certificate is that of another process".to_owned()),
+            Ok(_) => Some("its certificate belongs to another process".to_owned()),
             Err(error) => tls::untrusted_peer(error),
         };
         let other_role = outcome.as_ref().err().and_then(tls::presented_role);

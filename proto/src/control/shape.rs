@@ -102,7 +102,7 @@ mod tests {
     use crate::files::v1::{ChunkReceipt, ChunkRequest, PlanChunksRequest, ReceiptCopy, SealRequest};
 
     #[test]
-    fn lists_count_with_the_memory_of_their_elements() {
+    fn decoded_size_includes_the_elements_of_repeated_fields() {
         let seal = "/dbfs.files.v1.Files/Seal";
         let size = |request: &SealRequest| decoded_bytes(seal, &request.encode_to_vec()).unwrap();
         let empty = SealRequest { receipts: vec![ChunkReceipt::default(); 1000], ..SealRequest::default() };

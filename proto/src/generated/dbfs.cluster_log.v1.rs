@@ -144,12 +144,12 @@ pub struct Copy {
     #[prost(bytes = "bytes", tag = "2")]
     pub disk_id: ::prost::bytes::Bytes,
 }
-/// The names layer's decisions about sealed versions.
+/// The names group's decisions about sealed versions.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PublishOutcomes {
     #[prost(message, repeated, tag = "1")]
     pub outcomes: ::prost::alloc::vec::Vec<Outcome>,
-    /// Earlier outcomes that were recorded here and that the names layer has since acknowledged.
+    /// Earlier outcomes that were recorded here and that the names group has since acknowledged.
     #[prost(uint64, repeated, tag = "2")]
     pub acknowledged: ::prost::alloc::vec::Vec<u64>,
 }
@@ -174,7 +174,7 @@ pub struct AbandonUploads {
     #[prost(uint64, optional, tag = "2")]
     pub silent_since_millis: ::core::option::Option<u64>,
 }
-/// The names layer has recorded these uploads as abandoned.
+/// The names group has recorded these uploads as abandoned.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AbandonsReported {
     #[prost(uint64, repeated, tag = "1")]

@@ -137,7 +137,7 @@ pub mod seal_reply {
         /// copies.
         #[prost(message, tag = "1")]
         Need(super::NeedChunks),
-        /// The upload is sealed, but the names layer has not answered yet. Call GetOutcome.
+        /// The upload is sealed, but the names group has not answered yet. Call GetOutcome.
         #[prost(message, tag = "2")]
         Pending(super::Pending),
         #[prost(message, tag = "3")]

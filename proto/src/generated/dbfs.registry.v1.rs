@@ -319,7 +319,7 @@ pub struct PublishRequest {
     /// At most 1000.
     #[prost(message, repeated, tag = "4")]
     pub items: ::prost::alloc::vec::Vec<PublishItem>,
-    /// Outcomes which the cluster's log has recorded: the names layer may forget them.
+    /// Outcomes which the cluster's log has recorded: the names group may forget them.
     #[prost(uint64, repeated, tag = "5")]
     pub outcomes_recorded: ::prost::alloc::vec::Vec<u64>,
     #[prost(message, optional, tag = "45")]

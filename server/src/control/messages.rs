@@ -153,7 +153,7 @@ async fn receive(peer: &Peer, mut body: Body, bytes_max: usize, memory: &mut Hel
     }
     // An empty request is passed on, because tonic reports the missing message itself.
     if !received.is_empty() && stated_length(&received) != received.len().checked_sub(PREFIX_BYTES) {
-        return Err(malformed("the request is not one whole message"));
+        return Err(malformed("the request must be exactly one complete message"));
     }
     Ok(received.freeze())
 }

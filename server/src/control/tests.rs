@@ -193,9 +193,9 @@ async fn untrusted_certificate_is_distinguished_from_an_unreachable_server() {
     let ca = std::fs::read_to_string(fixture.directory.path().join("ca.pem")).unwrap();
     let config = Arc::new(tls::client_config(&ca, ALPN_CONTROL).unwrap());
     let network = Network::tcp(None);
-    let stranger = connect(&network, &other.address, &Role::Supernode, Arc::clone(&config)).unwrap();
+    let foreign = connect(&network, &other.address, &Role::Supernode, Arc::clone(&config)).unwrap();
     let wrong_role = fixture.channel(false, &Role::Chunkserver("alpha".to_owned()));
-    for channel in [stranger, wrong_role] {
+    for channel in [foreign, wrong_role] {
         let error = RpcError::from(call(&channel, "/test.WhoAmI/Ask").await);
         assert_eq!((error.kind, error.code.as_str()), (Kind::Denied, "E_UNTRUSTED"), "{error}");
     }
@@ -254,7 +254,7 @@ async fn a_service_for_members_reads_nothing_from_others() {
 }
 
 #[tokio::test]
-async fn a_request_has_a_largest_size_before_and_after_it_is_decoded() {
+async fn encoded_and_decoded_request_sizes_are_limited() {
     let fixture = Fixture::start(Limits::default()).await;
     let client = fixture.channel(false, &Role::Supernode);
     let locate = "/dbfs.files.v1.Files/LocateChunk";
@@ -270,7 +270,7 @@ async fn a_request_has_a_largest_size_before_and_after_it_is_decoded() {
 }
 
 #[tokio::test]
-async fn requests_that_do_not_end_and_replies_that_nobody_takes_have_limited_memory() {
+async fn unfinished_requests_and_unread_replies_use_bounded_memory() {
     let limits = with_memory(8 << 20);
     let counts = limits.counts.clone();
     let fixture = Fixture::start(limits).await;
@@ -303,7 +303,7 @@ async fn requests_that_do_not_end_and_replies_that_nobody_takes_have_limited_mem
 }
 
 #[tokio::test]
-async fn silent_connections_block_nobody_and_shutdown_ends() {
+async fn silent_connections_block_neither_peers_nor_shutdown() {
     let limits = Limits {
         handshake_timeout: Duration::from_secs(600),
         shutdown_grace: Duration::from_millis(50),

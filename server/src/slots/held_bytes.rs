@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{ConnectionSlot, Holder, Holdings, Inner, Kind, State};
+use super::{ConnectionSlot, Holder, HolderUsage, Inner, Kind, State};
 
 /// Bytes that are charged to a connection until this is dropped.
 #[derive(Debug)]
@@ -122,7 +122,7 @@ impl Kind {
         true
     }
 
-    fn largest(&self) -> Option<(&Holder, &Holdings)> {
+    fn largest(&self) -> Option<(&Holder, &HolderUsage)> {
         self.held.iter().max_by_key(|(_, held)| held.bytes)
     }
 

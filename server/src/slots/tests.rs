@@ -46,13 +46,13 @@ fn flood_of_silent_connections_evicts_its_own_connections() {
     let time = ManualTime::default();
     let slots = slots(4, &time);
     let alone = enter(&slots, 1).unwrap();
-    let crowd: Vec<ConnectionSlot> = (0..3).map(|_| enter(&slots, 2).unwrap()).collect();
+    let flood: Vec<ConnectionSlot> = (0..3).map(|_| enter(&slots, 2).unwrap()).collect();
     // The oldest connection is not evicted, because it is the only connection from its address.
     let _newcomer = enter(&slots, 3).unwrap();
-    assert_eq!(ended(&[&alone, &crowd[0], &crowd[1], &crowd[2]]), [false, true, false, false]);
-    begin_handshake(&crowd[1]);
+    assert_eq!(ended(&[&alone, &flood[0], &flood[1], &flood[2]]), [false, true, false, false]);
+    begin_handshake(&flood[1]);
     let _newcomer = enter(&slots, 4).unwrap();
-    assert_eq!(ended(&[&alone, &crowd[1], &crowd[2]]), [false, false, true]);
+    assert_eq!(ended(&[&alone, &flood[1], &flood[2]]), [false, false, true]);
     assert_eq!(slots.0.counts.evicted(), 2);
 }
 
@@ -85,12 +85,12 @@ fn unauthenticated_clients_take_no_slot_of_principals_or_members() {
     let slots = slots(2, &time);
     let (user, node) = (enter(&slots, 1).unwrap(), enter(&slots, 1).unwrap());
     assert!(user.admit_principal(ANNA) && node.admit_member(b"certificate"));
-    let strangers: Vec<ConnectionSlot> = (0..9).map(|_| enter(&slots, 1).unwrap()).collect();
+    let unauthenticated: Vec<ConnectionSlot> = (0..9).map(|_| enter(&slots, 1).unwrap()).collect();
     assert_eq!(ended(&[&user, &node]), [false, false]);
     assert_eq!(slots.0.counts.open(), [("unauthenticated", 2), ("principal", 1), ("member", 1)]);
-    assert!(!strangers[0].admit_principal(BERT), "it was evicted");
+    assert!(!unauthenticated[0].admit_principal(BERT), "it was evicted");
     assert!(user.admit_principal(BERT), "the first principal keeps the connection");
-    drop((user, node, strangers));
+    drop((user, node, unauthenticated));
     assert_eq!(slots.0.counts.open(), [("unauthenticated", 0), ("principal", 0), ("member", 0)]);
     let state = slots.0.state.lock();
     assert!([&state.unauthenticated, &state.principals, &state.members].iter().all(|kind| kind.held.is_empty()));
@@ -135,17 +135,17 @@ fn overload_ends_when_a_quarter_of_the_slots_is_free() {
     let time = ManualTime::default();
     let slots = slots(8, &time);
     let mut taken: Vec<_> = (0..8).map(|_| enter(&slots, 1).unwrap()).collect();
-    let is_crowded = || slots.0.state.lock().unauthenticated.is_crowded;
-    assert!(!is_crowded());
+    let is_saturated = || slots.0.state.lock().unauthenticated.is_saturated;
+    assert!(!is_saturated());
     taken.push(enter(&slots, 1).unwrap());
-    assert!(is_crowded());
+    assert!(is_saturated());
     // One connection closes, and the next one takes its slot at once.
     taken.pop();
     taken.push(enter(&slots, 1).unwrap());
-    assert!(is_crowded());
+    assert!(is_saturated());
     taken.truncate(7);
     drop(enter(&slots, 1));
-    assert!(!is_crowded());
+    assert!(!is_saturated());
 }
 
 #[test]
@@ -171,7 +171,7 @@ fn largest_memory_holder_is_evicted_when_memory_runs_out() {
 }
 
 #[test]
-fn a_peer_that_takes_nothing_stalls() {
+fn peer_that_stops_reading_its_reply_is_detected_as_stalled() {
     let time = ManualTime::default();
     let slot = Arc::new(enter(&slots(8, &time), 1).unwrap());
     let limit = Duration::from_secs(60);

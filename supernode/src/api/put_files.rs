@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_copies_are_on_as_many_machines_as_is_certain() {
+    fn least_spread_is_the_worst_case_number_of_hosts() {
         let spread = |places: &[&str], copies| {
             let places: Vec<String> = places.iter().map(|place| (*place).to_owned()).collect();
             least_spread(places.iter(), copies)

@@ -1,4 +1,4 @@
-//! Converts rows of the names layer into wire messages, and checks the values that clients send.
+//! Converts rows of the names group into wire messages, and checks the values that clients send.
 
 use common::ids::{ClusterId, UploadId};
 use common::lifecycle::Session as State;

@@ -131,7 +131,7 @@ async fn name_moved_versions(
 fn read_status_rows(tables: &Connection, session: LoginSession) -> Result<StatusRows, ApplyError> {
     let (user, caller) = session.user(tables)?;
     let clusters = cluster::all(tables)?;
-    if check(caller, Action::Administer("see what others store")).is_ok() {
+    if check(caller, Action::Administer("see the usage of other users")).is_ok() {
         return Ok(StatusRows {
             clusters,
             total: installation(tables)?,

@@ -18,7 +18,7 @@ const ATTRIBUTES_BYTES_MAX: usize = 16 << 10;
 
 /// The two clocks of a command.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Moment {
+pub(crate) struct CommandTime {
     pub(crate) now: ClusterTime,
     pub(crate) wall_millis: u64,
 }
@@ -31,7 +31,11 @@ pub(crate) fn check_size(attributes: &Attributes) -> Result<(), Refusal> {
 }
 
 /// Completes the attributes of a new version in a bucket with `settings`.
-pub(crate) fn of_new_version(asked: Attributes, settings: &BucketSettings, at: Moment) -> Result<Attributes, Refusal> {
+pub(crate) fn of_new_version(
+    asked: Attributes,
+    settings: &BucketSettings,
+    at: CommandTime,
+) -> Result<Attributes, Refusal> {
     check_size(&asked)?;
     if asked.retention.is_some() || asked.legal_hold {
         require_object_lock(settings)?;
@@ -54,7 +58,7 @@ fn retention_from(DefaultRetention { compliance, days, years }: DefaultRetention
     Retention { compliance, until_wall_millis, until_millis: 0 }
 }
 
-fn in_cluster_time(retention: Retention, at: Moment) -> Retention {
+fn in_cluster_time(retention: Retention, at: CommandTime) -> Retention {
     let left = Duration::from_millis(retention.until_wall_millis.saturating_sub(at.wall_millis));
     Retention { until_millis: (at.now + left).as_millis(), ..retention }
 }
@@ -83,7 +87,7 @@ pub(crate) fn check_unlocked(path: &str, lock: &Attributes, now: ClusterTime, by
 pub(crate) fn change_retention(
     attributes: &Attributes,
     new: Option<Retention>,
-    at: Moment,
+    at: CommandTime,
     bypass: bool,
 ) -> Result<Option<Retention>, Refusal> {
     let new = new.map(|retention| in_cluster_time(retention, at));

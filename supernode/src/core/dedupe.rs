@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_in_use_holds_the_others_back() {
+    fn key_expiry_does_not_advance_past_a_key_in_use() {
         let window = Duration::from_secs(100);
         assert_eq!(wanted(at(50), window, None), at(0));
         assert_eq!(wanted(at(500), window, None), at(400));

@@ -10,12 +10,12 @@ pub(crate) struct Candidate<'a> {
     pub(crate) key: &'a str,
     pub(crate) size_bytes: u64,
     pub(crate) tags: &'a [Pair],
-    pub(crate) place: Place,
+    pub(crate) place: VersionRank,
 }
 
 /// The place of a candidate among the versions of its key.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Place {
+pub(crate) enum VersionRank {
     Current {
         modified_wall_millis: u64,
     },
@@ -51,16 +51,16 @@ impl Policy {
     pub(crate) fn expires(&self, candidate: &Candidate<'_>, wall_millis: u64) -> bool {
         let mut rules = self.rules.iter().filter(|rule| selects(rule, candidate));
         match candidate.place {
-            Place::Current { modified_wall_millis } => rules.any(|rule| {
+            VersionRank::Current { modified_wall_millis } => rules.any(|rule| {
                 has_passed(rule.expire_days, wall_millis.saturating_sub(modified_wall_millis))
                     || rule.expire_wall_millis.is_some_and(|date| date <= wall_millis)
             }),
-            Place::Earlier { age_millis, newer } => {
+            VersionRank::Earlier { age_millis, newer } => {
                 self.limits.versions_max.is_some_and(|max| newer >= max)
                     || self.limits.age_millis_max.is_some_and(|max| age_millis >= max)
                     || rules.any(|rule| has_passed(rule.noncurrent_days, age_millis) && newer >= rule.noncurrent_kept())
             }
-            Place::LoneMarker => {
+            VersionRank::LoneMarker => {
                 self.limits != HistoryLimits::default()
                     || rules.any(|rule| rule.expire_markers() || rule.expire_days.is_some())
             }
@@ -88,7 +88,7 @@ fn has_passed(days: Option<u32>, age_millis: u64) -> bool {
 mod tests {
     use super::*;
 
-    fn candidate(key: &str, place: Place) -> Candidate<'_> {
+    fn candidate(key: &str, place: VersionRank) -> Candidate<'_> {
         Candidate { key, size_bytes: 10, tags: &[], place }
     }
 
@@ -96,7 +96,7 @@ mod tests {
     fn rule_expires_only_selected_versions_that_are_old_enough() {
         let rule = LifecycleRule { enabled: true, prefix: "logs/".into(), expire_days: Some(2), ..Default::default() };
         let expires = |rule: &LifecycleRule, key, now| {
-            let current = candidate(key, Place::Current { modified_wall_millis: DAY_MILLIS });
+            let current = candidate(key, VersionRank::Current { modified_wall_millis: DAY_MILLIS });
             Policy::new(None, vec![rule.clone()]).expires(&current, now)
         };
         assert!(expires(&rule, "logs/a", 3 * DAY_MILLIS));
@@ -120,10 +120,10 @@ mod tests {
         for (age_millis, newer, expected) in
             [(0, 1, [false; 2]), (0, 2, [true, false]), (DAY_MILLIS, 1, [true, false]), (DAY_MILLIS, 2, [true; 2])]
         {
-            let earlier = candidate("a", Place::Earlier { age_millis, newer });
+            let earlier = candidate("a", VersionRank::Earlier { age_millis, newer });
             assert_eq!(policies.each_ref().map(|policy| policy.expires(&earlier, 0)), expected);
         }
-        let current = candidate("a", Place::Current { modified_wall_millis: 0 });
+        let current = candidate("a", VersionRank::Current { modified_wall_millis: 0 });
         assert!(!policies.iter().any(|policy| policy.expires(&current, u64::MAX)));
     }
 }

@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn an_upload_is_its_path_condition_and_metadata() {
+    fn upload_fingerprint_covers_path_condition_and_metadata() {
         let absent = Some(log::Condition { if_absent: true, ..log::Condition::default() });
         let of_upload = |path: &str, condition, metadata: &[log::Metadata]| {
             of_upload(&log::OpenUpload {

@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn bounds_are_kept() {
+    fn invalid_or_oversized_metadata_is_refused() {
         let ordered = of(&[("b", "2"), ("a", "1")]).unwrap().into_log();
         assert_eq!(ordered[0].key, "a");
         assert!(of(&[("dbfs.executable", "true"), ("dbfs.modified-nanos", "12")]).is_ok());

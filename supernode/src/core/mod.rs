@@ -1,4 +1,4 @@
-//! The decisions of the names layer, as pure functions: who may do what, which cluster gets a new file, whether a
+//! The decisions of the names group, as pure functions: who may do what, which cluster gets a new file, whether a
 //! version may be published. Time and randomness are arguments; nothing here accesses a database, a socket or a
 //! clock.
 //!

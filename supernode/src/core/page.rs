@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tokens_give_back_their_position() {
+    fn page_tokens_round_trip_and_malformed_ones_are_refused() {
         for text in ["a", "a/b", "\u{1f980}", ""] {
             assert_eq!(position(&token(text)), Ok(Some(text.to_owned())));
         }

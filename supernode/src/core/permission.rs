@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn hidden_and_absent_are_one_answer() {
+    fn hidden_and_missing_objects_get_the_same_refusal() {
         let path: RemotePath = "/me/x".parse().unwrap();
         let missing = &Refusal::no_bucket("me");
         for (hidden, absent) in [

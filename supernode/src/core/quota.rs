@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_absent_limit_is_none() {
+    fn absent_quota_is_unlimited_and_zero_quota_admits_no_bytes() {
         assert!(Quota::new(None, u64::MAX, 7).admit(u64::MAX).is_ok());
         assert_eq!(Quota::new(Some(10), 20, 0).room(), Some(0));
         assert!(Quota::new(Some(10), 20, 0).admit(0).is_ok());

@@ -1,4 +1,4 @@
-//! Why a request is refused: the errors of the names layer, from the decision to the wire.
+//! Why a request is refused: the errors of the names group, from the decision to the wire.
 
 use std::fmt::Display;
 

@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn only_obstacles_that_may_pass_are_retried() {
+    fn only_transient_placement_failures_are_retryable() {
         let old = Some(Report { level: CLUSTER_LEVEL - 1, ..HEALTHY });
         let small = |nodes_pending| cluster(1, 0, Some(Report { nodes_live: 2, nodes_pending, ..HEALTHY }));
         for (candidate, kind, reason) in [

@@ -31,7 +31,7 @@ mod tests {
     }
 
     #[test]
-    fn passwords_have_a_length() {
+    fn too_short_or_too_long_password_is_refused() {
         assert!(check_password("1234567").is_err());
         assert!(check_password("12345678").is_ok());
         assert!(check_password(&"x".repeat(1025)).is_err());

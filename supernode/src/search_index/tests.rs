@@ -121,7 +121,7 @@ fn the_index_changes_no_result() {
 }
 
 #[test]
-fn a_rare_name_takes_one_page_as_soon_as_it_is_stored() {
+fn rare_name_is_found_in_one_page_before_and_after_indexing() {
     let mut supernode = Supernode::with_files(1000);
     supernode.group.put_small("ada", "/ada/9/quiz", b"");
     for _ in ["before the index has it", "after"] {
@@ -135,7 +135,7 @@ fn a_rare_name_takes_one_page_as_soon_as_it_is_stored() {
 }
 
 #[test]
-fn the_names_of_others_change_no_page() {
+fn files_of_other_users_do_not_affect_search_pagination() {
     let mut supernode = Supernode::with_files(200);
     let pages = |supernode: &Supernode| supernode.pages(("ada", "/", "17"), 3, true);
     let alone = pages(&supernode);

@@ -1,4 +1,4 @@
-//! The state of the names layer: a SQLite state machine behind the names group's Raft log.
+//! The state of the names group: a SQLite state machine behind the names group's Raft log.
 //!
 //! **Owns**: the tables (`schema.rs`), one file for the rows of each kind, one file per command under `apply/`, and
 //! the queries of the read requests under `read/`.

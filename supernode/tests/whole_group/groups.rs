@@ -27,12 +27,12 @@ async fn acknowledged_changes_survive_a_restart() {
     supernode.stop().await;
 }
 
-struct Three {
+struct ThreeSupernodes {
     installation: std::sync::Arc<Installation>,
     supernodes: Vec<Supernode>,
 }
 
-impl Three {
+impl ThreeSupernodes {
     async fn start() -> Self {
         Self::start_with(&Cuts::default()).await
     }
@@ -80,7 +80,7 @@ impl Three {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn followers_answer_reads_and_name_the_leader_for_writes() {
-    let three = Three::start().await;
+    let three = ThreeSupernodes::start().await;
     let leader = three.leader().await;
     let root = three.client(leader).login("root", ROOT_PASSWORD).await;
     let cluster = Cluster::new(&three.installation, &three.supernodes[leader].address, "alpha", 1);
@@ -111,7 +111,7 @@ async fn followers_answer_reads_and_name_the_leader_for_writes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_order_for_a_cluster_follows_a_change_of_leaders() {
-    let three = Three::start().await;
+    let three = ThreeSupernodes::start().await;
     let leader = three.leader().await;
     let root = three.client(leader).login("root", ROOT_PASSWORD).await;
     let cluster = Cluster::new(&three.installation, &three.supernodes[leader].address, "alpha", 1);
@@ -135,8 +135,8 @@ async fn an_order_for_a_cluster_follows_a_change_of_leaders() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_session_that_lasts_survives_its_leader_and_another_is_lost_with_it() {
-    let mut three = Three::start().await;
+async fn only_recorded_sessions_survive_leader_failover() {
+    let mut three = ThreeSupernodes::start().await;
     let leader = three.leader().await;
     let root = three.client(leader).login("root", ROOT_PASSWORD).await;
     let cluster = Cluster::new(&three.installation, &three.supernodes[leader].address, "alpha", 1);
@@ -180,7 +180,7 @@ async fn a_session_that_lasts_survives_its_leader_and_another_is_lost_with_it() 
 /// The supernodes store small files without any cluster.
 #[tokio::test(flavor = "multi_thread")]
 async fn small_files_are_kept_by_a_majority() {
-    let mut three = Three::start().await;
+    let mut three = ThreeSupernodes::start().await;
     let leader = three.leader().await;
     let root = three.client(leader).login("root", ROOT_PASSWORD).await;
     eventually("the group to take small files", async || {
@@ -235,7 +235,7 @@ async fn small_files_are_kept_by_a_majority() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_of_three_supernodes_keep_serving() {
-    let mut three = Three::start().await;
+    let mut three = ThreeSupernodes::start().await;
     let leader = three.leader().await;
     let root = three.client(leader).login("root", ROOT_PASSWORD).await;
     let cluster = Cluster::new(&three.installation, &three.supernodes[leader].address, "alpha", 1);
@@ -267,7 +267,7 @@ async fn two_of_three_supernodes_keep_serving() {
 #[tokio::test(flavor = "multi_thread")]
 async fn deposed_leader_serves_no_stale_read() {
     let cuts = Cuts::default();
-    let three = Three::start_with(&cuts).await;
+    let three = ThreeSupernodes::start_with(&cuts).await;
     let old = three.leader().await;
     let root = three.client(old).login("root", ROOT_PASSWORD).await;
     let cluster = Cluster::new(&three.installation, &three.supernodes[old].address, "alpha", 1);

@@ -16,7 +16,7 @@ fn making(path: &str) -> names::MakeDirectoryRequest {
 /// A request from an ended login is refused without a commit. Otherwise a retry under a new login would get the stored
 /// refusal.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_login_that_has_ended_commits_nothing() {
+async fn request_with_a_revoked_token_is_refused_without_a_commit() {
     let (_installation, supernode, root, _) = small().await;
     let born = root.hello(hello()).await.unwrap().names_time_millis;
     let ada = root.with_user("ada").await;
@@ -31,7 +31,7 @@ async fn a_login_that_has_ended_commits_nothing() {
 /// A request that cannot be applied must not cause password hashing. The test sends a password that is too short. The
 /// length check runs just before hashing, so a length error would show that the request got that far.
 #[tokio::test(flavor = "multi_thread")]
-async fn no_password_is_hashed_under_the_key_of_another_request() {
+async fn reused_idempotency_key_is_refused_before_password_hashing() {
     let (_installation, supernode, root, _) = small().await;
     let born = root.hello(hello()).await.unwrap().names_time_millis;
     let ada = root.with_user("ada").await;

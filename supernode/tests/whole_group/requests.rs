@@ -18,20 +18,20 @@ fn code<T: std::fmt::Debug>(outcome: Result<T, proto::error::RpcError>) -> Strin
 #[tokio::test(flavor = "multi_thread")]
 async fn a_password_gives_a_token() {
     let (installation, supernode, root, _) = small().await;
-    let stranger = Client::new(&installation, &supernode.address);
+    let anonymous = Client::new(&installation, &supernode.address);
     for (user, password) in [("root", "wrong horse"), ("nobody", "correct horse"), ("", "")] {
-        let refused = stranger.try_login(user, password).await.err().unwrap();
+        let refused = anonymous.try_login(user, password).await.err().unwrap();
         assert_eq!((refused.kind, refused.code.as_str()), (Kind::Denied, "E_LOGIN"));
         assert_eq!(refused.request_id.len(), 32);
     }
-    assert_eq!(code(stranger.who_am_i(names::WhoAmIRequest {}).await), "E_UNAUTHENTICATED");
+    assert_eq!(code(anonymous.who_am_i(names::WhoAmIRequest {}).await), "E_UNAUTHENTICATED");
     let mut forger = root.clone();
     forger.token.push('A');
     assert_eq!(code(forger.who_am_i(names::WhoAmIRequest {}).await), "E_UNAUTHENTICATED");
     let me = root.who_am_i(names::WhoAmIRequest {}).await.unwrap();
     assert_eq!((me.name.as_str(), me.role()), ("root", names::UserRole::Admin));
     let reply = eventually("a member announces itself", async || {
-        let reply = stranger.hello(hello()).await.unwrap();
+        let reply = anonymous.hello(hello()).await.unwrap();
         (!reply.supernodes.is_empty()).then_some(reply)
     })
     .await;
@@ -43,7 +43,7 @@ async fn a_password_gives_a_token() {
         protocol_version_max: 9,
         agent: String::new(),
     };
-    assert_eq!(code(stranger.hello(newer).await), "E_PROTOCOL");
+    assert_eq!(code(anonymous.hello(newer).await), "E_PROTOCOL");
     supernode.stop().await;
 }
 
@@ -55,12 +55,12 @@ async fn guessers_are_delayed_and_the_owner_is_not() {
     let checked = Arc::new(AtomicU32::new(0));
     let mut guessers = tokio::task::JoinSet::new();
     for guesser in 0..GUESSERS {
-        let (stranger, checked) = (Client::new(&installation, &supernode.address), checked.clone());
+        let (anonymous, checked) = (Client::new(&installation, &supernode.address), checked.clone());
         let user = if guesser % 2 == 0 { "root".to_owned() } else { format!("user-{guesser}") };
         guessers.spawn(async move {
             for guess in 0..10 {
                 let asked = std::time::Instant::now();
-                let refused = stranger.try_login(&user, &format!("guess {guess}")).await.err().unwrap();
+                let refused = anonymous.try_login(&user, &format!("guess {guess}")).await.err().unwrap();
                 assert!(asked.elapsed().as_millis() >= 250, "every refusal is held back");
                 assert!(["E_LOGIN", "E_LOGIN_DELAYED", "E_BUSY"].contains(&refused.code.as_str()), "{refused}");
                 if refused.code == "E_LOGIN" && user == "root" {
@@ -211,7 +211,7 @@ async fn tickets_say_how_many_copies_the_bucket_has() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_session_that_can_be_repeated_needs_no_row_until_it_ends() {
+async fn repeatable_session_needs_no_row_until_it_ends() {
     let (_installation, supernode, root, cluster) = small().await;
     let ada = root.with_user("ada").await;
     let repeatable = |mut opening: names::OpenUploadRequest| {
@@ -509,7 +509,7 @@ async fn a_repeated_request_is_carried_out_once() {
 
 /// A request that ends its own login must be retryable, because its reply can be lost.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_request_that_ended_its_own_login_is_repeated_like_any_other() {
+async fn request_that_revokes_its_own_login_can_be_retried() {
     let (installation, supernode, root, _) = small().await;
     let born = root.hello(hello()).await.unwrap().names_time_millis;
     let ada = root.with_user("ada").await;
@@ -577,7 +577,7 @@ async fn a_token_that_was_revoked_reads_nothing() {
 
 /// One message from a non-member with the cluster's certificate must not lock the cluster out.
 #[tokio::test(flavor = "multi_thread")]
-async fn only_members_speak_for_a_cluster() {
+async fn non_member_with_a_cluster_certificate_is_refused() {
     let (installation, supernode, root, mut alpha) = small().await;
     let key = installation.node_identity("alpha", "leader").public_key().bytes().to_vec();
     alpha.status.nodes[1].member.as_mut().unwrap().public_keys = vec![key.into()];

@@ -62,7 +62,7 @@ fn console(body: &[&str]) -> Vec<Command> {
     for line in body {
         match (line.strip_prefix("$ "), commands.last_mut()) {
             (Some(text), _) => commands.push(Command::silent(text.to_owned())),
-            (None, Some(last)) if last.goes_on() => last.text += &format!("\n{line}"),
+            (None, Some(last)) if last.continues() => last.text += &format!("\n{line}"),
             (None, Some(last)) => last.shown += &format!("{line}\n"),
             (None, None) => panic!("a console block begins with `$ `, not with: {line}"),
         }
@@ -75,7 +75,7 @@ impl Command {
         Self { text, shown: String::new() }
     }
 
-    fn goes_on(&self) -> bool {
+    fn continues(&self) -> bool {
         let lacks_end = self.text.contains("<<'EOF'") && !self.text.ends_with("\nEOF");
         self.shown.is_empty() && (self.text.ends_with('\\') || lacks_end)
     }

@@ -71,7 +71,7 @@ impl Caller {
     /// A caller that trusts this installation but presents a supernode certificate from another installation.
     pub(crate) fn of_another_installation(installation: &Installation) -> Self {
         std::fs::create_dir_all(installation.scratch().join("other-ca")).unwrap();
-        let own = installation.scratch().join("stranger");
+        let own = installation.scratch().join("foreign");
         let authority = Authority::open_or_create(&installation.scratch().join("other-ca")).unwrap();
         authority.issue(&Role::Supernode, &[], &own).unwrap();
         std::fs::copy(installation.data().join("ca/ca.pem"), own.join("ca.pem")).unwrap();

@@ -94,16 +94,16 @@ async fn access_of_every_caller_matches_the_rights_table() {
     let is_alarm = |line: &str| line.contains("ERROR") && line.contains("refused a message in the name of a member");
     assert!(log.lines().any(is_alarm), "the non-member with a certificate of the cluster raises an alarm");
     // A certificate of another installation fails the handshake, so that no method is reached.
-    let stranger = Caller::of_another_installation(&installation);
+    let foreign = Caller::of_another_installation(&installation);
     for (address, role) in [(&world.supernode, Role::Supernode), (&world.node, Role::Chunkserver("alpha".to_owned()))] {
-        let port = stranger.channel(address, &role);
+        let port = foreign.channel(address, &role);
         for method in methods.keys() {
-            let status = calls::call(&world, &stranger, port.clone(), method).await.unwrap_err();
+            let status = calls::call(&world, &foreign, port.clone(), method).await.unwrap_err();
             assert_ne!(status.code(), Code::Unimplemented, "{method}");
             assert_eq!(RpcError::from(status).code, "E_TRANSPORT", "{method}");
         }
     }
     for operation in world.operations() {
-        assert!(calls::transfer(&world, &stranger, operation).await.is_err(), "{operation:?}");
+        assert!(calls::transfer(&world, &foreign, operation).await.is_err(), "{operation:?}");
     }
 }

@@ -66,7 +66,7 @@ async fn answer(cluster: Arc<Cluster>, is_supernode: bool, request: ClusterReque
         }
         Some(Question::Confirm(_)) => {}
         Some(Question::FindUnreadable(_)) | None => {
-            return Err(RpcError::new(Kind::Invalid, ErrorCode::Invalid, "the question is unknown or too large"));
+            return Err(RpcError::new(Kind::Invalid, ErrorCode::Invalid, "the query is unknown or too large"));
         }
     }
     Ok(reply)

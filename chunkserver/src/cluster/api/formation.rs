@@ -20,7 +20,7 @@ impl Cluster {
         if self.config.durability == Durability::Reduced || voters >= VOTERS_MIN {
             return Ok(());
         }
-        let message = format!("{voters} of the {VOTERS_MIN} voters that the cluster's metadata needs have joined");
+        let message = format!("the cluster needs {VOTERS_MIN} voters, but has only {voters} so far");
         Err(RpcError::new(Kind::Retry, ErrorCode::NotEnoughNodes, message)
             .hint("start three chunkservers, or set `durability: reduced` to allow fewer"))
     }

@@ -101,14 +101,14 @@ async fn page_of(cluster: &Cluster, version: VersionId, number: u32) -> Result<A
         None => cluster.read(load).await?,
     };
     let readable = found.filter(|(row, _)| match row.state {
-        // A read ticket proves that the names layer has published the version, even if this cluster has not recorded
+        // A read ticket proves that the names group has published the version, even if this cluster has not recorded
         // it yet.
         Version::Sealed | Version::Published | Version::Trashed => true,
         Version::Refused | Version::Released | Version::Gone => false,
     });
     let Some((row, chunks)) = readable else {
         cluster.manifests.forget(version, number);
-        let message = format!("version {version} is not at this cluster (any more)");
+        let message = format!("version {version} is not stored in this cluster");
         return Err(RpcError::new(Kind::NotFound, ErrorCode::VersionUnknown, message).hint("resolve the path again"));
     };
     let page = Arc::new(Page { version: row, chunks, as_of: now });

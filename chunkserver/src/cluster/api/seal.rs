@@ -1,6 +1,6 @@
 //! `Seal`: finalizes an upload's content, requests its publication, and waits for the outcome.
 //!
-//! Invariant: a reply reports "published" or "refused" only after the names layer has committed that outcome. This
+//! Invariant: a reply reports "published" or "refused" only after the names group has committed that outcome. This
 //! cluster's log also records the outcome, possibly after the reply. After any failure the client can repeat the
 //! request, at this leader or the next, and gets the recorded outcome (P4).
 

@@ -1,4 +1,4 @@
-//! The cluster's state, as reported to the names layer and shown by `dbfs status`.
+//! The cluster's state, as reported to the names group and shown by `dbfs status`.
 
 mod uncertainty;
 

@@ -1,7 +1,7 @@
-//! The cluster's heartbeat to the names layer: sends state and load, receives releases and aborted uploads.
+//! The cluster's heartbeat to the names group: sends state and load, receives releases and aborted uploads.
 //!
-//! Invariant: a release is committed here before it is acknowledged to the names layer. Uploads that this cluster
-//! abandoned are reported until the names layer confirms that it has recorded them (P8).
+//! Invariant: a release is committed here before it is acknowledged to the names group. Uploads that this cluster
+//! abandoned are reported until the names group confirms that it has recorded them (P8).
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -64,7 +64,7 @@ pub(super) async fn round((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)
     cluster.bind_names_group(leadership.epoch, reply.names_group_id).await?;
     leadership.replicates.store(reply.replicates, Ordering::Relaxed);
     leadership.moves_wait.store(reply.moves_wait, Ordering::Relaxed);
-    // Only the next expected release counts as new. If the cluster or the names layer has lost state, every reply
+    // Only the next expected release counts as new. If the cluster or the names group has lost state, every reply
     // repeats the same releases, and none of them can be recorded.
     let released = reply.releases.iter().any(|release| release.sequence == releases_recorded + 1);
     release(&cluster, &leadership, reply.releases).await?;
@@ -91,7 +91,7 @@ async fn release(cluster: &Cluster, leadership: &Leadership, mut releases: Vec<w
             if done.contradictions > 0 {
                 tracing::error!(
                     contradictions = done.contradictions,
-                    "the names layer released versions that it had refused; these releases are ignored"
+                    "the names group released versions that it had refused; these releases are ignored"
                 );
             }
         }
@@ -116,7 +116,7 @@ async fn execute(
     Ok(true)
 }
 
-/// Abandons the uploads that the names layer aborted. Skips sealed uploads, because their publication will be refused.
+/// Abandons the uploads that the names group aborted. Skips sealed uploads, because their publication will be refused.
 async fn abort(cluster: &Cluster, leadership: &Leadership, aborted: Vec<u64>) -> Result<(), RpcError> {
     if aborted.is_empty() {
         return Ok(());

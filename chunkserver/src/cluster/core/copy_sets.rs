@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn pairs_are_bounded_and_leave_the_zone() {
+    fn pairs_are_bounded_and_each_node_has_a_partner_in_another_zone() {
         for count in [10, 17, 30, 64] {
             let nodes = domains(count, 3);
             let sets = CopySets::new(&nodes);
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_are_apart_by_zone_and_then_by_host() {
+    fn closeness_ranks_nodes_by_zone_and_then_by_host() {
         let domain = |node, zone: &str, host: &str| Domain {
             node: NodeId::new(node),
             zone: zone.to_owned(),
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn few_nodes_are_all_partners() {
+    fn all_nodes_of_a_small_cluster_are_partners() {
         let sets = CopySets::new(&domains(5, 1));
         assert_eq!(sets.pairs(), 10);
     }

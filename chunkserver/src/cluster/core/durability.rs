@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_weakest_chunk_decides() {
+    fn durability_is_the_minimum_over_all_chunks() {
         let nodes: BTreeMap<NodeId, NodeRow> = (1..=3_u64)
             .map(|node| {
                 let (host, zone) = (format!("h{}", node.min(2)), "z".to_owned());

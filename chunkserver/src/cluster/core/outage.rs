@@ -58,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn one_node_is_repaired_and_an_outage_is_not() {
+    fn only_correlated_node_failures_count_as_an_outage() {
         let none = ClusterTime::default();
         let is_outage = |deaths: &[Option<u64>], zones| outage(&nodes(deaths, zones), none).is_some();
         assert!(!is_outage(&[Some(9), None, None], 3));
@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_that_were_replaced_are_lost_and_no_outage() {
+    fn replaced_nodes_do_not_count_towards_an_outage() {
         let mut nodes = nodes(&[Some(9), Some(20), None, None, None], 5);
         nodes[4].control = nodes[0].control.clone();
         assert!(outage(&nodes, ClusterTime::default()).is_none());

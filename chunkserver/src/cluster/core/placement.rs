@@ -94,8 +94,8 @@ pub(crate) fn place(
     let others: Vec<&Candidate> =
         roomy.iter().copied().filter(|other| other.domain.node != primary.domain.node).collect();
     let rank = |other: &Candidate| {
-        let stranger = !sets.are_partners(primary.domain.node, other.domain.node);
-        (closeness(&primary.domain, &other.domain), stranger)
+        let is_non_partner = !sets.are_partners(primary.domain.node, other.domain.node);
+        (closeness(&primary.domain, &other.domain), is_non_partner)
     };
     let best = others.iter().map(|other| rank(other)).min();
     let delegates: Vec<&Candidate> = others.iter().copied().filter(|other| Some(rank(other)) == best).collect();

@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn silence_is_suspected_then_final() {
+    fn silent_node_becomes_suspect_and_then_dead() {
         assert_eq!(moves(111, Node::Live, Some(110)), None);
         assert_eq!(moves(112, Node::Live, Some(110)), Some(NodeEvent::Suspect));
         assert_eq!(moves(139, Node::Suspect, Some(110)), None);
@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_leader_waits_for_everyone() {
+    fn new_leader_gives_nodes_a_grace_period_for_heartbeats() {
         assert_eq!(moves(103, Node::Live, None), None);
         assert_eq!(moves(104, Node::Live, None), Some(NodeEvent::Suspect));
         assert_eq!(moves(131, Node::Suspect, None), None);

@@ -157,8 +157,9 @@ pub(crate) fn suits(
     let holders: Vec<Domain> = holders(copies).into_iter().filter_map(domain).collect();
     let rank = |candidate: &Candidate| {
         let closest = holders.iter().map(|holder| closeness(holder, &candidate.domain)).max();
-        let strangers = holders.iter().filter(|holder| !sets.are_partners(holder.node, candidate.domain.node)).count();
-        (closest, strangers)
+        let non_partners =
+            holders.iter().filter(|holder| !sets.are_partners(holder.node, candidate.domain.node)).count();
+        (closest, non_partners)
     };
     let may_take = |candidate: &&Candidate| candidate.free_bytes >= length && may_hold(copies, candidate.domain.node);
     let best = candidates.iter().filter(may_take).map(rank).min();

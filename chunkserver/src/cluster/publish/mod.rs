@@ -1,10 +1,10 @@
-//! Publishes sealed versions: sends them to the names layer in batches, and commits the outcomes.
+//! Publishes sealed versions: sends them to the names group in batches, and commits the outcomes.
 //!
 //! Invariants: a version is sent repeatedly until its outcome is committed here. A missing answer is never treated as a
-//! refusal (P2, P4). No version is in two requests at a time. If the names layer cannot decide on a version, that
+//! refusal (P2, P4). No version is in two requests at a time. If the names group cannot decide on a version, that
 //! version is sent again later and does not delay other versions.
 //!
-//! The names layer commits an outcome before it answers, so waiting clients get the outcome as soon as the answer
+//! The names group commits an outcome before it answers, so waiting clients get the outcome as soon as the answer
 //! arrives. This cluster commits the outcome only so that the next leader need not ask again. That commit can therefore
 //! be delayed and batched.
 
@@ -60,7 +60,7 @@ const RETRY: Schedule =
 #[derive(Default)]
 struct PublishResult {
     outcomes: Vec<wire::PublishOutcome>,
-    /// Versions whose outcomes this request reported to the names layer as recorded.
+    /// Versions whose outcomes this request reported to the names group as recorded.
     acknowledged: Vec<VersionId>,
 }
 
@@ -148,7 +148,7 @@ struct PublishBatch {
 
 impl PublishBatch {
     /// Schedules a retry for the versions that wait for copies in other clusters, and returns the outcomes of the other
-    /// versions. The retry delay grows with a version's age, because each request costs the names layer a commit.
+    /// versions. The retry delay grows with a version's age, because each request costs the names group a commit.
     fn without_held(
         &self,
         cluster: &Cluster,
@@ -187,7 +187,7 @@ impl PublishBatch {
                         upload = first.upload_id,
                         code = first.refused_code,
                         reason = first.refused_message,
-                        "the names layer cannot decide whether to publish sealed versions; they are sent again"
+                        "the names group cannot decide whether to publish sealed versions; they are sent again"
                     );
                     // The next scan of the tables finds the undecided versions again. Until then they delay no other
                     // version.
@@ -258,7 +258,7 @@ async fn ask(
     let in_order = reply.outcomes.len() == request.items.len()
         && reply.outcomes.iter().zip(&request.items).all(|(outcome, item)| outcome.upload_id == item.upload_id);
     if !in_order {
-        let message = "the names layer's reply does not match the publish request";
+        let message = "the names group's reply does not match the publish request";
         return Err(RpcError::new(Kind::Retry, ErrorCode::Publish, message));
     }
     let took = cluster.clock.now().since(begun);
@@ -277,7 +277,7 @@ async fn record(cluster: &Cluster, leadership: &Leadership, answered: PublishRes
     };
     let command = log::command::Command::PublishOutcomes(command);
     if let Reply::Contradictions(contradictions @ 1..) = cluster.commit(leadership.epoch, command).await? {
-        tracing::error!(contradictions, "the names layer returned outcomes that contradict recorded ones");
+        tracing::error!(contradictions, "the names group returned outcomes that contradict recorded ones");
     }
     if refused > 0 {
         leadership.reclaimable.notify_one();

@@ -75,7 +75,7 @@ async fn wait_decided(
         return Ok(None);
     }
     let place = cluster.waiting.try_admit();
-    let _place = place.ok_or_else(|| busy("too many seals wait for their outcome at this node"))?;
+    let _place = place.ok_or_else(|| busy("too many uploads are waiting for publication on this node"))?;
     Ok(cluster.clock.timeout(wait, decided).await.and_then(Result::ok))
 }
 

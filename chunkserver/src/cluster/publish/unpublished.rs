@@ -1,5 +1,5 @@
 //! Sealed versions that this leadership has not published yet, and recorded outcomes that it has not reported to the
-//! names layer yet.
+//! names group yet.
 //!
 //! These lists are soft state. They are filled by the seals of this leadership and by the table scans of
 //! [`crate::cluster::publish`]. The lists may be incomplete: entries beyond the limit are omitted, and a later scan
@@ -18,7 +18,7 @@ use crate::cluster::store::version::VersionRow;
 /// Limit on versions, and on outcomes, in these lists.
 const KEPT_MAX: usize = 10_000;
 
-/// A sealed version, as sent to the names layer.
+/// A sealed version, as sent to the names group.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Sealed {
     pub(crate) version: VersionId,
@@ -48,11 +48,11 @@ pub(crate) struct Unpublished {
 #[derive(Default)]
 struct Lists {
     waiting: BTreeMap<VersionId, Sealed>,
-    /// Sent to the names layer, or decided and not recorded yet.
+    /// Sent to the names group, or decided and not recorded yet.
     under_way: BTreeSet<VersionId>,
     /// Versions in `under_way` that wait for copies in other clusters, by the time at which they are sent again.
     held: BTreeMap<(Instant, VersionId), Sealed>,
-    /// Recorded here, but possibly not yet reported to the names layer.
+    /// Recorded here, but possibly not yet reported to the names group.
     recorded: BTreeSet<VersionId>,
     /// The trace contexts of seals that are not settled yet.
     traces: BTreeMap<VersionId, TraceParent>,
@@ -136,7 +136,7 @@ impl Unpublished {
         }
     }
 
-    /// Takes recorded outcomes, to report them to the names layer. If they are not reported after all, a scan of the
+    /// Takes recorded outcomes, to report them to the names group. If they are not reported after all, a scan of the
     /// tables finds them again.
     pub(crate) fn take_recorded(&self, limit: usize) -> Vec<VersionId> {
         let mut lists = self.lists.lock();

@@ -15,7 +15,7 @@ pub(crate) type OutcomeReceiver = oneshot::Receiver<PublishOutcome>;
 pub(crate) struct OutcomeWaiters(Mutex<BTreeMap<VersionId, Vec<oneshot::Sender<PublishOutcome>>>>);
 
 impl OutcomeWaiters {
-    /// Resolves to the outcome of `version` once the names layer has committed it. To miss no outcome, query the
+    /// Resolves to the outcome of `version` once the names group has committed it. To miss no outcome, query the
     /// tables after this call, or make this call before the seal.
     pub(crate) fn wait(&self, version: VersionId) -> OutcomeReceiver {
         let (wake, woken) = oneshot::channel();

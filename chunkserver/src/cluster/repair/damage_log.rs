@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn a_finding_outlives_its_repair_but_not_its_chunk() {
+    fn finding_is_kept_after_repair_and_removed_with_its_chunk() {
         let mut log = DamageLog::default();
         update(&mut log, 1, &[1], false);
         update(&mut log, 1, &[1, 2], false);

@@ -432,7 +432,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_that_is_neither_ended_nor_renewed_is_taken_over() {
+    fn copy_with_an_expired_lease_is_taken_over() {
         let (node, start) = (NodeId::new(1), Instant::default());
         let mut queue = RepairQueue::default();
         for sequence in 1..=3 {

@@ -54,7 +54,7 @@ pub fn measure_inventory() {
             break;
         }
     }
-    timed("the leader reads their rows, which it did before for each of 100 pages", begun);
+    timed("the leader reads their rows", begun);
 
     const SMALL: u64 = 5000;
     let begun = clock.now();

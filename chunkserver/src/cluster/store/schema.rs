@@ -212,7 +212,7 @@ pub(crate) fn check(tables: &Connection) -> rusqlite::Result<()> {
     let remedy = if found > VERSION {
         "run the newer version"
     } else {
-        "they are from before the first release: start this cluster anew, with empty data directories"
+        "they are from before the first release: recreate this cluster with empty data directories"
     };
     Err(unreadable(format!(
         "the cluster's tables are of version {found}, this build knows only version {VERSION}; {remedy}"

@@ -165,7 +165,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_copy_counts_only_on_a_node_that_is_there() {
+    fn seal_counts_only_copies_on_live_or_draining_nodes() {
         let states = [
             (Node::Live, Some(true)),
             (Node::Draining, Some(true)),

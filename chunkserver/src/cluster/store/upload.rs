@@ -20,7 +20,7 @@ service::row! {
     pub(crate) struct UploadRow in uploads {
         /// The upload's sequence number in this cluster.
         pub(crate) number: ClusterUploadSeq,
-        /// The upload's id in the names layer.
+        /// The upload's id in the names group.
         pub(crate) upload: UploadId = upload_id,
         pub(crate) state: Upload,
         /// Length of every chunk but the last.
@@ -50,7 +50,7 @@ pub(crate) fn highest(tables: &Connection) -> rusqlite::Result<UploadId> {
 }
 
 /// Returns the highest forgotten upload id. If an upload at or below this id has no row, it may have ended and been
-/// forgotten (P4). The names layer assigns ids in ascending order, so all lower ids had already been assigned when the
+/// forgotten (P4). The names group assigns ids in ascending order, so all lower ids had already been assigned when the
 /// upload with the returned id ended.
 pub(crate) fn forgotten(tables: &Connection) -> rusqlite::Result<UploadId> {
     counter::UPLOADS_FORGOTTEN.get(tables).map(UploadId::new)
@@ -63,7 +63,7 @@ pub(crate) fn silent(tables: &Connection, before: ClusterTime, limit: u32) -> ru
     row::all(tables, query, params![sql(before), limit])
 }
 
-/// SQL condition: the names layer knows how the upload ended.
+/// SQL condition: the names group knows how the upload ended.
 const REPORTED: &str = "NOT EXISTS (SELECT 1 FROM abandons_unreported a WHERE a.upload_id = uploads.upload_id) \
      AND NOT EXISTS (SELECT 1 FROM outcomes_unreported o WHERE o.version = uploads.upload_id)";
 
@@ -74,7 +74,7 @@ pub(crate) fn ended_before(tables: &Connection, time: ClusterTime, limit: u32) -
     row::all(tables, &query, params![sql(time), limit])
 }
 
-/// Deletes the row of an upload if the upload ended before `time` and the names layer knows its outcome. Returns
+/// Deletes the row of an upload if the upload ended before `time` and the names group knows its outcome. Returns
 /// whether a row was deleted.
 pub(super) fn forget(tables: &Connection, upload: UploadId, time: ClusterTime) -> rusqlite::Result<bool> {
     let statement =
@@ -83,12 +83,12 @@ pub(super) fn forget(tables: &Connection, upload: UploadId, time: ClusterTime) -
     Ok(forgotten.is_some())
 }
 
-/// Returns uploads abandoned here that the names layer may not know of, in order.
+/// Returns uploads abandoned here that the names group may not know of, in order.
 pub(crate) fn abandons_unreported(tables: &Connection, limit: u32) -> rusqlite::Result<Vec<UploadId>> {
     row::all(tables, "SELECT upload_id FROM abandons_unreported ORDER BY upload_id LIMIT ?1", [limit])
 }
 
-/// Records that the names layer knows of these abandoned uploads.
+/// Records that the names group knows of these abandoned uploads.
 pub(super) fn abandons_reported(tables: &Connection, uploads: &[u64]) -> rusqlite::Result<()> {
     uploads.iter().try_for_each(|upload| {
         row::execute(tables, "DELETE FROM abandons_unreported WHERE upload_id = ?1", [sql(*upload)])

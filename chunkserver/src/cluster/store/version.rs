@@ -1,4 +1,4 @@
-//! Rows of versions: the outcome that the names layer decided for each, and the progress of its release.
+//! Rows of versions: the outcome that the names group decided for each, and the progress of its release.
 //!
 //! Invariant: a version's state in the cluster never runs ahead of its state in the names log
 //! ([`common::lifecycle::Version::next_in_cluster`]). If the two logs contradict each other, the contradiction is
@@ -67,7 +67,7 @@ pub(crate) fn undecided(tables: &Connection, limit: u32) -> rusqlite::Result<Vec
     row::all(tables, "SELECT * FROM versions WHERE state = 1 ORDER BY version LIMIT ?1", [limit])
 }
 
-/// Returns, in order, the versions whose outcome is recorded here but may not have been acknowledged to the names layer
+/// Returns, in order, the versions whose outcome is recorded here but may not have been acknowledged to the names group
 /// yet.
 pub(crate) fn outcomes_unreported(tables: &Connection, limit: u32) -> rusqlite::Result<Vec<VersionId>> {
     row::all(tables, "SELECT version FROM outcomes_unreported ORDER BY version LIMIT ?1", [limit])
@@ -78,7 +78,7 @@ pub(crate) fn to_mark(tables: &Connection, limit: u32) -> rusqlite::Result<Vec<V
     row::all(tables, "SELECT version FROM versions WHERE marking = 1 ORDER BY version LIMIT ?1", [limit])
 }
 
-/// Applies a decision of the names layer to the version's row. Returns `None` if there is no row.
+/// Applies a decision of the names group to the version's row. Returns `None` if there is no row.
 pub(super) fn apply_event(
     tables: &Connection,
     version: VersionId,

@@ -13,20 +13,20 @@ use super::support::{self, CHUNK, DISK, Member, code, content};
 
 /// A heartbeat reply contains the keys with which grants are made.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_nodes_of_the_cluster_call_for_nodes() {
+async fn node_rpcs_are_denied_to_callers_outside_the_cluster() {
     let member = Member::start().await;
     let heartbeat = member.heartbeat(&[DISK], &[]);
     let denied = (Kind::Denied, "E_NOT_A_NODE".to_owned());
     let others = [Role::Supernode, Role::Chunkserver("beta".to_owned())];
     for role in [None, Some(&others[0]), Some(&others[1])] {
-        let mut stranger = member.nodes_as(role);
-        let refused = stranger.heartbeat(heartbeat.clone()).await.unwrap_err();
+        let mut non_member = member.nodes_as(role);
+        let refused = non_member.heartbeat(heartbeat.clone()).await.unwrap_err();
         assert_eq!(code(refused), denied, "{role:?}");
         let inventory = nodes::InventoryRequest {
             cluster_id: member.cluster_id().bytes().to_vec().into(),
             ..nodes::InventoryRequest::default()
         };
-        let refused = stranger.report_inventory(inventory).await.unwrap_err();
+        let refused = non_member.report_inventory(inventory).await.unwrap_err();
         assert_eq!(code(refused), denied, "{role:?}");
     }
     // A node of another cluster with the same name is refused, and so is a node that has not joined.

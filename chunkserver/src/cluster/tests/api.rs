@@ -40,14 +40,17 @@ async fn a_file_is_sealed_published_and_read() {
         panic!("not published when repeated");
     };
     assert_eq!(again, published);
-    assert_eq!(member.names.said(|said| said.published[&11]), 1);
+    assert_eq!(member.names.received(|received| received.published[&11]), 1);
 
     let manifest = member.manifest(11).await.unwrap();
     assert_eq!((manifest.size, manifest.chunk_count), (bytes.len() as u64, 4));
     assert_eq!(manifest.chunks.len(), 4);
     assert!(manifest.chunks.iter().all(|chunk| chunk.replicas.len() == 1));
     assert!(!manifest.chunks[3].replicas[0].grant.is_empty());
-    eventually("the outcome is acknowledged", async || member.names.said(|said| said.recorded.contains(&11))).await;
+    eventually("the outcome is acknowledged", async || {
+        member.names.received(|received| received.recorded.contains(&11))
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -79,12 +82,12 @@ async fn an_empty_file_needs_no_plan() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lost_answer_is_never_a_refusal() {
+async fn publish_is_retried_after_a_lost_reply() {
     let member = Member::start().await;
     let request = member.store(1, &content(10)).await;
     member.names.lose_answers(3);
     assert!(matches!(member.seal(request).await, Outcome::Published(_)));
-    assert_eq!(member.names.said(|said| said.published[&1]), 4);
+    assert_eq!(member.names.received(|received| received.published[&1]), 4);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -97,7 +100,7 @@ async fn undecided_upload_does_not_block_others() {
     assert!(matches!(member.seal(puzzling.clone()).await, Outcome::Pending(_)));
     let other = member.store(2, &content(10)).await;
     assert!(matches!(member.seal(other).await, Outcome::Published(_)));
-    // The missing answer was not taken for a refusal: the version is published once the names layer can decide.
+    // The missing answer was not taken for a refusal: the version is published once the names group can decide.
     member.names.puzzle(1, false);
     puzzling.wait_millis = wait;
     assert!(matches!(member.seal(puzzling).await, Outcome::Published(_)));
@@ -128,7 +131,7 @@ async fn released_version_is_reclaimed() {
     assert!(matches!(member.seal(kept).await, Outcome::Published(_)));
     member.names.release(3);
     dropped_by_order(&member, &request.receipts).await;
-    assert_eq!(member.names.said(|said| said.releases_recorded), 1);
+    assert_eq!(member.names.received(|received| received.releases_recorded), 1);
     assert_eq!(member.manifest(4).await.unwrap().chunks[0].replicas.len(), 1);
 }
 
@@ -157,7 +160,10 @@ async fn an_abandoned_upload_is_never_sealed() {
     assert!(matches!(member.seal(request.clone()).await, Outcome::Abandoned(_)));
     let (kind, ended) = code(member.plan(7, 1).await.unwrap_err());
     assert_eq!((kind, ended.as_str()), (Kind::Conflict, "E_UPLOAD_ENDED"));
-    eventually("the names layer hears of it", async || member.names.said(|said| said.abandoned.contains(&7))).await;
+    eventually("the names group hears of it", async || {
+        member.names.received(|received| received.abandoned.contains(&7))
+    })
+    .await;
     let receipt = &request.receipts[0];
     let item = (replica(receipt), ClusterUploadSeq::new(receipt.upload_number), VersionId::new(7));
     let mut dead: Vec<ReplicaId> = Vec::new();
@@ -174,20 +180,20 @@ async fn upload_aborted_by_the_supernodes_is_abandoned() {
     member.names.abort(8);
     member.names.abort(9);
     eventually("both are reported", async || {
-        member.names.said(|said| said.abandoned.contains(&8) && said.abandoned.contains(&9))
+        member.names.received(|received| received.abandoned.contains(&8) && received.abandoned.contains(&9))
     })
     .await;
     assert!(matches!(member.seal(request).await, Outcome::Abandoned(_)));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn silence_ends_an_upload() {
+async fn idle_upload_is_abandoned() {
     let member = Member::start_with(|config| {
         config.timings.upload_silence_max = common::units::Span::millis(300);
     })
     .await;
     member.store(1, &content(10)).await;
-    eventually("it is abandoned", async || member.names.said(|said| said.abandoned.contains(&1))).await;
+    eventually("it is abandoned", async || member.names.received(|received| received.abandoned.contains(&1))).await;
 }
 
 /// An upload whose client keeps sending requests does not become silent.
@@ -213,7 +219,7 @@ async fn upload_activity_is_recorded_in_the_log() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn inventories_find_the_dead_and_only_them() {
+async fn inventory_reply_lists_only_dead_attempts_to_drop() {
     let member = Member::start().await;
     let sealed = member.store(1, &content(10)).await;
     let unused = member.store(1, &content(10)).await;
@@ -231,26 +237,27 @@ async fn inventories_find_the_dead_and_only_them() {
     let later = (ReplicaId::first(AttemptId::new(Epoch::new(1 << 40), 1)), all[1].1, all[1].2);
     assert!(member.inventory(&[later]).await.drop_replicas.is_empty());
 
-    let stranger =
+    let unplanned =
         (ReplicaId::first(AttemptId::new(Epoch::new(1), 999)), ClusterUploadSeq::new(7_777), VersionId::new(5));
-    let reply = member.inventory(&[stranger, all[1]]).await;
+    let reply = member.inventory(&[unplanned, all[1]]).await;
     assert_eq!(reply.beyond_high_water.len(), 1);
     assert!(reply.drop_replicas.is_empty(), "nothing is dropped there");
     let reply = member.inventory(&[all[1]]).await;
     assert!(reply.drop_replicas.is_empty(), "until an operator has looked");
-    let reason = || member.names.said(|said| said.status.clone()?.repair).unwrap_or_default().reclaim_held_because;
+    let reason =
+        || member.names.received(|received| received.status.clone()?.repair).unwrap_or_default().reclaim_held_because;
     eventually("the reason to be shown", async || reason().starts_with("node a1 stores chunks")).await;
     let accept = log::SetRepair { accept_unplanned: true, ..log::SetRepair::default() };
     let epoch = member.cluster.lead().unwrap().epoch;
     member.cluster.commit(epoch, log::command::Command::SetRepair(accept)).await.unwrap();
     member.cluster.topology.changed();
-    let reply = member.inventory(&[stranger, all[1]]).await;
+    let reply = member.inventory(&[unplanned, all[1]]).await;
     assert_eq!(id_list::decode::<ReplicaId>(&reply.drop_replicas), [all[1].0], "the unplanned chunk is kept");
     eventually("nothing to be held", async || reason().is_empty()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn chunks_on_a_disk_that_is_gone_are_asked_for_again() {
+async fn seal_requests_chunks_of_a_missing_disk_again() {
     let member = Member::start().await;
     let request = member.store(1, &content(2 * CHUNK)).await;
     member.beat_with(&[DiskId::new([2; 16])], &[]).await;
@@ -357,7 +364,7 @@ async fn two_copies_need_two_nodes() {
     let member = Member::start_with(|config| config.durability = crate::config::Durability::Full).await;
     let (kind, name) = code(member.plan(1, 1).await.unwrap_err());
     assert_eq!((kind, name.as_str()), (Kind::Retry, "E_NOT_ENOUGH_NODES"));
-    let status = member.names.said(|said| said.status.clone()).unwrap();
+    let status = member.names.received(|received| received.status.clone()).unwrap();
     assert!(!status.accepts_files && !status.refuses_because.is_empty());
     // An upload without chunks is refused too, because only one voter would store its metadata.
     let (kind, name) = code(member.plan(1, 0).await.unwrap_err());
@@ -379,7 +386,7 @@ async fn silent_node_is_suspect_until_its_next_heartbeat() {
     })
     .await;
     let state = |member: &Member| {
-        let status = member.names.said(|said| said.status.clone());
+        let status = member.names.received(|received| received.status.clone());
         status.and_then(|status| status.nodes.first().map(|node| node.state()))
     };
     use proto::names::v1::NodeState;
@@ -403,5 +410,5 @@ async fn each_item_of_a_batch_needs_its_own_ticket() {
     let reply = member.files.clone().batch_seal(wire::BatchSealRequest { items }).await.unwrap().into_inner();
     let codes: Vec<_> = reply.outcomes.into_iter().map(|outcome| outcome.refusal.unwrap_or_default().code).collect();
     assert_eq!(codes, ["", "E_TICKET_PURPOSE", "E_TICKET_FORGED", "E_INVALID", "", "E_INVALID"]);
-    assert_eq!(member.names.said(|said| said.published.keys().copied().collect::<Vec<_>>()), [1, 5]);
+    assert_eq!(member.names.received(|received| received.published.keys().copied().collect::<Vec<_>>()), [1, 5]);
 }

@@ -184,7 +184,7 @@ async fn requests_beyond_the_limit_are_refused_as_busy() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn full_chunk_disks_are_a_lack_of_space_and_not_of_nodes() {
+async fn full_chunk_disks_are_reported_as_no_space() {
     let member = Member::start_with(|_| {}).await;
     member.beat().await;
     let mut request = member.heartbeat(&[DISK], &[]);

@@ -18,7 +18,7 @@ use crate::cluster::publish::{self, unpublished::Sealed};
 use log::command::Command as C;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nothing_is_committed_under_an_epoch_that_is_over() {
+async fn commit_under_another_epoch_is_refused() {
     let member = Member::start().await;
     let now = member.cluster.lead().unwrap().epoch;
     let commands = [C::ReserveNumbers(log::ReserveNumbers { count: 1 }), C::TouchUploads(log::TouchUploads::default())];
@@ -31,11 +31,11 @@ async fn nothing_is_committed_under_an_epoch_that_is_over() {
     }
 }
 
-/// The names layer forgets an outcome once the cluster reports that outcome as recorded.
+/// The names group forgets an outcome once the cluster reports that outcome as recorded.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_outcome_is_not_acknowledged_before_it_is_recorded() {
     let member = Member::start().await;
-    // This leader is deposed but does not know it yet. It can send requests to the names layer, but cannot commit.
+    // This leader is deposed but does not know it yet. It can send requests to the names group, but cannot commit.
     let now = member.cluster.clock.now();
     let (keys, terms) = (DataPlaneKeys::default(), Terms::default());
     let deposed = Leadership::new(Epoch::new(1), now, keys, UploadId::default(), terms);
@@ -50,10 +50,10 @@ async fn an_outcome_is_not_acknowledged_before_it_is_recorded() {
             modified: WallTime::from_millis(0),
             trace: None,
         });
-        member.names.said(|said| said.published.get(&11).is_some_and(|asked| *asked > 2))
+        member.names.received(|received| received.published.get(&11).is_some_and(|asked| *asked > 2))
     })
     .await;
-    assert!(member.names.said(|said| said.recorded.is_empty()));
+    assert!(member.names.received(|received| received.recorded.is_empty()));
     publishing.abort();
 }
 

@@ -1,4 +1,4 @@
-//! Tests of the file layer through its RPCs: a real group of one member, with a names layer in memory.
+//! Tests of the file layer through its RPCs: a real group of one member, with a names group in memory.
 
 mod access;
 mod admin_orders;

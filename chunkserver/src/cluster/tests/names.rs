@@ -1,4 +1,4 @@
-//! An in-memory names layer that signs tickets, and publishes, releases and aborts as the test directs.
+//! An in-memory names group that signs tickets, and publishes, releases and aborts as the test directs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use tonic::{Request, Response, Status};
 const NOW: u64 = 1_000_000;
 
 #[derive(Default)]
-pub(super) struct Said {
+pub(super) struct Received {
     pub(super) published: BTreeMap<u64, u32>,
     pub(super) recorded: BTreeSet<u64>,
     pub(super) abandoned: BTreeSet<u64>,
@@ -31,9 +31,9 @@ pub(super) struct Said {
 
 #[derive(Default)]
 struct State {
-    said: Said,
+    received: Received,
     refuse: BTreeSet<u64>,
-    /// Uploads whose outcome this names layer cannot decide.
+    /// Uploads whose outcome this names group cannot decide.
     puzzling: BTreeSet<u64>,
     releases: Vec<wire::Release>,
     revocations: Vec<wire::Revocation>,
@@ -66,8 +66,8 @@ impl Names {
         (names, address)
     }
 
-    pub(super) fn said<T>(&self, look: impl FnOnce(&Said) -> T) -> T {
-        look(&self.state.lock().said)
+    pub(super) fn received<T>(&self, look: impl FnOnce(&Received) -> T) -> T {
+        look(&self.state.lock().received)
     }
 
     pub(super) fn refuse(&self, upload: u64) {
@@ -219,10 +219,10 @@ impl Registry for Names {
     ) -> Result<Response<wire::HeartbeatReply>, Status> {
         let request = request.into_inner();
         let mut state = self.state.lock();
-        state.said.status = request.status;
-        state.said.last_order = request.last_order.unwrap_or_default();
-        state.said.releases_recorded = request.releases_recorded;
-        state.said.abandoned.extend(&request.abandoned_uploads);
+        state.received.status = request.status;
+        state.received.last_order = request.last_order.unwrap_or_default();
+        state.received.releases_recorded = request.releases_recorded;
+        state.received.abandoned.extend(&request.abandoned_uploads);
         for upload in &request.abandoned_uploads {
             state.aborted.remove(upload);
         }
@@ -256,10 +256,10 @@ impl Registry for Names {
     async fn publish(&self, request: Request<wire::PublishRequest>) -> Result<Response<wire::PublishReply>, Status> {
         let request = request.into_inner();
         let mut state = self.state.lock();
-        state.said.recorded.extend(&request.outcomes_recorded);
+        state.received.recorded.extend(&request.outcomes_recorded);
         let mut outcomes = Vec::new();
         for item in &request.items {
-            *state.said.published.entry(item.upload_id).or_default() += 1;
+            *state.received.published.entry(item.upload_id).or_default() += 1;
             if state.puzzling.contains(&item.upload_id) {
                 outcomes.push(wire::PublishOutcome {
                     upload_id: item.upload_id,

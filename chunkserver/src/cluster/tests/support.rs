@@ -165,7 +165,7 @@ impl Member {
         };
         member.beat().await;
         let (names, ticket) = (&member.cluster.names, member.names.read_ticket(member.cluster_id(), 1));
-        eventually("the names layer is heard", async || names.verify(&ticket).is_ok()).await;
+        eventually("the names group is heard", async || names.verify(&ticket).is_ok()).await;
         member
     }
 

@@ -47,7 +47,7 @@ impl Lab {
         self.disks[disk].set_faults(Faults { delay_max: Duration::from_secs(3600), ..Faults::default() });
     }
 
-    fn go_on(&self) {
+    fn resume(&self) {
         for disk in &self.disks {
             disk.set_faults(Faults::default());
         }
@@ -103,7 +103,7 @@ async fn a_disk_that_hangs_delays_neither_the_caller_nor_another_disk() {
     eventually("the healthy disk is done", async || orders.dropped(100) == expected).await;
     assert!(orders.0.state.lock().in_progress.contains(&Work::DropOn(hung)));
     assert!(!orders.reported(&expected));
-    lab.go_on();
+    lab.resume();
     eventually("the other disk is done", async || orders.dropped(100).len() == replicas.len() - expected.len()).await;
 }
 
@@ -120,7 +120,7 @@ async fn hung_disk_does_not_block_verification_of_other_disks() {
         parts.iter().filter(|(disk, _)| **disk != hung).flat_map(|(_, replicas)| replicas.clone()).collect();
     orders.verify_replicas(&replicas);
     eventually("the healthy disk is verified", async || orders.verified() == expected).await;
-    lab.go_on();
+    lab.resume();
     eventually("all are verified", async || orders.verified() == replicas).await;
     orders.verify_replicas(&[unknown]);
     eventually("what is unknown is missing", async || orders.take_missing().contains(&unknown)).await;
@@ -139,7 +139,7 @@ async fn an_epoch_is_durable_once_one_disk_has_it() {
     orders.persist_epoch(Epoch::new(5));
     Clock::real().sleep(Duration::from_millis(20)).await;
     assert_eq!(durable(), Epoch::new(4), "no disk has it");
-    lab.go_on();
+    lab.resume();
     eventually("the disks have it", async || durable() == Epoch::new(5)).await;
 }
 

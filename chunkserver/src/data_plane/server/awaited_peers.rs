@@ -40,7 +40,7 @@ struct AwaitedPeer {
 }
 
 /// A wait for one peer. Dropping this value ends the wait.
-pub(crate) struct Awaiting {
+pub(crate) struct PeerWait {
     peers: AwaitedPeers,
     number: u64,
     since: Instant,
@@ -54,12 +54,12 @@ impl AwaitedPeers {
 
     /// Starts a wait at time `since` for a peer that transfers data for `user`. The peer is already `delay` behind the
     /// safe rate.
-    pub(super) fn wait_for(&self, user: UserId, since: Instant, delay: Duration, connection: &Shutdown) -> Awaiting {
+    pub(super) fn wait_for(&self, user: UserId, since: Instant, delay: Duration, connection: &Shutdown) -> PeerWait {
         let mut peers = self.peers.lock();
         peers.0 += 1;
         let number = peers.0;
         peers.1.insert(number, AwaitedPeer { user, since, delay, connection: connection.clone() });
-        Awaiting { peers: self.clone(), number, since, delay }
+        PeerWait { peers: self.clone(), number, since, delay }
     }
 
     /// Takes `units` from `queue` for `user`. Waits for at most `wait_max`, and evicts slow peers meanwhile.
@@ -113,7 +113,7 @@ impl AwaitedPeer {
     }
 }
 
-impl Awaiting {
+impl PeerWait {
     /// Ends a wait during which `bytes` arrived. Returns how far the peer is now behind the safe rate.
     pub(super) fn end(self, bytes: usize, now: Instant) -> Duration {
         let due = Duration::from_millis(bytes as u64 * 1000 / BYTES_PER_SECOND_SAFE);
@@ -121,7 +121,7 @@ impl Awaiting {
     }
 }
 
-impl Drop for Awaiting {
+impl Drop for PeerWait {
     fn drop(&mut self) {
         self.peers.peers.lock().1.remove(&self.number);
     }

@@ -26,7 +26,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::AbortHandle;
 use tracing::Instrument;
 
-use super::awaited_peers::Awaiting;
+use super::awaited_peers::PeerWait;
 use super::failure;
 use super::peer::{NodeClaim, Peer};
 use super::plane::DataPlane;
@@ -394,7 +394,7 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
 }
 
 /// Starts waiting for the data of a put by `user`. The peer is already `delay` behind the safe rate.
-fn await_writer(plane: &DataPlane, peer: Peer, (user, delay): (UserId, Duration), slot: &ConnectionSlot) -> Awaiting {
+fn await_writer(plane: &DataPlane, peer: Peer, (user, delay): (UserId, Duration), slot: &ConnectionSlot) -> PeerWait {
     plane.writers(peer != Peer::Client).wait_for(user, plane.clock().now(), delay, slot.end())
 }
 

@@ -54,7 +54,7 @@ pub struct Parts {
     pub context: NodeContext,
     /// Decides which peers may use grants issued to nodes.
     pub is_node: NodeCheck,
-    /// This node's view of the names layer.
+    /// This node's view of the names group.
     pub names: NamesView,
     /// The cluster's name, as certificates contain it.
     pub cluster: String,

@@ -196,7 +196,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn mistakes_are_one_line_with_their_place() {
+    fn parse_errors_are_one_line_with_file_and_line_number() {
         for (text, said) in [
             ("users:\n- {name: ada, roel: admin}", "roel"),
             ("users:\n- {name: ada, role: king}", "king"),

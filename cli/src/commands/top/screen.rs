@@ -55,9 +55,9 @@ pub(super) async fn run(context: &Context) -> Result<(), Failure> {
         tokio::select! {
             key = keys.recv() => match key {
                 Some(Ok(key)) => match screen.press(key) {
-                    Pressed::Quit => return Ok(()),
-                    Pressed::Interrupt => return Err(Failure::interrupted()),
-                    Pressed::Other => {}
+                    KeyAction::Quit => return Ok(()),
+                    KeyAction::Interrupt => return Err(Failure::interrupted()),
+                    KeyAction::Other => {}
                 },
                 Some(Err(error)) => return Err(Failure::of(ErrorCode::Process, format!("cannot read the keyboard: {error}"))),
                 None => return Err(Failure::interrupted()),
@@ -114,7 +114,7 @@ fn keys() -> mpsc::Receiver<io::Result<Option<KeyEvent>>> {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Pressed {
+enum KeyAction {
     Quit,
     Interrupt,
     Other,
@@ -155,13 +155,13 @@ impl Screen {
         Ok(())
     }
 
-    fn press(&mut self, key: Option<KeyEvent>) -> Pressed {
+    fn press(&mut self, key: Option<KeyEvent>) -> KeyAction {
         let Some(key) = key else {
-            return Pressed::Other;
+            return KeyAction::Other;
         };
         match key.code {
-            KeyCode::Char('c') if key.modifiers.contains(KeyModifiers::CONTROL) => return Pressed::Interrupt,
-            KeyCode::Char('q') | KeyCode::Esc => return Pressed::Quit,
+            KeyCode::Char('c') if key.modifiers.contains(KeyModifiers::CONTROL) => return KeyAction::Interrupt,
+            KeyCode::Char('q') | KeyCode::Esc => return KeyAction::Quit,
             KeyCode::Char('s') => self.order = self.order.next(),
             // `draw` clamps the scroll position.
             KeyCode::Up | KeyCode::Char('k') => self.top = self.top.saturating_sub(1),
@@ -174,7 +174,7 @@ impl Screen {
             KeyCode::Right => self.left = self.left.saturating_add(COLUMNS_AT_ONCE),
             _ => {}
         }
-        Pressed::Other
+        KeyAction::Other
     }
 
     fn draw(&mut self, frame: &mut Frame<'_>, now: Instant) {
@@ -281,7 +281,7 @@ mod tests {
         installation
     }
 
-    fn press(screen: &mut Screen, code: KeyCode) -> Pressed {
+    fn press(screen: &mut Screen, code: KeyCode) -> KeyAction {
         screen.press(Some(KeyEvent::new(code, KeyModifiers::NONE)))
     }
 
@@ -342,9 +342,9 @@ mod tests {
         press(&mut screen, KeyCode::Right);
         shown(&mut screen, (40, 10), at(1));
         assert!(screen.top > 0 && screen.left > 0);
-        assert_eq!(press(&mut screen, KeyCode::Esc), Pressed::Quit);
+        assert_eq!(press(&mut screen, KeyCode::Esc), KeyAction::Quit);
         let interrupt = KeyEvent::new(KeyCode::Char('c'), KeyModifiers::CONTROL);
-        assert_eq!(screen.press(Some(interrupt)), Pressed::Interrupt);
+        assert_eq!(screen.press(Some(interrupt)), KeyAction::Interrupt);
     }
 
     #[test]

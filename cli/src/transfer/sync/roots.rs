@@ -8,7 +8,7 @@ use common::path::RemotePath;
 use proto::error::ErrorCode;
 
 use crate::output::failure::Failure;
-use crate::transfer::destination::{self, Meaning};
+use crate::transfer::destination::{self, DestinationKind};
 use crate::transfer::remote::Remote;
 use crate::transfer::walk::{RENAME_HINT, own_name};
 use crate::transfer::{local_target, rights, symlink};
@@ -87,13 +87,13 @@ impl Roots {
             return Err(destination::not_a_directory(remote.as_str()));
         }
         let mut local = PathBuf::from(to);
-        if destination::meaning(to, false)? == Meaning::Into {
+        if destination::meaning(to, false)? == DestinationKind::Into {
             local.extend(remote.name());
             if local.is_symlink() {
                 return Err(local_target::not_followed(&local));
             }
         }
-        destination::check_local(&local, Meaning::As, entry.is_file())?;
+        destination::check_local(&local, DestinationKind::As, entry.is_file())?;
         let local_entry = match local.metadata() {
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             found => Some(found.map_err(|error| Failure::local("cannot read", &local, &error))?),

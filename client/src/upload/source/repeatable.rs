@@ -199,7 +199,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn generated_bytes_depend_on_their_place_alone() {
+    fn generated_bytes_are_the_same_at_the_same_offset() {
         let source = Repeatable::Generated { size: 4096, seed: 9 };
         let buffers = Buffers::default();
         let whole = source.frame(0, 4096, &buffers).unwrap();
@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn another_file_of_the_same_name_is_no_change() {
+    fn open_source_is_unaffected_by_a_rename_over_its_path() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("f");
         std::fs::write(&path, b"old").unwrap();

@@ -82,7 +82,7 @@ impl Kept {
 }
 
 /// A chunk that is being received.
-struct Intake {
+struct IncomingChunk {
     kept: Option<Vec<u8>>,
     length: u64,
     hasher: ChunkHasher,
@@ -226,7 +226,7 @@ impl Node {
         let fault = self.put_faults.lock().pop_front();
         let index = u32::from_be_bytes(begin.grant[16..20].try_into().unwrap());
         let chunk_bytes = self.world.state().chunk_bytes;
-        let mut intake = Intake {
+        let mut intake = IncomingChunk {
             kept: (!self.forgetful.load(Ordering::SeqCst)).then(Vec::new),
             length: 0,
             hasher: ChunkHasher::new(u64::from(index) * chunk_bytes),
@@ -289,7 +289,7 @@ impl Node {
         &self,
         request: RequestNumber,
         (begin, end): (&PutBegin, &PutEnd),
-        intake: Intake,
+        intake: IncomingChunk,
         fault: Option<PutFault>,
         failure: Option<Failure>,
         writer: &mut FrameWriter<W>,
@@ -315,7 +315,7 @@ impl Node {
             .then(|| Failure::new(NodeId::new(self.number), Kind::Stale, ErrorCode::GrantExpired, "expired"))
     }
 
-    fn store(&self, begin: &PutBegin, end: &PutEnd, intake: Intake) -> Receipt {
+    fn store(&self, begin: &PutBegin, end: &PutEnd, intake: IncomingChunk) -> Receipt {
         let upload = u64::from_be_bytes(begin.grant[8..16].try_into().unwrap());
         let index = u32::from_be_bytes(begin.grant[16..20].try_into().unwrap());
         assert_eq!(end.length, intake.length);

@@ -62,7 +62,7 @@ pub(crate) struct State {
     pub(crate) copies: usize,
     /// One entry per upcoming seal: the nodes that lose all their chunks just before that seal.
     pub(crate) wipe_before_seal: VecDeque<Vec<usize>>,
-    /// How many times the outcome must be requested before the names layer publishes.
+    /// How many times the outcome must be requested before the names group publishes.
     pub(crate) publish_after_asked: u32,
     /// How many repeatable sessions are lost just before publication.
     pub(crate) sessions_lost: u32,

@@ -167,7 +167,7 @@ impl Medium {
         true
     }
 
-    pub(super) fn lose_what_is_not_durable(&mut self, random: &Random) {
+    pub(super) fn discard_unsynced(&mut self, random: &Random) {
         let kept = random.below(self.unsettled.len() as u64 + 1) as usize;
         for change in self.unsettled.split_off(kept).into_iter().rev() {
             self.undo(change.kind);
@@ -176,7 +176,7 @@ impl Medium {
         let named: BTreeSet<u64> = self.entries.values().copied().collect();
         self.nodes.retain(|id, _| named.contains(id));
         for node in self.nodes.values_mut() {
-            node.lose_what_is_not_durable(random);
+            node.discard_unsynced(random);
         }
     }
 }
@@ -279,7 +279,7 @@ impl Node {
         self.lost.append(&mut self.before);
     }
 
-    fn lose_what_is_not_durable(&mut self, random: &Random) {
+    fn discard_unsynced(&mut self, random: &Random) {
         self.before.append(&mut self.lost);
         for (number, before) in std::mem::take(&mut self.before) {
             let after = self.pages.get(&number).cloned();

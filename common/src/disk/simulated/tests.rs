@@ -193,7 +193,7 @@ async fn removals_and_renames_may_be_undone_until_the_directory_is_synced() {
 }
 
 #[tokio::test]
-async fn one_seed_one_run() {
+async fn simulation_is_deterministic_for_a_seed() {
     let run = |seed| async move {
         let simulated = simulated(seed);
         let disk = simulated.disk();

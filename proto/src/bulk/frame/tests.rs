@@ -86,7 +86,7 @@ async fn large_data_is_written_from_where_it_is() {
 }
 
 #[tokio::test]
-async fn data_that_nobody_reads_is_skipped() {
+async fn unread_frame_data_is_skipped() {
     let bytes = stream(&vec![1; 70_000], &[2; 33]).await;
     let mut reader = FrameReader::new(&bytes[..]);
     let mut kinds = Vec::new();
@@ -132,7 +132,7 @@ fn lengths_above_their_limits_are_refused() {
 }
 
 #[test]
-fn request_numbers_skip_the_connection() {
+fn request_numbers_wrap_around_and_skip_the_reserved_number() {
     assert_eq!(RequestNumber::new(u32::MAX).next(), RequestNumber::new(1));
     assert_eq!(RequestNumber::CONNECTION.next(), RequestNumber::new(1));
 }

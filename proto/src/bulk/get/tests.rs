@@ -113,7 +113,7 @@ async fn written_blocks_are_read_back() {
 }
 
 #[tokio::test]
-async fn a_reader_takes_no_block_that_does_not_match_its_checksum() {
+async fn reader_refuses_a_block_with_a_wrong_checksum() {
     let length = content().len() as u64;
     let cases: [(u32, Change); 4] = [
         (1, |runs| runs[0].data[BLOCK_BYTES + 5] ^= 1),
@@ -138,7 +138,7 @@ async fn a_reader_takes_no_block_that_does_not_match_its_checksum() {
 }
 
 #[tokio::test]
-async fn a_reader_takes_no_hole_no_other_order_and_no_early_end() {
+async fn reader_refuses_missing_reordered_or_truncated_blocks() {
     let length = content().len() as u64;
     let changes: [Change; 5] = [
         |runs| drop(runs.remove(0)),

@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn calls_that_follow_one_that_was_given_up_share_its_time() {
+    fn calls_soon_after_a_timeout_share_its_deadline() {
         let group = group();
         let at = |seconds| Instant::default() + Duration::from_secs(seconds);
         assert_eq!(group.unanswered_since(at(10)), at(10));

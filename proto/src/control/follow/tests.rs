@@ -29,12 +29,12 @@ enum Behavior {
     /// Nobody listens at the address.
     Down,
     /// The certificate there has another role.
-    Stranger,
+    Untrusted,
     /// The member executed the request, but its answer was lost.
     Lost,
 }
 
-use Behavior::{Busy, Down, Late, Leads, Lost, NoLeader, Nothing, Refuses, Slow, Stranger, Yes};
+use Behavior::{Busy, Down, Late, Leads, Lost, NoLeader, Nothing, Refuses, Slow, Untrusted, Yes};
 
 impl Behavior {
     async fn answer(self) -> Result<Response<()>, Status> {
@@ -42,7 +42,7 @@ impl Behavior {
             Yes => return Ok(Response::new(())),
             Nothing | Slow => return std::future::pending().await,
             Down => return Err(Status::unavailable("connection refused")),
-            Stranger => RpcError::new(Kind::Denied, "E_UNTRUSTED", "invalid peer certificate"),
+            Untrusted => RpcError::new(Kind::Denied, "E_UNTRUSTED", "invalid peer certificate"),
             Lost => return Err(Status::unknown("connection reset")),
             Leads(leader) => RpcError::not_leader(Some(leader.to_owned())),
             NoLeader => RpcError::not_leader(None),
@@ -127,22 +127,22 @@ const SITUATIONS: &[Situation] = &[
     (
         "somebody else took the leader's address",
         Some("b"),
-        [&[Leads("c")], &[Stranger], &[Yes]],
+        [&[Leads("c")], &[Untrusted], &[Yes]],
         &["b@0, a@0, c@0, ok", "c@0, ok"],
     ),
     (
         "somebody else took a member's address, and the others elect",
         None,
-        [&[NoLeader, Yes], &[NoLeader], &[Stranger]],
+        [&[NoLeader, Yes], &[NoLeader], &[Untrusted]],
         &["a@0, b@0, c@0, a@0, ok"],
     ),
     (
         "somebody else took a member's address, and the others have no quorum",
         None,
-        [&[NoLeader], &[Down], &[Stranger]],
+        [&[NoLeader], &[Down], &[Untrusted]],
         &["a@0, b@0, c@0, a@0, b@0, .., E_NO_LEADER after 6 s"],
     ),
-    ("another installation", None, [&[Stranger], &[Down], &[Stranger]], &["a@0, b@0, c@0, E_UNTRUSTED after 0 s"]),
+    ("another installation", None, [&[Untrusted], &[Down], &[Untrusted]], &["a@0, b@0, c@0, E_UNTRUSTED after 0 s"]),
     ("the answer is lost", Some("b"), [&[Leads("b")], &[Lost, Yes], &[]], &["b@0, a@0, b@0, ok"]),
     (
         "no quorum",

@@ -33,7 +33,7 @@ fn assign(clusters: &mut [Candidate<usize>], count: usize, size: u64, seed: u64)
 }
 
 #[test]
-fn ten_at_once_spread_over_equals() {
+fn concurrent_uploads_spread_evenly_over_equal_clusters() {
     for seed in 0..200 {
         let mut clusters = [idle(0), idle(1)];
         assert_eq!(assign(&mut clusters, 10, 200 << 20, seed), [5, 5], "seed {seed}");
@@ -44,7 +44,7 @@ fn ten_at_once_spread_over_equals() {
 }
 
 #[test]
-fn files_arrive_in_proportion_to_strength() {
+fn placement_is_weighted_by_idle_cpu_and_free_space() {
     // The ratio is 4:1, even if the last sample showed fully busy processors.
     for busy in [750, 990, 1000] {
         let mut clusters = [idle(0), idle(1)];
@@ -93,7 +93,7 @@ fn a_single_cluster_is_chosen() {
 }
 
 #[test]
-fn the_reason_is_given() {
+fn ineligible_cluster_has_a_refusal_reason() {
     let mut cluster = idle(0);
     assert_eq!(refuses_because(&cluster, POLICY), None);
     cluster.free_bytes = 100 * GIB;

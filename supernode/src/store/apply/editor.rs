@@ -15,7 +15,7 @@ use proto::rights::Rights;
 use service::row::{Encoded, TableRow, unreadable};
 
 use super::{ApplyContext, ApplyError, open_upload};
-use crate::core::attributes::{self, Moment};
+use crate::core::attributes::{self, CommandTime};
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
 use crate::store::bucket::Bucket;
@@ -47,8 +47,8 @@ impl<'a> Editor<'a> {
         Ok(Self { at, settings: settings::of(at.tables, bucket.id)?, bucket, user, wall_millis, trash })
     }
 
-    pub(super) const fn moment(&self) -> Moment {
-        Moment { now: self.at.now, wall_millis: self.wall_millis }
+    pub(super) const fn moment(&self) -> CommandTime {
+        CommandTime { now: self.at.now, wall_millis: self.wall_millis }
     }
 
     pub(super) fn keeps_history(&self) -> bool {

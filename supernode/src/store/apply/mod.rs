@@ -120,7 +120,7 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: log::Command) -> rusqlite::Re
         return reply(Err(refusal.into()));
     }
     let Some(body) = command.body else {
-        return Err(unreadable("a command of a newer build is in the names log: upgrade this member"));
+        return Err(unreadable("the supernodes' log contains a command from a newer build: upgrade this member"));
     };
     let needed = level_of(&body);
     if needed > at.level {

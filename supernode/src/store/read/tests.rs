@@ -291,7 +291,7 @@ fn search_resumes_after_its_row_budget_runs_out() {
 }
 
 #[test]
-fn searches_know_size_and_time() {
+fn search_filters_by_size_and_time() {
     let mut bench = TestGroup::new();
     for (name, size) in [("small", 10), ("large", 1000)] {
         let id = bench.open("ada", &format!("/ada/{name}"));
@@ -390,7 +390,7 @@ fn upload_is_visible_to_its_owner_and_not_to_other_users() {
 }
 
 #[test]
-fn only_old_answered_sessions_are_up_for_forgetting() {
+fn only_old_sessions_with_a_recorded_outcome_can_be_forgotten() {
     let mut bench = TestGroup::new();
     let aborted = bench.open("ada", "/ada/a");
     bench.abort("ada", aborted).unwrap();

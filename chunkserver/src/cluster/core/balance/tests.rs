@@ -80,7 +80,7 @@ fn spread(chunk: &Chunk, domains: &BTreeMap<NodeId, Domain>) -> (usize, usize, u
 }
 
 #[test]
-fn a_new_node_gets_its_share_and_then_all_is_at_rest() {
+fn rebalancing_onto_a_new_node_converges() {
     let domains = domains(&[(1, 1), (2, 1), (3, 1), (4, 1)]);
     let sets = CopySets::new(&domains.values().cloned().collect::<Vec<_>>());
     let disks = [(1, 1_000), (2, 1_000), (3, 1_000), (4, 1_000)];
@@ -96,7 +96,7 @@ fn a_new_node_gets_its_share_and_then_all_is_at_rest() {
 }
 
 #[test]
-fn a_copy_stays_where_it_keeps_zones_apart() {
+fn rebalancing_keeps_the_only_copy_in_a_zone() {
     let domains = domains(&[(1, 1), (2, 1), (1, 2)]);
     let sets = CopySets::new(&domains.values().cloned().collect::<Vec<_>>());
     let disks = (1..=3).map(|at| (at, disk(at, at.unsigned_abs(), 100))).collect();
@@ -130,7 +130,7 @@ fn cluster() -> impl Strategy<Value = Cluster> {
 
 proptest! {
     #[test]
-    fn moving_ends_and_never_makes_a_chunk_less_safe(cluster in cluster()) {
+    fn rebalancing_terminates_and_never_reduces_durability(cluster in cluster()) {
         let domains = domains(&cluster.nodes);
         let sets = CopySets::new(&domains.values().cloned().collect::<Vec<_>>());
         let count = cluster.nodes.len();

@@ -36,7 +36,7 @@ fn primaries(candidates: &[Candidate], tries: usize) -> BTreeMap<u64, usize> {
 
 proptest! {
     #[test]
-    fn copies_are_apart_and_allowed(
+    fn placement_uses_eligible_nodes_and_maximizes_their_spread(
         seed in 0..u64::MAX,
         shape in proptest::collection::vec((0..3_u64, 0..6_u64, 0..3_u64), 1..20),
         avoid in proptest::collection::vec(1..20_u64, 0..4),

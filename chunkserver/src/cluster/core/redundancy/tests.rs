@@ -125,7 +125,7 @@ fn place() -> impl Strategy<Value = NodeSetup> {
 
 proptest! {
     #[test]
-    fn every_chunk_ends_with_its_copies_and_never_has_fewer(
+    fn repair_restores_copies_and_drops_only_surplus_ones(
         places in proptest::collection::vec(place(), 1..12),
         wanted in 1..4_u32,
     ) {

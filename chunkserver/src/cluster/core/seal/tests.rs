@@ -86,7 +86,7 @@ impl Case {
 }
 
 #[test]
-fn whole_files_pass() {
+fn complete_files_are_sealable() {
     for size in [0, 1, 4096, 4097, 3 * 4096, 5 * 4096 + 17] {
         let case = Case::new(size);
         let Ok(Verdict::Sealable(copies)) = case.evaluate() else {
@@ -139,7 +139,7 @@ fn stale_foreign_and_forged_receipts_are_not_accepted() {
 }
 
 #[test]
-fn digest_and_reservation_are_kept() {
+fn wrong_digest_or_exceeded_reservation_is_refused() {
     let mut case = Case::new(2 * 4096);
     case.digest = Digest::new([0; 32]);
     assert_eq!(case.evaluate(), Err(Refusal::Digest));
@@ -160,7 +160,7 @@ fn digest_and_reservation_are_kept() {
 }
 
 #[test]
-fn chunks_that_lost_a_copy_are_asked_for_again() {
+fn seal_requests_under_replicated_chunks_again() {
     let mut case = Case::new(3 * 4096);
     // Node 2 is suspect: its copies are recorded but do not count.
     case.disks.insert((NodeId::new(2), disk(2)), false);

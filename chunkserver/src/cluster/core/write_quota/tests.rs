@@ -132,7 +132,7 @@ fn leftovers_on_an_absent_node_stop_being_charged_after_a_timeout() {
 }
 
 #[test]
-fn sealed_bytes_count_until_the_cluster_has_dropped_them_if_nobody_needs_them() {
+fn sealed_bytes_stay_charged_until_they_could_be_reclaimed() {
     let mut world = World::new();
     for upload in 1..=2 {
         let named = world.plan(upload, 0, ROOM, NOW).unwrap().attempt;

@@ -1,5 +1,5 @@
 //! Deletes the rows of uploads that ended long ago, and the rows of their versions. Keeps an upload until the names
-//! layer knows that the upload has ended. Returns the number of deleted uploads.
+//! group knows that the upload has ended. Returns the number of deleted uploads.
 
 use common::ids::UploadId;
 use common::time::ClusterTime;

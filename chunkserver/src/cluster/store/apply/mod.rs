@@ -65,7 +65,7 @@ pub(crate) use tier_step::may_release;
 /// a command is reported in the reply.
 pub(crate) fn apply(at: ApplyContext<'_>, command: &log::Command) -> rusqlite::Result<log::Reply> {
     let Some(command) = &command.command else {
-        return Err(unreadable("a command of a newer build is in the cluster's log: upgrade this member"));
+        return Err(unreadable("the cluster's log contains a command from a newer build: upgrade this member"));
     };
     let reply = match command {
         C::ReserveNumbers(it) => Reply::Numbers(upload::reserve(at.tables, it.count)?),

@@ -1,4 +1,4 @@
-//! Records the names layer's decisions on sealed versions. Returns how many outcomes contradict recorded ones.
+//! Records the names group's decisions on sealed versions. Returns how many outcomes contradict recorded ones.
 
 use common::ids::UploadId;
 use common::lifecycle::{ClusterMove, VersionEvent};

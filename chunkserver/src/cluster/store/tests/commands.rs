@@ -55,7 +55,7 @@ fn sealed_and_abandoned_exclude_each_other() {
 }
 
 #[test]
-fn an_upload_unknown_here_is_abandoned_all_the_same() {
+fn abandoning_an_unknown_upload_prevents_opening_it() {
     let mut log = Log::new();
     log.apply(abandon(&[5], None));
     assert!(is_ended(&log.apply(open(5, 10))));
@@ -66,7 +66,7 @@ fn an_upload_unknown_here_is_abandoned_all_the_same() {
 }
 
 #[test]
-fn silence_is_judged_when_the_command_is_applied() {
+fn upload_inactivity_is_rechecked_when_abandon_is_applied() {
     let mut log = Log::new();
     log.open(1);
     log.open(2);
@@ -81,7 +81,7 @@ fn silence_is_judged_when_the_command_is_applied() {
 }
 
 #[test]
-fn a_seal_repeats_and_knows_its_own_upload() {
+fn repeated_seal_is_idempotent() {
     let mut log = Log::with_nodes(2);
     let number = log.open(1);
     let command = seal(1, number, vec![chunk(1, &[1, 2]), chunk(2, &[2, 1])]);
@@ -138,7 +138,7 @@ fn a_seal_records_an_upload_that_only_its_leader_knew() {
 }
 
 #[test]
-fn an_upload_that_lasts_keeps_its_number() {
+fn recorded_upload_keeps_its_reserved_number() {
     let mut log = Log::with_nodes(2);
     log.apply(C::ReserveNumbers(wire::ReserveNumbers { count: 10 }));
     let lasting = |upload, number| {
@@ -280,7 +280,7 @@ fn a_shared_chunk_outlives_the_version_that_made_it() {
 }
 
 #[test]
-fn a_seal_that_names_a_marked_chunk_spares_it() {
+fn seal_that_references_a_marked_chunk_keeps_it_live() {
     let mut log = Log::with_nodes(2);
     log.sealed(1, &[1]);
     log.outcome(1, false);
@@ -306,7 +306,7 @@ fn a_seal_that_names_a_doomed_chunk_is_refused() {
 }
 
 #[test]
-fn a_seal_names_a_known_chunk_as_it_is_or_not_at_all() {
+fn known_chunk_with_another_length_or_digest_is_requested_again() {
     let mut log = Log::with_nodes(2);
     log.sealed(1, &[1]);
     log.outcome(1, true);
@@ -323,7 +323,7 @@ fn a_seal_names_a_known_chunk_as_it_is_or_not_at_all() {
 
 /// Two nodes with chunks that the cluster never planned prove that its state was lost. A single node may be faulty.
 #[test]
-fn held_reclaim_moves_nothing() {
+fn unplanned_chunks_on_two_nodes_suspend_reclaim_until_accepted() {
     let mut log = Log::with_nodes(3);
     log.sealed(1, &[1]);
     log.outcome(1, false);
@@ -384,7 +384,7 @@ fn damaged_copies_do_not_count_any_more() {
 /// A node may store an attempt again after its copy was damaged or dropped. Late reports about the old copy do not
 /// affect the new one.
 #[test]
-fn reports_concern_one_generation_alone() {
+fn replica_report_affects_only_its_generation() {
     let mut log = Log::with_nodes(2);
     log.sealed(1, &[1]);
     let copies = |log: &Log| replica::of(&log.connection, attempt(1)).unwrap();
@@ -473,7 +473,7 @@ fn a_forgotten_upload_is_never_begun_again() {
 }
 
 #[test]
-fn an_unknown_command_ends_the_member() {
+fn unknown_command_fails_with_an_upgrade_hint() {
     let mut log = Log::with_nodes(1);
     // A protobuf enum field preserves values that this build does not know.
     let moves = vec![wire::MoveNode { node_id: 1, r#move: 99 }];

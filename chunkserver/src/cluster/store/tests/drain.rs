@@ -15,7 +15,7 @@ fn forget(log: &mut Log, node_id: u64, replicas_max: u32) -> wire::ReclaimedRepl
 }
 
 #[test]
-fn a_node_is_drained_only_when_nothing_is_wanted_there() {
+fn drain_completes_only_after_the_copies_have_moved() {
     let mut log = Log::with_nodes(3);
     log.sealed(1, &[1]);
     assert_eq!(log.move_node(2, wire::NodeMove::Drain), Some(Node::Draining));

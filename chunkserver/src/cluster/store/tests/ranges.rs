@@ -7,7 +7,7 @@ use crate::cluster::store::{disk, replica_range};
 use crate::replica_sum::{ReplicaSum, range_of};
 
 #[test]
-fn a_range_is_equal_if_the_log_has_the_same_and_nothing_before_it() {
+fn range_matches_only_with_equal_replicas_and_no_skipped_range() {
     let mut log = Log::with_nodes(1);
     let upload = log.open(1);
     let chunks = [5, 6, 2000, 9000].iter().map(|sequence| chunk(*sequence, &[1])).collect();

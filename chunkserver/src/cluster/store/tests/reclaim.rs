@@ -146,7 +146,7 @@ fn every_disk_of_a_node_gets_its_share_of_orders() {
 }
 
 #[test]
-fn attempts_are_found_whether_they_lie_together_or_apart() {
+fn batch_lookup_finds_dense_and_sparse_attempts() {
     let mut log = Log::with_nodes(2);
     let number = log.open(1);
     let chunks = (0..60).map(|at| chunk(at * 3 + 1, &[1, 2])).collect();

@@ -77,7 +77,7 @@ fn lost_copy_is_replaced_and_dropped_when_its_node_returns() {
 
 /// The other copies may be lost before the order to drop the surplus copy is due.
 #[test]
-fn a_surplus_copy_stays_while_it_is_needed_and_others_are_made_from_it() {
+fn surplus_copy_is_kept_as_repair_source_if_other_copies_are_lost() {
     let mut log = Log::with_nodes(3);
     log.sealed(1, &[1]);
     let third = begin(&mut log, 3, 1);
@@ -104,7 +104,7 @@ fn a_surplus_copy_stays_while_it_is_needed_and_others_are_made_from_it() {
 
 /// A chunk that no version names is dropped, regardless of earlier plans for its copies.
 #[test]
-fn a_surplus_copy_of_a_doomed_chunk_is_dropped_whether_others_are_there_or_not() {
+fn surplus_copy_of_a_doomed_chunk_is_dropped_even_if_it_is_the_last() {
     let mut log = Log::with_nodes(3);
     log.sealed(1, &[1]);
     let third = begin(&mut log, 3, 1);

@@ -120,7 +120,7 @@ fn the_first_administrator_is_made_once() {
 }
 
 #[test]
-fn a_new_password_ends_old_tokens() {
+fn password_change_revokes_old_tokens() {
     let mut bench = TestGroup::new();
     let old = bench.caller("ada");
     let ada = old.user_id;
@@ -140,7 +140,7 @@ fn a_new_password_ends_old_tokens() {
 }
 
 #[test]
-fn a_role_is_changed_and_someone_must_administer() {
+fn role_change_needs_an_administrator_and_keeps_the_last_one() {
     let mut bench = TestGroup::new();
     let set = |bench: &TestGroup, caller: &str, user: &str, admin| {
         let (caller, user_id) = (Some(bench.caller(caller)), id_of(bench, user).get());
@@ -164,7 +164,7 @@ fn a_role_is_changed_and_someone_must_administer() {
 }
 
 #[test]
-fn a_disabled_user_can_do_nothing_and_someone_must_administer() {
+fn disabled_user_is_refused_and_the_last_administrator_stays_enabled() {
     let mut bench = TestGroup::new();
     let last = enable(&bench, "root", "root", false);
     assert_eq!(bench.code(last), "E_LAST_ADMIN");
@@ -211,7 +211,7 @@ fn a_logout_ends_one_login_or_all() {
 
 /// The holder of a revoked token cannot see or abort uploads that the user began later.
 #[test]
-fn a_login_that_has_ended_sees_and_aborts_its_own_uploads_alone() {
+fn revoked_login_can_see_and_abort_only_its_own_uploads() {
     let mut bench = TestGroup::new();
     let lost = bench.caller("ada");
     let own = bench.open("ada", "/ada/x");
@@ -242,7 +242,7 @@ fn revocations(bench: &TestGroup, known: u64) -> Vec<(u64, Option<u64>, u64)> {
 }
 
 #[test]
-fn chunkservers_learn_every_end_of_a_login() {
+fn every_revocation_is_listed_for_chunkservers() {
     let mut bench = TestGroup::new();
     let (ada, bob) = (bench.caller("ada").user_id, bench.caller("bob").user_id);
     assert_eq!(bench.code(logout(bench.caller("ada"), Some(1))), "ok");

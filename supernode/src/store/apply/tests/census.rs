@@ -227,7 +227,7 @@ fn a_tree_that_is_deleted_is_not_counted_any_more() {
 }
 
 #[test]
-fn no_command_makes_a_path_that_cannot_be_named() {
+fn commands_cannot_create_paths_beyond_the_length_limit() {
     let mut bench = TestGroup::new();
     let name = |letter: char| letter.to_string().repeat(200);
     let deep = (0..10).map(|_| name('d')).collect::<Vec<_>>().join("/");

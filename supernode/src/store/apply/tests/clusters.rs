@@ -134,7 +134,7 @@ fn retired_cluster_leaves_no_pending_work() {
 }
 
 #[test]
-fn a_key_that_a_report_leaves_out_counts_for_ten_minutes() {
+fn key_omitted_from_a_report_stays_valid_for_ten_minutes() {
     let mut bench = TestGroup::new();
     let member = |node_id: u64, key: u8| log::Member {
         node_id,

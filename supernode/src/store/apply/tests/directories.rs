@@ -35,7 +35,7 @@ fn a_directory_moves_with_its_content_in_one_row() {
 }
 
 #[test]
-fn moves_that_make_no_sense_are_refused() {
+fn invalid_or_conflicting_moves_are_refused() {
     let mut bench = TestGroup::new();
     bench.put("ada", "/ada/f");
     bench.put("ada", "/ada/g");
@@ -98,7 +98,7 @@ fn a_deleted_tree_is_one_row_and_released_in_steps() {
 }
 
 #[test]
-fn a_very_deep_tree_costs_no_step_more_than_a_flat_one() {
+fn deep_tree_expires_from_the_trash_in_bounded_steps() {
     let mut bench = TestGroup::new();
     let deep = "/d".repeat(200);
     bench.put("ada", &format!("/ada/t{deep}/f"));

@@ -50,7 +50,7 @@ fn release_trash(bench: &mut TestGroup) -> Vec<u64> {
 }
 
 #[test]
-fn the_oldest_move_until_the_rest_fits_and_keep_their_versions() {
+fn oldest_inline_files_over_the_limit_move_and_keep_their_versions() {
     let mut bench = TestGroup::new();
     bench.put_small("ada", "/ada/empty", b"");
     let [a, b, c] = ["/ada/a", "/ada/b", "/ada/c"].map(|path| bench.put_small("ada", path, b"1234"));
@@ -87,7 +87,7 @@ fn a_move_undoes_no_overwrite_and_no_deletion() {
 }
 
 #[test]
-fn a_move_that_fails_is_repeated_and_cannot_end_later() {
+fn failed_move_is_retried_and_its_late_completion_is_refused() {
     let mut bench = TestGroup::new();
     let file = bench.put_small("ada", "/ada/f", b"right");
     let wrong = begin(&mut bench, 0)[0];

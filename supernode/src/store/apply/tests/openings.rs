@@ -31,7 +31,7 @@ fn change_of_leader(bench: &mut TestGroup) {
 }
 
 #[test]
-fn a_publication_makes_the_row_of_its_session() {
+fn publishing_an_unrecorded_session_creates_its_row() {
     let mut bench = TestGroup::new();
     let upload = bench.opening("ada", "/ada/docs/x");
     let opening = bench.unrecorded(upload.clone());
@@ -111,7 +111,7 @@ fn a_key_never_leads_to_two_versions() {
 }
 
 #[test]
-fn a_session_that_lasts_is_like_any_other() {
+fn recorded_session_reserves_quota_and_survives_a_leader_change() {
     let mut bench = TestGroup::new();
     let upload = bench.opening("root", "/ada/x");
     let opening = bench.unrecorded(upload);

@@ -1,4 +1,4 @@
-//! Tests copies across clusters against simulated clusters that store whatever the names layer publishes.
+//! Tests copies across clusters against simulated clusters that store whatever the names group publishes.
 use std::collections::BTreeSet;
 
 use common::ids::{UploadId, VersionId};

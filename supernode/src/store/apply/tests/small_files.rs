@@ -93,7 +93,7 @@ fn an_aborted_key_stores_nothing_later() {
 }
 
 #[test]
-fn every_check_of_an_upload_is_made() {
+fn inline_upload_checks_condition_permission_and_quota() {
     let mut bench = TestGroup::new();
     bench.put_small("ada", "/ada/f", b"here");
     let root = bench.caller("root");

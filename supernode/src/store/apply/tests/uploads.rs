@@ -48,7 +48,7 @@ fn the_same_key_finds_the_same_session() {
 }
 
 #[test]
-fn keys_outside_the_window_begin_nothing() {
+fn key_outside_its_time_window_cannot_open_a_new_upload() {
     let mut bench = TestGroup::new();
     bench.now = 500_000;
     let refuse = bench.forgetting(&[], 0, 0);
@@ -102,7 +102,7 @@ fn an_upload_has_one_outcome() {
 }
 
 #[test]
-fn conditions_are_judged_when_publish_is_applied() {
+fn conditions_are_rechecked_when_publish_is_applied() {
     let mut bench = TestGroup::new();
     let first = bench.put("ada", "/ada/x");
     let with = |bench: &mut TestGroup, version: VersionId| {
@@ -142,7 +142,7 @@ fn a_replaced_version_waits_in_the_trash() {
 }
 
 #[test]
-fn paths_make_their_parents_and_files_are_no_directories() {
+fn upload_creates_parents_and_refuses_file_directory_conflicts() {
     let mut bench = TestGroup::new();
     bench.put("ada", "/ada/a/b/c");
     assert_eq!(bench.count("directories"), 3 + 2);
@@ -222,9 +222,9 @@ fn a_cluster_publishes_only_its_own_uploads() {
     };
     assert_eq!(all.outcomes[0].refused_code, "E_WRONG_CLUSTER");
     assert_eq!(bench.state(id), Session::Open);
-    let mut stranger = bench.publishing(id, 100);
-    stranger.cluster_id = vec![0xcc; 16].into();
-    assert_eq!(bench.code(Command::Publish(stranger)), "E_CLUSTER_UNKNOWN");
+    let mut foreign = bench.publishing(id, 100);
+    foreign.cluster_id = vec![0xcc; 16].into();
+    assert_eq!(bench.code(Command::Publish(foreign)), "E_CLUSTER_UNKNOWN");
     let mut stale = bench.publishing(id, 100);
     stale.generation = 2;
     assert_eq!(bench.code(Command::Publish(stale)), "E_GENERATION");
@@ -232,7 +232,7 @@ fn a_cluster_publishes_only_its_own_uploads() {
 }
 
 #[test]
-fn a_cluster_gives_up_and_records_only_its_own_uploads() {
+fn cluster_can_abandon_and_acknowledge_only_its_own_uploads() {
     let mut bench = TestGroup::new();
     bench.register("beta", [0xbe; 16]).unwrap();
     let open = bench.open("ada", "/ada/x");
@@ -251,7 +251,7 @@ fn a_cluster_gives_up_and_records_only_its_own_uploads() {
 }
 
 #[test]
-fn a_batch_has_an_outcome_for_each() {
+fn publish_batch_returns_an_outcome_per_upload() {
     let mut bench = TestGroup::new();
     let good = bench.open("ada", "/ada/a");
     let bad = bench.open("ada", "/ada/b");
@@ -363,7 +363,7 @@ fn aborted_uploads_are_sent_until_the_cluster_knows() {
 }
 
 #[test]
-fn sessions_that_nobody_asks_about_end() {
+fn idle_sessions_expire() {
     let mut bench = TestGroup::new();
     let silent = bench.open("ada", "/ada/a");
     let opening = bench.opening("ada", "/ada/b");

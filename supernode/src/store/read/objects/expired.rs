@@ -9,7 +9,7 @@ use service::row::NUMBER_MAX;
 use super::Object;
 use super::list::{self, Scope};
 use crate::core::attributes::check_unlocked;
-use crate::core::expiry::{Candidate, Place, Policy};
+use crate::core::expiry::{Candidate, Policy, VersionRank};
 use crate::core::key_pager::{KeyPager, KeyRanges};
 use crate::store::bucket;
 use crate::store::objects::{history, multipart};
@@ -76,18 +76,19 @@ impl Scan {
 
     fn is_expired(&self, tables: &Connection, object: &Object, now: ClusterTime, wall: u64) -> rusqlite::Result<bool> {
         let place = match object.since {
-            None => Place::Current { modified_wall_millis: object.entry.modified_wall_millis },
+            None => VersionRank::Current { modified_wall_millis: object.entry.modified_wall_millis },
             Some(_) if object.latest => {
                 let sequence = history::by_version(tables, object.version)?.map_or(NUMBER_MAX, |row| row.sequence);
                 if history::before(tables, self.bucket, &object.key, sequence)?.is_some() {
                     return Ok(false);
                 }
-                Place::LoneMarker
+                VersionRank::LoneMarker
             }
             Some(_) if check_unlocked("", &object.attributes, now, false).is_err() => return Ok(false),
-            Some(since) => {
-                Place::Earlier { age_millis: now.as_millis().saturating_sub(since.as_millis()), newer: self.newer }
-            }
+            Some(since) => VersionRank::Earlier {
+                age_millis: now.as_millis().saturating_sub(since.as_millis()),
+                newer: self.newer,
+            },
         };
         let size_bytes = object.entry.file.as_ref().map_or(0, |file| file.size_bytes);
         Ok(self.policy.expires(&Candidate { key: &object.key, size_bytes, tags: &object.attributes.tags, place }, wall))

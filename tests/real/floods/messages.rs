@@ -35,13 +35,13 @@ where
 }
 
 /// Unauthenticated callers. Each sends a request that is either refused or never answered.
-fn strangers(known: &Arc<Known>) -> Vec<Crowd> {
+fn unauthenticated(known: &Arc<Known>) -> Vec<Flood> {
     let nodes = known.user.channel(&known.control[1], &Role::Chunkserver("alpha".to_owned()));
     let supernode = known.user.channel(&known.control[0], &Role::Supernode);
     let unfinished = nodes.clone();
     let heartbeats = supernode.clone();
     vec![
-        crowd("requests without their end", REQUESTS, move |_| {
+        flood("requests without their end", REQUESTS, move |_| {
             let (nodes, supernode) = (unfinished.clone(), supernode.clone());
             Box::pin(async move {
                 let seal = || files::SealRequest { ticket: vec![1; REQUEST_BYTES].into(), ..Default::default() };
@@ -54,7 +54,7 @@ fn strangers(known: &Arc<Known>) -> Vec<Crowd> {
                 pause().await;
             })
         }),
-        crowd("requests of empty items", CALLERS, move |_| {
+        flood("requests of empty items", CALLERS, move |_| {
             let (nodes, supernode) = (nodes.clone(), heartbeats.clone());
             Box::pin(async move {
                 let receipts = vec![files::ChunkReceipt::default(); 1 << 20];
@@ -83,9 +83,9 @@ async fn make_directories(known: &Known) {
 }
 
 /// Callers that request large replies and do not read them.
-fn users(known: &Arc<Known>) -> Vec<Crowd> {
+fn users(known: &Arc<Known>) -> Vec<Flood> {
     let (known, supernode) = (Arc::clone(known), known.user.channel(&known.control[0], &Role::Supernode));
-    vec![crowd("replies that nobody takes", UNREAD, move |_| {
+    vec![flood("replies that nobody takes", UNREAD, move |_| {
         let (known, supernode) = (Arc::clone(&known), supernode.clone());
         Box::pin(async move {
             let list = ListRequest { path: "/mallory".to_owned(), ..ListRequest::default() };
@@ -99,7 +99,7 @@ fn users(known: &Arc<Known>) -> Vec<Crowd> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_message_takes_a_servers_memory() {
+async fn message_floods_do_not_exhaust_server_memory() {
     let _reservation = reserve(CROWD_PROCESSES);
     let installation = Arc::new(Installation::start(Shape { supernodes: 1, clusters: 1, nodes: 2 }));
     let known = Arc::new(prepare(&installation, "mallory").await);
@@ -108,14 +108,14 @@ async fn no_message_takes_a_servers_memory() {
     write_generated(&source, 3 << 20, 1);
     let source = source.to_str().unwrap().to_owned();
     let before = memory(&installation);
-    let check = |crowd: &str| {
+    let check = |flood: &str| {
         let now = memory(&installation);
         let grown: Vec<f64> = now.iter().zip(&before).map(|(now, before)| now - before).collect();
-        assert!(grown.iter().all(|grown| *grown < BUFFERS_KEPT_MAX), "{crowd}: {grown:?}");
+        assert!(grown.iter().all(|grown| *grown < BUFFERS_KEPT_MAX), "{flood}: {grown:?}");
     };
-    for crowd in strangers(&known) {
-        let what = crowd.what;
-        besiege(&installation, &source, vec![crowd], || check(what), |_| true).await;
+    for flood in unauthenticated(&known) {
+        let what = flood.what;
+        besiege(&installation, &source, vec![flood], || check(what), |_| true).await;
     }
     let has_refused = || installation.metric_with("supernode-1", "dbfs_refused_total", "memory") > 0.0;
     besiege(&installation, &source, users(&known), || check("unread replies"), |_| has_refused()).await;

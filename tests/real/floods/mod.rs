@@ -55,18 +55,18 @@ const MEMORY_KEPT_MAX: f64 = 64.0 * 1024.0 * 1024.0;
 const BUFFERS_KEPT_MAX: f64 = 4.0 * MEMORY_KEPT_MAX;
 
 /// A flood: hostile callers of one kind, and a count of their actions.
-pub(crate) struct Crowd {
+pub(crate) struct Flood {
     pub(crate) what: &'static str,
     pub(crate) callers: Vec<BoxFuture<'static, ()>>,
     pub(crate) acts: Arc<AtomicUsize>,
 }
 
 /// `count` callers that repeat `act` until they are stopped.
-pub(crate) fn crowd(
+pub(crate) fn flood(
     what: &'static str,
     count: usize,
     act: impl Fn(usize) -> BoxFuture<'static, ()> + Send + Sync + 'static,
-) -> Crowd {
+) -> Flood {
     let (act, acts) = (Arc::new(act), Arc::new(AtomicUsize::new(0)));
     let repeat = |number| -> BoxFuture<'static, ()> {
         let (act, acts) = (Arc::clone(&act), Arc::clone(&acts));
@@ -80,7 +80,7 @@ pub(crate) fn crowd(
             }
         })
     };
-    Crowd { what, callers: (0..count).map(repeat).collect(), acts }
+    Flood { what, callers: (0..count).map(repeat).collect(), acts }
 }
 
 /// The addresses and credentials that the hostile callers use.
@@ -156,9 +156,9 @@ impl Known {
 }
 
 /// A transport that connects from a random loopback address each time.
-struct Anywhere;
+struct RandomSourceTransport;
 
-impl Transport for Anywhere {
+impl Transport for RandomSourceTransport {
     fn bind<'a>(&'a self, _: &'a str) -> Pending<'a, io::Result<Box<dyn Listen>>> {
         unreachable!("callers accept nothing")
     }
@@ -186,10 +186,10 @@ async fn hold(mut connection: Connection) {
 }
 
 /// Callers without an account.
-pub(crate) fn strangers(known: &Arc<Known>) -> Vec<Crowd> {
-    let mut crowds = Vec::new();
+pub(crate) fn unauthenticated(known: &Arc<Known>) -> Vec<Flood> {
+    let mut floods = Vec::new();
     for address in known.control.iter().cloned().chain(known.data.iter().map(|target| target.address.clone())) {
-        crowds.push(crowd("silent connections", SILENT, move |_| {
+        floods.push(flood("silent connections", SILENT, move |_| {
             let address = address.clone();
             Box::pin(async move {
                 if let Ok(mut connection) = Network::tcp(None).connect(&address).await {
@@ -200,7 +200,7 @@ pub(crate) fn strangers(known: &Arc<Known>) -> Vec<Crowd> {
         }));
     }
     let here = Arc::clone(known);
-    crowds.push(crowd("connections that say hello", SILENT, move |number| {
+    floods.push(flood("connections that say hello", SILENT, move |number| {
         let here = Arc::clone(&here);
         Box::pin(async move {
             match here.dial(&here.data[number % here.data.len()]).await {
@@ -210,23 +210,23 @@ pub(crate) fn strangers(known: &Arc<Known>) -> Vec<Crowd> {
         })
     }));
     let here = Arc::clone(known);
-    crowds.push(crowd("logins with wrong passwords", 2 * CALLERS, move |_| {
+    floods.push(flood("logins with wrong passwords", 2 * CALLERS, move |_| {
         let here = Arc::clone(&here);
         Box::pin(async move {
-            let anywhere = Network::from_transport(Arc::new(Anywhere));
+            let anywhere = Network::from_transport(Arc::new(RandomSourceTransport));
             let tls = Arc::clone(&here.user.control);
             let to = proto::control::connect(&anywhere, &here.control[0], &Role::Supernode, tls).unwrap();
             let _ = NamesClient::new(to).login(login(here.user.name, "a wrong one")).await;
         })
     }));
-    crowds
+    floods
 }
 
 /// Callers with an account.
-pub(crate) fn users(known: &Arc<Known>) -> Vec<Crowd> {
+pub(crate) fn users(known: &Arc<Known>) -> Vec<Flood> {
     let act = |what, count, act: fn(Arc<Known>, usize) -> BoxFuture<'static, ()>| {
         let known = Arc::clone(known);
-        crowd(what, count, move |number| act(Arc::clone(&known), number))
+        flood(what, count, move |number| act(Arc::clone(&known), number))
     };
     vec![
         act("plans", CALLERS, |known, _| Box::pin(async move { drop(known.plan().await) })),
@@ -293,12 +293,12 @@ pub(crate) fn users(known: &Arc<Known>) -> Vec<Crowd> {
 }
 
 /// A user with many concurrent requests.
-pub(crate) fn floods(known: &Arc<Known>) -> Vec<Crowd> {
+pub(crate) fn request_floods(known: &Arc<Known>) -> Vec<Flood> {
     // All requests share one connection per server, so that the servers do most of the work.
     let (to_names, to_files, here) = (known.names(), known.files(), Arc::clone(known));
     let requests = |what, act: fn(Arc<Known>, NamesClient<Channel>, FilesClient<Channel>) -> BoxFuture<'static, ()>| {
         let (to_names, to_files, here) = (to_names.clone(), to_files.clone(), Arc::clone(&here));
-        crowd(what, REQUESTS, move |_| act(Arc::clone(&here), to_names.clone(), to_files.clone()))
+        flood(what, REQUESTS, move |_| act(Arc::clone(&here), to_names.clone(), to_files.clone()))
     };
     vec![
         requests("many look-ups", |known, mut names, _| {
@@ -325,15 +325,15 @@ pub(crate) fn floods(known: &Arc<Known>) -> Vec<Crowd> {
 async fn besiege(
     installation: &Arc<Installation>,
     source: &str,
-    crowds: Vec<Crowd>,
+    floods: Vec<Flood>,
     check: impl Fn(),
     has_effect: impl Fn(&dyn Fn(&str) -> usize) -> bool,
 ) {
     let stop = Shutdown::new();
     let (mut running, mut acts) = (Vec::new(), Vec::new());
-    for crowd in crowds {
-        acts.push((crowd.what, crowd.acts));
-        for caller in crowd.callers {
+    for flood in floods {
+        acts.push((flood.what, flood.acts));
+        for caller in flood.callers {
             let stop = stop.clone();
             running.push(tokio::spawn(async move { stop.guard(caller).await }));
         }
@@ -438,13 +438,14 @@ async fn normal_client_is_served_during_every_flood() {
         tokio::task::block_in_place(|| until("the login", || Handle::current().block_on(log_in())));
     };
     let evicted = |process: &Process| installation.metric(&process.name, "dbfs_connections_evicted_total") > 0.0;
-    besiege(&installation, &source, strangers(&known), log_in, |acts| {
+    besiege(&installation, &source, unauthenticated(&known), log_in, |acts| {
         acts("logins with wrong passwords") > 0 && installation.processes[1..].iter().all(evicted)
     })
     .await;
     until("the memory to be as before", || has_recovered(MEMORY_KEPT_MAX));
 
-    let both = [&known, &accomplice].into_iter().flat_map(|known| [users(known), floods(known)]).flatten().collect();
+    let both =
+        [&known, &accomplice].into_iter().flat_map(|known| [users(known), request_floods(known)]).flatten().collect();
     let is_busy =
         |acts: &dyn Fn(&str) -> usize| acts("plans") > CALLERS && acts("uploads that are opened and aborted") > CALLERS;
     besiege(&installation, &source, both, || {}, is_busy).await;
