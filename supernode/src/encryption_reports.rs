@@ -36,7 +36,7 @@ impl EncryptionReports {
         *self.supernodes.lock().get(&node)?
     }
 
-    /// `None` if a node is unknown and all others encrypt.
+    /// Whether all nodes of the cluster encrypt. `None` if the result depends on a node that has not answered yet.
     pub(crate) fn cluster_encrypts(&self, id: ClusterId) -> Option<bool> {
         let clusters = self.clusters.lock();
         let answers = clusters.get(&id)?;

@@ -19,7 +19,7 @@ pub(crate) async fn all_servers_encrypt(context: &Context) -> Result<bool, RpcEr
         answers.push((format!("supernode {}", member.name), known.supernode_encrypts(member.node_id)));
     }
     for cluster in context.active_clusters().await? {
-        // Nodes may have joined since a report of an earlier epoch.
+        // Require a report from this epoch, because an older report may omit nodes that have joined since.
         let answer = context.reports.registered(ours, cluster.id).and_then(|_| known.cluster_encrypts(cluster.id));
         answers.push((format!("a node of cluster {}", cluster.name), answer));
     }

@@ -79,7 +79,8 @@ async fn check_access(context: &Context, buckets: &Buckets, dry_run: bool) -> Re
     Ok(())
 }
 
-/// Refuses to point a tier with moved chunks at a location without objects, for example because of a mistyped prefix.
+/// If chunks were moved to the tier, checks that its new location contains objects. This catches errors such as a
+/// mistyped prefix.
 async fn check_objects_remain(call: &Call, name: &str, buckets: &Buckets) -> Result<(), RpcError> {
     let known = status(call).await?.into_iter().find(|tier| tier.name == name);
     if known.and_then(|tier| tier.usage).is_none_or(|usage| usage.moved_chunks == 0) {

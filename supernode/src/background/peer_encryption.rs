@@ -1,5 +1,5 @@
-//! Asks the other supernodes whether they have a master key. Followers ask too, so that a new leader knows the answer
-//! of the leader that failed.
+//! Asks the other supernodes whether they have a master key. Followers ask too, so that after a failover the new leader
+//! knows whether the failed leader has one.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -68,7 +68,7 @@ pub(crate) fn require_object_lock(settings: &BucketSettings) -> Result<(), Refus
     settings.object_lock.map(drop).ok_or_else(missing)
 }
 
-/// The retention that binds a caller who can or cannot `bypass` governance mode.
+/// The retention in force at `now`. If `bypass` is set, a retention in governance mode is ignored.
 fn binding_retention(attributes: &Attributes, now: ClusterTime, bypass: bool) -> Option<Retention> {
     attributes.retention.filter(|it| now.as_millis() < it.until_millis && (it.compliance || !bypass))
 }

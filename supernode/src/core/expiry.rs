@@ -19,7 +19,7 @@ pub(crate) enum VersionRank {
     Current {
         modified_wall_millis: u64,
     },
-    /// `newer`: the number of earlier versions that are newer than this one.
+    /// A noncurrent version. `newer` counts the key's noncurrent versions that are newer than this one.
     Earlier {
         age_millis: u64,
         newer: u32,

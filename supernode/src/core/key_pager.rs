@@ -59,7 +59,7 @@ pub(crate) struct KeyPager {
 }
 
 impl KeyPager {
-    /// Begins after `key`. If `within_key` is set, begins at `key`, of which the caller has more items to list.
+    /// Begins after `key`. If `within_key` is set, begins at `key` instead, so that its remaining items are listed.
     pub(crate) fn new(
         ranges: KeyRanges,
         prefix: &str,

@@ -31,7 +31,7 @@ impl Metadata {
     /// value for a key that is reserved for the system.
     pub(crate) fn new(entries: impl IntoIterator<Item = (String, String)>) -> Result<Self, Refusal> {
         let mut all: BTreeMap<String, String> = entries.into_iter().collect();
-        // A client that keeps a file's metadata sends this key back.
+        // Ignore this system key: a client that preserves a file's metadata sends it back with the other keys.
         all.remove(proto::metadata::PARTS);
         let refuse = |message: String| Err(Refusal::invalid(ErrorCode::Metadata, message));
         if all.len() > METADATA_ENTRIES_MAX {

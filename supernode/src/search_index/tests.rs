@@ -183,7 +183,7 @@ fn a_damaged_index_hides_nothing_and_is_built_anew() {
         let mut damaged = sound.clone();
         damaged[at] ^= 1;
         std::fs::write(&path, damaged).unwrap();
-        assert!(!matches!(supernode.update(), Err(Error::Tables(_))), "the member goes on");
+        assert!(!matches!(supernode.update(), Err(Error::Tables(_))), "index damage is not fatal");
         assert_eq!(supernode.find("0299"), ["/ada/9/file-0299"]);
         supernode.catch_up();
         assert_eq!(supernode.pages(("ada", "/ada", "0299"), 50, true), [["/ada/9/file-0299"]]);

@@ -1,4 +1,4 @@
-//! The end of a version.
+//! Releases a version: the last step of its lifecycle.
 
 use common::ids::VersionId;
 use common::lifecycle::VersionEvent;
@@ -17,7 +17,7 @@ use super::{bucket, content, moves};
 /// stays in each cluster's outbox until the cluster has recorded it. This cannot be undone (P6: the intent was
 /// committed earlier, and the version has waited in the trash). Returns the version's size in bytes.
 ///
-/// A version whose content other versions share is retained instead.
+/// If other versions share this version's content, the version is retained instead.
 pub(crate) fn release(connection: &Connection, id: VersionId) -> rusqlite::Result<u64> {
     let version = referenced(connection, id)?;
     version.state.next(VersionEvent::Release).map_err(unreadable)?;

@@ -95,7 +95,7 @@ pub(crate) fn put_version(
     version::transition(connection, id, VersionEvent::Trash, trash_id)
 }
 
-/// Makes a version that is in the trashed state, but has no item, due for release. It cannot be restored.
+/// Schedules the immediate release of a trashed version that has no trash item. The version cannot be restored.
 pub(crate) fn release_soon(connection: &Connection, bucket: BucketId, id: VersionId) -> rusqlite::Result<()> {
     let origin = Origin { bucket, directory: DirectoryId::new(0), name: "", path: "" };
     let retention = TrashRetention { now: ClusterTime::default(), keep: Duration::ZERO };

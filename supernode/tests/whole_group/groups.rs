@@ -125,7 +125,7 @@ async fn an_order_for_a_cluster_follows_a_change_of_leaders() {
     };
     let pause = names::SetRepairRequest { cluster: "alpha".to_owned(), ..names::SetRepairRequest::default() };
     let (paused, ()) = tokio::join!(root.set_repair(pause), async {
-        eventually("the order to wait", async || cluster.beat().await.order).await;
+        eventually("the order to be pending", async || cluster.beat().await.order).await;
         root.order_node(transfer).await.unwrap();
     });
     assert_eq!(paused.unwrap_err().kind, Kind::NotLeader);
@@ -318,7 +318,7 @@ async fn deposed_leader_serves_no_stale_read() {
     );
     assert!(searched.is_err() && trash.is_err() && upload.is_err() && login.is_err());
     assert!(stats.is_err() && resolves.is_err());
-    assert!(rules.is_err(), "a node would go on to serve eve's old login");
+    assert!(rules.is_err(), "stale rules would let a node accept eve's old login");
     let found = [
         resolved.ok().and_then(|reply| reply.entry).map(|entry| entry.version),
         entry.ok().map(|entry| entry.version),

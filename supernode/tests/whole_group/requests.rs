@@ -61,7 +61,7 @@ async fn guessers_are_delayed_and_the_owner_is_not() {
             for guess in 0..10 {
                 let asked = std::time::Instant::now();
                 let refused = anonymous.try_login(&user, &format!("guess {guess}")).await.err().unwrap();
-                assert!(asked.elapsed().as_millis() >= 250, "every refusal is held back");
+                assert!(asked.elapsed().as_millis() >= 250, "every refusal is delayed");
                 assert!(["E_LOGIN", "E_LOGIN_DELAYED", "E_BUSY"].contains(&refused.code.as_str()), "{refused}");
                 if refused.code == "E_LOGIN" && user == "root" {
                     checked.fetch_add(1, Ordering::Relaxed);
@@ -128,7 +128,7 @@ async fn account_changes_require_authorization() {
     // Changing roles needs a higher feature level than a new group has. The level rises once the group knows its
     // members.
     let promoting = || async { root.set_role(ranking("ada", names::UserRole::Admin)).await.ok() };
-    eventually("the group knows roles that change", promoting).await;
+    eventually("the group to support role changes", promoting).await;
     assert_eq!(ada.list_users(names::ListUsersRequest {}).await.unwrap().users.len(), 2);
     assert_eq!(ada.set_role(ranking("root", names::UserRole::User)).await.unwrap().role(), names::UserRole::User);
     assert_eq!(code(root.who_am_i(names::WhoAmIRequest {}).await), "E_TOKEN_REVOKED");

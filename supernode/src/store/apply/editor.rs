@@ -1,5 +1,5 @@
-//! Replaces and deletes files according to their bucket's versioning. Every command that makes a version current, or
-//! ends its being current, does so here.
+//! Replaces and deletes files according to their bucket's versioning. Every command that changes which version is
+//! current uses this module.
 //!
 //! Invariants: with versioning enabled, a replaced or deleted version goes to the history. A version leaves the history
 //! only for the trash (P6). A locked version stays at its key, as the current version or in the history.
@@ -55,7 +55,7 @@ impl<'a> Editor<'a> {
         self.settings.versioning() != VersioningState::Off
     }
 
-    /// The metadata column of a new version. Without attributes, it is the same as below feature level 11.
+    /// Builds the metadata column of a new version. Without attributes, the encoding matches feature levels below 11.
     pub(super) fn describe(
         &self,
         entries: Vec<log::Metadata>,

@@ -59,14 +59,14 @@ pub(crate) fn enter_bucket(
     authorize(tables, caller, &path, Rights::NONE)
 }
 
-/// Whether the caller has logged in with a password, or with a key for `/` that has the right `manage` or all others.
+/// True for a password login. An access key must cover `/`, and have either `manage` or all of the other rights.
 pub(crate) fn may_create_buckets(tables: &Connection, caller: Caller) -> rusqlite::Result<bool> {
     Ok(has_at_root(tables, caller, Rights::MANAGE)?
         || has_at_root(tables, caller, Rights::ALL.without(Rights::MANAGE))?)
 }
 
-/// Checks that `caller` may change the settings of `bucket`. S3 clients expect that of an account's ordinary key, so a
-/// key for `/` with all other rights does not need `manage` itself. Its user does.
+/// Checks that `caller` may change the settings of `bucket`. S3 clients expect an ordinary access key to allow this, so
+/// a key for `/` with every right except `manage` is accepted too. The key's user still needs `manage`.
 pub(crate) fn manage_bucket(tables: &Connection, caller: Caller, bucket: &str) -> Result<Permit, ApplyError> {
     let is_full = has_at_root(tables, caller, Rights::ALL.without(Rights::MANAGE))?;
     let caller = if is_full { Caller { key: None, ..caller } } else { caller };

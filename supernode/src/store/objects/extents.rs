@@ -3,8 +3,8 @@
 //! An extent refers to the whole content of a *blob*, an ordinary version. Clusters, replication and tiers therefore
 //! see only ordinary versions.
 //!
-//! Invariant (P6): a blob is not released while an extent refers to it. If nothing else refers to it, it is *retained*.
-//! Quotas count the size of every version except retained ones, so shared bytes count once for each file.
+//! Invariant (P6): a blob is not released while an extent refers to it. A blob referenced only by extents is
+//! *retained*. Quotas count the size of every version except retained ones, so shared bytes count once for each file.
 
 use common::ids::VersionId;
 use rusqlite::Connection;

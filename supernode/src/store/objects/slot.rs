@@ -158,7 +158,7 @@ fn rest_of(tables: &Connection, directory: DirectoryId, name: &str) -> rusqlite:
 /// Returns `rest` if that is a valid and unused name in `directory`, and otherwise an unused alias.
 fn free_name(tables: &Connection, directory: DirectoryId, rest: &str) -> rusqlite::Result<String> {
     let (mut name, mut attempt) = (rest.to_owned(), 0);
-    // A name that is the key of an aliased file is taken too, unless it is that file's own key.
+    // A generated alias must also differ from the real key of every aliased file.
     while !is_name(&name)
         || tree::file(tables, directory, &name)?.is_some()
         || tree::child(tables, directory, &name)?.is_some()

@@ -69,7 +69,7 @@ pub(crate) fn resolve(
     locate(connection, &permit, path, &row, part_offset)
 }
 
-/// The current version at `path`, where the caller may read, or the version `wanted`.
+/// Finds the current version at `path`, or the version `wanted`. Read access to `path` must already be checked.
 pub(crate) fn find_version(
     connection: &Connection,
     caller: Caller,
@@ -111,8 +111,8 @@ pub(crate) fn resolve_moved(
     locate(connection, &permit, path, &row.ok_or_else(|| Refusal::no_path(path))?, part_offset)
 }
 
-/// Finds the content of `row`. If it has several parts, finds the part at `part_offset`, which only clients that can
-/// read such versions send.
+/// Finds the content of `row`. For a multipart version, finds the part at `part_offset`. Clients that cannot read
+/// multipart versions send no `part_offset`.
 pub(crate) fn locate(
     connection: &Connection,
     permit: &Permit,

@@ -400,7 +400,7 @@ fn only_old_sessions_with_a_recorded_outcome_can_be_forgotten() {
         let before = (bench.now + later).saturating_sub(WINDOW_MILLIS);
         forgettable(&bench.tables, ClusterTime::from_millis(before), 10).unwrap()
     };
-    assert!(at(&bench, WINDOW_MILLIS + 60_001).is_empty(), "the cluster does not know yet");
+    assert!(at(&bench, WINDOW_MILLIS + 60_001).is_empty(), "no outcome is recorded yet");
     session::set_recorded(&bench.tables, aborted).unwrap();
     assert!(at(&bench, 0).is_empty());
     assert_eq!(at(&bench, WINDOW_MILLIS + 60_001), [aborted]);
@@ -467,7 +467,7 @@ fn walk_resumes_from_its_position_after_its_time_runs_out() {
             match walk.step().unwrap() {
                 Step::File(file) => {
                     seen.push(file.path);
-                    assert!(seen.len() <= before + 1, "it went on after its time was up");
+                    assert!(seen.len() <= before + 1, "the walk continued past its deadline");
                 }
                 Step::Directory(..) | Step::Unnameable(_) => {}
                 Step::Paused => break,

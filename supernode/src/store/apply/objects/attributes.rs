@@ -48,7 +48,7 @@ fn change(
     Authorized { path, permit, .. }: &Authorized<'_>,
     edit: impl FnOnce(&mut Attributes) -> Result<(), Refusal>,
 ) -> Result<Outcome, ApplyError> {
-    // The outcome would reveal which versions exist (P9).
+    // The caller must be allowed to see the entry, because the outcome reveals which versions exist (P9).
     if !permit.sees_entry {
         return Err(Refusal::needs_rights(path.as_str(), Rights::READ).into());
     }

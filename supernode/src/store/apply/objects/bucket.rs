@@ -39,7 +39,7 @@ pub(super) fn create(request: Request<'_>, object_lock: bool) -> Result<Outcome,
     })
 }
 
-/// The caller without the access key, if the key may create and delete buckets.
+/// Checks that the caller may create and delete buckets. Returns the caller without the limits of their access key.
 fn unrestricted(Request { at, caller, change, .. }: Request<'_>) -> Result<Caller, ApplyError> {
     let path = access::bucket_path(&change.bucket)?;
     if !access::may_create_buckets(at.tables, caller)? {

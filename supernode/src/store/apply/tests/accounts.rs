@@ -251,7 +251,7 @@ fn every_revocation_is_listed_for_chunkservers() {
     assert_eq!(revocations(&bench, 0), [(ada, Some(1), 0), (bob, None, 2)]);
     let by_root = password(&bench, "root", ada);
     assert_eq!(bench.code(by_root), "ok");
-    assert_eq!(revocations(&bench, 0), [(bob, None, 2), (ada, None, 2)], "it covers the single login");
+    assert_eq!(revocations(&bench, 0), [(bob, None, 2), (ada, None, 2)], "one row covers all logins");
     assert_eq!(revocations(&bench, 2), [(ada, None, 2)]);
     // A revocation of all logins is kept forever. A revocation of one login is deleted once its tickets have expired.
     let later = log::Caller { login_id: 2, ..bench.caller("ada") };
@@ -474,7 +474,7 @@ fn uploads_that_fail_are_bounded_and_forgotten_in_any_order() {
         .tables
         .query_row("SELECT sum(length(metadata)) FROM uploads WHERE state != 1", [], |row| row.get(0))
         .unwrap();
-    assert_eq!(kept, 0, "what ended is small");
+    assert_eq!(kept, 0, "ended sessions keep no metadata");
     let recorded = log::AbandonedUploads {
         cluster_id: ALPHA.to_vec().into(),
         upload_ids: ended.iter().map(|id| id.get()).collect(),

@@ -112,7 +112,7 @@ fn retired_cluster_leaves_no_pending_work() {
         assert!(matches!(reply, Ok(Reply::Worked(worked)) if worked.more == more), "{reply:?}");
     }
     assert_eq!(bench.count("outbox"), 0);
-    assert_eq!(bench.count("uploads WHERE recorded = 0"), 0, "nobody else will record how they ended");
+    assert_eq!(bench.count("uploads WHERE recorded = 0"), 0, "a retired cluster's outcomes count as recorded");
     // A retired cluster is fenced and gets no files, and its versions can be deleted without leaving any rows behind.
     assert_eq!(bench.register("alpha", ALPHA).unwrap_err().code(), "E_CLUSTER_RETIRED");
     let publishing = bench.publishing(left, 1);

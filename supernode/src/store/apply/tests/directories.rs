@@ -136,7 +136,7 @@ fn delete_checks_the_version_and_kind_of_its_target() {
     }
     // A permanently deleted item is due for release at once.
     let of_none = command(&bench, "/ada/x", Some(0));
-    assert_eq!(bench.code(of_none), "E_VERSION", "no version is version 0");
+    assert_eq!(bench.code(of_none), "E_VERSION", "version 0 never matches");
     let now = command(&bench, "/ada/x", None);
     assert_eq!(bench.code(now), "ok");
     assert_eq!(bench.expire(10).0, 1);
@@ -242,7 +242,7 @@ fn the_trash_is_emptied_by_path() {
     let all = [1, 2, 3, 4, 5, 99];
     assert_eq!(empty("bob", "/ada/a", &all), Err("E_NOT_FOUND".to_owned()));
     assert_eq!(empty("ada", "/ada/a", &[1]), Ok(1));
-    assert_eq!(empty("ada", "/ada/a", &all), Ok(1), "each once, and nobody else's");
+    assert_eq!(empty("ada", "/ada/a", &all), Ok(1), "skips expired items and other users' items");
     assert_eq!(bench.expire(10).0, 2);
     assert_eq!(bench.count("trash"), 3);
     let command = log::EmptyTrash {
@@ -304,7 +304,7 @@ fn files_and_directories_of_a_user_are_limited() {
     assert_eq!(try_at(&mut bench, 4, Command::OpenUpload(opening.clone())), "E_TOO_MANY_ENTRIES");
     let id = bench.open_with(opening).unwrap();
     let publishing = Command::Publish(bench.publishing(id, 100));
-    assert_eq!(try_at(&mut bench, 4, publishing), "ok", "the outcome of the upload says it");
+    assert_eq!(try_at(&mut bench, 4, publishing), "ok", "only the upload is refused, not the command");
     assert_eq!(bench.state(id), common::lifecycle::Session::Refused);
     bench.put("ada", "/ada/f");
     let rename = |to: &str| {

@@ -65,7 +65,7 @@ fn oldest_inline_files_over_the_limit_move_and_keep_their_versions() {
     }
     assert_eq!(versions(&begin(&mut bench, 0)), [c]);
     assert_eq!(bench.delete("ada", "/ada/a", false), "ok");
-    assert_eq!(release_trash(&mut bench), [moves[0].upload_id], "the cluster learns its own number");
+    assert_eq!(release_trash(&mut bench), [moves[0].upload_id], "the release uses the move's upload id");
     assert_eq!(bench.count("moves"), 2);
 }
 

@@ -38,10 +38,10 @@ fn publishing_an_unrecorded_session_creates_its_row() {
     assert_eq!(bench.count("uploads"), 0);
     assert_eq!(bench.publish_opening(&opening), "ok");
     assert_eq!(bench.state(id(&opening)), Session::Published);
-    assert_eq!(bench.publish_opening(&opening), "ok", "once, however often it is asked");
+    assert_eq!(bench.publish_opening(&opening), "ok", "publishing is idempotent");
     assert_eq!(bench.publish(id(&opening), 100), "ok");
     assert_eq!((bench.count("files"), bench.count("versions")), (1, 1));
-    assert_eq!(bench.open_with(upload), Ok(id(&opening)), "the key finds it");
+    assert_eq!(bench.open_with(upload), Ok(id(&opening)), "the key finds the session");
     bench.check_accounts();
 }
 
@@ -161,7 +161,7 @@ fn only_closed_sessions_are_forgotten() {
     bench.now += WINDOW_MILLIS + 60_001;
     let command = forget(&bench, &opening, opening.upload_id - 1);
     bench.run(command).unwrap();
-    assert_eq!(bench.count("uploads"), 1, "or the next leader would take it for lost");
+    assert_eq!(bench.count("uploads"), 1, "without its row, the next leader would mark the upload as lost");
     let command = forget(&bench, &opening, opening.upload_id);
     bench.run(command).unwrap();
     assert_eq!(bench.count("uploads"), 0);

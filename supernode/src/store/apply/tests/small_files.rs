@@ -87,7 +87,7 @@ fn an_aborted_key_stores_nothing_later() {
     });
     let opened = opened.unwrap();
     bench.abort("ada", opened).unwrap();
-    assert_eq!(put(&mut bench, &late), "ok", "it answers how the key has ended");
+    assert_eq!(put(&mut bench, &late), "ok", "the reply reports the outcome of the key's session");
     assert_eq!(session::by_id(&bench.tables, opened).unwrap().unwrap().state, Session::Aborted);
     assert_eq!((bench.count("versions"), bench.count("contents")), (0, 0));
 }

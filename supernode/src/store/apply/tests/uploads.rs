@@ -246,7 +246,7 @@ fn cluster_can_abandon_and_acknowledge_only_its_own_uploads() {
     recording.outcomes_recorded = vec![published.get()];
     bench.run(Command::Publish(recording)).unwrap();
     let row = session::by_id(&bench.tables, published).unwrap().unwrap();
-    assert!(!row.recorded, "its own cluster may still ask");
+    assert!(!row.recorded, "only the upload's own cluster can record the outcome");
     assert_eq!(bench.publish(open, 1), "ok");
 }
 
@@ -331,7 +331,7 @@ fn outcomes_are_kept_until_recorded_and_past_the_window() {
     assert!(known(&bench), "its key may still be used");
     run_forget(&mut bench, begun + WINDOW_MILLIS + 1);
     assert!(!known(&bench));
-    assert_eq!(bench.publish(id, 100), "ok", "the version is there: that was the outcome");
+    assert_eq!(bench.publish(id, 100), "ok", "the version exists, so the upload was published");
     bench.check_accounts();
     let silent = bench.open("ada", "/ada/y");
     bench.publish(silent, 100);

@@ -24,7 +24,7 @@ pub(crate) struct Scan {
     position: (String, Option<u64>),
     /// How many earlier versions of that key were examined.
     newer: u32,
-    /// The version at `position`, if it has expired. It is removed after the next page, which needs it as its start.
+    /// The version at `position`, if it has expired. The next page starts from it, so its removal is deferred one page.
     deferred: Option<log::ExpiredVersion>,
     /// Multipart uploads are examined after all versions.
     at_uploads: bool,
@@ -52,8 +52,8 @@ impl Scan {
         let scope = if self.policy.expires_current_versions() { Scope::All } else { Scope::KeysWithHistory };
         let mut pager = KeyPager::new(KeyRanges::All, "", "", ITEMS_PER_PAGE, &key, id.is_some());
         let objects = list::page(tables, &bucket, scope, &mut pager, id.map(|id| (key.as_str(), id)))?;
-        // If a user has deleted the version at `position`, this page may repeat versions. Count again from 0, which can
-        // only keep more of them.
+        // If a user has deleted the version at `position`, this page may repeat versions. Reset the count, which is
+        // safe because a lower count can only expire fewer versions.
         if history::find(tables, self.bucket, &key, id.unwrap_or(NUMBER_MAX))?.is_none() {
             self.newer = 0;
         }

@@ -78,7 +78,8 @@ impl<'a> Keys<'a> {
         Ok(())
     }
 
-    /// Enough entries of `directory` from `from` on to fill the batch, in order. Skips directories without files.
+    /// Reads enough entries of `directory` to fill the batch, in order, starting at `from`. Skips directories without
+    /// files.
     fn children(&self, directory: DirectoryId, from: &str) -> rusqlite::Result<Vec<(String, Child)>> {
         let wanted = self.batch.saturating_sub(self.ahead.len()) as u32;
         if wanted == 0 {
