@@ -72,7 +72,7 @@ struct Unreported {
     /// Replicas already reported as suspect to this leader. Each replica is reported only once per leadership.
     said: BTreeSet<ReplicaId>,
     said_to: Epoch,
-    /// Reported to the previous leader. They are reported again, but the metric does not count them as new damage.
+    /// Replicas reported to the previous leader. They are reported again, but not counted as new damage in the metric.
     counted: BTreeSet<ReplicaId>,
 }
 

@@ -282,7 +282,7 @@ mod tests {
         assert_eq!(pass.due(300, period, at(60)), 0);
         assert_eq!(pass.due(300, period, at(149)), 267);
         assert_eq!(pass.due(10, period, at(149)), 0, "records were dropped");
-        assert_eq!(pass.due(10, period, at(150)), u64::MAX, "those that are left may all follow the position");
+        assert_eq!(pass.due(10, period, at(150)), u64::MAX, "all records are due once the period is over");
         assert_eq!(pass.due(300, period, at(1)), 0, "nothing is due if the clock goes back");
     }
 

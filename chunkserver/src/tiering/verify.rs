@@ -144,7 +144,7 @@ impl Round<'_> {
     }
 }
 
-/// Leaves out the chunks that no longer exist.
+/// Looks up the chunk of each record, skipping chunks that no longer exist.
 fn describe(tables: &Connection, records: impl Iterator<Item = (AttemptId, u64)>) -> rusqlite::Result<Vec<Expected>> {
     let find = |(attempt, position)| Ok(Described::find(tables, attempt)?.map(|chunk| (chunk, position)));
     records.filter_map(|record| find(record).transpose()).collect()

@@ -142,9 +142,9 @@ async fn put_error_identifies_the_failed_delegate() {
     };
     assert_eq!(error.node(), NodeId::new(2), "{error}");
     assert!(error.kind().is_passing(), "{error}");
-    assert!(connection.is_reusable(), "the primary is well");
+    assert!(connection.is_reusable(), "the connection to the primary stays usable");
     assert!(!is_stored(&cluster, 0, 1).await);
-    eventually("all memory is back", async || idle(&cluster)).await;
+    eventually("all memory is released", async || idle(&cluster)).await;
 
     // The next put's error names the failed node too, although nothing listens at its address any more.
     for (attempt, hint) in [(2, None), (3, Some(1000))] {
@@ -172,7 +172,7 @@ async fn disconnected_or_aborted_put_frees_its_resources() {
             sending.abort().await.unwrap();
             assert!(connection.is_reusable());
         }
-        eventually("all memory is back", async || idle(&cluster)).await;
+        eventually("all memory is released", async || idle(&cluster)).await;
         for node in [0, 1] {
             assert!(!is_stored(&cluster, node, attempt).await);
         }

@@ -66,7 +66,7 @@ async fn writes_beyond_the_memory_limit_are_refused_as_busy() {
         assert!(node.counters().in_flight_bytes.get() <= 8 << 20);
     }
     drop(connections);
-    eventually("all memory is back", async || {
+    eventually("all memory is released", async || {
         let nodes = &cluster.nodes;
         nodes.iter().all(|node| node.counters().in_flight_bytes.get() == 0)
     })
@@ -94,7 +94,7 @@ async fn silent_client_is_disconnected() {
     let sums = blocks::checksums(begin.attempt, 0, &data);
     sending.send(&data, &sums).await.unwrap();
     eventually("the put has begun", async || counters.received_bytes.get() > 0).await;
-    eventually("the put is taken back", async || counters.in_flight_bytes.get() == 0).await;
+    eventually("the stalled put is cancelled", async || counters.in_flight_bytes.get() == 0).await;
     let sums = blocks::checksums(begin.attempt, 16, &data);
     let error = loop {
         if let Err(error) = sending.send(&data, &sums).await {
@@ -168,7 +168,7 @@ async fn pool_limits_its_connections() {
     drop(other);
     drop(one.put(&cluster.begin_at(0, None, 1, None)).unwrap());
     drop(one);
-    assert_eq!(pool.connections(), 1, "one is kept, and one was in the middle of a put");
+    assert_eq!(pool.connections(), 1, "the connection with an unfinished put must not be kept");
     let mut again = pool.connection(&target).await.unwrap();
     let begin = cluster.begin_at(0, None, 2, None);
     put(&mut again, &begin, &content(1000, 1)).await.unwrap();
@@ -235,7 +235,7 @@ async fn silent_connections_do_not_lock_out_clients() {
     for _ in 0..3 {
         greeted.push(cluster.connect(0).await);
     }
-    assert!(connection.is_reusable(), "it has shown a grant");
+    assert!(connection.is_reusable(), "a connection that has presented a grant must not be evicted");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

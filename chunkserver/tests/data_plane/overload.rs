@@ -113,7 +113,7 @@ async fn user_at_the_memory_limit_does_not_delay_forwarded_puts_of_others() {
     let mut holding = large.put(&begin).unwrap();
     holding.send(&data, &blocks::checksums(attempt_id(1), 0, &data)).await.unwrap();
     let received = || delegate.counters().received_bytes.get();
-    eventually("the delegate receives it", async || received() >= DATA_BYTES_MAX as u64).await;
+    eventually("the delegate receives the frame", async || received() >= DATA_BYTES_MAX as u64).await;
 
     let same_user = tokio::spawn({
         let cluster = Arc::clone(&cluster);
@@ -122,7 +122,7 @@ async fn user_at_the_memory_limit_does_not_delay_forwarded_puts_of_others() {
             put(&mut cluster.connect(0).await, &begin, &content(1000, 2)).await
         }
     });
-    eventually("it is forwarded", async || primary.counters().forwarded_bytes.get() >= 1000).await;
+    eventually("the small put is forwarded", async || primary.counters().forwarded_bytes.get() >= 1000).await;
     for attempt in 10..20 {
         let begin = cluster.begin_of(UserId::new(2), 0, Some(1), attempt, Some(1000));
         let receipt = put(&mut cluster.connect(0).await, &begin, &content(1000, attempt)).await;
@@ -174,7 +174,7 @@ async fn stalled_writer_is_evicted_for_a_waiting_one() {
     eventually("both puts are in progress", async || received() >= 2 * DATA_BYTES_MAX as u64).await;
     let begin = cluster.begin_of(UserId::new(9), 0, None, 3, None);
     put(&mut cluster.connect(0).await, &begin, &content(1000, 3)).await.unwrap();
-    assert_eq!(cluster.nodes[0].counters().slow_peers_ended.get(), 1, "one was enough");
+    assert_eq!(cluster.nodes[0].counters().slow_peers_ended.get(), 1, "evicting one slow peer is enough");
 }
 
 /// One user has enough stalled readers to use up the read memory.
@@ -191,7 +191,7 @@ async fn stalled_readers_do_not_starve_others_of_memory() {
         stuck.push(connection);
     }
     let sent_bytes = || cluster.nodes[0].counters().sent_bytes.get();
-    eventually("they are served", async || sent_bytes() > 60 << 20).await;
+    eventually("the stalled readers are served", async || sent_bytes() > 60 << 20).await;
     // Wait until the node stops sending, because memory may still become free until then.
     let mut before = 0;
     while sent_bytes() != before {
@@ -225,7 +225,7 @@ async fn one_user_cannot_take_all_read_slots() {
         stuck.push(connection);
     }
     let counters = cluster.nodes[0].counters();
-    eventually("they are served", async || counters.sent_bytes.get() > 3 << 20).await;
+    eventually("the stalled readers are served", async || counters.sent_bytes.get() > 3 << 20).await;
     let mut connection = cluster.connect(0).await;
     let error = get(&mut connection, &get_of(&cluster, 7, 10)).await.unwrap_err();
     assert_eq!(error.kind(), Kind::Busy, "{error}");
@@ -373,7 +373,7 @@ async fn transfer_below_the_minimum_rate_is_aborted() {
     let mut buffer = vec![0; DATA_BYTES_MAX];
     let error = loop {
         match reading.next(&mut buffer).await {
-            Ok(received) => assert!(received.is_some(), "all was sent, however slowly it was taken"),
+            Ok(received) => assert!(received.is_some(), "the get completed although the reader was too slow"),
             Err(error) => break error,
         }
         cluster.clock.sleep(Duration::from_millis(100)).await;
@@ -396,5 +396,5 @@ async fn transfer_below_the_minimum_rate_is_aborted() {
     };
     let failure: Failure = frame.decode().unwrap();
     assert_eq!((failure.kind, failure.code.as_str()), (Kind::Retry, "E_TOO_SLOW"));
-    eventually("all memory is back", async || cluster.nodes[0].counters().in_flight_bytes.get() == 0).await;
+    eventually("all memory is released", async || cluster.nodes[0].counters().in_flight_bytes.get() == 0).await;
 }

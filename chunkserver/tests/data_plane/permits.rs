@@ -239,7 +239,7 @@ async fn grants_and_connections_end_with_their_login() {
     end_login(&cluster.nodes[0]);
     let error = loop {
         match under_way.next(&mut buffer).await {
-            Ok(received) => assert!(received.is_some(), "the login should have ended it"),
+            Ok(received) => assert!(received.is_some(), "the get completed although its login had ended"),
             Err(error) => break error,
         }
     };

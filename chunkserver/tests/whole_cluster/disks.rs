@@ -40,7 +40,7 @@ async fn outlives(faults: Faults, disk_hang_after: Span) {
     two_copies_are_read(&installation, leader, &sent, async |_| {}).await;
     let is_failing = || status(failing.name()).is_some_and(|disk| disk.failing);
     installation.eventually("the disk is reported", is_failing).await;
-    installation.eventually("nothing is wanted of the disk", || copies(failing.name()) == 0).await;
+    installation.eventually("no replica is assigned to the disk", || copies(failing.name()) == 0).await;
     two_copies_are_read(&installation, leader, &sent, async |_| {}).await;
     assert!(copies(other.name()) >= before && is_failing());
     let sent = content(2, 9 * CHUNK);

@@ -87,7 +87,7 @@ async fn a_disk_is_emptied_and_used_again() {
     assert!(chunks.iter().all(|chunk| chunk.replicas.len() == 2) && !holders(&chunks).contains(&id));
     assert!(installation.read(0, 1).await == sent);
 
-    installation.eventually("it takes nothing new", || !disk().refuses_because.is_empty()).await;
+    installation.eventually("the disk refuses new data", || !disk().refuses_because.is_empty()).await;
     order(&installation, id, NodeVerb::Undrain, disk().disk_id).await;
-    installation.eventually("it is used again", || disk().refuses_because.is_empty()).await;
+    installation.eventually("the disk accepts data again", || disk().refuses_because.is_empty()).await;
 }

@@ -143,7 +143,7 @@ async fn a_file_has_as_many_copies_as_its_bucket_wants() {
         })
     };
     installation.eventually("nothing left that can be copied", || repair().1.left_bytes == 0).await;
-    installation.eventually("a count of what needs more nodes", || repair().0 == 7).await;
+    installation.eventually("a count of the chunks that need more nodes", || repair().0 == 7).await;
     assert!(repair().1.needs_nodes && repair().1.at_risk_chunks == 0);
     copies(1, &installation, 0, 1).await;
 }

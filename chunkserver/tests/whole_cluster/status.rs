@@ -112,10 +112,10 @@ async fn blocked_drains_give_their_reason() {
     let reason = "repair is suspended (an administrator has paused it)";
     order(&installation, Order::Node(disk.clone())).await;
     let of_disk = || repair(&installation).blocked_disk_drains.iter().any(|drain| drain.reason.contains(reason));
-    installation.eventually("the reason for the disk", of_disk).await;
+    installation.eventually("the status explains the blocked disk drain", of_disk).await;
     order(&installation, Order::Node(NodeOrder { verb: NodeVerb::Undrain.into(), ..disk })).await;
 
     order(&installation, Order::Node(node)).await;
     let of_node = || status(&installation).nodes.iter().any(|node| node.needed_because.contains(reason));
-    installation.eventually("the reason for the node", of_node).await;
+    installation.eventually("the status explains the blocked node drain", of_node).await;
 }

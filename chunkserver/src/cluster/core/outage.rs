@@ -64,7 +64,7 @@ mod tests {
         assert!(!is_outage(&[Some(9), None, None], 3));
         assert!(!is_outage(&[Some(9), None], 2), "a single loss is no outage, however small the cluster");
         assert!(is_outage(&[Some(9), Some(20), None, None, None], 5));
-        assert!(!is_outage(&[Some(9), Some(900), None, None, None], 5), "one after the other");
+        assert!(!is_outage(&[Some(9), Some(900), None, None, None], 5), "the deaths are far apart in time");
         assert!(!is_outage(&[Some(9), Some(20), None, None, None, None], 6));
         let mut two_zones = [None; 12];
         for at in [0, 1, 6, 7] {

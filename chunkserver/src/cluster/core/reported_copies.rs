@@ -85,7 +85,7 @@ mod tests {
         let mut report = |by, now| (0..500).filter(|one| reported.add(by, NODE, attempt(*one), now)).count();
         assert_eq!(report(liar, at(0)), OF_USER_MAX);
         assert_eq!(report(liar, at(599)), 0);
-        assert_eq!(report(other, at(599)), OF_USER_MAX, "one user takes nothing from another");
+        assert_eq!(report(other, at(599)), OF_USER_MAX, "each user has a separate limit");
         assert_eq!(report(liar, at(600)), OF_USER_MAX);
         for user in 100..200 {
             let attempts = (0..64).map(|one| attempt(user * 64 + one));

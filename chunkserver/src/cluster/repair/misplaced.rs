@@ -24,7 +24,7 @@ use crate::cluster::store::topology::ClusterTopology;
 
 /// How often the failure domains are checked.
 const PERIOD: Duration = Duration::from_millis(500);
-/// Pause between two pages of a count.
+/// Pause between two pages of a scan.
 const PAGE_PAUSE: Duration = Duration::from_millis(20);
 /// The pause after a scan is this duration times the number of pages read. Scans therefore run for only a small share
 /// of the time, whatever the size of the cluster.

@@ -53,7 +53,7 @@ pub(super) fn insert_all(tables: &Connection, rows: &[ReplicaRow]) -> rusqlite::
         .try_for_each(|((disk, first), sum)| replica_range::change(tables, disk, first, |known| known + sum))
 }
 
-/// Whether a replica in `state` is to stay on its disk.
+/// Whether a replica in `state` should remain on its disk.
 pub(super) const fn stays(state: Replica) -> bool {
     match state {
         Replica::Writing | Replica::Stored | Replica::Suspect => true,

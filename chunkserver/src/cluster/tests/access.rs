@@ -94,7 +94,7 @@ async fn tickets_end_with_their_login() {
     let (upload, read) = (member.names.upload_ticket(here, 1, CHUNK as u64), member.names.read_ticket(here, 1));
     member.names.end_logins();
     let names = &member.cluster.names;
-    dbfs_tests::eventually("the node learns it", async || names.verify(&read).is_err()).await;
+    dbfs_tests::eventually("the node learns of the revocation", async || names.verify(&read).is_err()).await;
     let mut files = member.files.clone();
     let locate =
         wire::LocateChunkRequest { ticket: upload.clone(), upload_id: 1, receipt: request.receipts.first().cloned() };
@@ -142,7 +142,7 @@ async fn copies_are_reported_with_a_grant_to_read_them() {
     report(&[&forged, &to_read]).await.unwrap();
     assert_eq!(reported(), 1);
     member.names.end_logins();
-    dbfs_tests::eventually("the node learns it", async || {
+    dbfs_tests::eventually("the node learns of the revocation", async || {
         let names = &member.cluster.names;
         names.verify(&member.names.read_ticket(member.cluster_id(), 1)).is_err()
     })

@@ -160,7 +160,7 @@ async fn an_abandoned_upload_is_never_sealed() {
     assert!(matches!(member.seal(request.clone()).await, Outcome::Abandoned(_)));
     let (kind, ended) = code(member.plan(7, 1).await.unwrap_err());
     assert_eq!((kind, ended.as_str()), (Kind::Conflict, "E_UPLOAD_ENDED"));
-    eventually("the names group hears of it", async || {
+    eventually("the abandoned upload is reported to the names group", async || {
         member.names.received(|received| received.abandoned.contains(&7))
     })
     .await;
@@ -209,7 +209,7 @@ async fn upload_activity_is_recorded_in_the_log() {
         row.unwrap().map(|row| row.heard)
     };
     let mut first = None;
-    eventually("the upload is recorded as heard again", async || {
+    eventually("the upload's activity is recorded again", async || {
         member.plan(1, 0).await.unwrap();
         let now = heard().await;
         first = first.or(now);
@@ -243,7 +243,7 @@ async fn inventory_reply_lists_only_dead_attempts_to_drop() {
     assert_eq!(reply.beyond_high_water.len(), 1);
     assert!(reply.drop_replicas.is_empty(), "nothing is dropped there");
     let reply = member.inventory(&[all[1]]).await;
-    assert!(reply.drop_replicas.is_empty(), "until an operator has looked");
+    assert!(reply.drop_replicas.is_empty(), "drops stay suspended until an operator intervenes");
     let reason =
         || member.names.received(|received| received.status.clone()?.repair).unwrap_or_default().reclaim_held_because;
     eventually("the reason to be shown", async || reason().starts_with("node a1 stores chunks")).await;
@@ -253,7 +253,7 @@ async fn inventory_reply_lists_only_dead_attempts_to_drop() {
     member.cluster.topology.changed();
     let reply = member.inventory(&[unplanned, all[1]]).await;
     assert_eq!(id_list::decode::<ReplicaId>(&reply.drop_replicas), [all[1].0], "the unplanned chunk is kept");
-    eventually("nothing to be held", async || reason().is_empty()).await;
+    eventually("reclamation resumes", async || reason().is_empty()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -390,9 +390,9 @@ async fn silent_node_is_suspect_until_its_next_heartbeat() {
         status.and_then(|status| status.nodes.first().map(|node| node.state()))
     };
     use proto::names::v1::NodeState;
-    eventually("it is suspected", async || state(&member) == Some(NodeState::Suspect)).await;
+    eventually("the node is suspect", async || state(&member) == Some(NodeState::Suspect)).await;
     member.beat().await;
-    eventually("it is live", async || state(&member) == Some(NodeState::Live)).await;
+    eventually("the node is live", async || state(&member) == Some(NodeState::Live)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

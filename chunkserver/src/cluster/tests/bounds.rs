@@ -135,7 +135,7 @@ async fn without_a_quota_repeated_chunks_take_a_share_of_the_free_space() {
     for _ in 0..20 {
         attempts.insert(member.plan(1, 1).await.unwrap().plans.remove(0).attempt);
     }
-    assert_eq!(attempts.len(), 1 + 4, "the first, and a quarter of the space");
+    assert_eq!(attempts.len(), 1 + 4, "the first attempt, plus retries up to 25 % of the free space");
     // The leftovers are dropped without waiting for the next inventory.
     let ticket = member.names.upload_ticket(member.cluster_id(), 1, CHUNK as u64);
     member.files.clone().abandon(wire::AbandonRequest { ticket, upload_id: 1 }).await.unwrap();
@@ -162,7 +162,7 @@ async fn requests_beyond_the_limit_are_refused_as_busy() {
         async move { files.seal(request).await }
     };
     let first = tokio::spawn(seal(0));
-    eventually("the first waits", async || cluster.waiting.free() == 0).await;
+    eventually("the first seal waits for its outcome", async || cluster.waiting.free() == 0).await;
     assert_eq!(code(seal(1).await.unwrap_err()), busy());
     // Each of these requests waits either for a lock that the test holds or in the admission queue.
     let leadership = cluster.lead().unwrap();
@@ -172,7 +172,7 @@ async fn requests_beyond_the_limit_are_refused_as_busy() {
         tokio::spawn(async move { files.plan_chunks(request).await })
     });
     let plans: Vec<_> = plans.collect();
-    eventually("no more may wait", async || cluster.lookups.usage().used == 2).await;
+    eventually("the admission queue is full", async || cluster.lookups.usage().used == 2).await;
     assert_eq!(code(member.plan(8, 1).await.unwrap_err()), busy());
     drop(numbers);
     let outcomes = futures::future::join_all(plans).await;

@@ -41,7 +41,7 @@ async fn an_outcome_is_not_acknowledged_before_it_is_recorded() {
     let deposed = Leadership::new(Epoch::new(1), now, keys, UploadId::default(), terms);
     let deposed = Arc::new(deposed);
     let publishing = tokio::spawn(publish::run(Arc::clone(&member.cluster), Arc::clone(&deposed)));
-    eventually("it has asked again and again", async || {
+    eventually("the deposed leader has requested publication repeatedly", async || {
         // The list accepts the version again only after the previous answer has been processed.
         deposed.unpublished.add(Sealed {
             version: VersionId::new(11),
@@ -70,5 +70,5 @@ async fn second_incarnation_is_refused_while_the_node_sends_heartbeats() {
     let refused = member.nodes().heartbeat(copy).await.unwrap_err();
     assert_eq!(code(refused), (Kind::Conflict, "E_SECOND_INCARNATION".to_owned()));
     let heard = member.nodes().heartbeat(heartbeat).await.unwrap().into_inner();
-    assert!(heard.rival_heard, "the node learns of its copy");
+    assert!(heard.rival_heard, "the node learns of the duplicate process");
 }

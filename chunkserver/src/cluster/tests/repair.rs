@@ -27,7 +27,7 @@ async fn chunks_that_the_queue_has_missed_are_found() {
     for _ in 0..3 {
         leadership.repairs.queue.lock().remove(attempt);
         assert_eq!(missing(), 0);
-        eventually("it is found again", async || missing() == 1).await;
+        eventually("the survey finds the chunk again", async || missing() == 1).await;
     }
 }
 
@@ -81,7 +81,7 @@ async fn a_stop_cancels_the_copies_that_a_pause_lets_finish() {
     let (none, yes) = (RepairOrder::default(), Some(true));
     order(&member, RepairOrder { paused: yes, ..none }).await;
     order(&member, RepairOrder { rebalance_paused: yes, cancel_copies: true, ..none }).await;
-    assert!(member.beat().await.drop_replicas.is_empty(), "the copy is no move");
+    assert!(member.beat().await.drop_replicas.is_empty(), "cancelling moves must not cancel a repair");
     order(&member, RepairOrder { paused: yes, cancel_copies: true, ..none }).await;
     assert_eq!(member.beat().await.drop_replicas, [copy]);
 }

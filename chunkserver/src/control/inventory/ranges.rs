@@ -196,7 +196,7 @@ mod tests {
         settled.add(epoch, None, &both);
         settled.follow(epoch);
         assert!(settled.contains(None, &first) && settled.contains(end, &second));
-        assert!(!settled.contains(None, &second), "what was before it has vanished");
+        assert!(!settled.contains(None, &second), "the preceding range has vanished");
         assert!(!settled.contains(None, &items(0..8)) && !settled.contains(None, &items(0..10)));
         settled.follow(Epoch::new(6));
         assert!(!settled.contains(None, &first));

@@ -123,7 +123,7 @@ async fn hung_disk_does_not_block_verification_of_other_disks() {
     lab.resume();
     eventually("all are verified", async || orders.verified() == replicas).await;
     orders.verify_replicas(&[unknown]);
-    eventually("what is unknown is missing", async || orders.take_missing().contains(&unknown)).await;
+    eventually("the unknown replica is missing", async || orders.take_missing().contains(&unknown)).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -134,13 +134,13 @@ async fn an_epoch_is_durable_once_one_disk_has_it() {
     lab.hang(1);
     orders.persist_epoch(Epoch::new(4));
     assert_eq!(durable(), Epoch::default());
-    eventually("one disk has it", async || durable() == Epoch::new(4)).await;
+    eventually("the epoch is durable on one disk", async || durable() == Epoch::new(4)).await;
     lab.hang(0);
     orders.persist_epoch(Epoch::new(5));
     Clock::real().sleep(Duration::from_millis(20)).await;
-    assert_eq!(durable(), Epoch::new(4), "no disk has it");
+    assert_eq!(durable(), Epoch::new(4), "no disk has persisted the new epoch");
     lab.resume();
-    eventually("the disks have it", async || durable() == Epoch::new(5)).await;
+    eventually("the new epoch is durable", async || durable() == Epoch::new(5)).await;
 }
 
 #[tokio::test]

@@ -259,7 +259,7 @@ mod tests {
         buffer.room(3).unwrap().copy_from_slice(b"abc");
         let bytes = buffer.freeze(3);
         drop(window);
-        assert!(admit(1).await.is_none(), "one buffer is still out");
+        assert!(admit(1).await.is_none(), "one buffer is still in use");
         assert_eq!(&bytes[..], b"abc");
         drop(bytes);
         assert_eq!(gauge.get(), 0);

@@ -108,7 +108,7 @@ fn rebalancing_keeps_the_only_copy_in_a_zone() {
     let moved = balance.clone().place(copies);
     assert_eq!(moved, Some((1, 3)), "disk 2 is fuller, but has the only copy in its zone");
     assert_eq!(balance.clone().place(ChunkCopies { wanted: 3, ..copies }), None, "repair comes first");
-    assert_eq!(balance.place(ChunkCopies { wanted: 1, ..copies }), None, "one of them goes anyway");
+    assert_eq!(balance.place(ChunkCopies { wanted: 1, ..copies }), None, "a surplus copy is not moved");
 }
 
 #[derive(Clone, Debug)]

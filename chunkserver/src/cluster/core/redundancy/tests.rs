@@ -74,11 +74,11 @@ fn draining_copy_is_surplus_if_no_other_node_can_hold_it() {
     let copies = [sound(1), sound(2), drained];
     assert!(!may_drop(&copies, &drained, attainable(3, 3)), "a third node could have one");
     assert_eq!(surplus(&copies, attainable(3, 2), |_| None, |_| 0), [drained]);
-    assert!(!may_drop(&copies[1..], &drained, attainable(3, 1)), "never the second copy");
+    assert!(!may_drop(&copies[1..], &drained, attainable(3, 1)), "two copies must remain");
     assert!(may_drop(&copies[1..], &drained, attainable(1, 1)), "one copy is all that is wanted");
     assert!(may_hold(&[drained], drained.node), "on another disk of the node");
     let failing = copy(3, 1, Replica::Stored, ReplicaAvailability::Doubtful);
-    assert!(!may_hold(&[failing], failing.node), "the log does not know that the disk fails, and would refuse it");
+    assert!(!may_hold(&[failing], failing.node), "the log still counts the failing copy, and would refuse another");
     assert_eq!(missing(&[sound(1), failing], 2), 1);
 }
 

@@ -66,7 +66,7 @@ fn a_chunk_that_is_planned_again_and_again_gets_its_earlier_attempts() {
     // The first attempt, plus as many repeated ones as fit into the quota and the spare bytes.
     assert_eq!(attempts.len(), 7);
     let next = [(); 4].map(|()| world.plan(1, 0, MIB, NOW).unwrap());
-    assert!(next.iter().all(|planned| planned.place.primary == node(1)), "nodes that suit come first");
+    assert!(next.iter().all(|planned| planned.place.primary == node(1)), "suitable nodes are preferred");
     assert_ne!(next[0].attempt, next[1].attempt, "earlier attempts are reused in turn");
     // The rest of the upload still has room.
     for index in 1..4 {
@@ -99,7 +99,7 @@ fn writes_before_a_quota_is_set_are_not_charged() {
     world.quota.sealed(UploadId::new(1), &BTreeSet::new(), 100 * ROOM, NOW);
     (world.has_quota, world.room) = (true, ROOM);
     let planned = (0..50).filter(|index| world.plan(2, *index, MIB, NOW).is_ok()).count() as u64;
-    assert_eq!(planned * MIB, 2 * ROOM + SPARE, "no more, and no less");
+    assert_eq!(planned * MIB, 2 * ROOM + SPARE, "the limit is twice the quota plus the spare bytes");
 }
 
 #[test]
@@ -115,8 +115,8 @@ fn leftovers_of_an_upload_are_charged_until_all_nodes_drop_them() {
     let later = ReplicaId::new(planned[0].attempt, Generation::new(2));
     let reported = [vec![later], replicas.clone(), vec![unknown]].concat();
     assert_eq!(world.quota.dropped(node(2), reported), [later, unknown]);
-    assert_eq!((world.due(after(10)), world.charged()), (0, 2 * ROOM), "the other node has them");
-    assert_eq!(world.quota.dropped(node(2), replicas.clone()), replicas, "ordered by the log, too");
+    assert_eq!((world.due(after(10)), world.charged()), (0, 2 * ROOM), "node 1 still has its replicas");
+    assert_eq!(world.quota.dropped(node(2), replicas.clone()), replicas, "the log may have ordered these drops too");
     assert!(world.quota.dropped(node(1), replicas).is_empty());
     assert_eq!(world.charged(), 0);
     assert!(world.quota.leftovers.is_empty() && world.quota.drops.is_empty() && world.quota.by_due.is_empty());

@@ -344,7 +344,7 @@ fn unplanned_chunks_on_two_nodes_suspend_reclaim_until_accepted() {
     assert_eq!(log.doom(&[1]).doomed, 1, "an operator knows of these chunks");
     log.now += 50;
     hold(&mut log, 2);
-    assert_eq!((log.orders(1), log.orders(2)), (vec![first_copy(1)], Vec::new()), "one node alone stops no other");
+    assert_eq!((log.orders(1), log.orders(2)), (vec![first_copy(1)], Vec::new()), "only node 2 suspends its drops");
     log.seen(2, &[2]);
     assert!(log.orders(2).is_empty());
 }

@@ -20,7 +20,7 @@ fn drain_completes_only_after_the_copies_have_moved() {
     log.sealed(1, &[1]);
     assert_eq!(log.move_node(2, wire::NodeMove::Drain), Some(Node::Draining));
     assert_eq!(begin(&mut log, 2, 1), 0, "it gets no copies");
-    assert_eq!(log.move_node(2, wire::NodeMove::Empty), Some(Node::Draining), "its copy is wanted");
+    assert_eq!(log.move_node(2, wire::NodeMove::Empty), Some(Node::Draining), "the node's copy is still needed");
     assert_eq!(drop_surplus(&mut log, 2, replica(1)), Reply::Rows(0), "there is one other copy");
     let made = begin(&mut log, 3, 1);
     end(&mut log, 3, copy(1, made), true);
@@ -38,7 +38,7 @@ fn no_copy_is_recorded_on_a_drained_node() {
     assert_eq!(log.apply(seal(2, late, vec![chunk(2, &[1, 2])])), need(&[0]));
     assert_eq!(log.apply(seal(2, late, vec![chunk(2, &[1, 3])])), sealed(Sealed::Now));
     assert_eq!(log.seen(2, &[2]), Some(Node::Drained));
-    assert_eq!(log.move_node(2, wire::NodeMove::Suspect), Some(Node::Drained), "it may be off");
+    assert_eq!(log.move_node(2, wire::NodeMove::Suspect), Some(Node::Drained), "a drained node may be switched off");
     assert_eq!(log.move_node(2, wire::NodeMove::Keep), Some(Node::Live));
 }
 
@@ -67,7 +67,7 @@ fn replicas_of_a_gone_node_are_forgotten_in_batches() {
     log.now += 100;
     log.doom(&[4]);
     log.dropped(1, &[4]);
-    assert_eq!(forget(&mut log, 2, 10), wire::ReclaimedReply::default(), "it is there");
+    assert_eq!(forget(&mut log, 2, 10), wire::ReclaimedReply::default(), "the node is not gone yet");
     log.move_node(2, wire::NodeMove::Suspect);
     log.move_node(2, wire::NodeMove::Die);
     assert_eq!(log.move_node(2, wire::NodeMove::Leave), Some(Node::Gone));

@@ -23,9 +23,9 @@ fn range_matches_only_with_equal_replicas_and_no_skipped_range() {
         replica_range::equal(&log.connection, disk, after.map(first), &ranges).unwrap()
     };
     assert_eq!(compare(None, &[&[5, 6], &[2000], &[9000]]), [0, 1, 2]);
-    assert_eq!(compare(Some(5), &[&[2000], &[9000]]), [0, 1], "the next part");
+    assert_eq!(compare(Some(5), &[&[2000], &[9000]]), [0, 1], "the list starts after the first range");
     assert_eq!(compare(None, &[&[5], &[2000], &[9000]]), [1, 2], "a replica has vanished");
-    assert_eq!(compare(None, &[&[5, 7], &[2000], &[9000]]), [1, 2], "another one is there");
+    assert_eq!(compare(None, &[&[5, 7], &[2000], &[9000]]), [1, 2], "a replica differs");
     assert_eq!(compare(None, &[&[5, 6], &[9000]]), [0], "a whole range has vanished");
     assert_eq!(compare(None, &[&[5, 6], &[4000], &[9000]]), [0, 2], "another range is there in its place");
 }

@@ -51,7 +51,7 @@ fn lost_copy_is_replaced_and_dropped_when_its_node_returns() {
 
     let generation = begin(&mut log, 3, 1);
     assert!(generation > Generation::FIRST.get());
-    assert_eq!(begin(&mut log, 3, 1), 0, "it is being made there");
+    assert_eq!(begin(&mut log, 3, 1), 0, "the node already has a copy in progress");
     assert_eq!(begin(&mut log, 1, 1), 0, "never two copies on one node");
     assert_eq!(begin(&mut log, 2, 1), 0, "the node is dead");
     assert_eq!(begin(&mut log, 3, 9), 0, "there is no such chunk");
@@ -67,7 +67,7 @@ fn lost_copy_is_replaced_and_dropped_when_its_node_returns() {
     assert_eq!(log.move_node(2, wire::NodeMove::Admit), Some(Node::Live));
     assert_eq!(drop_surplus(&mut log, 2, replica(1)), Reply::Rows(1));
     assert_eq!(drop_surplus(&mut log, 1, replica(1)), Reply::Rows(0), "two are left");
-    assert!(log.orders(2).is_empty(), "reads that have begun may end");
+    assert!(log.orders(2).is_empty(), "the drop is delayed so that reads in progress can finish");
     log.now += 10;
     assert_eq!(log.orders(2), [replica(1)]);
     log.dropped(2, &[1]);
@@ -130,7 +130,7 @@ fn damaged_copy_can_be_replaced_on_the_same_node() {
     log.apply(C::SuspectReplicas(suspect));
     assert_eq!(chunk::short(&log.connection, None, 9).unwrap(), [attempt(1)]);
     assert_eq!(log.counter(counter::SHORT_CHUNKS), 1);
-    assert_eq!(drop_surplus(&mut log, 2, replica(1)), Reply::Rows(0), "not before there is another");
+    assert_eq!(drop_surplus(&mut log, 2, replica(1)), Reply::Rows(0), "the damaged copy is not replaced yet");
 
     let failed = begin(&mut log, 2, 1);
     end(&mut log, 2, copy(1, failed), false);
@@ -180,7 +180,7 @@ fn a_drain_ends_where_too_few_nodes_are_left_for_all_copies() {
     assert_eq!(drop_surplus(&mut log, 3, replica(1)), Reply::Rows(0), "every copy is wanted");
     log.move_node(3, wire::NodeMove::Drain);
     log.move_node(2, wire::NodeMove::Suspect);
-    assert_eq!(drop_surplus(&mut log, 3, replica(1)), Reply::Rows(0), "one other copy is certain");
+    assert_eq!(drop_surplus(&mut log, 3, replica(1)), Reply::Rows(0), "only one other copy is on a live node");
     log.seen(2, &[2]);
     assert_eq!(drop_surplus(&mut log, 3, replica(1)), Reply::Rows(1));
     log.now += 10;
@@ -267,5 +267,5 @@ fn a_shared_chunk_has_the_most_copies_that_a_version_wants() {
     log.release(&[(2, 3)]);
     log.mark(3, 10);
     assert_eq!(wanted(&log), 1);
-    assert_eq!(chunk::surplus(&log.connection, None, 9).unwrap(), [attempt(1)], "one of two may go");
+    assert_eq!(chunk::surplus(&log.connection, None, 9).unwrap(), [attempt(1)], "one of the two copies is surplus");
 }

@@ -338,7 +338,7 @@ impl World {
             let wanted = if self.is_named(number) { WANTED[number as usize - 1] as usize } else { 0 };
             let held = there.intersection(&staying).count();
             assert_eq!(held, wanted.min(staying.len()), "copies of chunk {number} on {staying:?}: {there:?}");
-            assert_eq!(there, rows, "what is on the disks of chunk {number}");
+            assert_eq!(there, rows, "the disks and the log disagree about chunk {number}");
             assert!(there.is_subset(&staying), "chunk {number} keeps a node from being drained");
         }
         let is_draining = |node: &u64| self.is(*node, &[Node::Draining]);

@@ -1,4 +1,4 @@
-//! The commands of tiers keep an intact record or the replicas of every chunk (P6).
+//! After any tier command, every chunk still has its replicas or an intact record (P6).
 
 use proto::cluster_log::v1::{ForgetUploads, PublishOutcomes, command::Command as C, reply::Reply};
 use proto::tier::v1::{Definition, Definitions};
@@ -33,7 +33,7 @@ fn verified(object: u64, damaged: bool) -> wire::Verified {
     wire::Verified { object, records, drop_delay_millis: 0 }
 }
 
-/// One chunk is due to be moved, and object 1 is begun.
+/// Returns a log in which one chunk is due to be moved, and the upload of object 1 has begun.
 fn moving() -> Log {
     let mut log = Log::with_nodes(2);
     let tiers = vec![Definition { id: TIER, ..Definition::default() }];
