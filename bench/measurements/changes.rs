@@ -95,7 +95,7 @@ fn measure_syncs(dbfs: &Caller, scratch: &Path, options: &Options) {
     }
     let (local, remote) = (tree.to_str().unwrap(), "/admin/tree");
     dbfs.run(["sync", local, remote, "--up"]).ok();
-    // An upload would change a version in the listing, and a download would change an inode.
+    // Detects any transfer: an upload changes a version in the listing, and a download changes an inode.
     let snapshot = || {
         let inodes: Vec<u64> = (0..options.files).map(|number| path_of(number).metadata().unwrap().ino()).collect();
         (dbfs.run(["list", "-lr", remote]).ok().out, inodes)

@@ -17,7 +17,7 @@ use crate::workload::{Files, Timing, Uniform, median, time};
 
 pub(crate) const NAME: &str = "peers";
 
-/// The rows of each workload. rclone never calls fsync, so a peer's download fills both download rows.
+/// The rows of each workload. rclone never calls fsync, so both download rows of a peer show the same timing.
 const OPERATIONS: [&str; 3] = ["up", "down", "down, `--no-fsync`"];
 
 /// Each list is separated by commas.

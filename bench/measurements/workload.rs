@@ -102,7 +102,7 @@ fn list_tracked_files(root: &Path) -> Vec<PathBuf> {
 pub(crate) struct Timing {
     /// Until the command exited.
     pub(crate) exited: f64,
-    /// Until a `sync` after the command returned.
+    /// Until the `sync` that follows the command finished.
     pub(crate) synced: f64,
 }
 

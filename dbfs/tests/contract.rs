@@ -249,7 +249,7 @@ fn closed_standard_streams_are_detected() {
     // An open stream is accepted, even if it is `/dev/null`.
     run("upload - /me/x </dev/null").fails(2, "E_NO_PROFILE");
     run("version <&- >/dev/null").succeeds();
-    // A command that uses stdout only to report its changes still makes them when stdout is closed.
+    // A closed stdout does not stop a command that uses stdout only to report its changes.
     run(&format!("cert init --ca-dir {} >&-", place.path("ca"))).succeeds();
 }
 

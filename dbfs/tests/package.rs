@@ -75,7 +75,7 @@ fn install_and_purge_keep_user_data() {
     assert!(users.contains(&format!("dbfs:x:{user}:")), "{users}");
     assert_eq!(fs::metadata(&data).unwrap().mode() & 0o777, 0o700);
     assert_eq!(fs::metadata(&configuration).unwrap().mode() & 0o777, 0o750);
-    assert!(root.join("srv/dbfs").is_dir(), "or the unit of a running node could write to no disk that is added there");
+    assert!(root.join("srv/dbfs").is_dir(), "/srv/dbfs must exist, so that a running node can use disks added there");
 
     fs::write(data.join("segment"), "a file").unwrap();
     fs::write(configuration.join("a1.yaml"), "chunkserver:").unwrap();

@@ -234,7 +234,7 @@ fn copy_release_drain_and_retirement_race_safely() {
     for sync in [false, true] {
         let checker = Locations { sync, broken: None }.checker().spawn_bfs().join();
         checker.assert_properties();
-        assert!(checker.unique_state_count() >= 10_000, "the model has lost states");
+        assert!(checker.unique_state_count() >= 10_000, "the model reaches fewer states than expected");
     }
 }
 

@@ -109,7 +109,7 @@ fn holds(protocol: Protocol, states_min: usize) {
     let checker = protocol.checker().threads(cores).spawn_bfs().join();
     println!("{} states, {} steps deep", checker.unique_state_count(), checker.max_depth());
     checker.assert_properties();
-    assert!(checker.unique_state_count() >= states_min, "the model has lost states");
+    assert!(checker.unique_state_count() >= states_min, "the model reaches fewer states than expected");
 }
 
 /// Breaks one rule and expects the checker to find a violation of `property`.

@@ -27,7 +27,7 @@ impl Protocol {
         let mut durable = State { leader: Leader::default(), clients: vec![], net: [].into(), ..state.clone() };
         durable.names.change_leader();
         durable.names.crashes = 0;
-        let mut known = self.settled.0.lock().expect("no property panics while it looks");
+        let mut known = self.settled.0.lock().expect("no property check panics while holding the lock");
         if let Some(settles) = known.get(&durable) {
             return *settles;
         }

@@ -305,7 +305,7 @@ fn repair_return_drain_and_doom_race_safely() {
         let checker = Replicas { drained, broken: None }.checker().spawn_bfs().join();
         println!("node {drained} is drained: {} states", checker.unique_state_count());
         checker.assert_properties();
-        assert!(checker.unique_state_count() >= 10_000, "the model has lost states");
+        assert!(checker.unique_state_count() >= 10_000, "the model reaches fewer states than expected");
     }
 }
 

@@ -77,7 +77,7 @@ fn node_with_a_new_key_is_accepted_by_supernodes_that_start_late() {
     installation.restart("alpha-1", &[]);
     let clock = Clock::real();
     let begun = clock.now();
-    until("the supernodes to be late", || (clock.now().since(begun) > Duration::from_secs(20)).then_some(()));
+    until("20 s without a supernode", || (clock.now().since(begun) > Duration::from_secs(20)).then_some(()));
     installation.restart("supernode-1", &[]);
     let source = installation.scratch().join("source");
     write_generated(&source, 100_000, 1);

@@ -117,7 +117,7 @@ fn a_copied_directory_runs_neither_beside_its_original_nor_in_its_place() {
         let before = appended();
         until(&format!("{name} to store an entry"), || (appended() > before).then_some(()));
     }
-    until("the originals to have everything", || {
+    until("the originals to have all log entries", || {
         let status = installation.status()?;
         let has_all = |name: &String| lag(&status, name) == Some(0);
         originals.iter().all(has_all).then_some(())

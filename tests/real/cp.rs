@@ -50,7 +50,7 @@ fn copy_keeps_the_chunks_until_it_is_deleted(installation: &Installation, admin:
     admin.ok("cp /admin/source /admin/first");
     admin.ok("cp /admin/first /admin/second");
     assert_eq!(admin.rows("bucket list")[0]["bucket_used_bytes"], 24 * MIB);
-    // The control is deleted last, so once its space is free, the others have been released too.
+    // `/admin/control` is deleted last, so once its space is free, the other two files have been released too.
     admin.ok("delete --permanent --yes /admin/source /admin/first /admin/control");
     wait_for_usage(installation, baseline, 6);
     admin.ok("download /admin/second back");

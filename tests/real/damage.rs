@@ -294,7 +294,7 @@ fn rolled_back_disk_is_brought_up_to_date() {
     let others: Vec<&str> = nodes.into_iter().filter(|node| *node != damaged.victim).collect();
     let before = copied_bytes(&damaged.installation, &others);
     assert_eq!(damaged.start_again(), None);
-    until("all that the disk lacks to be copied again", || {
+    until("the disk's missing chunks to be copied again", || {
         let copied = copied_bytes(&damaged.installation, &nodes) - before;
         (copied >= (late as u64 * LATE_BYTES) as f64).then_some(())
     });

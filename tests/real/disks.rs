@@ -142,7 +142,7 @@ fn io_error_at_read_write_or_fsync_fails_the_disk_but_not_the_node() {
             stored.shows_disk(&victim, &["failing"]).then_some(())
         });
         stored.two_holders(&victim);
-        until("the node to live and vote", || (stored.live_node(&victim)?["voter"] == true).then_some(()));
+        until("the node to be a live voter", || (stored.live_node(&victim)?["voter"] == true).then_some(()));
         faults.end();
     }
     stored.check_file();
@@ -162,11 +162,11 @@ fn machines_are_replaced_one_after_the_other() {
         pair.sort_by_key(|node| *node != survivor);
         let victim = pair.remove(0);
         survivor = pair.remove(0);
-        let old = until("the node to live", || stored.live_node(&victim))["node"].clone();
+        let old = until("the node to be live", || stored.live_node(&victim))["node"].clone();
         stored.installation.process(&victim).kill();
         std::fs::remove_dir_all(stored.installation.data().join(&victim).join("data")).unwrap();
         stored.installation.restart(&victim, &[]);
-        until("the new node to live", || {
+        until("the new node to be live", || {
             let is_new = |node: &Value| node["name"] == victim && node["node"] != old && node["state"] == "live";
             nodes(&stored.installation)?.into_iter().find(is_new)
         });

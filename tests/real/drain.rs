@@ -84,7 +84,7 @@ fn rejoin_on_retained_volumes(installation: &mut Installation, name: &str) {
     let entries = std::fs::read_dir(installation.data().join(name).join("data")).unwrap();
     let paths = entries.map(|entry| entry.unwrap().path());
     let kept = paths.filter(|path| path.to_str().unwrap().contains(".retired-") && path.join("identity").exists());
-    assert_eq!(kept.count(), 2, "the chunks and the Raft member");
+    assert_eq!(kept.count(), 2, "the old chunk directory and Raft directory must both be kept");
     installation.restart(name, &[]);
     until("the new node to be live", || {
         nodes(installation)?.iter().any(|node| node["name"] == name && node["state"] == "live").then_some(())

@@ -399,7 +399,7 @@ fn crash_during_node_admission_creates_no_duplicate_node() {
         walk.installation.restart(&emptied, &[]);
         walk.until_another_dies(&emptied, &point);
         // The old node is dead, and exactly one new node is live.
-        until("the emptied node to be there under a new id", || {
+        until("the emptied node to rejoin under a new id", || {
             walk.installation.start_missing();
             let states = walk.states();
             let live = states.iter().filter(|(_, state)| state == "live");

@@ -136,7 +136,7 @@ fn an_emptied_disk_is_a_new_node_and_the_old_one_is_retired() {
         (new.len() == 1).then_some(())
     });
     check_download(&installation, "/admin/f", &digest);
-    until("the old one to be retired", || (retire_dead_nodes(&installation) == 1).then_some(()));
+    until("the old node id to be retired", || (retire_dead_nodes(&installation) == 1).then_some(()));
     // The new node becomes a voter now, long before a silent voter would be replaced automatically.
     installation.wait_until_healthy();
 }

@@ -223,7 +223,7 @@ fn tree_of_a_thousand_files_round_trips() {
     let counted = || installation.status().unwrap()["files"].as_u64();
     assert_eq!(counted(), Some(1000));
     installation.run(["delete", "-r", "--yes", "/admin/tree"]).ok();
-    assert_eq!(counted(), Some(0), "at once, although the tree is in the trash");
+    assert_eq!(counted(), Some(0), "files must stop counting as soon as they are in the trash");
     assert_eq!(installation.run(["stat", "/admin/tree/folder 1/file 1"]).code, 3);
     assert_eq!(installation.run(["search", "/admin", "file 1*"]).ok().out, "");
 }

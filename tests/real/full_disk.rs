@@ -143,7 +143,7 @@ fn deleting_small_files_frees_a_full_metadata_disk() {
     let upload = |to: &str| installation.run(["upload", "-r", source.to_str().unwrap(), to]);
     // Filling the disk takes minutes on a busy machine, so this loop is limited by size instead of by a timeout.
     let mut round = (1..=25).find(|round| upload(&format!("/admin/small/{round}")).err.contains("E_NO_SPACE")).unwrap();
-    until("a lasting lack of space, which the status reports", || {
+    until("the disk to stay full and the status to report it", || {
         round += 1;
         let refused = upload(&format!("/admin/small/{round}")).err.contains("E_NO_SPACE");
         let status = installation.run(["status", "--check"]);

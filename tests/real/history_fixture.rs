@@ -106,7 +106,7 @@ async fn write_with(client: &Client) -> Vec<u64> {
         .await;
     copy("multipart", multipart_id, "multipart-copy").await;
 
-    // Its part belongs to no file.
+    // Leave a multipart upload unfinished, so that its part belongs to no file.
     let unfinished = change("unfinished", Action::CreateMultipart(objects::Description::default())).await;
     put_part("unfinished", unfinished, 1, ("unfinished", 70_000)).await;
     ids

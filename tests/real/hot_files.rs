@@ -34,7 +34,7 @@ async fn a_hot_file_has_further_copies_until_it_is_cold() {
     until("two extra copies", || copies("/admin/hot") == Some(4));
     eprintln!("four copies after {:.1?}", clock.now().since(begun));
     let serves = |node: u32| installation.metric(&format!("alpha-{node}"), "dbfs_data_gets_total") > 9.0;
-    until("every node to serve it", || (1..=4).all(serves).then_some(()));
+    until("every node to serve the hot file", || (1..=4).all(serves).then_some(()));
     let of_cache = |metric: &str| -> f64 {
         (1..=4).map(|node| installation.metric_with(&format!("alpha-{node}"), metric, "hot_chunks")).sum()
     };

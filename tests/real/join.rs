@@ -28,7 +28,7 @@ fn a_node_is_added_by_one_command_and_started() {
     let mut command = installation.command();
     command.args(["chunkserver", "--config", &format!("{directory}/config.yaml")]);
     let _node = Foreground(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap());
-    until("the new node to live", || {
+    until("the new node to be live", || {
         let added = nodes(&installation)?.into_iter().find(|node| node["name"] == "alpha-4")?;
         (added["state"] == "live" && added["load"]["free_bytes"].as_u64()? > 0).then_some(())
     });

@@ -78,7 +78,7 @@ fn traffic_is_what_the_plans_say(installation: &Installation) {
     let received = sum("dbfs_data_received_bytes_total");
     let forwarded = sum("dbfs_data_forwarded_bytes_total");
     assert!(forwarded >= sent && forwarded < sent * 1.1, "{forwarded} bytes forwarded of {sent}");
-    assert!(received >= 2.0 * sent && received < 2.2 * sent, "{received} bytes received of {sent}, twice");
+    assert!(received >= 2.0 * sent && received < 2.2 * sent, "{received} bytes received, expected 2 x {sent}");
     for path in ["/admin/large", "/admin/streamed"] {
         let placement = installation.run(["placement", "--json", path]).ok().json();
         for chunk in placement["chunks"].as_array().unwrap() {

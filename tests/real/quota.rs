@@ -163,7 +163,7 @@ async fn act(hostile: &mut Hostile, strategy: Strategy, round: u64, opened: &nam
     };
     if round == 0 {
         // The quota charge of the previous strategy is released shortly after its bytes are freed.
-        eventually("the charge for freed bytes to end", async || hostile.store(&upload).await).await;
+        eventually("the quota charge to be released", async || hostile.store(&upload).await).await;
     } else {
         hostile.store(&upload).await;
     }

@@ -56,7 +56,7 @@ fn outage_suspends_repair_until_an_administrator_forces_it() {
     // Pause repair, or it would begin before the second node dies.
     installation.run(["heal", "pause"]).ok();
     lost.iter().for_each(|name| installation.process(name).kill());
-    until("both to be dead", || {
+    until("both nodes to be declared dead", || {
         (nodes(&installation)?.iter().filter(|node| node["state"] == "dead").count() == 2).then_some(())
     });
     let sum = |metric| left.iter().map(|node| installation.metric(node, metric)).sum::<f64>();
@@ -151,7 +151,7 @@ fn files_that_cannot_be_read_are_named() {
     });
     assert_eq!(installation.run(["heal", "status", "--files"]).ok().out, "");
     installation.process(&victim).kill();
-    until("the file to be named", || {
+    until("`heal status` to list the file", || {
         let named = installation.try_run(["heal", "status", "--files"])?.out;
         assert!(!named.contains("/admin/safe"), "{named}");
         named.lines().any(|path| path == lost).then_some(())

@@ -11,7 +11,7 @@ fn a_cluster_refuses_a_second_names_group_and_keeps_working() {
     installation.run(["upload", &source, "/admin/before"]).ok();
     let log = installation.process("alpha-1").log.clone();
     let logged = |text: &str| std::fs::read_to_string(&log).unwrap().contains(text).then_some(());
-    until("the cluster to be bound", || logged("now belongs to this names group"));
+    until("the cluster to be bound to the names group", || logged("now belongs to this names group"));
 
     installation.process("supernode-1").kill();
     std::fs::remove_dir_all(installation.data().join("supernode-1/data")).unwrap();

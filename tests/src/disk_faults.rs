@@ -47,7 +47,7 @@ impl DiskFaults {
             .spawn()
             .expect("cc runs: install a C compiler");
         let mut source = compiler.stdin.take().expect("its input is a pipe");
-        source.write_all(include_bytes!("disk_faults.c")).expect("the compiler reads");
+        source.write_all(include_bytes!("disk_faults.c")).expect("the compiler reads its input");
         drop(source);
         assert!(compiler.wait().expect("the compiler ends").success(), "disk_faults.c does not compile");
         Self { library, control: scratch.join("disk_faults") }

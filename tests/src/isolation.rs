@@ -44,7 +44,7 @@ pub fn isolate(programs: &str, processes: u32) -> Isolation {
     again.arg(std::env::current_exe().expect("this program has a path")).arg(&test).stdout(Stdio::piped());
     let mut child = again.spawn().expect("unshare starts");
     let mut has_passed = false;
-    for line in BufReader::new(child.stdout.take().expect("it is piped")).split(b'\n').map_while(Result::ok) {
+    for line in BufReader::new(child.stdout.take().expect("stdout is piped")).split(b'\n').map_while(Result::ok) {
         has_passed |= line.starts_with(b"test result: ok. 1 passed");
         eprintln!("{}", String::from_utf8_lossy(&line));
     }

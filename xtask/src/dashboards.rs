@@ -225,7 +225,7 @@ mod tests {
             let (mut ids, mut cells) = (BTreeSet::new(), BTreeSet::new());
             for panel in dashboard["panels"].as_array().unwrap() {
                 let title = format!("{file}: {}", panel["title"]);
-                assert!(ids.insert(panel["id"].as_u64().unwrap()), "{title}: the id is not its own");
+                assert!(ids.insert(panel["id"].as_u64().unwrap()), "{title}: duplicate panel id");
                 let place = |name: &str| panel["gridPos"][name].as_u64().unwrap();
                 for x in place("x")..place("x") + place("w") {
                     for y in place("y")..place("y") + place("h") {

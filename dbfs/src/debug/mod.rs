@@ -317,7 +317,7 @@ mod tests {
             assert!(text.contains(part), "{part} in {text}");
         }
         let again = run(&context, Args { command: Command::Bundle(bundle(true)) }).await.unwrap_err();
-        assert_eq!(again.code, "E_LOCAL_FILE", "it replaces no file");
+        assert_eq!(again.code, "E_LOCAL_FILE", "an existing file must not be overwritten");
         std::fs::remove_file(&file).unwrap();
         run(&context, Args { command: Command::Bundle(bundle(true)) }).await.unwrap();
         let text = unpacked(&file);

@@ -81,7 +81,7 @@ mod tests {
             let longer = edit(&text, &old, &new).unwrap();
             let shorter = edit(&longer, &new, &new[1..]).unwrap();
             assert!(shorter.starts_with(head) && shorter.ends_with(tail) && !shorter.contains("/a"), "{shorter}");
-            assert_eq!(edit(&text, &new, &old), None, "the list in force is not that of the file");
+            assert_eq!(edit(&text, &new, &old), None, "the file's list differs from the expected old list");
         }
     }
 }

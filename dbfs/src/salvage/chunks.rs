@@ -85,7 +85,7 @@ impl ChunkIndex {
     }
 
     /// If `found` covers fewer than `size` bytes, returns candidates for the missing chunks from earlier uploads to the
-    /// same path, the latest first. An update may have kept them, and its manifest may be lost.
+    /// same path, the latest first. The version may be an update that reused those chunks but lost its manifest.
     pub(super) fn candidates(
         &self,
         (version, path, size): (VersionId, &RemotePath, u64),

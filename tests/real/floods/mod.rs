@@ -442,12 +442,12 @@ async fn normal_client_is_served_during_every_flood() {
         acts("logins with wrong passwords") > 0 && installation.processes[1..].iter().all(evicted)
     })
     .await;
-    until("the memory to be as before", || has_recovered(MEMORY_KEPT_MAX));
+    until("memory use to return to its baseline", || has_recovered(MEMORY_KEPT_MAX));
 
     let both =
         [&known, &accomplice].into_iter().flat_map(|known| [users(known), request_floods(known)]).flatten().collect();
     let is_busy =
         |acts: &dyn Fn(&str) -> usize| acts("plans") > CALLERS && acts("uploads that are opened and aborted") > CALLERS;
     besiege(&installation, &source, both, || {}, is_busy).await;
-    until("the memory to be as before", || has_recovered(BUFFERS_KEPT_MAX));
+    until("memory use to return to its baseline", || has_recovered(BUFFERS_KEPT_MAX));
 }

@@ -36,7 +36,7 @@ fn upload_finishes_through_another_gateway_after_a_kill() {
     let mut cut = at(&other, 8 * MIB).with("content-length", 5 * MIB).begin("PATCH", &upload);
     cut.write_all(&body[8 * MIB..9 * MIB + 5]).unwrap();
     drop(cut);
-    until("the bytes of the cut request", || offset_of(&other, &upload) == 9 * MIB + 5);
+    until("the interrupted request's bytes to be stored", || offset_of(&other, &upload) == 9 * MIB + 5);
     assert_eq!(site.run("stat /admin/file").code, 3);
 
     site.installation.restart("supernode-1", &[]);

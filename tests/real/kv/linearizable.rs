@@ -177,7 +177,7 @@ impl Clients {
         assert_eq!(self.history.lock().violation(), None);
         let mut sums = self.sums.lock().clone();
         sums.sort_unstable();
-        assert_eq!(sums.iter().zip(1..).find(|(sum, count)| *sum != count), None, "an increment did not count once");
+        assert_eq!(sums.iter().zip(1..).find(|(sum, count)| *sum != count), None, "lost or duplicated increment");
         assert_eq!(self.store.get("sum").await.unwrap().unwrap(), sums.len().to_string());
         eprintln!("checked the histories of {keys} keys, and {} increments", sums.len());
     }

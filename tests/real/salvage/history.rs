@@ -56,7 +56,7 @@ fn shared_content_and_earlier_versions_are_salvaged() {
     assert_eq!(files, expected);
 }
 
-/// A second run finds the files and the earlier versions of the first.
+/// A second salvage recognizes the files and earlier versions that the first salvage copied.
 fn check_migration(data: &Path, mut earlier: Vec<&str>) {
     let target = Installation::start_with(SHAPE, SMALL_SEGMENTS);
     for _ in 0..2 {
@@ -73,7 +73,7 @@ fn check_migration(data: &Path, mut earlier: Vec<&str>) {
     assert_eq!(trashed, earlier);
 }
 
-/// Damage to any table starts the search for unnamed versions. Parts and the sources of copies are not among them.
+/// Damage to any table triggers the search for unnamed versions. That search must skip parts and the sources of copies.
 fn check_damaged_table(intact: &Stopped) {
     let stopped = Stopped::copy_of(&intact.path("data"));
     stopped.remove(&["supernode-", "log.db"]);

@@ -102,7 +102,7 @@ impl Actor {
 pub(crate) struct Key {
     pub(crate) id: String,
     pub(crate) secret: String,
-    /// Has the key and no other credential.
+    /// An actor whose only credential is this key.
     pub(crate) script: Actor,
 }
 

@@ -160,7 +160,7 @@ fn file_whose_only_object_is_damaged_is_reported_until_the_object_is_restored() 
     tiered.objects.put(&name, &content);
     tiered.run_to_end("tier verify cold").ok();
     tiered.assert_readable();
-    until("the file to be unlisted", || !tiered.run("heal status --files").ok().out.contains(FILE));
+    until("`heal status` to omit the file", || !tiered.run("heal status --files").ok().out.contains(FILE));
 }
 
 #[test]

@@ -147,7 +147,7 @@ impl Load {
 
     fn failed(&mut self, ran: &Ran) {
         self.tally.failed += 1;
-        // The only permitted error is "unavailable", except that the plan fills the metadata disk of one supernode.
+        // Only two errors are permitted: "unavailable", and "disk full" from the supernode whose disk the plan fills.
         let is_disk_full = ran.code == 7 && ran.err.contains(&format!("({BAD_SUPERNODE}) is nearly full"));
         if ran.code != 5 && !is_disk_full {
             self.tally.violations.push(format!("unexpected error: {ran:?}"));

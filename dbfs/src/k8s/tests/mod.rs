@@ -64,7 +64,7 @@ fn rendering_matches_kustomize() {
         all.iter().map(|document| document.to_string().replace(&name, "dbfs-config-HASH")).collect()
     };
     let rendered = render(HA, 2, Durability::Full, "dbfs");
-    assert_eq!(documents(&to_text(&rendered).unwrap()), rendered, "the text has the same meaning");
+    assert_eq!(documents(&to_text(&rendered).unwrap()), rendered, "the YAML must round-trip");
     let mut encrypted = rendered.clone();
     encrypt(&mut encrypted);
     assert_ne!(encrypted, rendered);
@@ -88,7 +88,7 @@ fn the_objects_of_each_installation_fit_together() {
                     let sets: BTreeSet<&str> = selected(&document["spec"]["selector"]["matchLabels"], &pods)
                         .map(|pod| pod.set.as_str())
                         .collect();
-                    assert_eq!(sets.len(), 1, "a majority is one of a single group: {document}");
+                    assert_eq!(sets.len(), 1, "a disruption budget must cover exactly one group: {document}");
                     assert_eq!(document["spec"]["maxUnavailable"], 1);
                 }
                 "StatefulSet" => check_stateful_set(document, &all),
@@ -249,7 +249,7 @@ fn check_pod(pod: &Pod, all: &[Value]) {
         quantity(&resources["requests"]["cpu"]);
         mounted.extend(list(&container["volumeMounts"]).iter().map(|mount| text(&mount["name"])));
         let sees_authority = list(&container["volumeMounts"]).iter().any(|mount| mount["name"] == "ca");
-        assert_eq!(sees_authority, container["name"] == "identity", "who has the CA's key can be anybody");
+        assert_eq!(sees_authority, container["name"] == "identity", "only `identity` may mount the CA's key");
     }
     let mut volumes = BTreeSet::new();
     for volume in list(&spec["volumes"]) {

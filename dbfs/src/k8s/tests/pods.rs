@@ -80,7 +80,7 @@ fn field_of(pod: &Pod, path: &str) -> String {
 
 fn expand(text: &str, known: &BTreeMap<String, String>) -> String {
     let expanded = known.iter().fold(text.to_owned(), |text, (name, value)| text.replace(&format!("$({name})"), value));
-    assert!(!expanded.contains("$("), "{expanded}: the variable has no value, or gets it later");
+    assert!(!expanded.contains("$("), "{expanded}: a variable is undefined, or used before its definition");
     expanded
 }
 
