@@ -237,17 +237,17 @@ mod tests {
         assert!(new.missed_time_max() > 1000 * ABSENCE_MAX, "a new member knows nothing");
         let known = Applied { log_id: Some(crate::fixture::id(1, 4)), ..at(1_000) };
         let (follower, position) = keeper(known.clone());
-        assert!(follower.missed_time_max() >= ABSENCE_MAX, "it has just started");
+        assert!(follower.missed_time_max() >= ABSENCE_MAX, "the follower has just started");
         follower.record_leader_time(1_000 + day.as_millis() as u64);
-        assert!(follower.missed_time_max() >= day && follower.missed_time_max() < day + hour, "it was away for a day");
+        assert!(follower.missed_time_max() >= day && follower.missed_time_max() < day + hour, "down for a day");
         position.send_replace(Applied { time: ClusterTime::from_millis(1_000) + day, ..known.clone() });
         assert!(follower.missed_time_max() < hour);
         time.advance(day);
-        assert!(follower.missed_time_max() >= day, "it was cut off");
+        assert!(follower.missed_time_max() >= day, "the follower was partitioned");
         let (leader, _position) = keeper(known);
         leader.begin(1, Epoch::new(5));
         assert!(leader.missed_time_max() < hour);
         time.advance(day);
-        assert!(leader.missed_time_max() >= day, "it has lost its quorum");
+        assert!(leader.missed_time_max() >= day, "the leader has lost its quorum");
     }
 }

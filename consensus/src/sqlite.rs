@@ -134,7 +134,7 @@ mod tests {
                 false
             }))
             .unwrap();
-        assert!(!checkpoint(&writer).unwrap(), "the reader is in the way");
+        assert!(!checkpoint(&writer).unwrap(), "the reader blocks the checkpoint");
         assert!(!HAS_WAITED.load(Ordering::Relaxed));
         reader.execute_batch("COMMIT").unwrap();
         assert!(checkpoint(&writer).unwrap());

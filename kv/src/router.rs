@@ -228,7 +228,7 @@ fn leaves_outcome_open(error: &RpcError) -> bool {
         || (code == ErrorCode::NoLeader && error.kind == Kind::Retry)
 }
 
-/// Whether the state machine gave this refusal. If so, earlier attempts had the same result or were never applied.
+/// Whether `error` came from the state machine. If so, earlier attempts had the same result or were never applied.
 fn is_answer_of_shard(error: &RpcError) -> bool {
     matches!(
         error.error_code(),

@@ -137,7 +137,7 @@ mod tests {
         let of = |user| Some(Holder::Principal(common::ids::UserId::new(user)));
         let batches = admission.weighted(4);
         let _first = batches.admit_for(of(1)).await.unwrap();
-        assert!(batches.admit_for(of(1)).await.is_err(), "two are more than a share");
+        assert!(batches.admit_for(of(1)).await.is_err(), "two batches exceed one user's share");
         assert!(batches.admit_for(of(2)).await.is_ok() && admission.admit_for(of(1)).await.is_ok());
     }
 

@@ -240,8 +240,8 @@ fn is_repeatable<Q: Idempotency>(request: &Request<Q>) -> bool {
 }
 
 /// The maximum allowance for connection setup and for sending the reply, which are slow when all CPUs are busy. The
-/// allowance is subtracted from the caller's timeout. Some calls wait on the server by design. The allowance is small
-/// enough not to cut their wait short.
+/// allowance is subtracted from the caller's timeout, and is small enough not to cut short calls that wait on the
+/// server by design.
 const ON_THE_WAY_MAX: Duration = Duration::from_secs(1);
 
 /// The caller's timeout, minus an allowance for the transit of request and reply.

@@ -286,9 +286,9 @@ mod tests {
         assert!(now(&turns, ANNA, 2).is_none(), "the share is used up");
         assert!(turns.exceeds_share(&ANNA, 1) && !turns.exceeds_share(&BERT, 100));
         let other = now(&turns, BERT, 2);
-        assert!(other.is_some(), "there is room for another");
+        assert!(other.is_some(), "another user still gets capacity");
         drop(held);
-        assert!(now(&turns, ANNA, 100).is_none(), "more than there is");
+        assert!(now(&turns, ANNA, 100).is_none(), "the request exceeds the capacity");
         assert!(now(&turns, ANNA, 6).is_some());
     }
 
@@ -330,7 +330,7 @@ mod tests {
             false
         };
         assert!(!wait(ANNA, WAITING_MAX * 3 / 4));
-        assert!(wait(ANNA, 1), "one more of hers is refused");
+        assert!(wait(ANNA, 1), "a request beyond Anna's share is refused");
         let (third, last) = (UserId::new(3), WAITING_MAX / 4 - 1);
         assert!(!wait(BERT, last) && !wait(third, 1));
         assert!(!wait(third, 1), "the last request of the holder with the most is evicted");
@@ -352,7 +352,7 @@ mod tests {
         assert!(small.as_mut().now_or_never().is_none(), "the large one is next");
         large.abort();
         assert!(large.await.is_err());
-        assert!(small.as_mut().now_or_never().flatten().is_some(), "nothing else has ended");
+        assert!(small.as_mut().now_or_never().flatten().is_some(), "the cancellation alone unblocks the queue");
         drop(held);
         assert_eq!(turns.0.lock().free, 4);
         assert!(turns.0.lock().held.is_empty());

@@ -71,7 +71,7 @@ pub(super) struct EndMark {
 }
 
 impl EndMark {
-    /// Replaces the mark of the log at `log`, which is durable up to `end`.
+    /// Replaces the mark of the log at `log`. The log must be durable up to `end`.
     pub(super) fn create(log: &Path, end: LogEnd) -> io::Result<Self> {
         let file = File::options().write(true).create(true).truncate(false).open(path_of(log))?;
         file.set_len(end.encode().len() as u64)?;

@@ -252,7 +252,7 @@ mod tests {
             assert!(validated(&one_is_away, 2, order).unwrap_err().contains("no quorum"), "{order:?}");
         }
         assert!(validated(&one_is_away, 3, MemberOrder::Lead).unwrap_err().contains("is not responding"));
-        assert_eq!(validated(&one_is_away, 3, MemberOrder::Drain), Ok(Vec::new()), "it is off already");
+        assert_eq!(validated(&one_is_away, 3, MemberOrder::Drain), Ok(Vec::new()), "node 3 is already down");
 
         let alone = view(&[1], &[2]);
         let single = MembershipTargets { voters: 1, ..WANTED };

@@ -40,7 +40,7 @@ fn leaving_member_hands_over_leadership_and_vote_if_possible() {
     now.departures.leaving.insert(3);
     assert_eq!(next_step(&now, &WANTED), Some(Step::Replace { old: 3, new: 7 }));
     now.departures.leaving.insert(7);
-    assert_eq!(next_step(&now, &WANTED), None, "that one leaves too");
+    assert_eq!(next_step(&now, &WANTED), None, "the only learner is leaving too");
 }
 
 #[test]
@@ -107,7 +107,7 @@ fn membership_change_in_progress_settles_first() {
     let mut now = view(&[1, 2, 3], &[7]);
     now.configs.push(BTreeSet::from([1, 2, 7]));
     assert_eq!(next_step(&now, &WANTED), Some(Step::Settle));
-    assert_eq!(now.voters(), BTreeSet::from([1, 2, 7]), "not the union");
+    assert_eq!(now.voters(), BTreeSet::from([1, 2, 7]), "the new voter set, not the union of both");
 }
 
 #[test]
@@ -115,7 +115,7 @@ fn surplus_voters_lose_their_vote_the_silent_one_first() {
     let mut now = view(&[1, 2, 3, 7], &[]);
     assert_eq!(next_step(&now, &WANTED), Some(Step::Demote(7)));
     now.silent.insert(3, Duration::from_secs(10));
-    assert_eq!(next_step(&now, &WANTED), None, "the others are needed meanwhile");
+    assert_eq!(next_step(&now, &WANTED), None, "no demotion while a voter is briefly silent");
     now.silent.insert(3, AWAY);
     assert_eq!(next_step(&now, &WANTED), Some(Step::Demote(3)));
     now.silent.insert(3, Duration::ZERO);

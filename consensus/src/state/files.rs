@@ -185,7 +185,7 @@ mod tests {
                     replaced.send(()).unwrap();
                 });
                 let early = waiting.recv_timeout(Duration::from_millis(200));
-                assert!(early.is_err(), "it was replaced between the two syncs");
+                assert!(early.is_err(), "the file was replaced between the two syncs");
             })
             .unwrap();
         waiting.recv_timeout(Duration::from_secs(30)).unwrap();

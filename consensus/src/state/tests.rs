@@ -237,10 +237,10 @@ async fn invalid_snapshot_replaces_nothing() {
         refuses.store(why == another_build, Ordering::SeqCst);
         let refused = bench.state.install_snapshot(&meta, SnapshotFile::Received(received)).await;
         assert!(refused.unwrap_err().to_string().contains(why), "{why}");
-        assert!(bench.health.reason().is_some(), "the member ends: {why}");
+        assert!(bench.health.reason().is_some(), "the member fails: {why}");
         bench.state.close().await;
         let again = open(bench.directory.path(), OURS, &bench.machine);
-        assert_eq!(again.is_err(), why == another_build, "at a start as well");
+        assert_eq!(again.is_err(), why == another_build, "startup also refuses another build's tables");
         refuses.store(false, Ordering::SeqCst);
         let (state, ..) = open(bench.directory.path(), OURS, &bench.machine).unwrap();
         assert_eq!(state.shared.position.borrow().index().get(), 2, "{why}");
@@ -276,7 +276,7 @@ async fn members_that_lag_together_are_sent_one_copy_if_there_is_space_for_it() 
         bench.apply([tick(1, index)]).await;
     }
     assert_eq!(copies(&bench), 1);
-    assert_eq!(bench.state.shared.transfers.held(), Some(3), "the log after it is kept");
+    assert_eq!(bench.state.shared.transfers.held(), Some(3), "the log after the snapshot is kept");
     drop(sent);
     assert_eq!((copies(&bench), bench.state.shared.transfers.held()), (0, None));
     let (_, pinned) = snapshot::pin(&bench.state.shared.files, u64::MAX).unwrap().unwrap();

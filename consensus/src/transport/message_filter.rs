@@ -207,7 +207,7 @@ impl MessageFilter {
         }
     }
 
-    /// Takes `checked`, the result of checking a message's log positions, and refuses the message if that check failed.
+    /// Refuses a message if the check of its log positions failed. `checked` is the result of that check, and
     /// `vote` is the vote in the message.
     pub(crate) fn pass(&self, vote: &Vote, caller: &Caller, checked: Result<(), String>) -> Result<(), Status> {
         checked.or_else(|reason| self.refuse(vote.leader_id.voted_for, caller, &reason))

@@ -359,7 +359,7 @@ fn on_a_full_disk_a_database_in_use_takes_space_from_the_ballast() {
     assert!(insert(10).is_err(), "there is no ballast");
 
     ballast::restore(directory.path(), RESERVE, RESERVE, u64::MAX).unwrap();
-    assert_eq!(allocated(), 0, "there is no space beside the reserve");
+    assert_eq!(allocated(), 0, "only the reserve is free");
     ballast::restore(directory.path(), 2 * RESERVE, RESERVE, u64::MAX).unwrap();
     let whole = allocated();
     assert_eq!(whole, RESERVE / 16);

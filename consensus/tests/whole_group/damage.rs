@@ -120,7 +120,7 @@ async fn damage_pages_and_heal(scrub_period: Duration, reads: bool) {
     if reads {
         assert!(group.scan_local(read).await.is_err());
     }
-    eventually("the member ends", async || group.status().fatal.is_some()).await;
+    eventually("the member fails", async || group.status().fatal.is_some()).await;
     nodes[lost].stop().await;
     nodes[lost].start().await;
     let read = retry_read(async || nodes[lost].group().scan(read).await).await;
@@ -230,7 +230,7 @@ async fn member_that_lost_its_log_tail_does_not_vote() {
 
     nodes[behind].start().await;
     let starting = tokio::time::timeout(Duration::from_secs(3), nodes[cut].try_start()).await;
-    assert!(starting.is_err(), "it takes part without the command");
+    assert!(starting.is_err(), "the member started without the acknowledged command");
     nodes[at].start().await;
     nodes[cut].start().await;
     assert!(times(nodes[cut].group(), "k").await > 0);
@@ -279,7 +279,7 @@ async fn damaged_member_keeps_its_files_until_a_quorum_is_available() {
     damage_pages(&nodes[lost].directory().join("log.db"));
     std::fs::write(nodes[lost].directory().join("failed"), "").unwrap();
     let starting = tokio::time::timeout(Duration::from_secs(3), nodes[lost].try_start()).await;
-    assert!(starting.is_err(), "it takes part without a log");
+    assert!(starting.is_err(), "the member started without a log");
     assert!(nodes[lost].directory().join("log.db").exists());
     nodes[away].start().await;
     propose_somewhere(&[nodes[at].group(), nodes[away].group()], set("k")).await;

@@ -76,7 +76,7 @@ async fn failover_elects_a_new_leader_and_fences_the_old_epoch() {
     assert!(nodes[next].group().propose_in(future, set("k")).await.is_err());
     let done = nodes[next].group().propose_in(new, set("k")).await.unwrap();
     assert_eq!((done.times, done.epoch), (2, new.get()));
-    assert!(done.now >= before, "cluster time goes on");
+    assert!(done.now >= before, "cluster time advances");
     nodes[at].start().await;
     assert_eq!(times(nodes[at].group(), "k").await, 2);
     assert_eq!(nodes[at].group().status().role, Role::Follower);
@@ -189,7 +189,7 @@ async fn founder_joins_an_existing_group_instead_of_founding() {
     second.settings.join = vec![nodes[0].address.clone(), second.address.clone()];
     second.start().await;
     let (first_id, second_id) = (nodes[0].group().status().cluster_id, second.group().status().cluster_id);
-    assert_eq!(first_id, second_id, "it joined instead");
+    assert_eq!(first_id, second_id, "the second founder joins the existing group");
     nodes.push(second);
     eventually("both vote", async || {
         let status = nodes[0].group().status();
@@ -216,18 +216,18 @@ async fn founder_waits_only_for_seeds_that_may_have_a_group() {
     let address = listener.address();
     let seed = starting(listener, Greeting::Starting);
     let waiting = tokio::time::timeout(Duration::from_secs(2), founder.try_start());
-    assert!(waiting.await.is_err(), "it founded beside a process that may have a group");
+    assert!(waiting.await.is_err(), "founded a group although a starting peer may have one");
     seed.abort();
     let _ = seed.await;
     let silent = Network::tcp(None).bind(&address).await.unwrap();
     // Longer than the timeout of a probe.
     let waiting = tokio::time::timeout(Duration::from_secs(4), founder.try_start());
-    assert!(waiting.await.is_err(), "it founded beside a process that says nothing");
+    assert!(waiting.await.is_err(), "founded a group although a peer was silent");
     // All processes start for the first time, at the same moment.
     let seed = starting(silent, Greeting::WithoutGroup);
     founder.start().await;
     seed.abort();
-    eventually("it founded", async || founder.group().status().members.len() == 1).await;
+    eventually("the group is founded", async || founder.group().status().members.len() == 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -242,14 +242,14 @@ async fn a_founder_that_lost_its_disk_founds_nothing_while_the_others_are_away()
     std::fs::remove_dir_all(founder.directory()).unwrap();
     founder.settings.join = addresses;
     let waiting = tokio::time::timeout(Duration::from_secs(3), founder.try_start());
-    assert!(waiting.await.is_err(), "it founded although nobody answered");
+    assert!(waiting.await.is_err(), "founded a group although no peer answered");
     // The founder also waits if only one other member runs, because that member has no leader.
     others[0].start().await;
     let waiting = tokio::time::timeout(Duration::from_secs(3), founder.try_start());
-    assert!(waiting.await.is_err(), "it founded although one belongs to a group");
+    assert!(waiting.await.is_err(), "founded a group although a peer already has one");
     others[1].start().await;
     founder.start().await;
-    assert_eq!(founder.group().status().cluster_id, id, "it joined");
+    assert_eq!(founder.group().status().cluster_id, id, "the founder joins the existing group");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -261,14 +261,14 @@ async fn duplicate_group_stops_when_it_finds_the_original() {
     }
     std::fs::remove_dir_all(nodes[0].directory()).unwrap();
     nodes[0].start().await;
-    eventually("it founds: it knows nobody to ask", async || nodes[0].group().status().members.len() == 1).await;
+    eventually("a second group is founded", async || nodes[0].group().status().members.len() == 1).await;
     nodes[0].stop().await;
     nodes[0].settings.join = addresses;
     nodes[0].start().await;
     for node in &mut nodes[1..] {
         node.start().await;
     }
-    eventually("the younger group ends", async || {
+    eventually("the second group's founder fails", async || {
         let fatal = nodes[0].group().status().fatal;
         fatal.is_some_and(|reason| reason.contains("second group"))
     })
@@ -334,7 +334,7 @@ async fn state_machine_failure_stops_the_member() {
     let broken = group.propose(set("break")).await;
     // The command was in the log when the member failed.
     assert!(matches!(broken, Err(Error::OutcomeUnknown)), "{broken:?}");
-    eventually("the status says so", async || {
+    eventually("the status reports the failure", async || {
         let status = group.status();
         status.role == Role::Stopped && status.fatal.is_some() && status.epoch.is_none()
     })
@@ -387,7 +387,7 @@ async fn full_follower_disk_blocks_only_commands_that_add_data() {
     .await;
     assert_eq!(leader(&nodes).await, 0, "the founder leads");
     let group = nodes[0].group().clone();
-    eventually("the leader hears of it", async || group.check_space().is_err()).await;
+    eventually("the leader learns of the full disk", async || group.check_space().is_err()).await;
     let short = nodes[1].group().status().node_id;
     for refused in [
         group.propose(set("k")).await,
@@ -437,7 +437,7 @@ async fn absent_members_are_set_aside_and_forgotten_but_can_rejoin() {
     nodes[3].start().await;
     eventually("it is back under its old id", async || look(&group) == Some(true)).await;
     propose_somewhere(&running(&nodes), set("k")).await;
-    eventually("it takes part", async || {
+    eventually("the returned member catches up", async || {
         let status = nodes[3].group().status();
         status.node_id == last && status.applied >= group.status().applied
     })

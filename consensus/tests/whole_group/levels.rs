@@ -226,9 +226,9 @@ async fn old_member_stops_on_an_unknown_command() {
     all_vote(&founder.group).await;
     eventually("the founder leads", async || founder.status().epoch.is_some()).await;
     let proposed = founder.group.propose(labelled("x", "new")).await;
-    assert!(matches!(proposed, Err(Error::OutcomeUnknown)), "it is in no log of a majority: {proposed:?}");
+    assert!(matches!(proposed, Err(Error::OutcomeUnknown)), "no majority stores the command: {proposed:?}");
     for member in [&second, &third] {
-        eventually("the old member ends", async || member.status().fatal.is_some()).await;
+        eventually("the old build fails", async || member.status().fatal.is_some()).await;
         let reason = member.status().fatal.unwrap();
         assert!(reason.contains("does not know: upgrade this member"), "{reason}");
     }

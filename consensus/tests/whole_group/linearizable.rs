@@ -234,7 +234,7 @@ async fn deposed_leader_serves_no_stale_read() {
     // leads.
     let (first, ()) = tokio::join!(recorder.read(old.group()), async { drop(paused) });
     assert!(first.is_err(), "{first:?}");
-    assert!(old.group().status().epoch.is_some(), "it knows nothing yet");
+    assert!(old.group().status().epoch.is_some(), "the old leader still believes that it leads");
     for node in &nodes {
         let _ = recorder.read(node.group()).await;
         recorder.check();
@@ -270,7 +270,7 @@ fn checker_detects_non_linearizable_histories() {
     assert_eq!(contradiction(&[add, operation(false, 2, 4, 0)]), None, "at once");
     assert!(contradiction(&[add, operation(false, 4, 5, 0)]).is_some(), "a stale read");
     assert!(contradiction(&[add, operation(true, 4, 5, 1)]).is_some(), "a lost add");
-    assert!(contradiction(&[add, operation(false, 4, 5, 2)]).is_some(), "an add from nowhere");
+    assert!(contradiction(&[add, operation(false, 4, 5, 2)]).is_some(), "more adds than were called");
     let unknown = Operation { adds: true, called: 2, answer: None };
     assert_eq!(contradiction(&[add, unknown, operation(false, 4, 5, 2)]), None);
     assert_eq!(contradiction(&[add, unknown, operation(false, 4, 5, 1)]), None);

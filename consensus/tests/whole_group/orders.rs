@@ -40,7 +40,7 @@ async fn votes_and_leadership_move_by_order() {
     let refused = nodes[at].group().order_member(learner, lead, true).await.unwrap_err();
     assert!(refused.to_string().contains("no vote"), "{refused}");
     order(&nodes, learner, MemberOrder::AddVoter).await;
-    eventually("it votes in place of another", async || {
+    eventually("the learner replaces a voter", async || {
         let now = voters(&nodes[at].group().status());
         now.contains(&learner) && now.len() == 3
     })
@@ -52,7 +52,7 @@ async fn votes_and_leadership_move_by_order() {
     assert_eq!(order(&nodes, learner, lead).await, "", "once more");
 
     order(&nodes, learner, MemberOrder::RemoveVoter).await;
-    eventually("another leads, and has its vote", async || {
+    eventually("leadership and the vote move to other members", async || {
         let leads = nodes.iter().find(|node| node.group().status().epoch.is_some());
         leads.is_some_and(|leads| {
             let now = voters(&leads.group().status());

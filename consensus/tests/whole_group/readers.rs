@@ -80,7 +80,7 @@ async fn readers_that_overlap_do_not_let_the_write_ahead_log_grow() {
     for reader in readers {
         reader.await.unwrap();
     }
-    assert!(group.status().reads_held > 0, "nothing kept the log short");
+    assert!(group.status().reads_held > 0, "no query was delayed for a WAL reset");
     assert!(longest < 4 * WAL_BYTES_MAX, "the write-ahead log grew to {longest} bytes");
 }
 
@@ -108,14 +108,14 @@ async fn wal_is_reset_when_the_last_query_finishes() {
             query.await
         }
     });
-    eventually("a query is at work", async || begun.load(Ordering::SeqCst)).await;
+    eventually("a query is running", async || begun.load(Ordering::SeqCst)).await;
     let command = Set { key: "x".to_owned(), value: vec![7; 128 << 10] };
     group.propose(command).await.unwrap();
     eventually("new queries wait", async || group.status().reads_held > 0).await;
-    assert!(group.status().wal_bytes > 64 << 10, "the query is in the way");
+    assert!(group.status().wal_bytes > 64 << 10, "the query blocks the checkpoint");
     drop(release);
     assert_eq!(reader.await.unwrap().unwrap(), 0);
     // The log must be reset long before the next idle checkpoint.
-    let anew = eventually("the log begins anew", async || group.status().wal_bytes == 0);
+    let anew = eventually("the WAL is reset", async || group.status().wal_bytes == 0);
     tokio::time::timeout(Duration::from_secs(10), anew).await.unwrap();
 }

@@ -270,7 +270,7 @@ async fn members_stay_consistent_when_the_leader_is_partitioned() {
     // acknowledged.
     let doubtful = nodes[at].group().propose(set("doubtful")).await;
     assert!(doubtful.is_err(), "{doubtful:?}");
-    eventually("it knows that its leadership is not in force", async || nodes[at].group().status().epoch.is_none())
+    eventually("the isolated leader stops reporting an epoch", async || nodes[at].group().status().epoch.is_none())
         .await;
     let read = nodes[at].group().barrier().await;
     assert!(matches!(read, Err(Error::Retry { .. })), "{read:?}");
@@ -336,7 +336,7 @@ async fn returning_follower_does_not_disrupt_the_leader() {
     nodes[at].group().propose(set("k")).await.unwrap();
     let refused = cuts.refused();
     assert!(refused < 500, "{refused} attempts to reach the isolated member");
-    eventually("it names no leader that it does not hear", async || nodes[away].group().other_leader().is_none()).await;
+    eventually("the isolated member reports no leader", async || nodes[away].group().other_leader().is_none()).await;
     cuts.heal();
     assert_eq!(times(nodes[away].group(), "k").await, 1);
     assert_eq!(nodes[at].group().status().epoch, epoch, "pre-vote keeps the leader in place");

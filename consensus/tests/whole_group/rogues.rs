@@ -320,7 +320,7 @@ async fn a_member_changes_its_key() {
     nodes[at].start().await;
     assert_eq!(nodes[at].group().identity().public_key(), new.public_key());
     nodes[at].group().adopt_key(&newest).await.unwrap();
-    eventually("both keys count", async || keys(&nodes) == [new.public_key(), newest.public_key()]).await;
+    eventually("both keys are committed", async || keys(&nodes) == [new.public_key(), newest.public_key()]).await;
     // Another change without a restart. This time the call is cancelled before the group has answered.
     let last = installation.identity("last");
     let adopting = nodes[at].group().adopt_key(&last);
@@ -332,13 +332,13 @@ async fn a_member_changes_its_key() {
     nodes[at].cut_off().await;
     nodes[at].start().await;
     assert_eq!(nodes[at].group().identity().public_key(), newest.public_key());
-    eventually("the group knows it", async || keys(&nodes) == [newest.public_key()]).await;
+    eventually("only the key in use remains", async || keys(&nodes) == [newest.public_key()]).await;
     // Without a committed key, the member is refused.
     nodes[at].cut_off().await;
     std::fs::remove_file(nodes[at].directory().join("key.pem")).unwrap();
     nodes[at].settings.identity = installation.identity("a non-member");
     nodes[at].start().await;
-    eventually("it ends", async || nodes[at].group().status().fatal.is_some()).await;
+    eventually("the member fails", async || nodes[at].group().status().fatal.is_some()).await;
     let why = nodes[at].group().status().fatal.unwrap();
     assert!(why.contains("does not have the key"), "{why}");
     propose_somewhere(&[nodes[(at + 1) % 3].group(), nodes[(at + 2) % 3].group()], set("k")).await;

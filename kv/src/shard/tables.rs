@@ -42,7 +42,7 @@ pub(crate) struct Totals {
     pub(crate) keys: u64,
     /// The total size of all keys and values.
     pub(crate) bytes: u64,
-    /// The latest time of the supernodes that any command has carried.
+    /// The latest timestamp that any command has carried, in the cluster time of the supernodes.
     pub(super) names_millis: u64,
 }
 

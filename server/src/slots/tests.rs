@@ -70,7 +70,7 @@ fn a_handshake_that_has_begun_keeps_its_slot_for_a_while() {
     assert_eq!(ended(&[&first, &second]), [true, false]);
     begin_handshake(&third);
     let fourth = enter(&slots, 1).unwrap();
-    assert!(second.end().is_triggered(), "its time is up");
+    assert!(second.end().is_triggered(), "the grace period has ended");
     begin_handshake(&fourth);
     // A slot that becomes free also ends the wait.
     let mut waiting = std::pin::pin!(slots.enter("10.0.0.1:7".to_owned()));
@@ -105,12 +105,12 @@ fn principal_is_limited_to_its_share_and_evicted_for_smaller_holders() {
         slot.admit_principal(principal).then_some(slot)
     };
     let annas: Vec<ConnectionSlot> = (0..3).map(|_| of(ANNA).unwrap()).collect();
-    assert!(of(ANNA).is_none(), "three quarters of four");
+    assert!(of(ANNA).is_none(), "one user may have 3 of the 4 slots");
     let first = of(BERT).unwrap();
-    assert!(annas[0].admit_principal(ANNA), "it is in use");
+    assert!(annas[0].admit_principal(ANNA), "an admitted connection can be used again");
     let second = of(BERT).unwrap();
     assert_eq!(ended(&[&annas[0], &annas[1], &annas[2]]), [false, true, false]);
-    assert!(of(BERT).is_none(), "both have two");
+    assert!(of(BERT).is_none(), "each user already has 2 slots");
     assert_eq!(ended(&[&annas[0], &annas[2], &first, &second]), [false; 4]);
     assert!(of(UserId::new(3)).is_some());
 }
@@ -159,13 +159,13 @@ fn largest_memory_holder_is_evicted_when_memory_runs_out() {
     let (annas, bert, third) = ([of(ANNA), of(ANNA)], of(BERT), of(UserId::new(3)));
     let mut most = annas[0].hold(40).unwrap();
     let rest = annas[1].hold(35).unwrap();
-    assert!(annas[1].hold(1).is_none() && !most.grow(1), "three quarters of 100");
+    assert!(annas[1].hold(1).is_none() && !most.grow(1), "one user may hold 75 of the 100 bytes");
     let berts = bert.hold(25).unwrap();
     assert_eq!((slots.0.counts.held_bytes(), slots.0.counts.evicted()), (100, 0));
     let thirds = third.hold(10).unwrap();
     assert!(annas[0].end().is_triggered() && !annas[1].end().is_triggered() && !bert.end().is_triggered());
     assert!(annas[0].hold(1).is_none(), "it was evicted");
-    assert!(bert.hold(36).is_none(), "nobody has more than he would have");
+    assert!(bert.hold(36).is_none(), "no other user holds more than Bert would");
     drop((most, rest, berts, thirds));
     assert_eq!(slots.0.counts.held_bytes(), 0);
 }
