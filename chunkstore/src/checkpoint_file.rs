@@ -1,8 +1,8 @@
 //! The format of checkpoint files ([`super::checkpoint`]). They are written and read in pieces, because their size
 //! grows with the number of records on the disk.
 //!
-//! A file is one page of head and a body. The head holds the tag `DBFS.chk` (8), version (2), cluster (16) and disk
-//! (16), followed by these fields of 8 bytes each:
+//! A file consists of a one-page head and a body. The head holds the tag `DBFS.chk` (8), version (2), cluster (16) and
+//! disk (16), followed by these fields of 8 bytes each:
 //!
 //! - the checkpoint number and the number of the first journal that is not included;
 //! - the highest segment id and the highest epoch;
@@ -14,9 +14,10 @@
 //!
 //! - Segments, 25 bytes each: id (8), seed (8), end (8), sealed (1).
 //! - Records, 66 bytes each: replica id (24), upload number (8), version id (8), chunk index (4), segment (8), first
-//!   page (4), pages (4), payload length (4), layout (1), state (1: 1 stored, 2 suspect, 3 dropped).
-//! - Tombstones: replica id (24). The list has the latest 262,144 tombstones, and older ones whose data is still on
-//!   disk.
+//!   page (4), pages (4), payload length (4), layout (1), state (1). The state is 1 for stored, 2 for suspect and 3 for
+//!   dropped.
+//! - Tombstones: replica id (24). Beyond 262,144 tombstones, the oldest are evicted, except those whose data may still
+//!   be on a disk ([`super::tombstone`]).
 
 use bytes::{Buf, BufMut};
 use common::checksum::Crc64;

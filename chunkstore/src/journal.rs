@@ -15,7 +15,7 @@
 //!
 //! # Format
 //!
-//! A file has 1 MiB. Each page contains the tag `DBFS.jnl` (8), version (2), entry count (2), zero (4), disk (16),
+//! A file is 1 MiB long. Each page contains the tag `DBFS.jnl` (8), version (2), entry count (2), zero (4), disk (16),
 //! journal number (8), up to 161 entries, zeros, and a positional checksum in the last 8 bytes. The checksum's seed is
 //! `a ^ rotl(b, 1) ^ rotl(number, 32)`, where `a` and `b` are the halves of the disk id.
 //!

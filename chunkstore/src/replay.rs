@@ -14,9 +14,9 @@
 //!
 //! - It starts at or after the highest `settled` offset in the scanned headers, so it is not known to have been
 //!   durable.
-//! - No journal mentions it.
-//! - It looks incomplete: its header or trailer is invalid, or a block that fails its checksum contains a sector of
-//!   zeros.
+//! - No journal marks it as suspect, and the checkpoint does not list it.
+//! - All its pages are readable, and it looks incomplete: its header or trailer is invalid, or a block that fails its
+//!   checksum contains a sector of zeros.
 
 use std::collections::BTreeSet;
 use std::ops::Range;

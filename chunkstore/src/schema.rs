@@ -74,7 +74,7 @@ pub(super) fn place_checksum(seed: u64, offset: u64, bytes: &[u8]) -> u64 {
     crc64(bytes) ^ mix(seed ^ mix(offset))
 }
 
-/// Takes the next `N` bytes, which must be there.
+/// Takes the next `N` bytes. `body` must have at least that many.
 pub(super) fn take<const N: usize>(body: &mut &[u8]) -> [u8; N] {
     let mut out = [0; N];
     body.copy_to_slice(&mut out);

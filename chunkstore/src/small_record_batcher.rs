@@ -4,8 +4,9 @@
 //! begins only after that. So in the batcher's segment, as in every other, everything before the last batch is durable
 //! ([`super::segment`]).
 //!
-//! Small files share their fsyncs, but each keeps its own chunk, so it can be deleted, repaired and salvaged
-//! individually. Packing several files into one chunk would need compaction to free the space of deleted files.
+//! Files in a batch share one fsync. Each file still has its own chunk, so that the file can be deleted, repaired and
+//! salvaged individually. Packing several files into one chunk would need compaction to free the space of deleted
+//! files.
 
 use std::pin::pin;
 use std::sync::Arc;

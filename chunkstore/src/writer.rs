@@ -7,9 +7,9 @@
 //! Invariant: a segment is given back to its disk only after all its writes have completed, even if the record failed
 //! or its caller was cancelled. The final step of a record (finish or abandon) therefore runs in a task of its own.
 //!
-//! The node that readers prefer for a chunk writes it through the page cache, unless the chunk is longer than
-//! `cached_chunk_bytes_max`. Buffering larger chunks would make their fsync look like a hanging disk. A cache in the
-//! process would need a fixed size, whereas the kernel knows how much memory is spare.
+//! Readers of a chunk prefer one node. That node writes the chunk through the page cache, unless the chunk is longer
+//! than `cached_chunk_bytes_max`. Buffering larger chunks would make their fsync look like a hanging disk. A cache in
+//! the process would need a fixed size, whereas the kernel knows how much memory is spare.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

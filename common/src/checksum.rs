@@ -1,7 +1,7 @@
 //! Checksums. The client, the wire protocol and the disk format use the same function. The source computes a block's
 //! checksum once, and every later stage verifies it.
 //!
-//! The formats use `mix(n)`, one step of SplitMix64, modulo 2⁶⁴ and with hexadecimal constants:
+//! In the formats, `mix(n)` is one step of SplitMix64. Arithmetic is modulo 2⁶⁴, and the long constants are in hex:
 //! `z = n + 9e3779b97f4a7c15; z = (z ^ z>>30) * bf58476d1ce4e5b9; z = (z ^ z>>27) * 94d049bb133111eb; z ^ z>>31`.
 
 use crc_fast::CrcAlgorithm::Crc64Nvme;

@@ -162,7 +162,7 @@ mod tests {
             while failures.load(Ordering::Relaxed) < count {
                 tokio::task::yield_now().await;
             }
-            assert!(Arc::ptr_eq(&before, &tls.current()), "a broken file");
+            assert!(Arc::ptr_eq(&before, &tls.current()), "a broken file must not replace the identity");
         }
         std::fs::write(own.join("node.pem"), whole).unwrap();
         reload.request();

@@ -6,13 +6,14 @@
 //!
 //! # Formats
 //!
-//! An alias is `STEM~HASH.EXTENSION`. It is also used if the remainder is a valid name that is already taken. `STEM` is
-//! about the first 200 bytes of the remainder, with `/`, `%` and control characters percent-encoded. `HASH` is the
-//! first 8 hex digits of the BLAKE3 digest of an attempt number (4 bytes, big endian) and the remainder. The attempt
-//! number starts at 0 and grows until the name is free.
+//! An alias is `STEM~HASH.EXTENSION`. A file also gets an alias if the remainder is a valid name that is already taken.
+//! `.EXTENSION` is present only if the remainder has an extension of 1 to 16 ASCII letters or digits. `STEM` is the
+//! remainder without that extension, with `/`, `%` and control characters percent-encoded, and is truncated to about
+//! 200 bytes. `HASH` is the first 8 hex digits of the BLAKE3 digest of an attempt number (4 bytes, big endian) and the
+//! remainder. The attempt number starts at 0 and grows until the name is free.
 //!
-//! [`digest_of_parts`] is BLAKE3 in key derivation mode, with the context `dbfs digest of parts 1`, over the size (8
-//! bytes, big endian) and digest (32 bytes) of each part that is not empty.
+//! [`digest_of_parts`] is BLAKE3 in key derivation mode, with the context `dbfs digest of parts 1`. Its input is the
+//! size (8 bytes, big endian) and digest (32 bytes) of each part that is not empty.
 
 use std::fmt::Write as _;
 
@@ -43,7 +44,8 @@ pub const WRITE_KEY: &str = "dbfs.write";
 const ALIAS_STEM_BYTES_MAX: usize = 200;
 const ALIAS_EXTENSION_BYTES_MAX: usize = 16;
 
-/// Splits `key` into the names of its directories and the remainder, which is the key of the file within the last one.
+/// Splits `key` into the names of its directories and the remainder. The remainder identifies the file within the last
+/// directory.
 pub fn split_key(key: &str) -> (Vec<&str>, &str) {
     let (mut directories, mut rest) = (Vec::new(), key);
     while let Some((name, below)) = rest.split_once('/').filter(|(name, _)| is_name(name)) {
@@ -60,7 +62,8 @@ pub fn is_name(text: &str) -> bool {
         && !text.chars().any(|character| character == '/' || character.is_control())
 }
 
-/// A file name for the remainder `rest` of a key, which keeps its extension. Each `attempt` gives a different name.
+/// A file name for `rest`, the remainder of a key. The name keeps the extension of `rest`. Each `attempt` gives a
+/// different name.
 pub fn alias(rest: &str, attempt: u32) -> String {
     let is_extension = |text: &str| {
         (1..=ALIAS_EXTENSION_BYTES_MAX).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_alphanumeric())

@@ -131,7 +131,7 @@ async fn invalid_write_is_refused_and_leaves_nothing() {
         }
         assert_eq!(store.stored(attempt(0)).await.unwrap_err().kind(), Kind::NotFound);
         let page = 4096;
-        assert!(used(&store) - before <= 4 * page, "an idle segment's head at most");
+        assert!(used(&store) - before <= 4 * page, "only the heads of idle segments use space");
         assert!(store.usage().iter().all(|disk| disk.in_flight == ByteCount::new(0)));
         write(&store, 0, 100).await.unwrap();
         assert_stored(&store, 0, 100).await;
@@ -239,7 +239,7 @@ async fn dropped_replica_stays_dropped_and_frees_its_space() {
         let rest: Vec<_> = store.inventory(None, None, 100).iter().map(|item| item.replica).collect();
         store.drop_replicas(Epoch::new(5), &rest).await.unwrap();
         assert!(store.inventory(None, None, 100).is_empty());
-        assert!(used(&store) < 6 * (3 << 20), "journals and checkpoints at most");
+        assert!(used(&store) < 6 * (3 << 20), "only journals and checkpoints use space");
     })
     .await;
 }

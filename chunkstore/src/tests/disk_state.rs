@@ -211,7 +211,7 @@ async fn epoch_read_from_a_disk_that_cannot_sync_is_persisted_on_another() {
     lab.disks().iter().for_each(SimulatedDisk::restart);
     lab.disk().set_faults(Faults { no_descriptors: true, ..Faults::default() });
     let (store, _) = lab.open_as(super::lab::IDENTITY).await;
-    assert_eq!(store.epoch(), Epoch::new(4), "the other disk has it");
+    assert_eq!(store.epoch(), Epoch::new(4), "the other disk persisted the epoch");
 }
 
 /// One bad sector loses one record. If nothing on a disk can be read, the whole disk is failed until it is readable

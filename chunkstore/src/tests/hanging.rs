@@ -143,7 +143,7 @@ async fn one_hung_operation_marks_its_disk_as_failing() {
     let begun = clock.now();
     let error = store.verify(on_first).await.unwrap_err();
     assert_eq!(error.kind(), Kind::Retry, "{error}");
-    assert_eq!(clock.now().since(begun), Duration::from_secs(3), "a reader has other copies");
+    assert_eq!(clock.now().since(begun), Duration::from_secs(3), "a read times out in time to try another replica");
     let is_failing = || store.usage().iter().map(|disk| disk.is_failing).collect::<Vec<_>>();
     assert_eq!(is_failing(), [true, false]);
     store.verify(on_first).await.unwrap();

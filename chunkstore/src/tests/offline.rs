@@ -54,7 +54,7 @@ async fn assert_the_other_works(store: &Store, sequence: u64) {
             Err(error) => panic!("{sequence}: {error}"),
         }
     }
-    assert!((1..RECORDS).contains(&away), "{away} of {RECORDS} are away");
+    assert!((1..RECORDS).contains(&away), "{away} of {RECORDS} records are on the unrecovered disk");
 }
 
 #[tokio::test]
@@ -88,7 +88,7 @@ async fn disk_rejoins_once_its_identity_is_readable() {
         assert_the_other_works(&store, 20).await;
         let dropped = store.drop_replicas(Epoch::new(4), &[replica(0), replica(1)]).await;
         assert_eq!(dropped.unwrap().replicas.len(), 2);
-        assert_eq!((disk.names(), disk.steps()), (names, steps), "it is not touched");
+        assert_eq!((disk.names(), disk.steps()), (names, steps), "the offline disk is unchanged");
 
         disk.set_faults(Faults::default());
         if case == 2 {
@@ -211,7 +211,7 @@ async fn a_directory_whose_file_system_is_missing_is_left_alone() {
     }
     std::fs::remove_dir_all(&disk).unwrap();
     let (store, _) = lab.open_as(IDENTITY).await;
-    assert_eq!(store.usage().len(), 1, "a disk with its identity may have moved");
+    assert_eq!(store.usage().len(), 1, "a disk that has its identity file may change its mount point");
     let offline = store.offline();
     assert!(offline[0].reason.contains("/disks/1 is not mounted"), "{offline:?}");
     assert!(!disk.exists());

@@ -238,7 +238,7 @@ mod tests {
         let probing = health.begin_probe();
         health.refused("truncate", "a", os(libc::EROFS));
         health.lift(probing);
-        assert!(health.check().is_err(), "it failed again while it was probed");
+        assert!(health.check().is_err(), "a failure during the probe keeps the disk stopped");
         health.lift(health.begin_probe());
         assert!(health.check().is_ok());
         for code in [libc::EIO, libc::ENOSPC, libc::ENOMEM, libc::EMFILE] {

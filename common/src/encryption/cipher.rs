@@ -8,9 +8,9 @@
 //! left unwritten therefore read as they do without encryption.
 //!
 //! Rejected alternatives: AES-GCM per page would detect tampering, but not the replay of an old page. Storing GCM's
-//! nonces and tags would require a second record layout and another page size in snapshots. Damage to a record's
-//! trailer would also make the record's blocks unreadable. A counter mode without stored nonces would reuse its key
-//! stream on every overwrite.
+//! nonces and tags would require a second record layout and another page size in snapshots. With GCM, damage to a
+//! record's trailer would also make the record's blocks unreadable. A counter mode without stored nonces would reuse
+//! its key stream on every overwrite.
 //!
 //! # Format
 //!

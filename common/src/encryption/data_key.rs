@@ -4,8 +4,8 @@
 //! bytes.
 //!
 //! - **Key id**: 8 bytes of `derive(master key, "dbfs key id 1")`.
-//! - **Wrapped key**: `ID-NONCE-SEALED` in hexadecimal: the key id, a random nonce (12), and the data key sealed with
-//!   AES-256-GCM under `derive(master key, "dbfs key wrapping 1")` (48).
+//! - **Wrapped key**: `ID-NONCE-SEALED` in hexadecimal. `ID` is the key id, and `NONCE` is 12 random bytes. `SEALED`
+//!   (48 bytes) is the data key, sealed with AES-256-GCM under `derive(master key, "dbfs key wrapping 1")`.
 //! - **Page key**: 64 bytes of `derive(data key, "dbfs pages 1")`.
 //! - **Object key**: `derive(data key, "dbfs object 1" + name)`, with the object's salt.
 

@@ -9,9 +9,9 @@
 //! Invariant: a wrapped key names its master key, so a missing or wrong key is recognized before any data is read, and
 //! is never mistaken for corruption.
 //!
-//! Servers exchange plaintext over TLS, so each server can switch to encryption separately, without a new feature
-//! level. A server converts its files at startup. To convert them while it serves requests, every code path would have
-//! to handle both encrypted and unencrypted files.
+//! Servers decrypt stored data before they send it over TLS, so each server can enable encryption separately, without a
+//! new feature level. A server converts its files at startup. To convert them while it serves requests, every code path
+//! would have to handle both encrypted and unencrypted files.
 
 mod error;
 mod key_id;

@@ -11,7 +11,8 @@ use crate::units::ByteCount;
 pub const MARGIN_BYTES: u64 = 1 << 20;
 
 /// Checks that an unencrypted `directory` has room for a copy of its largest file. A server checks all its directories
-/// before it converts the first, because afterwards it can no longer run without a key in order to free space.
+/// before it converts the first. Once a directory is converted, the operator can no longer free space by running the
+/// server without a key.
 ///
 /// # Errors
 /// There is too little space. An unreadable directory passes, because opening it reports a better error.

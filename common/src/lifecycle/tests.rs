@@ -23,7 +23,7 @@ macro_rules! check {
                 match state.next(*event) {
                     Ok(next) => {
                         assert_eq!(next, event.target(), "{state} on {event}");
-                        assert_ne!(next, *state, "{state} on {event} is no move");
+                        assert_ne!(next, *state, "{state} on {event} must change the state");
                         sources += 1;
                     }
                     Err(refused) => {
@@ -99,7 +99,7 @@ fn cluster_transitions_are_reachable_in_the_full_lifecycle() {
         }
     }
     assert_eq!(Version::Sealed.next_in_cluster(VersionEvent::Release), Ok(ClusterMove::To(Version::Released)));
-    assert!(Version::Sealed.next_in_cluster(VersionEvent::Reclaim).is_err(), "unknown is never refused");
+    assert!(Version::Sealed.next_in_cluster(VersionEvent::Reclaim).is_err(), "an undecided version is kept");
     assert!(Version::Published.next_in_cluster(VersionEvent::Refuse).is_err());
     assert!(Version::Refused.next_in_cluster(VersionEvent::Publish).is_err());
 }

@@ -502,7 +502,7 @@ mod tests {
         assert_eq!(open().replacement(), Replacement::Switched);
         for own in [&first, &second] {
             alone.trust(own).unwrap();
-            assert_eq!(all_trust(), [true; 3], "a client that knows the old authority alone");
+            assert_eq!(all_trust(), [true; 3], "a client that knows only the old CA still trusts the servers");
         }
         assert!(!trusts(&first, &client));
         alone.drop_old_keys().unwrap();

@@ -2,9 +2,10 @@
 //! data-plane key (HMAC-SHA-256). The leader issues write grants, any member issues read grants. Clients treat them
 //! as opaque.
 //!
-//! Invariant (P7, P9): a node accepts only a grant that names it and that has not expired by cluster time. If the grant
-//! permits a destructive operation, its epoch must not be below the highest epoch that the node has persisted. Write
-//! and read grants stay valid after a change of leader until they expire, so that transfers in flight continue.
+//! Invariant (P7, P9): a node accepts only a grant that was issued for that node and has not expired by cluster time.
+//! If the grant permits a destructive operation, its epoch must not be below the highest epoch that the node has
+//! persisted. Write and read grants stay valid after a change of leader until they expire, so that transfers in flight
+//! continue.
 //!
 //! Nodes accept the current data-plane key and the earlier keys that they still have. An unknown key id is a retryable
 //! error.

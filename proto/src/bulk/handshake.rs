@@ -6,8 +6,8 @@
 //! that both sides support, and the features that they have in common. No features are defined yet. The server refuses
 //! a connection in three cases:
 //!
-//! - If the cluster is wrong or there is no common version (`E_PROTOCOL_VERSION`), it sends `GOODBYE` instead of
-//!   `HELLO`.
+//! - If the cluster is wrong (`E_WRONG_CLUSTER`) or there is no common version (`E_PROTOCOL_VERSION`), it sends
+//!   `GOODBYE` instead of `HELLO`.
 //! - If it has too many connections, it sends `GOODBYE` after `HELLO`.
 //! - If the connection does not start with `DBFSBULK`, it sends no reply.
 

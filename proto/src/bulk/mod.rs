@@ -10,8 +10,8 @@
 //! The client numbers requests from 1, starts again at 1 on overflow, and never reuses a number that is still in use.
 //! Requests can be pipelined, their frames can interleave, and replies arrive in any order. Unless cancelled, a put
 //! ends with one `STORED` or `FAILED`, and a get with one `GET_END` or `FAILED`. `FAILED` can arrive early; later
-//! frames of that request are skipped. When a connection closes, a put that has received its `PUT_END` completes, and
-//! every other request is discarded. Requests may carry a W3C `traceparent`.
+//! frames of that request are skipped. When a connection closes, the server completes each put whose `PUT_END` has
+//! arrived, and discards all other requests. Requests may carry a W3C `traceparent`.
 //!
 //! - **Put.** The first frame starts at block 0. Every `DATA` frame except the last carries exactly 1 MiB, because the
 //!   receiver reserves memory per frame. A chunk has at least 1 byte. Its maximum length is stated in the grant and

@@ -5,7 +5,8 @@
 //! its own. Here a flush first yields to all ready tasks, and then sends their writes together with its own. It never
 //! waits for a timer.
 //!
-//! Rejected alternatives: a flush timer would delay a single call. `TCP_CORK` saves no TLS records or system calls.
+//! Rejected alternatives: a flush timer would delay a call even if no other write follows. `TCP_CORK` saves no TLS
+//! records or system calls.
 
 use std::io;
 use std::pin::{Pin, pin};

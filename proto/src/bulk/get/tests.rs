@@ -277,7 +277,7 @@ async fn pipeline_times_out_without_answers() {
     let pipeline = Pipeline::start(connection);
     let clock = common::time::Clock::real();
     let outcome = clock.timeout(Duration::from_secs(20), pipeline.put(small(1000))).await;
-    let error = outcome.expect("it waits for ever").unwrap_err();
+    let error = outcome.expect("the put did not time out").unwrap_err();
     assert!(matches!(error, Error::Timeout { .. }), "{error}");
 }
 

@@ -17,9 +17,9 @@
 //! therefore idempotent, or carry a key by which the servers recognise a retry (P4).
 //!
 //! Control requests carry the caller's deadline. Just before the deadline, the server replies `E_DEADLINE` if its group
-//! has a quorum, and `E_NO_LEADER` otherwise. A client gives up after 7 s without any response. That limit rises to 35
-//! s if the server appears overloaded rather than dead. A request to a server with a hung disk therefore also takes 35
-//! s to fail.
+//! has a quorum, and `E_NO_LEADER` otherwise. By default, a client gives up after 7 s without any response. That limit
+//! rises to 35 s once a transfer of the client has moved bytes, or if the server appears overloaded rather than dead. A
+//! server with a hung disk appears overloaded, so a request to it takes 35 s to fail.
 
 mod group;
 mod retry;
