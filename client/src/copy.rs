@@ -214,8 +214,8 @@ impl Client {
             }
             Either::Right((Err(error), upload)) => {
                 drop(verified);
-                // The upload now fails to read its input, and aborts. If the download could not write, the upload had
-                // failed first and closed the pipe.
+                // The upload now fails to read its input, and aborts. A write error in the download means that the
+                // upload failed first and closed the pipe.
                 match (upload.await, &error) {
                     (Err(cause), Error::Local { .. }) => Err(cause),
                     _ => Err(error),

@@ -77,7 +77,7 @@ mod tests {
             async move { throttle.pass(1 << 20).await }
         });
         tokio::task::yield_now().await;
-        assert!(!next.is_finished(), "the first second is taken");
+        assert!(!next.is_finished(), "the earlier bytes use up the first second");
         time.advance(Duration::from_secs(1));
         (&mut next).await.unwrap();
         // An idle hour does not allow a burst.

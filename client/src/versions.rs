@@ -288,7 +288,7 @@ impl Client {
         let actions = [
             state.filter(|_| sets_versioning).map(|state| Action::SetVersioning(state.into())),
             sets_limits.then(|| Action::SetHistoryLimits(new.limits())),
-            // Setting it again would remove the bucket's default retention.
+            // Enabling object lock again would remove the bucket's default retention.
             (new.object_lock && !old.object_lock).then(|| Action::SetObjectLock(wire::ObjectLock::default())),
         ];
         let change = |action| wire::Change { bucket: bucket.to_owned(), action: Some(action), ..Default::default() };

@@ -127,7 +127,7 @@ async fn serve_connection(
             .timer(TokioTimer::new())
             .header_read_timeout(gateway.config.limits.stall_timeout.get())
             .max_buf_size(BUFFER_BYTES_MAX)
-            // S3 clients take the keys of metadata from header names as they are.
+            // S3 clients derive metadata keys from header names without normalizing their case.
             .title_case_headers(protocol == Protocol::Web)
             .serve_connection(TokioIo::new(&mut stream), service),
     );

@@ -155,9 +155,9 @@ async fn check_unlocked(client: &Client, bucket: &RemotePath, now: WallTime) -> 
 async fn delete_all_versions(client: &Client, bucket: &RemotePath) -> Result<(), client::Error> {
     let (mut pages, mut page) = (client.versions_below(bucket, None), Some(Vec::new()));
     while let Some(mut versions) = page {
-        // The position of the next page is a version of this one, so it is fetched first.
+        // Fetch the next page before deleting, because its page token refers to a version on the current page.
         page = pages.next_page().await?;
-        // With the oldest first, no earlier version becomes current in between.
+        // Delete the oldest versions first, so that no earlier version becomes current during the deletion.
         versions.reverse();
         client.delete_versions(&versions).await?;
     }

@@ -25,7 +25,7 @@ use client::copy::{Copied, CopyOptions};
 use client::names::Entry;
 use client::upload::Condition;
 
-/// The number of concurrent requests with copies within a bucket.
+/// The number of concurrent requests for server-side copies within a bucket.
 const REQUESTS_AT_ONCE: usize = 4;
 
 /// Copies remote files, and with -r directories.
@@ -145,7 +145,7 @@ async fn copy_one(client: &Client, item: Item, options: CopyOptions) -> Result<O
     Ok(None)
 }
 
-/// Has the servers copy the files that stay in their bucket.
+/// Runs server-side copies of the files whose source and target are in the same bucket.
 async fn copy_shared(
     console: &Console,
     client: &Client,

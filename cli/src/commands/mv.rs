@@ -72,7 +72,7 @@ impl Moves {
         })
     }
 
-    /// The moves that stay in their bucket, or those that leave it.
+    /// Returns the moves within a bucket if `staying` is true, and otherwise the moves between buckets.
     fn only(&self, staying: bool) -> impl Iterator<Item = Result<(Entry, RemotePath), Failure>> {
         self.all()
             .filter(move |pair| !matches!(pair, Ok((entry, to)) if (entry.path.bucket() == to.bucket()) != staying))
@@ -117,7 +117,8 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     renaming.unwrap_or_else(|| Err(Failure::interrupted()))?;
     let mut words = vec!["dbfs", "mv"];
     words.extend(args.replace.then_some("--replace"));
-    // Between buckets the items are single files of a tree, and only the original command gives them their targets.
+    // Suggest no retry command for a move between buckets. Its items are individual files of a tree, and only the
+    // original command maps them to the right targets.
     parts.end((copies.count() == 0).then(|| Retry { words, profile, last: args.paths.last().map(String::as_str) }))
 }
 
@@ -143,8 +144,8 @@ async fn rename_all(
     Ok(())
 }
 
-/// Checks all moves, except for the targets of those between buckets. Returns whether the destination is a directory to
-/// move into or the new path.
+/// Checks all moves. For a move between buckets, the target is not checked here. Returns how the destination was
+/// interpreted: as a directory to move into, or as the new path.
 async fn plan(
     client: &Client,
     place: &SpoolPlace,

@@ -24,8 +24,8 @@ use client::copy::CopyOptions;
 use client::names::{DeleteOptions, Entry, EntryKind};
 use client::upload::Condition;
 
-/// Returns `sources` without those that an earlier run has moved: they are gone, and their targets exist. If no source
-/// would remain to be moved between buckets, returns them all.
+/// Filters out the sources that an earlier run has moved. A source counts as moved if it is gone and its target exists.
+/// Returns all of `sources` if filtering would leave nothing to move between buckets.
 pub(super) async fn remaining_sources(
     context: &Context,
     client: &Client,

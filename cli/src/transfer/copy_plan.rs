@@ -35,9 +35,9 @@ const STREAMED_MIB_MAX: usize = 256;
 /// How to treat a file that exists at a target.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Existing {
-    /// Replaces it, unless it equals its source.
+    /// Replaces the existing file, unless it equals the source.
     Replace,
-    /// Refuses the whole command, unless it equals its source.
+    /// Refuses the whole command, unless the existing file equals the source.
     Refuse,
     /// Plans the copy regardless, so that the servers decide.
     Ignore,
@@ -63,7 +63,7 @@ struct Record {
     /// False if the target is known not to exist, or cannot be looked at.
     #[prost(bool, tag = "4")]
     may_exist: bool,
-    /// A directory that the copies of its content create.
+    /// Whether this is a directory that is created implicitly when its content is copied.
     #[prost(bool, tag = "5")]
     is_implied: bool,
 }
@@ -191,7 +191,8 @@ async fn check_destination(client: &Client, destination: &RemotePath, first: &Re
     }
     let at = |failure: Failure| failure.at(destination.as_str());
     let (nearest, bucket) = (destination::nearest(client, first).await?, first.bucket().unwrap_or_default());
-    // A grantee may not see the directories above the target, and an admin has all rights at paths in no bucket.
+    // Check the bucket list too, because the target's parents may be hidden from a grantee, and an admin
+    // has all rights even in a missing bucket.
     if nearest.is_none()
         && (may_write != Some(true) || client.list_buckets().await?.iter().all(|listed| listed.name != bucket))
     {

@@ -76,7 +76,7 @@ mod tests {
             assert!(!without.excludes_directory("src") && without.takes("src/a.rs"));
             assert!(!without.excludes_directory("retarget"), "{exclude}");
         }
-        assert!(selection(&[], &["target/"]).takes("target"), "a file is no directory");
+        assert!(selection(&[], &["target/"]).takes("target"), "a directory pattern excluded a file");
         assert!(!selection(&[], &["/target"]).excludes_directory("deep/target"));
     }
 }

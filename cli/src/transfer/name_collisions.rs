@@ -263,7 +263,7 @@ mod tests {
             assert_eq!(descent.go(path).unwrap(), None, "{path}");
         }
         let left = std::fs::read_dir(scratch.0.join("a")).unwrap().count();
-        assert_eq!(left, 0, "a directory that is done keeps its names");
+        assert_eq!(left, 0, "a finished directory was not emptied");
         assert!(Scratch::near(place.path()).is_ok(), "a scratch directory was left behind");
         // Simulates a file system that treats both names as one file.
         std::fs::hard_link(scratch.0.join("b/x/2"), scratch.0.join("b/x/TWO")).unwrap();

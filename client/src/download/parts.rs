@@ -1,7 +1,7 @@
-//! Reads a version as a sequence of parts. An ordinary version is its own only part.
+//! Reads a version as a sequence of parts. An ordinary version has a single part.
 //!
-//! Invariant (P3): each part is verified like a file. If all are read, their digests must also give the version's
-//! digest, which proves their order.
+//! Invariant (P3): each part is verified like a file. If all parts are read, their combined digest must also match the
+//! version's digest, which verifies their order.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

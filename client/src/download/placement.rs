@@ -68,7 +68,7 @@ pub struct PlacedCopy {
 }
 
 /// Reads the whole manifest of a file, from the first of its clusters that answers. If the file has several parts, its
-/// chunks are numbered through, and the cluster and the chunk size are those of the first part.
+/// chunks are numbered consecutively across parts, and the cluster and the chunk size are those of the first part.
 pub(crate) async fn placement(
     router: &Arc<Router>,
     path: &RemotePath,

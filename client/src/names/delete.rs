@@ -13,7 +13,8 @@ use super::{DeleteOptions, Deleted, ListOptions};
 use crate::client::Client;
 use crate::error::Error;
 
-/// How often the files of a directory are deleted one by one. Further passes find the files that were added meanwhile.
+/// The maximum number of passes when a directory is deleted file by file. Later passes find files that were added
+/// meanwhile.
 const PASSES_MAX: u32 = 3;
 
 impl Client {

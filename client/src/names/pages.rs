@@ -22,7 +22,7 @@ pub struct Pages<T = Entry> {
     has_returned_page: bool,
     /// The task that fetches the page at `token`.
     prefetch: Option<AbortOnDropHandle<Page<T>>>,
-    /// Spawns that task. As a field, it keeps the bound `T: Send + 'static` off the public methods.
+    /// Spawns the prefetch task. Stored as a field, so that the public methods need no `T: Send + 'static` bound.
     spawn: fn(BoxFuture<'static, Page<T>>) -> JoinHandle<Page<T>>,
 }
 

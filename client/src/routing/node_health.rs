@@ -125,7 +125,7 @@ mod tests {
         (0..ANSWERS).for_each(|_| health.answered(NODE, Duration::from_millis(700)));
         assert_eq!(health.late_after(), Duration::from_millis(700));
         (0..6).for_each(|_| health.answered(NODE, Duration::from_secs(9)));
-        assert_eq!(health.late_after(), Duration::from_millis(700), "a few slow ones change nothing");
+        assert_eq!(health.late_after(), Duration::from_millis(700), "outliers must not change the p95");
         (0..ANSWERS).for_each(|_| health.answered(NODE, Duration::from_millis(1)));
         assert_eq!(health.late_after(), LATE_AFTER_MIN);
     }

@@ -10,7 +10,7 @@ use crate::fake::world::Fault;
 use crate::user::User;
 use crate::{content, digest};
 
-/// Several chunks of the fake servers, so that the copy streams.
+/// Spans several chunks on the fake servers, so that the copy is streamed.
 const LARGE: usize = 5 << 20;
 
 /// A user with the file `/me/d/large`, some small files, and the empty bucket `you`.

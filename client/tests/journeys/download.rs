@@ -225,7 +225,7 @@ async fn a_node_that_hangs_holds_up_no_read() {
     // This first read opens connections to every node.
     read().await;
     fake.nodes[0].hangs.store(true, Ordering::SeqCst);
-    assert!(read().await.bad.is_empty(), "a silent copy is not a bad one");
+    assert!(read().await.bad.is_empty(), "a copy on a hung node was reported as bad");
     // All transfers of the client share its knowledge of slow nodes.
     let asked = || fake.nodes[0].connections.load(Ordering::SeqCst);
     for _ in 0..5 {

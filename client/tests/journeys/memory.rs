@@ -35,7 +35,7 @@ impl tokio::io::AsyncRead for Zeros {
 /// The peak memory use of this process, in bytes.
 pub(crate) fn resident_peak() -> u64 {
     let peak = dbfs_tests::peak_memory_of(std::process::id());
-    assert!(peak > 0, "the kernel says how much memory this process had");
+    assert!(peak > 0, "the kernel reported no peak memory use");
     peak
 }
 

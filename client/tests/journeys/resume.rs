@@ -52,7 +52,7 @@ impl ResumedUpload {
         let ended = self.user.dbfs(&["upload", "--json", &self.source, "/me/large"]).await;
         let err = ended.err.clone();
         let receipt = ended.objects().remove(0);
-        assert!(!self.state.exists(), "nothing is left to go on with");
+        assert!(!self.state.exists(), "the resume state was not deleted");
         (receipt, err)
     }
 

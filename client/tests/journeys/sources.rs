@@ -185,7 +185,7 @@ async fn interrupted_recursive_upload_reports_one_failure() {
         arguments.extend([source.as_str(), "/me/in"]);
         let (ended, ()) = tokio::join!(user.dbfs(&arguments), stop);
         ended.fails(130, "E_INTERRUPTED");
-        assert_eq!(ended.err, "", "one failure, told by the caller");
+        assert_eq!(ended.err, "", "only the caller prints a single failure");
         let message = &ended.result.as_ref().unwrap_err().message;
         assert!(message.contains("of 60 files were done"), "{message}");
     }

@@ -1,4 +1,4 @@
-//! ACLs. DBFS has grants instead, so every ACL is `private`, and no other can be set.
+//! ACLs. DBFS has grants instead, so every ACL is `private`, and no other ACL can be set.
 
 use s3s::dto;
 
@@ -34,7 +34,7 @@ pub(super) async fn get_of_bucket(call: &Call, _: dto::GetBucketAclInput) -> Res
 }
 
 pub(super) async fn put_of_bucket(call: &Call, input: dto::PutBucketAclInput) -> Result<dto::PutBucketAclOutput> {
-    // Reading the rules checks the right to manage the bucket.
+    // This call is only a permission check: reading the rules needs the right to manage the bucket.
     call.rules().await?;
     require_private(input.access_control_policy, &call.settings().await?.owner).map(|()| Default::default())
 }

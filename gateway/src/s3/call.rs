@@ -61,7 +61,7 @@ impl Call {
         }
     }
 
-    /// A change of the request's bucket, key and version.
+    /// Builds a change that applies `action` to the request's bucket, key and version.
     pub(super) fn change_of(&self, action: Action) -> Result<Change> {
         Ok(Change {
             bucket: self.bucket(),

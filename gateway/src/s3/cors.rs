@@ -20,12 +20,12 @@ pub(super) async fn preflight(exchange: &Exchange, request: &Parts, bucket: &str
     if !request.headers.contains_key("origin") || !request.headers.contains_key(REQUEST_METHOD) {
         return Err(Error::request("a preflight request needs Origin and Access-Control-Request-Method"));
     }
-    // A missing bucket gets the same answer (P9).
+    // A missing bucket gets the same error as a bucket without a matching rule (P9).
     let headers = granted(exchange, request, bucket).await?.ok_or_else(|| Error::denied("no CORS rule allows this"))?;
     Ok(headers.into_response())
 }
 
-/// Adds the CORS headers to the response of any other request.
+/// Adds the CORS headers to the response of a non-preflight request.
 pub(super) async fn add_headers(exchange: &Exchange, request: &Parts, bucket: &str, response: &mut HeaderMap) {
     // If the rules cannot be read, the browser withholds the response, which is safe.
     response.extend(granted(exchange, request, bucket).await.ok().flatten().unwrap_or_default());

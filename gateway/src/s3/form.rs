@@ -30,7 +30,7 @@ use crate::problem::Problem;
 
 /// The size limit of all fields before the file.
 const FIELDS_BYTES_MAX: usize = 32 << 10;
-/// How much of the body is read before the file is found. It includes the first pieces of the file.
+/// The limit on the bytes that are read while looking for the file field, including the first pieces of the file.
 const HEAD_BYTES_MAX: usize = 192 << 10;
 
 pub(super) async fn upload(
@@ -66,8 +66,9 @@ pub(super) async fn upload(
     respond(&call, &fields, &object::store_object(&call, description, settings.versioning(), payload, expected).await?)
 }
 
-/// `multer` buffers all pieces that are ready. Yielding before each keeps that buffer small (P10). The yield before the
-/// end of the body matters too: `multer` reports an error if it gets its first piece and the end in one poll.
+/// `multer` buffers all pieces that are ready. Yielding before each piece keeps that buffer small (P10). The yield
+/// before the end of the body matters too: `multer` reports an error if it gets its first piece and the end in one
+/// poll.
 fn paced(body: Body, in_file: Arc<AtomicBool>) -> impl Stream<Item = io::Result<Bytes>> + Send {
     stream::try_unfold((body.into_data_stream(), in_file, 0), async |(mut pieces, in_file, received)| {
         let piece = pieces.try_next().await.map_err(io::Error::other)?;
@@ -130,7 +131,7 @@ fn headers_of(fields: &BTreeMap<String, String>) -> Result<HeaderMap> {
     Ok(headers)
 }
 
-/// The content of `file`, which fails unless its size is among `sizes`.
+/// Streams the content of `file`. The stream fails if the file's size is outside `sizes`.
 fn sized(file: Field<'static>, sizes: RangeInclusive<u64>) -> Pieces {
     let (least, most) = sizes.into_inner();
     let pieces = stream::try_unfold((file, 0), move |(mut file, size)| async move {

@@ -1,4 +1,4 @@
-//! The policy of a form upload, which says what the person who signed it allows.
+//! The policy of a form upload: the signed conditions that the upload must meet.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -23,7 +23,7 @@ struct Policy {
     conditions: Vec<Value>,
 }
 
-/// Checks `fields`, whose names are in lower case, against the policy among them. Returns the allowed file sizes.
+/// Checks `fields`, whose names are in lower case, against the form's policy field. Returns the allowed file sizes.
 pub(super) fn check(fields: &BTreeMap<String, String>, now_millis: u64) -> Result<RangeInclusive<u64>> {
     let text = fields.get("policy").and_then(|policy| BASE64_STANDARD.decode(policy).ok()).unwrap_or_default();
     let policy: Policy = serde_json::from_slice(&text).map_err(invalid)?;

@@ -17,7 +17,7 @@ struct Options {
     prefix: String,
     delimiter: Option<String>,
     encoding: Option<dto::EncodingType>,
-    /// As the response states it.
+    /// The page size that the response reports.
     max: Option<i32>,
     limit: u32,
 }

@@ -195,7 +195,7 @@ async fn publish(call: &Call, named: &[dto::CompletedPart]) -> Result<(Attribute
     Ok((Attributes { digests, parts, encrypted, versioned, ..Attributes::default() }, version))
 }
 
-/// The uploaded part that has the number, the ETag and any checksum of `named`.
+/// Finds the uploaded part that matches `named` by number, ETag and, if one is given, checksum.
 fn choose<'a>(uploaded: &'a [wire::Part], named: &dto::CompletedPart) -> Result<&'a wire::Part> {
     let number = named.part_number.unwrap_or(0);
     let part =

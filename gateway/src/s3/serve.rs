@@ -22,8 +22,8 @@ use super::{cors, form, guard, multipart, object};
 use crate::exchange::Exchange;
 use crate::state::Gateway;
 
-/// A copy through the gateway waits for upload memory while it holds download memory. Allowing one copy for this much
-/// of the budget keeps copies from blocking each other.
+/// A copy through the gateway waits for upload memory while it holds download memory. To keep copies from blocking each
+/// other, the number of concurrent copies is limited to one user's share of the memory budget divided by this value.
 const BUDGET_BYTES_PER_COPY: u64 = 16 << 20;
 
 pub(crate) struct Service {
@@ -69,7 +69,7 @@ impl Service {
             cors::add_headers(&exchange, &request, &address.bucket, response.headers_mut()).await;
         }
         let (id, status) = (exchange.id(), response.status());
-        // botocore misreads the next response on a connection on which it has waited for `100 Continue` in vain.
+        // If botocore expects `100 Continue` and does not get it, it misreads the next response on that connection.
         if request.headers.contains_key(header::EXPECT) && (is_empty || !status.is_success()) {
             response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
         }
@@ -107,7 +107,7 @@ impl Service {
             }
         };
         match Box::pin(outcome).await {
-            // A cached token also ends when its user's password changes, which does not end the access key.
+            // The access key may still be valid: a password change revokes the user's cached token, but not the key.
             Err(error) if error.code == Code::InvalidAccessKeyId => {
                 self.logins.forget(&signed.signature);
                 self.logins.authenticate(exchange, &signed.signature).await?;

@@ -88,8 +88,8 @@ impl Executor<'_> {
             let mode = step.difference.remote.as_ref().and_then(|stored| stored.mode);
             self.client.download(from, self.target.sink(local, mode)?, options).await?
         };
-        // A file without a stored time gets the time of its upload, so that the next run need not read it. It has no
-        // stored executable bit either, so it keeps the local one.
+        // If no modification time was stored, use the upload time, so that the next run need not read the file. Such a
+        // file has no stored executable bit either, so the local bit is kept.
         let mut metadata = report.entry.metadata.clone();
         if metadata.insert(MODIFIED_NANOS.to_owned(), scan::modified_nanos(&report.entry).to_string()).is_none()
             && step.difference.local.as_ref().is_some_and(|old| old.kind() == Kind::File && old.mode & 0o100 != 0)

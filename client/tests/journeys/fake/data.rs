@@ -321,8 +321,8 @@ impl Node {
         assert_eq!(end.length, intake.length);
         assert!(begin.length_hint.is_none_or(|hint| hint == end.length));
         let granted = self.world.state().lengths.get(&begin.attempt).copied();
-        assert!(granted.is_none_or(|granted| end.length <= granted), "more than was planned");
-        assert_eq!(intake.hasher.finish(), end.digest, "the digest is of what was sent");
+        assert!(granted.is_none_or(|granted| end.length <= granted), "the chunk is longer than planned");
+        assert_eq!(intake.hasher.finish(), end.digest, "the digest must match the sent bytes");
         let content = intake.kept.map_or(Kept::Zeros(intake.length), |kept| Kept::Bytes(kept.into()));
         self.puts.fetch_add(1, Ordering::SeqCst);
         let nodes = self.world.nodes.get().unwrap();

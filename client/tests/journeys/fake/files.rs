@@ -34,7 +34,7 @@ impl Member {
         request: Request<R>,
         work: impl FnOnce(&mut State, R) -> Result<T, RpcError>,
     ) -> Answer<T> {
-        assert!(request.metadata().get("authorization").is_none(), "tokens stay with the supernodes");
+        assert!(request.metadata().get("authorization").is_none(), "a token was sent to a cluster");
         let leader = {
             let state = self.world.state();
             (state.cluster_leader != self.me).then(|| state.members.get(state.cluster_leader).cloned())

@@ -226,7 +226,7 @@ pub(crate) fn not_found(what: &str) -> RpcError {
 pub(crate) fn key_of(call: &str, metadata: &MetadataMap) -> String {
     let text = |name| Some(metadata.get(name)?.to_str().unwrap().to_owned());
     let born: Option<u64> = text(IDEMPOTENCY_BORN_HEADER).map(|born| born.parse().unwrap());
-    assert!(born.is_some_and(|born| born >= 5_000), "{call}: born {born:?}, before it was asked for");
+    assert!(born.is_some_and(|born| born >= 5_000), "{call}: key creation time {born:?} is missing or too early");
     text(IDEMPOTENCY_KEY_HEADER).unwrap_or_else(|| panic!("{call} carries no key"))
 }
 

@@ -19,12 +19,12 @@ pub(in crate::s3) struct Signature {
     pub(in crate::s3) access_key_id: String,
     /// Empty for Signature Version 2.
     pub(in crate::s3) scope: String,
-    /// The texts of which the client may have signed any one.
+    /// The candidate strings to sign. The signature may match any one of them.
     pub(in crate::s3) strings_to_sign: Vec<Vec<u8>>,
     pub(in crate::s3) value: Vec<u8>,
 }
 
-/// A request with a signature whose time is valid, and which covers all its `x-amz-*` headers.
+/// A request whose signature has a valid time and covers all of the request's `x-amz-*` headers.
 pub(in crate::s3) struct Signed {
     pub(in crate::s3) signature: Signature,
     /// Includes the `x-amz-*` parameters of a presigned URL, which stand for headers.

@@ -18,7 +18,7 @@ const TIME: &[BorrowedFormatItem<'_>] = format_description!("[year][month][day]T
 const CREDENTIALS: [&str; 6] =
     ["x-amz-algorithm", "x-amz-credential", "x-amz-date", "x-amz-expires", "x-amz-signature", "x-amz-signedheaders"];
 
-/// The fields of a signature, from either place.
+/// The fields of a signature, from the header or from a presigned URL.
 struct Fields<'a> {
     credential: &'a str,
     signed_headers: &'a str,

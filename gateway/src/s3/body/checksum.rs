@@ -88,7 +88,7 @@ pub(in crate::s3) const fn is_combinable(algorithm: Algorithm) -> bool {
     crc(algorithm).is_some()
 }
 
-/// The checksum of an object from the size and the checksum of each part. `kind` has no value.
+/// Computes an object's checksum from the size and checksum of each part. `kind` gives only the algorithm and type.
 pub(in crate::s3) fn of_parts<'a>(kind: &Checksum, parts: impl Iterator<Item = (u64, &'a [u8])>) -> Checksum {
     let Some((crc, _)) = crc(kind.algorithm()).filter(|_| !kind.composite) else {
         let mut hasher = Hasher::new(kind.algorithm());

@@ -82,7 +82,7 @@ impl Decoder {
         seed.verify_chunk(key, chunk.hasher.finish(), &chunk.signature)
     }
 
-    /// Clients differ in their empty lines, so this reads to the end of the body and skips them.
+    /// Reads to the end of the body and skips empty lines, because clients differ in where they send them.
     async fn read_trailer(&mut self) -> Result<()> {
         let (mut lines, mut signed, mut signature) = (0, String::new(), String::new());
         while let Some(line) = self.line().await? {

@@ -85,7 +85,7 @@ impl Payload {
         Self { length, source: Source::Plain(pieces), sha256: None }
     }
 
-    /// Returns a body that fails at its end unless it is as `expected`.
+    /// Returns a body whose last read fails if the content does not match `expected`.
     pub(super) fn verified(self, exchange: &Exchange, expected: Expected) -> (RequestBody, Verdict) {
         let (length, verdict) = (self.length, Verdict::default());
         let verifier = Verifier {
@@ -138,7 +138,8 @@ impl Expected {
 }
 
 impl Verdict {
-    /// Takes the outcome of reading the body to its end. If verification has failed, that is the more precise error.
+    /// `outcome` is the result of reading the whole body. A verification error takes precedence over an error in
+    /// `outcome`, because it is more precise.
     pub(super) fn finish<T>(self, outcome: std::result::Result<T, Problem>) -> Result<(T, Digests)> {
         let digests = self.0.lock().take().transpose()?;
         Ok((outcome?, digests.ok_or_else(incomplete)?))

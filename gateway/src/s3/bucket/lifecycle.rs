@@ -101,8 +101,8 @@ fn check_actions(rule: &LifecycleRule) -> Result<()> {
     Err(Error::argument(problem))
 }
 
-/// Merges the ways in which a rule can state its conditions. A rule that uses several is refused, because ignoring a
-/// condition would expire too much.
+/// Normalizes a rule's conditions into one `And` element. Refuses a rule that has two prefixes, or conditions outside
+/// its `And` element, because ignoring a condition would expire too many objects.
 fn conditions(prefix: Option<String>, filter: dto::LifecycleRuleFilter) -> Result<dto::LifecycleRuleAndOperator> {
     let prefixes: Vec<String> = prefix.into_iter().chain(filter.prefix).filter(|prefix| !prefix.is_empty()).collect();
     let plain = dto::LifecycleRuleAndOperator {

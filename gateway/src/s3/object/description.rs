@@ -1,4 +1,5 @@
-//! The metadata, headers, tags and lock of an object, from the headers of a write and into those of a read.
+//! Parses an object's metadata, headers, tags and lock from the request headers of a write, and adds them to the
+//! response headers of a read.
 
 use axum::http::HeaderMap;
 use proto::objects::v1::{Attributes, BucketSettings, Description, Pair};

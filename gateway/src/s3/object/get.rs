@@ -72,7 +72,7 @@ fn headers_of(call: &Call, found: &Found) -> Result<HeaderMap> {
             return Err(Error::argument(format!("response-{name} is not a valid header value")));
         }
     }
-    // Browsers share cookies between the ports of a host, so a stored page must not run scripts beside the console.
+    // Browsers share cookies between the ports of a host, so a stored page must not run scripts on the console's host.
     let content_type = headers.get(header::CONTENT_TYPE).map(|value| value.as_bytes().to_ascii_lowercase());
     if content_type.is_some_and(|text| text.windows(2).any(|pair| pair == b"ml")) {
         set_header(&mut headers, "content-security-policy", "sandbox");
@@ -80,7 +80,7 @@ fn headers_of(call: &Call, found: &Found) -> Result<HeaderMap> {
     Ok(headers)
 }
 
-/// The range and the checksum of the part `number`. An object that was not uploaded in parts is its own first part.
+/// The range and the checksum of the part `number`. An object that was not uploaded in parts has only part 1.
 async fn part(
     call: &Call,
     found: &Found,

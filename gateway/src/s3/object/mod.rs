@@ -72,8 +72,8 @@ impl Found {
     }
 }
 
-/// The ETag without quotes. A file without an MD5 gets the form of a multipart ETag, so that clients do not compare it
-/// with the MD5 of the content.
+/// The ETag without quotes. A file without an MD5 gets an ETag in multipart format, so that clients do not compare the
+/// ETag with the MD5 of the content.
 pub(super) fn etag(entry: &Entry, attributes: &Attributes) -> String {
     match attributes.digests.as_ref().map(|digests| &digests.md5).filter(|md5| !md5.is_empty()) {
         Some(md5) if attributes.parts == 0 => hex::encode(md5),

@@ -107,7 +107,7 @@ pub(in crate::s3) async fn store(
     Ok((receipt.version.get(), digests))
 }
 
-/// An upload reports a missing right as a missing path.
+/// Maps `NotFound` to `AccessDenied`, because an upload fails with `NotFound` if the caller lacks a right.
 fn upload_error(error: client::Error) -> Error {
     match error.error_code() {
         proto::error::ErrorCode::NotFound => Error::new(Code::AccessDenied, "access to the key is denied"),
