@@ -24,8 +24,8 @@ async fn outlives(faults: Faults, disk_hang_after: Span) {
     let (leader, id) = (installation.leader(), installation.leader_id());
     let [failing, other] = [0, 1].map(|disk| &disks[leader * 2 + disk]);
     let status = |name: &str| -> Option<DiskStatus> {
-        installation.names.said(|said| {
-            let nodes = &said.status.as_ref()?.nodes;
+        installation.names.received(|received| {
+            let nodes = &received.status.as_ref()?.nodes;
             let node = nodes.iter().find(|node| node.member.as_ref().is_some_and(|one| one.node_id == id))?;
             assert_eq!(node.state(), NodeState::Live);
             node.disks.iter().find(|disk| disk.path == name).cloned()

@@ -12,8 +12,8 @@ use super::installation::{CHUNK, Installation, content, drop_soon};
 
 /// The last reported status of the node `id`.
 fn status(installation: &Installation, id: u64) -> Option<NodeStatus> {
-    installation.names.said(|said| {
-        let nodes = &said.status.as_ref()?.nodes;
+    installation.names.received(|received| {
+        let nodes = &received.status.as_ref()?.nodes;
         nodes.iter().find(|node| node.member.as_ref().is_some_and(|member| member.node_id == id)).cloned()
     })
 }
@@ -21,7 +21,7 @@ fn status(installation: &Installation, id: u64) -> Option<NodeStatus> {
 async fn order(installation: &Installation, node_id: u64, verb: NodeVerb, disk_id: Bytes) {
     let order = NodeOrder { node_id, verb: verb.into(), disk_id, ..NodeOrder::default() };
     let number = installation.names.order(order);
-    let outcome = || installation.names.said(|said| said.last_order.clone());
+    let outcome = || installation.names.received(|received| received.last_order.clone());
     installation.eventually("an outcome of the order", || outcome().number == number).await;
     assert_eq!(outcome().refused, None, "{verb:?}");
 }

@@ -182,7 +182,7 @@ impl Installation {
             self.start_node(node);
         }
         self.live_nodes(3).await;
-        let nodes = self.names.said(|said| said.status.clone().unwrap().nodes);
+        let nodes = self.names.received(|received| received.status.clone().unwrap().nodes);
         let all_vote = nodes.iter().all(|node| node.member.as_ref().unwrap().voter);
         assert!(all_vote, "the cluster accepts files before it can lose any one node: {nodes:?}");
         self
@@ -225,8 +225,8 @@ impl Installation {
     /// Waits until the cluster reports to the names group that `count` nodes are live and that it accepts files.
     pub(crate) async fn live_nodes(&self, count: usize) {
         let live = || {
-            self.names.said(|said| {
-                let status = said.status.as_ref()?;
+            self.names.received(|received| {
+                let status = received.status.as_ref()?;
                 let live = status.nodes.iter().filter(|node| node.state() == proto::names::v1::NodeState::Live);
                 Some(status.accepts_files && live.count() == count)
             })
@@ -246,14 +246,14 @@ impl Installation {
     }
 
     pub(crate) fn cluster_id(&self) -> ClusterId {
-        let id = self.names.said(|said| said.status.as_ref().unwrap().cluster_id.clone());
+        let id = self.names.received(|received| received.status.as_ref().unwrap().cluster_id.clone());
         ClusterId::try_from(id.as_ref()).unwrap()
     }
 
     /// The node that leads, as last reported to the names group.
     pub(crate) fn leader(&self) -> usize {
-        let control = self.names.said(|said| {
-            let status = said.status.as_ref().unwrap();
+        let control = self.names.received(|received| {
+            let status = received.status.as_ref().unwrap();
             let leads = |node: &&proto::names::v1::NodeStatus| {
                 Some(node.member.as_ref().unwrap().node_id) == status.leader_node_id
             };
@@ -265,7 +265,7 @@ impl Installation {
 
     /// The id of the leader.
     pub(crate) fn leader_id(&self) -> u64 {
-        self.names.said(|said| said.status.as_ref().unwrap().leader_node_id.unwrap())
+        self.names.received(|received| received.status.as_ref().unwrap().leader_node_id.unwrap())
     }
 
     /// Whether `node` considers itself the leader.

@@ -137,8 +137,8 @@ async fn a_file_has_as_many_copies_as_its_bucket_wants() {
         assert!(chunks.iter().all(|chunk| chunk.copies_wanted == wanted));
     }
     let repair = || {
-        installation.names.said(|said| {
-            let status = said.status.clone().unwrap();
+        installation.names.received(|received| {
+            let status = received.status.clone().unwrap();
             (status.under_replicated_chunks, status.repair.unwrap())
         })
     };
@@ -166,10 +166,12 @@ async fn an_empty_disk_gets_its_share() {
     assert!(matches!(installation.seal(&request).await, Outcome::Published(_)));
     installation.start_node(empty);
     installation.live_nodes(3).await;
-    let balance = || installation.names.said(|said| said.status.clone().unwrap().balance.unwrap());
+    let balance = || installation.names.received(|received| received.status.clone().unwrap().balance.unwrap());
     // The empty disk takes part in rebalancing only after it has been compared with the log.
     let has_share = || {
-        let least = installation.names.said(|said| said.status.as_ref()?.nodes.iter().map(|node| node.copies).min());
+        let least = installation
+            .names
+            .received(|received| received.status.as_ref()?.nodes.iter().map(|node| node.copies).min());
         least.is_some_and(|least| least > 40)
     };
     let is_even = || {

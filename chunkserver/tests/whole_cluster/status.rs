@@ -10,7 +10,7 @@ use super::installation::{CHUNK, Installation, content};
 const CHUNKS: u64 = 6;
 
 fn status(installation: &Installation) -> ClusterStatus {
-    installation.names.said(|said| said.status.clone().unwrap())
+    installation.names.received(|received| received.status.clone().unwrap())
 }
 
 fn repair(installation: &Installation) -> RepairStatus {
@@ -19,7 +19,7 @@ fn repair(installation: &Installation) -> RepairStatus {
 
 async fn order(installation: &Installation, order: Order) {
     let number = installation.names.issue(order);
-    let outcome = || installation.names.said(|said| said.last_order.clone());
+    let outcome = || installation.names.received(|received| received.last_order.clone());
     installation.eventually("an outcome of the order", || outcome().number == number).await;
     assert_eq!(outcome().refused, None);
 }
