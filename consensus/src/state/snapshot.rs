@@ -1,4 +1,4 @@
-//! Snapshots: the state machine's file, pinned at one position and copied for a peer, or received from one.
+//! A snapshot is a copy of the state machine's file at one log position. Members send snapshots to each other.
 //!
 //! A snapshot is sent in resumable parts with its length and BLAKE3 digest (`raft.proto`). The receiver verifies and
 //! syncs it, renames it to `state-(N+1).db`, and then replaces `state.current`. Snapshots are sent decrypted, and their

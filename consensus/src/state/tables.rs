@@ -24,7 +24,7 @@ pub(super) const RETIRED: i64 = 3;
 /// The maximum number of forgotten members whose keys are kept.
 const FORGOTTEN_MAX: u32 = 1000;
 
-/// Loads the position and the membership; `None` in a new file.
+/// Loads the state machine's log position and the membership; `None` in a new file.
 pub(crate) fn load(connection: &Connection) -> io::Result<Option<(Position, schema::Membership)>> {
     let row: Option<(Vec<u8>, Vec<u8>)> = connection
         .query_row("SELECT position, membership FROM consensus_state WHERE id = 1", [], |row| {
@@ -167,8 +167,8 @@ pub(crate) fn join(
         )?;
         return Ok(Ok(node.cast_unsigned()));
     }
-    // Refuse a returning member without a row, unless its id predates this timeline. Such a member may have joined
-    // during the part of the history that a rebuild lost.
+    // Refuse a returning member without a row, unless its id predates this timeline. A member with such an id may have
+    // joined during the part of the history that a rebuild lost.
     if join.node != 0 && join.node >= timeline {
         return Ok(Err(JoinRefusal::Other(format!("the group has forgotten node {}", join.node))));
     }
@@ -242,8 +242,8 @@ pub(crate) fn set_aside(tx: &Transaction<'_>, node: u64, now_millis: u64) -> rus
     .map(drop)
 }
 
-/// Forgets a member that was set aside. Its row is kept for a long time, so that no other process can rejoin under its
-/// id.
+/// Forgets a deactivated member. The rows of the last [`FORGOTTEN_MAX`] such members are kept, so that no other process
+/// can rejoin under their ids.
 pub(crate) fn forget(tx: &Transaction<'_>, node: u64) -> rusqlite::Result<()> {
     tx.execute("UPDATE consensus_members SET active = 2 WHERE node = ?1 AND active = 0", [node.cast_signed()])?;
     tx.execute(

@@ -120,7 +120,8 @@ impl AnnouncedTransfer {
         self.election.send_replace(Some((*leader, to)));
     }
 
-    /// The leader that announced the candidate of `vote`. Waits up to [`ANNOUNCED_WITHIN`] for the announcement.
+    /// The vote of the leader that announced a transfer to the candidate of `vote`. Waits up to [`ANNOUNCED_WITHIN`]
+    /// for the announcement.
     pub(crate) async fn announcer(&self, vote: &Vote) -> Option<Vote> {
         let is_it = |(leader, to): (Vote, u64)| {
             (leader.leader_id.term.saturating_add(1), to) == (vote.leader_id.term, vote.leader_id.voted_for)

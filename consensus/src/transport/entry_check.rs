@@ -53,7 +53,8 @@ impl EntryCheck {
         previous.is_none_or(|previous| previous.index() <= end)
     }
 
-    /// Checks `entries`. `committed` and `last` are the Raft configurations in the log before them.
+    /// Checks `entries`. `committed` and `last` are the committed and the latest Raft configuration before these
+    /// entries.
     /// Errors: `Unsupported` for entries that a newer build may have written, `InvalidData` for entries that no correct
     /// leader sends.
     pub(crate) fn check(

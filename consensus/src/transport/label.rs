@@ -1,4 +1,4 @@
-//! The header that names the hosted group for which a call is meant.
+//! The gRPC header that names the target of a call when one server hosts several Raft groups.
 
 use tonic::metadata::AsciiMetadataValue;
 use tonic::service::Interceptor;

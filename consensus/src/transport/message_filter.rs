@@ -3,7 +3,8 @@
 //! openraft trusts every message and persists its effects. This filter therefore first checks that:
 //! - the sender has the committed key of the member that the message names ([`MemberKeys`]);
 //! - a leader or candidate is a voter, and the vote in its message is its own;
-//! - a leader may have been elected ([`Elections`]), and a candidate that interrupts a live leader was designated by
+//! - a leader could have won its election ([`Elections`]), and a candidate that interrupts a live leader was designated
+//! by
 //!   that leader ([`AnnouncedTransfer`]);
 //! - terms and log positions are plausible ([`PlausibleProgress`]);
 //! - the members can apply the entries ([`EntryCheck`]).
@@ -44,7 +45,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum number of refusals logged per [`LOG_INTERVAL`].
 const REFUSALS_LOGGED_MAX: usize = 32;
 
-/// The process that sent a message, with a certificate of the group's role.
+/// The sender of a message. Its certificate has the role that this group requires.
 #[derive(Clone, Debug)]
 pub(crate) struct Caller {
     pub(crate) public_key: Digest,
@@ -109,7 +110,7 @@ impl MessageFilter {
         Ok(vote)
     }
 
-    /// Asks the other voters whether the leader of `vote` may have been elected.
+    /// Asks the other voters whether the leader of `vote` could have won its election.
     async fn check_elected(&self, vote: &Vote, caller: &Caller) -> Result<(), Status> {
         let voters = {
             let metrics = self.raft.server_metrics();
@@ -158,7 +159,7 @@ impl MessageFilter {
         }
     }
 
-    /// Checks a request of a leader to append entries, and records the cluster time in it.
+    /// Checks a leader's append request, and records the cluster time that the request carries.
     pub(crate) async fn append(
         &self,
         caller: &Caller,

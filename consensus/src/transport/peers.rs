@@ -83,7 +83,7 @@ pub(crate) struct Claim<'a> {
 }
 
 impl Seed {
-    /// Creates a seed that authenticates with `identity`.
+    /// Creates a `Seed` that authenticates with `identity`.
     pub(crate) fn new(settings: &Settings, identity: &TlsIdentity) -> Result<Self, Error> {
         let tls = identity.client_config(ALPN_CONTROL).map_err(settings_error)?;
         Ok(Self {

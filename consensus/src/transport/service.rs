@@ -88,7 +88,7 @@ impl RaftService {
         }
     }
 
-    /// Checks the role of the caller.
+    /// Checks the role in the caller's certificate.
     fn admit<T>(&self, request: &Request<T>) -> Result<Caller, Status> {
         let peer = Peer::of(request).filter(|peer| peer.has_role(&self.role));
         peer.and_then(Caller::of).ok_or_else(|| {

@@ -115,7 +115,7 @@ async fn wal_is_reset_when_the_last_query_finishes() {
     assert!(group.status().wal_bytes > 64 << 10, "the query blocks the checkpoint");
     drop(release);
     assert_eq!(reader.await.unwrap().unwrap(), 0);
-    // The log must be reset long before the next idle checkpoint.
+    // The write-ahead log must be reset long before the next idle checkpoint.
     let anew = eventually("the WAL is reset", async || group.status().wal_bytes == 0);
     tokio::time::timeout(Duration::from_secs(10), anew).await.unwrap();
 }

@@ -290,8 +290,8 @@ async fn members_stay_consistent_when_the_leader_is_partitioned() {
     assert!(nodes[again].group().status().epoch.unwrap() > old);
 }
 
-/// The others have set the old leader aside. They do not call it, and they refuse its messages because it is no longer
-/// a voter.
+/// The others have deactivated the old leader. They do not call it, and they refuse its messages because it is no
+/// longer a voter.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_was_replaced_while_it_was_cut_off_follows_again() {
     let cuts = Cuts::default();

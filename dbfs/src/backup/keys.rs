@@ -1,4 +1,4 @@
-//! Finds the master keys for a backup that this command writes or reads without a server's configuration.
+//! Finds the master keys for writing or reading a backup when no server configuration is given.
 
 use std::path::Path;
 

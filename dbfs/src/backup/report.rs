@@ -13,7 +13,7 @@ use serde_json::json;
 struct Findings {
     /// Files that have a name but no readable content.
     affected: Vec<String>,
-    /// Content that has no name.
+    /// The number of versions that no file refers to.
     unreferenced_versions: u64,
     unreferenced_bytes: u64,
 }

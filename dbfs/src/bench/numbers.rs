@@ -68,7 +68,7 @@ impl Phase {
 }
 
 impl Report {
-    /// A report without results, with the settings that `status` shows.
+    /// Creates an empty report with the durability settings of `clusters`.
     pub(super) fn new(workload: Workload, clusters: &[ClusterState], congestion: Option<&str>) -> Self {
         let promised = || clusters.iter().map(|cluster| cluster.durability);
         Self {

@@ -19,7 +19,7 @@ use crate::local::layout::{Durability, InstallationDir, Plan, Size};
 use crate::local::process;
 use crate::local::{provision, up};
 
-/// Silence after which a node is declared dead. Short, to keep the demo quick.
+/// The time after which an unresponsive node is declared dead. Short, to keep the demo quick.
 const DEAD_AFTER: Span = Span::seconds(5);
 /// The disk space that the demonstration needs, as a multiple of the size of one large file. It covers two source
 /// files, two copies of each, the downloads, and a reserve.
