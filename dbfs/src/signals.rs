@@ -4,8 +4,8 @@
 //! server does not exit on SIGHUP, which may only mean that its terminal has closed. Instead it reloads its
 //! certificates and its list of disks.
 //!
-//! The lifeline is a pipe from `dbfs up` to the stdin of each role that it started. When the parent dies, for
-//! whatever reason, the pipe closes and the role ends too, so that no process is left over. A parent that leaves its
+//! The lifeline is a pipe from `dbfs up` to the stdin of each server that it started. When the parent dies, for
+//! whatever reason, the pipe closes and the server exits too, so that no process is left over. A parent that leaves its
 //! children running writes [`DETACH`] first.
 
 use std::io::Read;

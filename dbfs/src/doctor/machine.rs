@@ -33,7 +33,7 @@ const DESCRIPTORS_MIN: u64 = 65_536;
 const SYNCS: usize = 15;
 /// An fsync latency above this slows down every upload.
 const SYNC_SLOW: Duration = Duration::from_millis(50);
-/// Only a disk with a write cache can sync faster than this, and the cache may not survive a power cut.
+/// Only a disk with a write cache can fsync faster than this, and the cache may not survive a power cut.
 const SYNC_SUSPICIOUSLY_FAST: Duration = Duration::from_micros(15);
 /// The `statfs(2)` type of overlayfs, whose content is deleted with its container.
 const OVERLAY: FsWord = 0x794c_7630;

@@ -38,8 +38,8 @@ pub(crate) struct Args {
     config: Option<PathBuf>,
 }
 
-/// Checks this machine against the server configuration `file`, or else the installation. Returns the most severe
-/// findings first.
+/// Checks this machine against the server configuration `file`. Without `file`, checks the installation. Returns the
+/// most severe findings first.
 pub(crate) async fn check(context: &Context, file: Option<&Path>) -> Result<Vec<Finding>, Failure> {
     let mut findings = match file {
         Some(file) => machine::check(context, file).await?,

@@ -47,7 +47,7 @@ fn grow(context: &Context, home: &InstallationDir, plan: &Plan, count: u32) -> R
     Ok(grown)
 }
 
-/// Refuses to change the number of gateways while a `dbfs up` in the foreground supervises the current plan.
+/// Refuses to change the number of gateways while a `dbfs up` in the foreground supervises the installation.
 pub(super) fn check_unchanged(plan: Option<&Plan>, wanted: Option<u32>) -> Result<(), Failure> {
     if plan.zip(wanted).is_some_and(|(plan, count)| count as usize != plan.gateways().len()) {
         let message = "cannot change the number of gateways while another `dbfs up` runs the installation";

@@ -31,9 +31,9 @@ const FORMAT: u32 = 1;
 
 const CLUSTER_NAMES: [&str; 6] = ["alpha", "beta", "gamma", "delta", "epsilon", "zeta"];
 
-/// The most clusters that one command creates.
+/// The maximum number of clusters that one command creates.
 const CLUSTERS_MAX: u32 = 8;
-/// The most nodes per cluster that one command creates.
+/// The maximum number of nodes per cluster that one command creates.
 const NODES_MAX: u32 = 12;
 /// One port each for HTTP, metrics and S3.
 pub(crate) const GATEWAY_PORTS: u32 = 3;
@@ -91,7 +91,8 @@ pub(crate) struct Process {
     /// The S3 endpoint of a gateway. Empty if a release without S3 wrote the plan.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) s3: String,
-    /// `host:port` at which a node serves the Redis protocol. Empty if a release without stores wrote the plan.
+    /// `host:port` at which a node serves the Redis protocol. Empty if a release without key-value stores wrote the
+    /// plan.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) resp: String,
 }

@@ -188,7 +188,7 @@ fn gateway(home: &InstallationDir, plan: &Plan, process: &Process) -> Config {
     own.supernodes = plan.seeds();
     process.address().clone_into(&mut own.listen);
     process.s3_address().clone_into(&mut own.s3.listen);
-    // Browsers do not trust the installation's CA.
+    // Serve plain HTTP, because browsers do not trust the installation's CA.
     own.tls.enabled = false;
     config
 }

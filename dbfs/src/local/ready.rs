@@ -18,8 +18,8 @@ use super::start_status::{Row, StartStatus};
 const READY_TIMEOUT: Duration = Duration::from_secs(90);
 /// If a process is missing, stop waiting once the status of the others has been stable for this long.
 const UNCHANGED_AFTER: Duration = Duration::from_secs(8);
-/// How long to wait for the feature level of the names group once everything else is ready. The wait is limited because
-/// the level stays low while a supernode of an older build runs.
+/// How long to wait for the supernodes to raise their feature level once everything else is ready. The wait is limited
+/// because the level stays low while a supernode of an older build runs.
 const LEVEL_WAIT_MAX: Duration = Duration::from_secs(15);
 /// How long to wait if a wrong password prevents reading the status. The wait only detects processes that exit early.
 const LOCKED_OUT_AFTER: Duration = Duration::from_secs(3);
@@ -134,7 +134,7 @@ pub(crate) async fn wait(
     }
 }
 
-/// Whether the names group has reached the feature level of share links.
+/// Whether the supernodes have reached the feature level that added share links.
 async fn has_level(context: &Context, client: Option<&Client>) -> bool {
     let Some(client) = client else { return false };
     matches!(context.seams.clock.timeout(REQUEST_TIMEOUT, client.list_shares(None)).await, Some(Ok(_)))

@@ -77,7 +77,7 @@ impl ChunkIndex {
         Ok(Self { tables, segments })
     }
 
-    /// The replicas of all chunks that were written or kept for `version`, the latest attempt first.
+    /// The replicas of all chunks that `version` wrote or reused, the latest write attempt first.
     pub(super) fn replicas(&self, version: VersionId) -> Result<Vec<Replica>, Failure> {
         let query = "SELECT * FROM records
             WHERE version = ?1 OR attempt IN (SELECT attempt FROM kept WHERE version = ?1) ORDER BY attempt DESC";
@@ -116,14 +116,14 @@ impl ChunkIndex {
         Ok(replicas.collect())
     }
 
-    /// The versions that have written or kept chunks.
+    /// The versions that have written or reused chunks.
     pub(super) fn versions(&self) -> Result<Vec<VersionId>, Failure> {
         row::all(&self.tables, "SELECT version FROM records UNION SELECT version FROM kept", []).map_err(failure)
     }
 }
 
-/// Loads the chunks that updates have kept, from the manifests of every node. A record names only the version that it
-/// was written for.
+/// Reads every node's manifests to find the chunks that updates reused from earlier versions. A segment record names
+/// only the version that it was written for.
 fn load_kept(tables: &Connection, sources: &Sources, scratch: &Scratch, report: &Report) -> Result<(), Failure> {
     for path in sources.states.iter().filter(|it| group_of(parent(it)).is_none_or(|(label, _)| label != names::LABEL)) {
         report.check_interrupt()?;

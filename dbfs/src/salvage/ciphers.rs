@@ -14,7 +14,7 @@ use crate::local::layout::InstallationDir;
 #[derive(Default)]
 pub(super) struct Ciphers(BTreeMap<PathBuf, Cipher>);
 
-/// Reads the keys in `file`, or else those of an installation of `dbfs up` among `directories`.
+/// Reads the keys in `file`. By default, looks in `directories` for a key file that `dbfs up` created.
 pub(super) fn master_keys(file: Option<&Path>, directories: &[PathBuf]) -> Result<Option<MasterKeys>, Failure> {
     let mut local = directories.iter().map(|directory| InstallationDir::new(directory.clone()).key_file());
     let file = file.map(Path::to_owned).or_else(|| local.find(|file| file.exists()));

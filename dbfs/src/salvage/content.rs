@@ -2,8 +2,8 @@
 //!
 //! Invariant (P3): a [`Reader`] reports the end of the file only if all its bytes match the file's digest.
 //!
-//! No manifest is used. If the attempts of a chunk differ, for example because the source grew during the upload, the
-//! file's digest identifies the right one.
+//! No manifest is used. If the write attempts of a chunk differ, for example because the source grew during the upload,
+//! the file's digest identifies the right one.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -22,7 +22,7 @@ use super::report::damaged;
 const COMBINATIONS_MAX: usize = 4096;
 const TRIALS_MAX: usize = 8;
 
-/// The metadata and the data that were found for a version that has its own content.
+/// The metadata and the data that were found for a version that does not consist of other versions.
 pub(super) struct Content {
     pub(super) size: u64,
     pub(super) digest: Digest,

@@ -1,4 +1,4 @@
-//! Copies the entries of a walk to the target, several at a time.
+//! Copies the files and directories that a tree walk finds to the target, several at a time.
 
 use std::sync::OnceLock;
 use std::sync::mpsc::sync_channel;

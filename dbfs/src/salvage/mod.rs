@@ -6,8 +6,8 @@
 //! - No file in the target is replaced, so a second run completes the first.
 //!
 //! Paths and digests come from the supernodes' tables, and content from the self-describing records in the segments.
-//! The clusters' tables are needed only for files that have lost their names, and for the chunks that updates have
-//! kept. The work is synchronous, on its own threads.
+//! The clusters' tables are needed only for files that have lost their names, and for the chunks that updates reused
+//! from earlier versions. The work is synchronous, on its own threads.
 
 mod ciphers;
 mod sources;

@@ -1,4 +1,4 @@
-//! Rebuilds the most recent state of the names group from whichever states and logs of its members are readable.
+//! Rebuilds the most recent state of the supernodes (the names group) from their readable state files and logs.
 //!
 //! Each member's state is a possible starting point, and so is the empty state if some log is complete. The logs of all
 //! members are then replayed on each starting point. The first intact result that reaches the last known entry is used.

@@ -36,7 +36,7 @@ pub(super) type Visit<'a> = &'a mut dyn FnMut(Entry) -> Result<(), Failure>;
 /// An item of the trash, or an earlier version from the history.
 pub(super) struct Item {
     pub(super) origin: Origin,
-    /// The id in the trash, or that of the version.
+    /// The id of the trash item, or of the earlier version.
     pub(super) id: u64,
     pub(super) path: RemotePath,
     /// The id of the version or the directory.

@@ -79,7 +79,7 @@ fn walk_unreached(
     let ids = |query| tree.names.readable_rows(query, ()).0.into_iter().collect::<BTreeSet<VersionId>>();
     let retained = ids("SELECT version_id FROM retained_versions ORDER BY version_id");
     let unfinished = ids("SELECT blob_id FROM extents JOIN multiparts ON multipart_id = version_id ORDER BY blob_id");
-    // Visit versions that are retained only for their content last, because other versions may refer to them.
+    // Some versions are retained only for their content. Visit them last, because other versions may refer to them.
     let (sources, files): (Vec<_>, Vec<_>) = known.into_iter().rev().partition(|id| retained.contains(id));
     for id in files.into_iter().chain(sources) {
         let is_saved = tree.reached.contains(&id) || (retained.contains(&id) && tree.shared.contains(&id));

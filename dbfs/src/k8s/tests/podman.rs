@@ -261,7 +261,7 @@ fn the_pods_of_dev_keep_a_file_through_the_loss_of_each() {
         podman.run(&["pod", "rm", "-f", &pod.name]);
         podman.play(pod);
         podman.wait_until_ready();
-        // Profiles are lost with the pod.
+        // Login profiles are lost with the pod.
         login();
         let read = until("a download", || {
             let mut reading = podman.command(&["exec", "supernode-0-supernode", "dbfs", "cat", "/admin/numbers"]);
