@@ -74,7 +74,7 @@ impl Caller {
         Self { account: UserId::new(!caller.user.id.get()), ..caller }.admit()
     }
 
-    /// For a token that the supernodes have issued to this gateway for `user`.
+    /// Creates a caller from a token that the supernodes have issued to this gateway for `user`.
     pub(crate) fn of_login(exchange: Exchange, token: &str, user: User) -> Result<Self, Problem> {
         Self { client: exchange.client(Some(token.to_owned())), account: user.id, user, exchange }.admit()
     }

@@ -33,7 +33,7 @@ pub(crate) fn router(gateway: &Gateway) -> Router {
         .fallback(Problem::not_found("there is no such route").hint("/openapi.json lists the routes"))
         .method_not_allowed_fallback(wrong_method)
         .layer(from_fn_with_state(Arc::clone(gateway), guard::handle))
-        // Load balancers probe with any Host header.
+        // These routes bypass the guard, because load balancers probe with any Host header.
         .route("/healthz", get("ok\n"))
         .route("/readyz", get(readiness))
         .with_state(Arc::clone(gateway))

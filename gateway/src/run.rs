@@ -88,8 +88,8 @@ fn link(config: &Config, seams: &Seams, identity: &Identity) -> Result<GatewayLi
     Ok(GatewayLink::new(settings, Reloadable::new(identity.client_config(ALPN_CONTROL)?))?)
 }
 
-/// Replaces the link to the supernodes when the identity changes. Later requests use the new link, and running
-/// transfers keep the old one.
+/// Replaces the connection to the supernodes when the TLS identity changes. Later requests use the new connection, and
+/// running transfers keep the old one.
 async fn follow_identity(gateway: &Gateway, in_use: &Identity, state: &Mutex<CertificateState>) {
     let Shared { config, seams, .. } = &**gateway;
     let replace = |identity: Identity| async move {

@@ -5,7 +5,7 @@
 //! requests, and the Redis protocol.
 //!
 //! **Never knows**: users, grants, files or chunks. Tickets from the supernodes state a caller's rights. The host
-//! process commits the placements, and provides them through [`Cluster`].
+//! process commits the placements (which nodes hold each shard), and provides them through [`Cluster`].
 //!
 //! Read `shard/machine.rs` first, then [`core::placement`], then `lifecycle.rs` and `router.rs`.
 

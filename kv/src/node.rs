@@ -73,9 +73,9 @@ pub struct Node {
     pub(crate) sessions: WriteSessions,
     /// Guards the stores, by id. Only `supervisor.rs` replaces them.
     pub(crate) stores: RwLock<BTreeMap<u64, Arc<Store>>>,
-    /// Guards the ids of the removed replicas whose files are deleted.
+    /// Guards the ids of the removed replicas whose files have been deleted.
     pub(crate) deleted: Mutex<Vec<u64>>,
-    /// Guards the latest hints from the cluster's leader.
+    /// Guards the latest routing hints from the cluster's leader.
     pub(crate) directory: RwLock<KvDirectory>,
     resp_address: Mutex<String>,
 }
@@ -157,7 +157,7 @@ impl Node {
         })
     }
 
-    /// Takes the hints from the reply to a heartbeat.
+    /// Stores the routing hints from the reply to a heartbeat.
     pub fn learn(&self, directory: KvDirectory) {
         *self.directory.write() = directory;
     }

@@ -1,4 +1,4 @@
-//! [`Replica`]: the state of one replica that requests, reports and its own task share.
+//! [`Replica`]: the state of one replica of a shard, shared by requests, reports and the replica's task.
 
 use std::path::PathBuf;
 
@@ -28,7 +28,7 @@ pub(crate) struct Replica {
     pub(crate) placement: Mutex<ShardPlacement>,
     /// Guards the report that `upkeep.rs` keeps current.
     pub(crate) report: Mutex<KvReplicaReport>,
-    /// Guards the member, while it is open.
+    /// Guards the Raft member, while it is open.
     pub(crate) shard: RwLock<Option<Shard>>,
     pub(crate) stop: Shutdown,
     pub(crate) stopped: Shutdown,

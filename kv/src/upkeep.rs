@@ -1,5 +1,6 @@
 //! The periodic work of a running replica. Every replica updates its report. The leader also retires the members that
-//! the placement replaces, hands leadership to the preferred replica, and removes expired keys.
+//! the placement replaces, hands leadership to the replica that the placement names as `preferred_leader`, and removes
+//! expired keys.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,7 +18,7 @@ use crate::shard::tables::{self, Totals};
 const PERIOD: Duration = Duration::from_millis(500);
 /// The minimum time between an election or a handover and the next handover.
 const HANDOVER_INTERVAL: Duration = Duration::from_secs(5);
-/// The wait before a failed change of the member's key is tried again.
+/// The wait before a failed change of the member's TLS key is tried again.
 const ADOPT_AGAIN: Duration = Duration::from_secs(1);
 
 /// The state of the tables at one revision.
@@ -40,7 +41,7 @@ pub(crate) async fn run(node: &Node, replica: &Replica, shard: &Shard) -> Error 
     }
 }
 
-/// If the node's key has changed while the replica was stopped, the other replicas must learn the new key.
+/// If the node's TLS key has changed while the replica was stopped, the other replicas must learn the new key.
 async fn adopt_node_key(node: &Node, shard: &Shard) {
     while shard.identity().public_key() != node.cluster.identity().public_key() {
         if shard.adopt_key(&node.cluster.identity()).await.is_ok() {

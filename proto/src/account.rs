@@ -1,7 +1,8 @@
 //! Rules for user names, passwords and quotas. A user name is also a bucket name. The supernodes enforce the rules, and
 //! clients check them before making a series of changes.
 //!
-//! The message for an invalid name is replicated state, so changing the message or the rule needs a new feature level.
+//! The error text for an invalid name becomes part of the supernodes' replicated state, so changing that text or the
+//! rule needs a new feature level.
 
 /// The longest user name, in bytes.
 pub const USER_NAME_BYTES_MAX: usize = 63;
@@ -20,7 +21,8 @@ pub fn check_name(name: &str) -> Result<(), String> {
     check_name_of("user", name)
 }
 
-/// Checks the name of a `kind` of object: `user`, `group` or `bucket`. All follow the same rule.
+/// Checks the name of a user, group, bucket, key-value store or tier. All follow the same rule; `kind` is used only in
+/// the error text.
 ///
 /// # Errors
 /// A message with the rule.

@@ -1,4 +1,4 @@
-//! Multipart uploads. All their state is on the supernodes, so any gateway can serve any step.
+//! Multipart uploads. All of their state is on the supernodes, so any gateway can serve any step.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

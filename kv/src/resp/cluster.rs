@@ -63,7 +63,8 @@ fn describe_shard((slots, nodes): &ShardRoute) -> Reply {
     Reply::Map(vec![("slots", Reply::Array(slots.map(Reply::number).into())), ("nodes", Reply::Array(nodes))])
 }
 
-/// This format cannot express that a node leads one shard and follows another, so every node appears as a primary.
+/// The `CLUSTER NODES` format cannot express that a node leads one shard and follows another, so every node appears as
+/// a primary.
 fn node_lines(shards: &[ShardRoute]) -> Vec<String> {
     let mut lines = BTreeMap::new();
     for ([first, last], nodes) in shards {

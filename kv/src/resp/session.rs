@@ -28,7 +28,7 @@ pub(super) struct Session {
     name: Option<Bytes>,
     login: Option<Login>,
     transaction: Option<Transaction>,
-    /// Set by `READONLY`.
+    /// Whether reads may be stale. Set by `READONLY`.
     is_stale: bool,
     pub(super) is_resp3: bool,
     pub(super) has_quit: bool,

@@ -125,7 +125,7 @@ pub enum Operation {
     },
 }
 
-/// A permit for one operation on one attempt at one node.
+/// A permit for one operation on one attempt (one write of a chunk) at one node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Grant {
     /// The permitted operation.

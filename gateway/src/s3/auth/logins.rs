@@ -18,7 +18,7 @@ use crate::s3::error::{Error, Result};
 const LOGINS_MAX: usize = 4096;
 const CREDENTIAL_BYTES_MAX: usize = 256;
 
-/// By access key id and scope.
+/// The cached logins, keyed by access key id and credential scope.
 pub(in crate::s3) struct Logins(Cache<(String, String), Arc<Login>>);
 
 struct Login {

@@ -87,7 +87,7 @@ fn signed(request: &Parts, address: &Address, fields: Fields<'_>, headers: Heade
         rest.extend([name.as_bytes(), b":", &words.join(&b' '), b"\n"].concat());
     }
     rest.extend(format!("\n{}\n{}", fields.signed_headers, fields.payload_hash).into_bytes());
-    // Some clients sign the path as they send it, without normalizing its encoding.
+    // Some clients sign the path exactly as they send it, without normalizing its encoding.
     let mut paths = vec![encode_path(&decode(request.uri.path())?), request.uri.path().to_owned()];
     paths.dedup();
     let prefix = format!("{time}\n{}", signature.scope);

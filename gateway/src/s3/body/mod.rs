@@ -131,7 +131,7 @@ impl Expected {
         Ok(expected)
     }
 
-    /// Only computes a checksum.
+    /// Requests a checksum of the body, with no expected value to compare it with.
     pub(super) fn computing(algorithm: Option<ChecksumAlgorithm>) -> Self {
         Self { algorithm, ..Self::default() }
     }

@@ -1,4 +1,5 @@
-//! CopyObject. Within a bucket the copy shares the source's content. Between buckets the bytes pass through here.
+//! CopyObject. Within a bucket the copy shares the source's content. Between buckets the bytes pass through the
+//! gateway.
 
 use std::ops::Range;
 

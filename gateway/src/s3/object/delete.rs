@@ -119,7 +119,7 @@ async fn with_condition(call: &Call, mut change: Change, required: &Required) ->
         return Err(Error::precondition());
     }
     match change.version {
-        // The null version may be replaced meanwhile, so name it by its id.
+        // S3's `null` version may be replaced meanwhile, so use the DBFS id of the checked version.
         Some(_) => change.version = Some(found.entry.version),
         None => change.condition = Some(Condition { if_version: Some(found.entry.version), ..Condition::default() }),
     }
