@@ -22,7 +22,7 @@ impl Space {
     }
 }
 
-/// Space that can take new data, and the file system that provides it, if that is known.
+/// The space of one disk, and of its file system if that is known. A disk that refuses writes has no free bytes.
 pub(crate) type Part = (Space, Option<FileSystemSpace>);
 
 pub(crate) fn of_report(disk: &DiskReport) -> Part {

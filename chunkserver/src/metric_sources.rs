@@ -39,7 +39,7 @@ pub(crate) fn register_cluster(registry: &Registry, cluster: &Arc<Cluster>) -> R
 
 fn show_cluster(metrics: &ClusterMetrics, status: &ClusterStatus) {
     let (Some(repair), Some(balance)) = (&status.repair, &status.balance) else {
-        // The leadership has only just begun.
+        // This node has only just become the leader.
         return;
     };
     metrics.chunks.set([], status.chunks as f64);

@@ -34,7 +34,7 @@ pub(crate) struct ReplicaSum {
 }
 
 impl ReplicaSum {
-    /// The set of one replica.
+    /// The sum of a set that contains only `replica`.
     pub(crate) fn of(replica: ReplicaId) -> Self {
         let digest = blake3::hash(&replica.to_bytes());
         let first = digest.as_bytes().first_chunk().copied().unwrap_or_default();

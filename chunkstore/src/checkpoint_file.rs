@@ -297,7 +297,7 @@ fn encode_segment(id: SegmentId, segment: &Segment) -> [u8; SEGMENT_BYTES] {
     bytes
 }
 
-/// Does not read the record counts: they are computed from the records.
+/// Leaves the segment's `records` and `bytes` at 0. They are computed later from the records.
 fn decode_segment(mut bytes: &[u8]) -> Option<(SegmentId, Segment)> {
     let id = SegmentId(u32::try_from(bytes.get_u64()).ok()?);
     let segment =

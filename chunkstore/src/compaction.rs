@@ -115,8 +115,8 @@ fn dropped_records(disk: &StoreDisk) -> BTreeMap<SegmentId, DroppedRecords> {
     }
 }
 
-/// Returns the bytes of a segment's live records, if the segment is sealed and worth compacting. An idle segment is
-/// sealed first. A segment that a writer holds is left to a later step.
+/// Returns the total size of a segment's live records, if the segment is sealed and worth compacting. An idle segment
+/// is sealed first. A segment that a writer holds is left to a later step.
 async fn live_bytes_if_due(
     handle: &DiskHandle,
     id: SegmentId,
@@ -147,7 +147,7 @@ async fn compact(disk: &StoreDisk, id: SegmentId, mut dropped: DroppedRecords, l
     if live_bytes == 0 {
         remove_if_there(&disk.disk, &name).await?;
     } else {
-        // The copy may use the reserve, but must leave room for the journal.
+        // The copy may use the disk's reserved space, but must leave room for the journal.
         let available = disk.disk.space().await?.available.get();
         if live_bytes > available - available / 8 {
             return Err(Error::Full { bytes: live_bytes });

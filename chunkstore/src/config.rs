@@ -14,7 +14,7 @@ const SEGMENT_BYTES_MIN: ByteCount = ByteCount::new(64 << 10);
 /// Positions in a segment are 32-bit page numbers.
 const SEGMENT_BYTES_MAX: ByteCount = ByteCount::new(1 << 40);
 
-/// Threads beyond this only cost memory, or cannot be started.
+/// More threads than this would only waste memory, or fail to start.
 const IO_THREADS_MAX: u32 = 1024;
 
 common::settings! {

@@ -60,7 +60,7 @@ pub(super) struct StoreDisk {
     lacks_holes: AtomicBool,
     /// Guards a channel that closes when the running measurement of free space ends.
     measuring: Mutex<Option<watch::Receiver<()>>>,
-    /// Guards the time of the next attempt to use the disk.
+    /// Guards the time of the next retry after a disk failure.
     retry: Mutex<Retry>,
     /// Guards the set of operations whose failure is already logged. A success removes the operation from the set.
     logged: Mutex<BTreeSet<&'static str>>,

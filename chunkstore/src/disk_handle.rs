@@ -56,7 +56,7 @@ pub struct DiskUsage {
     pub file_system: Space,
     /// One sentence that says why the disk refuses some or all writes. `None` if it accepts all.
     pub refuses_because: Option<String>,
-    /// A write failed for lack of space or quota, so `free` cannot be used.
+    /// A write failed for lack of space or quota, so the bytes in `free` are not really available.
     pub lacks_space: bool,
     /// The medium rejects writes, or the disk hangs.
     pub is_failing: bool,

@@ -72,7 +72,7 @@ impl StoreState {
     }
 
     /// Whether a recovered disk has persisted `epoch`. Unrecovered disks do not count, because their epoch may have
-    /// been read from a cache.
+    /// been read from a cache rather than from the medium.
     fn is_durable(&self, epoch: Epoch) -> bool {
         self.index.read(|content| {
             let mut recovered = content.disks.values().filter(|own| own.held.is_none());

@@ -48,8 +48,8 @@ impl NamesView {
         Self { clock, view: Arc::default(), checker: Arc::new(TicketVerifier::new(TICKETS_REMEMBERED)) }
     }
 
-    /// Applies the answer to a request that was sent at `asked`. An answer never sets the time below that of an earlier
-    /// answer.
+    /// Applies the answer to a request that was sent at `asked`. The names group's time is never set below the time in
+    /// an earlier answer.
     pub fn learn(&self, asked: Instant, rules: TicketRules) {
         let time = ClusterTime::from_millis(rules.names_time_millis);
         let keys = rules.keys.iter().map(|key| VerifyingKey::new(KeyId::new(key.key_id), key.key.to_vec()));

@@ -1,4 +1,4 @@
-//! The version that a reader's ticket names.
+//! The file version that a client's ticket permits it to read.
 
 use bytes::Bytes;
 use common::error::Kind;
@@ -39,7 +39,7 @@ impl File {
         AttemptId::from_bytes(key)
     }
 
-    /// Describes a chunk that another node has reported. Returns `None` if it cannot be a chunk of this file.
+    /// Validates a chunk that another node has reported. Returns `None` if it cannot be a chunk of this file.
     pub(super) fn check(&self, chunk_bytes: u64, chunk: &files::ChunkLocation) -> Option<ChunkInfo> {
         if !is_chunk_size(chunk_bytes) {
             return None;

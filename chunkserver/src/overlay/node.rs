@@ -23,9 +23,9 @@ use crate::cache::{ReadCache, blocking};
 use crate::cluster::Cluster;
 use crate::peers::{Peer, Peers, failed};
 
-/// How long a search uses a graph before it asks the supernodes again.
+/// How long the cluster graph is cached before it is fetched from the supernodes again.
 const GRAPH_AGE_MAX: Duration = Duration::from_secs(1);
-/// How long searches avoid a cluster that did not answer.
+/// How long chunk searches avoid a cluster that did not answer.
 const AVOIDED_FOR: Duration = Duration::from_secs(10);
 const MAINTENANCE_PERIOD: Duration = Duration::from_secs(1);
 /// Shorter than a client's deadlines, so that the node tries another replica before the client gives up.
@@ -40,7 +40,7 @@ pub(crate) struct Overlay {
     pub(crate) cache: Arc<ReadCache>,
     pub(super) peers: Peers,
     pub(super) access: CacheAccess,
-    /// Guards the last graph, with the time at which it was requested.
+    /// Guards the cached cluster graph, with the time at which it was requested.
     rings: Mutex<Option<(Instant, Rings)>>,
     /// Lets one request at a time fetch the graph.
     graph_requests: Semaphore,

@@ -1,7 +1,7 @@
 //! The client with which this node reads from clusters, including its own. Both replication between clusters and the
 //! overlay use this client.
 //!
-//! Invariant (P9): being a node gives this client no right to read a file. Every call carries a ticket.
+//! Invariant (P9): a node's identity alone gives no right to read a file. Every call carries a ticket.
 
 pub(crate) mod reader;
 
@@ -60,7 +60,7 @@ impl Peers {
         Self { control, network, data_tls, deadlines, clock: own.clock.clone(), known: Mutex::default() }
     }
 
-    /// Returns the cluster at `location`, and updates its addresses.
+    /// Returns the connections to the cluster at `location`, and updates that cluster's addresses.
     pub(crate) fn learn(&self, location: &ClusterLocation) -> Result<Arc<Peer>, RpcError> {
         let id = ClusterId::try_from(location.cluster_id.as_ref()).map_err(failed)?;
         self.get_or_add(id, &location.name).inspect(|peer| peer.group.learn(&location.members))
@@ -103,7 +103,7 @@ impl Peer {
     }
 }
 
-/// The error of a transfer between clusters. It can be retried.
+/// Returns a retryable error for a transfer between clusters.
 pub(crate) fn failed(why: impl Display) -> RpcError {
     RpcError::new(Kind::Retry, ErrorCode::NoRoute, why.to_string())
 }

@@ -114,7 +114,7 @@ impl<S: Sources> ChunkReader<S> {
             let target = Target { node: NodeId::new(replica.node_id), address: replica.data.clone() };
             let (offset, length) = (self.offset, self.end - self.offset);
             let request = GetRequest { grant: replica.grant.to_vec(), attempt, offset, length, trace: None };
-            // A pipeline carries only whole chunks, so a damaged chunk falls back to a stream.
+            // A pipeline carries only whole chunks, so the read falls back to a stream if the chunk is damaged.
             if offset == 0
                 && length == chunk.length
                 && length <= PIPELINED_BYTES_MAX as u64

@@ -18,7 +18,7 @@ use tokio::runtime::Handle;
 use crate::cluster::store::kv_placement;
 use crate::cluster::{Cluster, ClusterMachine};
 
-/// How often the node compares its replicas with the placements.
+/// How often the node compares its key-value shard replicas with those that the cluster has assigned to it.
 const PERIOD: Duration = Duration::from_millis(500);
 
 /// `own` holds the settings that this node uses as a member of the cluster's Raft group.
@@ -54,8 +54,8 @@ pub(super) fn create(
     Ok(node)
 }
 
-/// Starts the replicas. Call this before starting to reload certificates, because a reload waits for all Raft groups
-/// that this process hosts. Redis clients are served on the runtime `data`.
+/// Starts the shard replicas. Call this before starting to reload certificates, because a reload waits for all Raft
+/// groups that this process hosts. Redis clients are served on the runtime `data`.
 pub(super) async fn start(
     node: &Arc<kv::Node>,
     cluster: &Cluster,

@@ -1,7 +1,8 @@
-//! Compares a tier's bucket with the tables, one page at a time.
+//! Compares a tier's S3 bucket with the cluster's tables, one page at a time.
 //!
 //! A periodic audit lists the bucket, and reads an object only if the listing omits it or shows an unexpected size. An
-//! audit that an administrator has ordered reads all objects. Both deal with objects that have no row ([`Stray`]).
+//! audit that an administrator has ordered reads all objects. Both also handle objects that the tables do not list
+//! ([`Stray`]).
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! While this node leads, runs the policy steps and one worker per tier.
+//! While this node leads, applies the tier policies (`policies.rs`) and runs one worker per tier.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,9 +18,9 @@ const PERIOD: Duration = Duration::from_millis(500);
 struct Leader {
     tiering: Arc<Tiering>,
     data: Handle,
-    /// By epoch and tier.
+    /// The worker tasks, keyed by epoch and tier.
     workers: BTreeMap<(Epoch, u64), AbortOnDropHandle<()>>,
-    /// The position of the walk that releases records.
+    /// The cursor of the scan that releases chunk records that are no longer needed in a tier.
     released: AttemptId,
 }
 

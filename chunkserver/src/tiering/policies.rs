@@ -1,5 +1,5 @@
-//! The leader's work that needs no S3 request: it applies the buckets' policies to chunks, recalls chunks, and releases
-//! records that are no longer needed.
+//! The leader's work that needs no S3 request: it applies the tier policies of DBFS buckets to chunks, recalls chunks,
+//! and releases a chunk's record in a tier once it is no longer needed.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -88,7 +88,8 @@ pub(super) async fn recall(cluster: &Cluster, leadership: &Leadership, overview:
     Ok(())
 }
 
-/// Examines the page of chunks after `cursor`, and advances `cursor`. Returns whether there are more pages.
+/// Releases the unneeded tier records in the page of chunks after `cursor`, and advances `cursor`. Returns whether
+/// there are more pages.
 pub(super) async fn release(
     cluster: &Cluster,
     leadership: &Leadership,

@@ -76,12 +76,13 @@ impl Uploads {
 
 struct Selection {
     chunks: Vec<Described>,
-    /// Where the walk through the waiting chunks continues; `None` at its end.
+    /// Where the scan of the waiting chunks continues; `None` if the scan is complete.
     next: Option<AttemptId>,
     has_more_repacks: bool,
 }
 
-/// The objects that have had unused records since `shrunk_by`. If `encrypts` is set, also the unencrypted objects.
+/// Returns the objects that already had unused records at the time `shrunk_by`. If `encrypts` is set, also returns the
+/// unencrypted objects.
 fn to_rewrite(
     tables: &Connection,
     tier: u64,

@@ -47,7 +47,7 @@ impl Round<'_> {
         self.cluster().commit_tier_step(self.leadership, step).await
     }
 
-    /// Reads the records `expected`, which are in order of position.
+    /// Reads the object `number` and verifies the records in `expected`, which must be sorted by position.
     pub(super) async fn read_back(
         &self,
         number: u64,
@@ -122,8 +122,8 @@ impl Round<'_> {
         Ok(condition)
     }
 
-    /// Adds the row of an object that the tables lost in a rebuild. Records only those chunks of the object that still
-    /// exist in the tables.
+    /// Restores an object's row that was lost when the cluster was rebuilt. Records only those chunks of the object
+    /// that still exist in the tables.
     pub(super) async fn adopt(&self, number: u64, bytes: u64) -> Result<(), RpcError> {
         let name = self.tier.object_name(number);
         let header = match async { Header::read(&mut self.tier.buckets.primary.get(&name, None).await?).await }.await {

@@ -52,7 +52,8 @@ impl Worker {
         };
     }
 
-    /// Detects a failing server even while the worker is idle, or waits for a slow upload.
+    /// Probes the S3 buckets periodically, to detect a failure even while the worker is idle or busy with a slow
+    /// upload.
     async fn probe(&self) {
         let cluster = &self.tiering.cluster;
         let step = || async {

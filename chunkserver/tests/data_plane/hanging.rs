@@ -24,7 +24,7 @@ async fn on_simulated_disks(time: &ManualTime) -> (Cluster, Vec<SimulatedDisk>) 
     (cluster, disks)
 }
 
-/// Whatever the primary does, a put is acknowledged only when both replicas are durable; otherwise the error names
+/// Whichever node's disk hangs, a put is acknowledged only when both replicas are durable; otherwise the error names
 /// the node that failed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_put_is_not_acknowledged_while_one_copy_is_not_persisted() {

@@ -201,7 +201,7 @@ impl Cluster {
         }
     }
 
-    /// Grants for node 0 as primary and node 1 as delegate.
+    /// Returns a put request with grants for node 0 as primary and node 1 as delegate.
     pub(crate) fn begin(&self, attempt: u64, length_hint: Option<u64>) -> PutBegin {
         self.begin_at(0, Some(1), attempt, length_hint)
     }

@@ -312,7 +312,7 @@ async fn connections_without_a_grant_are_evicted_for_authenticated_ones() {
         connections.push(connection);
     }
     eventually("the silent one is evicted", async || !silent.is_reusable()).await;
-    // Now every connection has an owner, and none is evicted.
+    // Now every connection has presented a valid grant, so none is evicted.
     let mut refused = cluster.connect(0).await;
     let error = get(&mut refused, &get_of(&cluster, 10, 1)).await.unwrap_err();
     assert!(error.kind().is_passing(), "{error}");

@@ -221,7 +221,7 @@ fn end_login(node: &Node) {
     node.names.learn(Instant::default(), TicketRules { revocations: vec![ended], ..TicketRules::default() });
 }
 
-/// Grants and connections end with their login, both at the primary and at the delegate.
+/// Ending a login invalidates its grants and closes its connections, both at the primary and at the delegate.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn grants_and_connections_end_with_their_login() {
     let cluster = cluster(2).await;

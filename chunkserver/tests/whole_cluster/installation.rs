@@ -70,7 +70,7 @@ fn timings() -> Timings {
 
 /// For tests that wait until a replica is dropped.
 pub(crate) fn drop_soon(timings: &mut Timings) {
-    // The delay cannot be shorter than the lifetime of a grant.
+    // `drop_delay` cannot be shorter than `grant_lifetime`.
     (timings.drop_delay, timings.grant_lifetime) = (Span::seconds(2), Span::seconds(2));
     timings.reclaim_period = Span::millis(50);
 }
@@ -541,7 +541,7 @@ impl Installation {
         content
     }
 
-    /// Returns the replicas of one chunk with new grants. Short grants can expire before a whole version is read.
+    /// Returns the replicas of one chunk with new grants. Short-lived grants can expire before a whole version is read.
     pub(crate) async fn locate(&self, node: usize, version: u64, index: u32) -> wire::ChunkLocation {
         self.manifest(node, version).await.unwrap().chunks.swap_remove(index as usize)
     }

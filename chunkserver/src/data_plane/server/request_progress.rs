@@ -1,6 +1,6 @@
-//! Tracks the progress of a connection's unanswered requests. Forwarding payload and waiting for a turn both count as
-//! progress. The connection sends PROGRESS frames, so that the client does not mistake a slow delegate or a long queue
-//! for a node that hangs.
+//! Tracks the progress of a connection's unanswered requests. Forwarding payload and queuing for admission both count
+//! as progress. The connection sends PROGRESS frames, so that the client does not mistake a slow delegate or a long
+//! queue for a node that hangs.
 //!
 //! Invariant: only actual progress is reported. If a delegate or a disk hangs, the PROGRESS frames stop.
 
@@ -19,11 +19,11 @@ pub(crate) struct RequestProgress(Arc<Counts>);
 struct Counts {
     steps: AtomicU64,
     queued: AtomicUsize,
-    /// Responses are being written.
+    /// Whether responses are being written.
     writing: AtomicBool,
 }
 
-/// Marks a request as waiting for its turn, until dropped.
+/// Marks a request as waiting, for example for admission, until this guard is dropped.
 pub(crate) struct Queued(RequestProgress);
 
 impl RequestProgress {

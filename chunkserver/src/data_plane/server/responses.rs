@@ -18,7 +18,7 @@ use tokio::sync::mpsc;
 use super::plane::DataPlane;
 use super::request_progress::RequestProgress;
 
-/// Responses that wait to be written on one connection. Each may be a data frame of 1 MiB.
+/// Limit on the responses queued on one connection. Each may be a data frame of 1 MiB.
 const RESPONSES_WAITING_MAX: usize = 4;
 /// Buffered responses are flushed once they exceed this size, or when the response queue is empty.
 const GATHERED_BYTES_MAX: usize = 64 << 10;
@@ -80,7 +80,7 @@ impl ResponseWriter {
         &self.motion
     }
 
-    /// Sends a PROGRESS frame, which means that payload is arriving or that a request is waiting for its turn. Does
+    /// Sends a PROGRESS frame, which means that payload is arriving or that a request is queued. Does
     /// nothing if the queue is full, because any response shows the peer that this node is alive.
     pub(super) fn progress(&self) {
         if self.supports_progress {

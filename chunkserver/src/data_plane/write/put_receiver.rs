@@ -40,7 +40,7 @@ impl AdmittedPut {
                 blocks: None,
             }));
         }
-        // The inbox has room for every buffer of the window, so that the reader never waits for this task.
+        // The inbox has room for all of the put's buffers, so that the connection's reader never waits for this task.
         let (inbox, parts) = mpsc::channel(plane.settings().put_buffers_max as usize + 1);
         let window = self.window.watch();
         let (plane, responses) = (plane.clone(), responses.clone());

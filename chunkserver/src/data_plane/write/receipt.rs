@@ -30,7 +30,7 @@ pub(super) fn of(
     };
     let keys = plane.context().keys();
     let key = keys.current().ok_or_else(|| {
-        // A grant was verified a moment ago, so a key existed then.
+        // This is unlikely: a key existed a moment ago, when the grant was verified.
         let message = "this node has no data-plane key to sign with";
         Failure::new(plane.me(), Kind::Retry, ErrorCode::NoKey, message)
     })?;

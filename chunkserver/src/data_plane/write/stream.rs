@@ -98,7 +98,7 @@ impl Stream<'_> {
     async fn take(&mut self, blocks: Blocks) -> Result<(), Failure> {
         let me = self.plane.me();
         // Only the last frame may be short. The store keeps buffers until they hold enough data for a write, so a
-        // series of short frames would use up all buffers of the window.
+        // series of short frames would use up all of the put's buffers.
         let follows = u64::from(blocks.first_block) * BLOCK_BYTES as u64 == self.length
             && self.length.is_multiple_of(DATA_BYTES_MAX as u64);
         if !follows {
