@@ -1,9 +1,9 @@
 //! The in-memory index: replicas, tombstones, and the segments of every disk.
 //!
 //! Invariants:
-//! - A record is entered only after the sync that covers it, and its segment's `end` moves under the same lock. A
+//! - A record is added only after the fsync that covers it, and its segment's `end` moves under the same lock. A
 //!   copy of the index (a checkpoint) therefore contains every record before each `end`.
-//! - A tombstone is entered only after the sync that covers it. A lookup never finds a replica with a tombstone; its
+//! - A tombstone is added only after the fsync that covers it. A lookup never finds a replica with a tombstone; its
 //!   record, if it has one, stays as [`State::Dropped`] until its bytes are reclaimed.
 //! - Generations of one attempt are independent: a tombstone or damage of one affects no other.
 //!
@@ -122,11 +122,12 @@ pub(super) struct DiskContent {
     pub(super) highest_segment: u32,
     /// The highest epoch made durable on this disk.
     pub(super) epoch: Epoch,
-    /// Bytes of records entered since the process started.
+    /// Bytes of records added to the index since the process started.
     pub(super) entered_bytes: u64,
     /// Incremented by every change that the next checkpoint has to persist.
     pub(super) changes: u64,
-    /// Why the disk is held, if it is. Nothing on a held disk changes until its recovery completes.
+    /// Why the disk's recovery is incomplete, if it is. Such a disk is *held*: nothing on it changes until recovery
+    /// completes.
     pub(super) held: Option<String>,
 }
 
@@ -222,8 +223,8 @@ impl Content {
         });
     }
 
-    /// Enters a durable record and moves the end of its segment past it. If the replica already has a tombstone, the
-    /// record is entered as dropped, so that its bytes are reclaimed. The call then fails with [`Error::Dropped`].
+    /// Adds a durable record and moves the end of its segment past it. If the replica already has a tombstone, the
+    /// record is added as dropped, so that its bytes are reclaimed. The call then fails with [`Error::Dropped`].
     pub(super) fn enter(&mut self, replica: ReplicaId, mut entry: Entry) -> Result<(), Error> {
         self.writing.remove(&replica);
         let dropped = self.has_tombstone(replica);

@@ -68,8 +68,8 @@ impl Journal {
         (Self { requests }, tokio::spawn(task.run(inbox, stop)))
     }
 
-    /// Persists `notes` and applies them to the index. If the disk is poisoned or full, the entries are not applied,
-    /// and they may or may not be durable.
+    /// Persists `notes` and applies them to the index. If the disk is full or poisoned by a failed fsync, the entries
+    /// are not applied, and they may or may not be durable.
     pub(super) async fn append(&self, notes: Vec<JournalEntry>) -> Result<(), Error> {
         let (answer, answered) = oneshot::channel();
         let request = Request::Append(notes, answer);

@@ -296,7 +296,7 @@ impl Store {
         self.0.disks().map(usage).collect()
     }
 
-    /// Returns the segment files of an attached disk.
+    /// Returns statistics on the segment files of an attached disk.
     pub fn segments(&self, disk: DiskId) -> SegmentUsage {
         let handle = self.0.disks().find(|handle| handle.disk.owner.disk == disk);
         handle.map(|handle| handle.segments()).unwrap_or_default()
@@ -329,7 +329,7 @@ impl Store {
         let outcome = clock.timeout(LAST_CHECKPOINT_MAX, self.0.checkpoint()).await;
         self.0.disks().for_each(|handle| handle.stop.trigger());
         let tasks = std::mem::take(&mut *self.0.tasks.lock());
-        // A task that panicked has ended as well.
+        // A panic is not an error here: it only matters that the tasks have ended.
         let ended = clock.timeout(disk::ANSWER_MAX, join_all(tasks)).await;
         for handle in self.0.disks() {
             handle.disk.close();

@@ -1,4 +1,4 @@
-//! Keeps a record of each data directory that has held a disk, with its mount point. Without these records, the store
+//! Records the mount point of each data directory that has been used as a disk. Without these mount records, the store
 //! would mistake the empty directory of a lost or unmounted disk for a new disk. That would hide the loss and could
 //! fill the wrong file system.
 //!
@@ -40,7 +40,7 @@ impl Mounts {
         self.forget(directory)
     }
 
-    /// Deletes the mount record of `directory`, so that it no longer counts as having held a disk.
+    /// Deletes the mount record of `directory`, so that it no longer counts as a previously used disk.
     pub fn forget(&self, directory: &Path) -> io::Result<()> {
         match self.file(directory).map(std::fs::remove_file) {
             Some(Err(error)) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -63,7 +63,7 @@ impl Mounts {
         Some(PathBuf::from(OsString::from_vec(bytes)))
     }
 
-    /// Checks whether a new disk may be created in `directory`. Fails if the directory has held a disk before. The
+    /// Checks whether a new disk may be created in `directory`. Fails if the directory was used as a disk before. The
     /// error names the remedy.
     pub(super) fn check(&self, directory: &Path) -> Result<(), String> {
         match (self.known(directory), mount_point(directory)) {

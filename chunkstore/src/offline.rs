@@ -37,7 +37,8 @@ pub struct FoundRecord {
     pub digest: Option<Digest>,
     /// The position of the block checksums in the segment; `None` without a trailer.
     pub checksums_at: Option<u64>,
-    /// The path at the time of the upload. Empty if the header is damaged, or if a node wrote the record.
+    /// The file's path at the time of the upload. Empty if the header is damaged, or if the record did not come from a
+    /// client's upload (for example, after a repair).
     pub path_hint: String,
 }
 
@@ -124,7 +125,7 @@ impl SegmentFile {
         self.cipher.read_at(self.domain, &self.file, at, length).ok()
     }
 
-    /// Whether `bytes` end with their checksum for the record at `offset`.
+    /// Whether `bytes` end with a valid positional checksum for the record at `offset`.
     fn is_intact(&self, bytes: &[u8], offset: u64) -> bool {
         let parts = bytes.split_last_chunk();
         parts.is_some_and(|(body, sum)| u64::from_be_bytes(*sum) == place_checksum(self.seed, offset, body))

@@ -57,14 +57,14 @@ pub(super) struct OwnDisk {
 /// The result of opening a disk. The error comes with the disk's handle if the disk could be opened but is unusable.
 pub(super) type Opened = Result<OwnDisk, (Option<Disk>, Error)>;
 
-/// Returns the directories of `config`, none of them opened.
+/// Returns the data directories of `config` without opening them.
 pub(super) fn configured_slots(config: &StoreConfig) -> Result<Vec<Arc<DataDirectory>>, Error> {
     config.validate()?;
     let entries = (0..).map(DiskNumber).zip(&config.directories);
     Ok(entries.map(|(number, entry)| slot_of(config, number, entry)).collect())
 }
 
-/// Returns a directory of `config`, not opened.
+/// Returns one data directory of `config` without opening it.
 pub(super) fn slot_of(config: &StoreConfig, number: DiskNumber, entry: &DirectoryConfig) -> Arc<DataDirectory> {
     let simulated = config.simulated.iter().find(|disk| entry.path.as_os_str() == disk.name());
     let place = simulated.map(|disk| DiskOrigin::Opened(disk.disk())).unwrap_or_else(|| DiskOrigin::Directory {

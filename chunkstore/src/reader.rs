@@ -35,7 +35,7 @@ pub const BLOCKS_PER_PART_MAX: u32 = 16;
 pub struct Part {
     /// The index of the first block in the chunk.
     pub first_block: u32,
-    /// The blocks, concatenated; only the record's last is shorter than 64 KiB.
+    /// The blocks, concatenated; only the record's last block may be shorter than 64 KiB.
     pub bytes: Bytes,
     /// One [`block_checksum`] per block.
     pub checksums: Vec<u64>,
@@ -257,7 +257,7 @@ impl StoreState {
     async fn open_blocks(&self, replica: ReplicaId) -> Result<Record, Error> {
         let entry = self.index.find_held(replica)?;
         let damage = match self.open_entry(replica, entry, ReadFrom::Cache).await {
-            // Recovery enters a length of 0 if it cannot locate the trailer.
+            // Recovery records a length of 0 if it cannot locate the trailer.
             Err(damage @ Error::Damaged { .. }) if entry.length > 0 => damage,
             opened => return opened,
         };

@@ -41,7 +41,7 @@ pub(super) async fn punch_dropped(disk: &StoreDisk) {
     disk.remove_empty_segments().await;
 }
 
-/// Returns the replicas whose bytes are reclaimed.
+/// Punches a hole for each of `records`. Returns the replicas whose bytes are now reclaimed.
 async fn punch(disk: &StoreDisk, segment: SegmentId, records: &[(ReplicaId, Entry)]) -> Vec<ReplicaId> {
     let mut gone = Vec::with_capacity(records.len());
     let file = match disk.open_for_change(segment).await {

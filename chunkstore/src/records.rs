@@ -152,7 +152,7 @@ impl<E> IntoIterator for Records<E> {
     type Item = (ReplicaId, E);
     type IntoIter = std::iter::Flatten<std::collections::btree_map::IntoValues<ReplicaId, Page<E>>>;
 
-    /// Releases each page when its last record is taken.
+    /// Frees each page once the iterator has consumed its records.
     fn into_iter(self) -> Self::IntoIter {
         self.pages.into_values().flatten()
     }

@@ -119,7 +119,7 @@ impl Loaded {
                 reason: format!("it is {}", refuse_version(version)),
             }),
             Err(Unreadable::Damaged) => {
-                // Zeros mean that the power failed before the segment's first record was synced.
+                // An all-zero head means that the power failed before the segment's first record was synced.
                 if head.as_slice().iter().any(|byte| *byte != 0) {
                     self.problem(format!("the head of {} is damaged; its records are read anyway", name.file_name()));
                 }

@@ -167,7 +167,7 @@ impl DataDirectory {
     pub(super) async fn open(&self) -> Result<(Disk, ByteCount), Error> {
         let (path, settings, mounts, beside) = match &self.place {
             DiskOrigin::Opened(disk) => {
-                // The disk may have stopped after a failed write while an earlier attempt was initialising it.
+                // A failed write during an earlier attempt to initialise the disk may have left it read-only.
                 if disk.stopped().is_some() {
                     disk.probe().await?;
                 }
@@ -235,8 +235,8 @@ impl DataDirectory {
     }
 }
 
-/// Returns `bytes`, the reserve of the component in `other`, or 0 if `directory` is on a different file system. Each
-/// component of a node has its own reserve, so reserves on one file system add up (P11).
+/// Another component keeps `bytes` free in its directory `other`. Returns `bytes`, or 0 if `directory` is on a
+/// different file system. Each component of a node has its own reserve, so reserves on one file system add up (P11).
 fn shared(directory: &Path, other: &Path, bytes: ByteCount) -> ByteCount {
     let file_system = |path: &Path| path.metadata().ok().map(|found| found.dev());
     match (file_system(directory), file_system(other)) {
@@ -260,7 +260,7 @@ fn open_directory(path: &Path, settings: Settings, mounts: &Mounts) -> Result<Di
     };
     let is_there = path.try_exists().map_err(cannot)?;
     if !is_there || !path.join(disk_identity::NAME).try_exists().map_err(cannot)? {
-        // Opening this directory would create a new disk, so check that it has not held a disk before.
+        // Opening this directory would create a new disk, so check that it was not used as a disk before.
         mounts.check(path).map_err(refuse)?;
     }
     if !is_there {

@@ -1,6 +1,6 @@
 //! Group commit for the small records of one disk: one task writes all waiting records and syncs them once.
 //!
-//! Invariant: a batch is durable before any of its records is entered in the index or acknowledged, and the next batch
+//! Invariant: a batch is durable before any of its records is added to the index or acknowledged, and the next batch
 //! begins only after that. So in the batcher's segment, as in every other, everything before the last batch is durable
 //! ([`super::segment`]).
 //!
@@ -94,8 +94,8 @@ impl SmallRecordBatcher {
     }
 
     /// Stores one record. The call itself queues the record; it is written even if the returned future is dropped. The
-    /// queue has room for every small writer that the disk admits. Fails if the disk is full or poisoned, or if the
-    /// replica was dropped in the meantime.
+    /// queue has room for every small writer that the disk admits. Fails if the disk is full or poisoned by a failed
+    /// fsync, or if the replica was dropped in the meantime.
     pub(super) fn store(&self, record: SmallRecord) -> impl Future<Output = Result<Stored, Error>> + Send + use<> {
         let (answer, answered) = oneshot::channel();
         let queued = self.requests.try_send(Request { record, answer });

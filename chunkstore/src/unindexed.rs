@@ -116,7 +116,7 @@ const fn is_searched(segment: &Segment) -> bool {
     segment.sealed && segment.records > 0
 }
 
-/// Adds durable records to the index. Returns how many of them were not dropped.
+/// Adds durable records to the index. Returns the number of records added, not counting those with a tombstone.
 async fn enter(handle: &DiskHandle, segment: SegmentId, found: &[Found]) -> usize {
     let disk = &handle.disk;
     let mut entered = 0;

@@ -7,9 +7,9 @@
 //! Invariant: a segment is given back to its disk only after all its writes have completed, even if the record failed
 //! or its caller was cancelled. The final step of a record (finish or abandon) therefore runs in a task of its own.
 //!
-//! Readers of a chunk prefer one node. That node writes the chunk through the page cache, unless the chunk is longer
-//! than `cached_chunk_bytes_max`. Buffering larger chunks would make their fsync look like a hanging disk. A cache in
-//! the process would need a fixed size, whereas the kernel knows how much memory is spare.
+//! All readers of a chunk try the same node first. That node writes the chunk through the page cache, unless the chunk
+//! is longer than `cached_chunk_bytes_max`. Buffering larger chunks would make their fsync look like a hanging disk. A
+//! cache in the process would need a fixed size, whereas the kernel knows how much memory is spare.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -35,7 +35,7 @@ use super::store_state::StoreState;
 
 /// A streamed record is written in pieces of at least this length.
 const PIECE_BYTES: u64 = 1 << 20;
-/// Concurrent writes of one record.
+/// Limit on the concurrent disk writes for one record.
 const WRITES_IN_FLIGHT_MAX: usize = 4;
 
 /// The result of [`super::Store::begin`].

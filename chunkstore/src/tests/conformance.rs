@@ -139,7 +139,7 @@ async fn invalid_write_is_refused_and_leaves_nothing() {
     .await;
 }
 
-/// A dropped writer cleans up in a task of its own.
+/// Waits for a dropped writer's cleanup, which runs in a separate task.
 async fn wait_until_abandoned(store: &super::super::Store, sequence: u64) {
     loop {
         match store.begin(meta(sequence), 10, None).await {

@@ -86,7 +86,7 @@ impl Model {
         }
     }
 
-    /// Every visible record is durable, so it must be present from now on.
+    /// Checks `store` against the model. A visible record is durable, so later checks require it to be present.
     pub(super) async fn check(&mut self, store: &Store, context: &str) {
         let listed: BTreeSet<ReplicaId> =
             store.inventory(None, None, usize::MAX).iter().map(|item| item.replica).collect();
@@ -375,7 +375,7 @@ fn dropped_records_stay_dropped_after_checkpoints_are_lost() {
     }
 }
 
-/// The index is copied in slices: records that are entered or dropped between two slices are neither lost nor
+/// The index is copied in slices: records that are added or dropped between two slices are neither lost nor
 /// revived.
 #[test]
 fn records_entered_while_a_checkpoint_is_copied_are_kept() {

@@ -1,5 +1,5 @@
-//! Tests of a disk that refuses operations. The disk recovers after a temporary error, but stays stopped after a failed
-//! fsync. The other disks keep working.
+//! Tests of a disk that refuses operations. The disk recovers after a temporary error, but stays read-only after a
+//! failed fsync. The other disks keep working.
 
 use std::time::Duration;
 

@@ -37,7 +37,8 @@ pub(super) enum Lab {
     Simulated { disks: Vec<SimulatedDisk>, config: StoreConfig, random: Random },
 }
 
-/// Streams every record above one block, so that short records can test both streaming and group commit.
+/// Returns a configuration that streams every record longer than one block, so that short records can test both
+/// streaming and group commit.
 fn small_config() -> StoreConfig {
     StoreConfig {
         reserve_bytes: ByteCount::mib(2),

@@ -8,7 +8,7 @@ use super::lab::{Lab, assert_stored, attempt, copy, read, replica, write, write_
 /// A record length at which three records fill a segment.
 const LENGTH: usize = 200_000;
 
-/// Removes a record from the index, as a defect would.
+/// Removes a record from the index, to simulate a bug.
 fn lose_entry(store: &Store, lost: ReplicaId) {
     store.0.index.write(|content| {
         let entry = content.records.remove(lost).unwrap();

@@ -15,13 +15,13 @@ use crate::transfer::destination;
 pub(super) struct Current {
     pub(super) users: BTreeMap<String, User>,
     pub(super) buckets: BTreeMap<String, BucketDetails>,
-    /// The members of each group. Empty if the file does not use shared access.
+    /// The members of each group. Empty if the input file has no groups or grants.
     pub(super) groups: BTreeMap<String, BTreeSet<String>>,
     /// All existing grants of each bucket that the input file's grants refer to.
     pub(super) grants: BTreeMap<(RemotePath, Grantee), Rights>,
     /// The paths at which a grant would add rights, but which are files or are below a file.
     pub(super) files: BTreeSet<RemotePath>,
-    /// The number of clusters that are not draining. 0 if the file does not use replication.
+    /// The number of clusters that are not draining. 0 if the input file has no replication settings.
     pub(super) clusters: usize,
 }
 

@@ -16,7 +16,8 @@ use crate::secret;
 /// The password of a new user.
 pub(super) enum Password {
     Known(String),
-    /// The password is generated and written to this file before the user is created, so that it cannot be lost.
+    /// The password file does not exist yet. A generated password is written to it before the user is created, so that
+    /// the password cannot be lost.
     Missing(PathBuf),
 }
 
