@@ -1,5 +1,5 @@
 //! Access keys as credentials, and commands with partial rights. The tests in `tests/real` cover the servers'
-//! decisions.
+//! permission checks.
 
 use cli::options::{ACCESS_KEY_ID, Environment, SECRET_ACCESS_KEY};
 use client::access::{KeyCredentials, Rights};

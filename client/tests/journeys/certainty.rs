@@ -72,7 +72,8 @@ async fn abort_that_leaves_the_upload_open_is_outcome_unknown() {
     assert!(matches!(error, Error::OutcomeUnknown { .. }), "{error:?}");
 }
 
-/// An earlier call with the same key may have published the upload. Only an answer from the servers can rule that out.
+/// An earlier call with the same idempotency key may have published the upload. Only an answer from the servers can
+/// rule that out.
 #[tokio::test]
 async fn timeout_with_caller_key_is_outcome_unknown() {
     let fake = Fake::start(1, 3).await;
@@ -81,7 +82,7 @@ async fn timeout_with_caller_key_is_outcome_unknown() {
     let client = fake.client_with(settings.clone()).await;
     let options = UploadOptions { key: Some(client.upload_key().await.unwrap()), ..UploadOptions::default() };
     put(&client, b"x", options.clone()).await.unwrap();
-    // Simulates a new process, which has not moved any bytes and therefore does not wait long.
+    // Simulates a new process, which gives up sooner because it has not transferred any data yet.
     let client = fake.client_with(settings).await;
     for _ in 0..100 {
         fake.world.script("open upload", Fault::LoseAnswer);
@@ -90,8 +91,8 @@ async fn timeout_with_caller_key_is_outcome_unknown() {
     assert!(matches!(error, Error::OutcomeUnknown { .. }), "{error:?}");
 }
 
-/// The servers check the login before they look up the key. They report a missing permission only if no upload has that
-/// key.
+/// The servers check the login before they look up the idempotency key, so a refused login leaves the outcome unknown.
+/// A missing permission is a definite failure: they report it only if no upload has that key.
 #[tokio::test]
 async fn ended_login_with_caller_key_is_outcome_unknown() {
     let fake = Fake::start(1, 3).await;
@@ -106,7 +107,7 @@ async fn ended_login_with_caller_key_is_outcome_unknown() {
     }
 }
 
-/// If the login is refused, the client cannot know whether the old content will still be published.
+/// If the login is refused, the client cannot know whether the interrupted upload will still be published.
 #[tokio::test]
 async fn forget_upload_fails_with_a_revoked_token() {
     let fake = Fake::start(1, 3).await;

@@ -472,8 +472,8 @@ async fn interrupted_download_resumes_from_its_part_file() {
     assert_eq!(names_in(&fake), ["got"]);
 }
 
-/// A target has only one part file, so an interrupted download may have left data of an older version or of another
-/// file in it.
+/// A target has only one part file (its incomplete download), so an interrupted download may have left data of an older
+/// version or of another file in it.
 #[tokio::test]
 async fn a_part_of_another_version_or_file_is_not_taken_for_this_one() {
     let (fake, client, mut bytes) = with_file(3, 4 * CHUNK).await;
@@ -539,7 +539,7 @@ async fn every_read_of_a_chunk_prefers_the_same_copy() {
     let of_first = chunks.iter().filter(|chunk| position(chunk.attempt, 1) < position(chunk.attempt, 2));
     let expected: Vec<u32> = of_first.map(|chunk| chunk.index).collect();
     assert!(!expected.is_empty() && expected.len() < chunks.len());
-    // The report lists the chunks for which the first node was asked. A hedged read can change that list.
+    // The report lists the chunks requested from the wiped node as bad. A hedged read can change that list.
     fake.nodes[0].wipe();
     for _ in 0..3 {
         dbfs_tests::eventually("a read of the preferred copies", async || {

@@ -12,7 +12,7 @@ use common::units::ByteCount;
 
 use crate::fake::Fake;
 
-/// The size of each transfer. Promise P10 covers 1.5 GiB, but a smaller size is enough to reveal unwanted buffering.
+/// The size of each transfer. Guarantee P10 covers 1.5 GiB, but a smaller size is enough to reveal unwanted buffering.
 const SIZE: u64 = 320 << 20;
 
 /// A reader of zeros, up to a length.
@@ -79,7 +79,7 @@ async fn large_transfers() {
     assert!(report.digest_verified);
     check("a download", 130 << 20);
     upload(Source::stream(Zeros(SIZE))).await;
-    // Two chunks of 64 MiB are held in addition to the earlier memory. A third one would exceed the limit.
+    // The limit allows for the memory used so far plus two chunks of 64 MiB. A third chunk would exceed it.
     check("an upload of a stream", 224 << 20);
     // Simulates a lost node: two thirds of the chunks are read back and sent again.
     fake.world.state().wipe_before_seal.push_back(vec![0]);

@@ -79,7 +79,7 @@ async fn earlier_upload_is_reused_only_if_remote_and_local_content_match() {
     let (version, shown) = story.shown();
     assert_eq!((receipt["version"].as_u64(), err.as_str()), (Some(version), ""));
     assert_eq!(shown, digest(&story.bytes));
-    // A repeated run finds the file stored.
+    // A repeated run finds that the file is already stored.
     let (receipt, err) = story.again().await;
     assert_eq!((receipt["version"].as_u64(), err.as_str()), (Some(version), ""));
     // Another file has replaced the remote file, so the local file is uploaded again.

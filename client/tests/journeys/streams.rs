@@ -56,7 +56,7 @@ async fn stream_upload_survives_a_node_failure() {
     let receipt = upload.await.unwrap().unwrap();
     assert_eq!(receipt.digest, digest(&bytes));
     assert_eq!(stored(&fake, "/me/f").unwrap(), bytes);
-    // The chunks of the lost node were sent again, and count once.
+    // The chunks of the lost node were sent again, but the receipt and the progress count them once.
     assert!(fake.world.count("locate chunk") > 0);
     assert_eq!((receipt.chunks_sent, receipt.sent), (10, receipt.size));
     let now = progress.now();

@@ -445,12 +445,12 @@ async fn recursive_transfer_keeps_empty_directories_mtime_and_execute_bit() {
         seen["metadata"],
         serde_json::json!({ "dbfs.executable": "true", "dbfs.modified-nanos": "1234567891123456789" })
     );
-    // Without -r only the content is restored.
+    // Without -r the download restores only the content, not the file mode.
     user.dbfs(&["download", "/me/tree/run", &user.local("run")]).await.done();
     assert_eq!(std::fs::metadata(user.local("run")).unwrap().mode() & 0o111, 0);
 }
 
-/// State files are skipped because they change during the upload and contain keys.
+/// The resume state files of uploads are skipped because they change during the upload and contain keys.
 #[tokio::test]
 async fn a_home_directory_is_uploaded_without_the_state_files_of_uploads() {
     let user = User::with(&[]).await;

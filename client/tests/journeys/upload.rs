@@ -125,9 +125,9 @@ async fn upload_fails_if_nodes_stay_busy_beyond_the_limit() {
     assert!(chain.contains("as the test asked"), "{chain}");
 }
 
-/// Transfers in progress wait longer for a cluster than a single call does. For example, a cluster can be busy for a
-/// user with a quota until it has freed that user's deleted files, or while that user is sealing other large files. A
-/// cluster also cannot validate tickets while no supernode answers.
+/// Transfers in progress wait longer for a cluster than a single call does. For example, a cluster may answer `E_BUSY`
+/// to a user who has a quota until it has freed that user's deleted files, or while that user is sealing other large
+/// files. A cluster also cannot validate tickets while no supernode answers.
 #[tokio::test]
 async fn a_cluster_that_cannot_answer_now_is_waited_for() {
     let fake = Fake::start(1, 1).await;
@@ -298,7 +298,7 @@ async fn chunks_lost_before_the_seal_are_sent_again() {
     let receipt = put(&client, &bytes, options).await.unwrap();
     assert_eq!(stored(&fake, "/me/f").unwrap(), bytes);
     assert_eq!(receipt.chunks, 5);
-    // Chunks that were sent twice count once.
+    // The receipt and the progress count a resent chunk only once.
     assert_eq!((receipt.chunks_sent, receipt.sent), (5, receipt.size));
     assert_eq!(progress.now().chunks_done, 5);
     assert_eq!(progress.now().bytes_done, bytes.len() as u64);

@@ -22,7 +22,7 @@ pub enum BufferSize {
     Page,
     /// 80 KiB: one 64 KiB block and its framing.
     Block,
-    /// 272 KiB: the largest pipelined chunk and its framing.
+    /// 272 KiB: the largest chunk sent on a pipelined connection (256 KiB), and its framing.
     Pipelined,
     /// 1 MiB + 64 KiB: the unit of bulk transfer, plus slack.
     Bulk,

@@ -250,7 +250,7 @@ impl DriverFile for DirectoryFile {
 
     fn cache_writes(&self, enabled: bool) {
         if self.opened.direct {
-            // Writes are correct in either mode, so a failure does not matter.
+            // Writes are correct with or without `O_DIRECT`, so a failure does not matter.
             let _ = fcntl_setfl(&self.opened.file, if enabled { OFlags::empty() } else { OFlags::DIRECT });
         }
     }

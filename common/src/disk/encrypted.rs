@@ -1,7 +1,7 @@
 //! A driver that encrypts the files of another driver.
 //!
-//! The file `NAME` is stored as `NAME.enc`, with the same length and offsets, and other files are invisible. The driver
-//! keeps the contract of [`super`], so its user needs no knowledge of encryption.
+//! The file `NAME` is stored as `NAME.enc`, with the same length and offsets. Files without that suffix are hidden. The
+//! driver keeps the contract of [`super`], so its user needs no knowledge of encryption.
 //!
 //! The ciphertext depends on the file's name without `.new`, so a file may be renamed only from `NAME.new` to `NAME`.
 

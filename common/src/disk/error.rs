@@ -72,7 +72,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// What a caller can do.
+    /// The error's kind, which tells the caller whether to retry.
     pub const fn kind(&self) -> Kind {
         match self {
             Error::Stopped { .. } | Error::Poisoned { .. } | Error::Exhausted { .. } | Error::Io { .. } => Kind::Retry,

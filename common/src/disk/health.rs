@@ -120,7 +120,7 @@ impl Health {
         self.state.lock().shortage
     }
 
-    /// Whether the disk may be written to.
+    /// Fails if the disk is stopped or poisoned.
     pub(super) fn check(&self) -> Result<(), Error> {
         let disk = || self.disk.clone();
         match &self.state.lock().current {

@@ -173,7 +173,7 @@ impl Disk {
         }
     }
 
-    /// Whether the disk may be written to.
+    /// Checks that the disk accepts writes.
     ///
     /// # Errors
     /// [`Error::Stopped`], [`Error::Poisoned`].

@@ -83,8 +83,8 @@ pub fn is_shared_by_root(directory: &Path) -> bool {
     directory.metadata().is_ok_and(|found| is_shared(&found))
 }
 
-/// A warning if this process runs as root and `directory` belongs to another user. The databases, chunks and logs of a
-/// server belong to the user that runs it.
+/// A warning if this process runs as root and `directory` belongs to another user. That user could not read the
+/// databases, chunks and logs that the server creates, because root would own them.
 pub fn root_warning(directory: &Path) -> Option<String> {
     let found = directory.metadata().ok().filter(|found| geteuid().is_root() && is_of_other_user(found))?;
     let (user, group, path) = (found.uid(), found.gid(), directory.display());
@@ -98,7 +98,7 @@ fn is_of_other_user(directory: &Metadata) -> bool {
     directory.uid() != 0 && directory.mode() & PUBLIC != PUBLIC
 }
 
-/// Whether root owns the entry and has assigned it to another group.
+/// Whether root owns the entry and has assigned it to a group other than root's.
 pub(crate) fn has_server_group(entry: &Metadata) -> bool {
     entry.uid() == 0 && entry.gid() != 0
 }

@@ -51,7 +51,7 @@ struct State {
     steps: u64,
     /// Every call so far, in order.
     calls: Vec<Call>,
-    /// Counts the processes that used the disk. Handles of an earlier process return errors.
+    /// The sequence number of the simulated process that uses the disk. Handles of an earlier process return errors.
     life: u64,
     powered: bool,
     /// Wakes the calls that hang.

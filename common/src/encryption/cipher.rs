@@ -1,8 +1,8 @@
 //! The cipher for files that are changed in place: XTS-AES-256, as in disk encryption.
 //!
 //! XTS needs no nonce, so a page can be rewritten any number of times, also after a crash. It preserves lengths, and
-//! each 16-byte block decrypts independently, so torn writes and damage stay as local as without encryption (P1, P5).
-//! It does not authenticate: the checksums inside the plaintext detect damage.
+//! each 16-byte block decrypts independently, so torn writes and damage affect no more blocks than they would without
+//! encryption (P1, P5). It does not authenticate: the checksums inside the plaintext detect damage.
 //!
 //! Invariant: a sector of zeros on the medium decrypts to zeros. Holes, preallocated space and sectors that a crash
 //! left unwritten therefore read as they do without encryption.
@@ -66,7 +66,7 @@ impl Cipher {
     /// The cipher of an unencrypted directory, which changes nothing.
     pub const NONE: Self = Self(None);
 
-    /// The cipher of the directory that has `key`.
+    /// The cipher of a directory whose data key is `key`.
     pub fn new(key: &DataKey) -> Self {
         Self(Some(Arc::new(derive(&key.0, &[], &[b"dbfs pages 1"]))))
     }

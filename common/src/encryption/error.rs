@@ -17,7 +17,7 @@ pub enum Error {
     /// The data is encrypted with another master key.
     #[error("{path} is encrypted with master key {needed}, but the given keys are: {given}")]
     Wrong { path: PathBuf, needed: KeyId, given: String },
-    /// The wrapped data key is lost.
+    /// The wrapped data key is missing, unreadable or damaged.
     #[error("{path} is encrypted, but its data key is unusable: {reason}")]
     DataKey { path: PathBuf, reason: String },
 }

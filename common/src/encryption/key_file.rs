@@ -86,7 +86,7 @@ pub fn read(directory: &Path, keys: Option<&MasterKeys>) -> Result<Option<Unlock
     unlock(directory, &copies, keys)
 }
 
-/// Whether `directory` has a data key, which means that its conversion has at least begun.
+/// Whether `directory` has a data key, which means that its conversion to encrypted files has at least begun.
 pub fn exists(directory: &Path) -> bool {
     NAMES.iter().any(|name| directory.join(name).exists())
 }

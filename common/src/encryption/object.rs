@@ -20,7 +20,7 @@ use crate::random::Random;
 
 /// The length of the salt at the start of an object.
 pub const SALT_BYTES: usize = 32;
-/// The content of a full frame.
+/// The plaintext length of a full frame.
 pub const FRAME_BYTES: usize = crate::units::BLOCK_BYTES;
 /// The stored length of a full frame.
 pub const SEALED_FRAME_BYTES: usize = FRAME_BYTES + TAG_BYTES;
@@ -46,7 +46,7 @@ pub struct Sealer {
 }
 
 impl Sealer {
-    /// Begins an object that can be opened only under the same `name`.
+    /// Begins an object that can be decrypted only with the same `name`.
     pub fn new(key: &DataKey, name: &str) -> Self {
         let salt = Random::system().bytes();
         let frame = Vec::with_capacity(SEALED_FRAME_BYTES);

@@ -1,4 +1,4 @@
-//! Checks that a directory can be converted to encryption.
+//! Checks that a directory has enough free space to convert its files to encrypted ones.
 
 use std::io;
 use std::path::Path;
@@ -21,7 +21,7 @@ pub fn check(directory: &Path) -> io::Result<()> {
         return Ok(());
     }
     let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
-    // The ballast only reserves space, and is not converted.
+    // The `ballast` file only reserves space, and is not converted.
     let lengths =
         entries.filter(|entry| entry.file_name() != "ballast").filter_map(|it| Some(it.metadata().ok()?.len()));
     let needed = ByteCount::new(lengths.max().map_or(0, |largest| largest + MARGIN_BYTES));

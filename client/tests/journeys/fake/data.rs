@@ -161,7 +161,7 @@ impl Node {
         }
     }
 
-    /// Whether the node is up and stores the attempt.
+    /// Whether the node is up and stores the chunk written by `attempt`.
     pub(crate) fn has(&self, attempt: AttemptId) -> bool {
         !self.down.load(Ordering::SeqCst) && self.chunks.lock().contains_key(&attempt)
     }

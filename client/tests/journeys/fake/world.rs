@@ -42,7 +42,7 @@ pub(crate) struct State {
     pub(crate) cluster: ClusterId,
     /// The clusters that `resolve` returns; `None` for only this one.
     pub(crate) holders: Option<Vec<names::ClusterLocation>>,
-    /// The policy of every bucket. With `sync`, open uploads are reported as replicating.
+    /// The cluster policy of every bucket. With synchronous replication, open uploads are reported as replicating.
     pub(crate) cluster_policy: Option<names::ClusterPolicy>,
     pub(crate) chunk_bytes: u64,
     pub(crate) uploads: BTreeMap<u64, Upload>,
@@ -62,9 +62,9 @@ pub(crate) struct State {
     pub(crate) copies: usize,
     /// One entry per upcoming seal: the nodes that lose all their chunks just before that seal.
     pub(crate) wipe_before_seal: VecDeque<Vec<usize>>,
-    /// How many times the outcome must be requested before the names group publishes.
+    /// How many times the client must ask for a sealed upload's outcome before the upload is published.
     pub(crate) publish_after_asked: u32,
-    /// How many repeatable sessions are lost just before publication.
+    /// How many upload sessions marked `repeatable` are lost just before publication.
     pub(crate) sessions_lost: u32,
     /// Grants with a lower number are refused as expired.
     pub(crate) grants_valid_from: u64,

@@ -301,8 +301,8 @@ fn mix_sectors(before: Option<&[u8]>, after: Option<&[u8]>, random: &Random) -> 
     let zeros = [0; PAGE_BYTES];
     let before = before.unwrap_or(&zeros);
     let after = after.unwrap_or(&zeros);
-    // Half of the time, keeps the whole old or the whole new page, as real disks often do. Otherwise decides per
-    // sector.
+    // With a probability of 50 %, keeps the whole old or the whole new page, as real disks often do. Otherwise decides
+    // per sector.
     let whole = random.below(4);
     let sectors = before.chunks(SECTOR_BYTES).zip(after.chunks(SECTOR_BYTES));
     sectors
