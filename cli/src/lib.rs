@@ -185,7 +185,7 @@ pub async fn run_interruptible(
     match result {
         Ok(()) => context.console.finish(),
         Err(mut failure) => {
-            // Prints the results of the completed part despite the failure.
+            // Flushes the results that the command produced before it failed.
             let _ = context.console.flush();
             if context.shutdown.is_triggered() && !failure.is_silent() {
                 failure.exit = Exit::Interrupted;

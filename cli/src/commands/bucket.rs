@@ -262,7 +262,7 @@ async fn set(console: &Console, connection: &Connection, args: SetArgs) -> Resul
     })
 }
 
-/// Finds a bucket in which the caller has any right.
+/// Finds a bucket in which the caller has at least one right.
 async fn find_visible(client: &Client, name: &str) -> Result<BucketDetails, Failure> {
     let found = client.list_bucket_details().await?.into_iter().find(|details| details.bucket.name == name);
     found.ok_or_else(|| {
@@ -273,7 +273,8 @@ async fn find_visible(client: &Client, name: &str) -> Result<BucketDetails, Fail
 async fn check_history_change(connection: &Connection, name: &str, change: HistoryChange) -> Result<(), Failure> {
     let client = &connection.client;
     find_visible(client, name).await?;
-    // An unrestricted access key may change the settings without `manage`, so the servers decide for keys.
+    // An unrestricted access key may change the settings without the `manage` right. For access keys, leave this check
+    // to the servers.
     if connection.access_key_id.is_none()
         && rights::at(client, &RemotePath::root().join(name)?).await?.is_some_and(|own| !own.contains(Rights::MANAGE))
     {

@@ -74,7 +74,7 @@ pub(super) async fn run(context: &Context, connection: &Connection, args: Args) 
             ErrorCode::NotEmpty if may_purge => {
                 let history = client.find_history_settings(name).await?;
                 purge(client, &bucket()?, history.unwrap_or_default(), clock.wall()).await?;
-                // Servers that have history settings also have multipart uploads.
+                // Servers that support version history also support multipart uploads.
                 (began, may_purge, with_uploads) = (clock.now(), false, history.is_some());
             }
             ErrorCode::NotEmpty if args.force => {

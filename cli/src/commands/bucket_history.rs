@@ -78,7 +78,7 @@ impl HistoryOptions {
         settings.into_iter().flatten()
     }
 
-    /// Explains a result that differs from what the options suggest.
+    /// Returns a note if versioning was suspended instead of turned off, or if limits were set while it is off.
     pub(super) fn note(&self, settings: HistorySettings) -> Option<&'static str> {
         match (self.versioning, settings.versioning) {
             (Some(Versioning::Off), Versioning::Suspended) => Some(

@@ -63,7 +63,7 @@ fn note_on_neighbours(console: &Console, report: &Report) {
     }
 }
 
-/// The lines of `dbfs status`; none if there are no links and nothing is cached.
+/// The lines about links and read caches in `dbfs status`; none if there are no links and nothing is cached.
 pub(super) fn status_lines(console: &Console, report: &Report) -> Vec<String> {
     let overlay = &report.overlay;
     if overlay.links.is_empty() && overlay.caches.iter().all(|cache| cache.used_bytes == 0) {

@@ -179,7 +179,7 @@ async fn copy_shared(
     Ok(())
 }
 
-/// Replaces the general hints that do not apply to a copy.
+/// Converts `error`, and replaces its default hint if that hint does not apply to a copy.
 fn advise(error: client::Error) -> Failure {
     let failure = Failure::from(error);
     match failure.code {

@@ -65,7 +65,7 @@ struct Plan {
     resolved: ResolvedSources,
     /// Paths that exist only in the trash.
     trashed: Vec<Remote>,
-    /// Paths that the caller may delete but not look at.
+    /// Paths that the caller has the right to delete, but not to stat.
     hidden: BTreeSet<RemotePath>,
 }
 
@@ -168,7 +168,7 @@ async fn plan(
     Ok(Plan { resolved, trashed, hidden })
 }
 
-/// Returns the literal paths inside buckets that the caller may delete but not look at.
+/// Returns the paths that the caller has the right to delete, but not to stat. Skips patterns and bucket roots.
 async fn find_hidden(context: &Context, client: &Client, remotes: &[Remote]) -> Result<BTreeSet<RemotePath>, Failure> {
     let mut hidden = BTreeSet::new();
     // A directory that is fully visible to the caller. For paths below it, the request that checks rights is skipped.

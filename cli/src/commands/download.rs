@@ -1,6 +1,6 @@
 //! `dbfs download` and `dbfs cat`: download remote files to local files or to stdout.
 //!
-//! Invariant (P3): a file gets its final name only after every byte was verified. Until then it is a part file.
+//! Invariant (P3): a file gets its final name only after every byte was verified. Until then it has a temporary name.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -248,7 +248,8 @@ async fn download_all(context: &Context, client: &Client, plan: DownloadPlan, ar
     parts.end(None)
 }
 
-/// Returns the summary phrases when `files` of `total` files were downloaded. Only downloaded files count as verified.
+/// Returns two parts of the summary line: " of `total`" unless all files were downloaded, and a note on verification.
+/// Only the downloaded `files` count as verified.
 fn proof(files: u64, total: u64) -> (String, &'static str) {
     match files {
         _ if files == total => (String::new(), ", every byte verified"),
@@ -257,7 +258,7 @@ fn proof(files: u64, total: u64) -> (String, &'static str) {
     }
 }
 
-/// Reports copies that could not be used.
+/// Reports the chunk replicas that a download could not use.
 pub(crate) struct BadCopies<'a> {
     console: &'a Console,
     several: bool,

@@ -23,7 +23,7 @@ pub struct Args {
     version: Option<u64>,
 }
 
-/// The location, with the fields of its farthest source.
+/// The JSON output: the location, plus the `cluster`, `hops` and `cached` fields of its farthest source.
 #[derive(Serialize)]
 struct Document<'a> {
     #[serde(flatten)]

@@ -1,7 +1,7 @@
 //! `dbfs mv`: moves files and directories. Within a bucket it renames them; `mv_between_buckets.rs` does the rest.
 //!
 //! Invariant: everything is checked before the first move, so nothing moves if an argument is invalid or a target
-//! exists. Targets that the caller may not look at are checked only by the servers, one move at a time.
+//! exists. Targets that the caller has no right to stat are checked only by the servers, one move at a time.
 
 use std::iter::Peekable;
 use std::pin::pin;
@@ -131,7 +131,7 @@ async fn rename_all(
     let changes = futures::stream::iter(moves.only(true)).map(async |pair| {
         let (entry, to) = pair?;
         let result = moves.client.rename(&entry.path, &to, replace).await;
-        // The reply has no details if the caller may not look at the target.
+        // The reply has no details if the caller has no right to stat the target.
         let complete =
             |moved: Entry| if moved.is_file() == entry.is_file() { moved } else { Entry { path: to, ..entry.clone() } };
         let result = result.map(complete);
@@ -200,7 +200,7 @@ fn check_move(entry: &Entry, to: &RemotePath) -> Result<(), Failure> {
 enum TargetLookup {
     /// Every target must be checked, including its parents.
     Unknown,
-    /// The directory of all targets does not exist yet, or the caller may not look at it.
+    /// The directory of all targets does not exist yet, or the caller has no right to stat it.
     Nothing,
     /// There are few targets, or the caller may not list their directory: each is checked separately.
     Few,

@@ -124,7 +124,7 @@ async fn move_one(client: &Client, item: Item, mut options: CopyOptions) -> Resu
         None => {
             options.version = Some(version);
             let copied = client.copy(from, to, options).await?;
-            // The caller may not be allowed to look at the target.
+            // The caller may lack the right to stat the target.
             let kind = EntryKind::File { version: copied.version, size, digest, clusters: Vec::new() };
             find_version(client, to, copied.version).await?.unwrap_or_else(|| Entry {
                 path: to.clone(),

@@ -11,7 +11,7 @@ use crate::connection::Connection;
 use crate::output::console::Console;
 use crate::output::failure::Failure;
 
-/// Parses a name on the command line. In a request, an empty name would mean the caller or "all".
+/// Parses a name on the command line. Rejects an empty name, which the servers would read as the caller or as "all".
 pub(crate) fn parse_name(text: &str) -> Result<String, &'static str> {
     if text.is_empty() { Err("it is empty; check your script for an unset variable") } else { Ok(text.to_owned()) }
 }

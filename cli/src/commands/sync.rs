@@ -1,7 +1,7 @@
 //! `dbfs sync`: makes a remote tree a mirror of a local one, or the reverse.
 //!
-//! Invariant: both trees are compared completely before the first change. After a failure, no phase that deletes
-//! begins.
+//! Invariant: both trees are compared completely before the first change. After a failure, no deletion phase is
+//! started.
 
 use common::units::ByteCount;
 use serde::Serialize;
@@ -168,7 +168,7 @@ async fn run_phases(
     Ok(parts)
 }
 
-/// Returns the path in the destination.
+/// Prints `step` if `--json`, `--dry-run` or `-v` is given. Returns the step's path in the destination tree.
 fn print_step(
     console: &Console,
     roots: &Roots,

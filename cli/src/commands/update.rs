@@ -110,8 +110,8 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     parts.end(None)
 }
 
-/// Returns the metadata for the new content. The modification time is updated or removed, the number of parts is
-/// removed, and all other entries are kept.
+/// Returns the metadata for the new content. The modification time is updated or removed, the multipart upload's part
+/// count is removed, and all other entries are kept.
 fn updated_metadata(mut metadata: BTreeMap<String, String>, source: Option<&Path>) -> BTreeMap<String, String> {
     metadata.remove(PARTS);
     if metadata.remove(MODIFIED_NANOS).is_some()

@@ -102,8 +102,8 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     }
     let connection = context.connection(to.profile.as_deref()).await?;
     let selection = args.transfer.selection()?;
-    // Assume that users may look at their own bucket, which saves a request in the common case. If the assumption is
-    // wrong, the later lookups merely find nothing.
+    // Assume that users may stat paths in their own bucket, which saves a request in the common case. If the assumption
+    // is wrong, the later lookups merely find nothing.
     let is_home = connection.access_key_id.is_none() && to.path.bucket() == Some(connection.user.as_str());
     let may_stat = is_home || !rights::is_blind(&connection.client, &to.path, Rights::WRITE).await?;
     let roots = roots(&connection.client, sources, &to, args.transfer.recursive, may_stat).await?;
@@ -214,7 +214,7 @@ async fn upload_one(
     }
 }
 
-/// Replaces the general hints that do not apply to an upload.
+/// Replaces the default hint of `failure` if that hint does not apply to an upload.
 fn advise(failure: Failure, is_stdin: bool) -> Failure {
     let hint = match failure.code {
         ErrorCode::IsADirectory | ErrorCode::NotADirectory => {

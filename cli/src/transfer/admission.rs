@@ -16,7 +16,7 @@ const SMALL_BYTES_MAX: u64 = PIPELINED_BYTES_MAX as u64;
 const SIZE_CLASSES: [(u64, usize); 3] = [(64 << 20, 2), (1 << 20, 8), (SMALL_BYTES_MAX, 32)];
 const WINDOW_BYTES_FIRST: u64 = 4 << 20;
 const WINDOW_BYTES_MAX: u64 = 32 << 20;
-/// A transfer that takes longer does not enlarge the window.
+/// A transfer that takes longer than this does not enlarge the window.
 const QUICK: Duration = Duration::from_secs(2);
 
 pub(super) struct Admission {

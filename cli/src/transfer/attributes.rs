@@ -59,7 +59,8 @@ pub(crate) fn modified_nanos(found: &Metadata) -> Option<i64> {
     found.mtime().checked_mul(1_000_000_000)?.checked_add(found.mtime_nsec())
 }
 
-/// A directory's mode always lets its owner list it, because later runs must scan the directory.
+/// Returns the bits of `mode` to preserve. For a directory, always adds the owner's read and execute bits, because
+/// later runs must scan it.
 const fn preserved_bits(mode: u32, is_directory: bool) -> u32 {
     mode & MODE_BITS | if is_directory { 0o500 } else { 0 }
 }
@@ -109,7 +110,7 @@ fn system_time(nanos: i64) -> Option<SystemTime> {
     if nanos < 0 { SystemTime::UNIX_EPOCH.checked_sub(span) } else { SystemTime::UNIX_EPOCH.checked_add(span) }
 }
 
-/// The JSON summary of a transfer of trees.
+/// The JSON summary of a recursive transfer.
 pub(crate) fn summary(files: u64, bytes: u64, left_out: LeftOut, preserve: bool) -> serde_json::Value {
     let never_kept: &[&str] = if preserve { &NEVER_PRESERVED } else { &NEVER_KEPT };
     serde_json::json!({

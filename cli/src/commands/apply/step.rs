@@ -12,7 +12,7 @@ use crate::commands::quota::Quota;
 use crate::output::human;
 use crate::output::json::right_names;
 
-/// An object that the input file names, and how the file's version of it differs from the installation's.
+/// An object that the input file names, and how its desired state differs from its current state.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub(super) struct Step {
     #[serde(flatten)]

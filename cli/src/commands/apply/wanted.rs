@@ -157,7 +157,7 @@ impl Wanted {
         Ok(wanted)
     }
 
-    /// Whether the file needs supernodes that support shared access.
+    /// Whether the file needs the shared access feature: groups, grants, or a bucket's owner, quota or `audit_reads`.
     pub(super) fn uses_shared_access(&self) -> bool {
         let needs =
             |bucket: &WantedBucket| bucket.owner.is_some() || bucket.quota.is_some() || bucket.audit_reads.is_some();

@@ -20,7 +20,7 @@ const REGEX_BYTES_MAX: usize = 16 << 20;
 /// A file matches if it meets all criteria.
 #[derive(Debug)]
 pub(super) struct Filter {
-    /// `None` if the supernodes match the pattern.
+    /// `None` if the pattern is evaluated by the supernodes instead.
     pub(super) name: Option<NameFilter>,
     /// Matches files that were modified before this time.
     pub(super) older: Option<WallTime>,
@@ -54,7 +54,7 @@ impl NameFilter {
         let invalid = |message: String| {
             Failure::of(ErrorCode::Pattern, message).hint(r"use for example --regex '^IMG_\d+\.(jpg|png)$'")
         };
-        // An unset shell variable must not select every file.
+        // An empty expression, for example from an unset shell variable, would select every file.
         if text.is_empty() {
             return Err(invalid("the regular expression is empty".to_owned()));
         }

@@ -81,7 +81,7 @@ struct AddArgs {
     dry_run: bool,
 }
 
-/// Tier names are lower case.
+/// Converts a tier name to lower case and validates it.
 pub(super) fn parse_name(text: &str) -> Result<String, String> {
     let name = text.to_ascii_lowercase();
     proto::account::check_name_of("tier", &name).map(|()| name)
@@ -125,7 +125,7 @@ fn list(console: &Console, tiers: &[TierStatus]) -> Result<(), Failure> {
 async fn status(context: &Context, client: &Client, name: Option<&str>, wait: bool) -> Result<(), Failure> {
     let (console, clock) = (&context.console, &context.seams.clock);
     let begun = clock.now();
-    // A report from before this command may not include the latest uploads.
+    // A cluster's report from before this command started may not include the latest uploads.
     let is_done = |tier: &TierStatus| !wait || tier.settled && tier.report_age + POLL_PERIOD < clock.now().since(begun);
     let tiers = wait_until(context, client, name, |tiers| tiers.iter().all(is_done)).await?;
     if let Some(name) = name.filter(|_| tiers.is_empty()) {
