@@ -131,15 +131,16 @@ macro_rules! token {
 }
 
 counter!(
-    /// Identifies a member of one Raft group by the log index of its committed join entry (1 for the founder). The node
-    /// stores the id in its data directory. The id is never derived from a hostname, an ordinal or an address. A node
-    /// whose disk was emptied gets a new id.
+    /// Identifies a member of one Raft group by the log index of its committed join entry (1 for the first member). The
+    /// node stores the id in its data directory. The id is never derived from a hostname, an ordinal or an address. A
+    /// node whose disk was emptied gets a new id.
     NodeId,
     "node id"
 );
 counter!(
     /// Identifies one leadership. The epoch is the log index of the `LeaderStarted` entry, which the leader commits
-    /// before it sends any order. Receivers refuse orders whose epoch is lower than the highest they have seen (P7).
+    /// before it sends any order (instruction) to a node. Receivers refuse orders whose epoch is lower than the highest
+    /// they have seen (P7).
     Epoch,
     "epoch"
 );

@@ -67,15 +67,15 @@ pub trait Listen: Send {
     fn accept(&mut self) -> Pending<'_, io::Result<(Connection, String)>>;
     /// The bound address, with the actual port if port 0 was requested.
     fn address(&self) -> String;
-    /// Lets this listener use part of the file descriptors that are reserved for files. Meant for health probes, which
-    /// must succeed while other connections are refused.
+    /// Lets this listener use part of the descriptor reserve, which connections normally leave free for files. Meant
+    /// for health probes, which must succeed while other connections are refused.
     fn use_reserve(&mut self) {}
 }
 
 /// The unencrypted message that a starting process sends to every client that connects.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Greeting {
-    /// The process belongs to a group, or may belong to one.
+    /// The process belongs to a Raft group, or may belong to one.
     Starting,
     /// The process has never belonged to a group.
     WithoutGroup,
@@ -285,7 +285,7 @@ struct TcpListen {
     listener: TcpListener,
     tuning: Tcp,
     descriptors_max: u64,
-    /// How many descriptors these connections leave free.
+    /// How many descriptors this listener's connections must leave free.
     reserved: u64,
     /// A spare descriptor. When no other descriptor is left, the listener closes the spare so that it can accept and
     /// reject one connection.

@@ -10,7 +10,7 @@ use crate::disk::ownership::has_server_group;
 
 /// The mode bit of directories in which only the owner of a file can rename or delete it.
 const STICKY: u32 = 0o1000;
-/// The types of file systems in memory (`statfs(2)`): tmpfs, ramfs.
+/// The `statfs(2)` types of in-memory file systems: tmpfs, ramfs.
 const MEMORY_FILE_SYSTEMS: [FsWord; 2] = [0x0102_1994, 0x8584_58f6];
 
 /// Other users can read a file or directory with secrets. The message says how to correct it.

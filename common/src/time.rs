@@ -136,7 +136,7 @@ impl Clock {
         period.saturating_sub(Duration::from_nanos_u128(beyond))
     }
 
-    /// Waits for [`Clock::until_tick`].
+    /// Sleeps for the duration that [`Clock::until_tick`] returns.
     pub async fn tick(&self, period: Duration) {
         self.sleep(self.until_tick(period)).await;
     }

@@ -3,8 +3,8 @@
 //! Invariants (P7):
 //! - Each entry is stamped with a cluster time, and committed stamps never go back. A leader's stamp is at least the
 //!   time of its last applied entry. Applying an entry never lowers the applied time.
-//! - [`Timekeeper::now`] never exceeds the stamps of any later leader. A leader's estimate is at most `ahead_max` above
-//!   its applied time, and a new leader starts `ahead_max` above the latest committed stamp.
+//! - [`Timekeeper::now`] never exceeds the stamps of any later leader. A leader's estimate is at most `ahead_max` (2
+//!   tick intervals) above its applied time, and a new leader starts `ahead_max` above the latest committed stamp.
 
 use std::time::Duration;
 

@@ -34,9 +34,8 @@ pub fn recorded_end(log: &Path) -> Option<EntryId> {
     crate::log::end_mark::read(log).map(|end| end.last)
 }
 
-/// Copies the database `from` and its write-ahead log to the new file `to`, and opens the copy.
-/// The copy is encrypted with `cipher`, the cipher of the member's directory, even if the member was only partly
-/// converted.
+/// Copies the database `from` and its write-ahead log to the new file `to`, and opens the copy. The copy is encrypted
+/// with `cipher`, the cipher of the member's directory, even if that directory is only partly encrypted so far.
 fn open_copy(from: &Path, to: &Path, cipher: &Cipher) -> io::Result<Connection> {
     copy_encrypting(&File::open(from)?, &mut File::create_new(to)?, cipher)?;
     match File::open(with_suffix(from, "-wal")) {
@@ -66,7 +65,7 @@ impl LogCopy {
     /// Copies the log `from` to the new file `to`.
     ///
     /// # Errors
-    /// The copy fails, or the log's owner cannot be read.
+    /// The copy fails, or the record that names the log's group cannot be read.
     pub fn open(from: &Path, to: &Path, cipher: &Cipher) -> io::Result<Self> {
         let connection = open_copy(from, to, cipher)?;
         let query = format!("SELECT value FROM meta WHERE key = '{}'", meta_key::OWNER);

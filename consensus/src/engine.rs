@@ -70,7 +70,7 @@ pub(crate) enum Answer {
 /// Why the group refused a join.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum JoinRefusal {
-    /// The joiner is this retired member.
+    /// The joining process is the retired member with this id.
     Retired(NodeId),
     /// Any other reason.
     Other(String),

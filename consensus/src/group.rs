@@ -91,7 +91,7 @@ struct Inner<M: Machine> {
     /// Whether a shutdown has begun.
     ending: AtomicBool,
     runtime: tokio::runtime::Handle,
-    /// The free disk space of members that are near their reserve.
+    /// The free disk space of members that have little more than their disk reserve left.
     space: Arc<MemberSpace>,
     own_key: Arc<OwnKey>,
     client_tls: Reloadable<ClientConfig>,
@@ -269,7 +269,8 @@ impl<M: Machine> Group<M> {
         self.inner.proposer.member_view.is_idle()
     }
 
-    /// The timeline of this member. It does not change while the process runs.
+    /// This member's timeline, which tells apart the group's histories before and after a rebuild. It does not change
+    /// while the process runs.
     pub fn timeline(&self) -> Timeline {
         self.inner.proposer.member_view.identity.timeline
     }
@@ -352,8 +353,8 @@ impl<M: Machine> Group<M> {
         self.inner.proposer.member_view.epoch()
     }
 
-    /// If this member is the leader, ends its epoch and begins a new one. A layer calls this when its own leader tasks
-    /// have failed and it must not continue under the old epoch.
+    /// If this member is the leader, ends its epoch and begins a new one. Code built on the group calls this when its
+    /// own leader tasks have failed and it must not continue under the old epoch.
     pub fn restart_epoch(&self) {
         let member_view = &self.inner.proposer.member_view;
         member_view.timekeeper.end();
@@ -407,7 +408,7 @@ impl<M: Machine> Group<M> {
         self.inner.proposer.member_view.voters()
     }
 
-    /// The number of members that have a committed command on stable storage: a majority of the voters.
+    /// The minimum number of members that have a committed command on stable storage: a majority of the voters.
     pub fn copies(&self) -> usize {
         self.inner.proposer.member_view.copies()
     }

@@ -10,7 +10,7 @@ states! {
         /// chunk and its upload is not open.
         Live = 1 "live",
         /// The same as live, but with a deadline in cluster time. After the deadline, `Doom` re-checks the manifests
-        /// and either dooms or spares the chunk.
+        /// and makes the chunk either doomed or live again.
         Marked = 2 "marked",
         /// The chunk is readable only with grants issued earlier, and is not repaired. A seal that references it is
         /// refused, and the client sends the chunk again. This state cannot be undone. Nodes are ordered to drop the

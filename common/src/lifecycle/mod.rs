@@ -1,9 +1,9 @@
 //! The state machines of sessions, uploads, versions, chunks, replicas and nodes, and the log that drives each.
 //!
 //! Each kind of object has one file with one state enum. Every variant documents whether it may be read, written, or
-//! chosen for new data, and which component changes it. The transition functions are pure and exhaustive. The logs call
-//! them when they apply a command; the model in `tests/model` calls the same functions, so that code and model cannot
-//! diverge.
+//! chosen for new data, and which component changes it. The transition functions are pure and exhaustive. The Raft logs
+//! of the supernodes (*names log*) and of each cluster (*cluster log*) call them when they apply a command; the model
+//! in `tests/model` calls the same functions, so that code and model cannot diverge.
 //!
 //! Invariant: a transition that the table does not list returns an [`IllegalMove`] and never overwrites a state. A
 //! repeated transition is illegal too, but sets [`IllegalMove::repeated`]. The log then answers with the recorded
@@ -85,7 +85,7 @@ macro_rules! events {
 
             /// The name of this transition. The [fail points]($crate::fail) around the code that applies the event have
             /// the same name, with `:before` and `:after`. The kill tests abort the process at each of them and check
-            /// that the promises still hold.
+            /// that the guarantees still hold.
             pub const fn transition(self) -> &'static str {
                 match self { $(Self::$event => $transition,)+ }
             }

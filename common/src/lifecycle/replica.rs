@@ -32,7 +32,7 @@ events! {
         Suspect: Stored -> Suspect "replica.suspected",
         /// Its digest was verified.
         Clear: Suspect -> Stored "replica.cleared",
-        /// Surplus, damaged, superseded, or its chunk is doomed.
+        /// The copy is surplus, damaged or superseded, or its chunk is doomed.
         Leave: Writing | Stored | Suspect -> Leaving "replica.leaving",
         /// The node has written the tombstone.
         Tombstone: Leaving -> Tombstoned "replica.tombstoned",
@@ -40,7 +40,7 @@ events! {
 }
 
 impl Replica {
-    /// Whether it counts towards the copies that a chunk should have.
+    /// Whether the copy counts towards its chunk's replication factor.
     pub const fn counts(self) -> bool {
         match self {
             Self::Stored => true,

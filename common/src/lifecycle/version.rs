@@ -1,13 +1,14 @@
 //! A version: the immutable content of a file, from its seal to the removal of its manifest.
 //!
-//! Two logs hold a row for each version. Only the names log decides whether a version is published, refused, trashed or
-//! released. The cluster log seals the version, records the decision that the names group reports, and reclaims the
-//! version. Invariant: the cluster log is never ahead of the names log. The cluster therefore never treats an unknown
-//! outcome as a refusal, and reclaims a sealed version only after a committed release or refusal.
+//! Two logs hold a row for each version. Only the supernodes' log (the names log) decides whether a version is
+//! published, refused, trashed or released. The cluster log seals the version, records the decision that the names
+//! group reports, and reclaims the version. Invariant: the cluster log is never ahead of the names log. The cluster
+//! therefore never treats an unknown outcome as a refusal, and reclaims a sealed version only after a committed release
+//! or refusal.
 //!
 //! [`Version::next`] defines the full life cycle. [`Version::next_in_cluster`] defines the life cycle of the cluster's
 //! row, which may skip states that the names group does not report. The cluster does not know about the trash. A
-//! release implies that the version was published, even if the release reaches the cluster first.
+//! release implies that the version was published, even if the cluster has not yet learned of the publication.
 
 use super::error::IllegalMove;
 
@@ -44,7 +45,7 @@ events! {
         Trash: Published -> Trashed "version.trashed",
         /// Names log: taken out of the trash.
         Restore: Trashed -> Published "version.restored",
-        /// Names log: its time in the trash is over. The same commit adds an outbox row for each cluster.
+        /// Names log: its time in the trash is over. The same commit queues the release in the outbox for each cluster.
         Release: Trashed -> Released "version.released",
         /// Cluster log: all its chunks are marked and its manifest is removed.
         Reclaim: Refused | Released -> Gone "version.gone",

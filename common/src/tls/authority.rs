@@ -132,7 +132,8 @@ impl Authority {
         self.issue_with(&CertificateContent::new(role.clone(), hosts), false, directory)
     }
 
-    /// Like [`Authority::issue`], but with explicit content. If `new_key` is set, the existing key is replaced.
+    /// Like [`Authority::issue`], but takes the role, hosts and validity period from `content`. If `new_key` is set,
+    /// the existing key is replaced.
     ///
     /// # Errors
     /// The same as for [`Authority::issue`].

@@ -178,8 +178,8 @@ pub struct CertificateContent {
 }
 
 impl CertificateContent {
-    /// The default validity, 2000-01-01 to 2099-12-31, is wide enough that a wrong clock locks nobody out. An identity
-    /// is retired by renewing it, not by letting it expire.
+    /// The default validity, 2000-01-01 to 2099-12-31, is wide enough that a wrong clock locks nobody out. A
+    /// certificate is taken out of use by renewal, not by expiry.
     pub(super) const ALWAYS: (WallTime, WallTime) =
         (WallTime::from_millis(946_684_800_000), WallTime::from_millis(4_102_358_400_000));
 

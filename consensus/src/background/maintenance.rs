@@ -1,12 +1,13 @@
 //! Periodic storage maintenance. This loop purges the log, drives the page scrubber, measures free disk space, and
-//! keeps the ballast file allocated. While the member is idle, it also checkpoints and shrinks the SQLite files.
+//! keeps the ballast file, which only reserves space, allocated. While the member is idle, it also checkpoints and
+//! shrinks the SQLite files.
 //!
 //! Openraft purges log entries that a snapshot covers. Here the fsynced state machine itself is the snapshot, so this
 //! loop fsyncs the state machine after a configured number of log entries or bytes.
 //!
 //! Space is *tight* when less than twice the disk reserve is free. The member then keeps a shorter log, and checkpoints
-//! and shrinks its files in every period. This keeps old log entries and free pages from making the group refuse new
-//! data.
+//! and shrinks its files in every period. Otherwise the space used by old log entries and free pages could make the
+//! group refuse new data.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -25,7 +26,7 @@ use crate::state::StateMachine;
 use crate::vfs::ballast;
 
 const PERIOD: Duration = Duration::from_secs(1);
-/// Periods between two checks of the log's size.
+/// The number of loop periods between two checks of the log's size.
 const SURPLUS_PERIODS: u32 = 10;
 /// While a snapshot is being sent, the log kept for its receiver is limited to `log_keep_bytes` times this factor.
 const HOLD_FACTOR: u64 = 4;

@@ -18,14 +18,15 @@ use crate::transport::{Described, Peers, record_out, retirement};
 const PERIOD: Duration = Duration::from_secs(1);
 /// After this time without a message from a leader, this member searches for one.
 const ISOLATED_AFTER: Duration = Duration::from_secs(5);
-/// How many periods pass between searches for an older group. A leader searches only if it is the sole member.
+/// How many periods pass between searches for a group that existed before this member founded its own. A leader
+/// searches only if it is the sole member.
 const OLDER_GROUP_CHECK_PERIODS: u32 = 3;
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) struct Presence {
     pub(crate) proposer: LogProposer,
     pub(crate) peers: Arc<Peers>,
-    /// This member's record, without the keys, because they may change.
+    /// This member's record. Its public keys are left out because they may change.
     pub(crate) record: MemberRecord,
     pub(crate) own_key: Arc<OwnKey>,
     /// Control addresses from the settings.
