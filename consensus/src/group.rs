@@ -91,7 +91,7 @@ struct Inner<M: Machine> {
     /// Whether a shutdown has begun.
     ending: AtomicBool,
     runtime: tokio::runtime::Handle,
-    /// The free disk space of members that have little more than their disk reserve left.
+    /// The free disk space of members that have less than their disk reserve left.
     space: Arc<MemberSpace>,
     own_key: Arc<OwnKey>,
     client_tls: Reloadable<ClientConfig>,

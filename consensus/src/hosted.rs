@@ -1,7 +1,8 @@
 //! Serves several groups on one port. A process is a member of one main group, and may host further groups.
 //!
-//! The label of a hosted group contains a slash. Calls to such a group carry the label in a header, so that the server
-//! can choose the group without decoding the request. The group still checks the request's envelope.
+//! The label (name) of a hosted group contains a slash. Calls to such a group carry the label in a header, so that the
+//! server can choose the group without decoding the request. The group still checks the group and node ids in the
+//! request's `Envelope`.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -20,7 +21,7 @@ use tonic::server::NamedService;
 use crate::error::Error;
 use crate::transport::{LABEL_HEADER, RaftService};
 
-/// The hosted groups of a process, by label. A group that is still opening has no member yet. Cloning is cheap.
+/// The hosted groups of a process, by label. The value is `None` while the group is opening. Cloning is cheap.
 #[derive(Clone, Default)]
 pub struct HostedGroups(watch::Sender<BTreeMap<String, Option<HostedMember>>>);
 

@@ -1,4 +1,4 @@
-//! A replicated SQLite state machine. Both layers build on it: the names group of the supernodes, and the Raft group
+//! A replicated SQLite state machine. Two *layers* build on it: the names group of the supernodes, and the Raft group
 //! of every cluster.
 //!
 //! **Owns**: the Raft log and its format, elections, epochs, cluster time, membership, snapshots, the transport

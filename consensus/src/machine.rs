@@ -1,4 +1,4 @@
-//! The interface that a layer implements: its deterministic state machine.
+//! The deterministic state machine that each *layer* (a user of this crate, such as the supernodes) implements.
 
 use common::ids::{Epoch, LogIndex};
 use common::time::ClusterTime;
@@ -62,8 +62,9 @@ pub trait Machine: Send + 'static {
         Ok(())
     }
 
-    /// Prepares the tables for a new timeline. They may have been rolled back, so this raises every counter whose
-    /// values are known outside the group. The tables are at [`Machine::level`].
+    /// Prepares the tables for the new timeline that a rebuild of the group starts. The tables may have been rolled
+    /// back, so this raises every counter whose values are known outside the group. The tables are at
+    /// [`Machine::level`].
     ///
     /// # Errors
     /// The database is broken; the member's directory stays unchanged.

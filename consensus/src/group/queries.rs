@@ -33,8 +33,8 @@ impl<M: Machine> Group<M> {
         self.query(Freshness::Linearizable, QueryKind::Rows, query)
     }
 
-    /// Like [`Group::read`], but for a query that reads many rows. Scans have their own slots, so that they do not
-    /// delay short queries.
+    /// Like [`Group::read`], but for a query that reads many rows. Scans have their own concurrency limit, so that they
+    /// do not delay short queries.
     pub fn scan<T, F>(&self, query: F) -> BoxFuture<'_, Result<T, Error>>
     where
         T: Send + 'static,

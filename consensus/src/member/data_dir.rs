@@ -39,7 +39,7 @@ pub(crate) struct DataDir {
 }
 
 impl DataDir {
-    /// Locks the directory at `path`, creating it if absent. Completes an interrupted rebuild or conversion.
+    /// Locks the directory at `path`, creating it if absent. Completes an interrupted rebuild or encryption.
     pub(crate) fn lock(path: &Path, keys: Option<&MasterKeys>) -> Result<Self, Error> {
         let refuse = |reason: String| refusal(path, reason);
         // Mode 0700: the directory holds keys and password hashes.

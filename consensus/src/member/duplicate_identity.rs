@@ -54,7 +54,7 @@ pub(crate) async fn check_startup(
     check_for_rival(peers, own, last, &found)?;
     let members = found.into_iter().flat_map(|(_, said)| said.reply.members);
     let ours = members.filter(|member| member.node == claim.identity.node.get());
-    // The addresses at which other members know this member.
+    // The addresses that other members have recorded for this member.
     let mut moved: BTreeSet<String> = ours.map(|member| member.control_address).collect();
     moved.retain(|address| !addresses.contains(address) && *address != settings.record.control);
     let found = ask_all(settings, peers, claim, &moved.iter().collect()).await;

@@ -1,4 +1,5 @@
-//! Fences a member whose group was rebuilt without it, so that the member stops working on the old timeline.
+//! Fences a member whose group was rebuilt without it, so that the member stops working on the old *timeline* (the
+//! group's history without the rebuild).
 //!
 //! Invariant (P7): the fence is stored durably in the member's identity file. A fenced member never votes or leads with
 //! its old log again, and joins only the later timeline. Only a process with a member's key can trigger the fence.

@@ -1,5 +1,5 @@
-//! Validates and commits an administrator's order for a member. This code runs on the leader. `background/voters.rs`
-//! then carries out the committed order, even after a change of leader.
+//! Validates and commits an administrator's order for a member, such as to drain or retire it. This code runs on the
+//! leader. `background/voters.rs` then carries out the committed order, even after a change of leader.
 
 use std::time::Duration;
 

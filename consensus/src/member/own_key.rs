@@ -135,7 +135,7 @@ pub(crate) fn saved(directory: &Path, current: &Identity) -> Option<Digest> {
     current.load_saved(&directory.join(FILE)).ok().map(|saved| saved.public_key())
 }
 
-/// Removes the key in `directory`, so that the next start takes the identity on disk.
+/// Removes the key in `directory`, so that the next start uses the configured identity.
 pub(crate) fn forget(directory: &Path) -> io::Result<()> {
     remove_if_there(&directory.join(FILE))
 }

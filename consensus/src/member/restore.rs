@@ -1,9 +1,9 @@
 //! Restores the group membership of a node that has lost its data directory
 //! (`docs/internals/decisions.md#rejoining-after-damage`).
 //!
-//! Invariant (P1): the member's votes and acknowledgements are lost. The identity written here therefore has no nonce.
-//! When `start.rs` finds such an identity, it asks the group to remove the member from the Raft configuration before
-//! the member participates again.
+//! Invariant (P1): the member's votes and acknowledgements are lost. The identity written here therefore has no join
+//! nonce. When `start.rs` finds such an identity, it asks the group to remove the member from the Raft configuration
+//! before the member participates again.
 //!
 //! `dbfs node reset --keep-chunks` reads the node id from the chunk disks. This step is manual, because a process that
 //! took its id from any disk could impersonate that disk's node. Keys are never stored on chunk disks.
@@ -28,7 +28,7 @@ pub struct Restored {
     /// The member's name in the group. `None` if the group has forgotten the member after a long absence, or has
     /// retired it. The next start finds out which case applies.
     pub name: Option<String>,
-    /// The directory's previous member, if it differs from the restored member. The previous member does not come back.
+    /// The member that the directory belonged to, if it is not the restored member. That member will not rejoin.
     pub replaced: Option<NodeId>,
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Every member measures its own disk and reports the free space to the leader with each reply. A voter with a full
 //! disk fails, and a group that loses its voters one by one loses its quorum. The leader therefore refuses commands
-//! that add data while any reachable voter is near its reserve.
+//! that add data while any reachable voter has less free space than its disk reserve.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -47,7 +47,7 @@ impl Space {
     }
 }
 
-/// The latest report of each member that is near its reserve, including this member.
+/// The latest report of each member whose free space is below its reserve, including this member.
 #[derive(Debug, Default)]
 pub(crate) struct MemberSpace {
     /// Whether `short` has entries. Every proposal reads it, so it is an atomic.
@@ -93,8 +93,8 @@ impl MemberSpace {
         }
     }
 
-    /// Returns the first of `voters` whose disk has no room for `need`. Calls `voters` only if some member is near
-    /// its reserve.
+    /// Returns the first of `voters` whose disk has no room for `need`. Calls `voters` only if some member's free space
+    /// is below its reserve.
     pub(crate) fn voter_short_of_space<V>(
         &self,
         need: SpaceUse,

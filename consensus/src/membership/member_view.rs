@@ -27,7 +27,7 @@ pub(crate) struct MemberView {
     pub(crate) identity: Identity,
     pub(crate) health: Health,
     pub(crate) timings: Timings,
-    /// The members that should leave, as set by the layer.
+    /// The members that should leave, as set by [`crate::Group::set_departures`].
     pub(crate) departures: Mutex<Departures>,
     pub(crate) targets: MembershipTargets,
     /// Notified when this member's leadership must start again with a new epoch.

@@ -62,7 +62,7 @@ impl View {
         self.configs.last().cloned().unwrap_or_default()
     }
 
-    /// Merges the administrators' vote policies into the departures that the layer has set.
+    /// Merges the administrators' vote policies into the departures from [`crate::Group::set_departures`].
     pub(crate) fn apply(&mut self, policies: impl IntoIterator<Item = (u64, VotePolicy)>) {
         for (node, policy) in policies {
             let Departures { leaving, retired } = &mut self.departures;

@@ -57,8 +57,8 @@ impl StoppedMember {
         Ok(Self { settings, directory, identity, owner, stage: staging::stage::<M> })
     }
 
-    /// Sets the member's group and id to the values recorded on the layer's other disks. Those disks may have survived
-    /// the loss of the directory.
+    /// Sets the member's group and id to the values recorded on the server's other disks, such as chunk disks. Those
+    /// disks may have survived the loss of the directory.
     ///
     /// # Errors
     /// [`Error::Directory`] if the directory belongs to another member.

@@ -13,13 +13,13 @@ pub(crate) struct MemberRow {
     pub(crate) nonce: Bytes,
     pub(crate) active: bool,
     pub(crate) record: crate::status::MemberRecord,
-    /// Cluster time at which it was set aside; 0 while it is active.
+    /// Cluster time at which the member was deactivated; 0 while it is active.
     pub(crate) aside_since: ClusterTime,
     pub(crate) vote_policy: VotePolicy,
 }
 
-/// Whether all active members support `level` and every node that receives the log has a member record. A member that
-/// was set aside must be upgraded before it comes back.
+/// Whether all active members support `level` and every node that receives the log has a member record. A deactivated
+/// member must be upgraded before it comes back.
 pub(crate) fn all_know(level: FeatureLevel, nodes: impl IntoIterator<Item = u64>, members: &[MemberRow]) -> bool {
     let knows = |member: &MemberRow| !member.active || member.record.level >= level;
     let is_known = |node: u64| members.iter().any(|member| member.node == node);

@@ -8,7 +8,7 @@
 //! - `durable` is an index up to which the file would survive a power cut. The log is never purged beyond it.
 //! - A snapshot replaces the whole file: the new generation is complete and durable before `state.current` names it.
 //!
-//! Not owned: the meaning of the layer's commands ([`crate::Machine`]), and the times at which snapshots are made
+//! This module does not decide what commands mean ([`crate::Machine`]) or when snapshots are made
 //! (`background/maintenance.rs`).
 
 mod applier;
@@ -144,7 +144,7 @@ impl StateMachine {
         self.shared.readers.close();
     }
 
-    /// Pins the current state for a snapshot; `None` if nothing was applied yet.
+    /// Pins the current state with a read transaction, for a snapshot; `None` if nothing was applied yet.
     ///
     /// Fsyncs the state after pinning it, because openraft purges the log up to the snapshot. openraft purges both
     /// after it builds a snapshot and after it obtains one at startup.

@@ -86,8 +86,8 @@ impl<M: Machine> StagedState<M> {
 /// Makes `own` the only active member. The others can rejoin under their ids. Returns false if `own` is retired.
 fn keep_only(tx: &Connection, at: &RebuildContext, own: &Identity, record: &Record) -> rusqlite::Result<bool> {
     for member in tables::members(tx).map_err(|error| rusqlite::Error::ToSqlConversionFailure(error.into()))?.iter() {
-        // A member with a data address is set aside (`active` = 0), so that administrators still see it. Other members
-        // are forgotten (`active` = 2).
+        // A member with a data address is deactivated (`active` = 0), so that administrators still see it. Other
+        // members are forgotten (`active` = 2).
         let active = if member.record.data.is_empty() { 2 } else { 0 };
         tx.execute(
             "UPDATE consensus_members SET active = ?2, aside_since = ?3 WHERE node = ?1",

@@ -1,9 +1,9 @@
 //! The gate that every query passes. It counts running queries, and delays new ones while SQLite needs a moment
 //! without readers.
 //!
-//! SQLite can reset its write-ahead log only while no reader is active. While the gate is held, no query begins. When
-//! the last running query ends, the gate requests a checkpoint, so that the reset does not have to wait for another
-//! commit.
+//! SQLite can reset its write-ahead log only while no reader is active. While the gate is *held* (closed), no query
+//! begins. When the last running query ends, the gate requests a checkpoint, so that the reset does not have to wait
+//! for another commit.
 //!
 //! Invariants: no query waits here for longer than [`HOLD_MAX`]. Readers that this gate does not count, such as a
 //! snapshot copy, never delay a query.
@@ -83,7 +83,7 @@ impl ReaderGate {
         free
     }
 
-    /// Makes new queries wait, unless a recent hold failed to allow a checkpoint. Returns whether they wait.
+    /// Makes new queries wait, unless a recent hold ended without a complete checkpoint. Returns whether they wait.
     pub(super) fn hold(&self) -> bool {
         self.end_long_hold();
         let now = self.clock.now();

@@ -1,8 +1,8 @@
 //! Runs queries on read-only connections. The number of concurrent queries and the duration of each are limited. Each
 //! query sees one snapshot of the tables.
 //!
-//! Short queries and scans have separate lanes (`query_lane.rs`), so that no scan delays a look-up of one row. If the
-//! write-ahead log is too long, new queries wait for a moment at a gate (`reader_gate.rs`).
+//! Short queries and scans have separate queues and threads, called lanes (`query_lane.rs`), so that no scan delays a
+//! look-up of one row. If the write-ahead log is too long, new queries wait for a moment at a gate (`reader_gate.rs`).
 
 use std::any::Any;
 use std::path::PathBuf;
@@ -91,7 +91,8 @@ impl Readers {
         self.pool.lock().idle.clear();
     }
 
-    /// Makes new queries wait briefly, unless a recent hold failed to allow a checkpoint. Returns whether they wait.
+    /// Makes new queries wait briefly, unless a recent such pause ended without a complete checkpoint. Returns whether
+    /// they wait.
     pub(crate) fn hold(&self) -> bool {
         self.gate.hold()
     }
