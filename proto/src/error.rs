@@ -1,4 +1,4 @@
-//! Errors on the wire: a gRPC status whose details carry an `ErrorDetail`, in both directions.
+//! Converts errors to and from their wire form: a gRPC status whose details carry an `ErrorDetail`.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ generated!(pub, "error");
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct RpcError {
-    /// What the caller can do.
+    /// The error category, which tells the caller how to react.
     pub kind: Kind,
     /// Stable error code, for example `E_NO_LEADER`.
     pub code: String,
@@ -63,7 +63,7 @@ impl RpcError {
         }
     }
 
-    /// The code as an enum. The field is text, because it is part of the client's public API.
+    /// The code as an enum. The `code` field is a string, because it is part of the client's public API.
     pub fn error_code(&self) -> ErrorCode {
         self.code.as_str().into()
     }

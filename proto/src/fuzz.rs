@@ -140,7 +140,7 @@ fn mutated_grants_receipts_and_tickets_are_not_authentic() {
     let key = SigningKey::from_seed(KeyId::new(1), &[9; 32]).unwrap();
     let (verifier, accepted) = (TicketVerifier::new(10), [key.verifying_key()]);
     let ticket = ticket::Body { user_id: 7, expires_millis: 1000, ..ticket::Body::default() };
-    // A signature cannot be recomputed without the key, so mutated inputs are not resealed.
+    // A signature cannot be recomputed without the key, so mutated inputs are not signed again.
     run(&[
         Target::protected(
             "grant",

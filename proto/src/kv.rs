@@ -21,9 +21,9 @@ pub const SLOTS: u32 = 16_384;
 pub const KEY_BYTES_MAX: usize = 4 << 10;
 /// The longest value, in bytes.
 pub const VALUE_BYTES_MAX: usize = 1 << 20;
-/// Operations in one batch, and keys in one page of a scan.
+/// Maximum number of operations in one batch, and of keys in one page of a scan.
 pub const OPERATIONS_MAX: usize = 1000;
-/// The keys and values of one batch, and the values in its reply, in bytes.
+/// Maximum total size of the keys and values in one batch, and of the values in its reply, in bytes.
 pub const BATCH_BYTES_MAX: usize = 8 << 20;
 /// The largest encoded request or reply.
 pub const MESSAGE_BYTES_MAX: usize = BATCH_BYTES_MAX + (128 << 10);
@@ -75,7 +75,7 @@ pub fn check_operations(operations: &[v1::Operation]) -> Result<(), RpcError> {
 /// Checks that all keys of a batch have the same hash slot.
 ///
 /// # Errors
-/// They do not.
+/// The keys have different hash slots.
 pub fn check_one_slot(operations: &[v1::Operation]) -> Result<(), RpcError> {
     let mut slots = operations.iter().map(|operation| slot_of(&operation.key));
     let first = slots.next();
@@ -86,7 +86,7 @@ pub fn check_one_slot(operations: &[v1::Operation]) -> Result<(), RpcError> {
     Err(error.hint("give them the same hash tag, as in {user1}.name and {user1}.mail"))
 }
 
-/// Returns `bytes`, the size of a `part` such as a key.
+/// Checks the size `bytes` and returns it. `part` names the item in the error text, for example "key".
 ///
 /// # Errors
 /// The size exceeds `bytes_max`.

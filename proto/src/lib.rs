@@ -5,7 +5,7 @@
 //! **Owns**: every byte format on the wire. `proto/*.proto` has one file per direction of communication between
 //! processes.
 //!
-//! **Never knows**: how a request is decided. Generated types are used only at the edges (`api/` folders and RPC
+//! **Never knows**: how a request is handled. Generated types are used only at the edges (`api/` folders and RPC
 //! clients).
 //!
 //! Read `proto/names.proto` first, then [`ticket`], then [`bulk`].
@@ -183,7 +183,7 @@ pub const FORWARDED_FOR_HEADER: &str = "dbfs-forwarded-for";
 /// key in `OpenUpload`.
 pub const IDEMPOTENCY_KEY_HEADER: &str = "dbfs-idempotency-key";
 /// Metadata key that carries the creation time of the idempotency key ([`IDEMPOTENCY_KEY_HEADER`]), in decimal
-/// milliseconds on the clock of `HelloReply`. A key older than the dedupe window is refused.
+/// milliseconds on the server clock that `HelloReply` reports. A key older than the deduplication window is refused.
 pub const IDEMPOTENCY_BORN_HEADER: &str = "dbfs-idempotency-born-millis";
 
 /// Maximum number of items in a [`PutFilesRequest`](names::v1::PutFilesRequest) or any other batch request.
@@ -192,7 +192,7 @@ pub const ITEMS_PER_REQUEST_MAX: usize = 64;
 pub const BATCHED_FILE_BYTES_MAX: u64 = 1 << 20;
 /// The largest gRPC message of the control plane. It has room for the seal request of the largest file version.
 pub const CONTROL_MESSAGE_BYTES_MAX: usize = 32 << 20;
-/// Maximum number of chunks in a version: 4 TiB with full chunks.
+/// Maximum number of chunks in a version: 4 TiB with 64 MiB chunks.
 pub const CHUNKS_PER_VERSION_MAX: u32 = 65_536;
 /// The smallest chunk size that a client may ask for. Each chunk takes rows in its cluster's tables.
 pub const ASKED_CHUNK_BYTES_MIN: u64 = 1 << 20;

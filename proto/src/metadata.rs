@@ -3,9 +3,9 @@
 
 /// The prefix of DBFS's own keys. Users cannot define keys with it.
 pub const PREFIX: &str = "dbfs.";
-/// When the source's content was last modified: nanoseconds since 1970, signed, in decimal.
+/// When the source file's content was last modified: nanoseconds since 1970, signed, in decimal.
 pub const MODIFIED_NANOS: &str = "dbfs.modified-nanos";
-/// `true` if the source's owner may execute it; absent otherwise.
+/// `true` if the source file's owner may execute it; absent otherwise.
 pub const EXECUTABLE: &str = "dbfs.executable";
 
 /// The number of parts of a version whose digest is [`crate::objects::digest_of_parts`]. The supernodes add this key to

@@ -1,4 +1,4 @@
-//! The overlay: entering the installation at any node, and reading through a node's cache.
+//! The overlay: connecting to the installation through any node, and reading through a node's cache.
 
 use prost::Message;
 

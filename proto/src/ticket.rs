@@ -28,7 +28,7 @@ const CONTEXT: &[u8] = b"dbfs-ticket-1:";
 pub struct Principal {
     /// The user.
     pub user: UserId,
-    /// Increases when all logins of the user end.
+    /// Increases to revoke all logins of the user at once.
     pub generation: u64,
     /// The login, unique among those of the user.
     pub login: u64,
@@ -64,7 +64,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// What the caller can do.
+    /// The error category, which tells the caller how to react.
     pub const fn kind(self) -> Kind {
         match self {
             Error::Forged | Error::Expired | Error::Revoked => Kind::Denied,

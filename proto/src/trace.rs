@@ -14,7 +14,7 @@ pub const TRACE_PARENT_HEADER: &str = "traceparent";
 pub const REQUEST_ID_HEADER: &str = "x-request-id";
 
 tokio::task_local! {
-    /// The request that this task handles.
+    /// The trace context of the request that this task handles.
     static HANDLED: TraceParent;
 }
 

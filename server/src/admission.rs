@@ -22,7 +22,7 @@ const SHARE_PERCENT: u32 = 75;
 /// The share of one holder while the lane is contended, in percent.
 const CONTENDED_SHARE_PERCENT: u32 = 25;
 
-/// The permits for one kind of work. Clones share them.
+/// A lane: the permits and the wait queue for one class of requests. Clones share them.
 #[derive(Clone, Debug)]
 pub struct Admission {
     permits: FairQueue<Option<Holder>>,

@@ -4,7 +4,7 @@
 //! little delay and a long outage causes little load. Steps are idempotent: the next step, or the next leader,
 //! continues the work of a failed step.
 //!
-//! Most loops are one line in the table of their folder's `mod.rs` ([`Loops::start`]). A loop that keeps state between
+//! Most loops are started by one call to [`Loops::start`] in their folder's `mod.rs`. A loop that keeps state between
 //! its steps, or waits for more than one trigger, calls [`PeriodicLoop::pause`] itself.
 
 use std::future::pending;
@@ -67,7 +67,7 @@ enum Failure {
 }
 
 impl PeriodicLoop {
-    /// A loop that begins with a step.
+    /// Creates a loop that runs its first step immediately.
     pub fn new(name: &'static str, period: Duration, clock: Clock, random: Random, metrics: LoopMetrics) -> Self {
         let failures = Schedule {
             first: FAILURE_PAUSE_FIRST.min(period),

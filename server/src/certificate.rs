@@ -19,7 +19,8 @@ pub struct PublicCertificate {
 }
 
 impl PublicCertificate {
-    /// Loads `chain_file` and `key_file`. If they are empty, loads the process's certificate from `identity_dir`.
+    /// Loads `chain_file` and `key_file`. If these paths are empty, loads the process's certificate from
+    /// `identity_dir`.
     ///
     /// # Errors
     /// A file is unreadable or malformed, or the key does not match the certificate.

@@ -2,7 +2,7 @@
 //!
 //! Invariant: a handler runs in its own task. If the caller disconnects or times out, only the wait ends. The handler
 //! runs to completion, because a commit in progress needs the bookkeeping that follows it. A caller that cannot safely
-//! retry its request therefore gets "outcome unknown".
+//! retry its request therefore gets "outcome unknown" on a timeout.
 //!
 //! Callers send their timeout. Shortly before the timeout expires, the server replies with an error that says whether
 //! its group has a quorum. The caller can thus distinguish an overloaded server, which is worth waiting for, from a

@@ -94,8 +94,8 @@ impl<H: Ord + Clone> FairQueue<H> {
         Some(state.grant(self, holder.clone(), units))
     }
 
-    /// Waits for `units`; dropping the future leaves the queue. Returns `None` if the queue is full, or if the request
-    /// is later evicted in favour of a holder with fewer waiting requests.
+    /// Waits for `units`; dropping the future cancels the request. Returns `None` if the queue is full, or if the
+    /// request is later evicted in favour of a holder with fewer waiting requests.
     pub async fn take(&self, holder: H, units: u64) -> Option<CapacityGuard<H>> {
         if let Some(taken) = self.try_take(&holder, units) {
             return Some(taken);

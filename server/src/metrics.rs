@@ -1,5 +1,5 @@
-//! The metrics common to both layers: requests, background loops, connections, queues and Raft. Read [`table`] first:
-//! it shows how metrics are declared.
+//! The metrics common to supernodes and chunkservers: requests, background loops, connections, queues and Raft. Read
+//! [`table`] first: it shows how metrics are declared.
 //!
 //! `call` is the name of an RPC, `outcome` is `ok` or the kind of an error. The binary adds the labels `cluster` and
 //! `node` to series that have none ([`crate::seams::Seams`]).

@@ -37,12 +37,12 @@ impl From<Malformed> for Error {
 }
 
 impl Hello {
-    /// The hello of this build for `cluster`.
+    /// A hello for `cluster`, with the protocol versions that this build supports.
     pub fn of(cluster: common::ids::ClusterId, node: Option<common::ids::NodeId>) -> Self {
         Self { version_min: VERSION_MIN, version_max: VERSION_MAX, cluster, features: 0, node }
     }
 
-    /// The hello with which `node` answers a connection. It also accepts the versions of older clients.
+    /// The hello with which `node` answers a connection. Its version range also covers older clients.
     pub fn of_server(cluster: common::ids::ClusterId, node: common::ids::NodeId) -> Self {
         Self { version_min: CLIENT_VERSION_MIN, ..Self::of(cluster, Some(node)) }
     }
@@ -72,7 +72,7 @@ pub async fn ask<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
 /// The server side: waits for the client's hello and answers with `ours` or with a refusal.
 ///
 /// # Errors
-/// The stream failed, or the client was refused; in that case it has received the reason.
+/// The stream failed, or the client was refused. A refused client is sent the reason.
 pub async fn answer<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
     reader: &mut FrameReader<R>,
     writer: &mut FrameWriter<W>,

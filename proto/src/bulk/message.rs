@@ -85,7 +85,7 @@ impl Body for Hello {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{message}")]
 pub struct Goodbye {
-    /// What the receiver can do.
+    /// The error category, which tells the receiver how to react.
     pub kind: Kind,
     /// Stable error code, for example `E_WRONG_CLUSTER`.
     pub code: ErrorCode,
@@ -135,12 +135,12 @@ pub struct PutBegin {
     pub delegate_grant: Vec<u8>,
     /// The attempt that the grants are for.
     pub attempt: AttemptId,
-    /// How many bytes will follow, if known; at least 1. The hint is binding if it does not exceed
+    /// How many bytes will follow, if known; at least 1. The hint must be exact if it does not exceed
     /// [`PIPELINED_BYTES_MAX`](super::pipeline::PIPELINED_BYTES_MAX).
     pub length_hint: Option<u64>,
     /// The intended path of the file, which helps an operator identify a chunk. At most [`PATH_HINT_BYTES_MAX`].
     pub path_hint: String,
-    /// The operation to which the put belongs. The primary passes it on.
+    /// The trace context of the put. The primary forwards it to the delegate.
     pub trace: Option<TraceParent>,
 }
 
@@ -241,7 +241,7 @@ pub struct GetRequest {
     pub offset: u64,
     /// The number of requested bytes, at least 1.
     pub length: u64,
-    /// The operation to which the get belongs.
+    /// The trace context of the get.
     pub trace: Option<TraceParent>,
 }
 
@@ -301,7 +301,7 @@ impl Body for GetEnd {
 pub struct Failure {
     /// The node that failed: the node that received the request, or its delegate.
     pub node: NodeId,
-    /// What the caller can do.
+    /// The error category, which tells the caller how to react.
     pub kind: Kind,
     /// Stable error code, for example `E_GRANT_EXPIRED`.
     pub code: ErrorCode,

@@ -52,7 +52,7 @@ struct Inner {
 
 type PipelineCell = Arc<OnceCell<Shared>>;
 
-/// Puts and gets have separate pipelines, so that no receipt waits behind the bytes of chunks.
+/// Puts and gets have separate pipelines, so that a put's receipt never waits behind a get's chunk data.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Direction {
     Puts,

@@ -25,7 +25,7 @@ pub struct Put<'c> {
 }
 
 impl Connection {
-    /// Begins a put. Sends nothing before the first blocks.
+    /// Begins a put. `begin` is buffered, and sent with the first blocks.
     pub fn put(&mut self, begin: &PutBegin) -> Result<Put<'_>, Error> {
         let request = self.begin_request()?;
         self.writer.control(request, begin);

@@ -11,7 +11,7 @@
 
 use common::ids::{AttemptId, NodeId};
 
-/// Sorts `nodes` by their preference for `key`, best first.
+/// Sorts `nodes` by their rendezvous hash for `key`, best first.
 pub fn rank<T>(key: AttemptId, nodes: &mut [T], id: impl Fn(&T) -> NodeId) {
     nodes.sort_by_cached_key(|node| position(key, id(node)));
 }

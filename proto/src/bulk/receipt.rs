@@ -13,7 +13,7 @@ use crate::files::v1 as wire;
 
 const CONTEXT: &[u8] = b"dbfs-receipt-1:";
 
-/// Describes a stored chunk; every copy authenticates the same statement.
+/// Describes a stored chunk; every node that holds a copy authenticates the same statement.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Statement {
     /// The upload's number in its cluster.
@@ -37,7 +37,7 @@ pub struct Copy {
     pub node: NodeId,
     /// The node's disk that holds the chunk.
     pub disk: DiskId,
-    /// The key that authenticates `mac`.
+    /// The id of the key with which `mac` was computed.
     pub key: KeyId,
     /// HMAC-SHA-256 over statement, node and disk.
     pub mac: [u8; 32],

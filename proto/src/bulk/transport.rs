@@ -16,7 +16,7 @@ use super::frame::{DataHead, FrameType, HEADER_BYTES, Header, Malformed, PREFACE
 use super::message::Body;
 
 const READ_BUFFER_BYTES: usize = 32 << 10;
-/// Data up to this length is gathered with the frames around it; longer data is written directly.
+/// Data up to this length is buffered with the frames around it; longer data is written directly.
 const GATHERED_BYTES_MAX: usize = 16 << 10;
 
 /// A frame could not be read or written. The stream cannot be used any more.
@@ -218,37 +218,37 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
         self
     }
 
-    /// Returns the stream for other use. Gathered frames that were not written are lost.
+    /// Returns the stream for other use. Buffered frames that were not written are lost.
     pub fn into_inner(self) -> W {
         self.inner
     }
 
-    /// Gathers the [`PREFACE`] of the stream.
+    /// Buffers the [`PREFACE`] of the stream.
     pub fn preface(&mut self) {
         self.gathered.extend_from_slice(PREFACE);
     }
 
-    /// Gathers a control frame.
+    /// Buffers a control frame.
     pub fn control<B: Body>(&mut self, request: RequestNumber, body: &B) {
         self.bare(B::FRAME_TYPE, request, &body.encode());
     }
 
-    /// Gathers a cancellation.
+    /// Buffers a cancellation.
     pub fn cancel(&mut self, request: RequestNumber) {
         self.bare(FrameType::Cancel, request, &[]);
     }
 
-    /// Gathers a PROGRESS frame, which tells the peer that payload has arrived.
+    /// Buffers a PROGRESS frame, which tells the peer that payload has arrived.
     pub fn progress(&mut self) {
         self.bare(FrameType::Progress, RequestNumber::CONNECTION, &[]);
     }
 
-    /// How many gathered bytes are not written yet.
+    /// How many buffered bytes are not written yet.
     pub fn gathered(&self) -> usize {
         self.gathered.len()
     }
 
-    /// Writes a data frame: `data` begins with block `first_block` and has `checksums`. Small data is only gathered.
+    /// Writes a data frame: `data` begins with block `first_block` and has `checksums`. Small data is only buffered.
     /// Not cancel-safe: dropping the future early desynchronises the stream.
     pub async fn data(
         &mut self,
@@ -274,13 +274,13 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
         done
     }
 
-    /// Writes everything that was gathered and flushes the stream.
+    /// Writes all buffered frames and flushes the stream.
     pub async fn flush(&mut self) -> io::Result<()> {
         self.write_gathered().await?;
         self.inner.flush().await
     }
 
-    /// Writes as many gathered bytes as the stream accepts without waiting; the rest stays gathered. Do not call it
+    /// Writes as many buffered bytes as the stream accepts without waiting; the rest stays buffered. Do not call it
     /// while another call is in the middle of a frame.
     pub fn flush_now(&mut self) -> io::Result<()> {
         let mut context = Context::from_waker(Waker::noop());
@@ -302,7 +302,7 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
         }
     }
 
-    /// Writes everything that was gathered and closes the sending direction of the stream.
+    /// Writes all buffered frames and closes the sending direction of the stream.
     pub async fn close(&mut self) -> io::Result<()> {
         self.write_gathered().await?;
         self.inner.shutdown().await

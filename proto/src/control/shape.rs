@@ -6,7 +6,7 @@ use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_f
 /// A list that grows one element at a time can have twice the capacity that it needs.
 const LIST_GROWTH: usize = 2;
 
-/// The fields of a message type that contain lists.
+/// The memory layout of a message type: its fixed size, and the fields that contain lists.
 struct Shape {
     /// The size of the decoded message without its lists.
     bytes: usize,

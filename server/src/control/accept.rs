@@ -71,8 +71,8 @@ common::settings! {
 }
 
 /// Serves `routes` on `listener` until `shutdown` is triggered; then running calls have `shutdown_grace` to end.
-/// Requests carry their [`Peer`] among their extensions. Gateways and callers without a certificate are served on
-/// `clients`, all others on the current runtime.
+/// Requests carry their [`Peer`] among their extensions. Gateways and callers without a certificate are served on the
+/// `clients` runtime, all others on the current runtime.
 ///
 /// # Errors
 /// The server failed; the listener is closed.

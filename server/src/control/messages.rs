@@ -31,7 +31,7 @@ use super::peer::Peer;
 
 /// The maximum size of a client request, except for [`SEAL`], [`KV_EXECUTE`] and [`CHANGE_OBJECTS`].
 pub const CLIENT_REQUEST_BYTES_MAX: usize = 64 << 10;
-/// The request that lists all chunks of a file. It has the same size limit as requests from members.
+/// The request that lists all chunks of a file. It has the same size limit as requests to internal services.
 const SEAL: &str = "/dbfs.files.v1.Files/Seal";
 /// The request that carries the values of a key-value store.
 const KV_EXECUTE: &str = "/dbfs.kv.v1.Kv/Execute";
@@ -44,7 +44,7 @@ const CALL_BYTES: u64 = 8 << 10;
 /// A request may take this long, plus the time that its bytes need at [`BYTES_PER_SECOND_MIN`].
 const RECEIVE_GRACE: Duration = Duration::from_secs(30);
 const BYTES_PER_SECOND_MIN: u64 = 8 << 10;
-/// The flag and the length that precede a message.
+/// The size of the gRPC message prefix: a compression flag and the length.
 const PREFIX_BYTES: usize = 5;
 /// A reply's memory is released in pieces of this size as the peer reads it.
 const PIECE_BYTES: usize = 64 << 10;

@@ -77,7 +77,7 @@ impl Peer {
         self.forwarded.as_ref().map_or_else(|| self.slot.address(), |caller| &caller.address)
     }
 
-    /// The holder that request limits apply to: the connection's owner, or the original caller of a forwarded request.
+    /// The caller that request limits apply to: the connection's owner, or the original caller of a forwarded request.
     pub fn holder(&self) -> Holder {
         let Some(caller) = &self.forwarded else { return self.slot.holder() };
         caller.user.get().map_or_else(|| Holder::Source(network_of(&caller.address)), |user| Holder::Principal(*user))

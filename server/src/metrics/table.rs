@@ -84,7 +84,7 @@ pub struct Reading<const GROWS: bool> {
 }
 
 impl<const GROWS: bool> Reading<GROWS> {
-    /// Sets the value of the series with these `labels`, in the order of the table.
+    /// Sets the value of the series with these `labels`, given in the order in which the table declares them.
     pub fn set<const N: usize>(&self, labels: [&str; N], value: f64) {
         let names = self.described.variable_labels.iter();
         let own = names.zip(labels).map(|(name, value)| label(name, value));

@@ -5,9 +5,9 @@
 //!
 //! There are two deadlines: a normal deadline for a group that does not answer, and a longer deadline for a busy group.
 //! A `Busy` answer shows that the group is alive, so it counts against the busy deadline and restarts the normal
-//! deadline. The same holds for `E_DEADLINE`, which a server sends only while its group works. The busy deadline also
-//! applies if a member appears overloaded: it accepts new connections but does not answer, or it is silent while its
-//! followers still name it as the leader.
+//! deadline. The same holds for `E_DEADLINE`, which a server sends only while its group has a quorum. The busy deadline
+//! also applies if a member appears overloaded: it accepts new connections but does not answer, or it is silent while
+//! its followers still name it as the leader.
 //!
 //! Consecutive calls to one group share the deadline. If the group has no quorum, a caller therefore waits for one
 //! deadline in total, not one per call. An unresponsive member delays a call by at most `FIRST_TRY_MAX` before the next
@@ -53,10 +53,10 @@ pub struct CallSpec<'a> {
     pub group: &'a RemoteGroup,
     /// Whether only the leader can answer.
     pub of_leader: bool,
-    /// Extra time that the server may need to work or wait before it answers, on top of the timeout of a small call.
+    /// Extra time added to each attempt's timeout, for calls in which the server works or waits before it answers.
     pub server_wait: Duration,
-    /// No further attempt begins after this time. If `None`, the caller's [`Patience`] applies, and consecutive calls
-    /// share its deadline.
+    /// How long to keep retrying. If `None`, the caller's [`Patience`] applies, and consecutive calls share its
+    /// deadline.
     pub give_up_after: Option<Duration>,
     /// Like `give_up_after`, but applies while the group is busy. If `None`, the caller's [`Patience`] applies.
     pub busy_give_up_after: Option<Duration>,
@@ -88,7 +88,7 @@ impl<'a> CallSpec<'a> {
         Self { of_leader: true, ..Self::any(call, group) }
     }
 
-    /// The same call with `timeout` for its first attempt. Use it for calls that are slower than a small call.
+    /// The same call with `timeout` for its first attempt. Use it for calls that need more than the default timeout.
     #[must_use]
     pub fn within(self, timeout: Duration) -> Self {
         Self { server_wait: timeout.saturating_sub(FIRST_TRY_MAX), ..self }
@@ -222,8 +222,8 @@ impl GroupClient {
                 // Give the next attempt more time.
                 retries.silent(&address, now);
             }
-            // Busy means that the member works but cannot decide now: it is overloaded, or does not know the ticket's
-            // key yet.
+            // Busy means that the member is up but cannot serve the request now: it is overloaded, or does not know the
+            // ticket's key yet.
             let is_busy =
                 error.kind == Kind::Busy || matches!(error.error_code(), ErrorCode::TicketKey | ErrorCode::Deadline);
             let limit = patience().limit(ask, is_busy || is_slow);

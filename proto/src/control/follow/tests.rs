@@ -28,7 +28,7 @@ enum Behavior {
     Slow,
     /// Nobody listens at the address.
     Down,
-    /// The certificate there has another role.
+    /// The server presents a certificate for another role.
     Untrusted,
     /// The member executed the request, but its answer was lost.
     Lost,
