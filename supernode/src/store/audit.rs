@@ -63,7 +63,7 @@ impl Class {
     }
 }
 
-/// Shortens the texts of a denial.
+/// Truncates the path, target and detail of `record` if it records a denied request.
 pub(crate) fn limit_texts(record: &mut Record) {
     if record.denied {
         for text in [&mut record.path, &mut record.target, &mut record.detail] {

@@ -1,4 +1,4 @@
-//! The history of backups. It only informs administrators and the schedule: a restore reads the backup itself.
+//! The history of backups. It is used only for display and for scheduling backups. A restore reads the backup itself.
 
 use common::time::ClusterTime;
 use proto::backup::v1::BackupRecord;

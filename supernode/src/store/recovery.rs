@@ -56,7 +56,8 @@ pub(super) fn start_timeline(tables: &Connection, at: &RebuildContext) -> rusqli
         )?;
         waiting.into_iter().try_for_each(|(_, version)| cluster::add_release(tables, known.number, version))?;
     }
-    // Only `adopt_copy` needs this index. The confirmation drops it, so that it does not slow down later publications.
+    // Only `adopt_copy` needs this index. Confirming the rebuild drops the index, so that it does not slow down later
+    // publications.
     tables.execute_batch(DIGEST_INDEX)?;
     // Leave a gap in the sequence of name changes, which makes every member rebuild its search index.
     row::execute(tables, "DELETE FROM name_changes WHERE sequence BETWEEN 0 AND ?1", [sql(first)])?;

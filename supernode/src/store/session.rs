@@ -64,7 +64,7 @@ service::row! {
     }
 }
 
-/// The content of an upload's ticket. The default means that no ticket is issued.
+/// The values to put in an upload's ticket. The `Default` value means that no ticket is issued.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub(crate) struct UploadTerms {
     /// The size limit in bytes; `None` for no limit.

@@ -38,7 +38,8 @@ pub(crate) struct Share {
 }
 
 impl Share {
-    /// Checks that the link has not ended, and that `creator` still has the rights that it gives.
+    /// Checks that the link has not expired or reached its download limit, and that `creator` is enabled and still has
+    /// the link's rights.
     pub(crate) fn check_usable(&self, tables: &Connection, creator: &User, now: ClusterTime) -> Result<(), ApplyError> {
         let ended = |message| Err(Refusal::new(Kind::NotFound, ErrorCode::ShareEnded, message).into());
         if !self.key.is_valid_at(now) {

@@ -1,7 +1,7 @@
 //! Stores a small file with its content: opens and publishes an upload in one command.
 //!
-//! Invariant (P4): a key maps to one session, as in `open_upload.rs`. A refused file stores nothing under its key, so
-//! that the client can reuse the key for an ordinary upload.
+//! Invariant (P4): an idempotency key maps to one session, as in `open_upload.rs`. If the file is refused, nothing is
+//! stored under the key, so that the client can reuse the key for an ordinary upload.
 
 use common::ids::{ClusterGeneration, UploadId};
 use common::lifecycle::Session as State;

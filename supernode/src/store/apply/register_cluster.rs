@@ -19,7 +19,7 @@ use crate::store::replication::scan;
 
 /// Maximum number of members whose addresses are stored.
 const MEMBERS_MAX: usize = 256;
-/// Maximum number of stored keys. Beyond it, the newest keys are dropped, so that a report with many keys cannot
+/// Maximum number of stored member keys. Beyond it, the newest keys are dropped, so that a report with many keys cannot
 /// displace the members' keys.
 const KEYS_MAX: usize = 1024;
 const KEY_BYTES: usize = 32;

@@ -1,8 +1,8 @@
 //! The steps of a publication that concern copies in other clusters.
 //!
-//! Invariant (P1): in a `sync` bucket, an upload stays undecided until all clusters have it. The publication itself is
-//! delayed, not only its acknowledgement. A version stored in only one cluster therefore never replaces a version
-//! stored in two clusters.
+//! Invariant (P1): in a bucket with synchronous replication, an upload stays undecided until the required number of
+//! clusters store it. The publication itself is delayed, not only its acknowledgement. A version stored in only one
+//! cluster therefore never replaces a version stored in two clusters.
 use common::ids::{UploadId, VersionId};
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
@@ -25,7 +25,7 @@ const FAILURES_MAX: u32 = 4;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Progress {
     Published,
-    /// The session stays open, and its cluster asks again.
+    /// The session stays open, and its cluster repeats the request to publish.
     Held,
 }
 

@@ -1,5 +1,5 @@
-//! Deduplicates requests other than uploads by key (P4): stores the first reply, and returns it for retries of the same
-//! command.
+//! Deduplicates requests other than uploads by idempotency key (P4): stores the first reply, and returns it for retries
+//! of the same command.
 
 use common::ids::{IdempotencyKey, UserId};
 use common::time::ClusterTime;

@@ -33,7 +33,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::RestoreTrash) -> Result
     let to = path(if command.to.is_empty() { from } else { &command.to })?;
     let bucket = access::authorize(at.tables, caller, &to, Rights::WRITE)?.bucket;
     if to.as_str() != from {
-        // Restoring to another path is a move.
+        // Restoring to another path needs the same rights as a move.
         access::authorize(at.tables, caller, &path(from)?, Rights::READ.union(Rights::DELETE))?;
     }
     if bucket.id != item.bucket {
@@ -78,7 +78,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::RestoreTrash) -> Result
     Ok(log::Restored { path: to.as_str().to_owned() })
 }
 
-/// The item of `command`, if `caller` may list the item or the requested part of it.
+/// The trash item that `command` names, if `caller` may list the item or the requested part of it.
 fn visible_item(at: ApplyContext<'_>, caller: Caller, command: &log::RestoreTrash) -> Result<trash::Item, ApplyError> {
     let missing = || Refusal::no_trash(command.trash_id);
     let item = trash::restorable(at.tables, command.trash_id, at.now)?.ok_or_else(missing)?;

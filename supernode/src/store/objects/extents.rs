@@ -16,7 +16,7 @@ use crate::store::{bucket, trash};
 service::row! {
     #[derive(Clone, Copy, Debug)]
     pub(crate) struct Extent in extents {
-        /// The version that consists of this extent, or the multipart upload that has it as a part.
+        /// The version or multipart upload that this extent belongs to.
         pub(crate) version: VersionId = version_id,
         pub(crate) number: u32,
         pub(crate) blob: VersionId = blob_id,

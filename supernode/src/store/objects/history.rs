@@ -20,7 +20,7 @@ service::row! {
         pub(crate) sequence: u64,
         pub(crate) version: VersionId = version_id,
         pub(crate) marker: bool,
-        /// False for a null version.
+        /// False for an S3 null version, which is written while versioning is not enabled.
         pub(crate) versioned: bool,
         /// The user who replaced or deleted the file.
         pub(crate) user: UserId = user_id,
@@ -54,7 +54,7 @@ impl Selected {
     }
 }
 
-/// Finds the version `wanted` of the key of `slot`. Without `wanted`, returns the current version, or else a delete
+/// Finds `wanted` among the versions of `slot.key`. Without `wanted`, returns the current version, or else a delete
 /// marker if that is the newest row.
 pub(crate) fn select(
     tables: &Connection,

@@ -83,7 +83,7 @@ pub(crate) fn find(tables: &Connection, bucket: BucketId, key: &str, id: u64) ->
     Ok(found.ok_or_else(|| Refusal::no_multipart(id))?)
 }
 
-/// The first upload of `bucket` that comes after the upload `id` of `key`.
+/// The next upload in `bucket` after (`key`, `id`), in order of key and then id.
 pub(crate) fn next(tables: &Connection, bucket: BucketId, key: &str, id: u64) -> rusqlite::Result<Option<Multipart>> {
     let query = "SELECT * FROM multiparts WHERE bucket_id = ?1 AND (key, multipart_id) > (?2, ?3)
                  ORDER BY key, multipart_id LIMIT 1";

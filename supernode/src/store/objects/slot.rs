@@ -1,7 +1,8 @@
 //! The place of a file in the tree, found by path or by S3 key.
 //!
-//! Invariants: a name in a directory is still a file or a directory, never both, and every file has a valid path. A
-//! key whose name is invalid or taken is therefore stored under an alias. The table `aliases` maps it back.
+//! Invariants: a name in a directory is either a file or a directory, never both, and every file has a valid path. A
+//! key whose name is invalid or taken is therefore stored under an alias. The table `aliases` maps the alias to the
+//! key.
 //!
 //! Paths, grants and existing clients rely on these invariants. S3 listings merge files, directories and aliases in
 //! byte order.
@@ -25,14 +26,14 @@ pub(crate) struct Slot {
     pub(crate) key: String,
     /// The version that is stored here.
     pub(crate) current: Option<VersionId>,
-    /// The deepest directory above the file that exists.
+    /// The file's deepest existing ancestor directory.
     pub(crate) above: DirectoryId,
     /// The directories to create below `above`.
     pub(crate) parents: Vec<String>,
     pub(crate) name: String,
     /// The path of the file's directory.
     pub(crate) directory_path: String,
-    /// The key within the directory, if it differs from `name`.
+    /// The S3 key relative to the file's directory. Set only if `name` is an alias.
     rest: Option<String>,
     /// A file that has the name of the first missing parent. It gets an alias when the parents are created.
     blocker: Option<VersionId>,
@@ -93,7 +94,7 @@ impl Slot {
         self.current.map_or(Target::Nothing, Target::File)
     }
 
-    /// The path of the file that [`Slot::make_parents`] would give an alias.
+    /// The path of the file that [`Slot::make_parents`] would rename to an alias.
     pub(crate) fn blocker_path(&self) -> Option<&str> {
         self.blocker?;
         self.directory_path.rsplitn(self.parents.len(), '/').last()

@@ -139,8 +139,8 @@ pub(crate) fn of_version(connection: &Connection, path: String, version: Version
     Ok(entry)
 }
 
-/// Completes the entries of files that are stored in several clusters, or consist of extents. The latter get the
-/// clusters of their first extent.
+/// Fills in the cluster names of files that are stored in several clusters or consist of extents. A file that consists
+/// of extents gets the clusters of its first extent.
 pub(crate) fn add_clusters(connection: &Connection, entries: &mut [Entry]) -> rusqlite::Result<()> {
     let files = entries.iter_mut().filter_map(|entry| entry.file.as_mut());
     let mut files = files.filter(|file| file.cluster.is_some() || file.extent_count() > 0).peekable();

@@ -34,7 +34,8 @@ pub(crate) struct Listing<'a> {
     pub(crate) budget: Budget,
 }
 
-/// A page ends early when its entries are larger than this, so that the reply stays well below the message limit.
+/// A page ends early when the total size of its entries exceeds this, so that the reply stays well below the message
+/// limit.
 const PAGE_BYTES_MAX: usize = 2 << 20;
 
 /// A page of entries. `token` identifies the next page, and is empty on the last page.

@@ -29,7 +29,7 @@ pub(crate) struct Resolved {
     /// The entry for this version at the path.
     pub(crate) entry: Entry,
     pub(crate) version: VersionId,
-    /// For a version of several parts: the part that `holder` holds.
+    /// For a multipart version, the part whose location is in `holder`.
     pub(crate) part: Option<Part>,
     pub(crate) holder: Holder,
     /// Whether the caller reads through a grant or an access key.

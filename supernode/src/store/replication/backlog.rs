@@ -7,8 +7,8 @@ use service::row::{self, TableRow, sql};
 use super::condition;
 use crate::store::cluster::ClusterNumber;
 
-/// How many files a cluster copies at once. The same number of additional slots is reserved for held uploads, so that
-/// they never wait for other copies.
+/// How many files a cluster copies at once. The same number of additional slots is reserved for held uploads (see
+/// `held.rs`), so that they never wait for other copies.
 const RUNNING_MAX: usize = 32;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -113,7 +113,7 @@ pub(crate) fn totals(tables: &Connection) -> rusqlite::Result<Vec<Total>> {
     row::all(tables, "SELECT * FROM backlog_totals WHERE files != 0", [])
 }
 
-/// When the oldest version began to need a copy.
+/// The start of the longest current wait for a copy.
 pub(crate) fn oldest(tables: &Connection) -> rusqlite::Result<Option<ClusterTime>> {
     row::first(
         tables,

@@ -347,7 +347,7 @@ fn leaders_with_different_windows_apply_a_key_once() {
     bench.run(forget(bench.now - 1_000)).unwrap();
     assert_eq!(bench.count("requests"), 0);
     assert!(session::by_id(&bench.tables, upload).unwrap().is_none());
-    // The next leader has a long window, but cannot lower the committed bound.
+    // The next leader has a long window, but cannot lower the committed cutoff for old keys.
     bench.run(forget(bench.now - WINDOW_MILLIS)).unwrap();
     assert_eq!(bench.apply(asked).refusal.unwrap().code, "E_KEY_EXPIRED");
     assert_eq!(bench.code(Command::OpenUpload(opening)), "E_KEY_EXPIRED");

@@ -74,7 +74,7 @@ impl TestGroup {
         self.check_accounts();
     }
 
-    /// One pass of the leader's loop.
+    /// Applies the history limits and lifecycle rules of the bucket `ada` once, as the leader would.
     fn apply_limits(&mut self) {
         let id = bucket::by_name(&self.tables, "ada").unwrap().unwrap().id;
         let found = settings::configuration(&self.tables, id).unwrap();

@@ -15,7 +15,7 @@ use crate::store::read::objects::list;
 enum Step {
     Put(String),
     Delete(String),
-    /// The numbers select among the existing versions.
+    /// Here and in `Copy`, the number selects one of the existing versions.
     DeleteVersion(usize),
     Copy(usize, String),
     Versioning(VersioningState),
@@ -120,7 +120,7 @@ fn apply(group: &mut TestGroup, model: &mut Model, number: usize, step: Step) {
     }
 }
 
-/// Texts from the characters that sort next to the slash, and those that a path cannot contain.
+/// Generates strings with characters that sort next to the slash or are invalid in a path.
 fn text(length: std::ops::Range<usize>) -> impl Strategy<Value = String> {
     let long = "x".repeat(256);
     let pieces = ["a", "a", "a", "/", "/", "/", "b", ".", "-", "0", "\0", "é", "\u{10FFFF}", &long].map(str::to_owned);

@@ -286,7 +286,7 @@ fn undecidable_uploads_do_not_block_the_rest_of_a_batch() {
     for id in [never, good[1], gone, largest, good[2]] {
         command.items.extend(bench.publishing(id, 1).items);
     }
-    // An upload whose opening is invalid.
+    // An upload whose `Opening` is invalid.
     let mut upload = bench.opening("ada", "/ada/d");
     upload.idempotency_key = vec![1].into();
     let opening = bench.unrecorded(upload);

@@ -2,7 +2,7 @@
 //!
 //! In each directory, three sorted lists are merged: files by name, aliased files by their real key, and subdirectories
 //! by name plus a slash. An aliased key never sorts between two keys of one subdirectory, because its first component
-//! is not a valid name, or is its only one.
+//! is either an invalid name or the whole key.
 
 use std::collections::VecDeque;
 

@@ -140,8 +140,8 @@ impl Remaining {
         }
         Ok(match history::find(tables, bucket.id, key, after)? {
             Some(row) => Self { with_current: false, sequence: row.sequence, ..all },
-            // The version has been deleted, as happens when a client deletes each page. Ids are nearly in the order of
-            // publication, so continue with the lower ones.
+            // The version has been deleted, as happens when a client deletes the versions on each page it lists. Ids
+            // are nearly in the order of publication, so continue with lower ids.
             None => Self { with_current: current.is_some_and(|id| id.get() < after), id_max: after, ..all },
         })
     }
