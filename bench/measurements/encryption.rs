@@ -1,4 +1,4 @@
-//! Measures an encrypted installation against a plain one.
+//! Compares an encrypted installation with an unencrypted one.
 
 use dbfs_tests::{Installation, Shape};
 

@@ -35,7 +35,7 @@ const THREADS: usize = 2;
 /// Rounds per flood. Each round first measures without the flood, because the machine's other load varies.
 const ROUNDS: usize = 5;
 const REQUESTS: usize = 200;
-/// Too large to be stored inline, so that both layers and the data plane take part.
+/// Too large to be stored inline, so that requests involve the supernodes, the cluster's metadata and the data plane.
 const FILE_BYTES: usize = 100_000;
 
 /// A user who reads a small file repeatedly. Each read resolves the path, fetches the manifest and opens a new

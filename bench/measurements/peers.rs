@@ -99,7 +99,7 @@ pub(crate) fn compare_transfers_with_seaweedfs_and_minio() {
     print_table(&options, &sources, &timings);
 }
 
-/// The files of an untimed first upload, which lets a system finish its start.
+/// The files of an untimed first upload, which lets a system finish starting up.
 fn generate_warm_up() -> Files {
     Files::generate(Uniform { count: 16, size: ByteCount::new(100 << 10) })
 }

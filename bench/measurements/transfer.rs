@@ -6,7 +6,8 @@ use tempfile::TempDir;
 
 pub(crate) const ROUNDS: usize = 7;
 
-/// Local files of equal size. They and their downloads are in memory, so that the client's disk hides no difference.
+/// Local files of equal size. They and their downloads are in memory, so that the client's disk cannot mask a
+/// difference between the setups.
 pub(crate) struct Tree {
     pub(crate) name: String,
     directory: TempDir,

@@ -16,7 +16,7 @@ use common::units::ByteCount;
 use dbfs_tests::{DiskFault, DiskFaults, Installation};
 use serde::Serialize;
 
-/// Too large to be stored inline, so that both layers take part.
+/// Too large to be stored inline, so that requests involve both the supernodes and the cluster.
 const FILE_BYTES: ByteCount = ByteCount::new(100 << 10);
 const FILES: u64 = 300;
 const AT_ONCE: usize = 16;

@@ -75,7 +75,7 @@ struct Args {
     bench: bool,
 }
 
-/// Parses an item of a list. An empty list has one empty item.
+/// Parses an item of a list. An empty list arrives as one empty string, which yields `None`.
 fn list<T: std::str::FromStr<Err: std::fmt::Display>>(text: &str) -> Result<Option<T>, String> {
     if text.is_empty() { Ok(None) } else { text.parse().map(Some).map_err(|error: T::Err| error.to_string()) }
 }

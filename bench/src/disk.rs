@@ -110,7 +110,7 @@ fn temporary(directory: &Path) -> io::Result<tempfile::NamedTempFile> {
     tempfile::Builder::new().prefix("bench-").suffix(".tmp").tempfile_in(directory)
 }
 
-/// Uses the page cache if the file system has no direct transfers (tmpfs).
+/// Uses the page cache if the file system does not support direct I/O (tmpfs).
 fn opened(path: &Path, mode: Mode) -> io::Result<File> {
     let mut options = File::options();
     options.read(true).write(true);
@@ -129,7 +129,7 @@ fn write(file: &mut File, bytes: ByteCount) -> io::Result<u64> {
     Ok(count * WRITE_BYTES as u64)
 }
 
-/// Memory for direct transfers.
+/// An aligned buffer for direct I/O.
 struct Aligned {
     bytes: Vec<u8>,
     start: usize,

@@ -1,4 +1,4 @@
-//! Percentiles of times.
+//! Latency percentiles.
 
 use std::time::Duration;
 

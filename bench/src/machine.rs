@@ -12,7 +12,7 @@ use crate::error::Error;
 use crate::tasks::{Action, Task, Workload};
 use crate::wire::{Chain, Wire};
 
-/// The rates of the machine alone: bytes, fsyncs and round trips per second.
+/// The rates of the raw disk and network: bytes, fsyncs and round trips per second.
 #[derive(Clone, Debug, Default)]
 pub struct Machine {
     direct_write: f64,

@@ -1,4 +1,4 @@
-//! The figures of all rounds: medians and spreads, as a table and as a document.
+//! The figures of all rounds: medians and spreads, as a table and as JSON.
 
 use common::units::ByteCount;
 use serde::Serialize;

@@ -58,7 +58,8 @@ impl Connection {
     }
 }
 
-/// Stores every second key. Puts and deletes are equally frequent, so the workload keeps half of the keys present.
+/// Stores the even-numbered keys. Puts and deletes are equally frequent, so the workload keeps half of the keys
+/// present.
 pub(super) async fn fill(connections: &[Connection], key_count: u64) {
     let fillers = (0..FILLERS).zip(connections.iter().cloned().cycle()).map(async |(number, mut connection)| {
         for key in (0..key_count).step_by(2).skip(number).step_by(FILLERS) {

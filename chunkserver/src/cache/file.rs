@@ -22,7 +22,7 @@
 //! |---|---|
 //! | 8 | `DBFSCCH1` |
 //! | 16 | cache key |
-//! | 8, 8 | the file's chunk size, and the length of this chunk |
+//! | 8, 8 | the version's chunk size, and the length of this chunk |
 //! | 32 | chunk digest |
 //! | 8 | `crc64` of the fields above |
 //! | 8 per block | block checksums, padded with zeros to a multiple of 4 KiB from the start of the file |

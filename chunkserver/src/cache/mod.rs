@@ -46,10 +46,10 @@ pub(crate) struct ReadCache {
     clock: Clock,
     random: Random,
     buffers: BufferPool,
-    /// Whether the files of the previous run are in the index. Until then, nothing is added.
+    /// Whether the previous run's files have been loaded into the index. No new chunk is cached before that.
     is_loaded: AtomicBool,
     index: Mutex<Index>,
-    /// The id of the directory's file system, once it is measured.
+    /// The id of the directory's file system; `None` until its free space has been read.
     file_system: Mutex<Option<u64>>,
 }
 
@@ -148,7 +148,7 @@ impl ReadCache {
         if self.bytes() == 0 {
             return Ok(());
         }
-        // If the directory cannot be measured, assume that it is gone with all its files. The limit is then 0.
+        // If the free space cannot be read, assume that the directory and its files are gone. The limit is then 0.
         let space = self.measure().ok();
         let unused_since = self.clock.wall().as_millis().saturating_sub(self.config.unused_max.as_millis());
         let mut index = self.index.lock();

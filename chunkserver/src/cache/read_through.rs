@@ -27,7 +27,7 @@ const FILLS_MAX: usize = 32;
 
 /// The place from which one chunk is fetched: another cluster, or a tier.
 pub(crate) trait Origin: Send + Sync + 'static {
-    /// The result of a lookup.
+    /// The state that `find` returns and `reader` needs to fetch the chunk.
     type Found: Send;
     type Reader: FrameReader;
 
@@ -113,7 +113,7 @@ impl CacheAccess {
     }
 }
 
-/// One get.
+/// The state of one get request that reads through the cache.
 pub(crate) struct ReadThrough<O: Origin> {
     access: CacheAccess,
     pub(crate) origin: O,

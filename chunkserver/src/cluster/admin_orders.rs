@@ -62,8 +62,8 @@ async fn set_repair(cluster: &Cluster, leadership: &Leadership, order: wire::Rep
         let only_moves = order.paused != Some(true);
         let leased = leadership.repairs.queue.lock().leased(only_moves);
         for (node, copies) in leased {
-            // End the copies as if their leases had expired. The node must then drop the unfinished replicas. The
-            // resulting tombstones make it reject writes that arrive late.
+            // End the copy operations as if their leases had expired. The node must then drop the unfinished replicas.
+            // The resulting tombstones make it reject writes that arrive late.
             end_copies(cluster, leadership, node, &[], &copies).await?;
         }
     }

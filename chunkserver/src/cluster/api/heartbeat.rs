@@ -172,7 +172,7 @@ async fn record(
 async fn report(cluster: &Cluster, leadership: &Leadership, request: &wire::HeartbeatRequest) -> Result<(), RpcError> {
     let node = NodeId::new(request.node_id);
     let dropped = id_list::decode(&request.dropped_replicas);
-    // Leftovers of ended uploads have no rows, so their drops need no commit.
+    // Unused attempts of ended uploads have no rows, so their drops need no commit.
     let dropped = leadership.write_quota.lock().dropped(node, dropped);
     if !dropped.is_empty() {
         let replicas = id_list::encode(dropped.into_iter().map(ReplicaId::to_bytes));
@@ -235,7 +235,7 @@ async fn due_drops(
         .read_local(move |connection| {
             let mut orders = Vec::new();
             for replica in drop_order::due(connection, node, surplus.as_deref(), now, ORDERS_PER_REPLY_MAX)? {
-                // A moved chunk keeps its last replicas while its tier fails.
+                // A chunk that was moved to a tier keeps its last replicas while that tier is not working.
                 let record = tiering::chunks::record(connection, replica.attempt())?;
                 orders.extend(record.is_none_or(|it| !it.moved || working_tiers.contains(&it.tier)).then_some(replica));
             }

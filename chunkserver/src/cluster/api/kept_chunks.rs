@@ -1,13 +1,13 @@
 //! Looks up the chunks that an update keeps from its base version.
 //!
-//! Invariants: the client names only indices, and the attempts come from the manifest of a version that the uploader
-//! may read (P9). A kept chunk has as many live copies as a new chunk needs (P1). The base may be released after this
-//! lookup, so the state machine checks again that no chunk is doomed (P6).
+//! Invariants: the client sends only chunk indices, and the attempt ids come from the manifest of a version that the
+//! uploader may read (P9). A kept chunk has as many live copies as a new chunk needs (P1). The base may be released
+//! after this lookup, so the state machine checks again that no chunk is doomed (P6).
 //!
 //! The client compares its digests with the base's manifest. Its seal lists the indices to keep, with a read ticket for
 //! the base. The leader asks the client to send every chunk that it cannot keep, so a concurrent deletion needs no
-//! lock. A chunk is reclaimed when no manifest lists it. The cost is that a record names only the version that it was
-//! written for, so salvage needs the manifests.
+//! lock. A chunk is reclaimed when no manifest lists it. The drawback of sharing chunks is that an on-disk record names
+//! only the version that it was written for, so salvage needs the manifests.
 //!
 //! Rejected alternatives: content-defined chunking would handle insertions, but manifests need chunks of equal size. If
 //! the client supplied chunk ids, it could claim data that it is not allowed to read.

@@ -52,7 +52,8 @@ struct InventoryVerdict {
     adopted: Vec<ReplicaId>,
     dead: Vec<ReplicaId>,
     beyond: Vec<ReplicaId>,
-    /// Number of replicas whose chunks are kept. From now on only a drop order can remove these replicas.
+    /// Number of replicas that need not be reported again: their chunks are recorded, so only a drop order can remove
+    /// them.
     settled: u64,
     /// Replicas that the log records in this range but the node does not list.
     missing: Vec<ReplicaId>,
@@ -276,7 +277,7 @@ fn evaluate(
     }
     match recorded {
         Some(recorded) => judged.missing = recorded.missing,
-        // The leader does not know the disk yet, so nothing was compared.
+        // The leader does not know the disk yet, so no replica was compared with the log.
         None if part.disk.is_some() => judged.settled = 0,
         None => {}
     }
@@ -293,7 +294,7 @@ fn upload_of(connection: &Connection, item: &Item) -> rusqlite::Result<Option<Up
     }
 }
 
-/// Readmits a node that was dead, after its disks have been compared, so that its copies count again.
+/// Readmits a node that was dead, after its disks have been compared with the log, so that its copies count again.
 async fn admit(cluster: &Cluster, leadership: &Leadership, node: NodeId) -> Result<(), RpcError> {
     let topology = cluster.topology.view().await?;
     if topology.nodes.get(&node).is_none_or(|row| row.state != Node::Joining) {

@@ -136,7 +136,7 @@ fn repair_plan(leadership: &Leadership) -> Vec<wire::RepairStep> {
     steps.collect()
 }
 
-/// Returns why misplaced chunks are not being moved, or an empty string.
+/// Returns why misplaced chunks (which could span more zones or hosts) are not being moved, or an empty string.
 fn misplaced_held_because(misplaced_chunks: Option<u64>, is_paused: bool, findings: &Findings) -> String {
     let reason = match misplaced_chunks {
         None | Some(0) => "",

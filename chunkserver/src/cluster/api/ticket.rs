@@ -59,7 +59,8 @@ impl Cluster {
         }
     }
 
-    /// Verifies that the names group issued the ticket, that it has not expired, and that its login has not ended.
+    /// Verifies that the names group issued the ticket, that it has not expired, and that the login it was issued to
+    /// has not been revoked.
     /// Errors: one of these checks fails, or this node does not know the ticket's key.
     pub(crate) fn verify_ticket(&self, ticket: &[u8]) -> Result<Body, RpcError> {
         self.names.verify(ticket).map_err(|error| {

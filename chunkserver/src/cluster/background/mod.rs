@@ -54,7 +54,7 @@ fn start(cluster: &Arc<Cluster>, leadership: &Arc<Leadership>) -> Loops<(Arc<Clu
     let reclaim = every(timings.reclaim_period.get(), "reclaim").or_on_notify(&leadership.reclaimable);
     loops.start(reclaim, reclaim::round);
     let upload_expiry = every(upload_expiry::period(timings.upload_silence_max.get()), "upload_expiry");
-    // Wait one period first, so that uploads that were active under the previous leader can show activity.
+    // Wait one period first, so that clients that were uploading under the previous leader can contact this one.
     loops.start(upload_expiry.wait_first(), upload_expiry::expire);
     loops.start(every(PERIOD, "persist_uploads"), persist_uploads::record_all);
     loops.start(every(timings.key_period.get() / 10, "keys"), keys::rotate_old);

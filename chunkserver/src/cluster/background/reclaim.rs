@@ -23,7 +23,7 @@ const CHUNKS_PER_COMMAND_MAX: u32 = 1000;
 /// Limit on replicas of a gone node in one command.
 const REPLICAS_PER_COMMAND_MAX: u32 = 1000;
 
-/// Runs one step of each kind.
+/// Runs one batch of each step: marking, dooming or sparing, and deleting the replica rows of gone nodes.
 pub(super) async fn round((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)) -> Result<Step, RpcError> {
     let now = cluster.group.now();
     let topology = cluster.topology.view().await?;

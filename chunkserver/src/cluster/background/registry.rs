@@ -64,8 +64,8 @@ pub(super) async fn round((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)
     cluster.bind_names_group(leadership.epoch, reply.names_group_id).await?;
     leadership.replicates.store(reply.replicates, Ordering::Relaxed);
     leadership.moves_wait.store(reply.moves_wait, Ordering::Relaxed);
-    // Only the next expected release counts as new. If the cluster or the names group has lost state, every reply
-    // repeats the same releases, and none of them can be recorded.
+    // A release counts as new only if it has the next expected sequence number. If the cluster or the names group has
+    // lost state, every reply repeats the same releases, and none of them can be recorded.
     let released = reply.releases.iter().any(|release| release.sequence == releases_recorded + 1);
     release(&cluster, &leadership, reply.releases).await?;
     if !reply.abandoned_recorded.is_empty() {

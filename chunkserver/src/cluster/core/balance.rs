@@ -98,7 +98,7 @@ impl Balance<'_> {
     }
 
     /// Checks that moving a copy to `target` keeps the chunk equally safe and improves the balance of the disks.
-    /// `nodes` are the nodes that hold the chunk now. The rule for surplus copies decides which old copy is dropped.
+    /// `nodes` are the nodes that hold the chunk now. [`surplus`] decides which old copy is dropped.
     /// Returns the usage that the dropped copy's disk and `target` will have after the move.
     fn plan_move_to(
         &self,

@@ -1,4 +1,4 @@
-//! Decides which stored attempts are known to be dead.
+//! Decides which stored write attempts are known to be dead, meaning that no version can use them.
 //!
 //! Invariant (P6): an attempt is never dead merely because it is unknown. An upload gets a sequence number from a
 //! committed counter before any of its attempts is planned. Sealing the upload permanently fixes which attempts it

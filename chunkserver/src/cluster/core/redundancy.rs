@@ -77,7 +77,7 @@ impl Copy {
     }
 }
 
-/// The nodes with a copy that counts.
+/// The nodes with a copy that counts towards the replication factor.
 pub(crate) fn holders(copies: &[Copy]) -> BTreeSet<NodeId> {
     copies.iter().filter(|copy| copy.counts()).map(|copy| copy.node).collect()
 }
@@ -94,7 +94,7 @@ pub(crate) fn missing(copies: &[Copy], wanted: u32) -> u32 {
     wanted.saturating_sub(count(&nodes))
 }
 
-/// Whether `copy`, one of `copies`, may be dropped: enough others count without it.
+/// Whether `copy`, one of `copies`, may be dropped: enough other copies count towards the replication factor.
 pub(crate) fn may_drop(copies: &[Copy], copy: &Copy, wanted: u32) -> bool {
     let others: Vec<Copy> = copies.iter().filter(|other| *other != copy).copied().collect();
     // A copy in progress is never surplus: its node will report whether it succeeded.

@@ -1,8 +1,9 @@
 //! Compares the checksums of a disk's replica ranges with those in the log. A node lists only the ranges that differ,
 //! so an unchanged disk with a million replicas costs a new leader one request.
 //!
-//! Invariant (P6): a range is settled only if the log records exactly the replicas that the disk holds in that range. A
-//! checksum mismatch alone decides nothing: the node then lists the range, and each replica is evaluated separately.
+//! Invariant (P6): a range is settled (need not be reported again) only if the log records exactly the replicas that
+//! the disk holds in that range. A checksum mismatch alone decides nothing: the node then lists the range, and each
+//! replica is evaluated separately.
 
 use common::error::Kind;
 use common::ids::{AttemptId, DiskId, NodeId, ParseIdError};

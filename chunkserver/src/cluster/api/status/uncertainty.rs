@@ -12,7 +12,7 @@ use crate::cluster::repair::repairs::Findings;
 use crate::cluster::store::disk::DiskRow;
 use crate::cluster::store::topology::ClusterTopology;
 
-/// Whether `disk` is lost, and the survey has not examined all of its chunks yet.
+/// Whether `disk` is lost, and the repair scan (survey) has not examined all of its chunks yet.
 pub(super) fn is_unexamined(topology: &ClusterTopology, findings: &Findings, disk: &DiskRow) -> bool {
     topology.availability(disk) == ReplicaAvailability::Away && !findings.examined.contains(&disk.disk)
 }
