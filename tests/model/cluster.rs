@@ -18,7 +18,7 @@ pub(crate) enum Sealing {
 }
 
 impl ClusterLog {
-    /// Whether the manifest of a version that still holds its chunks lists this chunk.
+    /// Whether this chunk is in the manifest of any version that still holds its chunks.
     pub(crate) fn is_held(&self, chunk: ChunkId) -> bool {
         let names_it = |row: &UploadRow| row.manifest.contains(&Some(chunk));
         self.uploads.values().any(|row| row.version.is_some_and(Version::holds_chunks) && names_it(row))

@@ -7,7 +7,8 @@
 //! or duplicated. One node may die and return at any time, and may return once without its records. One node's drain
 //! may start and be cancelled at any time.
 //!
-//! The model omits multiple disks per node, placement, the undo window, the hold during an outage, and liveness.
+//! The model omits multiple disks per node, placement, the undo window, the pause of repair during an outage, and
+//! liveness.
 
 use std::collections::BTreeSet;
 
@@ -40,7 +41,7 @@ enum Broken {
     WriteOverTombstone,
 }
 
-/// What a disk holds of one generation.
+/// The on-disk state of one replica generation.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 enum Record {
     Absent,
@@ -64,7 +65,7 @@ struct Generation {
     row: Replica,
     record: Record,
     order: DropOrder,
-    /// The node has leased the copy and may still write it.
+    /// The node has a lease to create this replica, and may still write it.
     is_pending: bool,
 }
 

@@ -165,7 +165,7 @@ pub(crate) struct Client {
     pub(crate) small: bool,
     /// The base version's chunk is doomed, so the client sends that chunk itself.
     pub(crate) sends_base_again: bool,
-    /// The result that the client reported to its user; `None` is "outcome unknown".
+    /// The result that the client reported to its user; `None` means "outcome unknown".
     pub(crate) told: Option<Reported>,
 }
 

@@ -153,7 +153,8 @@ async fn file_of_parts_moves_between_buckets(installation: &Installation, admin:
     change(&client, "admin", "parts", complete).await;
     let digest = digest_of(&installation.scratch().join("large"));
     assert_ne!(admin.rows("stat /admin/parts")[0]["digest"], digest);
-    // The copy is recognized although its digest differs, as after a move that was interrupted before the deletion.
+    // Simulate a move that was interrupted before it deleted the source. `mv` recognizes the existing copy, although
+    // its digest differs from that of the multipart source.
     let copy = admin.rows("cp /admin/parts /other/").remove(0);
     let moved = admin.rows("mv /admin/parts /other/").remove(0);
     assert_eq!((&moved["version"], moved["digest"].as_str()), (&copy["version"], Some(digest.as_str())));

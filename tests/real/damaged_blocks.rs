@@ -7,7 +7,7 @@ use crate::repair::{damage, holders};
 use crate::settings::{SCRUB_SOON, SMALL_CHUNKS, SMALL_SEGMENTS};
 
 /// For each test file: its path, its length, and the distance between its damaged blocks. Each file has one chunk.
-/// Repair streams the first file and pipelines the second.
+/// Repair streams the first file. The second is small enough for a pipelined request.
 const FILES: [(&str, u64, usize); 2] = [("/admin/large", 3 << 20, 1 << 20), ("/admin/small", 200_000, 64 << 10)];
 
 #[test]

@@ -11,7 +11,7 @@ use dbfs_tests::{Installation, Role, Shape, until, write_generated};
 
 /// The limit of open files per process.
 const DESCRIPTORS: u32 = 256;
-/// How many connections of one kind a listener has slots for when the open-file limit is [`DESCRIPTORS`].
+/// A listener's connection slots per kind of connection, when the open-file limit is [`DESCRIPTORS`].
 const PLACES: usize = 32;
 const FLOOD_CONNECTIONS: usize = 100;
 /// A served client gets the first bytes within this time.

@@ -26,7 +26,7 @@ pub(crate) enum PathLookup {
     File { directory: DirectoryId, version: VersionId },
     /// The path does not exist. Its last component is missing, and some parent directories may be missing too.
     Nothing {
-        /// The deepest directory of the path that exists.
+        /// The deepest existing directory on the path.
         above: DirectoryId,
         /// The missing names, the last component included.
         missing: Vec<String>,

@@ -25,7 +25,7 @@ service::row! {
         pub(crate) id: UserId = user_id,
 
         pub(crate) name: String,
-        /// PHC string of the password.
+        /// The password hash, in PHC string format.
         pub(crate) password_hash: String,
         /// Whether they administer the installation.
         pub(crate) admin: bool,
@@ -68,7 +68,8 @@ impl User {
         }
     }
 
-    /// The user with all their rights. Never use this to authorize a request, because an access key may limit it.
+    /// A [`Caller`] with all of this user's rights. Never use this to authorize a request, because the request's access
+    /// key may have fewer rights.
     pub(crate) const fn without_key(&self) -> Caller {
         Caller { id: self.id, admin: self.admin, key: None }
     }

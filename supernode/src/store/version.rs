@@ -43,7 +43,7 @@ impl Version {
         self.metadata.0.attributes.clone().unwrap_or_default()
     }
 
-    /// False for a null version.
+    /// False for an S3 null version, which is written while versioning is not enabled.
     pub(crate) fn is_versioned(&self) -> bool {
         self.metadata.0.attributes.as_ref().is_some_and(|attributes| attributes.versioned)
     }

@@ -18,7 +18,7 @@ async fn acknowledged_changes_survive_a_restart() {
 
     let (_, supernode, again, cluster) = small_with(&installation, config).await;
     assert_eq!(again.stat_path("/root/kept").await.unwrap().version, version);
-    // The old token, the old session and its key are still valid.
+    // The old token, the old session and its idempotency key are still valid.
     let mut old = again.clone();
     old.token.clone_from(&root.token);
     assert_eq!(old.open_upload(opening).await.unwrap().upload_id, open);
@@ -144,7 +144,7 @@ async fn only_recorded_sessions_survive_leader_failover() {
     let mut lasting = root.opening("/root/lasting").await;
     lasting.repeatable = true;
     let lasts = root.open_upload(lasting.clone()).await.unwrap().upload_id;
-    // Only the leader knows the session until it gets a row.
+    // Until the session gets a row, it exists only in the leader's memory.
     let mut follower = three.client((leader + 1) % 3);
     follower.token.clone_from(&root.token);
     let asking = names::GetUploadRequest { upload_id: lasts, wait_millis: 0 };

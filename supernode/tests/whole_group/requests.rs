@@ -47,7 +47,8 @@ async fn a_password_gives_a_token() {
     supernode.stop().await;
 }
 
-/// Half of the guessers try the owner's account from the owner's address, as fast as they can.
+/// Clients guess passwords as fast as they can. Half of them try the account `root`, from the same address as the
+/// account's owner.
 #[tokio::test(flavor = "multi_thread")]
 async fn guessers_are_delayed_and_the_owner_is_not() {
     const GUESSERS: u32 = 40;
@@ -241,7 +242,7 @@ async fn repeatable_session_needs_no_row_until_it_ends() {
     assert_eq!(found.status.unwrap().state(), names::UploadState::Published);
     let status = root.status(names::StatusRequest::default()).await.unwrap();
     assert_eq!(open(status), 0);
-    // Reasons for a refusal are reported when the upload is opened.
+    // A failed condition or a missing right is reported as soon as the upload is opened.
     let mut absent = repeatable(ada.opening("/ada/x").await);
     absent.condition = Some(names::Condition { if_absent: true, ..names::Condition::default() });
     assert_eq!(code(ada.open_upload(absent).await), "E_EXISTS");

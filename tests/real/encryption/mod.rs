@@ -76,7 +76,7 @@ fn run_server(installation: &Installation, name: &str, environment: &[(&str, &st
     Ran::from(child.wait_with_output().unwrap())
 }
 
-/// The supernodes' answer to a gateway that was asked for server-side encryption.
+/// Asks the supernodes whether all servers encrypt, as a gateway does when a client requests server-side encryption.
 fn all_servers_encrypt(installation: &Installation) -> bool {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let client = runtime.block_on(connect(installation));

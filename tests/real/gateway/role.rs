@@ -101,7 +101,7 @@ async fn status_follows_a_gateway_through_failover_silence_and_stop() {
         assert_eq!((&shown["name"], &shown["sent_bytes"]), (&json!("web"), &json!(sent_bytes)));
     }
 
-    // Kill the only supernode that the link was configured with.
+    // Kill the only supernode that `link` was configured with.
     installation.process(&leader).kill();
     let url = eventually("the new leader to know the gateway", async || {
         link.heartbeat(&report).await.ok()?;

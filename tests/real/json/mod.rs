@@ -234,7 +234,7 @@ impl Contract {
         let config = self.installation.data().join(name).join("config.yaml");
         let mut command = self.installation.command();
         command.args(["--json", role, "--lifeline", "--config"]).arg(config);
-        // The lifeline makes the server exit with this test, even if the test panics.
+        // `--lifeline` makes the server exit with this test, even if the test panics.
         let process = command.stdin(Stdio::piped()).spawn().unwrap();
         let probes = self.installation.process(name).metrics.clone();
         until(&format!("{name} to serve"), || {

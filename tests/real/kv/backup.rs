@@ -76,7 +76,7 @@ async fn lost_store_is_restored_from_its_last_backup_into_another_number_of_shar
     check_offline_tools(&mut installation, directory);
 }
 
-/// A salvage reports the stores. Restoring the metadata leaves their files alone.
+/// `dbfs salvage` reports that it skips the stores. Restoring the metadata does not change the stores' files.
 fn check_offline_tools(installation: &mut Installation, directory: &str) {
     installation.kill_all();
     let (data, rescued) = (installation.data(), installation.scratch().join("rescued"));

@@ -20,7 +20,7 @@ use tonic::transport::Channel;
 use super::setup::log_in;
 use crate::rights::callers::Caller;
 
-/// A paused or partitioned node never answers.
+/// Needed because a paused or partitioned node never answers.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How a node must answer.

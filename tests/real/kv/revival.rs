@@ -124,7 +124,7 @@ async fn lost_and_damaged_replicas_are_restored() {
     }
     installation.restart("alpha-1", &[]);
     contents.wait_for_replicas(&direct, &["alpha-1"]).await;
-    // Each snapshot is installed as a state file with the next number.
+    // Installing a snapshot replaces `state-N.db` with the next-numbered file.
     let has_snapshot = |replica: &PathBuf| !replica.join("state-1.db").exists();
     until("a snapshot", || replica_directories(&installation, "alpha-1").iter().any(has_snapshot));
     wait_until_healthy(&installation, "data");

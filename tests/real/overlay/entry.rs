@@ -1,4 +1,4 @@
-//! Entering the installation at a chunkserver, and the permissions of reads from a cache.
+//! Clients whose endpoint is a chunkserver, and permission checks on reads from a cache.
 
 use std::io::Write;
 use std::process::Stdio;

@@ -46,7 +46,7 @@ impl Overlay {
         self.run(&format!("--endpoints {} {line}", self.address(home)))
     }
 
-    /// Uploads new content from `home`, and returns the cluster that received it.
+    /// Uploads new content with `home` as the client's home cluster, and returns the cluster that received it.
     fn upload(&mut self, home: &str, path: &str, length: u64) -> String {
         self.seed += 1;
         let source = self.source();
@@ -61,7 +61,7 @@ impl Overlay {
         self.installation.scratch().join("source")
     }
 
-    /// Downloads a file from `home`, and checks its content.
+    /// Downloads a file with `home` as the client's home cluster, and checks its content.
     fn download(&self, home: &str, path: &str) {
         let directory = tempfile::tempdir_in(self.installation.scratch()).unwrap();
         let target = directory.path().join("file");

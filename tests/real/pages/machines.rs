@@ -1,6 +1,6 @@
 //! Runs `docs/install/linux.md` on machines simulated by namespaces (`machines.sh`). Each machine installs the package
-//! of this build and runs the commands of its units. The test then switches one machine off, and finally does a rolling
-//! restart under load.
+//! of this build and runs the commands of the package's systemd units. The test then switches one machine off, and
+//! finally does a rolling restart under load.
 
 use dbfs_tests::{Shape, Unavailable, dbfs_binary, skip, skip_unavailable};
 

@@ -197,7 +197,7 @@ fn trash(all: &Callers, name: &str) -> Value {
     all.team.get(&format!("trash?path={}", path(name)))["items"][0]["id"].take()
 }
 
-/// Returns the version of a file that was deleted into the history.
+/// Returns the version id of a deleted file that remains in the version history.
 fn deleted_version(all: &Callers, name: &str) -> Value {
     all.team.change("PATCH buckets/team/history", json!({"versioning": "on"}));
     all.team.change(&format!("DELETE files{}", file(all, name)), Value::Null);
@@ -213,7 +213,7 @@ fn upload(all: &Callers, name: &str) -> String {
     create_upload(name).run(all, "POST", all.owner()).0.expect(201).header("location").to_owned()
 }
 
-/// Returns the id and the target of a new link.
+/// Returns the id and the URL path of a new share link.
 fn link(all: &Callers, path: &str, upload: bool) -> (String, String) {
     let link = call(all.owner(), "POST shares", json!({"path": path, "upload": upload})).expect(201).json();
     (link["id"].as_str().unwrap().to_owned(), format!("/s/{}", link["secret"].as_str().unwrap()))
