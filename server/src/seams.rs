@@ -1,4 +1,4 @@
-//! The external dependencies of a server process, for both layers.
+//! The external dependencies of a supernode or chunkserver process.
 
 use crate::readiness::Readiness;
 use common::encryption::MasterKeys;

@@ -80,7 +80,7 @@ pub enum Refused {
     Handshake,
     /// A request to a service for members came without a certificate.
     Certificate,
-    /// A request was larger than its call allows.
+    /// A request was larger than the limit for its RPC.
     Size,
     /// The peer sent a request, or read a reply, too slowly.
     Slow,
@@ -384,7 +384,7 @@ impl Kind {
     }
 
     /// Whether a slot is free. Logs a message when all slots are taken. The message is not repeated until 25 % of the
-    /// slots have been free again, so that a flood does not fill the log.
+    /// slots have become free, so that a flood does not fill the log.
     fn has_room(&mut self) -> bool {
         let (listener, kind, most, open) = (self.listener, self.name, self.count_max, self.open.len());
         if open >= most && !self.is_saturated {

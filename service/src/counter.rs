@@ -1,4 +1,4 @@
-//! Named counters of a state machine: rows of the table `counters`, which both layers have.
+//! Named counters of a state machine: rows of the table `counters`, which both supernodes and clusters have.
 
 use rusqlite::Connection;
 

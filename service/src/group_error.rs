@@ -1,4 +1,4 @@
-//! Maps errors of a Raft group to RPC errors. Both layers use the same code for the same situation.
+//! Maps errors of a Raft group to RPC errors. Supernodes and clusters use the same error code for the same situation.
 
 use common::error::Kind;
 use consensus::Error;

@@ -1,4 +1,4 @@
-//! Uploads that a leader opens without a commit, in either layer
+//! Uploads that the leader of the supernodes or of a cluster opens without a Raft commit
 //! (`docs/internals/decisions.md#uploads-open-without-a-commit`).
 //!
 //! These uploads exist only in the leader's memory ([`OpenUploads`]). Each takes its upload number from a block that an
@@ -134,7 +134,8 @@ impl<T> OpenUploads<T> {
         self.unrecorded.keys().filter_map(|upload| Some((*upload, self.get(*upload)?)))
     }
 
-    /// The uploads that are due to get a row: those without one that have been open for at least `long` at `now`.
+    /// The uploads that have no row and, at `now`, have been open for at least `long`. Their rows are due to be
+    /// written.
     pub fn long_lived(&self, now: Instant, long: Duration) -> impl Iterator<Item = (UploadId, &T)> {
         let lasting = self.unrecorded.iter().filter(move |(_, since)| now.since(**since) >= long);
         lasting.filter_map(|(upload, _)| Some((*upload, self.get(*upload)?)))

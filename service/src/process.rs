@@ -38,8 +38,8 @@ use server::threads::Threads;
 
 /// Longest time to hand over leadership at shutdown.
 const HAND_OVER_TIME_MAX: Duration = Duration::from_secs(5);
-/// The propagation time of a newly committed key. Within this time, all running members apply the key, and the leader
-/// reports it to the other reachable groups.
+/// The propagation time of a member's newly committed public key. Within this time, all running members apply the key,
+/// and the leader reports it to the other reachable groups.
 const KEY_LEARNED_AFTER: Duration = Duration::from_secs(10);
 /// The longest wait for other groups to learn a new key. After this time the new key is used anyway, because a group
 /// that keeps refusing the old key may accept the new key.

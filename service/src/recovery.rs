@@ -1,4 +1,4 @@
-//! The counters in which both layers record a rebuild of their group ([`consensus::rebuild`]).
+//! The counters in which supernodes and clusters record a rebuild of their group ([`consensus::rebuild`]).
 
 use consensus::RebuildContext;
 use rusqlite::Connection;

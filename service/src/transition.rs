@@ -1,5 +1,6 @@
-//! Fail points at the state transitions of both logs (`common::lifecycle`). Each transition has two fail points. The
-//! first is right before the leader proposes. The second is right after the commit, before any caller gets the reply.
+//! Fail points at the state transitions of the supernode and cluster logs (`common::lifecycle`). Each transition has
+//! two fail points. The first is right before the leader proposes. The second is right after the commit, before any
+//! caller gets the reply.
 
 /// Marks the fail point before `transition`.
 pub fn before(transition: &str) {

@@ -121,7 +121,7 @@ impl Context {
         self.propose(Command::Recovery(log::Recovery { cluster_id, step: Some(step) }), None).await.map(drop)
     }
 
-    /// `None` until the group can record backups.
+    /// `None` below feature level 6, which adds the backup history.
     pub(crate) async fn backup_status(&self) -> Result<Option<BackupStatus>, RpcError> {
         if self.group.level() < schema::SIXTH {
             return Ok(None);

@@ -1,8 +1,8 @@
 //! Administrators' orders that clusters have not executed yet.
 //!
-//! This is soft state of the names leader, which delivers each order in its heartbeat replies. Invariant (P7): an order
-//! is withdrawn when the administrator's request stops waiting, so that no order is executed after it was reported as
-//! failed.
+//! This is soft state of the supernode leader, which delivers each order in its heartbeat replies. Invariant (P7): an
+//! order is withdrawn when the administrator's request stops waiting, so that no order is executed after it was
+//! reported as failed.
 
 use std::collections::BTreeMap;
 

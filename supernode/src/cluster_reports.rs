@@ -1,4 +1,4 @@
-//! The last report of every cluster: soft state of the names leader, which a new leader rebuilds within one
+//! The last report of every cluster: soft state of the supernode leader, which a new leader rebuilds within one
 //! heartbeat.
 //!
 //! Invariants:
@@ -71,7 +71,7 @@ struct Report {
     received: Instant,
     /// When the first report of the cluster's current leader arrived.
     first_received: Instant,
-    /// When the cluster last reported that it accepts files. If it never did, when this epoch began.
+    /// When the cluster last reported that it accepts files. If it never did, when the names group's epoch began.
     accepted: Instant,
     status: Arc<ClusterStatus>,
     registered: Arc<Cluster>,

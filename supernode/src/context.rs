@@ -118,7 +118,7 @@ impl Context {
     }
 
     /// The lifetime of a ticket: `normal`, or less if the access depends on a grant or an access key. Nodes do not know
-    /// about grants, so a revocation affects a running transfer only when its ticket is renewed.
+    /// about grants on paths, so a revocation affects a running transfer only when its ticket is renewed.
     pub(crate) fn ticket_lifetime(&self, normal: Span, delegated: bool) -> Span {
         if delegated { normal.min(self.config.timings.shared_ticket_lifetime) } else { normal }
     }

@@ -14,7 +14,8 @@
 //! Format 3 is encrypted. The manifest holds the backup's wrapped data key, and each database is a
 //! [`common::encryption::object`]. Lengths and digests describe the stored files, so verification needs no key.
 //!
-//! The object of a group's database is named after the group, and the wrapped key is in the manifest's `data_key`.
+//! Each database is encrypted with its group's name as the object name, and the wrapped key is in the manifest's
+//! `data_key`.
 //!
 //! The manifest lists the files of shards with their lengths and digests under `stores`, and the stores that could not
 //! be copied under `missing_stores`.

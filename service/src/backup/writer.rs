@@ -3,8 +3,8 @@
 //! Invariants:
 //! - A backup appears under its final name only while it is complete and durable. Only its owner can read it (P9).
 //! - The supernodes are copied before the clusters. A cluster seals a version before the supernodes publish it, so the
-//!   backup contains the manifest of every file that it lists, unless the file was permanently deleted between the two
-//!   copies.
+//!   backup contains the chunk list of every file that it lists, unless the file was permanently deleted between the
+//!   two copies.
 //! - A backup has all shards of a key-value store or none. A store that cannot be copied is listed as missing, and does
 //!   not fail the backup. Pruning keeps the latest backup that still contains the missing store.
 
@@ -198,9 +198,9 @@ impl Writer {
         Ok(GroupCopy { name, id: id.to_string(), bytes: stored.count(), blake3: stored.finalize().to_string() })
     }
 
-    /// Deletes the oldest scheduled backups so that `keep` remain, and returns the deleted ones. Considers only backups
-    /// of the same installation as `latest`. For each store that is missing from `latest`, the most recent scheduled
-    /// backup that has the store also remains.
+    /// Deletes all but the newest `keep` scheduled backups, and returns the deleted ones. Considers only backups of the
+    /// same installation as `latest`. For each store that is missing from `latest`, the most recent scheduled backup
+    /// that has the store also remains.
     pub async fn prune(&self, latest: Backup, keep: usize) -> Result<Vec<Backup>, Error> {
         let partial = self.partial.clone();
         blocking(&self.directory, move |directory| {

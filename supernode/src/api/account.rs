@@ -21,9 +21,9 @@ pub(super) struct Account {
 }
 
 /// Finds the account named `asked`, or the caller's own if `asked` is empty. `command` builds the request's command for
-/// a user. If the action is restricted to administrators, `administer` is its name.
-/// Errors: `Denied`: the caller may not change the account, whether or not it exists (P9). `Conflict`: the idempotency
-/// key was used for another request. `NotLeader`: this supernode is not the leader.
+/// a user. If the action is restricted to administrators, `administer` names the action. Errors: `Denied`: the caller
+/// may not change the account, whether or not it exists (P9). `Conflict`: the idempotency key was used for another
+/// request. `NotLeader`: this supernode is not the leader.
 pub(super) async fn find(
     call: &Call,
     session: LoginSession,

@@ -1,7 +1,7 @@
 //! Refuses a cluster that belongs to another names group, or that uses the name of another registered cluster.
 //!
-//! Invariant (P6): a refused cluster gets no keys, releases, orders or outcomes from this group. The refusals are
-//! transient errors, so that the cluster tries its other addresses and reaches its own group.
+//! Invariant (P6): a refused cluster gets no keys, releases, orders or upload outcomes from this group. The refusals
+//! are transient errors, so that the cluster tries its other addresses and reaches its own group.
 
 use common::error::Kind;
 use common::ids::ClusterId;
@@ -53,8 +53,7 @@ pub(super) fn require_group(context: &Context, said: Option<&Affiliation>) -> Re
     )
 }
 
-/// Refuses the unregistered cluster `name` if it has already stored files, which means that it belongs to another
-/// group.
+/// Refuses the unregistered cluster `name` if it already has files, because it must then belong to another names group.
 pub(super) async fn check_unregistered(
     context: &Context,
     name: &str,

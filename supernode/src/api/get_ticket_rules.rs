@@ -57,7 +57,7 @@ pub(super) async fn handle(call: Call, request: wire::TicketRulesRequest) -> Res
     })
 }
 
-/// Reads the local tables, which the caller's linearizable read has just brought up to date.
+/// Reads the cluster graph from the local tables, which the caller's linearizable read has just brought up to date.
 async fn graph(context: &Context) -> Result<wire::ClusterGraph, RpcError> {
     let (clusters, links) =
         context.read_local(|tables| Ok((cluster::all(tables)?, cluster_link::all(tables)?))).await?;

@@ -1,5 +1,5 @@
 //! Handles a cluster's heartbeat. The leader keeps liveness and load in memory, and commits all other changes. The
-//! reply carries releases, aborted uploads and key-value stores.
+//! reply carries releases (versions that the cluster may reclaim), aborted uploads and key-value stores.
 //!
 //! Invariant: the supernode acknowledges a report only after committing it. It resends releases and aborted uploads
 //! until the cluster reports that it has committed them. A report lists the releases that the cluster has recorded and

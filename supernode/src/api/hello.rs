@@ -1,5 +1,5 @@
 //! The first call on a connection: agrees on the protocol version, and returns the supernodes' addresses and the
-//! cluster time of the names group.
+//! replicated time of the names group.
 
 use common::error::Kind;
 use proto::error::{ErrorCode, RpcError};

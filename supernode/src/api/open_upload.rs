@@ -1,5 +1,5 @@
-//! Opens an upload. The leader chooses the cluster from the last reports; everything else is decided when the command
-//! is applied. The same idempotency key returns the same session, with a fresh ticket each time.
+//! Opens an upload. The leader chooses the cluster based on the clusters' latest heartbeats; everything else is decided
+//! when the command is applied. The same idempotency key returns the same session, with a fresh ticket each time.
 //!
 //! The session is kept only in the leader's memory ([`crate::open_sessions`]) if the client can repeat its whole upload
 //! and the request passes a check against the tables. Otherwise the leader proposes a command, which opens or refuses
@@ -80,7 +80,8 @@ pub(super) async fn open(
     }
 }
 
-/// Finds or opens the session of `key` in this leader's memory. Returns `None` if the request must go through the log.
+/// Finds or opens the session for the idempotency key `key` in this leader's memory. Returns `None` if the request must
+/// go through the log.
 async fn open_in_memory(
     context: &Context,
     epoch: Epoch,

@@ -85,7 +85,7 @@ async fn put(
             state: wire::UploadState::Published.into(),
             ..wire::UploadStatus::default()
         }),
-        // The key was used before, either by an earlier try of this request or to open an ordinary upload.
+        // The idempotency key was used before, either by an earlier try of this request or to open an ordinary upload.
         Reply::Upload(known) => status_of(context, session.user_id(), UploadId::new(known.upload_id)).await,
         _ => Err(unexpected()),
     }

@@ -1,7 +1,7 @@
 //! Compares the namespace with the clusters after a rebuild, and takes the administrator's confirmation.
 //!
-//! Invariant (P6): the tables are read after the cluster has answered. A cluster is never ahead of the tables, so a
-//! concurrent upload never looks unreferenced, and a concurrent deletion never looks like a loss.
+//! Invariant (P6): the tables are read after the cluster has answered. The tables are thus at least as recent as the
+//! answer, so a concurrent upload never looks unreferenced, and a concurrent deletion never looks like a loss.
 
 use std::collections::BTreeSet;
 

@@ -48,7 +48,8 @@ impl Lookup {
     }
 }
 
-/// The ticket of a part names the part's id, so its digest also covers `whole`, the version that the part belongs to.
+/// Hashes `path` for a read ticket. The ticket for a part of a multipart file names only the part's id, so the digest
+/// also covers `whole`, the id of the file's version.
 fn path_digest(path: &str, whole: Option<u64>) -> Vec<u8> {
     let suffix = whole.map(|version| format!("\0{version}")).unwrap_or_default();
     blake3::Hasher::new().update(path.as_bytes()).update(suffix.as_bytes()).finalize().as_bytes().to_vec()
@@ -67,7 +68,7 @@ pub(super) fn find(
         }
         wanted => resolve(tables, caller, &path, wanted, request.part_offset)?,
     };
-    // One download is recorded once, not for each of its parts.
+    // One download gets one audit record, not one for each of its parts.
     found.audited &= !(*is_proven && found.part.is_some());
     Ok(found)
 }
@@ -91,7 +92,7 @@ pub(super) fn reply(
     });
     let sources = match found.holder {
         Holder::Clusters(sources) => sources,
-        // Every client can read an empty file, because the entry alone describes it.
+        // Even a client that does not accept inline content can read an empty file: it needs only the entry.
         Holder::Names(content) if takes_content || content.is_empty() => {
             let entry = Some(show::entry(found.entry));
             return Ok(wire::ResolveReply {

@@ -50,7 +50,7 @@ pub(super) struct Call {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct RequestKey {
     key: IdempotencyKey,
-    /// When the caller created it, in cluster time.
+    /// When the caller created it, in the names group's replicated time.
     born_millis: u64,
 }
 

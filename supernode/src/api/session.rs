@@ -39,8 +39,8 @@ pub(super) struct LoginSession {
 }
 
 impl LoginSession {
-    /// Verifies the token of a call.
-    /// Errors: `Denied`: the token is missing, forged or expired. `Retry`: this supernode does not know its key yet.
+    /// Verifies the token of a call. Errors: `Denied`: the token is missing, forged or expired. `Retry`: this supernode
+    /// does not know the signing key yet.
     pub(super) async fn of(call: &Call) -> Result<Self, RpcError> {
         let bytes = BASE64_URL_SAFE_NO_PAD
             .decode(&call.token)
@@ -186,8 +186,8 @@ fn unauthenticated(message: &str) -> RpcError {
     RpcError::new(Kind::Denied, ErrorCode::Unauthenticated, message).hint("log in")
 }
 
-/// Creates a login token for `user`, limited by `key` if there is one.
-/// Errors: `Retry` until the first leader has created a signing key.
+/// Creates a login token for `user`, limited by the access key `key` if there is one. Errors: `Retry` until the first
+/// leader has created a signing key.
 pub(super) fn issue(context: &Context, user: &User, key: Option<&AccessKey>) -> Result<wire::LoginReply, RpcError> {
     let (now, named) = (context.now(), ticket::v1::Session { user: user.name.clone() });
     let (login, purpose) = match key {

@@ -61,7 +61,7 @@ pub(super) fn user(user: &User) -> wire::User {
     }
 }
 
-/// Converts the caller's own account. An access key sees only the identity (P9).
+/// Converts the caller's own account. A caller with an access key sees only the user's identity (P9).
 pub(super) fn own_user(own: &User, key: Option<AccessKeyId>) -> wire::User {
     match key {
         Some(_) => {

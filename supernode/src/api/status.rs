@@ -143,7 +143,7 @@ fn read_status_rows(tables: &Connection, session: LoginSession) -> Result<Status
         });
     }
     let (mut total, mut buckets_with_one_copy) = (Total::default(), 0);
-    // An access key sees no usage.
+    // A caller with an access key sees no usage.
     if caller.controls(user.id) {
         total.bytes = user.used_bytes;
         for own in bucket::of_owner(tables, user.id)? {

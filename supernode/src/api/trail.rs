@@ -46,7 +46,7 @@ impl Trail {
         self.state.lock().identity = Some((user.to_owned(), key));
     }
 
-    /// Returns `None` below feature level 5, which has no audit log.
+    /// The time, address and request id for an audit record. `None` below feature level 5, which adds the audit log.
     pub(super) fn source(&self) -> Option<Source> {
         (self.context.group.level() >= schema::FIFTH).then(|| Source {
             wall_millis: self.context.clock.wall().as_millis(),

@@ -1,6 +1,6 @@
 //! Applies the history limits and lifecycle rules of all buckets, and aborts idle multipart uploads.
 //!
-//! A pass reads each bucket page by page, and proposes what has expired. A new leader starts over.
+//! A pass reads each bucket page by page, and proposes the removal of expired items. A new leader starts over.
 
 use std::sync::Arc;
 

@@ -40,8 +40,8 @@ pub(super) async fn plan(context: Arc<Context>, epoch: Epoch) -> Result<Step, Rp
         let report = reports.get(&known.id);
         let seen = observe(&context, epoch, known, report).await?;
         // A scan releases surplus locations, which is safe only if the clusters with the remaining copies are alive
-        // (P6). Scan only if every cluster that counts as reporting has proved this with a report since the
-        // administrator's last change.
+        // (P6). Scan only if every cluster that counts as alive has sent a report since the administrator's last
+        // change.
         scans &= seen.damaged.is_empty() && (!seen.reports || report.is_some_and(|report| report.age < age_max));
         let has_other_load = seen.weight.abs_diff(known.weight) > seen.weight.min(known.weight) / 2;
         if seen.reports != known.reports || has_other_load || !seen.damaged.is_empty() {
@@ -72,8 +72,8 @@ async fn observe(
     };
     let since_change = context.clock.now().since(*context.copies.changed_at.lock());
     let weight = match report.refuses_because {
-        // A new cluster raises its level a few seconds after it starts. Keep its weight meanwhile, so that uploads wait
-        // instead of failing.
+        // A new cluster raises its feature level a few seconds after it starts. Keep its placement weight meanwhile, so
+        // that uploads wait instead of failing.
         _ if report.level < COPYING_LEVEL && since_change <= context.policy().silence_max => known.weight,
         _ if report.level < COPYING_LEVEL => 0,
         None => (report.strength * 100.0).ceil() as u32,

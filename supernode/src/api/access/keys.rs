@@ -30,7 +30,7 @@ pub(in crate::api) async fn create(
     let key_id = AccessKeyId::from_random(context.random.number()).login();
     let secret = context.random.bytes::<SEED_BYTES>().to_vec().into();
     let change = log::CreateKey { user: user.clone(), path, rights, lifetime_millis, key_id, secret };
-    // For a retry, the reply names the key of the first attempt.
+    // For a retry, the reply names the key that the first attempt created.
     let created = commit(&call, session, Change::CreateKey(change)).await?;
     let (id, now) = (created.key_id.and_then(AccessKeyId::of_login).ok_or_else(unexpected)?, context.now());
     let query = move |tables: &Connection| {

@@ -28,7 +28,7 @@ pub(in crate::api) async fn create(call: Call, request: wire::CreateShareRequest
     let key_id = AccessKeyId::from_random(context.random.number()).login();
     let key_secret = context.random.bytes::<SEED_BYTES>().to_vec().into();
     let change = log::CreateShare { path, lifetime_millis, max_downloads, upload, secret_digest, key_id, key_secret };
-    // For a retry, the reply names the link of the first attempt.
+    // For a retry, the reply names the link that the first attempt created.
     let created = commit(&call, session, Change::CreateShare(change)).await?;
     committed(&call, created.key_id.ok_or_else(unexpected)?).await
 }
