@@ -16,8 +16,8 @@ use crate::settings::Settings;
 const WAITS: Schedule =
     Schedule { first: Duration::from_millis(50), longest: Duration::from_secs(2), tries_max: u32::MAX };
 
-/// Whether the node is healthy but asks for a retry: it is busy, or it does not know the grant's key yet. Such a node
-/// is not avoided.
+/// Whether the node is healthy but asks for a retry: it is busy, or it does not yet have the key that authenticates the
+/// chunk grant. Such a node is not avoided.
 ///
 /// The client also retries if a node refuses a grant because the login was revoked. Once the cluster learns of the
 /// revocation, the client's request for a new grant fails, and that error reports the revocation.

@@ -1,4 +1,4 @@
-//! [`Client`], the entry point of the library. The operations of the names group are in `names/`, beside their types.
+//! [`Client`], the entry point of the library. Operations on the supernodes are in `names/`, beside their types.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,7 +28,7 @@ pub struct Client(pub(crate) Arc<Router>);
 
 impl Client {
     /// Connects to a supernode that answers, and learns the addresses of the others from it. If the settings name a
-    /// chunkserver, the client asks it for the supernodes, and its cluster becomes the [home](crate::overlay).
+    /// chunkserver, the client asks it for the supernodes, and its cluster becomes the [home cluster](crate::overlay).
     ///
     /// # Errors
     /// `Unreachable` if none answers, `Tls` if the CA certificate is invalid, `Protocol` if the protocol versions are
@@ -71,7 +71,8 @@ impl Client {
         download::placement(&self.0, path, version).await
     }
 
-    /// Creates the key for a new upload. A caller that stores the key can retry the upload even if this process exits.
+    /// Creates the idempotency key for a new upload. A caller that stores the key can retry the upload even if this
+    /// process exits.
     ///
     /// # Errors
     /// `Unreachable` if no supernode returns the cluster time of the names group.

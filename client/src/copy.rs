@@ -85,7 +85,7 @@ impl Client {
         })
     }
 
-    /// Like [`Client::copy`], for many pairs of a source and a target, in few requests. The two paths of a pair must
+    /// Like [`Client::copy`], but batches many (source, target) pairs into few requests. The two paths of a pair must
     /// be in one bucket. Returns the result of each pair.
     ///
     /// # Errors

@@ -12,10 +12,10 @@ use crate::settings::Limits;
 /// nodes when a chunk's transfer stalls.
 const CONNECTIONS_MIN: usize = 4;
 const CONNECTIONS_MAX: usize = 128;
-/// The number of clusters that share the descriptors for data connections. Additional clusters keep no idle
-/// connections.
+/// If descriptors are scarce, those for data connections are divided among this many clusters. Additional clusters keep
+/// no idle connections.
 const POOLED_CLUSTERS: usize = 2;
-/// A download needs two descriptors for its part file, and one to sync the directory at the end.
+/// A download needs two descriptors for its temporary part file, and one to fsync the directory at the end.
 const DESCRIPTORS_PER_FILE: usize = 3;
 /// The usual number of files that are transferred in parallel and share a cluster's connections.
 const FILES_USUAL: usize = 16;

@@ -89,7 +89,7 @@ impl BatchResult {
         }
     }
 
-    /// Records the `result` for `name`. Prints a success with `print`, and a failure at once.
+    /// Records the `result` for `name`. Calls `print` on success. A failure is printed at once.
     pub(crate) fn add<T>(
         &mut self,
         name: &str,

@@ -1,8 +1,8 @@
 //! Plans the copies of `cp`, and of `mv` between buckets: expands directories, and compares each file with its target.
 //!
 //! Invariants: the plan is complete before the first copy starts, so a command never copies its own output, and a
-//! conflict changes nothing. A target that equals its source is not written again, so a repeated command only completes
-//! the rest. The lists are kept in spools (P10).
+//! conflict changes nothing. A target that equals its source is not written again, so a repeated command copies only
+//! the remaining files. The lists are kept in spools, which spill to disk (P10).
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -60,7 +60,7 @@ struct Record {
     to: String,
     #[prost(uint64, optional, tag = "3")]
     same: Option<u64>,
-    /// False if the target is known not to exist, or cannot be looked at.
+    /// False if the target is known not to exist, or if the caller may not look it up.
     #[prost(bool, tag = "4")]
     may_exist: bool,
     /// Whether this is a directory that is created implicitly when its content is copied.
@@ -244,7 +244,7 @@ async fn expand(
     add(last, None)
 }
 
-/// Refuses a conflict with the entry at the target of `record`, and notes whether that entry equals the source.
+/// Looks up the target of `record`. Fails on a conflict, and otherwise records whether the target equals the source.
 async fn compare(client: &Client, record: Result<Record, Failure>, existing: Existing) -> Result<Record, Failure> {
     let record = record?;
     let Item { source, to, .. } = record.item()?;
@@ -269,7 +269,7 @@ async fn is_same(client: &Client, source: &Entry, target: &Entry) -> Result<bool
     if !metadata(source).eq(metadata(target)) {
         return Ok(false);
     }
-    // Within a bucket, copying again is cheaper than reading a file of several parts.
+    // Within a bucket, copying again is cheaper than reading a multipart object to compare it.
     if source.path.bucket() == target.path.bucket() {
         return Ok(source.digest() == target.digest());
     }

@@ -29,7 +29,7 @@ const LINKS_MAX: usize = 40;
 const OWNER_WRITE: u32 = 0o200;
 const SETGID: u32 = 0o2000;
 
-/// The links below the destination that are followed. The destination itself is always followed.
+/// Which symbolic links below the destination are followed. The destination itself is always followed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Follow {
     /// Follows every link. Used when the user downloads one file by name.
@@ -49,7 +49,7 @@ pub(crate) struct TargetOptions {
     pub(crate) fsync: bool,
 }
 
-/// The methods take paths that begin with the destination.
+/// The local destination. Paths passed to its methods include the destination as a prefix.
 #[derive(Debug)]
 pub(crate) struct LocalTarget {
     base: PathBuf,
@@ -158,7 +158,7 @@ impl LocalTarget {
         self.make_writable(parent(path))
     }
 
-    /// An earlier run with `--preserve` may have made the directory read-only.
+    /// With `--preserve`, makes `directory` temporarily writable, because an earlier run may have made it read-only.
     fn make_writable(&self, directory: &Path) -> Result<(), Failure> {
         if self.options.preserve
             && directory.starts_with(&self.base)
@@ -195,7 +195,7 @@ impl LocalTarget {
 
 impl Drop for LocalTarget {
     fn drop(&mut self) {
-        // Ignore errors: directories are left to restore only if the command has already failed.
+        // Ignore errors: if any directories still need restoring here, the command has already failed.
         let _ = self.restore_read_only();
     }
 }

@@ -146,7 +146,7 @@ pub(crate) fn check(
     let mut sorter = Sorter::new(place);
     for target in targets {
         let target = target?;
-        // Sorts the content of each directory together.
+        // With this sort key, the entries of each directory are adjacent.
         sorter.push(target.replace('/', "\0"), &target)?;
     }
     let mut descent = NameProbe { scratch: &scratch, open: Vec::new() };

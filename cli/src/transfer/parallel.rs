@@ -1,5 +1,4 @@
-//! Runs transfers in parallel, with one progress display for all of them. Fewer large files than small files run at
-//! once.
+//! Runs transfers in parallel, with one progress display for all of them. Concurrency is lower for large files.
 //!
 //! Invariants: a failed file does not stop the others, unless the local disk is full or read-only. The command counts
 //! every file as done or not done (exit status 9). A job is taken from the stream only when it can start, and each
@@ -28,7 +27,7 @@ use client::{Client, Progress, chunks_at_once};
 pub(crate) const JOBS_DEFAULT: u64 = 256;
 /// The highest value of `-j`.
 pub(crate) const PARALLEL_MAX: u64 = 256;
-/// Each download needs its own connection and fsync, unlike the upload of a small file.
+/// The limit on parallel downloads. Each needs its own connection and fsync, unlike the upload of a small file.
 pub(crate) const DOWNLOADS_MAX: u64 = 64;
 
 /// The options that `upload` and `download` share.

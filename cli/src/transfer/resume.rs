@@ -1,8 +1,8 @@
 //! Saves the states of interrupted uploads of large files in `$XDG_STATE_HOME/dbfs/uploads/`, with mode 0600.
 //!
-//! Invariant (P4): the upload's key is on disk before much data is sent, so that a second run of the same command finds
-//! the same session and creates no second version. Losing a state only means that data is sent again, so a failed write
-//! is only logged. `send.rs` decides how to use a state.
+//! Invariant (P4): the upload's idempotency key is on disk before much data is sent, so that a second run of the same
+//! command finds the same session and creates no second version. Losing a state only means that data is sent again, so
+//! a failed write is only logged. `send.rs` decides how to use a state.
 
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};

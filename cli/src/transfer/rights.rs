@@ -1,4 +1,4 @@
-//! Finds out whether the caller may look at a path before changing it.
+//! Finds out whether the caller may stat a path before changing it.
 //!
 //! To a caller with only the write or delete right, every path looks missing, and the audit log records every lookup as
 //! denied. Commands skip their own checks for such a caller, and leave the decision to the servers.
@@ -22,7 +22,7 @@ pub(crate) const fn allow_stat(rights: Rights) -> bool {
     rights.contains(Rights::LIST) || rights.contains(Rights::READ)
 }
 
-/// Whether the caller has `right` at `path`, but may not look at the path.
+/// Whether the caller has `right` at `path`, but may not stat the path.
 pub(crate) async fn is_blind(client: &Client, path: &RemotePath, right: Rights) -> Result<bool, Failure> {
     Ok(at(client, path).await?.is_some_and(|rights| rights.contains(right) && !allow_stat(rights)))
 }

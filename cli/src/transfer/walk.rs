@@ -58,11 +58,11 @@ pub(crate) enum Kind {
     Unnameable = 2,
     /// An entry that the local file system refuses to read.
     Unreadable = 3,
-    /// A symbolic link that the selection includes, with [`Links::Keep`].
+    /// A symbolic link that the selection includes. Reported only with [`Links::Keep`].
     Link = 4,
-    /// Any directory that is not excluded, with [`Walk::reports_all`].
+    /// Any directory that is not excluded. Reported only with [`Walk::reports_all`].
     Directory = 5,
-    /// An entry that is excluded or left out, with [`Walk::reports_all`].
+    /// An entry that is excluded or left out. Reported only with [`Walk::reports_all`].
     Skipped = 6,
 }
 

@@ -64,7 +64,7 @@ pub struct AuditPage {
     pub records: Vec<AuditRecord>,
     /// The value of `after` for the next call. It is valid at every supernode.
     pub position: u64,
-    /// Whether the log already continues after `position`.
+    /// Whether the log has more records after `position`.
     pub more: bool,
 }
 

@@ -46,7 +46,7 @@ pub struct BucketDetails {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct BucketChange {
-    /// The user who receives the bucket and its usage.
+    /// The new owner. The bucket's usage then counts against this user's quota.
     pub owner: Option<String>,
     /// The bucket's quota; `Some(None)` removes it.
     pub quota: Option<Option<ByteCount>>,

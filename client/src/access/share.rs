@@ -50,7 +50,7 @@ pub struct NewShare {
     pub path: RemotePath,
     /// The lifetime of the link. A link created with an access key expires no later than that key.
     pub lifetime: Duration,
-    /// At least 1, and `None` for an upload link.
+    /// The download limit, at least 1; `None` for no limit. Must be `None` for an upload link.
     pub max_downloads: Option<u64>,
     /// See [`Share::upload`].
     pub upload: bool,

@@ -12,7 +12,7 @@ use super::manifest::{self, PAGE_CHUNKS_MAX, Version};
 use crate::error::Error;
 use crate::routing::Router;
 
-/// How long an update waits for the base's cluster before it sends the whole file, possibly to another cluster.
+/// How long an update waits for the old version's manifest before it sends the whole file, possibly to another cluster.
 const MANIFEST_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// The version whose unchanged chunks an update keeps.
@@ -60,8 +60,8 @@ impl Base {
         Ok(Some(Self { version, cluster: first.cluster.id, chunk_bytes: first.chunk_bytes, digests }))
     }
 
-    /// Builds the seal's list of kept chunks from `indices`. If the read ticket cannot be renewed, the cluster asks the
-    /// client to send these chunks.
+    /// Lists the unchanged chunks at `indices` for the seal request. If the read ticket cannot be renewed, the cluster
+    /// asks the client to send these chunks.
     pub(crate) async fn keep(&self, indices: Vec<u32>) -> files::KeptChunks {
         files::KeptChunks { ticket: self.version.fresh_ticket().await, version: self.version.version.get(), indices }
     }

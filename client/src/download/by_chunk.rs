@@ -74,7 +74,7 @@ struct ChunkDownload {
     fetcher: Fetcher,
     piece: Arc<Piece>,
     part: Option<Arc<Part>>,
-    /// The byte `base` of the version goes to `output_offset` in the part file.
+    /// The offset in the remote file that corresponds to `output_offset` in the part file.
     base: u64,
     output_offset: u64,
     reuse: bool,
@@ -100,7 +100,7 @@ impl ChunkDownload {
         loop {
             let (frames, work) = self.fetcher.fetch(Arc::clone(chunk), self.piece.wanted, distrusted.clone());
             let (served, received) = tokio::join!(work, self.receive(frames));
-            // If both failed, the sink's error is the cause.
+            // If both the fetch and the sink failed, the sink's error is the cause.
             let (hasher, length) = received?;
             let result = ChunkResult { index, hasher: None, resumed: 0, fetched, missing: Vec::new() };
             let served = match served {

@@ -37,7 +37,7 @@ fn key(version: &Version) -> CacheKey {
 }
 
 impl Collector {
-    /// Adds the bytes at `offset`, discarding anything that an earlier copy of the chunk sent from that offset on.
+    /// Adds the bytes at `offset`, discarding anything that a previously tried replica sent from that offset on.
     pub(super) fn add(&self, offset: u64, bytes: &[u8]) {
         let mut content = self.0.lock();
         content.truncate(usize::try_from(offset).unwrap_or(usize::MAX));

@@ -86,7 +86,7 @@ pub(super) struct Fetcher {
     pub(super) reader: CopyReader,
 }
 
-/// Reads chunks from their copies and remembers bad copies. Clones share these findings.
+/// Reads chunks from their copies and remembers bad copies. Clones share the list of bad copies.
 #[derive(Clone)]
 pub(crate) struct CopyReader {
     router: Arc<Router>,
@@ -272,8 +272,8 @@ impl CopyReader {
     }
 
     /// Orders the copies for reading: stored before suspect, reachable before unreachable, near before far, and
-    /// otherwise in the same order for all clients, so that one node serves the chunk from memory. The copies of a hot
-    /// chunk are shuffled instead. Read caches keep the order of the home cluster's reply.
+    /// otherwise in the same order for all clients, so that one node serves the chunk from memory. For a hot chunk (one
+    /// with extra copies), ties are broken at random instead. Read caches keep the order of the home cluster's reply.
     fn order(&self, chunk: &Chunk, distrusted: &[CopyId], seams: &Seams) -> Vec<ChunkCopy> {
         let avoided = chunk.cluster.health.avoided(NodeProblem::Late, seams.clock.now());
         let has_extra_copies = chunk.copies.len() > chunk.copies_wanted as usize;
@@ -297,7 +297,8 @@ impl CopyReader {
         ranked.into_iter().map(|(_, _, copy)| copy.clone()).collect()
     }
 
-    /// 0 for a copy on the entry node's host, 1 for a copy in its zone, and 2 for any other.
+    /// 0 for a copy on the same host as the node that the client first connected to, 1 for a copy in that node's zone,
+    /// and 2 for any other.
     fn distance(&self, copy: &ChunkCopy) -> u8 {
         let distance = self.router.with_home(|home| match home.location.name == copy.cluster.name {
             true if home.host == copy.host => 0,

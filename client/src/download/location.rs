@@ -21,7 +21,7 @@ pub struct Location {
     pub path: RemotePath,
     /// The version that would be read.
     pub version: VersionId,
-    /// The client's home cluster; `None` if it has entered at a supernode.
+    /// The client's home cluster; `None` if the client first connected to a supernode.
     pub home: Option<String>,
     /// Nearest first. A partly cached file has several sources. A file that the supernodes store has none.
     pub sources: Vec<Source>,

@@ -35,7 +35,7 @@ pub(super) const PAGE_CHUNKS_MAX: u32 = 1024;
 const OTHER_CLUSTER_WAIT: Duration = Duration::from_secs(5);
 /// Replaces [`OTHER_CLUSTER_WAIT`] if the other clusters have failed recently.
 const FAILED_CLUSTER_WAIT: Duration = Duration::from_secs(1);
-/// The timeout of a request for a route. The search may wait for clusters that do not answer.
+/// The timeout for asking the home cluster to find chunks elsewhere. It may wait for clusters that do not answer.
 const ROUTE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A resolved version, or one part of it. `entry` describes the whole version, and the other fields the part.
@@ -43,7 +43,7 @@ pub(super) struct Version {
     pub(super) router: Arc<Router>,
     pub(super) entry: Entry,
     pub(super) path: RemotePath,
-    /// The position in the file, if the version has several parts.
+    /// This part's offset in the file, if the version has several parts.
     pub(super) part: Option<u64>,
     pub(super) version: VersionId,
     pub(super) size: u64,
@@ -59,7 +59,7 @@ pub(super) struct Page {
     pub(super) cluster: Arc<Cluster>,
     pub(super) chunk_bytes: u64,
     pub(super) chunk_count: u32,
-    /// Whether the cluster lets an update keep chunks.
+    /// Whether the cluster lets an update reuse unchanged chunks.
     pub(super) shares_chunks: bool,
     pub(super) chunks: Vec<Arc<Chunk>>,
 }
@@ -203,7 +203,7 @@ impl Version {
         })
     }
 
-    /// The position of the content in the file.
+    /// This part's offset in the file; 0 if the version has only one part.
     pub(super) fn offset(&self) -> u64 {
         self.part.unwrap_or(0)
     }
@@ -229,7 +229,7 @@ impl Version {
         }
     }
 
-    /// Reads through the home cluster, unless damage is to be skipped: only a cluster that stores a chunk can confirm
+    /// Reads through the home cluster, unless `skip_damaged` is set: only a cluster that stores a chunk can confirm
     /// that the chunk is damaged.
     pub(super) fn prefer_home(&mut self, options: &DownloadOptions) {
         if !options.skip_damaged {

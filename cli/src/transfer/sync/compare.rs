@@ -45,7 +45,7 @@ pub(crate) enum Reason {
     Time = 4,
     Content = 5,
     Mode = 6,
-    /// Only the destination has the entry, but it is not selected. Its parents must stay too.
+    /// Only the destination has the entry, but it is not selected. Neither it nor its parents may be deleted.
     Protected = 7,
     /// The entries could not be compared.
     Failed = 8,

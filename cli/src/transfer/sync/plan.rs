@@ -76,7 +76,7 @@ impl Phase {
         let kind = if self.deletes() { destination } else { source }.unwrap_or_default();
         let (action, size) = match (kind, difference.reason(), direction) {
             _ if self.deletes() => (Action::Delete, None),
-            // The metadata of a remote file changes only with a new version.
+            // Changing the mode of a remote file needs a new version, and therefore an upload.
             (Kind::Directory, Reason::Mode, _) | (_, Reason::Mode, Direction::Down) => (Action::Chmod, None),
             (Kind::Directory, ..) => (Action::Mkdir, None),
             (.., Direction::Up) => (Action::Upload, difference.local.as_ref().and_then(|found| found.size)),

@@ -32,7 +32,7 @@ impl Direction {
     }
 }
 
-/// The source exists. The destination is missing, or has the same type.
+/// The checked paths of a sync: the source exists, and the destination is missing or has the source's type.
 #[derive(Clone, Debug)]
 pub(crate) struct Roots {
     pub(crate) direction: Direction,

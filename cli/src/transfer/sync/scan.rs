@@ -89,7 +89,7 @@ pub(super) fn modified_nanos(entry: &Entry) -> i64 {
 /// The entries at one path. At least one exists.
 pub(super) type Pair = (Option<Found>, Option<Stored>);
 
-/// Sorts `a/b` before `a.b`. Neither the walk nor the servers use this order.
+/// Sorts `a/b` before `a.b`. Neither the local walk nor the remote listing has this order.
 fn sort_key(relative: &str) -> impl Iterator<Item = u8> {
     relative.bytes().map(|byte| if byte == b'/' { 0 } else { byte })
 }
