@@ -32,7 +32,7 @@ pub(super) fn space_use(command: &Command) -> SpaceUse {
         | C::SetRepair(_)
         | C::ForgetUploads(_)
         | C::HoldReclaim(_)
-        // At most one row per replica, node, key and key-value store.
+        // These are accepted too, because they add at most one row per replica, node, key or key-value store.
         | C::PlaceStore(_)
         | C::SuspectReplicas(_)
         | C::NodeSeen(_)

@@ -78,7 +78,7 @@ pub(crate) struct Cluster {
     pub(crate) lookups: Admission,
     /// Bounds calls from nodes separately, so that clients cannot starve heartbeats.
     pub(crate) node_requests: Admission,
-    /// Bounds the calls that wait for an outcome (P10).
+    /// Bounds the calls that wait for a version to be published or refused (P10).
     pub(crate) waiting: Admission,
     /// Guards the current leadership, if this member leads. Only `background::lead` sets it.
     leadership: RwLock<Option<Arc<Leadership>>>,

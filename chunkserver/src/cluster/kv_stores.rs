@@ -74,7 +74,7 @@ pub(super) async fn follow_supernodes(
     Ok(())
 }
 
-/// The loop that moves replicas and leaders.
+/// The loop that moves the replicas and leaders of shards.
 pub(super) async fn revise((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)) -> Result<Step, RpcError> {
     if !cluster.topology.view().await?.stores.is_empty() {
         let plan = |planner: &mut Planner<'_>, placements: &[Placement]| {

@@ -112,7 +112,7 @@ impl NodeReport {
     }
 }
 
-/// Which process sent a heartbeat.
+/// Whether a heartbeat comes from the same process as the node's previous one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Heartbeat {
     /// The same process as before, or the first one.

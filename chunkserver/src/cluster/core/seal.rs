@@ -49,7 +49,7 @@ pub(crate) struct KeptChunk {
 pub(crate) struct ClaimedContent<'a> {
     /// One receipt for every chunk that is not kept, in order.
     pub(crate) receipts: &'a [Receipt],
-    /// By index.
+    /// The chunks kept from the base version, by chunk index.
     pub(crate) kept: &'a BTreeMap<u32, KeptChunk>,
     pub(crate) size: u64,
     /// BLAKE3 of the content.
@@ -109,7 +109,7 @@ pub(crate) enum Refusal {
         ByteCount::new(*.size_max)
     )]
     OverReservation { size: u64, size_max: u64 },
-    /// The digest is not that of the chunks.
+    /// The file's digest does not match the digests of its chunks.
     #[error("the file's digest does not match the digests of its chunks")]
     Digest,
 }
@@ -199,7 +199,8 @@ fn check_content(terms: &Terms<'_>, claim: &ClaimedContent<'_>) -> Result<(), Re
 fn check_digest(chunks: &[Digest], claimed: Digest) -> Result<(), Refusal> {
     let expected = match chunks {
         [] => digest::empty(),
-        // The digest of a single-chunk file cannot be derived from the chunk's chaining value, only from its bytes.
+        // The digest of a single-chunk file cannot be derived from the chunk's BLAKE3 chaining value, only from its
+        // bytes.
         [_] => return Ok(()),
         many => digest::combine(many).ok_or(Refusal::Digest)?,
     };

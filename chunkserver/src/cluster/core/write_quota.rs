@@ -29,7 +29,7 @@ use super::placement::Placement;
 const ATTEMPTS_PER_USER_MAX: u32 = 2 * CHUNKS_PER_VERSION_MAX;
 /// Minimum charge per attempt, because an attempt also takes memory here and a header on disk.
 const ATTEMPT_BYTES_MIN: u64 = 4096;
-/// Charges for sealed bytes expire in steps of [`Terms::settled_after`] divided by this.
+/// Charges for sealed bytes expire in batches. This is the number of batches per [`Terms::settled_after`].
 const STEPS: u32 = 32;
 const FIRST_ATTEMPT: AttemptId = AttemptId::new(Epoch::new(0), 0);
 const LAST_ATTEMPT: AttemptId = AttemptId::new(Epoch::new(u64::MAX), u64::MAX);
@@ -116,7 +116,7 @@ struct UnreclaimedAttempt {
 #[derive(Default, Debug)]
 struct Account {
     attempts: u32,
-    /// Bytes of these attempts.
+    /// Total bytes of the attempts counted in `attempts`.
     bytes: u64,
     /// The part of `bytes` in repeated attempts.
     repeated_bytes: u64,
@@ -132,7 +132,7 @@ struct Recent {
     room: u64,
 }
 
-/// The accounts of all users, in one leadership.
+/// The accounts of all users. They last for one leader epoch.
 #[derive(Default, Debug)]
 pub(crate) struct WriteQuota {
     terms: Terms,

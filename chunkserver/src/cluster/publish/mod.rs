@@ -49,7 +49,7 @@ const LOOK_PERIOD: Duration = Duration::from_secs(1);
 const HELD_PERIOD: Duration = Duration::from_millis(25);
 /// The scan period while the group is idle.
 const IDLE_LOOK_PERIOD: Duration = Duration::from_secs(10);
-/// The generation of the cluster's state. It is constant, because the state is never rebuilt.
+/// The cluster generation reported to the names group. It is constant, even if the cluster's group is rebuilt.
 pub(crate) const GENERATION: u64 = 1;
 
 /// Backoff between failed requests. The number of tries is unlimited, since every outcome must become known.
@@ -60,7 +60,7 @@ const RETRY: Schedule =
 #[derive(Default)]
 struct PublishResult {
     outcomes: Vec<wire::PublishOutcome>,
-    /// Versions whose outcomes this request reported to the names group as recorded.
+    /// Versions for which the request told the names group that this cluster has committed the outcome.
     acknowledged: Vec<VersionId>,
 }
 

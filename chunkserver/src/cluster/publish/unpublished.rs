@@ -54,7 +54,7 @@ struct Lists {
     held: BTreeMap<(Instant, VersionId), Sealed>,
     /// Recorded here, but possibly not yet reported to the names group.
     recorded: BTreeSet<VersionId>,
-    /// The trace contexts of seals that are not settled yet.
+    /// The trace contexts of seals whose versions have not been passed to [`Unpublished::settled`] yet.
     traces: BTreeMap<VersionId, TraceParent>,
 }
 

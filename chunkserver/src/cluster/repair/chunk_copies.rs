@@ -1,4 +1,5 @@
-//! Operations on the copies of individual chunks: computing the deficit, ending a copy, and recording a lost copy.
+//! Operations on the copies of individual chunks: counting the missing ones (the deficit), ending a copy operation, and
+//! recording a lost copy.
 
 use std::collections::BTreeSet;
 use std::ops::Deref;
@@ -131,7 +132,8 @@ impl Deref for KeptChunk {
 }
 
 impl KeptChunk {
-    /// Like [`deficit`], but a record in a tier is a source too. A chunk with an intact record is not at risk.
+    /// Like [`deficit`], but the chunk's copy in a tier (its record) is a source too. A chunk with an intact record is
+    /// not at risk.
     pub(crate) fn deficit(&self, topology: &ClusterTopology, copies: &[Copy]) -> ReplicaDeficit {
         let local = deficit(topology, copies, self.copies, self.length);
         let safe = if self.record.is_some_and(|record| !record.damaged) { self.copies.clamp(1, 2) } else { 0 };
@@ -190,6 +192,6 @@ pub(crate) fn deficits_of(topology: &ClusterTopology, seal: &Seal) -> Vec<(Attem
         let deficit = deficit(topology, &copies, seal.copies, chunk.length);
         (deficit.missing > 0).then_some((AttemptId::try_from(chunk.attempt.as_ref()).ok()?, deficit))
     };
-    // Kept chunks list no copies. The survey finds their deficits.
+    // The seal lists no copies for chunks kept from a base version. The survey finds their deficits.
     seal.chunks.iter().filter(|chunk| !chunk.copies.is_empty()).filter_map(deficit_of).collect()
 }

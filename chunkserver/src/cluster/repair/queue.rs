@@ -260,7 +260,7 @@ impl RepairQueue {
         self.leases.insert(copy, Lease { node, until: now + LEASE, deficit });
     }
 
-    /// Must be called before the copies to adopt are read from the tables.
+    /// Must be called before reading from the tables the copies that will be passed to [`RepairQueue::adopt`].
     pub(crate) fn begin_adoption(&mut self) {
         self.just_ended.clear();
     }

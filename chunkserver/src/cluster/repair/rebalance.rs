@@ -246,7 +246,7 @@ async fn follow(
 enum Progress {
     Waits,
     Copying,
-    /// The new copy counts, and this old one still exists.
+    /// The new copy counts towards the replication factor. The field is the old copy, which still exists.
     Copied(Copy),
     Ended,
 }

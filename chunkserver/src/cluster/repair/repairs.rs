@@ -18,7 +18,7 @@ use crate::cluster::core::spread::Domains;
 /// Soft state of a leader.
 #[derive(Debug, Default)]
 pub(crate) struct Repairs {
-    /// Guards the chunks that wait and the leases.
+    /// Guards the chunks that wait for repair, and the leases on copies in progress.
     pub(crate) queue: Mutex<RepairQueue>,
     /// Guards the list of damaged copies.
     pub(crate) damage: Mutex<DamageLog>,

@@ -1,4 +1,4 @@
-//! Finds under-replicated and over-replicated chunks, and ends copies whose leases have expired.
+//! The survey finds under-replicated and over-replicated chunks, and ends copy operations whose leases have expired.
 //!
 //! The cost is proportional to the number of affected replicas. The survey scans only the replicas of lost disks and
 //! two partial indices. These indices list the chunks whose number of stored replicas differs from their replication
@@ -109,7 +109,7 @@ impl LostDisk {
     }
 }
 
-/// A walk through chunks in the order of their attempts.
+/// A walk through chunks in order of attempt id.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Pass {
     /// Continues after this attempt.

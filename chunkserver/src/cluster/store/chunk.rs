@@ -28,7 +28,7 @@ service::row! {
         /// The version that it was written for.
         pub(crate) version: VersionId,
         pub(crate) index: u32 = idx,
-        /// Bytes.
+        /// The length in bytes.
         pub(crate) length: u64,
         /// Its digest, which depends on `index`.
         pub(crate) digest: Digest,

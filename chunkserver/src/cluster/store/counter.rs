@@ -20,7 +20,7 @@ pub(crate) const KEY: Counter = Counter("key");
 pub(crate) const RELEASES_RECORDED: Counter = Counter("releases_recorded");
 /// The latest timeline of the names group. Supernodes on earlier timelines are refused.
 pub(crate) const NAMES_TIMELINE: Counter = Counter("names_timeline");
-/// 1 once the tables of tiers exist.
+/// 1 once the tables for S3 tiers exist.
 pub(crate) const TIERS: Counter = Counter("tiers");
 /// The revision of the tier policies that the supernodes have last reported.
 pub(crate) const TIER_POLICY: Counter = Counter("tier_policy");
@@ -49,7 +49,7 @@ const SCRUB_PAUSED: Counter = Counter("scrub_paused");
 const SCRUB_ORDERED: Counter = Counter("scrub_ordered_millis");
 /// The operator has confirmed node deaths up to this time as real losses.
 const LOSSES_ACCEPTED: Counter = Counter("losses_accepted_millis");
-/// Decisions of the names log that contradict this log.
+/// The number of the names group's decisions that contradict this cluster's log.
 pub(crate) const CONTRADICTIONS: Counter = Counter("contradictions");
 
 /// Returns the time up to which the operator has confirmed node deaths as real losses.

@@ -139,7 +139,7 @@ fn find_holder(tables: &Connection, chunk: &ChunkRow, copies_min: u32) -> rusqli
     Ok(version::find(tables, chunk.version)?.filter(|row| row.state.holds_chunks() && row.copies >= copies_min))
 }
 
-/// Whether `chunk` is in the manifest of a version that still holds its chunks.
+/// Whether `chunk` is in the manifest of a sealed, published or trashed version. Such a version *holds* the chunk.
 pub(super) fn is_held(tables: &Connection, chunk: &ChunkRow) -> rusqlite::Result<bool> {
     Ok(find_holder(tables, chunk, 0)?.is_some())
 }

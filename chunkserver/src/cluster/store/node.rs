@@ -79,7 +79,7 @@ impl NodeRow {
 
 #[cfg(test)]
 impl NodeRow {
-    /// A node in a zone and on a host of its own.
+    /// A node that shares neither its zone nor its host with another.
     pub(crate) fn sample(number: u64, state: Node) -> Self {
         Self {
             node: NodeId::new(number),

@@ -27,7 +27,7 @@ pub(super) fn start_timeline(tables: &Connection, at: &RebuildContext) -> rusqli
         }
     }
     // Likewise, an unfinished tier object may have been completed, and may hold the only copies of its chunks. Delete
-    // its row, so that the audit adopts the object.
+    // its row, so that the audit of the tier finds the object and records it again.
     for tier in tiering::summary::Summary::read(tables)?.tiers {
         for object in objects::empty(tables, tier.id, u32::MAX)?.iter().filter(|it| it.state == ObjectState::Writing) {
             objects::delete(tables, object.number)?;

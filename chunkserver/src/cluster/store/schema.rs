@@ -10,7 +10,7 @@
 //!
 //! A replica is one generation of an attempt on one disk. Partial indices cover the chunks whose number of stored
 //! replicas differs from their replication factor, and the replicas that are being written or are damaged. Each range
-//! of attempts on a disk has a sum over its replicas (`chunkserver/src/replica_sum.rs`).
+//! of attempts on a disk has a checksum of its replica list (`chunkserver/src/replica_sum.rs`).
 
 use consensus::FeatureLevel;
 use rusqlite::Connection;

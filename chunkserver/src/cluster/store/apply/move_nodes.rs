@@ -38,7 +38,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &MoveNodes) -> rusqlite::Resu
     Ok(())
 }
 
-/// The event that moves the node; `None` if the command names none.
+/// The event that changes the node's state; `None` if the command names none.
 pub(crate) const fn event_of(to: NodeMove) -> Option<NodeEvent> {
     match to {
         NodeMove::Unspecified => None,

@@ -1,7 +1,7 @@
 //! The commands that take chunks to a tier and back (`tier_log.proto`).
 //!
-//! Invariant (P6): each command checks against the current state that a chunk keeps either an intact record or enough
-//! replicas, and that an object is doomed only while no chunk refers to it.
+//! Invariant (P6): each command checks against the current state that a chunk keeps either an intact record in a tier
+//! or enough replicas, and that an object is doomed only while no chunk refers to it.
 
 use common::ids::{AttemptId, VersionId};
 use common::lifecycle::ReplicaEvent;
@@ -92,7 +92,7 @@ fn assign(at: ApplyContext<'_>, assignment: &log::Assignment) -> rusqlite::Resul
         if (known.is_some() || wanted != 0)
             && let Some(chunk) = chunk::find(tables, attempt)?.filter(|chunk| chunk.state.may_be_named())
         {
-            // The newest version of a shared chunk decides when the chunk moves.
+            // If several versions share the chunk, the newest one determines when the chunk moves to the tier.
             let is_newest = manifest::newest_holder(tables, &chunk)? == version;
             let planned = known.and_then(|row| row.move_at).filter(|_| !is_newest);
             let move_at = move_at.map(|time| planned.unwrap_or(time));
