@@ -252,7 +252,8 @@ fn missing_copies_reported_by_readers_are_repaired() {
     let leader = installation.leader_of("alpha");
     let of_file = |number| holders(&installation, &format!("/admin/d/{number}")).unwrap()[0][0].clone();
     let copies: Vec<String> = (0..16).map(of_file).collect();
-    // Choose the node with the most preferred copies, because a node that has just joined may have none.
+    // Choose the node that is listed first for the most chunks, because readers try the first copy first. A node that
+    // has just joined may never be listed first.
     let others = ["alpha-1", "alpha-2", "alpha-3"].into_iter().filter(|name| *name != leader);
     let victim = others.max_by_key(|name| copies.iter().filter(|copy| copy == name).count()).unwrap();
     installation.process(victim).kill();
@@ -279,7 +280,8 @@ fn missing_copies_reported_by_readers_are_repaired() {
     }
 }
 
-/// The preferred copy of a chunk is damaged, found by a read and replaced. The same then happens a second time.
+/// The copy that readers try first is damaged. A read finds the damage, and the copy is replaced. The same then happens
+/// a second time.
 #[test]
 fn a_damaged_copy_is_replaced() {
     let installation = start(Shape::ONE_CLUSTER, &[DROP_SOON]);

@@ -1,4 +1,4 @@
-//! A founder that lost its data founds a second names group at its old address.
+//! The supernode that founded the names group loses its data, and founds a second group at the same address.
 
 use dbfs_tests::{Installation, Shape, digest_of, until, write_generated};
 

@@ -92,7 +92,7 @@ fn only_changed_chunks_are_sent_and_the_file_is_salvaged() {
     installation.caller().run(["salvage".into(), data.clone(), "--to".into(), out.join("all")]).ok();
     assert!(std::fs::read(out.join("all/admin/file")).unwrap() == content);
     assert!(std::fs::read(out.join("all/admin/copy")).unwrap() == copy);
-    // Without the manifests, only chunks that were uploaded to the same path are found.
+    // Without the manifests, salvage finds a file's chunks only if they were uploaded to that file's path.
     let [names, alpha, beta] = ["supernode-1", "alpha-1/data/chunks", "beta-1/data/chunks"].map(|it| data.join(it));
     let ran = installation.caller().run(["salvage".into(), names, alpha, beta, "--to".into(), out.join("disks")]);
     assert!(ran.code == 9 && ran.out.contains("not salvaged: /admin/copy"), "{ran:?}");
@@ -143,7 +143,8 @@ async fn update_that_races_with_a_delete_is_complete_or_refused() {
         let (checkpoint, digest) = (Checkpoint::new(), blake3::hash(&content));
         let options = UploadOptions { condition, checkpoint: checkpoint.clone(), ..UploadOptions::default() };
         let mut updating = pin!(client.upload_changes(Source::bytes(content), &path, options));
-        // The update has read the base's manifest, and cannot seal until it is polled again.
+        // The update has read the manifest of the version that it replaces, and cannot seal until its future is polled
+        // again.
         tokio::select! {
             biased;
             () = checkpoint.started() => {}

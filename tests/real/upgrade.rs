@@ -36,7 +36,7 @@ const LINK_FILE: &str = "link.txt";
 const STORE_KEY_FILE: &str = "store.env";
 /// The content of that store, in both of its shards. The key `expiring` has a time to live.
 const STORE_ENTRIES: [(&str, &str); 4] = [("bar", "first"), ("counter", "42"), ("expiring", "later"), ("foo", "last")];
-/// A file in the fixtures from feature level 10 on, which is in a read cache.
+/// A file that is in a read cache. Fixtures have it from feature level 10 on.
 pub(crate) const CACHED: &str = "/far/cached";
 pub(crate) const CACHED_BYTES: u64 = 70_000;
 /// A file in the fixtures from cluster feature level 7 on. It holds the digest of [`UPDATED`].
@@ -136,7 +136,7 @@ fn write_the_data_of_this_release() {
     if caller.run(["kv", "create", "table", "--shards", "2", "--replicas", "3", "--quota", "1MiB"]).code == 0 {
         write_store(&caller, &data);
     }
-    // Earlier releases have no links and read caches.
+    // Earlier releases have no cluster links or read caches.
     if caller.run(["cluster", "link", "alpha", "beta"]).code == 0 {
         write_cache(&installation, &caller);
     }

@@ -128,7 +128,7 @@ pub struct Installation {
     directory: TempDir,
     /// All processes, supernodes first.
     pub processes: Vec<Process>,
-    /// The environment of every process at each start.
+    /// Environment variables that every process gets whenever it starts.
     environment: Vec<(String, String)>,
     _reservation: Reservation<'static>,
 }
@@ -268,7 +268,7 @@ impl Installation {
         self.directory.path()
     }
 
-    /// Runs commands with the installation's profile, also from other threads.
+    /// Returns a [`Caller`] with the installation's profile, which other threads can use too.
     pub fn caller(&self) -> Caller {
         Caller { home: self.directory.path().to_owned(), program: dbfs_binary() }
     }
@@ -433,7 +433,7 @@ impl Installation {
         code.expect("an HTTP status")
     }
 
-    /// Reads the processes from the files of `dbfs up`.
+    /// Fills `processes`, if it is empty, from the files that `dbfs up` wrote.
     pub fn adopt(&mut self) {
         if !self.processes.is_empty() {
             return;

@@ -132,7 +132,7 @@ impl RecordWriter {
         self.parts.push(part.into());
     }
 
-    /// Returns the record in parts.
+    /// Returns the encoded record as a sequence of buffers.
     pub fn finish(mut self) -> Vec<Bytes> {
         self.parts.extend(self.sealer.map(|sealer| sealer.finish().into()));
         self.parts

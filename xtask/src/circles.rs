@@ -37,7 +37,7 @@ fn shortest_circle<'a>(graph: &Graph<'a>) -> Option<Vec<&'a str>> {
     graph.keys().filter_map(|file| way(graph, file, file)).min_by_key(Vec::len)
 }
 
-/// The shortest import path of at least one step.
+/// The shortest chain of one or more imports that leads from `from` to `to`.
 fn way<'a>(graph: &Graph<'a>, from: &str, to: &str) -> Option<Vec<&'a str>> {
     let (&start, _) = graph.get_key_value(from)?;
     let mut ways = VecDeque::from([vec![start]]);

@@ -11,7 +11,7 @@ fn recover(installation: &Installation, name: &str, flags: &[&str], fail_point: 
     command.args(flags).env("DBFS_FAIL_POINTS", fail_point).output().unwrap().into()
 }
 
-/// Waits until the members in the status at `pointer` have all log entries.
+/// Waits until all members have all log entries. `pointer` is the JSON pointer to the member list in the status.
 fn wait_until_replicated(installation: &Installation, pointer: &str) {
     until("all members to catch up", || {
         installation
@@ -24,7 +24,7 @@ fn wait_until_replicated(installation: &Installation, pointer: &str) {
     });
 }
 
-/// Runs members 1 and 2 without the recovered member 3. They must be refused. When member 3 returns, they must stop and
+/// Runs members 1 and 2 without the recovered member 3. Both must be refused. When member 3 returns, both must stop and
 /// then rejoin.
 fn check_fence(installation: &mut Installation, group: &str, refusal: &str) {
     let [first, second, survivor] = [1, 2, 3].map(|number| format!("{group}-{number}"));

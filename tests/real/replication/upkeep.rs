@@ -55,7 +55,7 @@ fn space_is_freed_in_a_cluster_that_was_offline() {
     wait_for_copies(&sites.installation);
     until("two chunks in beta", || sites.stored_chunks("beta") == Some(2));
 
-    // The supernodes have not noticed the disaster yet, and must not release the surviving copies.
+    // The supernodes have not noticed the loss of alpha yet, and must not release the surviving copies.
     destroy_cluster(&mut sites.installation, "alpha");
     sites.run("bucket set admin --clusters 1").ok();
     wait_for_copies(&sites.installation);

@@ -74,7 +74,7 @@ pub(crate) struct World {
     /// The chunk attempt that the tests write. `stored` is the attempt that they read.
     planned: AttemptId,
     stored: AttemptId,
-    /// The key with which the leader seals grants.
+    /// The key with which the leader authenticates the grants that it issues.
     key: DataPlaneKey,
     epoch: Epoch,
     sharing: Sharing,
@@ -391,7 +391,8 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
                 ..nodes::LeaseCopiesRequest::default()
             }))
         }
-        // These messages name the node as sender. They lack a vote, so they fail after the sender's key is checked.
+        // These messages name the node as sender. They omit the `vote` field, so they fail after the sender's key is
+        // checked.
         "raft.v1.Raft/Vote" => {
             ask!(RaftClient.vote(raft::VoteRequest { envelope, ..raft::VoteRequest::default() }))
         }

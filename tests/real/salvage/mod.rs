@@ -33,7 +33,7 @@ fn every_released_format_is_salvaged() {
         }
         let updated = std::fs::read_to_string(stopped.path("data").join(UPDATED_DIGEST_FILE));
         expected.extend(updated.map(|digest| (UPDATED[1..].to_owned(), digest)));
-        // Salvage reads only disks, so it reports a file that was moved to a tier.
+        // Salvage reads only disks, so a file that was moved to a tier is reported as not salvaged.
         let has_tier = stopped.path("data").join(OBJECTS).exists();
         if has_tier {
             expected.insert(CACHED[1..].to_owned(), digest(CACHED_BYTES, 1));

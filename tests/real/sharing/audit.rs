@@ -1,5 +1,5 @@
-//! Two users share a directory through a group, a script uploads with a write-only key, and both lose their access.
-//! The audit log shows all of it, also after a failover, and no secret is recorded anywhere.
+//! Two users share a directory through a group, a script uploads with a write-only key, and both lose their access. The
+//! audit log shows every step, even after a failover, and no secret is recorded anywhere.
 
 use std::fs::File;
 use std::process::Stdio;

@@ -98,7 +98,7 @@ impl Scenario<'_> {
         self.exits(0, line).out
     }
 
-    /// The sorted `fields` of all JSON objects but the summary.
+    /// Runs `line` with `--json`. Returns sorted rows, one with the `fields` of each object except the summary.
     #[track_caller]
     fn rows(&self, code: i32, line: &str, fields: &[&str]) -> Vec<String> {
         let out = self.exits(code, &format!("{line} --json")).out;

@@ -52,7 +52,7 @@ fn replicas_of_a_moved_file_are_not_dropped_while_the_tier_fails() {
     tiered.upload(FILE, LENGTH);
     tiered.set_mode("move");
     tiered.server.kill();
-    // This file's replica is due to be dropped later than the replicas of the moved file.
+    // Use this deletion as a timer: once its replica is dropped, the moved file's replicas were due to be dropped too.
     tiered.delete("/local/file");
     until("a drop", || {
         tiered.installation.metric_with("alpha-1", "dbfs_chunks_reclaimed_total", "versions_gone") > 0.0

@@ -154,7 +154,7 @@ impl Load {
         }
     }
 
-    /// Reads a path. Returns whether there was an answer.
+    /// Reads a path. Returns whether the read succeeded.
     pub(super) fn read(&mut self, path: usize) -> bool {
         let Some(found) = self.content(path) else { return false };
         self.tally.read += 1;
