@@ -26,7 +26,7 @@ pub(crate) fn space_use(command: &log::Command) -> SpaceUse {
         // A `Publish` without items only reports which outcomes the cluster has recorded, so that sessions can be
         // deleted.
         Command::Publish(log::Publish { items, .. }) if items.is_empty() => SpaceUse::Frees,
-        // A move adds a few rows and then frees the rows that hold the content.
+        // Moving an inline file to a cluster adds a few rows, and then frees the rows that hold its content.
         Command::Publish(_) | Command::BeginMoves(_) => SpaceUse::Concludes,
         Command::AppendAudit(_) | Command::PlanCopies(_) | Command::LeaseCopies(_) => SpaceUse::Concludes,
         Command::ChangeAccess(command) => command.change.as_ref().map_or(SpaceUse::Adds, of_access_change),

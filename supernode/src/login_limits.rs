@@ -8,9 +8,9 @@
 //! | comes from an address from which the account has logged in | the account at that address |
 //! | any other | the account as a whole, and the address |
 //!
-//! Each of these callers may fail at most five times per minute for each account. After that, attempts are checked one
-//! at a time. For unknown callers, the delay between attempts grows. For callers that have logged in before, the delay
-//! never exceeds one minute.
+//! In each case, at most five logins may fail per minute for each account. After that, attempts are checked one at a
+//! time. For unknown callers, the delay between attempts grows. For callers that have logged in before, the delay never
+//! exceeds one minute.
 //!
 //! A connection that retries before its retry-after time waits longer each time, so that well-behaved callers are
 //! served first.

@@ -29,7 +29,7 @@ use crate::store::user::Opener;
 /// Maximum number of in-memory sessions. Further sessions get a row immediately.
 const SESSIONS_MAX: usize = 4096;
 /// How many idempotency keys are remembered after their sessions were written to the database. Must exceed the number
-/// of rows that a lagging read can miss.
+/// of rows that `read_lagging` can miss.
 const KEYS_RECORDED_MAX: usize = 1024;
 
 /// The in-memory sessions of one epoch.
@@ -102,7 +102,7 @@ impl OpenSession {
         }
     }
 
-    /// Digest of the client's request under this key.
+    /// Digest of the request that opened the session.
     pub(crate) fn command_digest(&self) -> &[u8] {
         self.upload().map_or(&[], |upload| &upload.command_digest)
     }

@@ -1,6 +1,6 @@
 //! Checks the attributes that a writer supplies, and decides what object lock allows.
 //!
-//! Invariant (P7): a retention ends by cluster time, so no wrong wall clock can end it early.
+//! Invariant (P7): retention is measured in the group's replicated time, so a wrong wall clock cannot end it early.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ pub(crate) const DAY_MILLIS: u64 = 24 * 3600 * 1000;
 /// The size limit of one version's encoded attributes.
 const ATTRIBUTES_BYTES_MAX: usize = 16 << 10;
 
-/// The two clocks of a command.
+/// The time of a command, as replicated time and as wall-clock time.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CommandTime {
     pub(crate) now: ClusterTime,
@@ -30,7 +30,7 @@ pub(crate) fn check_size(attributes: &Attributes) -> Result<(), Refusal> {
     Err(Refusal::invalid(ErrorCode::Metadata, format!("the headers and tags exceed {ATTRIBUTES_BYTES_MAX} bytes")))
 }
 
-/// Completes the attributes of a new version in a bucket with `settings`.
+/// Checks the attributes of a new version, and fills in defaults from the bucket's `settings`.
 pub(crate) fn of_new_version(
     asked: Attributes,
     settings: &BucketSettings,
@@ -83,7 +83,7 @@ pub(crate) fn check_unlocked(path: &str, lock: &Attributes, now: ClusterTime, by
     Err(Refusal::new(Kind::Conflict, ErrorCode::Locked, format!("{path} is protected by object lock: {reason}")))
 }
 
-/// Returns the retention to store when a caller asks for `new`. A binding retention can only be made longer.
+/// Returns the retention to store when a caller asks for `new`. A retention in force can only be extended.
 pub(crate) fn change_retention(
     attributes: &Attributes,
     new: Option<Retention>,

@@ -24,7 +24,7 @@ pub(crate) enum VersionRank {
         age_millis: u64,
         newer: u32,
     },
-    /// A delete marker that is all that remains of its key.
+    /// A delete marker whose key has no other versions.
     LoneMarker,
 }
 

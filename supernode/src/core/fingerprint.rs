@@ -1,4 +1,5 @@
-//! Request digests, which ensure that a stored reply is returned only for the command that first used the key (P4).
+//! Request digests, which ensure that a stored reply is returned only for the command that first used its idempotency
+//! key (P4).
 //!
 //! The proposer computes the digest and the log carries it: members compare bytes, and need not agree on how a
 //! command is encoded. Values that the proposer added are left out, because a retry may go through another supernode.
@@ -15,7 +16,7 @@ pub(crate) fn of_request(body: &Command) -> Bytes {
     match &mut body {
         Command::CreateUser(command) => {
             forget_token(&mut command.caller);
-            // Exclude the hash: it is salted, so a retry produces a different hash.
+            // Exclude the password hash: it is salted, so a retry produces a different hash.
             command.password_hash.clear();
             command.wall_millis = 0;
         }

@@ -1,4 +1,5 @@
-//! Applies the prefix, delimiter, position and size of a page to keys that a caller looks up in byte order.
+//! Builds one page of an S3 listing. The caller supplies keys in byte order, and the pager applies the prefix,
+//! delimiter, start position and page size.
 //!
 //! Invariant (P9): a key that is not visible appears neither in a result nor in a position.
 
@@ -93,7 +94,8 @@ impl KeyPager {
         self.ranges.seek(self.from.as_ref()?).map(str::to_owned)
     }
 
-    /// Takes the first key at or after [`KeyPager::position`]. Returns whether the caller should list its items.
+    /// Processes `key`, the first key at or after [`KeyPager::position`]. Returns whether the caller should list its
+    /// items.
     pub(crate) fn visit(&mut self, key: &str) -> bool {
         if !key.starts_with(&self.prefix) {
             self.from = None;
@@ -129,12 +131,12 @@ impl KeyPager {
     }
 }
 
-/// The first text after `key`.
+/// The smallest string that sorts after `key`.
 fn after(key: &str) -> String {
     format!("{key}\0")
 }
 
-/// The first text after all texts that begin with `prefix`, if there is one.
+/// The smallest string that sorts after all strings that begin with `prefix`, if there is one.
 fn after_all_below(prefix: &str) -> Option<String> {
     let mut text = prefix.trim_end_matches(char::MAX).to_owned();
     let next = (text.pop()?..=char::MAX).nth(1)?;

@@ -36,7 +36,7 @@ pub(crate) enum Target {
     Nothing,
     /// A directory (or a bucket).
     Directory,
-    /// A component above the path is a file; this is the path of that file.
+    /// An ancestor of the path is a file. Holds that file's path.
     BelowFile(String),
 }
 

@@ -1,4 +1,4 @@
-//! Why a request is refused: the errors of the names group, from the decision to the wire.
+//! The errors with which the names group refuses requests, and their conversion to RPC errors.
 
 use std::fmt::Display;
 
@@ -91,7 +91,7 @@ impl Refusal {
         Self::new(Kind::NotFound, ErrorCode::NotFound, format!("{path} has no version {version}"))
     }
 
-    /// The key was used for another request (P4).
+    /// The idempotency key was used for another request (P4).
     pub(crate) fn key_reused() -> Self {
         Self::new(Kind::Conflict, ErrorCode::KeyReused, "the idempotency key was used for another request")
             .hint("choose a new key for every request")

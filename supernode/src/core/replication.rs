@@ -1,4 +1,4 @@
-//! Decides the next step for one version whose locations differ from its bucket's policy.
+//! Decides the next step for one version whose locations (the clusters that store it) differ from its bucket's policy.
 //!
 //! Invariant (P6): a location is released only if the wanted number of intact locations remains in clusters that are
 //! reporting and not draining. A silent cluster's locations still count as copies until an administrator retires the

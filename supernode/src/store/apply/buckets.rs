@@ -1,7 +1,7 @@
 //! Creates, changes, transfers and deletes buckets.
 //!
 //! Invariant: a bucket is deleted only when no version, directory or trash item refers to it. Releasing those rows
-//! needs the bucket's owner.
+//! requires looking up the bucket's owner.
 
 use common::error::Kind;
 use common::ids::{BucketId, DirectoryId, UserId};

@@ -1,8 +1,8 @@
 //! Replaces and deletes files according to their bucket's versioning. Every command that changes which version is
 //! current uses this module.
 //!
-//! Invariants: with versioning enabled, a replaced or deleted version goes to the history. A version leaves the history
-//! only for the trash (P6). A locked version stays at its key, as the current version or in the history.
+//! Invariants: with versioning enabled, a replaced or deleted version goes to the history. A version removed from the
+//! history goes to the trash (P6). A locked version stays at its key, as the current version or in the history.
 
 use std::time::Duration;
 
@@ -72,7 +72,8 @@ impl<'a> Editor<'a> {
         row.metadata.0.attributes.as_ref().map_or(Ok(()), check)
     }
 
-    /// Checks that the current version `id` may leave its path. Commands that work by path cannot bypass a lock.
+    /// Checks that the current version `id` may leave its path. Commands that take a path rather than an S3 key cannot
+    /// bypass object lock.
     pub(super) fn check_movable(&self, slot: &Slot, id: VersionId) -> Result<(), ApplyError> {
         if self.settings.object_lock.is_some() {
             self.check_unlocked(slot, &version::referenced(self.at.tables, id)?, false)?;
@@ -201,7 +202,7 @@ impl<'a> Editor<'a> {
     }
 
     fn put_in_trash(&self, slot: &Slot, id: VersionId) -> rusqlite::Result<()> {
-        // A directory that no longer exists is recorded as none.
+        // Record directory id 0 if the directory no longer exists.
         let directory = if slot.parents.is_empty() { slot.above } else { DirectoryId::new(0) };
         // The trash needs a valid path, and an alias can make a long path too long.
         let path = Some(slot.path()).filter(|path| path.len() <= PATH_BYTES_MAX);

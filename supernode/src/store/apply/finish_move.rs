@@ -1,5 +1,5 @@
-//! Publishes the upload of a move. From now on the cluster holds the version's content, and the names group drops its
-//! copy.
+//! Publishes the upload that moves an inline file to a cluster. From now on the cluster holds the version's content,
+//! and the names group drops its copy.
 //!
 //! Invariant (P1, P2): a single command switches the version's location, after the cluster has sealed the same bytes.
 //! The command changes no path, so a move can never undo an overwrite or a deletion.

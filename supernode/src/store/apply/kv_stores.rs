@@ -19,7 +19,7 @@ use crate::store::replication::condition;
 use crate::store::restrictions::{self, Restrictions};
 use crate::store::{kv_store, user};
 
-/// Checks the name and the numbers of a new store.
+/// Checks the name, shard count and replica count of a new store.
 pub(crate) fn validate(command: &log::CreateStore) -> Result<(), Refusal> {
     check_name_of("store", &command.name).map_err(|message| Refusal::invalid(ErrorCode::BucketName, message))?;
     let message = match (command.shards, command.replicas) {

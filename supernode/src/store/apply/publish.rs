@@ -162,7 +162,7 @@ fn decide(
 }
 
 /// Leaves an upload undecided while it waits for copies in other clusters. Inserts the session's row if there is none
-/// yet. The row is needed if the upload fails later, because ending the row is the step that releases the copies.
+/// yet. The row is needed if the upload fails later, because the copies are released when the row is marked as ended.
 fn keep_open(
     at: ApplyContext<'_>,
     session: &UploadSession,
@@ -186,7 +186,7 @@ pub(super) struct Plan<'a> {
     digest: Digest,
 }
 
-/// Publishes the upload of an open session, holds it for copies, or refuses it.
+/// Publishes the upload of an open session, keeps it waiting for copies in other clusters, or refuses it.
 fn publish_open(
     at: ApplyContext<'_>,
     session: &UploadSession,

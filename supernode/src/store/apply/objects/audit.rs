@@ -1,4 +1,4 @@
-//! The audit records of changes by key. Like all such strings, they are replicated state.
+//! The audit records of changes by S3 key. As in all audit records, the strings are replicated state.
 
 use proto::audit::v1::{Record, Source};
 use proto::names_log::v1 as log;

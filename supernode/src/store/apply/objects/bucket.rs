@@ -102,7 +102,7 @@ pub(super) fn delete(request: Request<'_>) -> Result<Outcome, ApplyError> {
     Ok(Outcome { more, ..Outcome::default() })
 }
 
-/// Releases a bounded share of the unfinished uploads, empty directories and trash of a bucket that has no files.
+/// Releases a bounded number of the unfinished uploads, empty directories and trash of a bucket that has no files.
 fn discard_some(at: ApplyContext<'_>, bucket: &Bucket) -> Result<(), ApplyError> {
     if let Some(upload) = multipart::next(at.tables, bucket.id, "", 0)? {
         upload.abort(at.tables)?;

@@ -25,7 +25,7 @@ pub(super) fn create(request: Request<'_>, description: &Description) -> Result<
     let (Request { at, change, .. }, target) = (request, request.authorize(Rights::WRITE)?);
     request.new_version(&target, 0, 0)?.at_key(at, &change.key)?;
     let (editor, attributes) = (&target.editor, description.attributes.clone());
-    // The attributes are completed when the version is published. This call only checks them.
+    // This call only checks the attributes. Defaults are filled in when the version is published.
     editor.describe(Vec::new(), attributes.clone())?;
     let entries = Metadata::of_pairs(description.metadata.clone())?.into_log();
     let upload = Multipart {
@@ -92,7 +92,7 @@ pub(super) fn complete(request: Request<'_>, complete: &CompleteMultipart) -> Re
     Ok(outcome_of(&row))
 }
 
-/// The parts with the versions `chosen`, by number.
+/// The parts whose version ids are in `chosen`, keyed by part number.
 fn choose_parts(tables: &Connection, upload: &Multipart, chosen: &[u64]) -> Result<BTreeMap<u32, Version>, ApplyError> {
     let wrong = || Refusal::invalid(ErrorCode::Part, "a part is missing, was replaced, or is out of order");
     let mut uploaded = extents::all(tables, upload.id)?.into_iter();
@@ -101,7 +101,7 @@ fn choose_parts(tables: &Connection, upload: &Multipart, chosen: &[u64]) -> Resu
         let extent = uploaded.find(|extent| extent.blob == id).ok_or_else(wrong)?;
         parts.insert(extent.number, version::referenced(tables, id)?);
     }
-    // The minimum also keeps the number of extents small in relation to the quota that they use.
+    // The minimum part size also keeps the number of extents small in relation to the quota that they use.
     if let Some((number, _)) = parts.iter().rev().skip(1).find(|(_, part)| part.size_bytes < PART_BYTES_MIN) {
         let message = format!("part {number} has fewer than {PART_BYTES_MIN} bytes, and is not the last part");
         return Err(Refusal::invalid(ErrorCode::PartTooSmall, message).into());
