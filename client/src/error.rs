@@ -14,7 +14,7 @@ use proto::error::{ErrorCode, RpcError};
 use serde::{Serialize, Serializer};
 use tokio::task::JoinError;
 
-/// Server codes which say that the session or the key of an upload can no longer be used.
+/// The error codes that mean an upload's session or idempotency key can no longer be used.
 const UPLOAD_OVER: &[ErrorCode] = &[
     ErrorCode::Abandoned,
     ErrorCode::ChunkLength,
@@ -66,8 +66,7 @@ pub enum Error {
     /// The upload was stopped on request and can be resumed.
     #[error("the upload of {path} was interrupted")]
     UploadInterrupted { path: RemotePath, upload: UploadId },
-    /// The names group refused to publish: a condition was false, the quota is exhausted, or a permission was
-    /// revoked.
+    /// The names group refused to publish: a precondition failed, the quota is exhausted, or a permission was revoked.
     #[error("{message}")]
     Refused { code: String, message: String },
     /// No node stored a chunk.
@@ -143,8 +142,8 @@ impl Error {
         }
     }
 
-    /// Whether the upload can no longer be resumed: its session has ended, is forgotten or belongs to another upload.
-    /// The caller must upload from the beginning.
+    /// Whether the upload can no longer be resumed: its session has ended, is no longer known to the servers, or
+    /// belongs to another upload. The caller must upload from the beginning.
     pub fn is_upload_over(&self) -> bool {
         match self {
             Error::NotResumable(_) => true,

@@ -21,7 +21,7 @@ use crate::names::{
 
 /// A cluster whose last report is older than this counts as unavailable.
 pub(crate) const REPORT_AGE_MAX: Duration = Duration::from_secs(10);
-/// The reason for which a draining cluster refuses new files.
+/// The reason that a draining cluster gives for refusing new files.
 const DRAINING: &str = "it is draining";
 
 /// The overall health.
@@ -62,7 +62,7 @@ const AWAIT_DRAIN: &str = "wait for the drain to finish with `dbfs node drain --
 const END_DRAIN: &str = "return it to service with `dbfs node undrain`, or retire it with `dbfs node decommission`";
 const AWAIT_REPAIR: &str = "start the nodes that are down, or wait for the repair (see `dbfs heal status`)";
 
-/// The servers of an installation, with the roles that their certificates prove.
+/// The servers of an installation, each with the role expected in its certificate.
 pub fn members(installation: &Installation) -> impl Iterator<Item = (&Member, Role)> {
     let supernodes = installation.names.members.iter().map(|member| (member, Role::Supernode));
     let nodes = installation.clusters.iter().flat_map(|cluster| {

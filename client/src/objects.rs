@@ -56,7 +56,7 @@ impl<'a> Objects<'a> {
         Box::pin(self.0.read("get object", request, rpc!(objects.get_object)))
     }
 
-    /// Reads the version that [`Objects::get`] has resolved as `content`, as [`Client::download`] does.
+    /// Like [`Client::download`], but reads `content`, a version that [`Objects::get`] has already resolved.
     pub fn read(self, content: ResolveReply, range: Option<ByteRange>, sink: Sink) -> Reply<'a, ()> {
         Box::pin(async move {
             let path = content.entry.as_ref().and_then(|entry| entry.path.parse::<RemotePath>().ok());

@@ -1,6 +1,6 @@
 //! The overlay: the client's home cluster, the links between clusters, and the read caches.
 //!
-//! A client that names a chunkserver in [`crate::Settings::supernodes`] has that node's cluster as its home. It uploads
+//! If [`crate::Settings::supernodes`] names a chunkserver, that node's cluster is the home cluster. The client uploads
 //! there, and reads the files of other clusters through that cluster's cache.
 
 use proto::names::v1 as names;
@@ -63,7 +63,7 @@ impl From<&names::StatusReply> for OverlayStatus {
 }
 
 impl Client {
-    /// The name of the home cluster; `None` if the client has entered at a supernode.
+    /// The name of the home cluster; `None` if the client first connected to a supernode.
     pub fn home(&self) -> Option<String> {
         self.0.with_home(|home| home.location.name.clone())
     }

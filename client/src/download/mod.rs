@@ -64,9 +64,9 @@ use part::{Part, PartGuard};
 use parts::Parts;
 use sink::{Output, Target};
 
-/// The tag in the name of every part file that a later process may resume. A target has at most one resumable part
-/// file. If that file holds data of another version or file, chunks with matching digests are reused and the other
-/// chunks are overwritten.
+/// The tag in the name of every part file (a download's temporary file) that a later process may resume. A target has
+/// at most one resumable part file. If that file holds data of another version or file, chunks with matching digests
+/// are reused and the other chunks are overwritten.
 const RESUMABLE: &str = "download";
 
 /// Runs one download from beginning to end. With `resolved`, reads that version instead of resolving `path`.
@@ -115,7 +115,7 @@ async fn read_version(mut version: Version, sink: Sink, options: DownloadOptions
     })
 }
 
-/// Also returns the path of the damaged file, if ranges are missing.
+/// Writes the bytes to `sink`. If ranges are missing, also returns the path of the `.damaged` file.
 async fn deliver(parts: &Parts, first: Job, sink: Sink) -> Result<(Delivered, Option<PathBuf>), Error> {
     let delivered = match sink.0 {
         Target::Writer(output, window) => to_stream(parts, first, output, window).await?,

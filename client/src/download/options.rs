@@ -19,8 +19,8 @@ pub struct DownloadOptions {
     pub range: Option<ByteRange>,
     /// The version to read; `None` for the current one.
     pub version: Option<VersionId>,
-    /// Whether to reuse the part file of an interrupted download, and to keep the part file if this download is
-    /// interrupted. If false, an old part file is deleted. Applies only if the target is a file.
+    /// Whether to reuse the temporary part file of an interrupted download, and to keep the part file if this download
+    /// is interrupted. If false, an old part file is deleted. Applies only if the target is a file.
     pub resume: bool,
     /// Whether to store the readable data next to the target if a block cannot be read from any copy. Applies only if
     /// the target is a file. See [`DamagedFile`].

@@ -33,8 +33,8 @@ use crate::error::Error;
 /// (255 bytes, or 143 on some file systems).
 const STEM_BYTES_MAX: usize = 100;
 
-/// Write-back is started in ranges of this length during the download, so that the final flush has little left to
-/// write. File systems allocate each range contiguously.
+/// The download starts write-back each time it completes a range of this length, so that the final flush has little
+/// left to write. File systems allocate each range contiguously.
 const WRITE_BACK_BYTES: u64 = 8 << 20;
 
 /// Smaller files are written through the page cache, so that a subsequent read is fast.
@@ -79,7 +79,7 @@ pub(crate) fn stem(name: &OsStr) -> OsString {
     if bytes.len() <= STEM_BYTES_MAX {
         stem.extend(bytes);
     } else {
-        // Cuts between characters, because some file systems reject incomplete ones.
+        // Cuts at a character boundary, because some file systems reject invalid UTF-8.
         let within = |byte: &u8| byte & 0xc0 == 0x80;
         let over = bytes.get(..=STEM_BYTES_MAX).unwrap_or_default();
         let cut = over.iter().rposition(|byte| !within(byte)).unwrap_or(0);
@@ -92,7 +92,7 @@ pub(crate) fn stem(name: &OsStr) -> OsString {
     OsString::from_vec(stem)
 }
 
-/// The path of the part of `target` with `tag`.
+/// The path of the part file of `target` with `tag`.
 fn path_of(target: &Path, tag: &str) -> Result<PathBuf, Error> {
     let name = target.file_name().ok_or_else(|| Error::Invalid(format!("{} has no file name", target.display())))?;
     let mut part_name = stem(name);
@@ -257,8 +257,8 @@ impl Part {
         sparse::clear(&self.file, offset, length).map_err(|error| Error::local("write", &self.path, error))
     }
 
-    /// Checks whether an earlier download left `chunk` at `at` in the part file, by comparing digests. If so, returns
-    /// the hasher over the chunk. A hole may be valid content, so it is hashed as zeros without being read.
+    /// Checks whether an earlier download left `chunk` at offset `at` in the part file, by comparing digests. If so,
+    /// returns the hasher over the chunk. A hole may be valid content, so it is hashed as zeros without being read.
     pub(super) fn holds(&self, chunk: &Chunk, at: u64, buffers: &Buffers) -> Option<ChunkHasher> {
         if !self.is_resumed {
             return None;
@@ -364,7 +364,7 @@ impl Drop for PartGuard {
             Verdict::Done => false,
         };
         if useless {
-            // A part that remains does no harm, because it never has the target's name.
+            // A leftover part file is harmless, because it never has the target's name.
             let _ = std::fs::remove_file(&self.part.path);
         }
     }
@@ -414,7 +414,7 @@ mod tests {
         let guard = open(&target, true, content.len() as u64);
         let part = guard.part();
         part.allocate(0, content.len() as u64);
-        // Simulates a first copy of a chunk that turns out to be corrupt.
+        // Simulates bytes from a replica that later turns out to be corrupt.
         part.write(1, &vec![9; 2 * FRAME_BYTES]).unwrap();
         for (number, frame) in content.chunks(FRAME_BYTES).enumerate().rev() {
             let frame = common::disk::buffer::AlignedBuf::copied_from(frame);

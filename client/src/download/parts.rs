@@ -1,4 +1,4 @@
-//! Reads a version as a sequence of parts. An ordinary version has a single part.
+//! Reads a version as a sequence of parts. Only an S3 multipart upload creates more than one part.
 //!
 //! Invariant (P3): each part is verified like a file. If all parts are read, their combined digest must also match the
 //! version's digest, which verifies their order.
@@ -31,7 +31,7 @@ const PARTS_AT_ONCE: usize = 4;
 pub(super) struct Parts {
     /// Any part of the version.
     pub(super) known: Arc<Version>,
-    /// The range of the file.
+    /// The byte range of the file to read.
     pub(super) extent: Extent,
     pub(super) options: DownloadOptions,
     pub(super) collector: Option<Collector>,

@@ -1,4 +1,4 @@
-//! Splits the requested range into pieces, at chunk boundaries and, if requested, into smaller parts.
+//! Splits the requested range into pieces at chunk boundaries, and optionally also within chunks.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ pub(super) struct Selection {
     pub(super) extent: Extent,
     /// The length of every chunk but the last.
     pub(super) chunk_bytes: u64,
-    /// Chunks from index 0 on.
+    /// The chunks of the first manifest page, starting at index 0.
     pub(super) first_chunks: Vec<Arc<Chunk>>,
     /// The position in the output at which `extent` begins.
     pub(super) output_offset: u64,

@@ -41,7 +41,7 @@ pub struct PlacedChunk {
     /// The BLAKE3 chaining value of the chunk.
     #[serde(serialize_with = "json::text")]
     pub digest: Digest,
-    /// The attempt that stored the chunk.
+    /// The id of the write attempt that stored the chunk.
     #[serde(serialize_with = "json::text")]
     pub attempt: AttemptId,
     /// How many copies the chunk should have; 0 if it was moved to a tier.

@@ -2,8 +2,8 @@
 //! longer than usual. The first copy to send data wins, and the other reads are cancelled. If all copies have failed,
 //! or all remain silent, the copies in another cluster join the race.
 //!
-//! A slow node is not a stuck node (`docs/internals/decisions.md#timeouts-detect-silence`): a node counts as late only
-//! while no bytes arrive from it. Every byte is verified, and the caller trims bytes that it already has.
+//! Timeouts detect silence, not slowness (`docs/internals/decisions.md#timeouts-detect-silence`): a node counts as late
+//! only while no bytes arrive from it. Every byte is verified, and the caller trims bytes that it already has.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
@@ -45,7 +45,7 @@ pub(crate) struct Frame {
     pub(crate) bytes: Bytes,
 }
 
-/// The reads of one part of a chunk.
+/// The competing reads of one range of a chunk.
 pub(super) struct Race<'a> {
     chunk: Arc<Chunk>,
     buffers: Buffers,
@@ -87,7 +87,7 @@ impl<'a> Race<'a> {
     }
 
     /// Returns the next frame of the range `left` or a read failure, together with the copy that it came from. Returns
-    /// `None` once no remaining copy can have the first block of `left`.
+    /// `None` once no remaining copy can supply the first block of `left`.
     pub(super) async fn next(&mut self, left: Extent) -> Option<(ChunkCopy, Result<Frame, DataError>)> {
         let (read, received) = self.receive(left).await?;
         let copy = read.copy.clone();

@@ -13,7 +13,7 @@ pub struct Sink(pub(super) Target);
 
 pub(super) enum Target {
     File(PathBuf, FileOptions),
-    /// A writer, with an optional download window that overrides the client's default.
+    /// A writer, with an optional read-ahead limit that overrides the client's default.
     Writer(Output, Option<ByteCount>),
     Discard,
 }

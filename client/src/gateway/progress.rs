@@ -14,9 +14,9 @@ use crate::routing::rpc;
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct UploadProgress {
-    /// The `to_offset` of the latest save.
+    /// The `to_offset` of the latest call to [`Client::save_upload_progress`].
     pub offset: u64,
-    /// The header of the first save.
+    /// The `header` of the first call to [`Client::save_upload_progress`].
     pub header: Bytes,
     /// The parts by index. They are deleted when the upload ends.
     pub parts: BTreeMap<u32, Bytes>,

@@ -1,5 +1,5 @@
 //! The problems that only a full [`Report`] shows: misplaced chunks, blocked drains of disks, incomplete counts and
-//! refused groups.
+//! Raft groups that the installation refuses to admit.
 
 use common::human;
 

@@ -33,7 +33,7 @@ pub struct StoreOptions {
 }
 
 impl StoreOptions {
-    /// A store without a quota that the caller owns.
+    /// Options for a store that the caller owns and that has no quota.
     pub const fn new(shards: u32, replicas: u32) -> Self {
         Self { shards, replicas, quota: None, owner: None, cluster: None }
     }
@@ -61,7 +61,8 @@ impl Client {
     /// Admin: creates a store, and waits as [`Client::wait_for_store`] does.
     ///
     /// # Errors
-    /// `Denied`, `Invalid`, `Conflict` if a store or a bucket has the name. After `E_KV_NOT_READY` the store exists.
+    /// `Denied`, `Invalid`, `Conflict` if a store or a bucket has the name. With `E_KV_NOT_READY`, the store was still
+    /// created.
     pub async fn create_store(&self, name: &str, options: &StoreOptions) -> Result<StoreInfo, Error> {
         let request = wire::CreateStoreRequest {
             name: name.to_owned(),

@@ -68,8 +68,8 @@ impl Batch {
         self.with(operation(key.as_ref(), Some(Change::Increment(by))))
     }
 
-    /// Applies the batch only if the key has the value `expected` at this point. If `expected` is `None`, the key must
-    /// not exist.
+    /// Applies the batch only if the key has the value `expected` at this point in the batch. If `expected` is `None`,
+    /// the key must not exist.
     pub fn require(self, key: impl AsRef<[u8]>, expected: Option<&[u8]>) -> Self {
         self.with(requiring(expected, operation(key.as_ref(), None)))
     }

@@ -15,7 +15,7 @@ use super::ticket::OpenStore;
 use crate::error::Error;
 use crate::routing::{Attempt, CallSpec};
 
-/// No further attempt of a round begins after this time.
+/// How long a round keeps starting new attempts.
 const ROUND: Duration = Duration::from_millis(150);
 /// The shortest wait between rounds.
 const PAUSE_MIN: Duration = Duration::from_millis(20);

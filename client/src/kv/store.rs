@@ -29,7 +29,7 @@ pub(super) const SHARDS_AT_ONCE_MAX: usize = 8;
 /// their concurrent operations share requests.
 ///
 /// Operations on single keys and batches are linearizable. A write returns once a majority of the shard's replicas has
-/// it on disk, and it applies once however often the client has to send it.
+/// it on disk, and is applied only once, even if the client retries it.
 ///
 /// # Errors
 /// Every operation retries for [`crate::Limits::give_up_after`] while its shard has no leader, and then fails with a

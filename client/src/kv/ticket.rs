@@ -38,7 +38,7 @@ pub(super) struct OpenStore {
     /// The Raft group of each shard. Each group lists all nodes of the cluster, because any node redirects to the
     /// shard's leader.
     pub(super) shards: Vec<RemoteGroup>,
-    /// The reads and the writes of each shard. Reads have their own queue, so that they do not wait for a disk flush.
+    /// Each shard's read queue and write queue. Reads have their own queue, so that they do not wait for a disk flush.
     pub(super) queues: Vec<(Queue, Queue)>,
     pub(super) sessions: WriteSessions,
     current: Mutex<Arc<Ticket>>,
@@ -141,7 +141,7 @@ impl OpenStore {
         }
     }
 
-    /// Replaces `old`, or waits for the call that replaces it.
+    /// Renews the ticket `old`, or waits for a renewal that is already in progress.
     pub(super) fn renew<'a>(&'a self, old: &'a Ticket) -> BoxFuture<'a, Result<(), Error>> {
         let replace = move || async move {
             let (outcome, now) = (self.reopen().await, self.clock().now());

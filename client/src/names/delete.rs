@@ -68,7 +68,8 @@ impl Client {
         Err(Error::Refused { code: code.to_string(), message })
     }
 
-    /// Adds the deleted files to `total`. A locked file is reported after all other files are deleted.
+    /// Deletes the files below `directory`, and counts them in `total`. A locked file is reported after all other files
+    /// are deleted.
     async fn delete_files_below(
         &self,
         directory: &RemotePath,

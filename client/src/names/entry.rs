@@ -36,7 +36,7 @@ pub struct Entry {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(tag = "kind", rename_all = "lowercase")]
 pub enum EntryKind {
-    /// A file in one version.
+    /// One version of a file.
     File {
         /// The version.
         version: VersionId,
@@ -150,8 +150,7 @@ impl From<Entry> for wire::Entry {
 /// The options of [`crate::Client::list`].
 #[derive(Clone, Debug, Default)]
 pub struct ListOptions {
-    /// Also lists everything below the directory, ordered by full path: files, and with `directories` also
-    /// directories.
+    /// Lists the files at any depth, ordered by full path. Directories are included only if `directories` is set.
     pub recursive: bool,
     /// With `recursive`: includes directories, each before its content.
     pub directories: bool,

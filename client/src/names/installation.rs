@@ -16,7 +16,7 @@ use crate::json;
 /// The status of the installation.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 pub struct Installation {
-    /// The names group.
+    /// The supernodes' Raft group.
     pub names: GroupState,
     /// All clusters.
     pub clusters: Vec<ClusterState>,
@@ -119,7 +119,7 @@ pub enum Replication {
     CatchingUp,
     /// The member does not answer.
     Silent,
-    /// The member is excluded from the group until it announces itself again.
+    /// The member is deactivated: it receives no log entries until it announces itself again.
     SetAside,
 }
 
@@ -183,7 +183,7 @@ pub struct Repair {
     pub rate: ByteCount,
     /// Why repair is on hold; empty if it is not.
     pub held_because: String,
-    /// Whether some chunks should have more copies than there are nodes to hold them.
+    /// Whether the cluster has too few nodes for the replication factor of some chunks.
     pub needs_nodes: bool,
     /// The number of chunks that currently have no readable copy.
     pub unreadable_chunks: u64,

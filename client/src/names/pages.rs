@@ -43,7 +43,7 @@ impl<T> Pages<T> {
         }
     }
 
-    /// Continues a listing with the same arguments at `token`, which [`Pages::next_page_token`] has returned.
+    /// Resumes at `token`, which must come from [`Pages::next_page_token`] of a listing with the same arguments.
     #[must_use]
     pub fn starting_at(self, token: String) -> Self {
         Self { token: Some(token), has_returned_page: false, prefetch: None, ..self }

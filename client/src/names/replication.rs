@@ -62,7 +62,7 @@ impl Client {
         Ok(self.0.ask(spec, wire::GetReplicationRequest {}, rpc!(replication.get_replication)).await?.into())
     }
 
-    /// Admin: lists the versions that are behind or lost, in order of version.
+    /// Admin: lists the versions that are not fully replicated or are lost, in order of version.
     pub fn replication_backlog(&self) -> Pages<BacklogEntry> {
         let router = Arc::clone(&self.0);
         Pages::new(move |token| {

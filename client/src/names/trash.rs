@@ -58,7 +58,7 @@ impl TryFrom<wire::Item> for TrashItem {
     }
 }
 
-/// A trash item or a part. A part is a file or directory inside a deleted directory.
+/// A whole trash item, or a *part* of one: a file or directory inside a deleted directory.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[non_exhaustive]
 pub struct TrashEntry {
@@ -153,7 +153,7 @@ impl Client {
     /// `NotFound`, `Denied`.
     pub async fn empty_trash(&self, path: &RemotePath) -> Result<u64, Error> {
         // The request covers only items up to the newest one that exists now. A retry after a lost answer therefore
-        // releases nothing that was deleted meanwhile.
+        // does not purge items that entered the trash meanwhile.
         let mut pages = self.trash_entries(path);
         let trash_id_max = loop {
             match pages.next_page().await {

@@ -19,7 +19,7 @@ impl Client {
     /// Returns the entry at `path`.
     ///
     /// # Errors
-    /// `NotFound` if nothing is there, or if the caller may not know that it exists.
+    /// `NotFound` if nothing is there, or if the caller is not allowed to see it.
     pub async fn stat(&self, path: &RemotePath) -> Result<Entry, Error> {
         let request = wire::StatRequest { path: path.to_string() };
         self.0.stat(request).await?.try_into()
@@ -121,8 +121,8 @@ impl Client {
         .await
     }
 
-    /// Admin: lets a cluster reclaim space even though its nodes store chunks that the cluster never planned. Those
-    /// chunks are kept.
+    /// Admin: lets a cluster reclaim space even though its nodes store chunks for which it never issued a write plan.
+    /// Those chunks are kept.
     ///
     /// # Errors
     /// The same as for [`Client::set_repair`].
