@@ -36,7 +36,7 @@ pub(crate) struct Supernodes {
 }
 
 impl Supernodes {
-    /// For a cluster that was configured with these control addresses.
+    /// Creates a client from the configured control addresses of the supernodes.
     pub(crate) fn new(
         configured: Vec<String>,
         network: Network,

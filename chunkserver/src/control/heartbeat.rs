@@ -62,7 +62,7 @@ pub(crate) struct HeartbeatSender {
     pub(crate) transfers_queued: Box<dyn Fn() -> u64 + Send + Sync>,
     /// Returns the hot chunks, given the number of chunks on this node.
     pub(crate) hot_chunks: Box<dyn Fn(u64) -> Vec<AttemptId> + Send + Sync>,
-    /// Replicas that recovery found missing.
+    /// Replicas that disk recovery found missing at startup.
     pub(crate) lost: Vec<ReplicaId>,
 }
 
@@ -256,8 +256,8 @@ fn request(beat: &HeartbeatSender, unreported: &Unreported) -> wire::HeartbeatRe
 /// fills.
 fn count_as_free(disk: &mut DiskUsage, cached_bytes: u64) {
     let available = ByteCount::new(disk.file_system.available.get() + cached_bytes);
-    // The cache's space helps only if the file system limits the disk's free space. If the two values differ, the
-    // configured capacity is the limit.
+    // The cache's space helps only if the file system limits the disk's free space. If `free` differs from
+    // `file_system.available`, the configured capacity is the limit.
     if disk.free == disk.file_system.available {
         let unused = ByteCount::new(disk.capacity.get().saturating_sub(disk.used.get()));
         disk.free = available.min(unused).max(disk.free);

@@ -36,7 +36,7 @@ struct State {
     missing: BTreeSet<ReplicaId>,
     /// Work that has a running task.
     in_progress: BTreeSet<Work>,
-    /// The last epoch for which a failure was logged.
+    /// The last epoch that was logged as not persisted on any disk.
     unpersisted: Epoch,
 }
 

@@ -123,7 +123,7 @@ async fn fetch_rest(
 ) -> Result<(), Failure> {
     if copy.length <= PIPELINED_BYTES_MAX as u64 && writer.length() == 0 {
         match fetch_small(plane, copy, node, grant, writer).await {
-            // A pipeline carries only whole chunks, so a damaged chunk falls back to a stream.
+            // The shared connection carries only whole chunks, so fetch a damaged chunk over a dedicated one.
             Err(failure) if failure.kind == Kind::Corrupt => {}
             outcome => return outcome,
         }

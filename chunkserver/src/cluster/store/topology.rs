@@ -24,8 +24,8 @@ pub(crate) struct ClusterTopology {
     pub(crate) disks: BTreeMap<i64, DiskRow>,
     /// The placements of the key-value stores.
     pub(crate) stores: Arc<Vec<Placement>>,
-    /// Failing or newly returned disks on nodes that are up. Their replicas do not count. This set is not in the log,
-    /// so it affects only the leader's planning.
+    /// Failing or newly returned disks on nodes that are up. Their replicas do not count towards the replication
+    /// factor. This set is not in the log, so it affects only the leader's planning.
     doubtful: BTreeSet<i64>,
     sets: OnceLock<CopySets>,
 }

@@ -196,7 +196,7 @@ async fn idle_upload_is_abandoned() {
     eventually("it is abandoned", async || member.names.received(|received| received.abandoned.contains(&1))).await;
 }
 
-/// An upload whose client keeps sending requests does not become silent.
+/// An upload whose client keeps sending requests does not count as inactive.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn upload_activity_is_recorded_in_the_log() {
     let member = Member::start_with(|config| {

@@ -42,7 +42,7 @@ async fn an_outcome_is_not_acknowledged_before_it_is_recorded() {
     let deposed = Arc::new(deposed);
     let publishing = tokio::spawn(publish::run(Arc::clone(&member.cluster), Arc::clone(&deposed)));
     eventually("the deposed leader has requested publication repeatedly", async || {
-        // The list accepts the version again only after the previous answer has been processed.
+        // `unpublished` accepts the version again only after the previous answer has been processed.
         deposed.unpublished.add(Sealed {
             version: VersionId::new(11),
             size: 1,

@@ -1,4 +1,4 @@
-//! A node's inventory lists only the ranges that have changed or are not settled.
+//! A node's inventory lists only the ranges that have changed or that the leader has not settled (confirmed).
 
 use std::sync::Arc;
 

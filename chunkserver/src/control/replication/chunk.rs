@@ -50,7 +50,7 @@ impl From<DataError> for ChunkFailure {
     }
 }
 
-/// The clusters that the supernodes have named for a copy.
+/// The clusters that the supernodes have named as sources for a file's copy.
 struct CopySources<'a> {
     links: &'a Links,
     file: &'a ClusterCopy,

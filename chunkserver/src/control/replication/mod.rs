@@ -34,7 +34,7 @@ struct Replicator {
     links: Arc<Links>,
     /// By upload id.
     running: BTreeMap<u64, RunningCopy>,
-    /// The value of the byte counter at the previous poll.
+    /// The total bytes received as of the previous poll.
     reported_bytes: u64,
 }
 

@@ -38,8 +38,8 @@ impl Weighter<Key, Part> for PartWeight {
 
 impl HotCache {
     pub(crate) fn new(bytes_max: ByteCount) -> Self {
-        // The cache derives its number of shards from this estimate, and each shard must have room for the longest
-        // part.
+        // The cache derives its number of shards from this estimated entry count, and each shard must have room for the
+        // longest part.
         let longest_parts = bytes_max.get() / (u64::from(BLOCKS_PER_PART_MAX) * BLOCK_BYTES as u64);
         let parts = Cache::with_weighter(longest_parts.max(1) as usize, bytes_max.get(), PartWeight);
         Self { parts, lookups: AtomicU64::new(0), hits: AtomicU64::new(0) }

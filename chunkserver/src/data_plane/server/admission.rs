@@ -153,7 +153,7 @@ impl ReadBudget {
         clock: &Clock,
         wait_max: Duration,
     ) -> Option<CapacityGuard<UserId>> {
-        // The store reads whole pages around the blocks.
+        // The store extends the read to a page boundary at both ends.
         let buffer = usize::try_from(bytes).ok().and_then(|bytes| BufferSize::fitting(bytes + 2 * PAGE_BYTES));
         let pages = pages(1, buffer.unwrap_or(BufferSize::Bulk));
         self.readers.take(&self.room, principal, pages, clock, wait_max).await
@@ -207,7 +207,7 @@ impl WeakBufferReservation {
     }
 }
 
-/// A reserved buffer. Its slot in the window becomes free when the buffer, or the last [`Bytes`] made from it, is
+/// A reserved buffer. Its slot in the reservation becomes free when the buffer, or the last [`Bytes`] made from it, is
 /// dropped.
 pub(crate) struct ReservedBuffer {
     // Field order matters: the buffer must be dropped before its slot becomes free.

@@ -53,7 +53,8 @@ pub(super) struct ServedConnection<'a, R> {
     /// Limits the requests in progress.
     slots: Arc<Semaphore>,
     opened: Instant,
-    /// The user of the most recent put, and how far the peer has fallen behind the safe rate on that put.
+    /// The user of the most recent put, and how far the peer has fallen behind the safe rate on that put. A peer that
+    /// sustains the safe rate is never evicted.
     writer: (UserId, Duration),
 }
 
@@ -374,7 +375,7 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
     fn belongs_to(&self, principal: Principal) -> Result<(), End> {
         if self.slot.admit_principal(principal.user) {
             if self.peer == Peer::Client {
-                // Only the first login counts.
+                // The connection stays bound to its first login.
                 let _ = self.login.set(principal);
             }
             return Ok(());

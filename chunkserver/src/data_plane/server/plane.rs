@@ -40,7 +40,8 @@ use chunkstore::Store;
 use server::fair_queue::CapacityGuard;
 use server::metrics::{PrometheusError, register_queue};
 
-/// Limit on concurrent small puts outside the shared pipelines ([`DataPlane::leave_pipeline`]).
+/// Limit on concurrent small puts that use a dedicated connection instead of a shared, pipelined one
+/// ([`DataPlane::leave_pipeline`]).
 const OUTSIDE_PIPELINES_MAX: usize = 4;
 /// File descriptors to budget for each connection to a delegate.
 const DESCRIPTORS_EACH: u64 = 8;
@@ -205,8 +206,8 @@ impl DataPlane {
         self.0.read_cache.get().cloned()
     }
 
-    /// Returns this node's hot chunks, and evicts all others from the cache. `records` is the number of chunks on the
-    /// node.
+    /// Returns this node's hot chunks, and evicts all others from the in-memory cache. `records` is the number of
+    /// chunks on the node.
     pub(crate) fn hot_chunks(&self, records: u64) -> Vec<AttemptId> {
         let hot = self.0.heat.hot(records, self.0.clock.now());
         self.0.hot_cache.retain(&hot);
@@ -274,8 +275,8 @@ impl DataPlane {
     /// and a larger put gets a window of several buffers.
     ///
     /// Small puts of many users share one connection between two nodes, so a waiting put would block the others.
-    /// Therefore, if a user's share is used up, the sending node gets an error immediately and resends the put outside
-    /// the pipeline.
+    /// Therefore, if a user's share is used up, the sending node gets an error immediately and resends the put over a
+    /// dedicated connection.
     pub(crate) async fn admit_put(
         &self,
         principal: UserId,

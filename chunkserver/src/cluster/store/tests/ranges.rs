@@ -1,4 +1,4 @@
-//! The sums that inventories compare.
+//! The checksums of replica ranges, which inventories compare with the disks.
 
 use common::ids::{AttemptId, ReplicaId};
 

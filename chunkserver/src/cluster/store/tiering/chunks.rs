@@ -12,7 +12,7 @@ use crate::cluster::store::counter::TIERS;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Task {
     None,
-    /// The chunk needs an intact record in the wanted tier.
+    /// The chunk needs an intact record (a copy inside an S3 object) in the tier that its policy names.
     Upload,
     /// The chunk's replicas will be dropped at `move_at`.
     Move,

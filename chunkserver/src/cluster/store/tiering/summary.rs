@@ -23,7 +23,7 @@ service::row! {
 }
 
 service::row! {
-    /// The number and total size of the chunks in one group. The other fields identify the group.
+    /// The number and total size of the chunks that have the same `wanted`, `tier`, `damaged`, `moved` and `task`.
     struct Total in tier_totals {
         wanted: u64,
         tier: u64,
@@ -98,7 +98,7 @@ impl Summary {
         self.tiers.iter().find(|tier| tier.id == id)
     }
 
-    /// The wanted tiers of the chunks that need `task`. A tier can occur more than once.
+    /// The tiers named by the policies of the chunks that need `task`. A tier can occur more than once.
     pub(crate) fn tiers_with(&self, task: Task) -> impl Iterator<Item = u64> {
         self.totals.iter().filter(move |total| total.task == task).map(|total| total.wanted)
     }
