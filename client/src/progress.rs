@@ -48,7 +48,7 @@ impl Progress {
         now.bytes_done += bytes;
     }
 
-    /// Adds bytes that need no transfer, because an earlier process sent them or a part file has them.
+    /// Adds bytes that need no transfer, because an earlier process sent them or downloaded them.
     pub(crate) fn found(&self, bytes: u64) {
         self.0.lock().bytes_done += bytes;
     }

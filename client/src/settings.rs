@@ -1,4 +1,5 @@
-//! Configuration of a client: addresses, credentials, limits, and the seams for time, randomness and network.
+//! Configuration of a client: addresses, credentials, limits, and replaceable sources of time, randomness and
+//! connections.
 
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use proto::trace::TraceParent;
 pub struct Settings {
     /// Control addresses (`host:port`) of supernodes. One reachable supernode is enough, because it returns the
     /// addresses of the others. Chunkservers of one cluster may be listed instead, or before the supernodes: that
-    /// cluster becomes the client's [home](crate::overlay).
+    /// cluster becomes the client's [home cluster](crate::overlay).
     pub supernodes: Vec<String>,
     /// The installation's CA certificate, PEM. The client trusts no other CA.
     pub ca_pem: String,

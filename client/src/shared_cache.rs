@@ -5,7 +5,7 @@
 //! - The cache is never required: no failure, not even an invalid URL, fails a call. Every wait has a limit, and a
 //!   circuit breaker bypasses the cache for a while after a failed connection or several consecutive failed lookups.
 //!   Failed writes pause only writes.
-//! - The cache cannot read its content: an entry's name and encryption key are derived from the digest, which only
+//! - Redis cannot read the cached files: an entry's name and encryption key are derived from the digest, which only
 //!   readers of the file know (P9).
 //!
 //! The cache holds only the content of files of up to 1 MiB. Versions are immutable, so entries are never stale.
@@ -41,8 +41,8 @@ const BYPASSED_FOR: Duration = Duration::from_secs(5);
 const WRITES_MAX: usize = 16;
 /// The write timeout, as a multiple of the lookup timeout. Writes may take longer because no reader waits for them.
 const WRITE_BUDGETS: u32 = 10;
-/// How long lookups wait for a new connection, as a multiple of the budget. TCP, TLS and the login take up to five
-/// round trips.
+/// How long lookups wait for a new connection, as a multiple of [`CacheSettings::budget`]. TCP, TLS and the login take
+/// up to five round trips.
 const CONNECT_BUDGETS: u32 = 15;
 /// How long a connection attempt continues in the background.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -206,7 +206,7 @@ impl SharedCache {
         None
     }
 
-    /// The budget, plus the round trips that `size` bytes need on a connection in TCP slow start.
+    /// [`CacheSettings::budget`], plus the round trips that `size` bytes need on a connection in TCP slow start.
     fn lookup_timeout(&self, link: &Link, size: u64) -> Duration {
         let round_trips = (size / FIRST_WINDOW_BYTES + 1).ilog2() + 1;
         self.budget.saturating_add(link.round_trip.min(ROUND_TRIP_MAX) * round_trips)

@@ -98,7 +98,7 @@ pub struct TierStatus {
     pub moved_bytes: u64,
     /// The chunks that are missing or damaged in the tier, and not replaced yet.
     pub damaged_chunks: u64,
-    /// Whether all clusters report that they have nothing to upload, move or bring back now.
+    /// Whether all clusters report that they currently have nothing to upload, move or copy back to the nodes.
     pub settled: bool,
     /// The current failures.
     pub problems: Vec<String>,

@@ -30,7 +30,8 @@ pub struct FileVersion {
     /// The path of the file.
     #[serde(serialize_with = "json::text")]
     pub path: RemotePath,
-    /// The S3 key, which identifies the history. It is the path below the bucket, unless the file's name is an alias.
+    /// The S3 key, which identifies the history. It is the path below the bucket, unless the file has a generated name
+    /// (an alias) because the key cannot be used as a path.
     pub key: String,
     /// The id of the version or of the delete marker.
     pub version: VersionId,
@@ -46,7 +47,7 @@ pub struct FileVersion {
     pub latest: bool,
     /// Whether this records a deletion. A delete marker has no content.
     pub delete_marker: bool,
-    /// The retention of object lock, which may have ended.
+    /// The object lock retention period, which may have ended.
     pub retention: Option<Retention>,
     /// Whether a legal hold prevents the deletion of this version.
     pub legal_hold: bool,
@@ -153,7 +154,7 @@ enum Keys<'a> {
 
 impl Client {
     /// Lists the versions and delete markers of the file at `path`, newest first, page by page. The list is empty if
-    /// the path has neither a file nor a history. A page has at most `page_entries_max` entries, or 1000.
+    /// the path has neither a file nor a history. A page has at most `page_entries_max` entries (default 1000).
     pub fn versions(&self, path: &RemotePath, page_entries_max: Option<NonZeroU32>) -> Pages<FileVersion> {
         let (client, path) = (self.clone(), path.clone());
         Pages::new(move |token| {
@@ -221,7 +222,7 @@ impl Client {
         if path.components().count() < 2 {
             return Err(Error::NotAFile(path.clone()));
         }
-        // In a request, 0 would select the null version.
+        // In a request, 0 would select S3's `null` version.
         if version.get() != 0 {
             let key = self.key_of_alias(path).await?;
             let key = key.unwrap_or_else(|| path.components().skip(1).collect::<Vec<_>>().join("/"));
@@ -323,7 +324,7 @@ fn key_prefix(directory: &RemotePath) -> String {
     directory.components().skip(1).flat_map(|name| [name, "/"]).collect()
 }
 
-/// If `name` has the form of a [`proto::objects::alias`], returns a prefix of the text that it stands for.
+/// If `name` has the form of a [`proto::objects::alias`], returns a prefix of the part of the S3 key that it replaces.
 fn start_of_aliased_key(name: &str) -> Option<String> {
     let (stem, suffix) = name.rsplit_once('~')?;
     let hash = suffix.split('.').next()?;

@@ -10,7 +10,8 @@ use serde::Serialize;
 
 use crate::json;
 
-/// The state of replication in the installation. File counts include the trash, and uploads that wait for their copies.
+/// The state of replication in the installation. File counts include the trash, and uploads that await synchronous
+/// replication.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[non_exhaustive]
 pub struct ReplicationStatus {
@@ -81,7 +82,7 @@ pub struct Route {
     pub problem: String,
 }
 
-/// A version that is behind or lost.
+/// A version that still needs a copy in another cluster, or is lost.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[non_exhaustive]
 pub struct BacklogEntry {

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-/// The maximum number of grants in one request. The servers enforce this limit.
+/// The maximum number of read grants, each identifying one copy, in one request. The servers enforce this limit.
 const GRANTS_MAX: usize = 64;
 /// The maximum number of queued grants.
 const WAITING_MAX: usize = 1024;

@@ -45,7 +45,8 @@ impl Router {
             None => greeted?,
             Some((address, role)) => match Box::pin(self.discover(address, role)).await {
                 Ok(()) => Box::pin(self.hello()).await?,
-                // The node is too old to be an entry point, but another configured address may be a supernode's.
+                // The node's release is too old to support discovery, but another configured address may be a
+                // supernode's.
                 Err(error) if error.error_code() == ErrorCode::FeatureLevel => {
                     Box::pin(self.hello()).await.or(Err(error))?
                 }
@@ -76,7 +77,7 @@ impl Router {
         }
     }
 
-    /// Calls `read` with the client's [`Home`]. Returns `None` if the client has entered at a supernode.
+    /// Calls `read` with the client's [`Home`]. Returns `None` if the client first connected to a supernode.
     pub(crate) fn with_home<T>(&self, read: impl FnOnce(&Home) -> T) -> Option<T> {
         self.entry.home.lock().as_ref().map(read)
     }

@@ -1,11 +1,11 @@
-//! The home cluster: the cluster of the chunkserver at which a client has entered the installation.
+//! The home cluster: the cluster of the chunkserver that a client first connected to.
 
 use std::sync::atomic::AtomicBool;
 
 use parking_lot::Mutex;
 use proto::names::v1 as names;
 
-/// How a client has entered the installation. A gateway's routers share it.
+/// Whether the first `Hello` has succeeded, and the home cluster, if any. A gateway's routers share it.
 #[derive(Default)]
 pub(super) struct Entry {
     pub(super) is_complete: AtomicBool,

@@ -24,7 +24,7 @@ impl Router {
         Ok(reply)
     }
 
-    /// The login that would replace the current token; `None` if the client has no access key.
+    /// The shared state of the next login, which replaces the current token; `None` if the client has no access key.
     pub(super) fn renewal(&self) -> Option<Arc<Renewal>> {
         let renewal = self.session.read().renewal.clone()?;
         if let Some(Err((_, failed))) = renewal.outcome.get()

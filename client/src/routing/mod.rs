@@ -1,7 +1,7 @@
 //! Routing: sends a call for "the supernodes" or "the leader of that cluster" to a process that can answer it.
 //!
 //! [`GroupClient`] finds the process and retries. This module adds the parts specific to clients: the token,
-//! idempotency keys, the time of the names group, and longer retry deadlines during transfers. It does not interpret
+//! idempotency keys, the names group's cluster time, and longer retry deadlines during transfers. It does not interpret
 //! the calls.
 //!
 //! Read [`Router`] first, then `call`.
@@ -67,7 +67,7 @@ pub(crate) struct Router {
     supernodes: Arc<RemoteGroup>,
     entry: Arc<home::Entry>,
     clusters: Mutex<BTreeMap<ClusterId, Arc<Cluster>>>,
-    /// Replaces `clusters` in a gateway.
+    /// The per-login connection pools, which a gateway uses instead of `clusters`.
     login_pools: Option<Arc<LoginPools>>,
     /// The IP address of the user for whom a gateway calls.
     forwarded_for: Option<AsciiMetadataValue>,

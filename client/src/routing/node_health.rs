@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 const AVOIDED_FOR: Duration = Duration::from_secs(10);
 /// The number of latency samples used as the baseline.
 const ANSWERS: usize = 128;
-/// No request counts as late before this time.
+/// The minimum wait before a request counts as late and may be hedged.
 const LATE_AFTER_MIN: Duration = Duration::from_millis(150);
 const REQUESTS_PER_HEDGE: u32 = 10;
 const HEDGES_AT_ONCE_MAX: u32 = 32;

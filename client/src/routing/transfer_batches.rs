@@ -23,7 +23,7 @@ const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(1);
 
 type Replies<Q> = Result<Vec<Option<<Q as Batched>::Reply>>, Error>;
 
-/// A request that has a batch call.
+/// A request type for which a batch RPC exists.
 pub(crate) trait Batched: Message + Sized + 'static {
     /// The owner of the queue, which also identifies the servers.
     type Owner: Send + Sync;
@@ -84,7 +84,8 @@ impl Router {
     }
 }
 
-/// The call still follows redirects to the leader, but its failure does not shorten the retries of later calls.
+/// Disables retries. The call still follows redirects to the leader, but its failure does not shorten the retries of
+/// later calls.
 fn without_retries(spec: CallSpec<'_>) -> CallSpec<'_> {
     CallSpec { give_up_after: Some(Duration::ZERO), of_group: false, ..spec }
 }

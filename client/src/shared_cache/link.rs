@@ -76,7 +76,7 @@ impl Link {
         self.driver.is_finished()
     }
 
-    /// Boxed, so that the types of the library do not become part of every download's future.
+    /// Boxed, so that the types of the `redis` crate do not become part of every download's future.
     pub(super) fn send<'a, T: FromRedisValue + Send + 'a>(&self, command: &'a Cmd) -> BoxFuture<'a, Result<T, String>> {
         let mut connection = self.connection.clone();
         Box::pin(async move { command.query_async::<T>(&mut connection).await.map_err(|error| describe(&error)) })

@@ -13,8 +13,8 @@ pub(super) fn for_new_file(size: u64, smallest: u64) -> u64 {
     (1_u64 << exponent).max(smallest).min(CHUNK_BYTES_MAX)
 }
 
-/// Whether an update to `size` bytes should use the chunk size of its base. A base with only one chunk is ignored,
-/// because any change replaces that chunk.
+/// Whether an update to `size` bytes should use the chunk size of its base, the version that it replaces. A base with
+/// only one chunk is ignored, because any change replaces that chunk.
 pub(super) const fn follows_base(size: u64, base_chunk_bytes: u64, base_chunks: usize) -> bool {
     base_chunks > 1 && size.div_ceil(base_chunk_bytes) <= KEPT_CHUNKS_MAX
 }

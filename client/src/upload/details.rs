@@ -1,7 +1,8 @@
 //! Extends the receipt of an upload with its durability across clusters.
 //!
-//! Invariant (P1): the result says `sync` only if the supernodes have confirmed that enough clusters store the version.
-//! The policy at the start of the upload does not prove this, because it may change before the publication.
+//! Invariant (P1): the result reports synchronous replication only if the supernodes have confirmed that enough
+//! clusters store the version. The policy at the start of the upload does not prove this, because it may change before
+//! the publication.
 
 use serde::Serialize;
 
@@ -16,7 +17,8 @@ pub struct UploadDetails {
     /// The version, and its durability in the cluster that received it.
     #[serde(flatten)]
     pub receipt: UploadReceipt,
-    /// The mode that applied. `None` if the bucket uses one cluster, or the file is inline and depends on no cluster.
+    /// The replication mode that applied. `None` if the bucket uses one cluster, or the file is inline and depends on
+    /// no cluster.
     pub cluster_ack: Option<ClusterAck>,
     /// The names of the clusters that are known to store the version.
     pub clusters: Vec<String>,
@@ -27,7 +29,8 @@ impl UploadDetails {
         Self { cluster_ack: None, clusters: receipt.cluster.iter().cloned().collect(), receipt }
     }
 
-    /// Never fails, because the version is already published. Reports `async` unless the supernodes confirm `sync`.
+    /// Reports synchronous replication only if the supernodes confirm it, and asynchronous otherwise. Never fails,
+    /// because the version is already published.
     pub(super) async fn confirm(session: &OpenedUpload, receipt: UploadReceipt) -> Self {
         let policy = session.cluster_policy;
         if policy.clusters <= 1 {

@@ -1,8 +1,8 @@
 //! Handles failed uploads, uploads with an unknown outcome, and uploads that an earlier process finished.
 //!
 //! Invariant (P1, P4): success is reported only if the published version has the same content as this source. If an
-//! earlier process published a version under the same key, the client compares the content first, because that process
-//! may have had a different source.
+//! earlier process published a version under the same idempotency key, the client compares the content first, because
+//! that process may have had a different source.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -179,7 +179,7 @@ pub(super) async fn already_ended(
                     return Ok(session.receipt_of_entry(entry, true).await);
                 }
                 Ok(_) => other_bytes(),
-                // The version is published. A later run can compare it again.
+                // The version is published. A later run can repeat the comparison with the source.
                 Err(Error::Interrupted) if options.on_interrupt == OnInterrupt::Keep => {
                     return Err(Error::UploadInterrupted { path: session.path.clone(), upload: session.upload });
                 }

@@ -111,7 +111,8 @@ pub(crate) async fn run(
     {
         return Ok(UploadDetails::unreplicated(receipt));
     }
-    // An upload from a stream keeps no chunks of the base, because it cannot reread them if the cluster asks for them.
+    // An upload from a stream reuses no chunks of the previous version, because it cannot reread them if the cluster
+    // asks for them.
     let base = match scope == Scope::Changes && input.repeatable().is_some() {
         true => options.shutdown.guard(Box::pin(Base::find(router, path))).await.flatten(),
         false => None,
@@ -119,7 +120,7 @@ pub(crate) async fn run(
     Box::pin(store_in_cluster(router, (input, base), key, path, options, resumed)).await
 }
 
-/// Adds the chunk size and the cluster to the description of `input`.
+/// Describes `input` for the request that opens the upload, including the preferred chunk size and cluster.
 fn expected(router: &Router, input: &Input, base: Option<&Base>, resumed: Option<&ResumedUpload>) -> Expected {
     let expected = input.expected();
     let chunk_bytes = match (resumed, base, expected.size) {
@@ -217,7 +218,7 @@ async fn send_and_seal(
         plans::register(session).await?;
     }
     let base = base.filter(|base| (base.cluster, base.chunk_bytes) == (session.cluster_id, session.chunk_bytes));
-    // These chunks are planned only if they turn out to differ.
+    // Chunks that exist in the previous version are planned only if they turn out to differ.
     let of_base = (0..).take(base.as_ref().map_or(0, |base| base.digests.len()));
     let skipped: BTreeSet<u32> = known.keys().copied().chain(of_base).collect();
     let sending = Sending {

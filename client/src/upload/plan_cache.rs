@@ -1,4 +1,5 @@
-//! The cache of chunk plans: which chunks have a plan, which need one, and which to prefetch. Performs no I/O.
+//! The cache of chunk plans (target nodes and write grants). Tracks which chunks have a plan, which need one, and which
+//! to prefetch. Performs no I/O.
 //!
 //! Invariant: a plan is handed out once, and only if its grants stay valid long enough to begin the chunk. Plans that
 //! use a failed node are discarded. This costs nothing, because planning commits nothing.

@@ -1,4 +1,4 @@
-//! Reads chunks of a stream back from their remaining copies when other copies are lost.
+//! If a chunk of a streamed upload loses a copy before the seal, reads the chunk back from a surviving copy.
 //!
 //! A stream cannot be read twice. However, every acknowledged chunk had two copies, and one surviving copy is enough to
 //! resend the chunk.

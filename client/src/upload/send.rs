@@ -60,7 +60,7 @@ pub(super) struct Sending {
     pub(super) checkpoint: Checkpoint,
     /// Receipts of an earlier process, by chunk index. Chunks with the same content are not sent again.
     pub(super) known: Arc<BTreeMap<u32, Receipt>>,
-    /// The version that an update replaces. Chunks with the same digest are kept instead of sent.
+    /// The version that an update replaces. Chunks with the same digest are reused instead of sent.
     pub(super) base: Option<Arc<Base>>,
 }
 
@@ -68,7 +68,7 @@ pub(super) struct Sending {
 #[derive(Default)]
 pub(super) struct StoredChunks {
     pub(super) stored: BTreeMap<u32, Stored>,
-    /// The chunks that are kept from the base. No index is in both maps.
+    /// The chunks that are reused from the previous version. No index is in both `stored` and `kept`.
     pub(super) kept: BTreeMap<u32, ChunkEnd>,
 }
 

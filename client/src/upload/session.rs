@@ -38,8 +38,8 @@ pub(super) struct OpenedUpload {
     pub(super) cluster: Arc<Cluster>,
     /// The bucket's policy when the upload was opened.
     pub(super) cluster_policy: ClusterPolicy,
-    /// The buffer pool for the chunks that a stream holds in memory. Read-back shares it, so that it needs no extra
-    /// memory.
+    /// The buffer pool for the chunks that a stream holds in memory. Chunks that are read back from nodes use it too,
+    /// so they need no extra memory.
     pub(super) buffers: Buffers,
     request: names::OpenUploadRequest,
     ticket: TicketCache,

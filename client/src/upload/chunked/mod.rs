@@ -114,7 +114,7 @@ impl ChunkedUpload {
         self.offset
     }
 
-    /// The announced size or, without one, the largest possible size.
+    /// The size given when the upload was opened, or else the largest possible size.
     pub fn size_max(&self) -> u64 {
         self.header.options.size.unwrap_or(self.capacity())
     }
@@ -160,7 +160,8 @@ impl ChunkedUpload {
     /// Publishes the file.
     ///
     /// # Errors
-    /// The same as for [`Client::upload`]. A resumable upload is not aborted: continue it to learn its state.
+    /// The same as for [`Client::upload`]. An error does not abort a resumable upload: call
+    /// [`Client::continue_chunked_upload`] to learn its state.
     pub fn finish(mut self) -> BoxFuture<'static, Result<UploadReceipt, Error>> {
         Box::pin(async move {
             let ChunkedOptions { resumable, size, .. } = self.header.options;

@@ -84,7 +84,7 @@ impl Input {
         Ok(Input::Repeatable(Arc::new(repeatable)))
     }
 
-    /// The size and repeatability of the content, which the supernode receives with the request to open the upload.
+    /// The content's size and whether it can be resent, for the request that opens the upload.
     pub(crate) fn expected(&self) -> Expected {
         let size = self.repeatable().map(|source| source.size());
         Expected { size, repeatable: self.again().is_some(), ..Expected::default() }
