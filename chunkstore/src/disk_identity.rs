@@ -94,7 +94,8 @@ fn check(owner: Owner, who: Identity) -> Result<(), String> {
     }
     if owner.node != who.node {
         return Err(format!(
-            "it belongs to node {}, but this is node {}; configure another directory. If this machine was that node and lost its data_dir, stop it and run `dbfs node reset --keep-chunks`",
+            "it belongs to node {0}, but this is node {1}; configure another directory. If this server was node {0} \
+             before it lost its data_dir, stop the server and run `dbfs node reset --keep-chunks --config FILE`",
             owner.node, who.node
         ));
     }
