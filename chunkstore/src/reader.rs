@@ -117,7 +117,7 @@ impl Reader {
         }
     }
 
-    /// Returns `block` from another replica of the attempt on this node, and continues with that replica.
+    /// Reads `block` from another local replica with the same `AttemptId`, and uses that replica for later reads.
     async fn switch_record(&mut self, block: u32) -> Result<Bytes, Error> {
         let damaged = self.record.replica;
         let mut failure = Error::Corrupt { attempt: damaged.attempt(), block };

@@ -237,8 +237,8 @@ impl Client {
         })
     }
 
-    /// Like [`Client::delete_version`], for listed versions, in order and with few requests. A version that no longer
-    /// exists is not an error.
+    /// Deletes each of `versions` in order, like [`Client::delete_version`], but batches the requests. A version that
+    /// no longer exists is not an error.
     ///
     /// # Errors
     /// The first refusal. The other versions are deleted nevertheless.
@@ -324,7 +324,8 @@ fn key_prefix(directory: &RemotePath) -> String {
     directory.components().skip(1).flat_map(|name| [name, "/"]).collect()
 }
 
-/// If `name` has the form of a [`proto::objects::alias`], returns a prefix of the part of the S3 key that it replaces.
+/// An alias ([`proto::objects::alias`]) stands for the end of an S3 key. Returns the first characters of that text, or
+/// `None` if `name` is not an alias.
 fn start_of_aliased_key(name: &str) -> Option<String> {
     let (stem, suffix) = name.rsplit_once('~')?;
     let hash = suffix.split('.').next()?;

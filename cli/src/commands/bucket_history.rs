@@ -7,7 +7,7 @@ use common::units::Span;
 use crate::output::human;
 use client::versions::{HistoryChange, HistorySettings, Versioning};
 
-/// The options that the bucket's owner may set too.
+/// The version history options. The bucket's owner may set them without being an administrator.
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct HistoryOptions {
     /// Keep replaced and deleted files as earlier versions (on), or stop adding versions (suspended)

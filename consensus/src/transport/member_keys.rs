@@ -132,9 +132,9 @@ impl MemberKeys {
     }
 
     /// Returns the replies in `found` that can be trusted. If the known voters that replied form a majority together
-    /// with this member, only their replies are trusted. If they are a minority, all replies are trusted. A minority
-    /// that trusted only its own members could get stuck: it cannot elect a leader, and it would refuse the real leader
-    /// if all its members had missed that leader's key change.
+    /// with this member, only their replies are trusted. If they are a minority, all replies are trusted. A minority is
+    /// not enough, because all its members may have missed the leader's key change. They would then reject that leader,
+    /// and be too few to elect another.
     fn trusted_replies<'a>(&self, found: &[&'a Described]) -> Vec<&'a Described> {
         let is_known = |said: &Described| {
             self.is_committed(said.reply.node, said.public_key) && self.votes_as_applied(said.reply.node)
@@ -234,7 +234,7 @@ mod tests {
         let membership = Membership::new(vec![nodes.keys().copied().collect()], nodes);
         let membership = Arc::new(StoredMembership::new(None, membership.unwrap()));
         position.send_modify(|applied| applied.membership = membership);
-        // Node 1 has a new key. Node 2 was down for as long as this member, but node 3 is more up to date.
+        // Node 1 has a new key. This member and node 2 have applied the log up to index 10, and node 3 up to index 20.
         let all = [(1, 9, true), (2, 2, true), (3, 3, true)];
         let (changed, lagging, current) =
             (said(1, key(9), 30, &all), said(2, key(2), 10, &[(1, 1, true)]), said(3, key(3), 20, &all[1..]));

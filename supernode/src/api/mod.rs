@@ -1,4 +1,4 @@
-//! The requests of a supernode: one file per call, named as in the `.proto`. The services here only dispatch.
+//! The requests of a supernode: one module per call or group of related calls. The services here only dispatch.
 //!
 //! Every call runs through `server::dispatch`: admission, a request id, a time limit, counters. Generated types stay
 //! in this folder.
@@ -123,7 +123,7 @@ pub(crate) struct ReplicationService(pub(crate) Arc<Context>);
 #[derive(Clone, Debug)]
 pub(crate) struct BackupsService(pub(crate) Arc<Context>);
 
-/// Requests about files by S3 key, versions, copies and multipart uploads.
+/// Requests about S3 objects (files addressed by key), including versions, copies and multipart uploads.
 #[derive(Clone, Debug)]
 pub(crate) struct ObjectsService(pub(crate) Arc<Context>);
 

@@ -2,8 +2,8 @@
 //!
 //! Invariant (P9): a caller can locate only chunks that were written for the upload that its ticket names. The receipt
 //! is the proof, because the nodes authenticate it. An unauthenticated receipt, or a receipt of another upload, gives
-//! no access. The upload number under which the chunk was written is ignored, so that chunks orphaned by a change of
-//! leader can still be read.
+//! no access. The cluster's own number for the upload (`ClusterUploadSeq`) need not match. That number can change with
+//! the leader, and chunks written before the change must stay readable.
 
 use std::sync::Arc;
 

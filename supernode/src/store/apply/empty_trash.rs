@@ -1,5 +1,5 @@
-//! Immediately expires the given trash items, if they were at or below a path. If an item is a deleted directory that
-//! contains the path, only the part at the path expires.
+//! Immediately expires each given trash item whose original path is at or below `command.path`. If an item is a deleted
+//! directory that contains the path, only the part at the path expires.
 
 use std::time::Duration;
 
