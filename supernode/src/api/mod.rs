@@ -153,8 +153,8 @@ macro_rules! handler {
     };
 }
 
-/// Implements a gRPC service. Each call is counted under its name, admitted to a lane, and answered by the `handle`
-/// function of its module. A call takes one permit of the lane, or as many permits as `$weight` computes from the
+/// Implements a gRPC service. Each call is counted under its name, admitted to a lane, and answered by a handler
+/// function in its module. A call takes one permit of the lane, or as many permits as `$weight` computes from the
 /// request. `$finish` runs after the permits are released.
 macro_rules! calls {
     ($service:ident for $server:ident {
