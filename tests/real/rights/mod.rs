@@ -91,7 +91,7 @@ async fn access_of_every_caller_matches_the_rights_table() {
     assert!(wrong.is_empty(), "{wrong:#?}");
     assert_eq!(grants.len(), world.operations().len(), "permissions.md has a row for each grant, and no other");
     let log = std::fs::read_to_string(&installation.process("alpha-1").log).unwrap();
-    let is_alarm = |line: &str| line.contains("ERROR") && line.contains("refused a message in the name of a member");
+    let is_alarm = |line: &str| line.contains("ERROR") && line.contains("refused a message that impersonates a member");
     assert!(log.lines().any(is_alarm), "the non-member with a certificate of the cluster raises an alarm");
     // A certificate of another installation fails the handshake, so that no method is reached.
     let foreign = Caller::of_another_installation(&installation);
