@@ -4,8 +4,7 @@
 //! - the sender has the committed key of the member that the message names ([`MemberKeys`]);
 //! - a leader or candidate is a voter, and the vote in its message is its own;
 //! - a leader could have won its election ([`Elections`]), and a candidate that interrupts a live leader was designated
-//! by
-//!   that leader ([`AnnouncedTransfer`]);
+//!   by that leader ([`AnnouncedTransfer`]);
 //! - terms and log positions are plausible ([`PlausibleProgress`]);
 //! - the members can apply the entries ([`EntryCheck`]).
 //!
