@@ -142,7 +142,7 @@ pub struct HeartbeatReply {
     pub releases: ::prost::alloc::vec::Vec<Release>,
     #[prost(uint64, repeated, tag = "5")]
     pub abandoned_recorded: ::prost::alloc::vec::Vec<u64>,
-    /// Uploads of this cluster which the names log aborted and the cluster has not reported as abandoned, at most 1000.
+    /// Uploads that this cluster must abandon unless it has sealed them, at most 1000.
     #[prost(uint64, repeated, tag = "7")]
     pub aborted_uploads: ::prost::alloc::vec::Vec<u64>,
     #[prost(message, optional, tag = "9")]

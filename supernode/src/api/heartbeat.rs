@@ -8,6 +8,7 @@
 
 use common::error::Kind;
 use common::ids::{ClusterGeneration, ClusterId, Epoch};
+use common::time::ClusterTime;
 use consensus::FeatureLevel;
 use proto::error::{ErrorCode, RpcError};
 use proto::names::v1::ClusterStatus;
@@ -24,6 +25,7 @@ use crate::names_group::unexpected;
 use crate::store::apply::ApplyError;
 use crate::store::cluster::{self, Cluster};
 use crate::store::read::replication::Overview;
+use crate::store::read::uploads;
 use crate::store::{session, tiers};
 
 /// Maximum number of releases in one reply.
@@ -170,10 +172,13 @@ struct Unrecorded {
     tiers: Option<proto::tier::v1::Definitions>,
 }
 
-fn unrecorded(tables: &Connection, id: ClusterId) -> Result<Unrecorded, ApplyError> {
+fn unrecorded(tables: &Connection, id: ClusterId, now: ClusterTime) -> Result<Unrecorded, ApplyError> {
     let cluster = cluster::by_id(tables, id)?.ok_or_else(Refusal::unknown_cluster)?;
     let releases = cluster::releases_waiting(tables, cluster.number, cluster.releases_recorded, RELEASES_MAX)?;
-    let aborted = session::aborted_unrecorded(tables, cluster.number, UPLOADS_MAX as u32)?;
+    let mut aborted = session::aborted_unrecorded(tables, cluster.number, UPLOADS_MAX as u32)?;
+    // The cluster abandons these uploads unless it has sealed them. Its next report then ends their sessions.
+    aborted.extend(uploads::stranded(tables, consensus::level_of_tables(tables)?, cluster.number, now)?);
+    aborted.truncate(UPLOADS_MAX);
     Ok(Unrecorded {
         tiers: tiers::definitions(tables, id)?,
         releases_forgotten: cluster.releases_recorded,
@@ -187,7 +192,8 @@ fn unrecorded(tables: &Connection, id: ClusterId) -> Result<Unrecorded, ApplyErr
 }
 
 async fn reply(call: &Call, id: ClusterId, abandoned: Vec<u64>) -> Result<wire::HeartbeatReply, RpcError> {
-    let unrecorded = call.context.read_local(move |tables| unrecorded(tables, id)).await?;
+    let now = call.context.now();
+    let unrecorded = call.context.read_local(move |tables| unrecorded(tables, id, now)).await?;
     Ok(wire::HeartbeatReply {
         releases: unrecorded.releases,
         abandoned_recorded: abandoned,

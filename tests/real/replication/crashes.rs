@@ -89,3 +89,23 @@ fn sync_upload_survives_the_death_of_each_party_during_its_copy() {
     }
     sites.check_files();
 }
+
+#[test]
+fn copy_of_a_file_that_is_deleted_while_the_target_is_down_leaves_no_open_upload() {
+    let mut sites = Sites::start(2, 1, RECLAIM_SOON);
+    let target = format!("{}-1", other_than(sites.upload("/admin/file", CHUNK + 1)["cluster"].as_str().unwrap()));
+    sites.installation.restart(&target, &[(VARIABLE, "replication.located")]);
+    sites.run("bucket set admin --clusters 2").ok();
+    until("the target to die", || {
+        let process = sites.installation.process(&target);
+        process.reap();
+        !process.is_running()
+    });
+    sites.run("delete --yes /admin/file").ok();
+    until("the source to reclaim the file", || {
+        let status = sites.installation.status()?;
+        (0..2).all(|at| status["clusters"][at]["chunks"] == 0).then_some(())
+    });
+    sites.installation.start_missing();
+    until("the upload of the copy to end", || (sites.installation.status()?["uploads_open"] == 0).then_some(()));
+}

@@ -1,17 +1,26 @@
-//! Reads the state of an upload, and finds the sessions that the leader may delete.
+//! Reads the state of an upload, and finds the sessions that the leader may end or delete.
 
-use common::ids::UploadId;
+use common::ids::{UploadId, UserId};
 use common::lifecycle::Session as State;
 use common::time::ClusterTime;
+use consensus::FeatureLevel;
+use proto::ticket::Principal;
 use rusqlite::Connection;
 use service::row::{self, sql};
 
 use super::entry::{Entry, of_version};
 use crate::core::refusal::Refusal;
 use crate::store::apply::{ApplyError, may_be_forgotten};
-use crate::store::replication::held;
+use crate::store::cluster::ClusterNumber;
+use crate::store::replication::{backlog, held};
+use crate::store::schema;
 use crate::store::session::{self, UploadSession};
 use crate::store::user::Holder;
+
+/// How long the upload of a copy or a move may be idle. It is longer than the lease of a move.
+const INTERNAL_IDLE_MILLIS_MAX: u64 = 20_000;
+/// How many idle sessions [`stranded`] examines, newest first. Older ones expire after `session_idle_max`.
+const IDLE_EXAMINED_MAX: u32 = 1000;
 
 /// A session, with the entry that it has published.
 #[derive(Clone, Debug)]
@@ -52,4 +61,25 @@ pub(crate) fn forgettable(
 pub(crate) fn open_count(connection: &Connection, limit: u64) -> rusqlite::Result<u64> {
     let query = "SELECT count(*) FROM (SELECT 1 FROM uploads WHERE state = 1 LIMIT ?1)";
     row::one(connection, query, [sql(limit)])
+}
+
+/// Returns the open uploads of copies and moves that `cluster` is no longer expected to finish. Such an upload remains
+/// if the cluster fails after it receives the order, and the file is deleted before the order is repeated.
+pub(crate) fn stranded(
+    connection: &Connection,
+    level: FeatureLevel,
+    cluster: ClusterNumber,
+    now: ClusterTime,
+) -> rusqlite::Result<Vec<UploadId>> {
+    let since = now.as_millis().saturating_sub(INTERNAL_IDLE_MILLIS_MAX);
+    let query = "SELECT upload_id, user_id, cluster FROM uploads WHERE state = 1 AND touched_millis < ?1
+                 ORDER BY touched_millis DESC LIMIT ?2";
+    let idle: Vec<(UploadId, UserId, ClusterNumber)> = row::all(connection, query, (sql(since), IDLE_EXAMINED_MAX))?;
+    let mut stranded = Vec::new();
+    for (id, ..) in idle.into_iter().filter(|(_, user, target)| (*user, *target) == (Principal::NOBODY.user, cluster)) {
+        if level < schema::SIXTH || backlog::by_upload(connection, cluster, id)?.is_none() {
+            stranded.push(id);
+        }
+    }
+    Ok(stranded)
 }

@@ -3,6 +3,7 @@ use std::collections::BTreeSet;
 
 use common::ids::{UploadId, VersionId};
 use common::random::Random;
+use common::time::ClusterTime;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_replication::Change;
 use proto::names_log::v1::command::Body as Command;
@@ -11,6 +12,7 @@ use service::row;
 
 use super::super::fixture::{ALPHA, KEEP_MILLIS, TestGroup};
 use crate::store::cluster::{self, ClusterNumber};
+use crate::store::read::uploads::stranded;
 use crate::store::replication::backlog::{self, Need};
 use crate::store::replication::reconcile::StoredFile;
 use crate::store::replication::{condition, location, scan};
@@ -316,4 +318,31 @@ fn move_of_a_sync_bucket_is_not_retried_while_a_cluster_is_silent() {
             matches!(world.group.run(Command::BeginMoves(begin)), Ok(Reply::Moves(begun)) if begun.moves.len() == moves)
         );
     }
+}
+
+#[test]
+fn only_idle_moves_and_copies_of_deleted_files_are_stranded() {
+    let mut world = World::new(TestGroup::new(), 2);
+    world.set_policy(2, false);
+    for path in ["/ada/deleted", "/ada/kept"] {
+        let upload = world.upload(0, path).unwrap();
+        assert_eq!(world.publish(&upload), "ok");
+    }
+    let copies = world.copy(1);
+    assert_eq!(copies.len(), 2);
+    world.upload(1, "/ada/paused").unwrap();
+    world.group.put_small("ada", "/ada/inline", b"content");
+    let command = log::BeginMoves { cluster_id: ALPHA.to_vec().into(), kept_bytes_max: 0, lease_millis: 500 };
+    let Ok(Reply::Moves(begun)) = world.group.run(Command::BeginMoves(command)) else { panic!("refused") };
+    let by_cluster = |group: &TestGroup| {
+        [0, 1]
+            .map(|at| stranded(&group.tables, schema::SIXTH, number(at), ClusterTime::from_millis(group.now)).unwrap())
+    };
+    assert!(by_cluster(&world.group).iter().all(Vec::is_empty));
+
+    assert_eq!(world.group.delete("ada", "/ada/deleted", false), "ok");
+    world.group.now += KEEP_MILLIS + 30_000;
+    world.group.expire(10);
+    let expected = [begun.moves[0].upload_id, copies[0].1.items[0].upload_id];
+    assert_eq!(by_cluster(&world.group), expected.map(|id| vec![UploadId::new(id)]));
 }
