@@ -119,7 +119,8 @@ impl Task {
             if !answers.is_empty() {
                 let outcome = self.append(&notes).await;
                 for answer in answers {
-                    // The caller may have stopped waiting. Its entries are in the index regardless.
+                    // The caller may have stopped waiting. If the append succeeded, the entries are still added to the
+                    // index.
                     let _ = answer.send(outcome.as_ref().copied().map_err(Error::shared));
                 }
             }

@@ -80,7 +80,7 @@ fn rolling_upgrade_succeeds_under_load() {
     }
 }
 
-/// Uploads a file of each layout with the program `previous`. Returns their paths and digests.
+/// Uploads files of several sizes with the previous release's binary. Returns their paths and digests.
 fn keep_files(installation: &Installation, previous: &Path) -> Vec<(String, String)> {
     let (caller, source) = (installation.caller().with_program(previous), installation.scratch().join("source"));
     let keep = |length: u64| {

@@ -1,6 +1,6 @@
-//! Puts each server of an installation on its own host: a network namespace on a bridge. A cut drops packets silently,
-//! so connections time out and back off as they do between machines. The test must call [`isolate`](crate::isolate)
-//! first.
+//! Puts each server of an installation on its own host: a network namespace on a bridge. A simulated partition drops
+//! packets silently, so TCP backs off and times out as it does between real machines. The test must call
+//! [`isolate`](crate::isolate) first.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -51,7 +51,8 @@ impl Hosts {
                 let moved = address.replace("127.0.0.1", &format!("10.0.0.{number}"));
                 for file in &files {
                     let text = std::fs::read_to_string(file).expect("the configuration can be read");
-                    std::fs::write(file, text.replace(address.as_str(), &moved)).expect("and written");
+                    std::fs::write(file, text.replace(address.as_str(), &moved))
+                        .expect("the configuration is writable");
                 }
                 *address = moved;
             }

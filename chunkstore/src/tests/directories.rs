@@ -29,7 +29,7 @@ async fn directories_are_added_and_released_while_the_store_runs() {
     store.0.look_after_disks().await;
     let [_, added] = store.usage().try_into().unwrap();
     let Begun::Writing(mut writer) = store.begin(meta(1), 100_000, Some(added.disk)).await.unwrap() else {
-        panic!("it is stored already")
+        panic!("the replica exists")
     };
     append_all(&mut writer, 1, 100_000, 4).await.unwrap();
 

@@ -1,8 +1,8 @@
-//! Rebalancing moves, to other failure domains or to emptier disks. Soft state of a leader.
+//! Tracks planned moves of replicas to other failure domains or emptier disks. Only the leader's memory holds the plan.
 //!
-//! [`super::rebalance`] plans and ends the moves. The node with the target disk leases a move once no under-replicated
-//! chunk is waiting. If the leader changes during a move, the chunk is left with one copy too many, and the survey
-//! drops one of its copies.
+//! [`super::rebalance`] plans and ends the moves. The target node takes a lease on a move only when no chunk is waiting
+//! for repair. If the leader changes during a move, the chunk is left with one copy too many, and the survey drops one
+//! of its copies.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +26,7 @@ pub(crate) struct Move {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Evenness {
     pub(crate) is_paused: bool,
-    /// The used shares of the fullest and of the emptiest disk, in thousandths.
+    /// Space utilization of the fullest and the emptiest disk, in thousandths.
     pub(crate) fullest: u32,
     pub(crate) emptiest: u32,
     /// Approximate bytes that must move to balance all disks.

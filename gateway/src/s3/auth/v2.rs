@@ -10,8 +10,8 @@ use super::signed::{check_skew, expired, joined, parse_http_date, with_parameter
 use crate::s3::address::Address;
 use crate::s3::error::{Error, Result};
 
-/// Parameters that are not signed. S3 lists the signed parameters instead, but with that approach anyone could add an
-/// unlisted parameter to a presigned URL.
+/// Parameters that are not signed. AWS signs only a fixed set of parameters, which would let anyone add other
+/// parameters to a presigned URL.
 const UNSIGNED: [&str; 19] = [
     "AWSAccessKeyId",
     "Expires",
