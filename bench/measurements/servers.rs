@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use client::upload::{Source, UploadOptions};
 use common::time::Clock;
-use common::units::CHUNK_BYTES_MAX;
 use dbfs_tests::{Installation, Process, Shape, peak_memory_of, until, write_generated};
 use futures::stream::{self, StreamExt};
 
@@ -30,9 +29,10 @@ pub(crate) async fn how_long_lost_redundancy_takes_to_return() {
         let path = format!("/admin/{uploaded}");
         installation.run(["upload", source.to_str().unwrap(), &path]).ok();
         let placement = installation.run(["placement", "--json", &path]).ok().json();
-        let copies =
-            placement["chunks"].as_array().unwrap().iter().flat_map(|chunk| chunk["copies"].as_array().unwrap());
-        held += copies.filter(|copy| copy["name"] == victim).count() as u64 * CHUNK_BYTES_MAX;
+        let chunks = placement["chunks"].as_array().unwrap();
+        let chunk_bytes = GIB / 4 / chunks.len() as u64;
+        let copies = chunks.iter().flat_map(|chunk| chunk["copies"].as_array().unwrap());
+        held += copies.filter(|copy| copy["name"] == victim).count() as u64 * chunk_bytes;
         uploaded += GIB / 4;
     }
     let rate = 2.0 * uploaded as f64 / clock.now().since(begun).as_secs_f64();
