@@ -8,7 +8,7 @@
 //!    all records before that offset are already in the index. They are therefore copied too, unless they are removed
 //!    in the meantime. A record that is added to the index later may be copied as well; recovery then finds it again in
 //!    its segment. Journal entries written during the copy go to the new journal.
-//! 3. Sync the segments with punched holes. The copy no longer lists the punched records, so their holes must survive a
+//! 3. Sync the segments with punched holes. The checkpoint omits the punched records, so their holes must survive a
 //!    crash.
 //! 4. Sync the file and rename it, which is atomic.
 //! 5. Keep the latest two checkpoints. Delete the older ones, and the journals that neither kept checkpoint needs. Two

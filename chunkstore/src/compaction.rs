@@ -39,7 +39,8 @@ const SEAL_FOR_BYTES_MIN: u64 = 1 << 20;
 const WINDOW_BYTES: u64 = 1 << 20;
 /// How long a segment is skipped after a failure.
 const RETRY_AFTER: Duration = Duration::from_secs(30);
-/// Extra pause between compaction steps per dropped record, because every step lists all dropped records.
+/// Each dropped record lengthens the pause between compaction steps by this much, because every step lists all dropped
+/// records.
 const PAUSE_PER_RECORD: Duration = Duration::from_micros(20);
 
 /// The dropped records of one segment.

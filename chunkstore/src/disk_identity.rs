@@ -41,8 +41,8 @@ pub(super) async fn claim(disk: &Disk, who: Identity, random: &Random) -> Result
         let owner = parse(&read_page(disk, NAME).await?).map_err(|reason| refuse(disk, reason))?;
         check(owner, who).map_err(|reason| refuse(disk, reason))?;
         if foreign_file.is_none() {
-            // Only the identity file exists, so the first startup did not complete. It may have failed to sync the
-            // file's directory entry, and a later sync would not persist that entry. Write the file again.
+            // Only the identity file exists, so the first startup did not complete. That startup may have failed to
+            // sync the file's directory entry, and a later sync would not persist that entry. Write the file again.
             replace(disk, NAME, print(owner)).await?;
         }
         return Ok((owner, false));

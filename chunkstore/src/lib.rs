@@ -263,7 +263,7 @@ impl Store {
     }
 
     /// Returns lost replicas, each only once. A replica is lost if a checkpoint lists it but its segment is missing.
-    /// Replicas that were found lost during [`Store::open`] are in that function's reports instead.
+    /// Losses found during [`Store::open`] appear in the reports that it returns instead.
     pub fn take_lost(&self) -> Vec<ReplicaId> {
         std::mem::take(&mut *self.0.lost.lock())
     }

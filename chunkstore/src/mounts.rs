@@ -3,7 +3,8 @@
 //! fill the wrong file system.
 //!
 //! Each data directory has one file, which contains the path of its mount point. The file is named after the checksum
-//! of the directory's path. An empty file beside it tells a running store that the operator has replaced the disk.
+//! of the directory's path. An empty marker file next to that file tells a running store that the operator has replaced
+//! the disk.
 
 use std::ffi::OsString;
 use std::io;

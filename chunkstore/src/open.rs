@@ -315,9 +315,9 @@ impl StoreState {
         claimed.await.map_err(|error| (Some(disk), error))
     }
 
-    /// Starts the tasks of an opened disk. Returns the disk's handle and whether the disk is new. The disk is held
-    /// until its recovery is merged into the index. Returns `None` if the disk cannot be used, and records the reason
-    /// in the slot.
+    /// Starts the tasks of an opened disk. Returns the disk's handle and whether the disk is new. The disk accepts no
+    /// changes until its recovery is merged into the index. Returns `None` if the disk cannot be used, and records the
+    /// reason in the slot.
     pub(super) fn attach<'a>(&self, slot: &'a DataDirectory, opened: Opened) -> Option<(&'a DiskHandle, bool)> {
         // This lock is held until the function returns, so that two copies of one disk are not attached at the same
         // time.

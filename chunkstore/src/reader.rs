@@ -2,8 +2,8 @@
 //! that checksum is returned with it.
 //!
 //! Invariant (P3, P5): no unverified block is returned. A block that fails is read once more from the medium,
-//! bypassing the page cache. If it fails again, the record is marked suspect and reported to the leader. Before that,
-//! the reader checks whether the replica was dropped during the read: a punched hole is not damage.
+//! bypassing the page cache. If it fails again, the record is marked suspect and reported to the leader. Before marking
+//! the record, the reader checks whether the replica was dropped during the read: a punched hole is not damage.
 //!
 //! Damage makes only the affected blocks unreadable. A suspect record still serves its other blocks, because it may
 //! hold their only intact copy. A read returns every block before the damage, and then fails.

@@ -132,7 +132,7 @@ impl Loaded {
     fn classify(&mut self, number: DiskNumber, name: SegmentName, scan: &Scan, from: u64) -> ClassifiedRecords {
         let mut classified =
             ClassifiedRecords { records: Vec::new(), end: from, torn: 0, unsure: scan.unreadable.first().copied() };
-        // Journals and segments can have very many entries, so both are looked up in sets.
+        // Use sets for the lookups below, because journals and segments can have very many entries.
         let suspects = self.notes.iter().filter_map(|note| match note {
             JournalEntry::Suspect(replica) => Some(*replica),
             JournalEntry::Tombstone(_) | JournalEntry::Epoch(_) => None,

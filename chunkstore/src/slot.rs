@@ -2,8 +2,9 @@
 //!
 //! A directory is *offline* while it cannot be opened, or while its identity file does not name this node. The store
 //! changes nothing in the directory, uses the other disks, and retries with backoff until the disk can be attached
-//! ([`super::disk_retry`]). The index treats an offline disk as held. An unknown attempt may be on that disk, so it is
-//! never reported as absent. An unresponsive directory is offline until it responds.
+//! ([`super::disk_retry`]). The index treats an offline disk as held (not yet recovered). That disk may store attempts
+//! that the index does not list, so an unknown attempt is never reported as absent. An unresponsive directory is
+//! offline until it responds.
 //!
 //! Invariant: after a failed fsync in a directory, this process does not open it again, unless the operator has
 //! replaced its disk.

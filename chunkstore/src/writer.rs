@@ -8,8 +8,9 @@
 //! or its caller was cancelled. The final step of a record (finish or abandon) therefore runs in a task of its own.
 //!
 //! All readers of a chunk try the same node first. That node writes the chunk through the page cache, unless the chunk
-//! is longer than `cached_chunk_bytes_max`. Buffering larger chunks would make their fsync look like a hanging disk. A
-//! cache in the process would need a fixed size, whereas the kernel knows how much memory is spare.
+//! is longer than `cached_chunk_bytes_max`. For a longer chunk, the fsync of the cached data would take so long that
+//! the disk would seem to hang. A cache in the process would need a fixed size, whereas the kernel knows how much
+//! memory is spare.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -101,9 +102,9 @@ impl Writer {
     /// `AlignedBuf`, or a slice of one at a block boundary). Waits while too many writes are in flight. After an error
     /// the writer can only be dropped.
     ///
-    /// Errors: [`Error::Corrupt`] or [`Error::Disk`]. [`Error::Dropped`] if the replica was dropped meanwhile, which
-    /// stops it from taking more space. [`Error::Invalid`] if the record would exceed `length_max` bytes, if there is
-    /// not one checksum per block, or if data follows a short block.
+    /// Errors: [`Error::Corrupt`] or [`Error::Disk`]. [`Error::Dropped`] if the replica was dropped meanwhile, so that
+    /// a dropped replica takes no more space. [`Error::Invalid`] if the record would exceed `length_max` bytes, if
+    /// there is not one checksum per block, or if data follows a short block.
     pub async fn append(&mut self, bytes: Bytes, checksums: &[u64]) -> Result<(), Error> {
         let open = self.open.as_mut().ok_or(Error::Closed)?;
         let outcome = open.append(bytes, checksums).await;

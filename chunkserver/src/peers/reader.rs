@@ -114,7 +114,8 @@ impl<S: Sources> ChunkReader<S> {
             let target = Target { node: NodeId::new(replica.node_id), address: replica.data.clone() };
             let (offset, length) = (self.offset, self.end - self.offset);
             let request = GetRequest { grant: replica.grant.to_vec(), attempt, offset, length, trace: None };
-            // A pipeline carries only whole chunks, so the read falls back to a stream if the chunk is damaged.
+            // A pipelined get returns the whole chunk or nothing. If the chunk is damaged, fall back to a stream, which
+            // can return the intact blocks.
             if offset == 0
                 && length == chunk.length
                 && length <= PIPELINED_BYTES_MAX as u64

@@ -20,7 +20,7 @@ struct Leader {
     data: Handle,
     /// The worker tasks, keyed by epoch and tier.
     workers: BTreeMap<(Epoch, u64), AbortOnDropHandle<()>>,
-    /// The cursor of the scan that releases chunk records that are no longer needed in a tier.
+    /// The cursor of the scan that releases unneeded chunk records in the tiers.
     released: AttemptId,
 }
 

@@ -91,7 +91,7 @@ impl Origin for InTier {
     async fn find(&self) -> Result<(ChunkInfo, Found), RpcError> {
         let (cluster, attempt) = (&self.tiering.cluster, self.grant.attempt);
         let query = move |tables: &Connection| find_rows(tables, attempt);
-        // This member may lag behind the one that issued the grant.
+        // This member may lag behind the one that issued the grant, and so may not have the rows yet.
         let rows = match cluster.read_local(query).await? {
             None => cluster.read(query).await?,
             rows => rows,

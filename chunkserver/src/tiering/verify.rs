@@ -97,7 +97,7 @@ impl Round<'_> {
         Ok(hasher.finish() == expected.chunk.digest)
     }
 
-    /// Verifies an object that has a row, and commits the result if it changes anything.
+    /// Verifies an object that the cluster's tables list, and commits the result if it changes anything.
     pub(super) async fn verify_stored(&self, number: u64) -> Result<Condition, RpcError> {
         let query = move |tables: &Connection| {
             let rows = chunks::in_object(tables, number)?;

@@ -140,7 +140,7 @@ pub(crate) async fn raw(cluster: &Cluster) -> Halves {
     raw_as(cluster, 0, None).await
 }
 
-/// Opens a connection like [`raw`], but to `node`, and identifies itself as the node `me`.
+/// Opens a connection like [`connect_raw`], but to `node`, and claims to be the node `me`.
 async fn raw_as(cluster: &Cluster, node: usize, me: Option<NodeId>) -> Halves {
     let identity = Identity::load(&cluster.directory.path().join("identity1")).unwrap();
     let tls = std::sync::Arc::new(identity.client_config(ALPN_BULK).unwrap());

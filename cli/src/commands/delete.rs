@@ -171,7 +171,7 @@ async fn plan(
 /// Returns the paths that the caller has the right to delete, but not to stat. Skips patterns and bucket roots.
 async fn find_hidden(context: &Context, client: &Client, remotes: &[Remote]) -> Result<BTreeSet<RemotePath>, Failure> {
     let mut hidden = BTreeSet::new();
-    // A directory that is fully visible to the caller. For paths below it, the request that checks rights is skipped.
+    // A directory that is fully visible to the caller. Paths below it need no request to check the rights.
     let mut visible = None::<RemotePath>;
     for Remote { path, .. } in remotes {
         let Some(parent) = path.parent().filter(|parent| !parent.is_root()) else { continue };

@@ -42,7 +42,7 @@ pub(crate) trait CachedChunk: Send {
     /// Fails once the ticket has expired or its login has ended.
     fn check_permission(&self) -> Result<(), Failure>;
 
-    /// Returns the verified blocks at the start of `left`, at most 1 MiB, and the length of the chunk. `left` begins at
-    /// a block boundary, where the previous part ended. The call may wait for another cluster.
+    /// Returns the verified blocks at the start of the unread range `left` (at most 1 MiB), and the chunk's length.
+    /// `left` begins at a block boundary, where the previous part ended. The call may wait for another cluster.
     fn next(&mut self, left: Range<u64>) -> BoxFuture<'_, Result<(Part, u64), Failure>>;
 }

@@ -1,11 +1,11 @@
 //! Sends a chunk, or a range of it, to a client or node with a grant.
 //!
 //! **Invariants.** Only blocks that match their checksums leave this node (P3): the store verifies them and marks a
-//! damaged record as suspect. Nothing is sent after the grant has expired. A replica is dropped only after the longest
-//! user grant has expired, so a read never loses bytes that it still needs (P7). Nothing is sent after the grant's
-//! login has ended either (P9). Memory for each part is reserved before the part is read, and is held until the part is
-//! sent. Users take turns to reserve memory. Read-ahead is limited to the few responses queued on a connection. A
-//! reader below the minimum rate loses its slot (P10). These invariants also hold for a get from the read cache, with
+//! damaged record as suspect. Nothing is sent after the grant has expired. A replica is dropped only after the maximum
+//! lifetime of a user grant has passed, so a read never loses bytes that it still needs (P7). Nothing is sent after the
+//! grant's login has ended either (P9). Memory for each part is reserved before the part is read, and is held until the
+//! part is sent. Users take turns to reserve memory. Read-ahead is limited to the few responses queued on a connection.
+//! A reader below the minimum rate loses its slot (P10). These invariants also hold for a get from the read cache, with
 //! the reader's ticket in place of a grant.
 
 pub(crate) mod cached;

@@ -53,8 +53,8 @@ pub(super) struct ServedConnection<'a, R> {
     /// Limits the requests in progress.
     slots: Arc<Semaphore>,
     opened: Instant,
-    /// The user of the most recent put, and how far the peer has fallen behind the safe rate on that put. A peer that
-    /// sustains the safe rate is never evicted.
+    /// The user of the most recent put, and how far the peer has fallen behind the safe rate on that put. The safe rate
+    /// is the transfer rate that protects a peer from eviction.
     writer: (UserId, Duration),
 }
 

@@ -41,7 +41,7 @@ use server::fair_queue::CapacityGuard;
 use server::metrics::{PrometheusError, register_queue};
 
 /// Limit on concurrent small puts that use a dedicated connection instead of a shared, pipelined one
-/// ([`DataPlane::leave_pipeline`]).
+/// ([`DataPlane::acquire_dedicated_slot`]).
 const OUTSIDE_PIPELINES_MAX: usize = 4;
 /// File descriptors to budget for each connection to a delegate.
 const DESCRIPTORS_EACH: u64 = 8;

@@ -71,7 +71,8 @@ async fn forward(
     receipt.map(Some).map_err(|error| failure::of_delegate(plane.me(), error))
 }
 
-/// Sends the put as if it were large. The delegate then queues it until the user's turn, instead of refusing it.
+/// Sends the put as if it were large. The delegate then queues the put until the user gets memory, instead of refusing
+/// it.
 async fn wait_for_turn(plane: &DataPlane, target: &Target, put: &SmallPut) -> Result<Receipt, Error> {
     let mut connection = plane.peers().connection(target).await?;
     let mut sending = connection.put(&PutBegin { length_hint: None, ..put.begin.clone() })?;

@@ -15,7 +15,7 @@ use crate::transfer::destination;
 pub(super) struct Current {
     pub(super) users: BTreeMap<String, User>,
     pub(super) buckets: BTreeMap<String, BucketDetails>,
-    /// The members of each group. Empty unless [`Wanted::uses_shared_access`] is true.
+    /// The members of each group. Empty unless [`DesiredState::uses_shared_access`] is true.
     pub(super) groups: BTreeMap<String, BTreeSet<String>>,
     /// All existing grants of each bucket that the input file's grants refer to.
     pub(super) grants: BTreeMap<(RemotePath, Grantee), Rights>,
