@@ -1,7 +1,7 @@
 //! A rate limit in bytes per second, shared by all transfers of one client.
 //!
 //! Every transfer waits here before it moves bytes, in order of arrival. Idle time does not allow a later burst,
-//! because the limit protects the other users of the link.
+//! because the limit protects other traffic on the same network link.
 
 use std::time::Duration;
 

@@ -324,8 +324,8 @@ fn key_prefix(directory: &RemotePath) -> String {
     directory.components().skip(1).flat_map(|name| [name, "/"]).collect()
 }
 
-/// An alias ([`proto::objects::alias`]) stands for the end of an S3 key. Returns the first characters of that text, or
-/// `None` if `name` is not an alias.
+/// An alias ([`proto::objects::alias`]) stands for the end of an S3 key. Returns the first characters of that key
+/// suffix, or `None` if `name` is not an alias.
 fn start_of_aliased_key(name: &str) -> Option<String> {
     let (stem, suffix) = name.rsplit_once('~')?;
     let hash = suffix.split('.').next()?;

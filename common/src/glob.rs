@@ -208,7 +208,7 @@ impl Part {
         }
     }
 
-    /// The code points at which the result of `takes` can change.
+    /// The code points at which the result of `matches_char` can change.
     fn bounds(&self) -> Vec<u32> {
         match self {
             Part::Exactly(letter) => vec![u32::from(*letter), u32::from(*letter) + 1],

@@ -34,7 +34,8 @@ fn remedy(path: &Path, mode: u32, is_read_only: bool) -> String {
 
 /// Checks that only the owner of `path` can access it. A file owned by root may also be readable by its group, so that
 /// root can share it with a server. A directory with the sticky bit passes, because users cannot replace each
-/// other's files there. A missing or unreadable file is not an error here: the code that opens it reports that.
+/// other's files there. A missing or unreadable file is not an error here: the code that opens the file reports the
+/// problem.
 ///
 /// Container platforms mount secrets from memory, read-only, with any mode (Docker: 0444, Kubernetes: 0644, or 0440
 /// with an `fsGroup`). These files pass the check, because only the container's processes see the mount and none of

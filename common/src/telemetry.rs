@@ -20,7 +20,7 @@ use tracing_subscriber::{EnvFilter, Layer, Registry};
 /// Longer fields are truncated to this many characters.
 const FIELD_CHARS_MAX: usize = 2000;
 
-/// Fields whose names begin with this are not logged.
+/// Fields whose names begin with this prefix are not logged.
 const FOR_EXPORTERS: &str = "trace.";
 
 /// A layer that receives this process's spans in addition to the text log.
@@ -35,7 +35,7 @@ pub fn start(filter: &str) -> Result<(), ParseError> {
     start_to(filter, std::io::stderr, std::io::stderr().is_terminal(), None)
 }
 
-/// Like [`start`], but gets its output from `writer` and passes spans to `exporter`. Each event is written in one call.
+/// Like [`start`], but writes the log to `writer` and passes spans to `exporter`. Each event is written in one call.
 ///
 /// # Errors
 /// The filter is invalid. It comes from `DBFS_LOG` if set, otherwise from `filter`.
@@ -44,7 +44,7 @@ where
     W: for<'a> MakeWriter<'a> + Send + Sync + 'static,
 {
     let directives = std::env::var("DBFS_LOG").unwrap_or_else(|_| filter.to_owned());
-    // `s3s` logs every refused S3 request as an error. The gateway logs the failures that need attention itself.
+    // `s3s` logs every refused S3 request as an error. The gateway itself logs the failures that need attention.
     let filter = EnvFilter::try_new(directives)?.add_directive("s3s=off".parse()?);
     // A second call keeps the first subscriber: tests in one process share it.
     let _ = tracing::dispatcher::set_global_default(subscriber(filter, writer, with_colours, exporter));

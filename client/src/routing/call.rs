@@ -204,7 +204,7 @@ impl Router {
         }
     }
 
-    /// Like [`Router::ask_each`], but never logs in again.
+    /// Like [`Router::ask_with`], but never logs in again.
     pub(super) async fn ask_group<M, T, A: Future<Output = Result<Response<T>, Status>>>(
         &self,
         ask: CallSpec<'_>,

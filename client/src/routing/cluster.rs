@@ -89,8 +89,8 @@ impl Cluster {
     /// neither answers, the network may just be slow, so neither counts as hung
     /// (`docs/internals/decisions.md#timeouts-detect-silence`).
     ///
-    /// `patience` is the minimum time allowed for the slower node, because servers that share a busy machine answer one
-    /// after the other.
+    /// `patience` is the minimum time allowed for the slower node, because on a busy machine even healthy nodes answer
+    /// one after the other.
     pub(crate) async fn find_hung(&self, clock: &Clock, nodes: [&Target; 2], patience: Duration) -> Option<NodeId> {
         let begun = clock.now();
         let [first, second] = nodes.map(|node| Box::pin(self.pool.probe(node)));

@@ -5,7 +5,7 @@ use std::sync::atomic::AtomicBool;
 use parking_lot::Mutex;
 use proto::names::v1 as names;
 
-/// Whether the first `Hello` has succeeded, and the home cluster, if any. A gateway's routers share it.
+/// Whether the first `Hello` has succeeded, and the home cluster, if any. A gateway's routers share this state.
 #[derive(Default)]
 pub(super) struct Entry {
     pub(super) is_complete: AtomicBool,

@@ -39,7 +39,7 @@ impl LoginPools {
         Self { control_tls, data_tls, idle_connections_max, pools: Mutex::default() }
     }
 
-    /// Returns the connections of `token` to the cluster `id`.
+    /// Returns the connections to the cluster `id` that belong to the login with this `token`.
     pub(super) fn get_or_create(
         &self,
         token: &str,

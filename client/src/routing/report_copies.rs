@@ -1,4 +1,4 @@
-//! Reports unreadable copies to their cluster, which then has the nodes verify them.
+//! Reports unreadable copies to their cluster, which then asks the nodes to verify those copies.
 //!
 //! Invariant: reports never delay a transfer, and use bounded memory (P10). At most one request per cluster is in
 //! flight, and copies found meanwhile go into the next request. Reports are hints, and are dropped if no leader accepts

@@ -1,8 +1,8 @@
 //! Batches items of one kind into requests to the supernodes, a cluster or a shard.
 //!
 //! While requests are in flight, new items wait, and the next request carries them all. An item is therefore never
-//! delayed when the client is idle, and under load many items share the cost of one call. Changes also share a Raft
-//! round, which costs as much as ten changes.
+//! delayed when the client is idle, and under load many items share the cost of one call. Batched changes also share
+//! one Raft round, whose overhead is ten times the cost of a change.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

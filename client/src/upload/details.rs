@@ -1,8 +1,8 @@
 //! Extends the receipt of an upload with its durability across clusters.
 //!
 //! Invariant (P1): the result reports synchronous replication only if the supernodes have confirmed that enough
-//! clusters store the version. The policy at the start of the upload does not prove this, because it may change before
-//! the publication.
+//! clusters store the version. The bucket's policy at the start of the upload is no proof, because the policy may
+//! change before the version is published.
 
 use serde::Serialize;
 

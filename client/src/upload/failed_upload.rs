@@ -199,7 +199,7 @@ pub(super) async fn already_ended(
     Err(Error::UploadFailed { path: session.path.clone(), upload: Some(session.upload), source: Box::new(source) })
 }
 
-/// Guarantees that the upload of `state` is not published from now on.
+/// Aborts the upload that `state` describes, so that it cannot be published later.
 pub(crate) async fn forget(router: &Arc<Router>, state: &ResumeState) -> Result<(), Error> {
     let (path, _, options) = match state.restore(UploadOptions::default()) {
         Ok(restored) => restored,

@@ -111,8 +111,8 @@ pub(crate) async fn run(
     {
         return Ok(UploadDetails::unreplicated(receipt));
     }
-    // An upload from a stream reuses no chunks of the previous version, because it cannot reread them if the cluster
-    // asks for them.
+    // An upload from a stream reuses no chunks of the previous version, because the stream cannot be reread if the
+    // cluster later asks for a skipped chunk.
     let base = match scope == Scope::Changes && input.repeatable().is_some() {
         true => options.shutdown.guard(Box::pin(Base::find(router, path))).await.flatten(),
         false => None,

@@ -1,6 +1,6 @@
 //! The planner task: prefetches plans from the cluster's leader, several chunks at a time.
 //!
-//! The task owns the [`PlanCache`], and senders hold a [`Plans`] handle. After an idle period the task sends an empty
+//! The task owns the [`PlanCache`], and senders hold a [`PlannerHandle`]. After an idle period the task sends an empty
 //! request, so that the cluster does not treat an upload with a slow source as abandoned.
 
 use std::pin::Pin;

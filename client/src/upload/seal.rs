@@ -72,7 +72,7 @@ pub(super) async fn seal(sending: &Sending, chunks: &StoredChunks, content: Cont
 }
 
 /// Asks for the outcome of the sealed upload until it is known or the time is up. There is no time limit while
-/// other clusters copy the upload, because the supernodes refuse it if the copies fail.
+/// other clusters copy the upload, because the wait ends anyway: if copying fails, the supernodes refuse the upload.
 async fn outcome(session: &OpenedUpload) -> Result<Sealed, Error> {
     let clock = &session.router.settings.seams.clock;
     let mut begun = clock.now();

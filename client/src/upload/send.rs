@@ -41,7 +41,7 @@ const CHUNK_RETRY: Schedule =
 pub(super) struct Stored {
     pub(super) receipt: Receipt,
     pub(super) end: ChunkEnd,
-    /// Whether this call sent the chunk. Otherwise an earlier one did.
+    /// True if this call sent the chunk, false if an earlier call did.
     pub(super) is_sent: bool,
 }
 

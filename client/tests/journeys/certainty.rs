@@ -92,7 +92,7 @@ async fn timeout_with_caller_key_is_outcome_unknown() {
 }
 
 /// The servers check the login before they look up the idempotency key, so a refused login leaves the outcome unknown.
-/// A missing permission is a definite failure: they report it only if no upload has that key.
+/// A missing permission is a definite failure: the servers report that error only if no upload has that key.
 #[tokio::test]
 async fn ended_login_with_caller_key_is_outcome_unknown() {
     let fake = Fake::start(1, 3).await;

@@ -473,7 +473,7 @@ async fn interrupted_download_resumes_from_its_part_file() {
 }
 
 /// A target has only one part file (its incomplete download), so an interrupted download may have left data of an older
-/// version or of another file in it.
+/// version or of another file in the part file.
 #[tokio::test]
 async fn a_part_of_another_version_or_file_is_not_taken_for_this_one() {
     let (fake, client, mut bytes) = with_file(3, 4 * CHUNK).await;

@@ -1,4 +1,5 @@
-//! After an upload command is killed, running it once more is enough to store the current content of the local file.
+//! After an upload command is killed, running the command once more is enough to store the current content of the local
+//! file.
 
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;

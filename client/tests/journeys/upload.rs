@@ -125,9 +125,9 @@ async fn upload_fails_if_nodes_stay_busy_beyond_the_limit() {
     assert!(chain.contains("as the test asked"), "{chain}");
 }
 
-/// Transfers in progress wait longer for a cluster than a single call does. For example, a cluster may answer `E_BUSY`
-/// to a user who has a quota until it has freed that user's deleted files, or while that user is sealing other large
-/// files. A cluster also cannot validate tickets while no supernode answers.
+/// Transfers in progress wait longer for a cluster than a single call does. For example, a user with a quota may get
+/// `E_BUSY` until the cluster has freed the user's deleted files, or while the user is sealing other large files. A
+/// cluster also cannot validate tickets while no supernode answers.
 #[tokio::test]
 async fn a_cluster_that_cannot_answer_now_is_waited_for() {
     let fake = Fake::start(1, 1).await;

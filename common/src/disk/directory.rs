@@ -4,8 +4,8 @@
 //! Bulk I/O bypasses the page cache (`O_DIRECT`), which saves CPU time. If the file system refuses
 //! `O_DIRECT` (tmpfs, some network and overlay file systems), the driver uses the cache, and the same syncs make the
 //! data durable. The directory stays locked as long as the driver or one of its files exists, so a second process
-//! cannot open it. Files are addressed by path, so the driver refuses to open, rename or remove them if the path now
-//! leads to a different file system.
+//! cannot open it. Files are addressed by path, so the driver refuses to open, rename or remove them if the directory's
+//! path now leads to a different file system.
 
 use std::collections::VecDeque;
 use std::fs::{File, OpenOptions, TryLockError};

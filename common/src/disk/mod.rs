@@ -15,7 +15,7 @@
 //! - An operation begins when its method is called, not when its future is first polled, and runs to its end even if
 //!   the future is dropped. Concurrent operations may take effect in any order.
 //! - To make a write durable, wait for the write to complete, then sync the same file. Until then a
-//!   power cut may keep any part of it, in units of [`SECTOR_BYTES`].
+//!   power cut may keep any part of the write, in units of [`SECTOR_BYTES`].
 //! - A created file survives a power cut once [`Disk::sync_directory`] has completed; [`Disk::rename`] and
 //!   [`Disk::remove`] include that sync.
 //! - Offsets are multiples of [`PAGE_BYTES`]; so is the length of every part of a write. Parts whose memory does not

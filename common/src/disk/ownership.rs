@@ -41,7 +41,7 @@ pub(super) fn prepare(file: &File, path: &Path, directory: &Path, mode: u32) -> 
 }
 
 /// Runs `create`, which creates `directory` and its missing parents. If root creates them in another user's directory,
-/// they belong to that user.
+/// makes that user their owner.
 ///
 /// # Errors
 /// The error of `create`, or the operating system's error.

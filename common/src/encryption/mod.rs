@@ -10,8 +10,8 @@
 //! is never mistaken for corruption.
 //!
 //! Servers decrypt stored data before they send it over TLS, so each server can enable encryption separately, without a
-//! new feature level. A server encrypts its existing files at startup. To encrypt them while it serves requests, every
-//! code path would have to handle both encrypted and unencrypted files.
+//! new feature level. A server encrypts its existing files at startup. If it encrypted them while serving requests,
+//! every code path would have to handle both encrypted and unencrypted files.
 
 mod error;
 mod key_id;

@@ -5,8 +5,8 @@ states! {
     /// reports it. If the same disk is to hold the chunk again, the copy gets a new generation.
     Replica is "replica" {
         /// The copy is planned or being received. It is not readable and does not count as a copy. Only its own attempt
-        /// may write it. The cluster log marks it `Stored` when both nodes have made it durable, or `Leaving` when the
-        /// attempt fails.
+        /// may write it. The cluster log marks it `Stored` when both nodes of the attempt have stored the chunk
+        /// durably, or `Leaving` when the attempt fails.
         Writing = 1 "writing",
         /// Durable. Readable, counts as a copy, may be the source of further copies. Not writable. Changed by the
         /// cluster log.

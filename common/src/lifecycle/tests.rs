@@ -71,8 +71,8 @@ fn sealed_and_abandoned_exclude_each_other() {
     assert!(Upload::Sealed.next(UploadEvent::Seal).unwrap_err().repeated);
 }
 
-/// The cluster's row may skip states that are not reported to it, but it never makes a transition that the full life
-/// cycle cannot make.
+/// A version's row in the cluster log may skip states that the names group does not report, but the row never makes a
+/// transition that the full life cycle cannot make.
 #[test]
 fn cluster_transitions_are_reachable_in_the_full_lifecycle() {
     let reaches = |from: Version, to: Version| {

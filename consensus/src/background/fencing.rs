@@ -1,6 +1,6 @@
 //! Stops a running member whose group was rebuilt without it, for example during a partition.
 //!
-//! A rebuild starts a later *timeline* (history of the group). To detect one, a leader with a quorum requests the
+//! A rebuild starts a later *timeline* (history of the group). To detect a rebuild, a leader with a quorum requests the
 //! timeline of every member that is not up to date. If the leader finds a later timeline and stops, its followers lose
 //! their quorum, and each of them then requests the timelines of all members.
 

@@ -1,5 +1,5 @@
 //! Periodic storage maintenance. This loop purges the log, drives the page scrubber, measures free disk space, and
-//! keeps the ballast file, which only reserves space, allocated. While the member is idle, it also checkpoints and
+//! maintains the ballast file, which only reserves space. While the member is idle, the loop also checkpoints and
 //! shrinks the SQLite files.
 //!
 //! Openraft purges log entries that a snapshot covers. Here the fsynced state machine itself is the snapshot, so this

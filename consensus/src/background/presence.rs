@@ -159,7 +159,7 @@ impl Presence {
             let said = self.peers.seed().describe(address).await.ok()?;
             let own = &self.peers.identity;
             let is_ours = own.is_peer(&said.reply);
-            // Skip this process itself: one of the addresses may be an alias of its own.
+            // Skip this process itself: one of the addresses may be an alias of this process's address.
             (is_ours && said.reply.node != own.node.get()).then_some((address, said))
         });
         let found: Vec<_> = futures::future::join_all(asked).await.into_iter().flatten().collect();

@@ -129,7 +129,8 @@ struct VoterChange {
 }
 
 /// Applies `change`, and completes any interrupted change. The voters always change through a joint configuration.
-/// openraft's `change_membership` may skip that step, but members reject such an entry (`transport/entry_check.rs`).
+/// openraft's `change_membership` may skip the joint configuration, but members would reject the resulting entry
+/// (`transport/entry_check.rs`).
 async fn change_voters(proposer: &LogProposer, change: VoterChange) -> Result<(), String> {
     let observed = proposer.raft.server_metrics().borrow_watched().membership_config.clone();
     let (current, mut last_membership_log_id) = (observed.membership(), *observed.log_id());

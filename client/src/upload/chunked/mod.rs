@@ -204,7 +204,7 @@ impl ChunkedUpload {
         Ok(())
     }
 
-    /// Loads the saved chunks from index `first`, except those that are in memory. Returns the saved offset.
+    /// Loads the saved chunks starting at index `first`, except those that are in memory. Returns the saved offset.
     async fn load_chunks(&mut self, first: u32) -> Result<u64, Error> {
         let progress = self.client.load_upload_progress(self.id(), first).await?;
         for (index, part) in progress.parts {

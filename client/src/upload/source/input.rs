@@ -17,7 +17,7 @@ use crate::task::blocking;
 use crate::upload::session::{Expected, OpenedUpload};
 
 /// The largest upload that is restarted if the supernodes lose its session. The session of a larger upload cannot be
-/// lost this way, because the supernodes commit it when it is opened.
+/// lost this way, because the supernodes commit that session when the upload is opened.
 const REPEATED_BYTES_MAX: u64 = 1 << 20;
 
 /// The content of an upload.

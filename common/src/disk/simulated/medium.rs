@@ -205,7 +205,7 @@ impl Node {
         count
     }
 
-    /// Like [`Node::read`], but bypasses the cache: does not return content whose sync failed.
+    /// Like [`Inode::read`], but bypasses the cache: does not return content whose sync failed.
     pub(super) fn read_medium(&self, offset: u64, out: &mut [u8]) -> usize {
         let count = self.read(offset, out);
         for (number, before) in &self.lost {
