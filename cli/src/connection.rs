@@ -188,8 +188,8 @@ impl Context {
         Ok(connection(client, &profile.user))
     }
 
-    /// Logs in. If a password file began with a byte order mark, an earlier release stored the mark as part of the
-    /// password. This function therefore also tries the password with the mark.
+    /// Logs in. An earlier release treated the byte order mark of a password file as part of the password. This
+    /// function therefore also tries the password with the mark.
     pub(crate) async fn log_in(&self, client: &Client, user: &str, password: &Secret) -> Result<Login, Failure> {
         if let Some(warning) = password.warning("the password") {
             self.console.warn(&warning);

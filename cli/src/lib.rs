@@ -116,8 +116,8 @@ pub const fn grace(command: &Command) -> Duration {
     }
 }
 
-/// Whether `command` changes something. Such a command continues even if no process reads its output. So does
-/// `check`, whose result is its exit status.
+/// Whether `command` changes something. Such a command continues even if no process reads its output. Also true for
+/// `check`, which must run to the end because its result is its exit status.
 const fn changes_something(command: &Command) -> bool {
     match command {
         Command::Trash(args) => args.changes_something(),

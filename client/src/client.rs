@@ -28,7 +28,8 @@ pub struct Client(pub(crate) Arc<Router>);
 
 impl Client {
     /// Connects to a supernode that answers, and learns the addresses of the others from it. If the settings name a
-    /// chunkserver, the client asks it for the supernodes, and its cluster becomes the [home cluster](crate::overlay).
+    /// chunkserver, the client asks that chunkserver for the supernodes, and the chunkserver's cluster becomes the
+    /// [home cluster](crate::overlay).
     ///
     /// # Errors
     /// `Unreachable` if none answers, `Tls` if the CA certificate is invalid, `Protocol` if the protocol versions are
@@ -112,8 +113,8 @@ impl Client {
     /// Like [`Client::upload_with_details`], but sends only the chunks that differ from the current version of `to`.
     /// Sends everything if `source` is a stream, or if there is no version that the caller can read.
     ///
-    /// The chunk size depends on that version, so a retry that reuses only the idempotency key may be refused. Use
-    /// [`Client::resume_upload_changes`] instead.
+    /// The chunk size depends on the current version of `to`, so a retry that reuses only the idempotency key may be
+    /// refused. Use [`Client::resume_upload_changes`] instead.
     ///
     /// # Errors
     /// The same as for [`Client::upload`].

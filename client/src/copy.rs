@@ -122,7 +122,8 @@ impl Client {
         })
     }
 
-    /// Whether the content of `file` has the BLAKE3 `digest`. A file that [has parts](Entry::has_parts) is read.
+    /// Whether the content of `file` has the BLAKE3 `digest`. If the file [has parts](Entry::has_parts), reads it to
+    /// compute the digest.
     ///
     /// # Errors
     /// The same as for [`Client::download`].

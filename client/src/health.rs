@@ -395,8 +395,7 @@ pub fn describe_repair_progress(repair: &Repair) -> String {
     }
 }
 
-/// Checks the replication of a cluster's metadata. Skips nodes that are not live, because that is reported
-/// separately.
+/// Checks the replication of a cluster's metadata. Skips nodes that are not live, because they are reported separately.
 fn check_group(cluster: &ClusterState, found: &mut Vec<Problem>) {
     let group = format!("cluster {}", cluster.name);
     for node in &cluster.nodes {

@@ -1,7 +1,7 @@
 //! Adapts the number of parallel chunks to the speed of the link.
 //!
 //! When many chunks share a slow link, each takes a long time, occupies memory at the nodes for that time, and loses
-//! more progress if it fails. [`Pace`] reduces the parallelism to keep the time per chunk bounded.
+//! more progress if it fails. [`AdaptiveConcurrency`] reduces the parallelism to keep the time per chunk bounded.
 
 use std::pin::pin;
 use std::time::Duration;

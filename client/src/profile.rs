@@ -60,7 +60,8 @@ pub struct Profile {
     /// decides whether the token is valid.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token_expires: Option<WallTime>,
-    /// The password, stored only if `dbfs up` created the profile. That installation's data is on the same disk anyway.
+    /// The password, stored only if `dbfs up` created the profile. Storing it is acceptable because that installation's
+    /// data is on the same disk anyway.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password: Option<String>,
     /// The data directory of the local installation that `dbfs up` created.

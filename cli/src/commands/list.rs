@@ -132,7 +132,7 @@ impl Listing<'_> {
     async fn pages(&mut self, mut pages: Pages) -> Result<(), Failure> {
         while let Some(page) = pages.next_page().await? {
             page.into_iter().try_for_each(|entry| self.add(entry))?;
-            // Prints the batch now, so that the reader does not wait for the next page.
+            // Prints the batch now, so that the output is not delayed until the next page arrives.
             self.show()?;
         }
         Ok(())

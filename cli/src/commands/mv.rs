@@ -25,7 +25,7 @@ use client::Client;
 use client::access::Rights;
 use client::names::{Entry, EntryKind, ListOptions, Pages};
 
-/// The maximum number of targets that are checked individually. Above it, their directory is listed instead.
+/// The maximum number of targets that are checked individually. If there are more, their directory is listed instead.
 const CHECKED_ONE_BY_ONE_MAX: u64 = 64;
 
 /// Moves or renames files and directories.

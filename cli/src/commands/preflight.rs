@@ -1,5 +1,5 @@
-//! Client-side checks for the shared access commands. They run before a prompt, and with `--dry-run` they replace the
-//! change. The servers check everything again.
+//! Client-side checks for the shared access commands. They run before a prompt, and with `--dry-run` they run instead
+//! of the change. The servers check everything again.
 
 use client::Client;
 use client::access::{BucketDetails, Group};

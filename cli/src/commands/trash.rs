@@ -229,10 +229,10 @@ struct Chosen {
     /// Its original path.
     #[prost(string, tag = "3")]
     path: String,
-    /// Whether it is inside the deleted directory `id`.
+    /// Whether the item is inside the deleted directory `id`.
     #[prost(bool, tag = "4")]
     is_part: bool,
-    /// Whether it is merged with the directory that exists at its original path.
+    /// Whether the item is merged with the directory that exists at its original path.
     #[prost(bool, tag = "5")]
     merges: bool,
 }
@@ -243,7 +243,7 @@ impl Chosen {
         Self { id: entry.item.id, name: path.clone(), path, is_part: entry.inside.is_some(), merges: entry.merges }
     }
 
-    /// Whether restoring this also restores `other`.
+    /// Whether restoring this item also restores `other`.
     fn includes(&self, other: &Self) -> bool {
         let rest = other.path.strip_prefix(&self.path);
         self.id == other.id && rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))

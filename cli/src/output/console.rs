@@ -17,9 +17,9 @@ use crate::output::human;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Shown {
-    /// A bar that is redrawn.
+    /// A progress bar that is redrawn.
     Bar,
-    /// A line every 10 s.
+    /// A progress line every 10 s.
     Lines,
     Nothing,
 }
@@ -158,7 +158,7 @@ impl Console {
         Ok(())
     }
 
-    /// Writes to stdout, and handles a failed write according to [`Output`].
+    /// Writes to stdout, and handles a failed write according to [`OutputMode`].
     fn write_out(&self, write: impl FnOnce(&mut dyn Write) -> io::Result<()>) -> Result<(), Failure> {
         let written = write(&mut **self.out.lock()).map_err(|error| Failure::output(&error));
         match (&mut *self.output.lock(), written) {
@@ -170,8 +170,8 @@ impl Console {
         }
     }
 
-    /// Like [`Console::write_out`], but in [`Output::Purpose`] mode it also fails if stdout was closed when the process
-    /// started.
+    /// Like [`Console::write_out`], but in [`OutputMode::Purpose`] mode it also fails if stdout was closed when the
+    /// process started.
     fn write_result(&self, write: impl FnOnce(&mut dyn Write) -> io::Result<()>) -> Result<(), Failure> {
         if matches!(*self.output.lock(), Output::Purpose) {
             self.check_stdout()?;

@@ -1,5 +1,5 @@
 //! JSON output is a contract with scripts, described in `docs/reference/json.md`. Fields may be added, but never
-//! renamed or removed. The library's types define most fields; commands add more with [`With`].
+//! renamed or removed. The library's types define most fields; commands add more with [`WithExtra`].
 
 use client::access::Rights;
 use serde::Serialize;

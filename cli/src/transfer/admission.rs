@@ -1,8 +1,8 @@
 //! Limits concurrent transfers by file size, in addition to the limit of `-j`.
 //!
 //! Small files transfer fastest at high concurrency, because they share requests and commits. On a slow link, however,
-//! they would queue until their grants expire. A window therefore limits their total size. It starts small, and grows
-//! only while transfers are quick.
+//! they would queue until their grants expire. A window therefore limits the total size of the small files in flight.
+//! The window starts small, and grows only while transfers are quick.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;

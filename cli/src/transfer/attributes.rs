@@ -49,7 +49,7 @@ pub(crate) fn of(found: &Metadata) -> BTreeMap<String, String> {
     kept
 }
 
-/// Like [`of`], with the permission bits if `preserve` is set. Empty if `local` cannot be read.
+/// Like [`to_stored_metadata`], with the permission bits if `preserve` is set. Empty if `local` cannot be read.
 pub(crate) fn read(local: &Path, preserve: bool) -> BTreeMap<String, String> {
     let Ok(found) = std::fs::metadata(local) else { return BTreeMap::new() };
     of(&found).into_iter().chain(preserve.then(|| mode_entry(mode_of(&found)))).collect()

@@ -112,7 +112,7 @@ impl BatchResult {
         self.done.add(name);
     }
 
-    /// Records that `name` failed. Prints the failure at once, because only the first one is kept.
+    /// Records that `name` failed. Prints the failure at once, because only the batch's first failure is stored.
     pub(crate) fn failed(&mut self, name: &str, failure: Failure) {
         self.print_first();
         let failure = failure.at(name);

@@ -191,8 +191,8 @@ async fn check_destination(client: &Client, destination: &RemotePath, first: &Re
     }
     let at = |failure: Failure| failure.at(destination.as_str());
     let (nearest, bucket) = (destination::nearest(client, first).await?, first.bucket().unwrap_or_default());
-    // Check the bucket list too, because the target's parents may be hidden from a grantee, and an admin
-    // has all rights even in a missing bucket.
+    // Use the bucket list to check that the bucket exists. Earlier checks cannot tell: the target's parents may be
+    // hidden from a grantee, and an admin has all rights even in a missing bucket.
     if nearest.is_none()
         && (may_write != Some(true) || client.list_buckets().await?.iter().all(|listed| listed.name != bucket))
     {

@@ -283,7 +283,8 @@ impl DownloadRequest<'_> {
     }
 
     async fn resolve(&self, sources: &[Remote]) -> Result<ResolvedSources, Failure> {
-        // An earlier version can exist without a current file. If this fails, the source may still be a pattern.
+        // An earlier version can exist without a current file. If the version lookup fails, the source may still be a
+        // pattern.
         if let (Some(version), [Remote { path, directory: false, .. }]) = (self.version, sources)
             && let Ok(file) = self.client.stat_version(path, version).await
         {

@@ -2,8 +2,9 @@
 //!
 //! Invariant: a symbolic link below the destination never causes a change outside the destination. Every method checks
 //! each component of its path first. The command cannot invalidate that check itself: it calls the methods from one
-//! task, it creates links only with [`Follow::Never`], and a link cannot replace the directory of a running download.
-//! Other processes that change the destination at the same time are not covered.
+//! task, it creates links only with [`FollowLinks::Never`], and a link cannot replace the directory of a running
+//! download.
+//! The invariant may not hold if another process changes the destination at the same time.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;

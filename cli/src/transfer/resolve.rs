@@ -23,9 +23,9 @@ use client::names::{Entry, ListOptions};
 /// How to treat an entry below a directory that is also a source.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum NestedSources {
-    /// Returns it like any other entry.
+    /// Returns the nested entry like any other.
     Keep,
-    /// Skips it, because the command processes the directory with its content.
+    /// Skips the nested entry, because the command processes the directory with its content.
     LeaveOut,
 }
 

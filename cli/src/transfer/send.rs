@@ -95,7 +95,8 @@ async fn resume(
         }
     };
     let receipt = &details.receipt;
-    // If this check fails, the state must be kept. Without it, the next run would store the file a second time.
+    // If this check returns an error, the resume state must be kept. Without the state, the next run would store the
+    // file a second time.
     if receipt.already_published && !is_current(client, receipt).await? {
         let path = &receipt.path;
         return Ok(ResumeResult::Restart(format!("an earlier run stored the file, but {path} has changed since")));

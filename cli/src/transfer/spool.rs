@@ -337,7 +337,7 @@ impl<T: Message + Default> Iterator for Reader<T> {
 pub(crate) mod tests {
     use super::*;
 
-    /// Creates a `SpoolPlace` that uses only `directory` and has no memory fallback.
+    /// Creates a `SpoolStorage` that uses only `directory` and has no memory fallback.
     pub(crate) fn place_in(directory: &Path) -> SpoolPlace {
         SpoolPlace { directories: [directory.to_owned()].into(), random: Random::system(), fallback: Arc::default() }
     }

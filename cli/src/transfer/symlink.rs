@@ -1,5 +1,5 @@
-//! Stores a symbolic link as a small file: its content is the link's target path, and a metadata key marks it. The
-//! servers never interpret it.
+//! Stores a symbolic link as a small file: its content is the link's target path, and a metadata key marks the file as
+//! a link. The servers never interpret the link.
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
@@ -54,7 +54,8 @@ pub(crate) async fn download(
     let (writer, reader) = tokio::io::duplex(TEXT_BYTES_MAX);
     let reading = async move {
         let mut text = Vec::new();
-        // Reading from a pipe in memory cannot fail. Dropping the reader stops the download of a longer file.
+        // Reading from a pipe in memory cannot fail. If the file is too long to be a link, dropping the reader stops
+        // the download.
         let _ = reader.take(TEXT_BYTES_MAX as u64 + 1).read_to_end(&mut text).await;
         text
     };

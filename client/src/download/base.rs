@@ -38,7 +38,8 @@ impl Base {
 
     async fn read(router: &Arc<Router>, path: &RemotePath) -> Result<Option<Self>, Error> {
         let (version, clock) = (manifest::find(router, path, None).await?, &router.settings.seams.clock);
-        // An inline file has no cluster. The digests of a multipart object are relative to its parts.
+        // An inline file cannot be a base, because it has no cluster. Nor can a multipart object, because its chunk
+        // digests are relative to its parts.
         let best = version.holders.best(&[]).filter(|cluster| cluster.recent_failure(clock.now()).is_none());
         let Some(best) = best.filter(|_| version.size == version.entry.size().get()) else { return Ok(None) };
         let Some(first) = clock.timeout(MANIFEST_WAIT_MAX, version.page(0, PAGE_CHUNKS_MAX)).await else {

@@ -15,7 +15,7 @@ const REPORT_PERIOD: Duration = Duration::from_secs(1);
 #[derive(Clone, Default)]
 pub(super) struct Collector(Arc<Mutex<Vec<u8>>>);
 
-/// Sets the content of `version` if the shared cache has it. Returns a collector if the cache lacks it.
+/// Looks up `version` in the shared cache. On a hit, sets the version's content. On a miss, returns a collector.
 pub(super) async fn look_up(version: &mut Version) -> Option<Collector> {
     let is_cached = version.content.is_none() && (1..=CACHED_BYTES_MAX).contains(&version.size);
     let cache = version.router.shared_cache.as_ref().filter(|_| is_cached)?;

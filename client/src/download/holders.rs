@@ -1,8 +1,8 @@
 //! The clusters that store a version (its holders), and hedged requests to them.
 //!
 //! Invariant: a cluster that fails or hangs delays a request by at most [`HEDGE_AFTER`] if another cluster has the
-//! version. The client remembers the failure, so that its other downloads ask that cluster last. The home cluster comes
-//! first, even if it has to fetch the version from a holder. In that case it gets [`FETCH_PATIENCE`] to answer.
+//! version. The client remembers the failure, so that its other downloads ask that cluster last. The home cluster is
+//! asked first, even if it has to fetch the version from a holder. In that case it gets [`FETCH_PATIENCE`] to answer.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -35,10 +35,11 @@ pub(super) const PAGE_CHUNKS_MAX: u32 = 1024;
 const OTHER_CLUSTER_WAIT: Duration = Duration::from_secs(5);
 /// Replaces [`OTHER_CLUSTER_WAIT`] if the other clusters have failed recently.
 const FAILED_CLUSTER_WAIT: Duration = Duration::from_secs(1);
-/// The timeout for asking the home cluster to find chunks elsewhere. It may wait for clusters that do not answer.
+/// The timeout for asking the home cluster to find chunks elsewhere. The home cluster may have to wait for clusters
+/// that do not answer.
 const ROUTE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A resolved version, or one part of it. `entry` describes the whole version, and the other fields the part.
+/// A resolved version, or one part of it. `entry` describes the whole version, and the other fields describe the part.
 pub(super) struct Version {
     pub(super) router: Arc<Router>,
     pub(super) entry: Entry,
@@ -276,7 +277,7 @@ impl Version {
         self.holders.ask(skipped, request, || self.resolve_again()).boxed()
     }
 
-    /// Like [`Version::page_within`], but asks only `cluster`.
+    /// Like [`Version::page_with_busy_limit`], but asks only `cluster`.
     pub(super) async fn page_from(
         &self,
         cluster: Arc<Cluster>,

@@ -46,7 +46,7 @@ pub(super) struct Part {
     path: PathBuf,
     target: PathBuf,
     options: FileOptions,
-    /// Whether it holds data that a later download may reuse.
+    /// Whether the part file holds data that a later download may reuse.
     holds_something: AtomicBool,
     /// Whether an earlier download started this part file.
     is_resumed: bool,
@@ -64,9 +64,9 @@ pub(super) struct PartGuard {
 }
 
 enum Verdict {
-    /// No later download can resume it.
+    /// No later download can resume the part file.
     Useless,
-    /// A later download can resume it.
+    /// A later download can resume the part file.
     Resumable,
     /// The part was renamed to the target.
     Done,
@@ -246,8 +246,8 @@ impl Part {
         if self.options.fsync
             && let Some((start, whole)) = ended_by(offset, bytes.len() as u64)
         {
-            // Linux starts writing the range's dirty pages without waiting, and drops only clean pages. Without this
-            // call the disk would be idle until the final flush.
+            // On `DontNeed`, Linux starts writing the range's dirty pages without waiting, and drops only clean pages.
+            // Without this call the disk would be idle until the final flush.
             let _ = rustix::fs::fadvise(&self.file, start, Some(whole), Advice::DontNeed);
         }
         Ok(())

@@ -55,8 +55,8 @@ pub(super) fn punch(file: &File, offset: u64, length: u64) -> bool {
     rustix::fs::fallocate(file, FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE, offset, length).is_ok()
 }
 
-/// Makes the range read as zeros. Skipping it would not be enough: it may be preallocated, or hold the bytes of an
-/// earlier version or of a corrupt copy.
+/// Makes the range read as zeros. Leaving the range unwritten would not be enough: it may be preallocated, or hold the
+/// bytes of an earlier version or of a corrupt copy.
 pub(super) fn clear(file: &File, offset: u64, length: u64) -> io::Result<()> {
     if punch(file, offset, length) { Ok(()) } else { overwrite_data(file, offset, length) }
 }

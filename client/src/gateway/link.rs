@@ -57,7 +57,8 @@ impl GatewayLink {
         Ok(Self(Arc::new(Router::of_gateway(settings, tls))))
     }
 
-    /// Returns a client for one request from `address`, without a network call. It has its own login and trace id.
+    /// Returns a client for one request from `address`, without a network call. The client has its own login and trace
+    /// id.
     /// Servers use `address` for login limits and the audit log.
     pub fn client(&self, token: Option<String>, address: IpAddr) -> Client {
         Client(Arc::new(self.0.forwarding(token, address)))

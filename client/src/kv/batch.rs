@@ -43,7 +43,7 @@ impl Batch {
         Self(Vec::new())
     }
 
-    /// Reads a key. It sees the earlier operations of the batch.
+    /// Reads a key. The read sees the earlier operations of the batch.
     pub fn get(self, key: impl AsRef<[u8]>) -> Self {
         self.with(get(key.as_ref()))
     }

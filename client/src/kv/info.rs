@@ -61,11 +61,11 @@ pub struct ShardInfo {
 pub struct ReplicaInfo {
     /// The name of the node.
     pub node: String,
-    /// Its role in the Raft group.
+    /// The replica's role in the Raft group.
     pub state: ReplicaState,
-    /// Whether another replica is replacing it.
+    /// Whether another replica is replacing this one.
     pub leaving: bool,
-    /// Why it cannot run; may be empty. Only administrators see it.
+    /// Why the replica cannot run; may be empty. Only administrators see this error.
     pub error: String,
 }
 

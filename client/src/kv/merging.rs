@@ -30,7 +30,7 @@ fn can_merge(operation: &Operation) -> bool {
 }
 
 impl OpenStore {
-    /// Executes `operation` together with others. `None` means that it had no effect and must be sent alone.
+    /// Executes `operation` together with others. `None` means that the operation had no effect and must be sent alone.
     pub(super) async fn merge(
         self: &Arc<Self>,
         shard: u32,

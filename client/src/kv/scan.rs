@@ -24,7 +24,7 @@ const ENTRIES_HELD_MAX: u32 = 4096;
 pub struct Entry {
     /// The whole key, including the prefix.
     pub key: Bytes,
-    /// The value when the key's page was read.
+    /// The value at the time when the scan read the key's page.
     pub value: Bytes,
     /// The remaining lifetime at that moment; `None` if the key never expires.
     pub ttl: Option<Duration>,

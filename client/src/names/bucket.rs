@@ -12,7 +12,7 @@ use crate::routing::rpc;
 /// A bucket of the installation.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct Bucket {
-    /// The first component of every path in it.
+    /// The first component of every path in the bucket.
     pub name: String,
     /// The user who owns the bucket. The bucket's content counts against this user's quota.
     pub owner: String,

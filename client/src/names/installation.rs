@@ -111,7 +111,7 @@ impl Member {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Replication {
-    /// There is no leader, or it sent a state that this build does not know.
+    /// There is no leader, or the leader sent a state that this build does not know.
     Unknown,
     /// The member answers and has nearly the whole log.
     UpToDate,

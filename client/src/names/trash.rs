@@ -129,10 +129,10 @@ impl Client {
         self.restore_from(id, String::new(), to).await
     }
 
-    /// Restores one file or directory from inside the deleted directory `id`. `part` is its original path. It is
-    /// restored to that path, or to `to` if given. The directory's other content stays in the trash. Pass only a part
-    /// that [`Client::trash_entries`] or [`Client::trash_children`] has listed, because older supernodes would restore
-    /// the whole directory.
+    /// Restores one file or directory from inside the deleted directory `id`. `part` is the original path of the entry
+    /// to restore. The entry is restored to that path, or to `to` if given. The directory's other content stays in the
+    /// trash. Pass only a part that [`Client::trash_entries`] or [`Client::trash_children`] has listed, because older
+    /// supernodes would restore the whole directory.
     ///
     /// # Errors
     /// The same as for [`Client::restore`].

@@ -34,7 +34,7 @@ impl FromStr for ClusterAck {
 pub struct ClusterPolicy {
     /// The number of clusters that store each file.
     pub clusters: u32,
-    /// When uploads are acknowledged. It has no effect with one cluster.
+    /// When uploads are acknowledged. This setting has no effect with one cluster.
     pub cluster_ack: ClusterAck,
 }
 

@@ -1,7 +1,7 @@
 //! The search criteria that the command applies to the results of the supernodes.
 //!
 //! They are not fields of the request, because an older supernode would ignore such fields and return files that do not
-//! match. This also keeps the regular expressions of users off the servers.
+//! match. Filtering in the client also means that the servers never run a user's regular expression.
 
 use std::str::FromStr;
 

@@ -36,7 +36,7 @@ pub(crate) struct Step {
     pub(crate) difference: Difference,
 }
 
-/// A phase ends before the next one begins.
+/// The phases of a sync. Each phase ends before the next one begins.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Phase {
     /// Creates the destination. If that fails, every other step would fail too.
