@@ -4,7 +4,8 @@
 //! These uploads exist only in the leader's memory ([`OpenUploads`]). Each takes its upload number from a block that an
 //! earlier commit reserved ([`ReservedNumbers`]). The command that ends the upload writes its database row. If the
 //! upload stays open for a long time, a separate command writes the row earlier. If the leader fails before the row is
-//! written, the client opens the upload again. Both types are valid only until the leader loses leadership.
+//! written, the client opens the upload again. `OpenUploads` and `ReservedNumbers` are valid only until the leader
+//! loses leadership.
 //!
 //! Two rules ensure that each upload has only one outcome. First, when a supernode becomes leader, it marks all
 //! reserved upload numbers as lost unless they have a committed session (`CloseUploads`). Second, a seal request

@@ -3,8 +3,9 @@
 //!
 //! Invariants:
 //! - A report from an earlier epoch of a cluster does not replace a report from a later epoch, with one exception. If
-//!   reports from both epochs keep arriving, both are accepted. A deposed leader stops reporting, so one of the senders
-//!   must be lying. Without the exception, a process could lock out the real leader by claiming a very high epoch.
+//!   reports from both epochs keep arriving, both are accepted. A deposed leader stops reporting, so in that case one
+//!   of the senders must be claiming a false epoch. Without the exception, a process could lock out the real leader by
+//!   claiming a very high epoch.
 //! - Choosing a cluster and adding the file to its in-flight bytes is one atomic step, so that many uploads opened
 //!   between two heartbeats spread over the clusters.
 //! - Reports received in another epoch of the names group are discarded.

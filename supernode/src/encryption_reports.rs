@@ -1,7 +1,7 @@
 //! Which servers have a master key: soft state from the clusters' reports and the other supernodes' answers.
 //!
-//! Invariant: a server counts as encrypting only after it has said so. Its last answer is kept while it is down, also
-//! across elections, so that the failure of one server does not make the result unknown.
+//! Invariant: a server counts as encrypting only after it has reported a master key. Its last answer is kept while it
+//! is down, even across elections, so that the failure of one server does not make the result unknown.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use common::ids::{ClusterId, NodeId};
 use parking_lot::Mutex;
 use proto::names::v1::NodeStatus;
 
-/// For each member of a group: whether it has a master key. `None` if it has not said so yet.
+/// For each member of a group: whether it has a master key. `None` if the member has not answered yet.
 type Answers = BTreeMap<NodeId, Option<bool>>;
 
 #[derive(Default)]

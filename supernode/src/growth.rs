@@ -23,8 +23,8 @@ pub(crate) fn space_use(command: &log::Command) -> SpaceUse {
         // A rename may make paths longer, and a restore keeps data that would otherwise be freed.
         | Command::Rename(_)
         | Command::RestoreTrash(_) => SpaceUse::Adds,
-        // A `Publish` without items only reports which outcomes the cluster has recorded, so that sessions can be
-        // deleted.
+        // A `Publish` without items only reports which outcomes the cluster has recorded. The sessions of those uploads
+        // can then be deleted.
         Command::Publish(log::Publish { items, .. }) if items.is_empty() => SpaceUse::Frees,
         // Moving an inline file to a cluster adds a few rows, and then frees the rows that hold its content.
         Command::Publish(_) | Command::BeginMoves(_) => SpaceUse::Concludes,

@@ -1,4 +1,5 @@
-//! Limits password guessing. Decides how many logins are checked, and how long a login must wait after failed attempts.
+//! Limits password guessing. Decides how many passwords are checked, and how long a login must wait after failed
+//! attempts.
 //!
 //! Other people's attempts must not lock the owner out of an account. Failures are therefore counted separately:
 //!
@@ -262,7 +263,7 @@ mod tests {
         time.advance(MEMORY);
         let mut waits = Vec::new();
         for at in 0..10 {
-            // Every guess comes from another address, so that only the account counts.
+            // Every guess comes from another address, so that only the account's limit applies.
             let peer = format!("10.0.{at}.1:5");
             let (tried, wait) = guess(&limits, from("ada", &peer));
             assert_eq!(tried, if at == 0 { 5 } else { 1 });

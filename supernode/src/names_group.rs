@@ -58,7 +58,7 @@ impl NamesGroup {
         Err(RpcError::new(kind, ErrorCode::FeatureLevel, message).hint("upgrade all supernodes"))
     }
 
-    /// Waits until this supernode is no longer the leader, and returns the error of [`NamesGroup::leading`].
+    /// Waits until this supernode is no longer the leader, and returns the error of [`NamesGroup::require_leader`].
     pub(crate) async fn leadership_lost(&self) -> RpcError {
         let mut status = self.group.watch();
         loop {

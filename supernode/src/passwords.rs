@@ -97,8 +97,8 @@ impl Passwords {
         let idle = Arc::clone(&self.idle);
         let (report, hashed) = oneshot::channel();
         let job = move || {
-            // A failure here is harmless. A thread cannot lower its nice value again, so each thread computes one hash
-            // and exits.
+            // Failing to raise the nice value is harmless. A thread cannot lower its nice value again, so each thread
+            // computes one hash and exits.
             let _ = rustix::process::nice(niceness);
             let mut memory = idle.lock().pop().unwrap_or_default();
             let made = Salt::new(&fresh)

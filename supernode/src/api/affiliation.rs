@@ -66,7 +66,7 @@ pub(super) async fn check_unregistered(
 }
 
 /// Refuses the cluster `id` if a different cluster (`registered`) already has its name. The refused cluster gets no
-/// keys, so its nodes send clients on to the nodes of the registered cluster.
+/// keys, so its nodes redirect clients to the nodes of the registered cluster.
 pub(super) fn check_cluster(context: &Context, registered: &Cluster, id: &[u8]) -> Result<(), RpcError> {
     let Some(id) = ClusterId::try_from(id).ok().filter(|id| *id != registered.id) else {
         return Ok(());
@@ -96,7 +96,8 @@ fn other_group(context: &Context, said: Option<&Affiliation>) -> Option<ClusterI
     (group != own_group(context)).then_some(group)
 }
 
-/// Records the conflict, and fences this supernode if its group has no cluster. Always returns an error.
+/// Records the conflict, and fences this supernode (makes it refuse clients) if its group has no cluster. Always
+/// returns an error.
 async fn refuse(context: &Context, name: &str) -> Result<(), RpcError> {
     let own = own_group(context);
     let message = format!("cluster {name} belongs to another names group and refuses this one ({own})");

@@ -37,7 +37,7 @@ pub(super) async fn handle(call: Call, request: wire::BeginMovesRequest) -> Resu
     let read = move |tables: &rusqlite::Connection| {
         let mut moves = Vec::new();
         for log::Move { upload_id, version, copies } in begun.moves {
-            // Missing content means that the file was just released. Its session will expire.
+            // Missing content means that the file was just released. The upload session of its move will expire.
             let content = content::find(tables, VersionId::new(version))?;
             moves.extend(content.map(|content| wire::Move { upload_id, copies, content: content.into() }));
         }

@@ -176,7 +176,8 @@ fn unrecorded(tables: &Connection, id: ClusterId, now: ClusterTime) -> Result<Un
     let cluster = cluster::by_id(tables, id)?.ok_or_else(Refusal::unknown_cluster)?;
     let releases = cluster::releases_waiting(tables, cluster.number, cluster.releases_recorded, RELEASES_MAX)?;
     let mut aborted = session::aborted_unrecorded(tables, cluster.number, UPLOADS_MAX as u32)?;
-    // The cluster abandons these uploads unless it has sealed them. Its next report then ends their sessions.
+    // The cluster abandons these uploads unless it has sealed them. Their sessions end when the cluster reports the
+    // uploads as abandoned.
     aborted.extend(uploads::stranded(tables, consensus::level_of_tables(tables)?, cluster.number, now)?);
     aborted.truncate(UPLOADS_MAX);
     Ok(Unrecorded {

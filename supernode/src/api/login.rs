@@ -47,7 +47,8 @@ pub(super) async fn handle(call: Call, request: wire::LoginRequest) -> Result<wi
             "the first administrator has not been created yet",
         ));
     }
-    // An unknown name is not recorded, because it may be a password that was typed into the wrong prompt.
+    // An unknown name is not written to the audit log, because it may be a password that was typed into the wrong
+    // prompt.
     let known_name = found.as_ref().map(|user| user.name.clone()).unwrap_or_default();
     call.trail.identify(&known_name, None);
     let known = found.as_ref().map(|user| user.password_hash.clone());

@@ -1,4 +1,4 @@
-//! Compares the namespace with the clusters after a rebuild, and takes the administrator's confirmation.
+//! Compares the namespace with the clusters after a rebuild, and records the administrator's confirmation.
 //!
 //! Invariant (P6): the tables are read after the cluster has answered. The tables are thus at least as recent as the
 //! answer, so a concurrent upload never looks unreferenced, and a concurrent deletion never looks like a loss.
@@ -62,8 +62,8 @@ pub(super) async fn reconcile(call: Call, request: wire::ReconcileRequest) -> Re
     let stored = context.ask_cluster(&cluster, question).await?.versions;
     next.version_after = stored.last().map_or(next.version_after, |last| last.id);
     let mut surplus = call.scan(move |tables| unreferenced(tables, number, stored)).await?;
-    // Reconciliation takes two passes, and only the second sets `apply`. Adopt copies in the first pass, because the
-    // second must check every location, including the adopted ones.
+    // Reconciliation takes two passes, and only the second sets `apply`. Adopt unlisted copies (record them as
+    // locations) in the first pass, because the second must check every location, including the adopted ones.
     if !request.apply && !surplus.is_empty() {
         context.commit_recovery(Some(cluster.id), Step::AdoptCopies(AdoptCopies { versions: surplus.clone() })).await?;
         surplus = call.scan(move |tables| unreferenced(tables, number, surplus)).await?;

@@ -125,7 +125,7 @@ impl LoginSession {
         user::holder(tables, self.claim())
     }
 
-    /// Checks that the login has not ended. Requests call this before they commit, so that an ended login causes no
+    /// Checks that the login has not ended. Handlers call this before they commit, so that an ended login causes no
     /// commit.
     /// Errors: `Denied`: the login has ended.
     pub(super) async fn check(self, context: &Context) -> Result<(), RpcError> {

@@ -71,7 +71,7 @@ impl Trail {
         }
     }
 
-    /// Counts a denial and marks it as recorded, so that [`Trail::fail`] does not record it again.
+    /// Counts a denial and marks it as recorded, so that [`Trail::record_if_denied`] does not record it again.
     pub(super) fn count_denial(&self) {
         self.state.lock().has_denial = true;
         self.context.metrics.denials.inc();

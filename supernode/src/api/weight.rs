@@ -35,7 +35,7 @@ pub(super) fn change_objects(request: &proto::objects::v1::ChangeObjectsRequest)
 }
 
 /// Normal clients rarely abort uploads. A loop that opens and aborts uploads stores nothing, so no quota stops it. The
-/// high weight limits it to a small share of the commits.
+/// high weight limits such a loop to a small share of the commits.
 pub(super) const fn abort_upload(_: &wire::AbortUploadRequest) -> u64 {
     12
 }

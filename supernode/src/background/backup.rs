@@ -34,7 +34,8 @@ pub(super) async fn write_if_due(context: Arc<Context>, _: Epoch) -> Result<Step
     }
     let (latest, tier_added) =
         context.read_local(|tables| Ok((backup::LATEST_SCHEDULED.get(tables)?, TIER_ADDED.get(tables)?))).await?;
-    // Earlier backups do not contain the key of a new tier, so they cannot restore the files that are moved there.
+    // A new tier makes a backup due. Earlier backups do not contain the tier's key, so they cannot restore the files
+    // that are moved there.
     let is_due =
         tier_added > latest || context.now().as_millis().saturating_sub(latest) >= schedule.interval.as_millis();
     // Neither write nor delete backups until a rebuild is confirmed: the operator may want to restore another backup.

@@ -16,7 +16,7 @@ use crate::store::read::replication::Overview;
 use crate::store::replication::condition::Condition;
 use crate::store::replication::location;
 
-/// A cluster below this feature level might be running a build that makes no copies.
+/// A cluster below this feature level might be running a build that cannot copy files between clusters.
 const COPYING_LEVEL: FeatureLevel = FeatureLevel::new(4);
 /// Versions per command. The limit is small, so that the command does not delay requests.
 const VERSIONS_PER_STEP: u32 = 500;

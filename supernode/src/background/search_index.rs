@@ -11,7 +11,7 @@ use crate::search_index::{Error, Progress};
 use crate::store::schema;
 
 pub(super) async fn update(context: Arc<Context>) -> Result<Step, RpcError> {
-    // Do not update the index on a nearly full disk, because the disk reserve is for the log only (P11).
+    // Do not update the index on a nearly full disk, because the disk reserve is for the Raft log only (P11).
     if context.group.level() < schema::SECOND || context.group.check_space().is_err() {
         return Ok(Step::Idle);
     }

@@ -1,5 +1,5 @@
-//! Frees the reservations of idle sessions and later aborts them. Deletes sessions and stored replies whose idempotency
-//! keys have expired (P8).
+//! Frees the quota that idle upload sessions have reserved, and later aborts those sessions. Deletes sessions and
+//! stored replies whose idempotency keys have expired (P8).
 
 use std::sync::Arc;
 

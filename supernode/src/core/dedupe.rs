@@ -2,8 +2,8 @@
 //!
 //! Invariant: as long as a key is accepted, all records written under it exist. Keys created before a committed cutoff
 //! time are refused. The cutoff only rises, and a key's records are deleted only once the key is refused
-//! ([`may_forget`]). A leader's `dedupe_window` determines how far it raises the cutoff. Nothing else here depends on a
-//! leader's configuration. All times are cluster time of the names group.
+//! ([`may_forget`]). A leader's `dedupe_window` determines how far that leader raises the cutoff. Nothing else here
+//! depends on a leader's configuration. All times are cluster time of the names group.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! The id of an access key, which is also the login id of the key's tokens, tickets and uploads.
 //!
 //! Invariant (P9): key ids come from a range that password logins do not use. The login of a deleted key can therefore
-//! never be mistaken for an unrestricted one.
+//! never be mistaken for an unrestricted password login.
 
 use common::ids::IdempotencyKey;
 
@@ -35,8 +35,8 @@ impl AccessKeyId {
     }
 }
 
-/// The idempotency key under which a request of `login` is stored. Each access key has a separate key space, so that it
-/// cannot obtain the stored replies or the uploads of its user's other logins.
+/// The idempotency key under which a request of `login` is stored. Each access key has a separate key space, so that
+/// its holder cannot obtain the stored replies or the uploads of the same user's other logins.
 pub(crate) fn scope_idempotency_key(login: u64, key: IdempotencyKey) -> IdempotencyKey {
     if AccessKeyId::of_login(login).is_none() {
         return key;

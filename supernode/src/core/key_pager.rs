@@ -94,8 +94,8 @@ impl KeyPager {
         self.ranges.seek(self.from.as_ref()?).map(str::to_owned)
     }
 
-    /// Processes `key`, the first key at or after [`KeyPager::position`]. Returns whether the caller should list its
-    /// items.
+    /// Processes `key`, the first key at or after [`KeyPager::position`]. Returns whether the caller should list the
+    /// key's items.
     pub(crate) fn visit(&mut self, key: &str) -> bool {
         if !key.starts_with(&self.prefix) {
             self.from = None;

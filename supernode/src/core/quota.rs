@@ -33,7 +33,8 @@ impl Quota {
         std::cmp::min_by_key(self, other, |quota| quota.room().unwrap_or(u64::MAX))
     }
 
-    /// The size limit to put in an upload ticket. The uploader can read the ticket, so it must not reveal hidden usage.
+    /// The size limit to put in an upload ticket. The uploader can read the ticket, so the limit must not reveal hidden
+    /// usage.
     pub(crate) fn size_max(self) -> Option<u64> {
         if self.concealed { self.limit } else { self.room() }
     }

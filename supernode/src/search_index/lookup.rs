@@ -1,4 +1,4 @@
-//! Finds the blocks that have all n-grams of a search, and the names that are not indexed yet.
+//! Finds the blocks (ranges of file names) that have all n-grams of a search, and the names that are not indexed yet.
 
 use common::ids::BucketId;
 use rusqlite::Connection;

@@ -1,6 +1,7 @@
 //! The terms of the inverted index: sequences of one to three bytes of a name, as in Russ Cox's code search.
 //!
-//! Each bucket has its own terms, so that other users' names affect neither the pages of a search nor its cost (P9).
+//! Each bucket has its own terms, so that other users' names affect neither the pagination of a search nor its cost
+//! (P9).
 
 use std::fmt::Write;
 

@@ -1,8 +1,9 @@
 //! Builds the search index and applies name changes to it, in bounded steps of one transaction each.
 //!
-//! The first few changes to a block are added to the block as small documents. Once the changes amount to a third of
-//! the block's names, the block's range is read again and the block is rewritten. A change therefore costs about as
-//! much as indexing four names, wherever it occurs, and removed names eventually leave the index.
+//! The first few changes to a block (a range of file names) are indexed as small, additional FTS5 documents. Once the
+//! changes amount to a third of the block's names, the block's range is read again and the block is rewritten. A change
+//! therefore costs about as much as indexing four names, wherever it occurs, and removed names eventually leave the
+//! index.
 //!
 //! The initial build reads all files in table order. It skips changes to files that it has not reached yet.
 
@@ -25,7 +26,7 @@ const _: () = assert!(BLOCK_NAMES_MAX as u64 / NAMES_PER_CHANGE < DOCUMENTS_PER_
 /// The state of the index after a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Progress {
-    /// Searches cannot use it yet.
+    /// Searches cannot use the index yet.
     Building,
     /// More changes are pending.
     Behind,

@@ -37,7 +37,7 @@ pub(crate) const REPLICATION: Counter = Counter("replication");
 pub(crate) const COPY_RATE_MAX: Counter = Counter("copy_rate_max");
 /// Versions below this id have yet to be compared with their bucket's cluster policy.
 pub(crate) const VERSION_SCAN: Counter = Counter("version_scan");
-/// Like [`VERSION_SCAN`], for a scan of the backlog alone.
+/// Like [`VERSION_SCAN`], for a scan of only the backlog of cross-cluster copies.
 pub(crate) const BACKLOG_SCAN: Counter = Counter("backlog_scan");
 /// 1 once the tables of feature level 7 exist.
 pub(crate) const GATEWAY: Counter = Counter("gateway");

@@ -6,7 +6,7 @@
 //! **Never knows**: how the group agrees on commands, or over which connection they arrived.
 //!
 //! Invariant: applying a command is deterministic. It depends only on the command, the tables and the cluster time of
-//! the names group. It checks first and writes after, so that a refused command changes nothing.
+//! the names group. A command runs all its checks before it writes, so that a refused command changes nothing.
 //!
 //! Read `schema.rs` first, then `apply/mod.rs`.
 

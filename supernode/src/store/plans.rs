@@ -29,7 +29,7 @@ const SMALL: [&str; 11] = [
     "documents",
 ];
 /// Statements for status reports, metrics and limits. They read a bounded number of rows per user or group, which is
-/// acceptable because only administrators create those.
+/// acceptable because only administrators create users and groups.
 const OF_ALL_USERS: [&str; 11] = [
     "SELECT count(*) FROM shares",
     "SELECT count(*) FROM bucket_policies WHERE clusters > 1",

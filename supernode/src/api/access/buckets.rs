@@ -45,7 +45,7 @@ pub(in crate::api) async fn delete(call: Call, request: wire::DeleteBucketReques
     let (name, now) = (request.name.clone(), context.now());
     let query = move |tables: &rusqlite::Connection| bucket_is_releasing(tables, session.caller(tables)?, &name, now);
     // If the bucket's files are still being released, return `Busy` without proposing the command. A refusal by the
-    // state machine would be stored, and every retry would get that refusal.
+    // state machine would be stored for deduplication, and every retry would get that refusal.
     if context.scan_local(query).await == Ok(true) {
         context.trash_due.notify_one();
         let message = format!("the deleted files of bucket '{}' are still being released", request.name);

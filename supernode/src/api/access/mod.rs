@@ -1,5 +1,5 @@
-//! The calls of `access.proto` and `audit.proto`, one file per kind of object. Changes are checked when their command
-//! is applied, so most handlers only convert the request.
+//! The calls of `access.proto` and `audit.proto`, one file per kind of object. The state machine validates each change
+//! when it applies the command, so most handlers only convert the request.
 
 pub(super) mod audit_log;
 pub(super) mod buckets;

@@ -14,8 +14,8 @@ use crate::store::{cluster, kv_store};
 /// Maximum number of dropped stores in one reply.
 const DROPPED_MAX: u32 = 1000;
 
-/// Forgets the stores in `committed`, which the cluster has dropped. Returns the cluster's stores, and the ids of the
-/// stores that it still has to drop.
+/// Deletes the records of the stores in `committed`, which the cluster has dropped. Returns the cluster's stores, and
+/// the ids of the stores that it still has to drop.
 pub(in crate::api) async fn exchange(
     context: &Context,
     id: ClusterId,

@@ -84,8 +84,8 @@ pub(super) fn revoke(at: ApplyContext<'_>, caller: Caller, id: u64) -> Result<()
 }
 
 /// Deletes a share link. Normally this also records a revocation, which notifies the nodes. That step is skipped if the
-/// user already has many revocations, because reaching the limit would end all of the user's logins. Running transfers
-/// then stop when their short-lived tickets expire.
+/// user already has many revocations, because reaching the limit on revocations would end all of the user's logins.
+/// Running transfers then stop when their short-lived tickets expire.
 pub(super) fn revoke_share_key(at: ApplyContext<'_>, key: &AccessKey) -> rusqlite::Result<()> {
     if !revocation::is_half_full(at.tables, key.user, at.now)? {
         revocation::end_login(at.tables, key.user, key.id.login(), at.now + REVOCATION_KEPT, at.now)?;

@@ -60,7 +60,7 @@ pub(super) fn describe(
             let item = trash::by_id(at.tables, it.trash_id)?.filter(|_| it.part.is_empty());
             (it.caller, event("trash.restore", item.as_ref().map_or(&it.part, |item| &item.path), &it.to, ""))
         }
-        // Each item has its own record: see `publication` and `objects/audit.rs`.
+        // Each item has its own record: see `record_publication` and `objects/audit.rs`.
         Command::Publish(_) | Command::ChangeObjects(_) | Command::ExpireObjects(_) => return Ok(None),
         Command::PutFile(_)
         | Command::SaveProgress(_)

@@ -133,7 +133,7 @@ pub(super) fn remove(at: ApplyContext<'_>, bucket: &Bucket, details: Details) ->
     grant::remove_below(at.tables, &format!("/{}/", bucket.name))
 }
 
-/// Whether the bucket holds only expired trash, so that it can be deleted as soon as that is released.
+/// Whether the bucket holds only expired trash, and can therefore be deleted as soon as that trash is released.
 pub(crate) fn is_releasing(
     tables: &Connection,
     caller: Caller,

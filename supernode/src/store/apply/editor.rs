@@ -105,7 +105,8 @@ impl<'a> Editor<'a> {
         self.keeps_history().then(|| self.add_marker(slot)).transpose()
     }
 
-    /// Records that the file of `slot` is gone, after its version was moved away or deleted permanently.
+    /// Adds a delete marker if the key of `slot` has a history. Call this after the current version was moved away or
+    /// deleted permanently.
     pub(super) fn end_history(&self, slot: &Slot) -> rusqlite::Result<()> {
         if self.keeps_history() && history::newest(self.at.tables, self.bucket.id, &slot.key)?.is_some() {
             self.add_marker(slot)?;
@@ -113,7 +114,8 @@ impl<'a> Editor<'a> {
         Ok(())
     }
 
-    /// Moves one version to the trash, or drops a delete marker. If it was the latest, the next one takes its place.
+    /// Moves one version to the trash, or drops a delete marker. If the removed entry was the key's latest, the next
+    /// newest entry takes its place.
     pub(super) fn remove(&self, slot: &Slot, selected: &Selected) -> rusqlite::Result<()> {
         let tables = self.at.tables;
         let was_latest = match selected {
@@ -204,7 +206,8 @@ impl<'a> Editor<'a> {
     fn put_in_trash(&self, slot: &Slot, id: VersionId) -> rusqlite::Result<()> {
         // Record directory id 0 if the directory no longer exists.
         let directory = if slot.parents.is_empty() { slot.above } else { DirectoryId::new(0) };
-        // The trash needs a valid path, and an alias can make a long path too long.
+        // The trash needs a valid path, but the alias under which a key is stored can push a long path over the length
+        // limit.
         let path = Some(slot.path()).filter(|path| path.len() <= PATH_BYTES_MAX);
         let path = path.unwrap_or_else(|| format!("/{}/{}", self.bucket.name, slot.name));
         let origin = Origin { bucket: self.bucket.id, directory, name: &slot.name, path: &path };

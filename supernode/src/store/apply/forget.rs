@@ -28,8 +28,8 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::Forget) -> Result<log::
     let mut count = 0;
     for id in command.upload_ids.iter().take(ROWS_PER_COMMAND_MAX as usize) {
         let found = session::by_id(at.tables, UploadId::new(*id))?;
-        // Keep the rows of upload ids above `closed`. Without its row, such a session would be mistaken for one that
-        // was lost with its leader.
+        // Keep the rows of upload ids above `closed`. Without its row, such a session would be mistaken for an
+        // in-memory session that was lost when its leader failed.
         if let Some(session) = found.filter(|session| *id <= closed && may_be_forgotten(session, refused_before)) {
             session::remove(at.tables, &session)?;
             count += 1;

@@ -1,7 +1,7 @@
 //! Creates, changes and drops key-value stores.
 //!
 //! Invariant (P6): a cluster deletes a store only because of its tombstone, never because the store is missing from the
-//! list. A tombstone stays until the cluster has committed the drop or is retired.
+//! list in a heartbeat reply. A tombstone stays until the cluster has committed the drop or is retired.
 
 use common::error::Kind;
 use proto::account::check_name_of;

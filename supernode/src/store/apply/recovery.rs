@@ -16,7 +16,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: log::Recovery) -> Result<log:
         Some(Step::ReleaseUnreferenced(versions)) => {
             let cluster = number()?;
             for id in versions.ids.into_iter().map(VersionId::new) {
-                // Check again when the command is applied that nothing references the version (P6).
+                // The proposer's check may be outdated, so check again that nothing references the version (P6).
                 if !recovery::is_referenced(at.tables, cluster, id)? {
                     add_release(at.tables, cluster, id)?;
                 }

@@ -20,7 +20,7 @@ use crate::store::replication::scan;
 /// Maximum number of members whose addresses are stored.
 const MEMBERS_MAX: usize = 256;
 /// Maximum number of stored member keys. Beyond it, the newest keys are dropped, so that a report with many keys cannot
-/// displace the members' keys.
+/// displace the keys that are already stored.
 const KEYS_MAX: usize = 1024;
 const KEY_BYTES: usize = 32;
 /// How long a key stays valid after a report omits it. The delay gives the cluster's leader time to correct the list in

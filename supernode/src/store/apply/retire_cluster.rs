@@ -20,7 +20,8 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::RetireCluster) -> Resul
     let found = found.ok_or_else(|| Refusal::no_cluster(&command.name))?;
     cluster::retire(at.tables, found.number)?;
     scan::restart(at.tables)?;
-    // Abort the retired cluster's held uploads, because no other cluster can publish them.
+    // Abort the retired cluster's held uploads (those that wait for copies in other clusters), because no other cluster
+    // can publish them.
     for id in held::all(at.tables)? {
         if let Some(open) = session::by_id(at.tables, id)?.filter(|open| open.cluster == found.number) {
             session::end(at.tables, &open, &session::End::Aborted { recorded: true }, at.now)?;

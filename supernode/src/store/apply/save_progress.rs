@@ -41,7 +41,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::SaveProgress) -> Result
     } else {
         Progress { upload, user, offset: command.to_offset, header: command.header.to_vec() }.insert(at.tables)?;
     }
-    // A single statement with REPLACE would skip the trigger that counts the deleted row.
+    // A single statement with REPLACE would skip the trigger that subtracts the deleted row from the stored totals.
     let delete = "DELETE FROM progress_parts WHERE upload_id = ?1 AND number = ?2";
     let insert = "INSERT INTO progress_parts (upload_id, number, user_id, part) VALUES (?1, ?2, ?3, ?4)";
     for part in &command.parts {

@@ -1,7 +1,7 @@
 //! Permission checks by bucket and key.
 //!
 //! Invariant (P9): a missing right gives the same refusal whether or not the key exists. Only a caller who may create
-//! buckets, and can therefore already find out which names are taken, learns that a bucket does not exist.
+//! buckets learns that a bucket does not exist. Such a caller can already find out which names are taken.
 
 use common::error::Kind;
 use common::path::RemotePath;

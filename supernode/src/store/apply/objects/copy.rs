@@ -48,7 +48,7 @@ pub(super) fn by_path(request: Request<'_>, copy: &CopyFile) -> Result<Outcome, 
     }
     let source = find_version(at.tables, caller, &of_source, &from, copy.from_version)?;
     let new = request.new_version(&target, source.size_bytes, source.size_bytes)?;
-    // A restored version returns to its key, even if that key needs an alias.
+    // A restored version returns to its key, even if that key has to be stored under an alias path.
     let slot = match history::by_version(at.tables, source.id)?.filter(|_| from == to) {
         Some(record) if !proto::objects::is_name(proto::objects::split_key(&record.key).1) => {
             new.at_key(at, &record.key)?

@@ -1,5 +1,5 @@
-//! Applies the changes of `ChangeObjects`. Each change checks first and writes after, so a refused one changes nothing
-//! and does not affect the others.
+//! Applies the changes of `ChangeObjects`. Each change runs all its checks before it writes, so a refused change writes
+//! nothing and does not affect the others.
 
 mod attributes;
 mod audit;

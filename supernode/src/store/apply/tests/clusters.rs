@@ -105,8 +105,8 @@ fn retired_cluster_leaves_no_pending_work() {
     assert_eq!(bench.code(none), "E_CLUSTER_NOT_FOUND");
     assert_eq!(bench.code(command.clone()), "ok");
     assert_eq!(bench.code(command), "ok");
-    // Each command settles one row. There are eight: one release, five published uploads, one refused upload and one
-    // aborted upload.
+    // Each command settles one row. There are eight rows: one release, five published uploads, one refused upload and
+    // one aborted upload.
     for more in [true, true, true, true, true, true, true, true, false] {
         let reply = bench.run(Command::SettleRetired(log::SettleRetired { limit: 1 }));
         assert!(matches!(reply, Ok(Reply::Worked(worked)) if worked.more == more), "{reply:?}");

@@ -24,7 +24,8 @@ pub(crate) struct Scan {
     position: (String, Option<u64>),
     /// How many earlier versions of that key were examined.
     newer: u32,
-    /// The version at `position`, if it has expired. The next page starts from it, so its removal is deferred one page.
+    /// The version at `position`, if it has expired. The next page starts from this version, so its removal is deferred
+    /// by one page.
     deferred: Option<log::ExpiredVersion>,
     /// Multipart uploads are examined after all versions.
     at_uploads: bool,

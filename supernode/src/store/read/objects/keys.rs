@@ -26,7 +26,8 @@ pub(crate) struct Keys<'a> {
     tables: &'a Connection,
     root: DirectoryId,
     ahead: VecDeque<File>,
-    /// How many files to read next. It grows while the caller consumes files, and shrinks when it skips them.
+    /// How many files to read next. The number grows while the caller consumes files, and shrinks when the caller skips
+    /// files.
     batch: usize,
     ended: bool,
 }
