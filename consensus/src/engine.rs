@@ -1,6 +1,7 @@
 //! openraft's types as this crate instantiates them, and their conversion to and from [`crate::schema`].
 //!
-//! Members accept a change of voters only through a joint configuration, so DBFS proposes these entries itself.
+//! Members accept a change of voters only through a joint configuration. openraft may skip that step, so
+//! `background/voters.rs` proposes the membership entries itself.
 
 use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
@@ -152,7 +153,7 @@ pub(crate) fn payload_out(payload: &EntryPayload<Payload, Membership>) -> Bytes 
     }
 }
 
-/// The inverse of [`payload_out`].
+/// The inverse of [`encode_payload`].
 pub(crate) fn payload(bytes: Bytes) -> io::Result<EntryPayload<Payload, Membership>> {
     match bytes.first() {
         Some(&schema::TAG_BLANK) => Ok(EntryPayload::Blank),

@@ -420,7 +420,7 @@ impl<M: Machine> Group<M> {
     }
 
     /// Cluster time, as this member knows it. On the leader it advances between commits; on other members it follows
-    /// the heartbeats. It never exceeds the timestamps that a later leader gives its entries.
+    /// the heartbeats. The result never exceeds the timestamps that a later leader gives its entries.
     pub fn now(&self) -> ClusterTime {
         self.inner.proposer.member_view.timekeeper.now()
     }

@@ -31,8 +31,8 @@
 //! - its record (addresses, name, zone, host, highest known feature level, key digests);
 //! - its time of deactivation and its `VotePolicy`.
 //!
-//! `identity`, `key.pem` and `state.current` are replaced atomically and durably. A start removes the `state-N.db`
-//! files of other generations.
+//! `identity`, `key.pem` and `state.current` are replaced atomically and durably. Startup removes every `state-N.db`
+//! except the one that `state.current` names.
 
 use std::io;
 
@@ -58,8 +58,8 @@ pub(crate) const LOG_FORMAT: u32 = 1;
 pub(crate) const STATE_FORMAT: u32 = 5;
 /// Version of [`Identity`].
 pub(crate) const IDENTITY_FORMAT: u32 = 1;
-/// Version of [`Identity`] in an encrypted directory. Builds without encryption refuse it, instead of treating the
-/// databases as damaged.
+/// Version of [`Identity`] in an encrypted directory. Builds without encryption refuse this version, instead of
+/// treating the databases as damaged.
 pub(crate) const ENCRYPTED_IDENTITY_FORMAT: u32 = 2;
 /// Version of [`Entry`]. A member that reads a higher version fails, and must be upgraded.
 pub(crate) const ENTRY_FORMAT: u32 = 1;

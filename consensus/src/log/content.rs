@@ -69,7 +69,8 @@ impl Shared {
             let mut entries = Vec::new();
             let mut next = start;
             let mut bytes_left = bytes_max;
-            // This is a loop because the cache may evict entries while the file is read, which needs another read.
+            // Loops because entries that the cache evicts during a read of the file must then be read from the file
+            // too.
             loop {
                 let range = {
                     let view = self.view.lock();

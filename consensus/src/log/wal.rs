@@ -109,7 +109,7 @@ mod tests {
         for end in (0..wal.len()).step_by(777) {
             assert!(!lost_commits(&wal[..end]), "cut at {end} of {}", wal.len());
         }
-        // Skip the second-to-last transaction: if its end is damaged, it looks like part of the last one.
+        // Skip the second-to-last transaction: if its end is damaged, that transaction looks like part of the last one.
         let &[.., last_but_one, last] = begins.as_slice() else { panic!("{begins:?}") };
         for at in (HEADER..last_but_one).chain(last..wal.len()).step_by(777) {
             let (mut flipped, mut overwritten) = (wal.clone(), wal.clone());

@@ -1,8 +1,8 @@
 //! A member's data directory. A lock file admits one process at a time; the `identity` file permanently binds the
 //! directory to one member.
 //!
-//! Invariant: if the directory has a data key, locking it requires the master key, and all its databases are encrypted
-//! once it is locked. A missing or wrong master key therefore never looks like damage.
+//! Invariant: if the directory has a data key, locking the directory requires the master key and encrypts any database
+//! that is still unencrypted. A missing or wrong master key therefore never looks like damage.
 
 use std::fs::{File, TryLockError};
 use std::io;

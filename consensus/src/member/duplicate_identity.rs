@@ -1,5 +1,5 @@
 //! Ensures that only one process acts as a given member. A process with a copied data directory is refused while the
-//! original runs. If the copy lacks entries that the original has stored, it is refused permanently.
+//! original runs. A copy is refused permanently if it lacks entries that the original has stored.
 //!
 //! Two processes with one identity could vote twice in a term, and acknowledge entries that only one of them stores.
 //! Every process therefore chooses a random incarnation id when it starts. Before a member takes part in the group, it

@@ -3,8 +3,8 @@
 //! The group commits a public key for every member, and accepts a member's messages only from a process that has that
 //! key. A member therefore stores the key and its certificate in its data directory. If the configured identity (the
 //! "identity on disk") gets a new key, the member keeps calling others with the committed key until the group has
-//! committed the new one too ([`OwnKey::adopt`]). It switches to the new key at the next start, or at the next reload
-//! of the identity.
+//! committed the new one too ([`OwnKey::adopt`]). The member switches to the new key at the next start, or at the next
+//! reload of the identity.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -34,7 +34,8 @@ pub(crate) struct OwnKey {
     /// Whether the key file needs no update at startup. This is true if the file already held the current key and
     /// certificate, or if it held a different key, which the member keeps using for now.
     is_kept: bool,
-    /// The key in the file, which the next start will use. It must stay committed until the file holds another key.
+    /// The key in the file, which the next start will use. This key must stay committed until the file holds another
+    /// key.
     kept: Mutex<Digest>,
     /// An additional key that the group should commit.
     next: watch::Sender<Option<Digest>>,
@@ -84,7 +85,7 @@ impl OwnKey {
         MemberRecord { public_keys, ..record.clone() }
     }
 
-    /// Notified when the result of [`OwnKey::sign`] changes.
+    /// Notified when the result of [`OwnKey::with_public_keys`] changes.
     pub(crate) fn changes(&self) -> watch::Receiver<Option<Digest>> {
         self.next.subscribe()
     }

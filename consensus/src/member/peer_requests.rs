@@ -59,7 +59,7 @@ impl PeerRequestHandler for MemberRequests {
         let view = &self.proposer.member_view;
         if !view.state.members.borrow().iter().any(|row| row.node == view.identity.node.get()) {
             // Joins wait until the founder's record is committed. If another member became the leader before that, the
-            // founder could never announce itself, because no member would know its key.
+            // founder could never announce itself, because no member would know the founder's key.
             return Err(Error::retry("the founder's own record is not committed yet"));
         }
         self.warn_of_twin(&record);

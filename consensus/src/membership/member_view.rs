@@ -69,8 +69,8 @@ impl MemberView {
         members.iter().find(|member| member.node_id.get() == leader).cloned()
     }
 
-    /// The leader, if it is another member and this member still hears from it. A silent leader is not returned,
-    /// because callers would wait a long time for its answer.
+    /// The leader, unless this member is the leader itself or no longer hears from the leader. A silent leader is not
+    /// returned, because callers would wait a long time for its answer.
     pub(crate) fn other_leader(&self) -> Option<Member> {
         self.leader().filter(|leader| leader.node_id != self.identity.node && !self.lost_quorum())
     }

@@ -31,9 +31,9 @@ pub enum MemberOrder {
     Undrain,
     /// Remove the member from the group permanently.
     Retire {
-        /// Retire it even if no other member can take its vote.
+        /// Retire the member even if no other member can take its vote.
         accept_loss: bool,
-        /// Also revoke its key, so that no member can join with it again.
+        /// Also revoke the member's key, so that no process can join with that key again.
         revoke: bool,
     },
     /// Make the member the leader.

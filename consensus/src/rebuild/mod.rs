@@ -138,8 +138,8 @@ impl StoppedMember {
         let settings = &self.settings;
         let seed = Seed::new(settings, &settings.identity)?;
         let mut addresses = fence::addresses(settings, &staged.members);
-        // Probe this member's own address too: if its directory was deleted, it may be running without holding the
-        // lock.
+        // Probe this member's own address too: if its directory was deleted, the member may be running without holding
+        // the lock.
         addresses.insert(settings.record.control.clone());
         let found = fence::describe_all(settings, &seed, addresses, ANSWER_WAIT_MAX).await;
         let running = found.into_iter().filter(|(_, said)| said.reply.cluster_id == staged.identity.cluster);

@@ -9,7 +9,7 @@ use crate::machine::FeatureLevel;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct MemberRow {
     pub(crate) node: u64,
-    /// The nonce of its last join.
+    /// The nonce of the member's last join.
     pub(crate) nonce: Bytes,
     pub(crate) active: bool,
     pub(crate) record: crate::status::MemberRecord,

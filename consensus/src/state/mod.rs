@@ -268,7 +268,7 @@ pub(crate) fn meta_out(meta: &SnapshotMeta) -> schema::SnapshotMeta {
     }
 }
 
-/// The inverse of [`meta_out`].
+/// The inverse of [`meta_to_schema`].
 pub(crate) fn meta(stored: &schema::SnapshotMeta) -> io::Result<SnapshotMeta> {
     if stored.format > schema::STATE_FORMAT {
         return Err(schema::invalid(format!(

@@ -3,9 +3,9 @@
 //! Invariants:
 //! - Members that need a snapshot at the same time receive the same copy. A member whose transfer broke off is
 //!   offered the same copy again, so that it can resume.
-//! - While a copy is being sent, the log entries after its position are kept ([`Transfers::held`]), within limits
-//!   that `background/maintenance.rs` sets. Otherwise the receiver would install the copy only to find that the entries
-//!   it needs next are purged.
+//! - While a copy is being sent, the log entries after its position are kept ([`Transfers::retained_index`]), within
+//!   limits that `background/maintenance.rs` sets. Otherwise the receiver would install the copy only to find that the
+//!   entries it needs next are purged.
 
 use std::io;
 use std::sync::{Arc, Weak};
@@ -39,7 +39,7 @@ impl Outgoing {
         self.meta.last_log_id.map_or(0, |id| id.index())
     }
 
-    /// Takes the read transaction, for a caller that makes its own copy. Afterwards [`Outgoing::copy`] fails.
+    /// Takes the read transaction, for a caller that makes its own copy. Afterwards [`OutgoingSnapshot::copy`] fails.
     pub(crate) fn take_pinned(&self) -> io::Result<Pinned> {
         let pinned = self.pinned.lock().take();
         pinned.ok_or_else(|| failure("this snapshot was already copied, or copying it failed"))
@@ -88,7 +88,7 @@ impl Transfers {
         }
     }
 
-    /// The position of the snapshot that is being sent. Its receiver needs the log entries after it.
+    /// The position of the snapshot that is being sent. The receiver needs the log entries after this position.
     pub(crate) fn held(&self) -> Option<u64> {
         self.in_progress().map(|outgoing| outgoing.index())
     }

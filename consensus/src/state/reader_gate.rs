@@ -42,7 +42,7 @@ struct HoldState {
     rest_until: Option<Instant>,
 }
 
-/// A running query. The gate counts it until it is dropped.
+/// A running query. The gate counts the query until this guard is dropped.
 pub(super) struct RunningQuery(Arc<ReaderGate>);
 
 impl ReaderGate {

@@ -12,8 +12,8 @@ use crate::state::snapshot::TemporaryFile;
 pub(crate) enum SnapshotFile {
     /// The snapshot of a state machine to which nothing was applied.
     Nothing,
-    /// To be sent: a read transaction pins the state machine at the snapshot's position. It is copied when it is
-    /// first sent.
+    /// To be sent: a read transaction pins the state machine at the snapshot's position. The database is copied when
+    /// the first transfer starts.
     Outgoing(Arc<Outgoing>),
     /// Received: complete, verified and synced, ready to be installed.
     Received(TemporaryFile),

@@ -51,8 +51,8 @@ pub(crate) fn load(connection: &Connection) -> io::Result<Option<(Position, sche
 }
 
 /// The feature level of the tables that a query sees. Before a query reads a table that a later level added, it must
-/// check this value. [`Group::level`](crate::Group::level) is not suitable, because it may have risen since the query
-/// began.
+/// check this value. [`Group::level`](crate::Group::level) is not suitable, because the group's level may have risen
+/// since the query began.
 ///
 /// # Errors
 /// The database is broken.

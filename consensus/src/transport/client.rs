@@ -278,7 +278,7 @@ fn delay_commit_only_requests(
     let begin = (input.fuse(), false, clock);
     let requests = futures::stream::unfold(begin, move |(mut input, had_entries, clock)| async move {
         let mut request = input.next().await?;
-        // The first request of a stream finds out where the logs agree, so it is never delayed.
+        // The first request of a stream probes for the last entry that both logs share, so it is never delayed.
         if had_entries {
             while request.entries.is_empty() {
                 match clock.timeout(COMMIT_DELAY, input.next()).await {

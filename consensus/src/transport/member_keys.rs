@@ -132,9 +132,9 @@ impl MemberKeys {
     }
 
     /// Returns the replies in `found` that can be trusted. If the known voters that replied form a majority together
-    /// with this member, only their replies are trusted. If they are a minority, all replies are trusted. A minority is
-    /// not enough, because all its members may have missed the leader's key change. They would then reject that leader,
-    /// and be too few to elect another.
+    /// with this member, only their replies are trusted. If they are a minority, all replies are trusted. Trusting only
+    /// a minority would not work, because all its members may have missed the leader's key change. They would then
+    /// reject that leader, and be too few to elect another.
     fn trusted_replies<'a>(&self, found: &[&'a Described]) -> Vec<&'a Described> {
         let is_known = |said: &Described| {
             self.is_committed(said.reply.node, said.public_key) && self.votes_as_applied(said.reply.node)

@@ -238,7 +238,7 @@ pub(crate) fn not_the_member(node: u64) -> Status {
         .into()
 }
 
-/// The error for a retired member. Like [`not_the_member`], it makes the receiving member fail.
+/// The error for a retired member. Like [`wrong_key_error`], it makes the receiving member fail.
 pub(crate) fn retired(node: u64) -> Status {
     let message =
         format!("node {node} {WAS_RETIRED}: to use its machine again, start a new node with empty directories");

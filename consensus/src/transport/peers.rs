@@ -1,7 +1,7 @@
 //! The addresses of members: from the committed member records, and from hints that peers gave.
 //!
-//! Invariant: a member is called only over connections to a process that has its key, so that no other process can
-//! impersonate it.
+//! Invariant: a member is called only over connections to a process that has the member's key, so that no other process
+//! can impersonate the member.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -83,7 +83,7 @@ pub(crate) struct Claim<'a> {
 }
 
 impl Seed {
-    /// Creates a `Seed` that authenticates with `identity`.
+    /// Creates a `SeedClient` that authenticates with `identity`.
     pub(crate) fn new(settings: &Settings, identity: &TlsIdentity) -> Result<Self, Error> {
         let tls = identity.client_config(ALPN_CONTROL).map_err(settings_error)?;
         Ok(Self {
@@ -104,7 +104,7 @@ impl Seed {
             .max_encoding_message_size(MESSAGE_BYTES_MAX))
     }
 
-    /// Like [`Seed::client_if`], but accepts any key.
+    /// Like [`SeedClient::client_with_check`], but accepts any key.
     pub(crate) fn client(&self, address: &str) -> Result<Client, Error> {
         self.client_if(address, Arc::new(|_| true))
     }
@@ -124,15 +124,15 @@ impl Seed {
         self.ask(address, pb::DescribeRequest { envelope, ..pb::DescribeRequest::default() }).await
     }
 
-    /// Like [`Seed::describe`], but identifies the caller. If the called process has the same identity, it logs the
-    /// conflict.
+    /// Like [`SeedClient::describe`], but identifies the caller. If the called process has the same identity, it logs
+    /// the conflict.
     pub(crate) async fn describe_as(&self, address: &str, claim: Claim<'_>) -> Result<Described, Status> {
         let identity = claim.identity;
         self.describe_for(address, claim, identity.node.get(), &identity.incarnation).await
     }
 
-    /// Like [`Seed::describe_as`], but on behalf of another process of the same group: member `node` with the process
-    /// id `incarnation`.
+    /// Like [`SeedClient::describe_as`], but on behalf of another process of the same group: member `node` with the
+    /// process id `incarnation`.
     pub(crate) async fn describe_for(
         &self,
         address: &str,
@@ -258,7 +258,7 @@ impl Peers {
         member.map(|member| member.record.control.clone())
     }
 
-    /// Records that member `node` answered at `address`. Valid until its record changes.
+    /// Records that member `node` answered at `address`. The hint is valid until the member's record changes.
     pub(crate) fn hint(&self, node: u64, address: &str) {
         let recorded = self.recorded(node);
         let mut known = self.known.lock();

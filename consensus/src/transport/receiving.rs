@@ -1,5 +1,5 @@
 //! Receives a snapshot. It is written to a file named after the digest of the whole snapshot, so that a transfer that
-//! broke off can resume. An encrypted member writes only whole pages.
+//! broke off can resume. A member with an encrypted directory writes only whole pages.
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -1,8 +1,9 @@
 //! How the files of a database are divided into units of encryption.
 //!
 //! The units are the pieces that SQLite writes: the pages of the main file, and the header, frame headers and pages of
-//! the write-ahead log. No write therefore re-encrypts bytes of an earlier transaction, and a crash tears an encrypted
-//! file only where it would tear an unencrypted one (P1). Offsets and lengths are the same with and without encryption.
+//! the write-ahead log. A write therefore never re-encrypts bytes of an earlier transaction, and a crash tears an
+//! encrypted file only where it would tear an unencrypted one (P1). Offsets and lengths are the same with and without
+//! encryption.
 
 use std::ops::Range;
 

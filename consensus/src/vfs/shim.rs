@@ -401,7 +401,8 @@ unsafe extern "C" fn read(
     }
 }
 
-/// Reads the units that cover `length` bytes at `offset`. Returns SQLite's code and exactly those bytes, decrypted.
+/// Reads the encryption units that cover `length` bytes at `offset`. Returns SQLite's code and exactly those bytes,
+/// decrypted.
 fn read_decrypted(
     file: *mut ffi::sqlite3_file,
     layout: Layout,
@@ -530,7 +531,7 @@ unsafe extern "C" fn shm_map(
     };
     loop {
         let code = pass!(file, xShmMap, page, size, extend, out);
-        // This code means that the shared-memory file cannot grow.
+        // This error code means that the shared-memory file cannot grow.
         if code != ffi::SQLITE_IOERR_SHMSIZE || !space.make_room() {
             return code;
         }

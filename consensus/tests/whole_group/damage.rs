@@ -263,7 +263,7 @@ async fn member_restored_from_a_backup_does_not_elect_a_stale_leader() {
     assert!(times(nodes[restored].group(), "k").await > 0);
 }
 
-/// The member's old votes become invalid only when the group removes it, and that needs a quorum.
+/// The member's old votes become invalid only when the group removes the member, which needs a quorum.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn damaged_member_keeps_its_files_until_a_quorum_is_available() {
     let (_installation, mut nodes) = cluster(3, |settings: &mut Settings| {
@@ -330,7 +330,7 @@ async fn member_without_its_directory_is_restored_under_its_id() {
     assert!(matches!(&refused, Error::Refused { reason } if reason.contains("old copy")), "{refused}");
     nodes[lost].settings.directory = own;
 
-    // Its key is lost as well.
+    // The member's key is lost as well.
     std::fs::remove_dir_all(nodes[lost].directory()).unwrap();
     nodes[lost].settings.identity = installation.identity("a new key");
     let key = nodes[lost].settings.identity.public_key();

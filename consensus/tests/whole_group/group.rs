@@ -424,7 +424,7 @@ async fn absent_members_are_set_aside_and_forgotten_but_can_rejoin() {
     let look = aside(last);
     nodes[3].cut_off().await;
     eventually("it is set aside", async || look(&group) == Some(false)).await;
-    // Another member can take its place, although the group still has its record.
+    // A new member can replace the deactivated member, although the group still has the deactivated member's record.
     let kept = nodes[3].directory().with_extension("kept");
     std::fs::rename(nodes[3].directory(), &kept).unwrap();
     nodes[3].start().await;

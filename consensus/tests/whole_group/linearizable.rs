@@ -206,7 +206,7 @@ impl Drop for Pausable {
 }
 
 /// The old leader has long election timeouts, so that it still believes in its lease while the others elect a new
-/// leader. It is paused, isolated and deposed, and clients read from it all the time.
+/// leader. Clients keep reading from the old leader while it is paused, isolated and deposed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn deposed_leader_serves_no_stale_read() {
     let cuts = Cuts::default();

@@ -310,7 +310,7 @@ async fn a_leader_that_was_replaced_while_it_was_cut_off_follows_again() {
         status.member(old).is_some_and(|member| !member.active)
     })
     .await;
-    // Wait until replication to it has stopped.
+    // Wait until replication to the old leader has stopped.
     run_for(others[0].group(), Duration::from_secs(1)).await;
     let groups: Vec<_> = others.iter().map(|node| node.group()).collect();
     propose_somewhere(&groups, set("k")).await;
@@ -331,7 +331,7 @@ async fn returning_follower_does_not_disrupt_the_leader() {
     let addresses: Vec<String> = nodes.iter().map(|node| node.address.clone()).collect();
     let away = (at + 1) % 3;
     cuts.isolate(&addresses[away], addresses.iter().filter(|address| **address != addresses[away]));
-    // Long enough for several elections, if it could start one.
+    // Long enough for several elections, if the isolated follower could start one.
     run_for(nodes[at].group(), Duration::from_secs(4)).await;
     nodes[at].group().propose(set("k")).await.unwrap();
     let refused = cuts.refused();

@@ -149,7 +149,7 @@ async fn rogue_peer_with_a_valid_certificate_cannot_stop_the_group() {
             }
         }
     }
-    // Use the leader's key, so that only the index is wrong.
+    // Use the leader's key, so that only the log index is wrong.
     let follower = nodes.iter().find(|node| id(node) == voter).unwrap();
     for ahead in [1 << 32, u64::MAX - near.index] {
         let last = pb::LogId { index: near.index + ahead, ..near };

@@ -9,8 +9,8 @@ use common::encryption::MasterKeys;
 use crate::local::encrypt::configured_source;
 use crate::local::layout::InstallationDir;
 
-/// Returns the keys in `file` if it is given. Otherwise returns the keys of the profile's installation, if `dbfs up`
-/// created it and it is encrypted.
+/// Returns the keys in `file` if it is given. Otherwise returns the keys of the profile's installation, if that
+/// installation is encrypted and was created by `dbfs up`.
 pub(super) async fn load(context: &Context, file: Option<&Path>) -> Result<Option<MasterKeys>, Failure> {
     if let Some(file) = file {
         return Ok(Some(MasterKeys::read_file(file)?));

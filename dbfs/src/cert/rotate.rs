@@ -1,5 +1,5 @@
 //! `dbfs cert rotate`: replaces the CA of a running installation. First every server trusts both CAs, then the new CA
-//! reissues their certificates, and finally the old CA is removed.
+//! reissues the servers' certificates, and finally the old CA is removed.
 //!
 //! Invariants: a step changes nothing until the previous step is complete in every given identity. Every step can be
 //! repeated, even after an interruption, because `common::tls::Authority` records the progress.

@@ -39,7 +39,7 @@ impl Redactor {
         text.lines().map(line).collect()
     }
 
-    /// Like [`Redactor::clean`], but also redacts paths of stored files.
+    /// Like [`Redactor::redact`], but also redacts paths of stored files.
     pub(super) fn clean_log(&self, text: &str) -> String {
         let text = self.clean(text);
         if self.keeps_names { text } else { text.lines().map(|line| self.without_paths(line) + "\n").collect() }

@@ -50,7 +50,7 @@ pub(super) async fn check(context: &Context, file: &Path) -> Result<Vec<Finding>
     let mut findings = super::encryption::check_keys(context, &config).await;
     let (mut places, mut peers) = (Vec::new(), Vec::new());
     let Config { supernode, chunkserver, gateway, metrics, .. } = config;
-    // The ports of each server, and the directory of its group.
+    // The ports of each server, and the directory of its Raft group.
     let mut servers = Vec::new();
     let port = |key, address: &String| Port { key, address: address.clone() };
     let is_supernode = !supernode.data_dir.as_os_str().is_empty();

@@ -27,7 +27,7 @@ const FINISH_UPGRADE: &str = "upgrade the older servers one at a time";
 
 struct Answer<'a> {
     server: &'a str,
-    /// `None` if the server's version does not implement the call.
+    /// `None` if the server's version does not implement the `Inspect` RPC.
     reply: Option<InspectReply>,
     /// The clock of this machine before the request and after the reply.
     sent_millis: u64,

@@ -84,7 +84,7 @@ pub(super) fn render(size: Size, gateways: u32, durability: Durability, image: &
     all
 }
 
-/// Applies `k8s/components/encryption` to the StatefulSets in `all`. Its patch only appends to lists.
+/// Applies `k8s/components/encryption` to the StatefulSets in `all`. That component's patch only appends to lists.
 pub(super) fn encrypt(all: &mut [Value]) {
     let patch: Vec<Value> = common::config::parse(ENCRYPTION).expect("a test reads all files in k8s/");
     for document in all.iter_mut().filter(|document| document.get("kind").is_some_and(|kind| kind == "StatefulSet")) {

@@ -69,7 +69,7 @@ impl fmt::Display for Ended {
     }
 }
 
-/// The path of the running program. It stays valid after an upgrade has replaced the file.
+/// The path of the running program. The path stays valid after an upgrade has replaced the file.
 pub(crate) fn own_program() -> &'static str {
     "/proc/self/exe"
 }

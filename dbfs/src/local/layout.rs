@@ -352,7 +352,7 @@ impl InstallationDir {
         self.0.join("logs").join(format!("{name}.log"))
     }
 
-    /// The file that lists the running processes ([`Running`]).
+    /// The file that lists the running processes ([`RunningProcesses`]).
     pub(crate) fn running(&self) -> PathBuf {
         self.0.join("running.json")
     }

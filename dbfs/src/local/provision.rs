@@ -1,7 +1,7 @@
 //! Creates the files of a new installation: CA, identities, the administrator's password, a configuration per
 //! process, the plan.
 //!
-//! Invariant: the plan is written last. After a crash before that, the next `dbfs up` creates the files again and keeps
+//! Invariant: the plan is written last. If a crash leaves no plan, the next `dbfs up` creates the files again and keeps
 //! the CA and the password. The directory must be empty or already hold an installation, because `--purge` deletes the
 //! whole directory.
 

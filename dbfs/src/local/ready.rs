@@ -119,7 +119,8 @@ pub(crate) async fn wait(
         if is_over {
             let led = status.as_ref().map_or(0, |status| clusters_with_leader(plan, status));
             return match known {
-                // Without the administrator's login, the status of the clusters cannot be read, so `led` is ignored.
+                // Without the administrator's login, the status of the clusters cannot be read, so the number of
+                // clusters with a leader (`led`) is ignored.
                 Some((client, login)) if led > 0 || login.is_none() => {
                     let is_founded = led == plan.clusters.len();
                     Ok(Ready { client, login, missing, waiting, is_founded })

@@ -18,7 +18,7 @@ pub(super) struct Restarts(BTreeMap<String, Record>);
 struct Record {
     /// The restarts within the window.
     at: Vec<Instant>,
-    /// When to restart it; `None` while it runs.
+    /// When to restart the process; `None` while it runs.
     due: Option<Instant>,
 }
 

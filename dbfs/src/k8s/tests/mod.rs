@@ -183,7 +183,7 @@ fn check_stateful_set(set: &Value, all: &[Value]) {
         (&apart["labelSelector"]["matchLabels"], apart["topologyKey"].as_str()),
         (labels, Some("kubernetes.io/hostname"))
     );
-    // A pod needs its DNS name to become ready, so the name must be published before that.
+    // A pod needs its DNS name to become ready, so the name must be published before the pod is ready.
     let service = named(all, "Service", &text(&spec["serviceName"]));
     assert_eq!((&service["spec"]["selector"], service["spec"]["clusterIP"].as_str()), (labels, Some("None")));
     assert_eq!(service["spec"]["publishNotReadyAddresses"], true);

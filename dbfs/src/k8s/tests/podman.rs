@@ -55,7 +55,8 @@ impl Podman {
     fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new("podman");
         command.arg("--root").arg(self.disk.path().join("storage"));
-        // `kube play` treats a directory named like an image as its build context, so run it elsewhere.
+        // `kube play` treats a directory named like an image as that image's build context, so run podman where no such
+        // directory exists.
         command.args(arguments).env("CONTAINERS_CONF", &self.settings).current_dir(self.memory.path());
         command
     }
