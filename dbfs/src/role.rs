@@ -1,5 +1,5 @@
 //! `dbfs supernode`, `dbfs chunkserver` and `dbfs gateway`: run one role in the foreground, until SIGTERM, SIGINT or
-//! the end of the lifeline (`signals.rs`).
+//! the closing of the lifeline, a pipe from the parent process (`signals.rs`).
 //!
 //! Invariant (P11): a role that cannot start reports the reason in one line with a code and a hint, changes nothing
 //! on disk, and exits with a code other than 0.

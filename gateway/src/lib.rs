@@ -3,7 +3,7 @@
 //! **Owns**: HTTP, credentials in headers and cookies, the browser's security policies, and the memory of transfers.
 //!
 //! **Never knows**: permissions or any durable state. Every request runs with its caller's token, and the supernodes
-//! decide. Any gateway can therefore serve any request.
+//! check the permissions. Any gateway can therefore serve any request.
 //!
 //! Read `routes.rs` first, then `transfer/`, then `s3/`.
 

@@ -148,8 +148,8 @@ impl Replica {
     }
 }
 
-/// The label identifies the group. It contains the founder's id, so that if the founder is replaced, no replica joins a
-/// group that the old founder may have started.
+/// The label identifies the group. It contains the id of the replica that founds the group. If the founder is replaced,
+/// the label changes, so no replica joins a group that the old founder may have started.
 fn label(assignment: &Assignment) -> String {
     format!("kv/{}", assignment.founder)
 }

@@ -212,8 +212,8 @@ impl ShardView {
     }
 }
 
-/// Checks that the shard's tables can store a caller's write id. Also caps `born_millis` at the ticket's expiry,
-/// because a time in the far future would keep the shard from ever forgetting the session.
+/// Checks that the shard's tables can store a caller's write id. Also caps the id's creation time (`born_millis`) at
+/// the ticket's expiry, because a time in the far future would keep the shard from ever forgetting the session.
 fn checked_id(id: WriteId, access: &Access) -> Result<WriteId, RpcError> {
     if id.session.len() != 16 || id.sequence > NUMBER_MAX {
         let message = "a write id needs a session of 16 bytes and a sequence number below 2^63";

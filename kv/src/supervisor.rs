@@ -26,14 +26,15 @@ struct Supervisor {
     node: Arc<Node>,
     /// By replica id.
     running: BTreeMap<u64, Arc<Replica>>,
-    /// The inputs of the last step, so that an unchanged cluster costs no work.
+    /// The placements and members at the last update. The next update is skipped if they are unchanged and every
+    /// replica has a quorum.
     known: Option<Inputs>,
 }
 
 type Inputs = (Arc<Vec<Placement>>, Arc<[Member]>);
 
 /// Starts the replicas of `node`. The returned future keeps them current until `ending` is triggered. Once the cluster
-/// has a store, it also serves the Redis protocol on `resp_runtime`.
+/// has a store, the future also serves the Redis protocol on `resp_runtime`.
 #[allow(clippy::async_yields_async, reason = "the caller awaits the start, and then spawns the rest")]
 pub fn start(
     node: Arc<Node>,

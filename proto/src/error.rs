@@ -27,7 +27,7 @@ pub struct RpcError {
     pub code: String,
     /// One sentence that names the affected object.
     pub message: String,
-    /// How to fix it; may be empty.
+    /// How to fix the error; may be empty.
     pub hint: String,
     /// The minimum wait before a retry.
     pub retry_after: Duration,
@@ -68,7 +68,7 @@ impl RpcError {
         self.code.as_str().into()
     }
 
-    /// Adds a hint on how to fix it.
+    /// Adds a hint on how to fix the error.
     #[must_use]
     pub fn hint(mut self, hint: impl Into<String>) -> Self {
         self.hint = hint.into();

@@ -1,7 +1,7 @@
 //! The list of file name extensions that a bucket allows.
 //!
-//! These rules run when the names log is applied, so changing one needs a new feature level. Extensions are ASCII,
-//! because Unicode case tables differ between builds.
+//! These rules run when the supernodes apply their Raft log, so changing a rule needs a new feature level. Extensions
+//! are ASCII, because Unicode case tables differ between builds.
 
 const EXTENSIONS_MAX: usize = 100;
 const EXTENSION_BYTES_MAX: usize = 32;

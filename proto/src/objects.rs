@@ -1,8 +1,8 @@
 //! Files addressed by S3 key: the messages of `objects.proto`, and the rules that clients and supernodes share.
 //!
-//! Most keys are also paths. A key such as `a//b` or `dir/` is not. Its leading valid components name directories, and
-//! the remainder becomes one file with an [`alias`] as its name. Aliases are replicated state, so changing them needs a
-//! new feature level.
+//! Most keys are also paths. A key such as `a//b` or `dir/` is not a valid path. The leading valid components of such a
+//! key name directories, and the remainder becomes one file with an [`alias`] as its name. Aliases are replicated
+//! state, so changing them needs a new feature level.
 //!
 //! # Formats
 //!

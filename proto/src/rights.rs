@@ -1,6 +1,6 @@
 //! The rights that grants and access keys carry, and the limits on sharing.
 //!
-//! The limits are checked when the names log is applied, so changing one needs a new feature level.
+//! The limits are checked when the supernodes apply their Raft log, so changing a limit needs a new feature level.
 
 use std::fmt;
 use std::str::FromStr;

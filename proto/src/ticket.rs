@@ -1,5 +1,5 @@
-//! Tickets: short-lived statements that the names group signs with Ed25519, so that any holder of the public key can
-//! verify them offline. A cluster can verify a ticket but never issue one (P9).
+//! Tickets: short-lived statements that the supernodes' Raft group (the names group) signs with Ed25519, so that any
+//! holder of the public key can verify them offline. A cluster can verify a ticket but never issue one (P9).
 //!
 //! Tickets expire by the names group's replicated time, never by a wall clock (P7). A ticket is also revoked when the
 //! login for which it was issued ends ([`Principal`]). Chunkservers get the time, the keys and the revoked logins from

@@ -201,7 +201,7 @@ struct Open {
     /// The peer has not begun its TLS handshake.
     is_silent: bool,
     used: u64,
-    /// Whether requests are in progress on it.
+    /// Whether requests are in progress on the connection.
     is_busy: Box<dyn Fn() -> bool + Send>,
     /// The memory used by its requests and replies.
     bytes: u64,

@@ -17,12 +17,12 @@ use common::units::BLOCK_BYTES;
 use super::chunks::Replica;
 use super::report::damaged;
 
-/// A chunk has several variants if its attempts differ. Choosing one variant for each chunk gives a combination. At
-/// most `COMBINATIONS_MAX` combinations are considered, and at most `TRIALS_MAX` of them are read.
+/// A chunk has several variants if its write attempts stored different bytes. Choosing one variant for each chunk gives
+/// a combination. At most `COMBINATIONS_MAX` combinations are considered, and at most `TRIALS_MAX` of them are read.
 const COMBINATIONS_MAX: usize = 4096;
 const TRIALS_MAX: usize = 8;
 
-/// The metadata and the data that were found for a version that does not consist of other versions.
+/// The metadata and data found for a version with its own content, as opposed to a copy or a multipart upload.
 pub(super) struct Content {
     pub(super) size: u64,
     pub(super) digest: Digest,

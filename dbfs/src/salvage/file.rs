@@ -1,7 +1,8 @@
 //! A file as a sequence of extents. A copy or a multipart upload consists of the content of other versions, and any
 //! other file is its own single extent.
 //!
-//! Invariant (P3): the digests of the extents match the file's digest, and each extent is verified against its own.
+//! Invariant (P3): the digests of the extents match the file's digest, and each extent is verified against its own
+//! digest.
 
 use std::sync::Arc;
 

@@ -3,7 +3,7 @@
 //! Invariants:
 //! - The source directories are only read. Databases are opened as copies in a temporary directory.
 //! - A file appears in the target only when it is complete and verified (P3).
-//! - No file in the target is replaced, so a second run completes the first.
+//! - No file in the target is replaced, so a second run adds only the files that are still missing.
 //!
 //! Paths and digests come from the supernodes' tables, and content from the self-describing records in the segments.
 //! The clusters' tables are needed only for files that have lost their names, and for the chunks that updates reused

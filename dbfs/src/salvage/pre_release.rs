@@ -1,4 +1,4 @@
-//! Data of the pre-release build 3a557ae: servers refuse it before they change anything, and salvage converts a copy.
+//! Handles data of the pre-release build 3a557ae. Servers refuse this data before they change anything.
 //!
 //! That build wrote chunk format 1 (`chunkstore/src/offline.rs`), Raft state tables 1, supernode tables 2 and cluster
 //! tables 1. Salvage converts a copy of the supernode tables with `pre_release.sql`, and replays the rest of the log

@@ -1,4 +1,4 @@
-//! Refuses headers that ask for something that DBFS would not do. A security setting is never accepted silently.
+//! Refuses headers that request unsupported features. A security setting is never silently ignored.
 
 use s3s::S3ErrorCode as Code;
 

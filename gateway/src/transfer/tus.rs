@@ -4,8 +4,9 @@
 //! offset. The offset equals the length only after the file is published (P1).
 //!
 //! A resumable upload is an ordinary open upload whose progress the supernodes store
-//! (`client/src/upload/chunked/mod.rs`). Storing the parts as temporary files would allow longer pauses. However, every
-//! byte would be written twice and count twice against the quota, and the uploader would need the `read` right.
+//! (`client/src/upload/chunked/mod.rs`). The alternative, storing each part as a temporary file, would let a client
+//! pause for longer. However, every byte would be written twice and count twice against the quota, and the uploader
+//! would need the `read` right.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -142,8 +142,8 @@ impl<'a> Planner<'a> {
         best.map(|(id, _)| *id)
     }
 
-    /// Chooses the shard's preferred leader. The current choice changes only if that replica is leaving, or if the
-    /// change spreads the leaders more evenly over the nodes.
+    /// Chooses the shard's preferred leader. The current choice changes only if the chosen replica is leaving, or if
+    /// the change spreads the leaders more evenly over the nodes.
     fn choose_leader(&mut self, shard: &mut ShardPlacement) {
         let led_by = |replica: &ReplicaPlacement| self.leaders.get(&replica.node_id).copied().unwrap_or(0);
         let candidates = shard.replicas.iter().filter(|it| self.nodes.availability(it.node_id) == Availability::Live);

@@ -15,7 +15,7 @@ use crate::node::Node;
 #[derive(Default)]
 pub(super) struct Transaction {
     operations: Vec<Operation>,
-    /// For each command: its number of operations, its answer and its memory.
+    /// For each command: its number of operations, its reply format and its memory.
     commands: Vec<(usize, Answer, HeldBytes)>,
     /// A command was refused, so `EXEC` applies nothing.
     pub(super) is_aborted: bool,

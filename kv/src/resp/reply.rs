@@ -72,7 +72,8 @@ impl Reply {
     }
 }
 
-/// Clients repeat a command after `CLUSTERDOWN`, so a write with an unknown outcome must not get that class.
+/// Clients repeat a command after `CLUSTERDOWN`, so a write with an unknown outcome must not be reported with that
+/// error class.
 impl From<RpcError> for Reply {
     fn from(error: RpcError) -> Self {
         let class = match (error.error_code(), error.kind) {

@@ -1,5 +1,5 @@
-//! The errors of the data plane's client side. Every error names the node it concerns, so that the next plan can
-//! avoid that node.
+//! The errors of the data plane's client side. Every error names the node it concerns, so that a retry can avoid that
+//! node.
 
 use std::io;
 use std::time::Duration;
@@ -36,7 +36,8 @@ pub enum Error {
     /// The node or its delegate reported that the request failed.
     #[error(transparent)]
     Failed(#[from] Failure),
-    /// A block from the node does not match its checksum: read it from another copy and report it.
+    /// A block from the node does not match its checksum: read the block from another replica, and report the
+    /// corruption.
     #[error("node {node} sent block {block} of attempt {attempt} with a checksum mismatch")]
     Corrupt { node: NodeId, attempt: AttemptId, block: u32 },
     /// The caller's blocks or lengths are inconsistent.

@@ -7,7 +7,7 @@
 //! The key is hashed with each node id, and the node with the highest BLAKE3 digest comes first.
 //!
 //! Because all readers prefer the same replica, only one node holds a chunk in its page cache. The cost is that the
-//! other replicas are rarely read, so damage to them is usually found only by scrubbing.
+//! other replicas are rarely read, so damage to those replicas is usually found only by scrubbing.
 
 use common::ids::{AttemptId, NodeId};
 

@@ -1,5 +1,6 @@
 //! Receipts prove what nodes have stored. Each node that holds a copy authenticates the same statement together with
-//! its own node and disk ids. The leader therefore accepts only statements from nodes of its cluster (P1).
+//! its own node and disk ids. Only the cluster's nodes have the data-plane key, so a client cannot forge a receipt that
+//! the leader accepts (P1).
 //!
 //! A receipt is a `ChunkReceipt` of `files.proto`. Each replica in it has an HMAC-SHA-256, computed with the data-plane
 //! key over these fields: `dbfs-receipt-1:`, upload number (8), version id (8), chunk index (4), attempt id (16),

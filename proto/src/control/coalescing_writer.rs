@@ -2,8 +2,8 @@
 //!
 //! HTTP/2 sends the head, the body and the end of a message as separate frames. Each comes from a different task and is
 //! flushed separately, so a call of a few hundred bytes would become four packets, each encrypted, sent and received on
-//! its own. Here a flush first yields to all ready tasks, and then sends their writes together with its own. It never
-//! waits for a timer.
+//! its own. In this writer, a flush first yields to all ready tasks, and then sends their writes together with its own.
+//! A flush never waits for a timer.
 //!
 //! Rejected alternatives: a flush timer would delay a call even if no other write follows. `TCP_CORK` saves no TLS
 //! records or system calls.

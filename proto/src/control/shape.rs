@@ -1,5 +1,5 @@
-//! Computes the decoded size of a request without decoding it. The encoded size does not predict it, because two bytes
-//! on the wire can become a list element of 120 bytes.
+//! Computes the decoded size of a request without decoding it. The encoded size does not predict the decoded size,
+//! because two bytes on the wire can become a list element of 120 bytes.
 
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 

@@ -229,7 +229,7 @@ async fn ends(slot: Arc<ConnectionSlot>) {
 struct Accepted {
     stream: CoalescingWriter<Box<TlsStream<Connection>>>,
     peer: Peer,
-    /// Resolves when the connection has to end ([`ends`]).
+    /// Resolves when the connection has to end ([`wait_for_close`]).
     end: Pin<Box<dyn Future<Output = ()> + Send>>,
 }
 
@@ -241,7 +241,7 @@ impl Connected for Accepted {
 }
 
 impl Accepted {
-    /// Fails once the connection has to end. The server then drops it.
+    /// Fails once the connection has to end. The server then drops the connection.
     fn check_end(&mut self, context: &mut Context<'_>) -> io::Result<()> {
         if self.end.as_mut().poll(context).is_pending() {
             return Ok(());

@@ -158,7 +158,7 @@ async fn receive(peer: &Peer, mut body: Body, bytes_max: usize, memory: &mut Hel
     Ok(received.freeze())
 }
 
-/// The length that the prefix states; `None` before all of it has arrived.
+/// The length that the prefix states; `None` until the whole prefix has arrived.
 fn stated_length(received: &[u8]) -> Option<usize> {
     let (_flag, length) = received.get(..PREFIX_BYTES)?.split_first()?;
     usize::try_from(u32::from_be_bytes(length.try_into().ok()?)).ok()
@@ -191,7 +191,7 @@ fn malformed(message: &str) -> Status {
 /// A request or reply body whose first message is already in memory.
 struct MessageBody {
     message: Bytes,
-    /// The memory charge for the message, released piece by piece; `None` if it is held elsewhere.
+    /// The memory charge for the message, released piece by piece; `None` if the charge is held elsewhere.
     memory: Option<HeldBytes>,
     /// The frame that follows the message.
     next: Option<Frame<Bytes>>,

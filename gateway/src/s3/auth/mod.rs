@@ -3,8 +3,8 @@
 //! Invariant (P9): the gateway never sees a secret access key. The supernodes verify the first signature of each scope,
 //! and return a token with the scope's signing key. They check the token again in every later call.
 //!
-//! A scope covers one access key for one day. Signature Version 2 has no signing key, so each such request needs a call
-//! to the supernodes.
+//! A scope covers one access key for one day. Signature Version 2 has no signing key, so each Version 2 request needs a
+//! call to the supernodes.
 //!
 //! The `s3s` crate is not used here, because it verifies signatures with the secret key.
 

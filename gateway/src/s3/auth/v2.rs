@@ -10,8 +10,8 @@ use super::signed::{check_skew, expired, joined, parse_http_date, with_parameter
 use crate::s3::address::Address;
 use crate::s3::error::{Error, Result};
 
-/// Parameters that are not signed. AWS signs only a fixed set of parameters, which would let anyone add other
-/// parameters to a presigned URL.
+/// Parameters that are not signed. All others must be signed. AWS instead signs only a fixed set, but that rule would
+/// let anyone add parameters to a presigned URL.
 const UNSIGNED: [&str; 19] = [
     "AWSAccessKeyId",
     "Expires",

@@ -12,7 +12,8 @@ use crate::s3::error::{Error, Result};
 
 pub(in crate::s3) const HEADER_PREFIX: &str = "x-amz-checksum-";
 
-/// Sets the field for `$checksum`, an `Option<&Checksum>`, in one of the many `s3s` types that have the five fields.
+/// Sets the field for `$checksum`, an `Option<&Checksum>`, in one of the many `s3s` types that have one field per
+/// checksum algorithm.
 macro_rules! with_checksum {
     ($target:expr, $checksum:expr, $parts:expr) => {{
         use proto::objects::v1::ChecksumAlgorithm as Algorithm;

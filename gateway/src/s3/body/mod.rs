@@ -1,7 +1,7 @@
 //! Decodes and verifies request bodies as they stream.
 //!
 //! Invariant (P3): a body ends without an error only if it is complete and matches every length, digest, checksum and
-//! signature that the request gave. A file is published only after that.
+//! signature that the request gave. A file is published only after its body has ended without an error.
 
 pub(super) mod checksum;
 mod chunked;
@@ -139,7 +139,7 @@ impl Expected {
 
 impl Verdict {
     /// `outcome` is the result of reading the whole body. A verification error takes precedence over an error in
-    /// `outcome`, because it is more precise.
+    /// `outcome`, which is less precise.
     pub(super) fn finish<T>(self, outcome: std::result::Result<T, Problem>) -> Result<(T, Digests)> {
         let digests = self.0.lock().take().transpose()?;
         Ok((outcome?, digests.ok_or_else(incomplete)?))

@@ -67,7 +67,7 @@ impl CopySource {
     }
 }
 
-/// The source was replaced or deleted after it was found. A retry sees its new state.
+/// Makes `error` retryable if the source was replaced or deleted after its lookup. A retry sees the source's new state.
 fn replaced(error: Error) -> Error {
     error.recode(Code::NoSuchVersion, Code::SlowDown)
 }

@@ -52,7 +52,7 @@ fn text_of(headers: &HeaderMap, name: &str) -> String {
     String::from_utf8(bytes).unwrap_or_else(|error| error.as_bytes().iter().copied().map(char::from).collect())
 }
 
-/// `aws-chunked` describes the request, not the object.
+/// Removes the encoding `aws-chunked`, which describes the request, not the object.
 fn without_chunking(encodings: &str) -> String {
     let others = encodings.split(',').filter(|encoding| !encoding.trim().eq_ignore_ascii_case("aws-chunked"));
     others.collect::<Vec<_>>().join(",").trim().to_owned()

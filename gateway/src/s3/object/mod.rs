@@ -28,7 +28,7 @@ pub(super) struct Found {
     pub(super) entry: Entry,
     pub(super) attributes: Attributes,
     pub(super) settings: BucketSettings,
-    /// Set if the request asked for it.
+    /// Set if the lookup asked the supernodes to resolve the content.
     pub(super) content: Option<ResolveReply>,
 }
 

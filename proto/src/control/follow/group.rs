@@ -179,7 +179,7 @@ mod tests {
         assert_eq!(group.unanswered_since(at(10)), at(10));
         group.given_up(at(10), at(17));
         assert_eq!(group.unanswered_since(at(18)), at(10));
-        // A much later call starts its own time limit, and an answer ends the old one.
+        // A much later call starts its own time limit, and an answer clears the shared deadline.
         assert_eq!(group.unanswered_since(at(60)), at(60));
         group.works();
         assert_eq!(group.unanswered_since(at(18)), at(18));

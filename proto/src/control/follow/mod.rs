@@ -112,7 +112,8 @@ impl Patience {
         Self { call_timeout: limit, give_up_after: limit, busy_give_up_after: limit }
     }
 
-    /// The time limit of `ask`: the limit for a busy group if `is_busy`, otherwise the limit for a silent group.
+    /// The time limit of the call `ask`: the limit for a busy group if `is_busy`, otherwise the limit for a silent
+    /// group.
     fn limit(&self, ask: CallSpec<'_>, is_busy: bool) -> Duration {
         let busy = ask.busy_give_up_after.unwrap_or(self.busy_give_up_after);
         ask.give_up_after.unwrap_or(if is_busy { busy } else { self.give_up_after })

@@ -175,8 +175,8 @@ impl RetryState {
     pub(super) fn end(self, last: RpcError) -> CallError {
         match (self.answer, self.untrusted) {
             (Some(answer), _) if last.code == ErrorCode::Untrusted => CallError::Answered(Box::new(answer)),
-            // The only member that answered belongs to another names group. Report that rather than the silence of the
-            // other members.
+            // The only member that answered belongs to another group of supernodes. Report that rather than the silence
+            // of the other members.
             (Some(answer), _) if answer.code == ErrorCode::NamesGroup && last.code == ErrorCode::Transport => {
                 CallError::Answered(Box::new(answer))
             }
