@@ -1,4 +1,4 @@
-//! Combines the rows of the tiers with the clusters' reports on them.
+//! Builds the status of each S3 tier from the tier's row and the clusters' reports.
 
 use std::time::Duration;
 

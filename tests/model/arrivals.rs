@@ -79,7 +79,7 @@ impl Protocol {
                 let row = state.cluster.uploads.get(&chunk.upload);
                 let planned = match row {
                     Some(row) => row.upload.may_be_written() && row.numbered_by == chunk.numbered_by(),
-                    // Only the current leader can assign the cluster's upload number.
+                    // An upload that is not in the log yet is valid only if the current leader assigned its number.
                     None => chunk.numbered_by() == Some(state.leader.epoch),
                 };
                 if planned {

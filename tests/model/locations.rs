@@ -1,7 +1,8 @@
 //! A model of one version in three clusters: copies race with deletion, a drain, a disaster and a retirement.
 //!
-//! A copy is an upload, whose inner steps the main model covers. A worker may seal at any time, even after its lease
-//! has ended. Outcomes and releases reach a cluster arbitrarily late, as they do after an outage.
+//! Each copy between clusters is an upload. The model in `main.rs` covers the steps within an upload. A worker may seal
+//! at any time, even after its lease has ended. Outcomes and releases reach a cluster arbitrarily late, as they do
+//! after an outage.
 use std::collections::BTreeSet;
 
 use stateright::{Checker, HasDiscoveries, Model, Property};

@@ -1,7 +1,7 @@
 //! Checks that everything is cleaned up once faults stop (P8: nothing leaks for ever).
 //!
 //! From every state, this check loses all messages, crashes the leader and silences the clients. Then the loops of the
-//! names group, the leader and the nodes run until none of them has work left, and the final state must be at rest.
+//! names group, the leader and the nodes run until none of them has work left, and the final state must be quiescent.
 //! Losing the messages makes the check stricter, because the loops must find their work using only the logs and the
 //! disks.
 
@@ -14,7 +14,7 @@ use stateright::Model;
 use crate::protocol::Protocol;
 use crate::state::{ChunkId, Leader, Number, State};
 
-/// An upper bound on the steps of a correct run. A longer run is treated as never coming to rest.
+/// An upper bound on the steps of a correct run. A longer run is treated as never becoming quiescent.
 const STEPS_MAX: usize = 500;
 
 /// Caches the result for each durable state, so that each state is checked once.
@@ -22,7 +22,7 @@ const STEPS_MAX: usize = 500;
 pub(crate) struct Settled(Mutex<HashMap<State, bool>>);
 
 impl Protocol {
-    /// Whether the installation comes to rest from `state`.
+    /// Whether the installation becomes quiescent when it runs from `state` without further faults.
     pub(crate) fn settles(&self, state: &State) -> bool {
         let mut durable = State { leader: Leader::default(), clients: vec![], net: [].into(), ..state.clone() };
         durable.names.change_leader();

@@ -301,7 +301,7 @@ impl Model for Replicas {
 
 #[test]
 fn repair_return_drain_and_doom_race_safely() {
-    // Drain each in turn: the node that dies, the other holder, and the target of the repair.
+    // Drain each node in turn: the node that dies, the node with the other replica, and the target of the repair.
     for drained in 0..NODES {
         let checker = Replicas { drained, broken: None }.checker().spawn_bfs().join();
         println!("node {drained} is drained: {} states", checker.unique_state_count());

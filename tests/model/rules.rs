@@ -13,9 +13,8 @@ pub(crate) enum Broken {
     UnknownIsRefused,
     /// The names group deletes an outcome before the cluster has acknowledged it.
     ForgetsTooEarly,
-    /// Like `ForgetsTooEarly`, and the leader also treats a missing session as "refused". The model finds no violation
-    /// if only the leader's rule is broken. Both rules must still hold, because each is a safeguard in case the other
-    /// is broken.
+    /// Like `ForgetsTooEarly`, and the leader also treats a missing session as "refused". The leader's mistake alone
+    /// causes no violation. Both rules must still hold, because each is a safeguard in case the other is broken.
     AbsentIsRefused,
     /// `OpenUpload` does not store keys.
     KeyNotRemembered,
@@ -33,8 +32,8 @@ pub(crate) enum Broken {
     UnrecordedIsDead,
     /// A seal records an upload under an upload number that an earlier leader assigned.
     SealUnderAnOldNumber,
-    /// A new names leader does not record the sessions in its predecessor's memory as lost. It refuses unknown
-    /// sessions, but a late publish for such a session recreates it and is committed.
+    /// A new names leader does not record the sessions in its predecessor's memory as lost. The new leader refuses such
+    /// a session as unknown, but a late publish then recreates the session and is committed.
     LostNotRecorded,
     /// A session is recorded without checking whether another recorded session has the same key.
     KeyNotLookedAtAgain,

@@ -16,7 +16,7 @@ pub(crate) type Number = usize;
 
 /// Identifies a chunk by the upload that wrote it, and by its index (slot) in that upload. The chunk of a small file
 /// has one slot per epoch, because each cluster leader may assign the upload a different internal number
-/// ([`ChunkId::lone`]).
+/// ([`ChunkId::for_small_file`]).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct ChunkId {
     pub(crate) upload: Number,

@@ -122,8 +122,8 @@ fn a_copied_directory_runs_neither_beside_its_original_nor_in_its_place() {
         let has_all = |name: &String| lag(&status, name) == Some(0);
         originals.iter().all(has_all).then_some(())
     });
-    // While the originals are down, only the other members can refuse the copies. Those members know the originals' log
-    // positions.
+    // Stop the originals. The other members must still refuse the copies, because those members know how far each
+    // original's log had advanced.
     for name in &originals {
         installation.process(name).kill();
     }

@@ -102,7 +102,7 @@ impl Damaged {
     }
 
     /// Waits until the scrubber has verified every record again and repair has finished. Returns
-    /// [`Self::copies_found`].
+    /// [`Self::damaged_copies_found`].
     fn await_scrub(&self) -> f64 {
         let clock = Clock::real();
         let begun = clock.now();
@@ -254,8 +254,8 @@ fn copied_bytes(installation: &Installation, nodes: &[&str]) -> f64 {
     nodes.iter().map(|node| installation.metric(node, "dbfs_data_copied_bytes_total")).sum()
 }
 
-/// Rolls back the chunk disk but not the node's log. The disk lacks chunks that the log places on it, and holds chunks
-/// that were deleted.
+/// Rolls back the chunk disk but not the node's log. The disk lacks chunks that the log assigns to that disk, and holds
+/// chunks that were deleted.
 #[test]
 fn rolled_back_disk_is_brought_up_to_date() {
     const LATE_BYTES: u64 = 200_000;

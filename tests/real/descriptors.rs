@@ -14,7 +14,7 @@ const DESCRIPTORS: u32 = 256;
 /// A listener's connection slots per kind of connection, when the open-file limit is [`DESCRIPTORS`].
 const PLACES: usize = 32;
 const FLOOD_CONNECTIONS: usize = 100;
-/// A served client gets the first bytes within this time.
+/// How long a client waits for the server's first bytes.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 type Tls = rustls::StreamOwned<rustls::ClientConnection, TcpStream>;

@@ -1,4 +1,4 @@
-//! Kills a process right before and right after every transition of the state table that this build implements.
+//! Kills a process right before and right after every lifecycle state transition that this build implements.
 //!
 //! A test arms the fail point in all processes of one role, so that the leader dies there, and perhaps the next leader
 //! too. The harness restarts dead processes without the fail point. Commands may be slow, but their results must be
@@ -63,7 +63,7 @@ impl Walk {
         Self::on(Installation::start_with(Shape::ONE_CLUSTER, deadlines))
     }
 
-    /// Like [`Walk::start`], but with a single supernode, for tests of chunkserver fail points.
+    /// Like [`CrashFixture::start`], but with a single supernode, for tests of chunkserver fail points.
     fn with_one_supernode(deadlines: &[(&str, &str)]) -> Self {
         Self::on(Installation::with_one_supernode(Shape::ONE_CLUSTER, deadlines))
     }

@@ -14,7 +14,7 @@ use crate::clients::connect;
 
 /// A bucket with versioning.
 pub(crate) const BUCKET: &str = "versioned";
-/// A file in the fixtures that have this part. It holds the ids of the [`EARLIER`] versions, as JSON.
+/// The JSON file with the ids of the [`EARLIER`] versions. It exists only in fixtures with version history.
 pub(crate) const IDS_FILE: &str = "versions.json";
 
 /// A key, and content that repeats a word up to a length. Such content keeps the archive small.
@@ -119,7 +119,7 @@ async fn upload(client: &Client, write: objects::Write, parts: &[(&str, u64)]) -
     client.upload(Source::bytes(content(parts)), &path, options).await.unwrap().version.get()
 }
 
-/// If the fixture has this part, reads its files and earlier versions, and lists its keys.
+/// If the fixture has version history, reads the files and earlier versions in [`BUCKET`], and lists the keys.
 pub(crate) fn check(installation: &Installation) {
     let Ok(ids) = std::fs::read_to_string(installation.data().join(IDS_FILE)) else { return };
     let copy = installation.scratch().join("copy");

@@ -152,7 +152,8 @@ enum Strategy {
     Aborts,
     /// Seals, publishes and deletes a file, and leaves an unused second attempt of its chunk.
     PublishesAndDeletes,
-    /// Seals uploads whose publication is refused, because they were opened together and only one fits in the quota.
+    /// Opens several uploads at once and seals them. Only one fits in the quota, so the others are refused at
+    /// publication.
     IsRefused,
 }
 

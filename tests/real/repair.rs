@@ -53,7 +53,7 @@ fn outage_suspends_repair_until_an_administrator_forces_it() {
     others.sort_by_key(|node| node["voter"] == true);
     let names: Vec<&str> = others.iter().map(|node| node["name"].as_str().unwrap()).collect();
     let (lost, left) = (&names[..2], [names[2], names[3], &leader]);
-    // Pause repair, or it would begin before the second node dies.
+    // Pause repair, or copying would begin before the second node dies.
     installation.run(["heal", "pause"]).ok();
     lost.iter().for_each(|name| installation.process(name).kill());
     until("both nodes to be declared dead", || {

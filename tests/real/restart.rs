@@ -40,8 +40,8 @@ fn acknowledged_files_survive_a_crash_of_all_processes() {
     }
 }
 
-/// Only the configuration files have the new addresses. The membership records, the names group's rows and the client's
-/// profile still have the old ones.
+/// Restarts all processes on new addresses, which only the configuration files contain. The membership records, the
+/// names group's rows and the client's profile still have the old ones.
 #[test]
 fn an_installation_moves_to_other_addresses_all_at_once() {
     let mut installation = Installation::start(Shape::ONE_CLUSTER);
@@ -242,8 +242,8 @@ fn without_a_majority_commands_end_soon(installation: &mut Installation) {
     assert_eq!(installation.probe("alpha-1", "/quorumz"), 200);
 }
 
-/// Checks that other users cannot enter a server's data directories, and that certificates are the only files they can
-/// read outside those directories.
+/// Checks that other Unix users cannot enter a server's data directories, and that certificates are the only files they
+/// can read outside those directories.
 fn nothing_is_for_others(directory: &Path) {
     for entry in std::fs::read_dir(directory).unwrap().flatten() {
         let metadata = entry.metadata().unwrap();

@@ -303,7 +303,7 @@ impl Torture {
         }
     }
 
-    /// Wipes the bad node, but only while the installation is healthy: the voter lost in the previous wipe must be
+    /// Wipes [`BAD_NODE`], but only while the installation is healthy: the voter lost in the previous wipe must be
     /// replaced first.
     fn empty(&mut self) {
         if self.installation.status().is_none_or(|status| status["health"] != "healthy") {

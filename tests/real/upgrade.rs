@@ -43,7 +43,7 @@ pub(crate) const CACHED_BYTES: u64 = 70_000;
 pub(crate) const UPDATED_DIGEST_FILE: &str = "updated.b3";
 /// A file whose first chunk was written for an earlier version.
 pub(crate) const UPDATED: &str = "/far/updated";
-/// Keeps the cache of a fixture, however old the fixture and however full the disk is.
+/// Settings that prevent eviction from a fixture's read cache because of age or low disk space.
 const KEEP_CACHE: [(&str, &str); 2] =
     [("DBFS__CHUNKSERVER__CACHE__UNUSED_MAX", "36500d"), ("DBFS__CHUNKSERVER__CACHE__FREE_PERCENT_MIN", "0")];
 pub(crate) const PASSWORD: &str = "password of the fixture";

@@ -18,8 +18,8 @@ use crate::allocations::allocated;
 const CASES: u64 = 2_000;
 const INPUT_BYTES_MAX: usize = 64 << 10;
 
-/// A decoder's allocation limit: a fixed part, plus a part per input byte. A decoder that trusts a corrupt length
-/// exceeds it.
+/// A decoder's allocation limit: a fixed part, plus a part per input byte. A decoder that trusts a corrupt length field
+/// exceeds this limit.
 const ALLOCATED_BYTES_MAX: usize = 1 << 20;
 const ALLOCATED_PER_BYTE_MAX: usize = 256;
 

@@ -47,7 +47,7 @@ impl Shape {
 /// The output and the exit code of a command.
 #[derive(Debug)]
 pub struct Ran {
-    /// The exit code; -1 if a signal ended it.
+    /// The exit code; -1 if a signal ended the command.
     pub code: i32,
     pub out: String,
     pub err: String,
@@ -184,7 +184,7 @@ impl Installation {
     /// The installation does not start.
     pub fn with_one_supernode(shape: Shape, environment: &[(&str, &str)]) -> Self {
         // `dbfs up` accepts a single supernode only with reduced durability, and applies that setting to the nodes too.
-        // Override it for the nodes.
+        // Restore full durability for the nodes.
         let mut all = vec![("DBFS__CHUNKSERVER__DURABILITY", "full")];
         all.extend_from_slice(environment);
         Self::start_with(Shape { supernodes: 1, ..shape }, &all)

@@ -5,7 +5,7 @@ use std::path::Path;
 /// Compares the page `docs/reference/NAME` with `fresh`. If `DBFS_WRITE_PAGES` is set, writes the page instead.
 ///
 /// # Panics
-/// They differ, or the page cannot be read or written.
+/// The page differs from `fresh`, or cannot be read or written.
 pub fn check_page(name: &str, fresh: &str) {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference").join(name);
     if std::env::var_os("DBFS_WRITE_PAGES").is_some() {

@@ -37,7 +37,7 @@ pub struct Process {
     pub web: String,
     /// The S3 endpoint of a gateway; empty for the other roles.
     pub s3: String,
-    /// Added to its environment whenever the test starts it.
+    /// Extra environment variables, set whenever the test starts this process.
     pub environment: Vec<(String, String)>,
     /// The network namespace in which the test starts this process, as a file path.
     pub(crate) network_namespace: Option<String>,

@@ -32,7 +32,7 @@ impl Prometheus {
         is_installed
     }
 
-    /// Starts it with the configuration in the file `config`, and waits until it answers.
+    /// Starts Prometheus with the configuration file `config`, and waits until the server answers.
     ///
     /// # Panics
     /// It does not start.

@@ -1,4 +1,4 @@
-//! The content of an object, as it arrives.
+//! Streams the body of an S3 object.
 
 use std::time::Duration;
 

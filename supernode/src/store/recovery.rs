@@ -99,7 +99,7 @@ pub(crate) fn places(tables: &Connection, version: VersionId) -> rusqlite::Resul
     Ok(location::of(tables, version, row.cluster)?.into_iter().map(|place| (place.cluster, place.stored_as)).collect())
 }
 
-/// The [`places`] of each blob that holds content of `version`.
+/// The [`version_locations`] of each blob that holds content of `version`.
 pub(crate) fn places_of_content(
     tables: &Connection,
     version: VersionId,

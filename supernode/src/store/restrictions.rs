@@ -48,7 +48,8 @@ pub(crate) fn of(tables: &Connection, bucket: BucketId) -> rusqlite::Result<Rest
         return Ok(Restrictions::default());
     }
     let query = "SELECT max_file_bytes, allowed_extensions FROM bucket_restrictions WHERE bucket_id = ?1";
-    // A store's bucket always has a row here. A bucket without a row therefore needs no `is_store` query.
+    // The bucket of a key-value store always has a row of restrictions. A bucket without a row is therefore not a
+    // store, and the `is_store` query can be skipped.
     let Some((max_file_bytes, list)) = row::first::<(Option<u64>, String)>(tables, query, [sql(bucket)])? else {
         return Ok(Restrictions::default());
     };

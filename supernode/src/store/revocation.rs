@@ -32,8 +32,8 @@ pub(crate) fn end_all(tables: &Connection, user: UserId) -> rusqlite::Result<()>
         tables,
         "UPDATE users SET token_generation = max(token_generation, ?2) + 1 WHERE user_id = ?1
          RETURNING token_generation",
-        // Raise the generation above the timeline number. This also revokes tokens that were issued in the history that
-        // a rebuild lost, because their generations are below that number.
+        // Raise the generation above the timeline number. A rebuild may have lost earlier increases of the generation.
+        // Tokens issued after those increases have generations below the timeline number, so they are revoked too.
         (sql(user), sql(service::recovery::TIMELINE.get(tables)?)),
     )?;
     row::execute(tables, "DELETE FROM revocations WHERE user_id = ?1", [sql(user)])?;

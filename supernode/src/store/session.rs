@@ -29,7 +29,7 @@ service::row! {
         /// Open, published, refused or aborted.
         pub(crate) state: State,
         pub(crate) user: UserId = user_id,
-        /// The login that opened the session, or the last one that requested it while it was open.
+        /// The last login that opened or resumed the session.
         pub(crate) login: u64 = login_id,
         pub(crate) key: IdempotencyKey = idempotency_key,
         /// The key's creation time as reported by the client, in cluster time.

@@ -1,7 +1,7 @@
 //! Rows of share links.
 //!
-//! A link is an access key whose own secret is never revealed, plus a row here. It therefore has at most the current
-//! rights of its creator, and is revoked like a key (P9).
+//! A link consists of a row in `shares` and an access key whose secret is never revealed. A link therefore has at most
+//! the current rights of its creator, and is revoked like a key (P9).
 
 use common::error::Kind;
 use common::ids::UserId;

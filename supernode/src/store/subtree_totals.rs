@@ -24,7 +24,8 @@ pub(crate) const PATH_DEPTH_MAX: usize = 255;
 const ROWS_PER_MOVE_MAX: usize = if cfg!(test) { 100 } else { 10_000 };
 
 /// The remaining read budget of a move. If the budget does not cover all directories, the move is checked against the
-/// old bounds. If it does not cover all files, one file is assumed to have the longest allowed name.
+/// old bounds. If the budget does not cover all files, one of the unread files is assumed to have the longest allowed
+/// name.
 struct RowsLeft {
     directories: usize,
     files: usize,

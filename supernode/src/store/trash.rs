@@ -27,7 +27,8 @@ service::row! {
         pub(crate) directory: DirectoryId = directory_id,
         /// Its name in that directory.
         pub(crate) name: String,
-        /// Its full path. Empty if it cannot be restored, such as a directory that was trashed with its parent.
+        /// Its full path. Empty for an item that cannot be restored, such as a directory that was trashed with its
+        /// parent.
         pub(crate) path: String,
         pub(crate) trashed: ClusterTime = trashed_millis,
     }

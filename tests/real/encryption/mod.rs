@@ -12,7 +12,7 @@ use crate::kv::setup::create_store;
 use crate::restart::move_to_own_ports;
 use crate::upgrade::unpack;
 
-/// Every marker contains this text.
+/// Every marker contains this text. A marker is known plaintext that the tests store and then search for on disk.
 pub(crate) const MARKER: &str = "xmarkerx";
 const KEY_FILE: &str = "DBFS__ENCRYPTION__KEY_FILE";
 /// With three supernodes, these lengths give an inline file, a packed record and a bulk record.

@@ -33,7 +33,7 @@ use crate::rights::calls::{PASSWORD, hello, login, open, small_file};
 
 mod messages;
 
-/// A flood keeps a core busy, so it counts as this many processes against the process limit.
+/// A flood keeps a core busy, so it counts as this many processes against the test harness's process limit.
 const CROWD_PROCESSES: u32 = 12;
 /// The minimum number of rounds of the normal client during each flood.
 const ROUNDS: usize = 3;
@@ -74,8 +74,8 @@ pub(crate) fn flood(
             loop {
                 act(number).await;
                 acts.fetch_add(1, Ordering::Relaxed);
-                // When a test fails, its runtime shuts down. Every action then fails at once, and only a task that
-                // yields can be stopped.
+                // When a test fails, its runtime shuts down. Every action then fails without yielding, so yield here to
+                // let the runtime stop this task.
                 tokio::task::yield_now().await;
             }
         })

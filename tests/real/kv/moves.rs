@@ -34,7 +34,8 @@ async fn replicas_leave_dead_and_drained_nodes() {
 
     installation.wait_until_healthy();
     installation.run(["node", "drain", "--wait", drained]).ok();
-    // If a shard still had a voter on the drained node, killing the next two nodes would cost it its majority.
+    // Kill the drained node and one other node. A shard that still had a voter on the drained node could lose its
+    // majority.
     installation.process(drained).kill();
     let after_drain = until("the store's status", || info(&installation, "data"));
     installation.process(third).kill();

@@ -164,7 +164,7 @@ async fn requests_at_the_limits_work(store: &Store) {
     assert_eq!(store.batch(too_many_values).await.unwrap_err().code(), "E_TOO_LARGE");
 }
 
-/// The client library refuses these requests itself, so they are sent without it.
+/// Sends bad requests directly to the nodes, because the client library would refuse to send them.
 async fn nodes_refuse_bad_requests(direct: &Direct, store: &Store) {
     let (before, largest) = (store.count().await.unwrap(), Bytes::from(vec![0; VALUE_BYTES_MAX]));
     let requests = [

@@ -17,7 +17,7 @@ const LENGTH: u64 = 2 * CHUNK + 70_001;
 /// Keeps the cache working on a machine whose disk is nearly full.
 const NO_FREE_SPACE_RULE: Overrides = &[("DBFS__CHUNKSERVER__CACHE__FREE_PERCENT_MIN", "0")];
 
-/// An installation with one supernode, so that no file is stored inline.
+/// An installation with one supernode. A single supernode stores no files inline, so every file goes to a cluster.
 struct Overlay {
     installation: Installation,
     /// The digest of each acknowledged file, by path.

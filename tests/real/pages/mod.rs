@@ -230,7 +230,8 @@ impl Reader {
         Self { shell: Shell::open(servers), replaced }
     }
 
-    /// Starts the installation of [`BY_HAND`], which then accepts files even if this machine's disk is over 90 % full.
+    /// Starts the installation of the page [`BY_HAND`], configured to accept files even if this machine's disk is over
+    /// 90 % full.
     fn install_by_hand(servers: u32) -> Self {
         let mut reader = Self::new(servers, &ports());
         reader.shell.run("export DBFS__SUPERNODE__PLACEMENT__HIGH_WATER_PERCENT=100");

@@ -14,7 +14,7 @@ use crate::settings::{CHUNK, Overrides, SMALL_CHUNKS, SMALL_SEGMENTS};
 /// File lengths that cover each way of copying: no chunk, a pipelined chunk, a streamed chunk, and several chunks.
 const LENGTHS: [u64; 4] = [0, 70_000, (1 << 20) + 1, 2 * CHUNK + 5];
 
-/// An installation with one supernode, so that no file is stored inline.
+/// An installation with one supernode. A single supernode stores no files inline, so every file goes to a cluster.
 struct Sites {
     installation: Installation,
     /// The digest of each acknowledged file, by path.

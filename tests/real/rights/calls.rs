@@ -373,7 +373,7 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
         "nodes.v1.Nodes/Heartbeat" => ask!(NodesClient.heartbeat(nodes::HeartbeatRequest {
             cluster_id: world.cluster.clone(),
             node_id: world.data.node.get(),
-            // Too many entries, so that the leader rejects the heartbeat's content.
+            // The list is too long, so the leader rejects the heartbeat after the permission check.
             dropped_replicas: vec![Bytes::new(); 10_000],
             ..nodes::HeartbeatRequest::default()
         })),
@@ -745,8 +745,8 @@ async fn join(node: &str, caller: &Caller, identity: &Path, cluster: &Bytes) -> 
     NodesClient::new(to()).heartbeat(heartbeat).await.unwrap().into_inner()
 }
 
-/// Returns the owner as a caller whose token, tickets and grants have expired. To get those, it restarts the supernode
-/// with short lifetimes.
+/// Returns the owner as a caller whose token, tickets and grants have expired. Restarts the supernode with short
+/// credential lifetimes, so that they expire quickly.
 async fn expired(installation: &mut Installation, world: &World, owner: &Caller) -> Caller {
     let short = ["TOKEN", "UPLOAD_TICKET", "READ_TICKET"]
         .map(|what| (format!("DBFS__SUPERNODE__TIMINGS__{what}_LIFETIME"), "100ms"));

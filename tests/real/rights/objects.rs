@@ -24,7 +24,7 @@ const BUCKET: &str = "owner";
 const DISTANT_MILLIS: u64 = 4_102_444_800_000;
 const DAY_MILLIS: u64 = 86_400_000;
 
-/// The objects that the requests refer to. An object that a request removes is created again.
+/// The objects that the requests refer to. If a request removes an object, the object is recreated for the next caller.
 pub(super) struct Objects {
     supernode: Channel,
     admin: Caller,

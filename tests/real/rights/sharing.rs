@@ -130,7 +130,7 @@ impl Sharing {
         }
         let key = self.key.lock().unwrap().clone();
         let (name, path) = ("owner".to_owned(), "/owner".to_owned());
-        // `revoked` serves as the other user, because no caller is logged in under that name.
+        // The account `revoked` serves as the other user, because no caller is logged in under that name.
         let (method, user) = match method.strip_suffix(" for another user") {
             Some(method) => (method, "revoked".to_owned()),
             None => (method, String::new()),

@@ -52,7 +52,8 @@ fn replicas_of_a_moved_file_are_not_dropped_while_the_tier_fails() {
     tiered.upload(FILE, LENGTH);
     tiered.set_mode("move");
     tiered.server.kill();
-    // Use this deletion as a timer: once its replica is dropped, the moved file's replicas were due to be dropped too.
+    // Use this deletion as a timer. By the time the deleted file's replica is dropped, the drop delay of the moved
+    // file's replicas has also passed.
     tiered.delete("/local/file");
     until("a drop", || {
         tiered.installation.metric_with("alpha-1", "dbfs_chunks_reclaimed_total", "versions_gone") > 0.0

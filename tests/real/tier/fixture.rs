@@ -9,8 +9,8 @@ use super::proxy::Proxy;
 pub(crate) const OBJECTS: &str = "s3";
 pub(crate) const MOVED: &str = "/cold/moved";
 const LENGTH: u64 = 70_000;
-/// The fixture keeps its tier's endpoint. Only [`write`] listens on this host, so that a fixture cannot contact the
-/// server of another test.
+/// The host of the tier's endpoint, which is saved in the fixture. Only [`write`] listens on this host, so an unpacked
+/// fixture cannot contact the S3 server of another test.
 const HOST: &str = "127.0.33.1";
 
 pub(crate) fn write(installation: &Installation, caller: &Caller) {

@@ -6,7 +6,8 @@ use std::time::Duration;
 use common::random::Random;
 use dbfs_tests::DiskFault;
 
-/// The only node whose chunks are damaged and whose disks fail, because two copies tolerate one bad disk.
+/// The only node whose chunks are damaged and whose disks fail. With two copies, a second such node could cause data
+/// loss.
 pub(super) const BAD_NODE: &str = "alpha-4";
 /// The only supernode whose tables are damaged and whose disk fails.
 pub(super) const BAD_SUPERNODE: &str = "supernode-3";

@@ -31,7 +31,7 @@ pub(crate) struct Collector {
 }
 
 impl Collector {
-    /// Starts it on the current runtime.
+    /// Starts the collector on the current runtime.
     pub(crate) async fn start() -> Self {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let endpoint = format!("http://{}", listener.local_addr().unwrap());

@@ -38,7 +38,7 @@ pub(crate) fn sources(tables: &Connection, mut locations: Vec<Location>) -> rusq
 pub(crate) struct Overview {
     pub(crate) clusters: Vec<Condition>,
     pub(crate) totals: Vec<Total>,
-    /// The start of the longest current wait for a copy.
+    /// When the oldest pending copy was queued.
     pub(crate) oldest: Option<ClusterTime>,
     pub(crate) replicated_buckets: u64,
     pub(crate) scanning: bool,
@@ -61,8 +61,8 @@ impl Overview {
         }))
     }
 
-    /// Whether any file may need a copy. If none does, clusters do not poll, and their availability and load are not
-    /// committed.
+    /// Whether any file may need a copy. If none does, clusters do not poll for copy orders, and the supernodes do not
+    /// commit the clusters' availability and load.
     pub(crate) fn is_active(&self) -> bool {
         self.replicated_buckets > 0
             || self.scanning

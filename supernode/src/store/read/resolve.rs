@@ -29,7 +29,7 @@ pub(crate) struct Resolved {
     /// The entry for this version at the path.
     pub(crate) entry: Entry,
     pub(crate) version: VersionId,
-    /// For a multipart version, the part whose location is in `holder`.
+    /// For a multipart version, the part that `holder` refers to.
     pub(crate) part: Option<Part>,
     pub(crate) holder: Holder,
     /// Whether the caller reads through a grant or an access key.

@@ -46,8 +46,8 @@ impl Filter<'_> {
     }
 }
 
-/// Returns the files of a recursive listing that `filter` matches. Given buckets and texts, `index` returns ranges that
-/// cover all names containing the texts, or `None` if it cannot.
+/// Returns the files of a recursive listing that `filter` matches. `index` takes buckets and substrings, and returns
+/// name ranges that cover all names with those substrings. It returns `None` if the search index cannot answer.
 pub(crate) fn search(
     connection: &Connection,
     caller: Caller,

@@ -33,7 +33,7 @@ pub(crate) struct Upload {
 }
 
 /// The upload `id`, if `holder` opened it or is an administrator.
-/// Errors: the same as for [`Holder::check_upload`], whether or not the upload exists.
+/// Errors: the same as for [`TokenHolder::check_upload`], whether or not the upload exists.
 pub(crate) fn get(connection: &Connection, holder: impl Into<Holder>, id: UploadId) -> Result<Upload, ApplyError> {
     let found = session::by_id(connection, id)?;
     holder.into().check_upload(id, found.as_ref().map(UploadSession::opener))?;
@@ -63,8 +63,9 @@ pub(crate) fn open_count(connection: &Connection, limit: u64) -> rusqlite::Resul
     row::one(connection, query, [sql(limit)])
 }
 
-/// Returns the open uploads of copies and moves that `cluster` is no longer expected to finish. Such an upload remains
-/// if the cluster fails after it receives the order, and the file is deleted before the order is repeated.
+/// Returns the open uploads of copies and moves that `cluster` is no longer expected to finish. Such an upload is left
+/// open if the cluster fails after receiving the order to copy or move a file, and the file is deleted before the order
+/// is resent.
 pub(crate) fn stranded(
     connection: &Connection,
     level: FeatureLevel,

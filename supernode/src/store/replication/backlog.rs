@@ -7,8 +7,8 @@ use service::row::{self, TableRow, sql};
 use super::condition;
 use crate::store::cluster::ClusterNumber;
 
-/// How many files a cluster copies at once. The same number of additional slots is reserved for held uploads (see
-/// `held.rs`), so that they never wait for other copies.
+/// How many files a cluster copies at once. The same number of additional slots is reserved for held uploads, whose
+/// publication waits for a copy (see `held.rs`). Held uploads therefore never queue behind background copies.
 const RUNNING_MAX: usize = 32;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,7 +69,7 @@ pub(crate) fn set(tables: &Connection, task: Task) -> rusqlite::Result<()> {
     task.insert(tables)
 }
 
-/// If a copy is in progress, its publication will be refused.
+/// Removes the task of `version`. If a copy is in progress, the copy's publication will be refused.
 pub(crate) fn remove(tables: &Connection, version: VersionId) -> rusqlite::Result<()> {
     row::execute(tables, "DELETE FROM backlog WHERE version_id = ?1", [sql(version)])
 }
@@ -113,7 +113,7 @@ pub(crate) fn totals(tables: &Connection) -> rusqlite::Result<Vec<Total>> {
     row::all(tables, "SELECT * FROM backlog_totals WHERE files != 0", [])
 }
 
-/// The start of the longest current wait for a copy.
+/// When the oldest pending copy was queued.
 pub(crate) fn oldest(tables: &Connection) -> rusqlite::Result<Option<ClusterTime>> {
     row::first(
         tables,

@@ -1,4 +1,4 @@
-//! One request, and the way to tell whether it had its effect.
+//! A test case: one request, and a check of whether the request took effect.
 
 use serde_json::Value;
 

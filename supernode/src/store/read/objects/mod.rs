@@ -36,7 +36,7 @@ impl Object {
         Ok(Self { key, version: id, entry, attributes: *attributes, latest: true, since: None })
     }
 
-    /// `is_newest`: the key has no current version, and no newer row in the history.
+    /// `is_newest` is true if the key has no current version, and no newer row in the history.
     pub(crate) fn earlier(
         tables: &Connection,
         bucket: &Bucket,
