@@ -1,7 +1,7 @@
 //! Measurements of real installations: `cargo bench -p dbfs --bench measurements -- NAME...`.
 //!
-//! They print figures and assert nothing about speed. Some take an hour or write tens of GB, so without a name the
-//! command only lists them.
+//! The measurements print figures and assert nothing about speed. Some take an hour or write tens of GB, so without a
+//! name the command only lists them.
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "an unexpected value ends the measurement")]
 

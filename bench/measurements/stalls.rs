@@ -137,8 +137,8 @@ async fn background_work_cost(work: &str) {
     let mut rounds = Vec::new();
     for runs in [false, true].repeat(ROUNDS) {
         order(work, if runs { "start" } else { "pause" });
-        // Start the client load before the background work gets going. If the work was just paused, wait for its
-        // running copies to finish.
+        // Start the client load before the background work ramps up. If the work was just paused, wait for its running
+        // copies to finish.
         reads().await;
         while !runs && repair().await.copying > 0 {
             clock.sleep(Duration::from_millis(100)).await;

@@ -13,8 +13,8 @@ pub(super) const HEADER_BYTES: usize = 80;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ChunkInfo {
-    /// Identifies the chunk in all caches. Block checksums are bound to it, just as a replica's checksums are bound to
-    /// its attempt id.
+    /// Identifies the chunk in all caches. Block checksums are bound to this key, just as a replica's checksums are
+    /// bound to its attempt id.
     pub(crate) key: AttemptId,
     /// The length of every chunk of the file but the last.
     pub(crate) chunk_bytes: u64,
@@ -38,8 +38,8 @@ impl ChunkInfo {
 pub(crate) struct Entry {
     pub(crate) chunk: ChunkInfo,
     pub(super) path: PathBuf,
-    /// How many bytes can be read; `None` if the fill has failed. It reaches the chunk's length only after the digest
-    /// has been verified.
+    /// How many bytes can be read; `None` if the fill has failed. The count reaches the chunk's length only after the
+    /// digest has been verified.
     pub(super) filled: watch::Sender<Option<u64>>,
 }
 

@@ -49,7 +49,7 @@ const MAGIC: &[u8; 8] = b"DBFSCCH1";
 const SUFFIX: &str = ".cached";
 
 /// Returns the name for a new file. `unique` prevents a name clash with an evicted file of the same chunk, which may
-/// not be deleted yet.
+/// still exist.
 pub(super) fn name(key: AttemptId, unique: u64) -> String {
     format!("{:032x}-{unique:016x}{SUFFIX}", u128::from_be_bytes(key.to_bytes()))
 }

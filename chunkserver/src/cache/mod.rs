@@ -5,7 +5,7 @@
 //!   again. Files are therefore never synced: checksums detect the effects of a power cut (P3).
 //! - A key is an attempt id, or is derived from a version's id and digest, so an entry can never be stale.
 //! - The cache stays within its budget, and shrinks when its file system gets full (P10, P11).
-//! - Each chunk is filled once, however many readers miss it. They read the file while it grows.
+//! - Each chunk is filled once, however many readers miss it. The readers read the file while the fill writes it.
 //!
 //! Each cached chunk is a separate file. The chunk store would be a slow cache: it serves only synced records, and
 //! would sync a tombstone for each eviction.

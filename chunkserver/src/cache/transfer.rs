@@ -24,7 +24,7 @@ pub(crate) struct CacheWriter {
 }
 
 impl CacheWriter {
-    /// `entry` comes from [`super::Admitted::New`], and is chunk number `index` of its file.
+    /// `entry` comes from [`super::AdmitOutcome::New`], and is chunk number `index` of its file.
     pub(crate) fn new(cache: Arc<ReadCache>, entry: Arc<Entry>, index: u32) -> Self {
         let hasher = ChunkHasher::new(u64::from(index) * entry.chunk.chunk_bytes);
         Self { cache, entry, file: None, hasher, written: 0 }

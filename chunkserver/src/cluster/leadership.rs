@@ -117,7 +117,7 @@ impl NodeReport {
 pub(crate) enum Heartbeat {
     /// The same process as before, or the first one.
     Usual,
-    /// Another process, after the previous one fell silent.
+    /// Another process, after the previous one stopped sending heartbeats.
     Restarted,
     /// Another process while the previous one is still alive, so one of the two runs on a copied data directory. The
     /// new process's report was ignored.
@@ -186,7 +186,7 @@ impl Leadership {
         AttemptId::new(self.epoch, last + 1)
     }
 
-    /// Records that an upload has ended. Call this only after the end is committed, because it allows the upload's data
+    /// Records that an upload has ended. The end must already be committed, because this call allows the upload's data
     /// to be dropped.
     pub(crate) fn ended(&self, upload: UploadId, now: Instant) {
         self.uploads.ended(upload);

@@ -30,7 +30,7 @@ pub(crate) struct QueryCache<T> {
 
 struct State<T> {
     cached: Option<Cached<T>>,
-    /// Counts the calls of [`QueryCache::changed`], so that a query's result is not cached if the cache was cleared
+    /// Counts the calls of [`QueryCache::invalidate`], so that a query's result is not cached if the cache was cleared
     /// while the query ran.
     changes: u64,
 }

@@ -29,8 +29,8 @@ use chunkstore::record::RecordMeta;
 const RENEW_PERIOD: Duration = Duration::from_secs(5);
 /// Limit on the copies leased by this node.
 const COPIES_MAX: u64 = 256;
-/// Limit on the total bytes of the leased copies. It is large enough that the next copy is already leased when one
-/// ends.
+/// Limit on the total bytes of the leased copies. The limit is high enough that when one copy ends, the next is already
+/// leased.
 const BYTES_MAX: u64 = 256 << 20;
 /// Even a busy node uses this share of `COPIES_MAX` and `BYTES_MAX`, in thousandths, because restoring redundancy has
 /// priority.

@@ -87,7 +87,7 @@ pub(crate) async fn run(beat: HeartbeatSender) {
         let outcome = match one(&beat, &mut unreported, &mut pace).await {
             Err(error) if error.code == ErrorCode::SecondIncarnation => {
                 let since = *refused_since.get_or_insert(clock.now());
-                // A restarted process is refused until the previous one counts as silent.
+                // A restarted process is refused until the previous process's heartbeats have timed out.
                 if clock.now().since(since) < REFUSED_AFTER_RESTART_MAX { Ok(Step::NotYet) } else { Err(error) }
             }
             outcome => {

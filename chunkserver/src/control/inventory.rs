@@ -1,4 +1,5 @@
-//! Periodically reports this node's replicas to the leader, and drops those that the leader knows to be dead.
+//! Periodically reports this node's replicas to the leader, and drops those that the leader knows to be dead (no
+//! version can use them).
 //!
 //! The comparison works in both directions. The leader also returns the replicas that its log records on this node but
 //! that the report does not list. If the node really lacks such a replica, it is repaired from other copies (P5).
@@ -90,7 +91,7 @@ pub(crate) async fn report_changes(reporter: &Reporter, settled: &mut SettledRan
 
 /// Neighbouring ranges of a disk that are sent together.
 struct Page {
-    /// The last replica before them.
+    /// The last replica before these ranges.
     after: Option<ReplicaId>,
     items: Vec<InventoryItem>,
 }
@@ -233,7 +234,7 @@ fn request(reporter: &Reporter) -> wire::InventoryRequest {
 }
 
 /// Returns the replicas that the leader reports as missing and that this node really lacks. The node may have stored
-/// the others after it made the list.
+/// the other reported replicas after it built its inventory.
 ///
 /// Errors: the disk is not recovered yet, so it may still hold the replicas.
 fn absent(reporter: &Reporter, disk: DiskId, reply: &wire::InventoryReply) -> Result<Vec<ReplicaId>, RpcError> {

@@ -4,10 +4,10 @@
 //! uploader may read (P9). A kept chunk has as many live copies as a new chunk needs (P1). The base may be released
 //! after this lookup, so the state machine checks again that no chunk is doomed (P6).
 //!
-//! The client compares its digests with the base's manifest. Its seal lists the indices to keep, with a read ticket for
-//! the base. The leader asks the client to send every chunk that it cannot keep, so a concurrent deletion needs no
-//! lock. A chunk is reclaimed when no manifest lists it. The drawback of sharing chunks is that an on-disk record names
-//! only the version that it was written for, so salvage needs the manifests.
+//! The client compares its digests with the base's manifest. The client's `Seal` request lists the indices to keep,
+//! with a read ticket for the base. If a chunk cannot be kept, the leader asks the client to send it, so no lock
+//! against a concurrent deletion is needed. A chunk is reclaimed when no manifest lists it. The drawback of sharing
+//! chunks is that an on-disk record names only the version that it was written for, so salvage needs the manifests.
 //!
 //! Rejected alternatives: content-defined chunking would handle insertions, but manifests need chunks of equal size. If
 //! the client supplied chunk ids, it could claim data that it is not allowed to read.

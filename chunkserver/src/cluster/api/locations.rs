@@ -46,8 +46,8 @@ impl<'a> Locator<'a> {
         copies: impl Iterator<Item = (i64, Replica)>,
         is_in_tier: bool,
     ) -> wire::ChunkLocation {
-        // A replica that is due to be dropped can vanish during a read. It is still worth trying if the chunk's tier
-        // fails.
+        // A replica that is due to be dropped can vanish during a read. Such a replica is still worth trying if the
+        // chunk's tier fails.
         let readable = copies.filter(|(_, state)| state.may_be_read() || is_in_tier && *state == Replica::Leaving);
         let mut replicas: Vec<(u8, u64, wire::ReplicaLocation)> = readable
             .filter_map(|(disk, state)| {

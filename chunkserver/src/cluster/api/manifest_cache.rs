@@ -80,12 +80,12 @@ impl ManifestCache {
         self.pages.weight()
     }
 
-    /// Calls of [`ManifestCache::fresh`].
+    /// Calls of [`ManifestCache::get_fresh`].
     pub(crate) fn lookups(&self) -> u64 {
         self.lookups.load(Ordering::Relaxed)
     }
 
-    /// Calls of [`ManifestCache::fresh`] that returned a page.
+    /// Calls of [`ManifestCache::get_fresh`] that returned a page.
     pub(crate) fn hits(&self) -> u64 {
         self.hits.load(Ordering::Relaxed)
     }

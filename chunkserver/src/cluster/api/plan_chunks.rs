@@ -275,8 +275,8 @@ impl Planner<'_> {
         let copies_min = self.cluster.copies_min(self.copies);
         let (sets, random) = (self.topology.copy_sets(), &self.cluster.random);
         let place = match placement::place(&self.candidates, sets, copies_min, length, avoid, random) {
-            // Full nodes are not candidates. If there would be enough nodes with the full ones, report a lack of space
-            // rather than a lack of nodes, because a retry would not help.
+            // Full nodes are not candidates. If counting them would give enough nodes, report a lack of space rather
+            // than a lack of nodes, because a retry would not help.
             Err(Refusal::NotEnoughNodes { available, needed })
                 if available + self.leadership.full_nodes(self.topology) >= needed =>
             {

@@ -1,4 +1,5 @@
-//! `ReportCopies`: readers report copies that they could not read. The leader orders the owning nodes to verify them.
+//! `ReportCopies`: readers report copies that they could not read. The leader orders the owning nodes to verify those
+//! copies.
 //!
 //! Invariant (P9): a report changes nothing in the log. A copy counts as damaged only if its node detects the damage.
 //! The node then reports the damage in its heartbeat, as it does after any other read. A caller can report a copy only
@@ -78,7 +79,8 @@ pub(super) async fn to_verify(
     let here = |disk: i64| topology.disks.get(&disk).is_some_and(|disk| disk.node == node);
     let counting = rows.await?.into_iter().flatten().filter(|row| row.state == Replica::Stored && here(row.disk));
     let replicas: Vec<ReplicaId> = counting.map(|row| row.id()).collect();
-    // Forget reports of other copies: the reader may have used an outdated manifest.
+    // Forget reports of copies that the log does not record as stored on `node`: the reader may have used an outdated
+    // manifest.
     let is_settled = |attempt: &_| replicas.iter().all(|replica| replica.attempt() != *attempt);
     let mut reported = leadership.reported.lock();
     due.iter().filter(|attempt| is_settled(attempt)).for_each(|attempt| reported.forget(node, *attempt));

@@ -1,6 +1,6 @@
 //! `ReportInventory`: a node lists part of a disk's replicas. The reply names the listed replicas that are known to be
-//! dead, and the recorded replicas that are missing from the list. It also says how many replicas need not be reported
-//! again.
+//! dead (no version can use them), and the recorded replicas that are missing from the list. It also says how many
+//! replicas need not be reported again.
 //!
 //! Invariant (P6): the leader never decides from possibly stale local state. It uses a linearizable read, which
 //! includes everything acknowledged before the request. The leader skips attempts that may be in flight: attempts of
@@ -162,8 +162,8 @@ pub(crate) async fn report_inventory(
     let undo = cluster.config.timings.mark_undo_window.as_millis();
     let now = cluster.group.now().as_millis();
     let before = ClusterTime::from_millis(now.saturating_sub(undo));
-    // Take this snapshot before reading the tables. An upload that gets its row in between then appears in the
-    // snapshot, in the tables, or in both.
+    // Take this snapshot before reading the tables. If an upload gets its row between the two reads, it still appears
+    // in the snapshot, in the tables, or in both.
     let unrecorded = leadership.uploads.unrecorded();
     let epoch = leadership.epoch;
     let in_flight = move |replica: &ReplicaId, item: &Item| {

@@ -55,7 +55,7 @@ pub(crate) async fn seal(
         None if !leadership.uploads.may_have_row(upload) => None,
         None => cluster.read_local(move |connection| upload::find(connection, upload)).await?.map(|row| row.state),
     };
-    // Registered before the seal is committed, so that the outcome cannot be missed.
+    // Register the waiter before the seal is committed, so that the outcome cannot be missed.
     let decided = cluster.outcomes.wait(upload.version());
     match known {
         Some(Upload::Sealed) => {
@@ -171,7 +171,7 @@ async fn seal_now(
         Reply::Sealed(sealed) if sealed.result() == Sealed::Now => {
             cluster.metrics.sealed.inc();
             cluster.metrics.kept_bytes.inc_by(kept.values().map(|chunk| chunk.length).sum());
-            // The bucket's replication factor may have been raised since the base was written.
+            // The bucket's replication factor may have been raised since the update's base version was written.
             if kept.values().any(|chunk| chunk.nodes.len() < copies as usize) {
                 leadership.repairs.changed.notify_one();
             }

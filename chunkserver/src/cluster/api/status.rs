@@ -35,11 +35,11 @@ pub(crate) async fn of(cluster: &Cluster, leadership: &Leadership) -> Result<wir
     let counted = cluster.overview.current().await?;
     let group = cluster.group.status();
     let refuses_because = refusal(cluster, leadership, &topology);
-    // Read the reports after calling `refusal`. If they were older than the ones `refusal` saw, the status could say
-    // that the cluster accepts files and yet show no disk space.
+    // Read the reports after calling `write_refusal_reason`. With older reports than that function used, the status
+    // could say that the cluster accepts files and yet show no disk space.
     let said = leadership.node_reports();
-    // Read the survey's findings before the repair queue. In the opposite order, a chunk could count as examined but be
-    // missing from the backlog.
+    // Read the findings of the repair scan (survey) before the repair queue. In the opposite order, a chunk could count
+    // as examined but be missing from the backlog.
     let findings = leadership.repairs.findings.lock().clone();
     let backlog = leadership.repairs.queue.lock().backlog(cluster.clock.now());
     let is_recovering = leadership.repairs.queue.lock().is_recovering();

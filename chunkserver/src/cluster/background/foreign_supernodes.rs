@@ -1,7 +1,7 @@
 //! Looks for supernodes of another names group at the known addresses.
 //!
 //! Other calls keep using one working supernode, so they may never reach a foreign one. The probe also tells a foreign
-//! supernode that the cluster belongs to another group. That supernode then turns clients away.
+//! supernode that the cluster belongs to another group. That supernode then rejects clients.
 
 use std::sync::Arc;
 

@@ -59,8 +59,8 @@ async fn forget(cluster: &Cluster, leadership: &Leadership, at: &mut (i64, Optio
     };
     let (last, is_empty, useless) = cluster.scan_local(page).await?;
     *at = last.map_or((number + 1, None), |last| (number, Some(last)));
-    // A command with an empty replica list deletes the row of the disk itself. It does so only if the node no longer
-    // has the disk and no replica is recorded on the disk.
+    // A command with an empty replica list deletes the row of the disk itself. The deletion requires that the node no
+    // longer has the disk, and that no replica is recorded on the disk.
     if useless.is_empty() && (disk.present || !is_empty) {
         return Ok(());
     }

@@ -48,8 +48,8 @@ pub(crate) async fn run(cluster: Arc<Cluster>, shutdown: Shutdown) {
 /// shut down.
 ///
 /// The ids that a leader assigns are unique only within its epoch, so the leader must not start twice in one epoch.
-/// `last` may still be the current epoch, for example after a temporary loss of quorum. This function then ends that
-/// epoch and waits for the next one.
+/// `last` may still be the current epoch, for example after a temporary loss of quorum. In that case, this function
+/// ends that epoch and waits for the next one.
 async fn next_epoch(cluster: &Cluster, status: &mut watch::Receiver<GroupStatus>, last: Epoch) -> Option<Epoch> {
     loop {
         let epoch = status.borrow_and_update().epoch;

@@ -10,8 +10,8 @@
 //!
 //! Open uploads that exist only in the current leader's memory are not evaluated.
 //!
-//! Sequence numbers are reserved 128 at a time, when 64 remain. The check for lost state can therefore miss the latest
-//! 192 uploads.
+//! The leader reserves another 128 sequence numbers when 64 unused ones remain. Up to 192 numbers are therefore
+//! reserved in advance, and the check for lost state can miss the latest 192 uploads.
 
 use common::ids::{ClusterUploadSeq, VersionId};
 use common::lifecycle::Upload;

@@ -175,9 +175,9 @@ pub(crate) fn may_hold(copies: &[Copy], node: NodeId) -> bool {
     there.filter(|copy| matches!(copy.state, Replica::Stored | Replica::Writing)).count() == 0
 }
 
-/// Returns how many counted copies a chunk needs before a damaged or draining copy may be dropped. The result is
-/// `wanted`, capped by the number of eligible nodes (`places`). The cap lets a drain finish in a cluster with fewer
-/// nodes than the replication factor. The cap is never below two (P1).
+/// Returns how many copies must count towards the replication factor before a damaged or draining copy may be dropped.
+/// The result is `wanted`, capped by the number of eligible nodes (`places`). The cap lets a drain finish in a cluster
+/// with fewer nodes than the replication factor. The cap is never below two (P1).
 pub(crate) fn attainable(wanted: u32, places: usize) -> u32 {
     wanted.min(u32::try_from(places).unwrap_or(u32::MAX).max(COPIES_DEFAULT))
 }

@@ -1,8 +1,8 @@
 //! Decides whether an upload may be sealed with the receipts that its client presents.
 //!
-//! Invariant (P1, P3): a sealed version has no missing chunk, no foreign chunk and no chunk of the wrong length. Its
-//! digest matches its chunks, and every chunk has enough copies on live nodes that still have the disk. The client is
-//! trusted only for the digest of a single-chunk file, which the leader cannot compute.
+//! Invariant (P1, P3): a sealed version has no missing chunk, no foreign chunk and no chunk of the wrong length. The
+//! version's digest matches its chunks, and every chunk has enough copies on live nodes that still have the disk. The
+//! client is trusted only for the digest of a single-chunk file, which the leader cannot compute.
 
 use std::collections::{BTreeMap, BTreeSet};
 

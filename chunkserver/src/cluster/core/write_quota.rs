@@ -2,13 +2,13 @@
 //!
 //! A node stores an attempt without asking its leader, so an attempt is charged to its user as soon as it is planned.
 //! The charge ends when the nodes report that they have dropped the attempt. Sealed bytes stay charged for
-//! [`Terms::settled_after`] after the seal. That is long enough for the cluster to drop a version that was refused, or
-//! that was published and deleted immediately.
+//! [`QuotaLimits::settled_after`] after the seal. That is long enough for the cluster to drop a version that was
+//! refused, or that was published and deleted immediately.
 //!
-//! Invariants: a user's charges stay below twice the quota plus [`Terms::spare_bytes`]. Repeated attempts at a chunk
-//! may use only half of that limit, so that retries never take the space that the upload's remaining chunks need. If a
-//! client keeps retrying, the leader reuses an earlier attempt instead of planning a new one. This uses no more space,
-//! because a node stores each attempt only once. Only attempts of ended uploads are dropped (P6).
+//! Invariants: a user's charges stay below twice the quota plus [`QuotaLimits::spare_bytes`]. Repeated attempts at a
+//! chunk may use only half of that limit, so that retries never take the space that the upload's remaining chunks need.
+//! If a client keeps retrying, the leader reuses an earlier attempt instead of planning a new one. This uses no more
+//! space, because a node stores each attempt only once. Only attempts of ended uploads are dropped (P6).
 //!
 //! A user without a quota may fill the disks with files anyway. For that user, only repeated attempts are limited, to a
 //! share of the free space. One user may write both with and without a quota, for example an administrator in other
@@ -29,7 +29,7 @@ use super::placement::Placement;
 const ATTEMPTS_PER_USER_MAX: u32 = 2 * CHUNKS_PER_VERSION_MAX;
 /// Minimum charge per attempt, because an attempt also takes memory here and a header on disk.
 const ATTEMPT_BYTES_MIN: u64 = 4096;
-/// Charges for sealed bytes expire in batches. This is the number of batches per [`Terms::settled_after`].
+/// Charges for sealed bytes expire in batches. This is the number of batches per [`QuotaLimits::settled_after`].
 const STEPS: u32 = 32;
 const FIRST_ATTEMPT: AttemptId = AttemptId::new(Epoch::new(0), 0);
 const LAST_ATTEMPT: AttemptId = AttemptId::new(Epoch::new(u64::MAX), u64::MAX);
@@ -230,7 +230,7 @@ impl WriteQuota {
     }
 
     /// Records that `node` has dropped `replicas`. Returns the replicas that may have a drop order in the log. Drops
-    /// that [`WriteQuota::due`] ordered are not in the log, so the first report of such a drop is left out of the
+    /// that [`WriteQuota::due_drops`] ordered are not in the log, so the first report of such a drop is left out of the
     /// result.
     pub(crate) fn dropped(&mut self, node: NodeId, mut replicas: Vec<ReplicaId>) -> Vec<ReplicaId> {
         replicas.retain(|replica| {

@@ -60,7 +60,7 @@ const RETRY: Schedule =
 #[derive(Default)]
 struct PublishResult {
     outcomes: Vec<wire::PublishOutcome>,
-    /// Versions for which the request told the names group that this cluster has committed the outcome.
+    /// Versions whose outcomes the request reported to the names group as committed in this cluster.
     acknowledged: Vec<VersionId>,
 }
 

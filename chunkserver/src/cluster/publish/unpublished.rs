@@ -54,7 +54,7 @@ struct Lists {
     held: BTreeMap<(Instant, VersionId), Sealed>,
     /// Recorded here, but possibly not yet reported to the names group.
     recorded: BTreeSet<VersionId>,
-    /// The trace contexts of seals whose versions have not been passed to [`Unpublished::settled`] yet.
+    /// The trace contexts of seals whose versions have not been passed to [`PublishQueue::finish`] yet.
     traces: BTreeMap<VersionId, TraceParent>,
 }
 
@@ -80,7 +80,7 @@ impl Unpublished {
     }
 
     /// Takes at most `limit` versions to publish. They are not returned again until they are passed to
-    /// [`Unpublished::settled`].
+    /// [`PublishQueue::finish`].
     pub(crate) fn take(&self, limit: usize) -> Vec<Sealed> {
         let lists = &mut *self.lists.lock();
         let taken = std::iter::from_fn(|| lists.waiting.pop_first()).take(limit);

@@ -43,7 +43,7 @@ pub(crate) async fn end_copies(
     Ok(())
 }
 
-/// Orders `node` to drop copies, except those that their chunks still need when the order is committed.
+/// Orders `node` to drop copies. A copy is skipped if its chunk still needs it when the order is committed.
 pub(crate) async fn drop_surplus(
     cluster: &Cluster,
     leadership: &Leadership,
@@ -192,6 +192,6 @@ pub(crate) fn deficits_of(topology: &ClusterTopology, seal: &Seal) -> Vec<(Attem
         let deficit = deficit(topology, &copies, seal.copies, chunk.length);
         (deficit.missing > 0).then_some((AttemptId::try_from(chunk.attempt.as_ref()).ok()?, deficit))
     };
-    // The seal lists no copies for chunks kept from a base version. The survey finds their deficits.
+    // The seal lists no copies for chunks kept from a base version. The repair scan (survey) finds their deficits.
     seal.chunks.iter().filter(|chunk| !chunk.copies.is_empty()).filter_map(deficit_of).collect()
 }

@@ -1,7 +1,8 @@
 //! The chunks that nodes report as hot, and their planned extra copies. Soft state of a leader.
 //!
-//! The log does not record which chunks are hot. An extra copy is a surplus copy that the survey keeps while its chunk
-//! is listed here. A new leader therefore drops the extra copy, unless the nodes first report the chunk as hot again.
+//! The log does not record which chunks are hot. An extra copy is a surplus copy that the repair scan (survey) does not
+//! drop while the chunk is listed here. A new leader therefore drops the extra copy, unless the nodes first report the
+//! chunk as hot again.
 //!
 //! Rejected alternative: a higher replication factor would remain after the reads subside, and the chunk would count as
 //! under-replicated.

@@ -1,9 +1,9 @@
 //! Counts the misplaced chunks ([`crate::cluster::core::spread`]). [`super::rebalance`] moves them.
 //!
 //! No index can find these chunks, because misplacement depends on the nodes' zones and hosts. Counting them therefore
-//! scans all chunks, at a low rate. A scan starts at once when the failure domains change. It is repeated while the
-//! tables change, because an upload that avoids silent or full nodes can create misplaced chunks. No scan is needed if
-//! every choice of nodes is equally safe.
+//! scans all chunks, at a low rate. A scan starts at once when the failure domains change. The scan is repeated while
+//! the tables change, because an upload that avoids unresponsive or full nodes can create misplaced chunks. No scan is
+//! needed if every choice of nodes is equally safe.
 
 use std::future::pending;
 use std::sync::Arc;

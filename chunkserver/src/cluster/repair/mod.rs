@@ -2,8 +2,8 @@
 //!
 //! [`survey`] finds the chunks, and [`queue`] sorts them by urgency. `api/lease_copies` hands them to nodes that have
 //! capacity, and `control/copies` makes the copies on those nodes. `core/redundancy` decides which copies count, where
-//! the next copy goes and which copies may be dropped. It is consulted during planning and again when the plan is
-//! applied.
+//! the next copy goes and which copies may be dropped. That module is consulted during planning and again when the plan
+//! is applied.
 //!
 //! [`rebalance`] uses the same steps to move copies from full disks to empty ones. [`hot_copies`] uses them to spread
 //! the readers of hot chunks. [`misplaced`] counts the chunks that rebalancing must move to other failure domains, and
@@ -15,9 +15,9 @@
 //! Because each copy has its own generation, a delayed order to drop an older replica cannot affect the new one.
 //! Deleted files are still reclaimed during a suspected outage.
 //!
-//! Nodes pull their work, so all of them repair in parallel and none waits for a slow node. To assign the work itself,
-//! the leader would need the current load of every node. A queue replicated through Raft would need one huge command to
-//! add all chunks of a dead node.
+//! Nodes pull their work, so all of them repair in parallel and none waits for a slow node. If the leader assigned the
+//! work instead, it would need the current load of every node. A queue replicated through Raft would need one huge
+//! command to add all chunks of a dead node.
 
 pub(crate) mod damage_log;
 pub(crate) mod hot_chunks;

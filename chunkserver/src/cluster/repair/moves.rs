@@ -1,8 +1,8 @@
 //! Tracks planned moves of replicas to other failure domains or emptier disks. Only the leader's memory holds the plan.
 //!
 //! [`super::rebalance`] plans and ends the moves. The target node takes a lease on a move only when no chunk is waiting
-//! for repair. If the leader changes during a move, the chunk is left with one copy too many, and the survey drops one
-//! of its copies.
+//! for repair. If the leader changes during a move, the chunk is left with one copy too many, and the repair scan
+//! (survey) drops one of its copies.
 
 use std::collections::BTreeMap;
 

@@ -5,9 +5,9 @@
 //! after each failure. A copy is committed as `Writing` before its node learns of it, so the next leader finds the
 //! current leases in the log.
 //!
-//! Invariants: the queue is bounded, and the survey continues where it stopped once there is room (P10). Chunks that
-//! cannot currently be copied do not block others. These are chunks without a readable copy, and chunks whose
-//! replication factor exceeds the number of eligible nodes.
+//! Invariants: the queue is bounded (P10). The repair scan (survey) pauses when the queue is full, and resumes once
+//! there is room. A chunk that cannot currently be copied does not block others. Such a chunk has no readable copy, or
+//! its replication factor exceeds the number of eligible nodes.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -260,7 +260,7 @@ impl RepairQueue {
         self.leases.insert(copy, Lease { node, until: now + LEASE, deficit });
     }
 
-    /// Must be called before reading from the tables the copies that will be passed to [`RepairQueue::adopt`].
+    /// Call this first, then read the copies in progress from the tables and pass them to [`RepairQueue::adopt`].
     pub(crate) fn begin_adoption(&mut self) {
         self.just_ended.clear();
     }

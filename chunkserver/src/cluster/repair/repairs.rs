@@ -32,7 +32,7 @@ pub(crate) struct Repairs {
     searches: Mutex<BTreeMap<NodeId, Search>>,
     /// Notified when chunks may be under-replicated or over-replicated for a reason other than the loss of a disk.
     pub(crate) changed: Notify,
-    /// Guards the survey's latest findings.
+    /// Guards the latest findings of the repair scan (survey).
     pub(crate) findings: Mutex<Findings>,
 }
 

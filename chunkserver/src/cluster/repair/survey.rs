@@ -45,7 +45,7 @@ const DRAIN_PERIOD: Duration = Duration::from_secs(2);
 /// Pause between two pages of queued chunks that are compared with the tables.
 const REFRESH_PERIOD: Duration = Duration::from_secs(1);
 
-/// The set of chunks that a walk covers.
+/// The set of chunks that a scan covers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Kind {
     /// Chunks with too few stored replicas.
@@ -97,9 +97,9 @@ struct LostDisk {
     since: Instant,
     /// The disk is readable, but draining.
     is_draining: bool,
-    /// The walk that only counts the disk's chunks, while the disk may still return.
+    /// The scan that only counts the disk's chunks, while the disk may still return.
     preview: Pass,
-    /// The walk that queues the disk's chunks for repair.
+    /// The scan that queues the disk's chunks for repair.
     walk: Pass,
 }
 
@@ -109,7 +109,7 @@ impl LostDisk {
     }
 }
 
-/// A walk through chunks in order of attempt id.
+/// The position of a scan, which reads chunks in order of attempt id.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Pass {
     /// Continues after this attempt.
@@ -121,7 +121,7 @@ impl Pass {
     pub(super) const START: Self = Self::After(None);
 }
 
-/// Walks through several kinds of chunks, one after the other.
+/// Scans of several kinds of chunks, which run one after the other.
 #[derive(Debug)]
 struct Walks(Vec<(Kind, Pass)>);
 
@@ -130,12 +130,12 @@ impl Walks {
         Self(kinds.into_iter().map(|kind| (kind, Pass::START)).collect())
     }
 
-    /// Walks through the chunks that may be under-replicated.
+    /// Returns the scans for chunks that may be under-replicated.
     fn short() -> Self {
         Self::through([Kind::Short, Kind::Damaged])
     }
 
-    /// Returns the current walk, or `None` if all are done.
+    /// Returns the current scan, or `None` if all are done.
     fn current(&mut self) -> Option<(Kind, Option<AttemptId>, &mut Pass)> {
         self.0.iter_mut().find_map(|(kind, pass)| match *pass {
             Pass::After(after) => Some((*kind, after, pass)),
@@ -144,7 +144,7 @@ impl Walks {
     }
 }
 
-/// A page of chunks with their copies, and the position at which the walk continues.
+/// A page of chunks with their copies, and the position at which the scan continues.
 pub(super) struct Page {
     pub(super) chunks: Vec<(KeptChunk, Vec<Copy>)>,
     pub(super) next: Pass,
@@ -328,7 +328,7 @@ impl Survey {
         let (now, patience) = (cluster.clock.now(), cluster.config.timings.dead_after.get());
         for (disk, lost) in &mut self.lost {
             // A missing or failing disk on a live node may return soon, for example after a restart. Wait for
-            // `dead_after`, as for a silent node, and only count its chunks until then.
+            // `dead_after`, as for a silent node, before repairing the disk's chunks. Until then, only count them.
             let row = topology.disks.get(disk).filter(|row| !row.drain_ordered);
             let node = row.and_then(|row| topology.nodes.get(&row.node));
             let waits = node.is_some_and(|node| node.state.may_be_chosen()) && now.since(lost.since) < patience;

@@ -45,7 +45,7 @@ service::row! {
 
 impl ChunkRow {
     /// Whether the chunk has no intact replica and belongs to no file, for example because its file was repaired from
-    /// another cluster. It needs neither repair nor an operator.
+    /// another cluster. Such a chunk needs neither repair nor an operator.
     pub(crate) fn is_obsolete_damage(&self) -> bool {
         self.state == Chunk::Marked && self.stored == 0
     }

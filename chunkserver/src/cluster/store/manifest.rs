@@ -145,7 +145,7 @@ pub(super) fn is_held(tables: &Connection, chunk: &ChunkRow) -> rusqlite::Result
 }
 
 /// The newest version that holds `chunk`, or else the newest whose manifest lists it. Use the result instead of
-/// `chunk.version` to look up the chunk's file: a kept chunk can outlive the row of its original version.
+/// `chunk.version` to look up the chunk's file: a shared chunk can outlive the row of its original version.
 pub(crate) fn newest_holder(tables: &Connection, chunk: &ChunkRow) -> rusqlite::Result<VersionId> {
     match find_holder(tables, chunk, 0)? {
         Some(row) => Ok(row.version),

@@ -1,5 +1,5 @@
-//! Tables of the cluster's state machine. A schema change needs a new version here. After the first release, it also
-//! needs a migration at a new feature level. Stored values are never reinterpreted (P12).
+//! Tables of the cluster's state machine. A schema change needs a new version here. After the first release, a change
+//! also needs a migration at a new feature level. Stored values are never reinterpreted (P12).
 //!
 //! States are stored as the codes of [`common::lifecycle`]. Ids and times are `INTEGER` (up to `NUMBER_MAX`); attempts,
 //! disk ids and digests are `BLOB`. Disks are numbered to keep the rows of `replicas`, the largest table, small.

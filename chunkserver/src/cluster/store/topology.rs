@@ -97,7 +97,7 @@ impl ClusterTopology {
         self.nodes.get(&node).is_some_and(|node| node.state.may_be_chosen())
     }
 
-    /// The nodes that may hold copies, including briefly silent ones. Each has a disk that is not draining.
+    /// The nodes that may hold copies, including those with late heartbeats. Each has a disk that is not draining.
     pub(crate) fn staying(&self) -> impl Iterator<Item = NodeId> {
         let takes = |disk: &DiskRow| disk.present && !disk.drain_ordered;
         let staying = self.nodes.values().filter(move |row| match row.state {
@@ -112,7 +112,8 @@ impl ClusterTopology {
         Domains::new(self.staying().filter_map(|node| self.nodes.get(&node)).map(domain))
     }
 
-    /// How many counted copies a chunk with replication factor `wanted` needs before another copy may be dropped.
+    /// How many of a chunk's copies must count towards its replication factor, `wanted`, before another copy may be
+    /// dropped.
     pub(crate) fn attainable(&self, wanted: u32) -> u32 {
         redundancy::attainable(wanted, self.staying().count())
     }

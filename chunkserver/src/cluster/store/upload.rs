@@ -2,9 +2,9 @@
 //!
 //! Invariant: an upload gets a sequence number from a committed counter before any of its attempts is planned. Leaders
 //! reserve these numbers in blocks. Only the leader that assigned a number creates the upload's row, either with
-//! `OpenUpload` or with the seal. An upload is therefore dead if its number is at or below the counter and its row is
-//! missing or abandoned (P6, P8). The exception is an upload that is still open in that leader's memory
-//! ([`crate::cluster::open_uploads`]).
+//! `OpenUpload` or with the seal. An upload can therefore never be sealed under its number if that number is at or
+//! below the counter and the upload's row is missing or abandoned (P6, P8). The exception is an upload that is still
+//! open in that leader's memory ([`crate::cluster::open_uploads`]).
 
 use common::ids::{ClusterUploadSeq, UploadId};
 use common::lifecycle::Upload;

@@ -101,7 +101,7 @@ async fn settled_ranges_are_not_reported_again() {
     assert_eq!(report_changes(&reporter, &mut settled).await.unwrap(), 0);
 }
 
-/// A lost drop order leaves an orphan in a settled range. The next leader gets a full report and finds it.
+/// A lost drop order leaves an orphan in a settled range. The next leader gets a full report and finds the orphan.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn new_leader_receives_the_full_inventory_and_finds_orphans() {
     let member = Member::start().await;

@@ -1,4 +1,5 @@
-//! The survey's own scans, and an administrator's controls for repair and scrubbing.
+//! The leader's scan for under-replicated chunks (the survey), and an administrator's controls for repair and
+//! scrubbing.
 
 use common::ids::{AttemptId, ReplicaId};
 use dbfs_tests::eventually;

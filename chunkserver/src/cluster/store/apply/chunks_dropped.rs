@@ -24,7 +24,8 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::ChunksDropped) -> rusql
     Ok(done)
 }
 
-/// Deletes a doomed chunk that has no copy left, with every manifest row that names it.
+/// Deletes a doomed chunk (one whose deletion is final) if it has no copy left. Also deletes every manifest row that
+/// references the chunk.
 pub(super) fn delete_if_no_replica(
     at: ApplyContext<'_>,
     attempt: AttemptId,

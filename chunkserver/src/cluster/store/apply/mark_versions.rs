@@ -1,5 +1,5 @@
-//! Marks the chunks of refused and released versions for deletion, a bounded number at a time. Marked chunks are doomed
-//! or spared after the undo window ([`super::doom_chunks`]).
+//! Marks the chunks of refused and released versions for deletion, a bounded number at a time. After the undo window, a
+//! marked chunk is either doomed, which makes its deletion final, or spared ([`super::doom_chunks`]).
 
 use common::ids::VersionId;
 use common::lifecycle::{Chunk, ChunkEvent};

@@ -1,7 +1,8 @@
 //! The commands that take chunks to a tier and back (`tier_log.proto`).
 //!
-//! Invariant (P6): each command checks against the current state that a chunk keeps either an intact record in a tier
-//! or enough replicas, and that an object is doomed only while no chunk refers to it.
+//! Invariant (P6): each command checks against the current state that a chunk keeps either an intact copy in a tier
+//! (its record) or enough replicas. The commands also check that a tier object is doomed (scheduled for deletion) only
+//! while no chunk refers to it.
 
 use common::ids::{AttemptId, VersionId};
 use common::lifecycle::ReplicaEvent;
@@ -186,7 +187,7 @@ fn release(at: ApplyContext<'_>, command: &log::Attempts) -> rusqlite::Result<()
     Ok(())
 }
 
-/// Whether the chunk has enough replicas on disks that its record in the tier is no longer needed.
+/// Whether the chunk has enough on-disk replicas to make its record in the tier unnecessary.
 pub(crate) fn may_release(
     tables: &Connection,
     topology: &ClusterTopology,

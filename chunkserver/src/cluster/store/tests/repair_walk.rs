@@ -51,7 +51,7 @@ enum Step {
     Keep(u64),
     Drained(u64),
     Retire(u64),
-    /// The log forgets the replicas on a dead node that their chunks do not need.
+    /// The log forgets a dead node's replicas, unless their chunks still need them.
     Forget(u64),
     Delete(u64),
 }

@@ -3,8 +3,8 @@
 //! Invariants:
 //! - (P8) An object's row is added before the object is written, and is removed only after the object is deleted.
 //!   Object numbers are never reused.
-//! - (P1, P6) A chunk's replication factor is 0 exactly while its row says `moved`. Only the command that records a
-//!   successful read of the chunk's record sets that flag.
+//! - (P1, P6) A chunk's replication factor is 0 exactly while its row says `moved`. That flag is set only by the
+//!   command that confirms a successful read of the chunk from its tier.
 //!
 //! Read `chunks.rs` first. The commands are in `../apply/tier_step.rs`.
 
