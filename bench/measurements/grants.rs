@@ -29,7 +29,7 @@ enum Operation {
     Upload,
 }
 
-struct Side {
+struct Setup {
     /// One client for each of [`USERS`].
     clients: Vec<Client>,
     next_file: Cell<usize>,
@@ -38,7 +38,7 @@ struct Side {
 
 #[tokio::main(flavor = "multi_thread", worker_threads = 1)]
 pub(crate) async fn compare_many_grants_with_one() {
-    let sides = [Side::start(1, 1).await, Side::start(10_000, 1000).await];
+    let sides = [Setup::start(1, 1).await, Setup::start(10_000, 1000).await];
     eprintln!("10,000 grants and 1,000 groups against one of each; {AT_ONCE} at once; medians of {ROUNDS} rounds");
     for operation in [Operation::Stat, Operation::Upload] {
         for (user, name) in USERS.into_iter().enumerate() {
@@ -66,7 +66,7 @@ fn file(number: usize) -> RemotePath {
     format!("/owner/projects/0/data/{number}").parse().unwrap()
 }
 
-impl Side {
+impl Setup {
     /// All grants are in the measured bucket. Exactly one of them gives the grantee access to the measured files.
     async fn start(grants: usize, groups: usize) -> Self {
         let installation = Installation::start(Shape::ONE_CLUSTER);

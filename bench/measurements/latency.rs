@@ -25,7 +25,7 @@ use tokio::runtime::Runtime;
 use tonic::transport::Channel;
 
 use crate::clients::connect;
-use crate::floods::{Flood, Known, flood, prepare, request_floods, unauthenticated, users};
+use crate::floods::{Flood, FloodContext, flood, prepare, request_floods, unauthenticated_floods, user_floods};
 use crate::rights::callers::Caller;
 use crate::rights::calls::login;
 use crate::stalls::median;
@@ -41,12 +41,12 @@ const FILE_BYTES: usize = 100_000;
 /// A user who reads a small file repeatedly. Each read resolves the path, fetches the manifest and opens a new
 /// connection.
 struct Reader {
-    known: Arc<Known>,
+    known: Arc<FloodContext>,
     caller: Caller,
 }
 
 impl Reader {
-    async fn new(installation: &Installation, known: &Arc<Known>) -> Self {
+    async fn new(installation: &Installation, known: &Arc<FloodContext>) -> Self {
         let source = installation.scratch().join("small");
         write_generated(&source, FILE_BYTES as u64, 3);
         installation.run(["upload", source.to_str().unwrap(), "/admin/small"]).ok();
@@ -155,7 +155,7 @@ fn percentile(sorted: &[Duration], percent: usize) -> Duration {
 
 /// A runtime for the callers of a flood. Its threads have the lowest priority, so that they take little CPU time from
 /// the servers.
-fn low_priority() -> Runtime {
+fn low_priority_runtime() -> Runtime {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     // On Linux the priority is that of the calling thread.
     builder.worker_threads(THREADS).enable_all().on_thread_start(|| assert!(rustix::process::nice(19).is_ok()));
@@ -166,7 +166,7 @@ fn low_priority() -> Runtime {
 /// servers, so a server thread that wakes up can wait milliseconds for a flood thread to leave the CPU. A real flood
 /// from other machines would not cause this delay. The baseline causes the same delay, which therefore cancels out in
 /// the comparison.
-fn idlers() -> Flood {
+fn baseline_flood() -> Flood {
     flood("nobody", THREADS, |_| {
         Box::pin(async {
             std::hint::black_box((0..100_000_u64).fold(0, |sum, next| std::hint::black_box(sum ^ next)));
@@ -176,16 +176,16 @@ fn idlers() -> Flood {
 }
 
 /// All floods, grouped by kind.
-fn floods(known: &Arc<Known>) -> BTreeMap<&'static str, Vec<Flood>> {
+fn floods(known: &Arc<FloodContext>) -> BTreeMap<&'static str, Vec<Flood>> {
     let mut floods: BTreeMap<_, Vec<Flood>> = BTreeMap::new();
-    for flood in unauthenticated(known).into_iter().chain(users(known)).chain(request_floods(known)) {
+    for flood in unauthenticated_floods(known).into_iter().chain(user_floods(known)).chain(request_floods(known)) {
         floods.entry(flood.what).or_default().push(flood);
     }
     floods
 }
 
 /// Measures the latencies of `normal` during a flood. Also returns how many actions the flood performed.
-async fn measure_within(
+async fn measure_during_flood(
     normal: &NormalClient,
     low_priority: &Runtime,
     flood: Vec<Flood>,
@@ -212,18 +212,19 @@ pub(crate) async fn latency_during_floods() {
     let known = Arc::new(prepare(&installation, "mallory").await);
     let normal =
         NormalClient { reader: Reader::new(&installation, &known).await, writer: connect(&installation).await };
-    let low_priority = low_priority();
+    let low_priority = low_priority_runtime();
     let only = std::env::var("DBFS_CROWD").unwrap_or_default();
     for what in floods(&known).into_keys().filter(|what| only.split(',').any(|only| what.contains(only))) {
         let (mut reads, mut writes, mut acted) = (Rounds::default(), Rounds::default(), 0);
         for _ in 0..ROUNDS {
-            let ([read_alone, written_alone], _) = measure_within(&normal, &low_priority, vec![idlers()]).await;
+            let ([read_alone, written_alone], _) =
+                measure_during_flood(&normal, &low_priority, vec![baseline_flood()]).await;
             let flood = {
                 // A connection's tasks run on the runtime in which the connection is created.
                 let _within = low_priority.enter();
                 floods(&known).remove(what).unwrap()
             };
-            let ([read, written], acts) = measure_within(&normal, &low_priority, flood).await;
+            let ([read, written], acts) = measure_during_flood(&normal, &low_priority, flood).await;
             reads.add(read_alone, read);
             writes.add(written_alone, written);
             acted += acts;

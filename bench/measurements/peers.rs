@@ -13,7 +13,7 @@ use dbfs_tests::Shape;
 
 use crate::options::{self, Binary};
 use crate::systems::{self, BUCKET, Server, print_version, run_rounds};
-use crate::workload::{Files, Timing, Uniform, median, time};
+use crate::workload::{Files, Timing, UniformFiles, median, time};
 
 pub(crate) const NAME: &str = "peers";
 
@@ -64,7 +64,7 @@ impl System {
 
 #[derive(Clone, Copy)]
 enum Workload {
-    Uniform(Uniform),
+    Uniform(UniformFiles),
     Tree,
 }
 
@@ -101,7 +101,7 @@ pub(crate) fn compare_transfers_with_seaweedfs_and_minio() {
 
 /// The files of an untimed first upload, which lets a system finish starting up.
 fn generate_warm_up() -> Files {
-    Files::generate(Uniform { count: 16, size: ByteCount::new(100 << 10) })
+    Files::generate(UniformFiles { count: 16, size: ByteCount::new(100 << 10) })
 }
 
 /// Returns one timing per row of the table; `None` for `--no-fsync` if the binary predates that option.

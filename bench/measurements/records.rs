@@ -45,7 +45,7 @@ async fn write(store: &Store, sequence: u64) {
 
 /// Writes the records, then opens the disk in a child process, so that the memory of the writes is not counted.
 #[tokio::main(worker_threads = 2)]
-pub(crate) async fn a_million_small_records_are_opened() {
+pub(crate) async fn measure_open_with_million_records() {
     let clock = Clock::real();
     let begun = clock.now();
     if let Some(path) = std::env::var_os(DISK) {

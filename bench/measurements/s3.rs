@@ -11,7 +11,7 @@ use dbfs_tests::Shape;
 
 use crate::options::{self, Binary};
 use crate::systems::{Server, print_version, run_rounds, start_dbfs, start_minio, start_seaweedfs};
-use crate::workload::{Files, Uniform, median, time};
+use crate::workload::{Files, UniformFiles, median, time};
 
 pub(crate) const NAME: &str = "s3";
 
@@ -27,7 +27,7 @@ struct Options {
     only: Vec<System>,
     /// The workloads, each as COUNTxSIZE.
     #[arg(long, value_delimiter = ',', default_value = "2000x1KiB,256x1MiB,1x1GiB")]
-    objects: Vec<Uniform>,
+    objects: Vec<UniformFiles>,
     /// The number of objects that rclone transfers at a time.
     #[arg(long, default_value_t = 16)]
     transfers: u32,
@@ -109,7 +109,7 @@ fn print_table(options: &Options, seconds: &[Vec<Vec<f64>>]) {
     println!("\n| {} |\n|{}", titles.join(" | "), "---|".repeat(titles.len()));
 
     let operations = options.objects.iter().flat_map(|workload| DIRECTIONS.map(|direction| (workload, direction)));
-    for (row, (Uniform { count, size }, direction)) in operations.enumerate() {
+    for (row, (UniformFiles { count, size }, direction)) in operations.enumerate() {
         let mibs = size.get() as f64 / f64::from(1 << 20);
         let (unit, amount) = if mibs < 1.0 { ("objects/s", *count as f64) } else { ("MiB/s", *count as f64 * mibs) };
         let mut cells = vec![format!("{direction} {count} x {size}"), unit.to_owned()];

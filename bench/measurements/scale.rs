@@ -33,7 +33,7 @@ fn print_memory(installation: &mut Installation, name: &str) {
 }
 
 #[tokio::main(flavor = "multi_thread", worker_threads = 1)]
-pub(crate) async fn a_node_with_a_million_chunks() {
+pub(crate) async fn measure_million_chunks() {
     let mut installation = Installation::start(SHAPE);
     let client = &connect(&installation).await;
     let path = |number: usize| format!("/admin/{}/{number}", number / 1000).parse().unwrap();
@@ -64,7 +64,7 @@ COMMIT;
 ";
 
 #[tokio::main(flavor = "multi_thread", worker_threads = 1)]
-pub(crate) async fn a_supernode_with_ten_million_names() {
+pub(crate) async fn measure_ten_million_names() {
     for names in ["1000000", "10000000"] {
         eprintln!("{names} names");
         let (mut installation, clock) = (Installation::start(SHAPE), Clock::real());

@@ -16,7 +16,7 @@ const GIB: u64 = 1 << 30;
 
 /// Kills a node with 1 GiB of chunks and times the repair. The upload rate is printed as a baseline for the machine.
 #[tokio::main(flavor = "current_thread")]
-pub(crate) async fn how_long_lost_redundancy_takes_to_return() {
+pub(crate) async fn measure_repair_time() {
     let soon = [("DBFS__CHUNKSERVER__TIMINGS__DEAD_AFTER", "2s")];
     let shape = Shape { supernodes: 1, clusters: 1, nodes: 4 };
     let mut installation = Installation::start_with(shape, &soon);
@@ -62,7 +62,7 @@ pub(crate) async fn how_long_lost_redundancy_takes_to_return() {
 
 /// Kills a node that stores thousands of small records.
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]
-pub(crate) async fn how_fast_small_records_are_copied() {
+pub(crate) async fn measure_small_record_repair() {
     const FILES: usize = 10_000;
     let soon = [("DBFS__CHUNKSERVER__TIMINGS__DEAD_AFTER", "2s")];
     let mut installation = Installation::start_with(Shape { supernodes: 1, clusters: 1, nodes: 4 }, &soon);

@@ -41,7 +41,7 @@ async fn measure(what: &str, work: impl AsyncFn(usize)) {
 }
 
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]
-pub(crate) async fn how_long_stalls_are() {
+pub(crate) async fn measure_stalls() {
     let slow_to_judge = [("DBFS__CHUNKSERVER__TIMINGS__SUSPECT_AFTER", "20s")];
     let mut installation = Installation::start_with(Shape::ONE_CLUSTER, &slow_to_judge);
     let first = connect(&installation).await;

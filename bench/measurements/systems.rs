@@ -11,7 +11,7 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use crate::foreground::Foreground;
-use crate::workload::{Files, Timing, Uniform};
+use crate::workload::{Files, Timing, UniformFiles};
 
 pub(crate) const BUCKET: &str = "bench";
 
@@ -52,7 +52,7 @@ impl Server {
 
     /// Uploads a first object, which creates the bucket and makes SeaweedFS create its volumes.
     pub(crate) fn wait_until_writable(&self) {
-        let first = Files::generate(Uniform { count: 1, size: ByteCount::new(100 << 10) });
+        let first = Files::generate(UniformFiles { count: 1, size: ByteCount::new(100 << 10) });
         until("a first upload", || {
             let ran = Ran::from(self.upload_command(&first, 1).args(["--low-level-retries", "1"]).output().unwrap());
             if ran.code == 0 { Ok(()) } else { Err(ran) }

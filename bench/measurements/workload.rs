@@ -14,12 +14,12 @@ use tempfile::TempDir;
 
 /// Files of equal size, written as COUNTxSIZE.
 #[derive(Clone, Copy)]
-pub(crate) struct Uniform {
+pub(crate) struct UniformFiles {
     pub(crate) count: u64,
     pub(crate) size: ByteCount,
 }
 
-impl FromStr for Uniform {
+impl FromStr for UniformFiles {
     type Err = anyhow::Error;
 
     fn from_str(text: &str) -> anyhow::Result<Self> {
@@ -37,7 +37,7 @@ pub(crate) struct Files {
 }
 
 impl Files {
-    pub(crate) fn generate(Uniform { count, size }: Uniform) -> Self {
+    pub(crate) fn generate(UniformFiles { count, size }: UniformFiles) -> Self {
         let directory = TempDir::with_prefix("files").unwrap();
         let write = |number: u64| {
             let name = PathBuf::from(number.to_string());

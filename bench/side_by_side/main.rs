@@ -35,16 +35,16 @@ Examples of arguments after `cargo bench --bench side_by_side --`:
 TMPDIR names the disk. Variables such as DBFS__CHUNKSERVER__... configure the servers.")]
 struct Args {
     /// Large files: size and number of concurrent transfers
-    #[arg(long, value_delimiter = ',', default_value = "1GiBx1,100MiBx10", value_parser = large)]
+    #[arg(long, value_delimiter = ',', default_value = "1GiBx1,100MiBx10", value_parser = parse_large_workload)]
     large: Vec<Option<(ByteCount, usize)>>,
     /// Sizes of small files, from 0 to a few MiB
-    #[arg(long, value_delimiter = ',', default_value = "1KiB,16KiB,1MiB", value_parser = list::<ByteCount>)]
+    #[arg(long, value_delimiter = ',', default_value = "1KiB,16KiB,1MiB", value_parser = parse_list_item::<ByteCount>)]
     small: Vec<Option<ByteCount>>,
     /// Numbers of concurrent operations on small files
     #[arg(long, value_delimiter = ',', default_value = "1,16,64")]
     clients: Vec<usize>,
     /// Namespace sizes for the stat, list, search and rename tasks
-    #[arg(long, value_delimiter = ',', default_value = "10000", value_parser = list::<u64>)]
+    #[arg(long, value_delimiter = ',', default_value = "10000", value_parser = parse_list_item::<u64>)]
     names: Vec<Option<u64>>,
     /// Number of measurement rounds
     #[arg(long, default_value_t = 3)]
@@ -76,11 +76,11 @@ struct Args {
 }
 
 /// Parses an item of a list. An empty list arrives as one empty string, which yields `None`.
-fn list<T: std::str::FromStr<Err: std::fmt::Display>>(text: &str) -> Result<Option<T>, String> {
+fn parse_list_item<T: std::str::FromStr<Err: std::fmt::Display>>(text: &str) -> Result<Option<T>, String> {
     if text.is_empty() { Ok(None) } else { text.parse().map(Some).map_err(|error: T::Err| error.to_string()) }
 }
 
-fn large(text: &str) -> Result<Option<(ByteCount, usize)>, String> {
+fn parse_large_workload(text: &str) -> Result<Option<(ByteCount, usize)>, String> {
     if text.is_empty() {
         return Ok(None);
     }
@@ -91,7 +91,7 @@ fn large(text: &str) -> Result<Option<(ByteCount, usize)>, String> {
 
 /// The running systems. `peers` must be dropped first, because their files are in the directory of the first
 /// installation.
-struct Running {
+struct RunningSystems {
     peers: Vec<RunningPeer>,
     installations: Vec<(&'static str, Installation)>,
 }
@@ -140,14 +140,14 @@ fn main() -> anyhow::Result<()> {
     print(&report, &faults, &args)
 }
 
-fn start(args: &Args) -> anyhow::Result<Running> {
+fn start(args: &Args) -> anyhow::Result<RunningSystems> {
     // A tree of 10⁷ files and their directories exceeds the default limit.
     let limits = [("DBFS__SUPERNODE__LIMITS__ENTRIES_PER_USER_MAX", "1000000000")];
     let first = Installation::start_with(Shape::ONE_CLUSTER, &limits);
     let scratch = first.scratch().to_owned();
-    let mut running = Running { peers: Vec::new(), installations: vec![("DBFS", first)] };
+    let mut running = RunningSystems { peers: Vec::new(), installations: vec![("DBFS", first)] };
     if let Some(program) = &args.other_build {
-        running.installations.push(("the other build", start_other(program)?));
+        running.installations.push(("the other build", start_other_build(program)?));
     }
     for name in &args.peer {
         running.peers.extend(RunningPeer::start(name, &scratch)?);
@@ -156,7 +156,7 @@ fn start(args: &Args) -> anyhow::Result<Running> {
 }
 
 /// Starts an installation with another `dbfs` binary.
-fn start_other(program: &std::path::Path) -> anyhow::Result<Installation> {
+fn start_other_build(program: &std::path::Path) -> anyhow::Result<Installation> {
     let mut installation = Installation::nothing_yet(&[]);
     let ended = installation.up(program, Shape::ONE_CLUSTER).arg("--detach").output();
     installation.adopt();

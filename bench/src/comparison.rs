@@ -58,39 +58,40 @@ impl Comparison<'_> {
     /// # Errors
     /// Returns the first error of any operation. After an error, files may remain in the stores.
     pub async fn run(&self) -> Result<Report, Error> {
-        let idle: Vec<_> = self.stores.iter().map(StoreReport::idle).collect();
+        let idle: Vec<_> = self.stores.iter().map(StoreReport::from_idle_store).collect();
         let mut results = Results::default();
-        let mut named = self.names();
+        let mut named = self.namespace_file_sets();
         for round in 1..=self.scale.rounds {
             (self.progress)(&format!("round {round} of {}", self.scale.rounds));
-            results.machine(self.machine().await?);
+            results.record_machine(self.measure_machine().await?);
             for (size, at_once) in &self.scale.large {
                 for store in 0..self.stores.len() {
-                    self.large(&mut results, store, *size, *at_once).await?;
+                    self.measure_large_files(&mut results, store, *size, *at_once).await?;
                 }
             }
             for size in &self.scale.small {
                 for at_once in &self.scale.clients {
                     for store in 0..self.stores.len() {
-                        self.small(&mut results, store, *size, *at_once).await?;
+                        self.measure_small_files(&mut results, store, *size, *at_once).await?;
                     }
                 }
             }
             for (store, files) in &mut named {
-                self.named(&mut results, *store, files, round == 1).await?;
+                self.measure_namespace(&mut results, *store, files, round == 1).await?;
             }
         }
         for (store, files) in named {
             self.store(store).delete(&files.place).await?;
         }
-        Ok(results.report(idle.into_iter().zip(self.stores).map(|(idle, store)| idle.used(store)).collect()))
+        Ok(results
+            .report(idle.into_iter().zip(self.stores).map(|(idle, store)| idle.with_final_memory(store)).collect()))
     }
 
     fn store(&self, number: usize) -> &Store {
         self.stores.get(number).expect("numbers are of the list")
     }
 
-    async fn machine(&self) -> Result<Machine, Error> {
+    async fn measure_machine(&self) -> Result<Machine, Error> {
         let mut at_once = self.scale.clients.clone();
         at_once.extend([1, NAMES_AT_ONCE]);
         at_once.sort_unstable();
@@ -100,7 +101,13 @@ impl Comparison<'_> {
         self.shutdown.guard(measured).await.unwrap_or(Err(Error::Interrupted))
     }
 
-    async fn large(&self, results: &mut Results, store: usize, size: ByteCount, at_once: usize) -> Result<(), Error> {
+    async fn measure_large_files(
+        &self,
+        results: &mut Results,
+        store: usize,
+        size: ByteCount,
+        at_once: usize,
+    ) -> Result<(), Error> {
         let count = at_once as u64;
         let files = files("large", size, count, FILES_PER_DIRECTORY);
         let task = |action| Task { workload: Workload::Large, action, size, names: None, at_once };
@@ -119,7 +126,13 @@ impl Comparison<'_> {
         self.store(store).delete(&files.place).await
     }
 
-    async fn small(&self, results: &mut Results, store: usize, size: ByteCount, at_once: usize) -> Result<(), Error> {
+    async fn measure_small_files(
+        &self,
+        results: &mut Results,
+        store: usize,
+        size: ByteCount,
+        at_once: usize,
+    ) -> Result<(), Error> {
         let mut files = files("small", size, 0, FILES_PER_DIRECTORY);
         let task = |action| Task { workload: Workload::Small, action, size, names: None, at_once };
         let load = Load { operations: u64::MAX, at_once, lasting: Some(self.scale.lasting) };
@@ -133,14 +146,20 @@ impl Comparison<'_> {
     }
 
     /// The file sets of the namespace workload, for each store.
-    fn names(&self) -> Vec<(usize, Files)> {
+    fn namespace_file_sets(&self) -> Vec<(usize, Files)> {
         let empty = ByteCount::new(0);
         let of = |count: &u64| files(&format!("names-{count}"), empty, *count, NAMES_PER_DIRECTORY);
         let counts = self.scale.names.iter();
         counts.flat_map(|count| (0..self.stores.len()).map(move |store| (store, of(count)))).collect()
     }
 
-    async fn named(&self, results: &mut Results, store: usize, files: &mut Files, fill: bool) -> Result<(), Error> {
+    async fn measure_namespace(
+        &self,
+        results: &mut Results,
+        store: usize,
+        files: &mut Files,
+        fill: bool,
+    ) -> Result<(), Error> {
         let task = |action, at_once| Task {
             workload: Workload::Names,
             action,

@@ -31,8 +31,8 @@ pub enum Mode {
 /// Writes `bytes` in parts of 1 MiB to a file in `directory`, then calls fsync once. Returns bytes per second.
 pub async fn writes(clock: &Clock, directory: &Path, bytes: ByteCount, mode: Mode) -> Result<f64, Error> {
     blocking(clock, directory, move |clock, directory| {
-        let file = temporary(directory)?;
-        let mut out = opened(file.path(), mode)?;
+        let file = create_temp_file(directory)?;
+        let mut out = open_file(file.path(), mode)?;
         let began = clock.now();
         let written = write(&mut out, bytes)?;
         Ok(written as f64 / clock.now().since(began).as_secs_f64().max(1e-9))
@@ -43,10 +43,10 @@ pub async fn writes(clock: &Clock, directory: &Path, bytes: ByteCount, mode: Mod
 /// Reads a file of `bytes` in `directory` with direct I/O; returns bytes per second.
 pub async fn reads(clock: &Clock, directory: &Path, bytes: ByteCount) -> Result<f64, Error> {
     blocking(clock, directory, move |clock, directory| {
-        let file = temporary(directory)?;
-        write(&mut opened(file.path(), Mode::Direct)?, bytes)?;
-        let mut input = opened(file.path(), Mode::Direct)?;
-        let mut buffer = Aligned::new();
+        let file = create_temp_file(directory)?;
+        write(&mut open_file(file.path(), Mode::Direct)?, bytes)?;
+        let mut input = open_file(file.path(), Mode::Direct)?;
+        let mut buffer = AlignedBuffer::new();
         let (began, mut read) = (clock.now(), 0);
         loop {
             match input.read(buffer.part())? {
@@ -61,7 +61,7 @@ pub async fn reads(clock: &Clock, directory: &Path, bytes: ByteCount) -> Result<
 /// Runs `at_once` threads that each repeatedly overwrite and fsync 4 KiB of a file; returns fsyncs per second.
 pub async fn syncs(clock: &Clock, directory: &Path, at_once: usize, lasting: Duration) -> Result<f64, Error> {
     blocking(clock, directory, move |clock, directory| {
-        let files = (0..at_once).map(|_| temporary(directory)).collect::<io::Result<Vec<_>>>()?;
+        let files = (0..at_once).map(|_| create_temp_file(directory)).collect::<io::Result<Vec<_>>>()?;
         let watch = Watch { clock, processes: &Processes::default() };
         let load = Load { operations: u64::MAX, at_once, lasting: Some(lasting) };
         let sample = watch.run_blocking(&Shutdown::new(), load, |number| {
@@ -106,12 +106,12 @@ async fn blocking(
     outcome.map_err(io::Error::other).flatten().map_err(|error| Error::local("measure the disk at", directory, error))
 }
 
-fn temporary(directory: &Path) -> io::Result<tempfile::NamedTempFile> {
+fn create_temp_file(directory: &Path) -> io::Result<tempfile::NamedTempFile> {
     tempfile::Builder::new().prefix("bench-").suffix(".tmp").tempfile_in(directory)
 }
 
 /// Uses the page cache if the file system does not support direct I/O (tmpfs).
-fn opened(path: &Path, mode: Mode) -> io::Result<File> {
+fn open_file(path: &Path, mode: Mode) -> io::Result<File> {
     let mut options = File::options();
     options.read(true).write(true);
     let direct = || options.clone().custom_flags(libc::O_DIRECT).open(path);
@@ -119,7 +119,7 @@ fn opened(path: &Path, mode: Mode) -> io::Result<File> {
 }
 
 fn write(file: &mut File, bytes: ByteCount) -> io::Result<u64> {
-    let mut buffer = Aligned::new();
+    let mut buffer = AlignedBuffer::new();
     blake3::Hasher::new().finalize_xof().fill(buffer.part());
     let count = bytes.get().div_ceil(WRITE_BYTES as u64);
     for _ in 0..count {
@@ -130,12 +130,12 @@ fn write(file: &mut File, bytes: ByteCount) -> io::Result<u64> {
 }
 
 /// An aligned buffer for direct I/O.
-struct Aligned {
+struct AlignedBuffer {
     bytes: Vec<u8>,
     start: usize,
 }
 
-impl Aligned {
+impl AlignedBuffer {
     fn new() -> Self {
         let bytes = vec![0; WRITE_BYTES + ALIGNMENT];
         let start = bytes.as_ptr().align_offset(ALIGNMENT);

@@ -48,12 +48,13 @@ impl Watch<'_> {
     {
         let (clock, operation, stop) = (self.clock, &operation, &shutdown.child());
         let (began, cpu) = (clock.now(), self.processes.cpu_time());
-        let timed =
-            (0..load.operations).take_while(|number| self.continues(load, began, *number)).map(|number| async move {
+        let timed = (0..load.operations).take_while(|number| self.should_continue(load, began, *number)).map(
+            |number| async move {
                 let began = clock.now();
                 let result = operation(number, stop.clone()).await?;
                 Ok::<_, E>((clock.now().since(began), result))
-            });
+            },
+        );
         let timed = futures::stream::iter(timed).take_until(stop.triggered()).buffer_unordered(load.at_once.max(1));
         let mut timed = std::pin::pin!(timed);
         let (mut sample, mut failure) = (Sample::default(), None);
@@ -85,7 +86,7 @@ impl Watch<'_> {
             let mut sample = Sample::default();
             while !stop.is_triggered() {
                 let number = next.fetch_add(1, Ordering::Relaxed);
-                if number >= load.operations || !self.continues(load, began, number) {
+                if number >= load.operations || !self.should_continue(load, began, number) {
                     break;
                 }
                 let began = self.clock.now();
@@ -109,7 +110,7 @@ impl Watch<'_> {
         Ok(all)
     }
 
-    fn continues(&self, load: Load, began: common::time::Instant, number: u64) -> bool {
+    fn should_continue(&self, load: Load, began: common::time::Instant, number: u64) -> bool {
         number == 0 || load.lasting.is_none_or(|lasting| self.clock.now().since(began) < lasting)
     }
 }

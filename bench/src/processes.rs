@@ -26,17 +26,17 @@ impl Processes {
     /// The CPU time of all threads so far, user and system together.
     pub fn cpu_time(&self) -> Duration {
         let per_second = rustix::param::clock_ticks_per_second().max(1);
-        let ticks: u64 = self.0.iter().filter_map(|id| ticks(*id)).sum();
+        let ticks: u64 = self.0.iter().filter_map(|id| cpu_ticks(*id)).sum();
         Duration::from_secs_f64(ticks as f64 / per_second as f64)
     }
 
     /// The resident memory of each process.
     pub fn memory(&self) -> Vec<ByteCount> {
-        self.0.iter().filter_map(|id| resident(*id)).collect()
+        self.0.iter().filter_map(|id| resident_memory(*id)).collect()
     }
 }
 
-fn ticks(id: u32) -> Option<u64> {
+fn cpu_ticks(id: u32) -> Option<u64> {
     let text = std::fs::read_to_string(format!("/proc/{id}/stat")).ok()?;
     let (_, rest) = text.rsplit_once(") ")?;
     let mut fields = rest.split(' ').skip(11);
@@ -45,7 +45,7 @@ fn ticks(id: u32) -> Option<u64> {
     Some(user + system)
 }
 
-fn resident(id: u32) -> Option<ByteCount> {
+fn resident_memory(id: u32) -> Option<ByteCount> {
     let text = std::fs::read_to_string(format!("/proc/{id}/statm")).ok()?;
     let pages: u64 = text.split(' ').nth(1)?.parse().ok()?;
     Some(ByteCount::new(pages * rustix::param::page_size() as u64))

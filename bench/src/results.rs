@@ -39,7 +39,7 @@ struct Round {
 }
 
 /// The rounds of a task, by store.
-struct Measured {
+struct TaskRounds {
     task: Task,
     rounds: Vec<Vec<Round>>,
 }
@@ -47,12 +47,12 @@ struct Measured {
 /// Collects rounds.
 #[derive(Default)]
 pub(crate) struct Results {
-    tasks: Vec<Measured>,
+    tasks: Vec<TaskRounds>,
     machines: Vec<Machine>,
 }
 
 impl Results {
-    pub(crate) fn machine(&mut self, machine: Machine) {
+    pub(crate) fn record_machine(&mut self, machine: Machine) {
         self.machines.push(machine);
     }
 
@@ -75,7 +75,7 @@ impl Results {
             of_limit: limit.map(|limit| rate / limit),
         };
         let at = self.tasks.iter().position(|known| known.task == task).unwrap_or_else(|| {
-            self.tasks.push(Measured { task, rounds: Vec::new() });
+            self.tasks.push(TaskRounds { task, rounds: Vec::new() });
             self.tasks.len() - 1
         });
         if let Some(measured) = self.tasks.get_mut(at) {
@@ -121,12 +121,12 @@ pub struct StoreReport {
 }
 
 impl StoreReport {
-    pub(crate) fn idle(store: &Store) -> Self {
+    pub(crate) fn from_idle_store(store: &Store) -> Self {
         let idle_mib = mib(&store.servers.memory());
         Self { name: store.name.clone(), durable: store.durable.clone(), idle_mib, used_mib: Vec::new() }
     }
 
-    pub(crate) fn used(self, store: &Store) -> Self {
+    pub(crate) fn with_final_memory(self, store: &Store) -> Self {
         Self { used_mib: mib(&store.servers.memory()), ..self }
     }
 }
@@ -191,7 +191,7 @@ impl Report {
         let head = ["the machine alone", "median", "lowest", "highest", ""].map(str::to_owned).to_vec();
         let rows = self.machine.iter().map(|row| {
             let Spread { median, min, max } = row.rate;
-            vec![row.name.clone(), number(median), number(min), number(max), row.unit.to_owned()]
+            vec![row.name.clone(), format_number(median), format_number(min), format_number(max), row.unit.to_owned()]
         });
         std::iter::once(head).chain(rows).collect()
     }
@@ -207,13 +207,13 @@ impl Report {
             vec![
                 if row.store == 0 { row.task.to_string() } else { String::new() },
                 name,
-                number(median),
-                number(min),
-                number(max),
+                format_number(median),
+                format_number(min),
+                format_number(max),
                 row.unit.to_owned(),
-                number(row.latency_millis.p50),
-                number(row.latency_millis.p99),
-                number(row.cpu_seconds),
+                format_number(row.latency_millis.p50),
+                format_number(row.latency_millis.p99),
+                format_number(row.cpu_seconds),
                 row.cpu_unit.to_owned(),
                 row.of_limit.map(percent).unwrap_or_default(),
                 row.first_over_this.map(|ratio| format!("{ratio:.2} x")).unwrap_or_default(),
@@ -224,7 +224,7 @@ impl Report {
 }
 
 /// Formats about three significant digits; the measurements are not more precise.
-fn number(value: f64) -> String {
+fn format_number(value: f64) -> String {
     match value {
         value if value >= 100.0 => format!("{value:.0}"),
         value if value >= 10.0 => format!("{value:.1}"),

@@ -99,14 +99,14 @@ impl Store {
         let watch = Watch { clock, processes };
         let sample = match &self.access {
             Access::Installation { client, root } => {
-                let installation = Remote { client, root, files, scratch };
+                let installation = RemoteDriver { client, root, files, scratch };
                 watch.run(shutdown, load, |number, stop| installation.act(action, number, stop)).await
             }
             Access::Directory(root) => {
                 // Every file gets the same bytes; the measured file systems are assumed not to compress or deduplicate.
                 let mut bytes = vec![0; PART_BYTES];
                 Random::seeded(files.count).fill(&mut bytes);
-                let directory = Local { root, files, scratch, bytes: &bytes };
+                let directory = LocalDriver { root, files, scratch, bytes: &bytes };
                 let act = |number| {
                     let fail = |error| Error::local(action.name(), root, error);
                     directory.act(action, number).map_err(fail)
@@ -134,14 +134,14 @@ impl Store {
     }
 }
 
-struct Remote<'a> {
+struct RemoteDriver<'a> {
     client: &'a Client,
     root: &'a RemotePath,
     files: &'a Files,
     scratch: &'a Path,
 }
 
-impl Remote<'_> {
+impl RemoteDriver<'_> {
     async fn act(&self, action: Action, number: u64, shutdown: Shutdown) -> Result<u64, Error> {
         let (client, files) = (self.client, self.files);
         let file = if matches!(action, Action::Create | Action::Delete) { number } else { files.choose(number) };
@@ -162,7 +162,7 @@ impl Remote<'_> {
             }
             Action::Search => {
                 let query = SearchQuery {
-                    pattern: digits(file),
+                    pattern: search_term(file),
                     page_entries_max: Some(SEARCH_ENTRIES_MAX),
                     ..SearchQuery::default()
                 };
@@ -174,7 +174,7 @@ impl Remote<'_> {
                 }
             }
             Action::Rename => {
-                let (from, to) = renamed(files, number);
+                let (from, to) = rename_paths(files, number);
                 client.rename(&self.root.join(&from)?, &self.root.join(&to)?, false).await?;
             }
             Action::Delete => drop(client.delete(&path, DeleteOptions::default()).await?),
@@ -183,14 +183,14 @@ impl Remote<'_> {
     }
 }
 
-struct Local<'a> {
+struct LocalDriver<'a> {
     root: &'a Path,
     files: &'a Files,
     scratch: &'a Path,
     bytes: &'a [u8],
 }
 
-impl Local<'_> {
+impl LocalDriver<'_> {
     fn act(&self, action: Action, number: u64) -> io::Result<u64> {
         let files = self.files;
         let file = if matches!(action, Action::Create | Action::Delete) { number } else { files.choose(number) };
@@ -208,13 +208,13 @@ impl Local<'_> {
             }
             Action::List => return Ok(std::fs::read_dir(self.root.join(files.directory(file)))?.count() as u64),
             Action::Search => {
-                let pattern = digits(file);
+                let pattern = search_term(file);
                 let all = walkdir::WalkDir::new(self.root.join(&files.place)).into_iter().flatten();
                 let found = all.filter(|entry| entry.file_name().to_string_lossy().contains(&pattern));
                 found.take(SEARCH_ENTRIES_MAX.get() as usize).for_each(drop);
             }
             Action::Rename => {
-                let (from, to) = renamed(files, number);
+                let (from, to) = rename_paths(files, number);
                 rename(&self.root.join(from), &self.root.join(to))?;
             }
             Action::Delete => std::fs::remove_file(&path)?,
@@ -259,14 +259,14 @@ fn rename(from: &Path, to: &Path) -> io::Result<()> {
 }
 
 /// The old and the new path of the file that operation `number` renames.
-fn renamed(files: &Files, number: u64) -> (String, String) {
+fn rename_paths(files: &Files, number: u64) -> (String, String) {
     let turn = files.renames + number;
     let file = turn % files.count.max(1);
     (files.path(file, turn), files.path(file, turn + 1))
 }
 
 /// Returns a four-digit string that occurs in some file names.
-fn digits(file: u64) -> String {
+fn search_term(file: u64) -> String {
     format!("{:04}", file % 10_000)
 }
 
@@ -284,7 +284,7 @@ mod tests {
         let mut now = all(0);
         assert_eq!(now, ["p/0000/0000000", "p/0000/0000001", "p/0001/0000002"]);
         for number in 0..7 {
-            let (from, to) = renamed(&files(0), number);
+            let (from, to) = rename_paths(&files(0), number);
             *now.iter_mut().find(|path| **path == from).unwrap() = to;
             assert_eq!(now, all(number + 1), "{number}");
         }

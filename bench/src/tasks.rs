@@ -55,7 +55,7 @@ pub struct Task {
     pub workload: Workload,
     pub action: Action,
     /// The size of each file.
-    #[serde(serialize_with = "bytes")]
+    #[serde(serialize_with = "serialize_byte_count")]
     pub size: ByteCount,
     /// The number of files, for tasks whose result depends on it.
     pub names: Option<u64>,
@@ -93,6 +93,6 @@ impl std::fmt::Display for Task {
 }
 
 #[allow(clippy::trivially_copy_pass_by_ref, reason = "serde passes references")]
-fn bytes<S: serde::Serializer>(size: &ByteCount, serializer: S) -> Result<S::Ok, S::Error> {
+fn serialize_byte_count<S: serde::Serializer>(size: &ByteCount, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_u64(size.get())
 }

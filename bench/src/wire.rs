@@ -87,7 +87,7 @@ impl Wire {
     pub async fn throughput(&self, chain: Chain, bytes: ByteCount) -> Result<f64, Error> {
         let frames = (bytes.get() / CONNECTIONS / DATA_BYTES_MAX as u64).max(1);
         let wire = self.clone();
-        on_all_processors(async move {
+        run_on_all_cpus(async move {
             let began = wire.clock.now();
             wire.send_all(chain, frames).await?;
             let elapsed = wire.clock.now().since(began);
@@ -100,7 +100,7 @@ impl Wire {
     /// second.
     pub async fn round_trips(&self, at_once: usize, lasting: Duration) -> Result<f64, Error> {
         let wire = self.clone();
-        on_all_processors(async move {
+        run_on_all_cpus(async move {
             let mut listener = wire.network.bind("127.0.0.1:0").await?;
             let address = listener.address();
             let (mut clients, mut echoes) = (Vec::new(), tokio::task::JoinSet::new());
@@ -111,7 +111,8 @@ impl Wire {
                 clients.push(client);
             }
             let began = wire.clock.now();
-            let asking = clients.into_iter().map(|client| tokio::spawn(ask(client, wire.clock.clone(), lasting)));
+            let asking =
+                clients.into_iter().map(|client| tokio::spawn(count_round_trips(client, wire.clock.clone(), lasting)));
             let mut done = 0;
             for asked in futures::future::join_all(asking).await {
                 done += asked.map_err(io::Error::other)??;
@@ -156,7 +157,7 @@ impl Wire {
 }
 
 /// Runs `work` on a separate runtime with one thread per CPU, because a client's runtime has fewer threads.
-async fn on_all_processors(work: impl Future<Output = io::Result<f64>> + Send + 'static) -> Result<f64, Error> {
+async fn run_on_all_cpus(work: impl Future<Output = io::Result<f64>> + Send + 'static) -> Result<f64, Error> {
     let run = || tokio::runtime::Builder::new_multi_thread().enable_all().build()?.block_on(work);
     tokio::task::spawn_blocking(run).await.map_err(io::Error::other).flatten().map_err(Error::Network)
 }
@@ -210,7 +211,7 @@ async fn discard(stream: Connection) -> io::Result<()> {
 }
 
 /// Sends messages for the duration `lasting` and waits for the reply to each. Returns the number of round trips.
-async fn ask(mut stream: Connection, clock: Clock, lasting: Duration) -> io::Result<u64> {
+async fn count_round_trips(mut stream: Connection, clock: Clock, lasting: Duration) -> io::Result<u64> {
     let (began, mut done) = (clock.now(), 0);
     while done == 0 || clock.now().since(began) < lasting {
         stream.write_all(&[1; MESSAGE_BYTES]).await?;

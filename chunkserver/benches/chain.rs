@@ -81,7 +81,7 @@ async fn main() {
             let bytes = options.chunks * CHUNK_BYTES_MAX;
             measure(&clock, "get", bytes, get_all(&cluster, &pool, &options)).await;
         }
-        "small" => small_all(&cluster, &pool, &options, &clock).await,
+        "small" => put_small_chunks(&cluster, &pool, &options, &clock).await,
         other => panic!("cannot do {other}"),
     }
     println!("peak memory {} MiB", peak_memory_mib());
@@ -102,7 +102,7 @@ async fn put_all(cluster: &Arc<Cluster>, pool: &Pool, options: &Options) {
                     return;
                 }
                 let mut connection = pool.connection(&target).await.unwrap();
-                let mut put = connection.put(&cluster.begin(attempt, Some(CHUNK_BYTES_MAX))).unwrap();
+                let mut put = connection.put(&cluster.put_request(attempt, Some(CHUNK_BYTES_MAX))).unwrap();
                 let mut hasher = common::digest::ChunkHasher::new(0);
                 for frame in 0..(CHUNK_BYTES_MAX as usize / DATA_BYTES_MAX) as u32 {
                     let sums = blocks::checksums(attempt_id(attempt), frame * 16, &data);
@@ -147,7 +147,7 @@ async fn get_all(cluster: &Arc<Cluster>, pool: &Pool, options: &Options) {
 }
 
 /// Sends `chunks` x 1000 puts of 1 KiB each, with 64 in flight at a time.
-async fn small_all(cluster: &Arc<Cluster>, pool: &Pool, options: &Options, clock: &Clock) {
+async fn put_small_chunks(cluster: &Arc<Cluster>, pool: &Pool, options: &Options, clock: &Clock) {
     let count = options.chunks * 1000;
     let next = Arc::new(AtomicU64::new(1));
     let (begun, cpu) = (clock.now(), cpu_time());
@@ -163,7 +163,7 @@ async fn small_all(cluster: &Arc<Cluster>, pool: &Pool, options: &Options, clock
                     return;
                 }
                 let put = SmallPut {
-                    begin: cluster.begin(attempt, None),
+                    begin: cluster.put_request(attempt, None),
                     checksums: blocks::checksums(attempt_id(attempt), 0, &data),
                     digest: digest(&data),
                     data: data.clone(),

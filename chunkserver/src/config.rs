@@ -328,7 +328,7 @@ impl Limits {
 mod tests {
     use super::*;
 
-    fn usable() -> Config {
+    fn valid_config() -> Config {
         let store = StoreConfig {
             directories: vec![chunkstore::config::DirectoryConfig {
                 path: "/tmp/a/chunks".into(),
@@ -347,13 +347,13 @@ mod tests {
 
     #[test]
     fn defaults_with_the_required_settings_are_valid() {
-        assert_eq!(usable().validate(), Ok(()));
+        assert_eq!(valid_config().validate(), Ok(()));
     }
 
     #[test]
     fn inconsistent_settings_are_reported_by_key() {
-        type Spoil = fn(&mut Config);
-        let cases: [(&str, Spoil); 14] = [
+        type ConfigMutation = fn(&mut Config);
+        let cases: [(&str, ConfigMutation); 14] = [
             ("cache.directory", |config| config.cache.directory = "/tmp/a/chunks/cache".into()),
             ("cache.free_percent_min", |config| config.cache.free_percent_min = 101),
             ("voters", |config| config.voters = 2),
@@ -378,7 +378,7 @@ mod tests {
             ("join", |config| config.join = vec!["a:1".to_owned(), "a:1".to_owned()]),
         ];
         for (key, spoil) in cases {
-            let mut config = usable();
+            let mut config = valid_config();
             spoil(&mut config);
             assert_eq!(config.validate().unwrap_err().key, key);
         }

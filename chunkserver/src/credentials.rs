@@ -15,7 +15,7 @@ pub(crate) struct Credentials {
 impl Credentials {
     /// The configurations for `identity`.
     /// Errors: its key does not belong to its certificate.
-    pub(crate) fn of(identity: &Identity) -> Result<Self, tls::Error> {
+    pub(crate) fn from_identity(identity: &Identity) -> Result<Self, tls::Error> {
         Ok(Self {
             control_server: Reloadable::new(identity.server_config(ALPN_CONTROL)?),
             data_server: Reloadable::new(identity.server_config(ALPN_BULK)?),

@@ -25,12 +25,12 @@ impl Space {
 /// The space of one disk, and of its file system if that is known. A disk that refuses writes has no free bytes.
 pub(crate) type Part = (Space, Option<FileSystemSpace>);
 
-pub(crate) fn of_report(disk: &DiskReport) -> Part {
+pub(crate) fn from_report(disk: &DiskReport) -> Part {
     let free_bytes = if disk.refuses_because.is_empty() { disk.free_bytes } else { 0 };
     (Space { capacity_bytes: disk.capacity_bytes, free_bytes }, disk.file_system)
 }
 
-pub(crate) fn of_status(disk: &DiskStatus) -> Part {
+pub(crate) fn from_status(disk: &DiskStatus) -> Part {
     let free_bytes = if disk.refuses_because.is_empty() { disk.free_bytes } else { 0 };
     (Space { capacity_bytes: disk.capacity_bytes, free_bytes }, disk.file_system)
 }

@@ -30,14 +30,14 @@ pub(crate) fn register_cluster(registry: &Registry, cluster: &Arc<Cluster>) -> R
     }
     let cluster = Arc::clone(cluster);
     ClusterMetrics::read_with(registry, &[], move |metrics| {
-        if let Ok(leadership) = cluster.lead() {
+        if let Ok(leadership) = cluster.require_leadership() {
             metrics.hot.set([], leadership.repairs.hot.lock().count() as f64);
-            show_cluster(metrics, &leadership.last_status.lock());
+            set_cluster_metrics(metrics, &leadership.last_status.lock());
         }
     })
 }
 
-fn show_cluster(metrics: &ClusterMetrics, status: &ClusterStatus) {
+fn set_cluster_metrics(metrics: &ClusterMetrics, status: &ClusterStatus) {
     let (Some(repair), Some(balance)) = (&status.repair, &status.balance) else {
         // This node has only just become the leader.
         return;
@@ -78,7 +78,7 @@ impl NodeSources {
         NodeMetrics::read_with(registry, &[], move |metrics| {
             metrics.cpu.set([], f64::from(self.load.cpu_permille()) / 1000.0);
             metrics.memory.set([], f64::from(self.load.memory_permille()) / 1000.0);
-            self.show_disks(metrics);
+            self.set_disk_metrics(metrics);
             metrics.read_cache_bytes.set([], self.cache.bytes() as f64);
             let (manifests, hot) = (&self.cluster.manifests, self.plane.hot_cache());
             for (cache, bytes, lookups, hits) in [
@@ -92,7 +92,7 @@ impl NodeSources {
         })
     }
 
-    fn show_disks(&self, metrics: &NodeMetrics) {
+    fn set_disk_metrics(&self, metrics: &NodeMetrics) {
         let now = self.cluster.context.now();
         for disk in self.store.usage() {
             let path = disk.path.as_str();

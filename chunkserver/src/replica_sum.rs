@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn without_recent_ticket_rules_no_ticket_is_accepted() {
+    fn sum_identifies_the_replica_set() {
         let sum = |replicas: &[(u64, u64)]| -> ReplicaSum {
             replicas.iter().map(|(sequence, generation)| ReplicaSum::of(replica(*sequence, *generation))).sum()
         };

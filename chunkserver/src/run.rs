@@ -98,8 +98,8 @@ async fn run_on_control(
     else {
         return Ok(());
     };
-    let credentials = Credentials::of(&process.group.identity())?;
-    let cluster = cluster(config, &seams, process.group.clone(), metrics);
+    let credentials = Credentials::from_identity(&process.group.identity())?;
+    let cluster = build_cluster(config, &seams, process.group.clone(), metrics);
     metric_sources::register_cluster(&seams.metrics, &cluster)?;
     let kv = kv_node::create(&cluster, &process, &settings, &seams)?;
     let cipher = cache_cipher(&settings)?;
@@ -168,7 +168,7 @@ fn cache_cipher(settings: &Settings) -> Result<Cipher, Error> {
     Ok(unlocked.map_or(Cipher::NONE, |unlocked| Cipher::new(&unlocked.key)))
 }
 
-fn cluster(config: Arc<Config>, seams: &Seams, group: Group<ClusterMachine>, metrics: Metrics) -> Arc<Cluster> {
+fn build_cluster(config: Arc<Config>, seams: &Seams, group: Group<ClusterMachine>, metrics: Metrics) -> Arc<Cluster> {
     let (status, clock) = (group.status(), &seams.clock);
     let tls = group.client_tls();
     Cluster::new(Parts {

@@ -18,7 +18,7 @@ use super::record::{Layout, RecordMeta};
 use super::small_record_batcher::SMALL_WRITERS_PER_DISK_MAX;
 use super::space::Reservation;
 use super::store_state::StoreState;
-use super::writer::{Begun, Open, Progress, Writer, is_length, layout_for};
+use super::writer::{Begun, OpenRecord, Progress, Writer, is_valid_length, layout_for};
 
 /// Whether the store already has a matching record of the replica.
 enum Presence {
@@ -33,7 +33,7 @@ impl StoreState {
         length_max: u64,
         disk: Option<DiskId>,
     ) -> Result<Begun, Error> {
-        if !is_length(length_max) {
+        if !is_valid_length(length_max) {
             let reason = format!("replica {}: a chunk cannot be {length_max} bytes long", meta.replica);
             return Err(Error::Invalid { reason });
         }
@@ -60,8 +60,8 @@ impl StoreState {
         disk: Option<DiskId>,
     ) -> Result<Begun, Error> {
         let bytes = layout_for(length_max).record_bytes(length_max);
-        let mut refusal = self.refusal_of_offline(disk);
-        let mut candidates = pin!(self.by_preference(disk));
+        let mut refusal = self.offline_refusal(disk);
+        let mut candidates = pin!(self.disks_by_preference(disk));
         while let Some(handle) = candidates.next().await {
             match self.reserve(&handle, bytes, false) {
                 Ok(reservation) => {
@@ -82,8 +82,8 @@ impl StoreState {
         disk: Option<DiskId>,
     ) -> Result<Begun, Error> {
         let bytes = Layout::Bulk.record_bytes(length_max);
-        let mut refusal = self.refusal_of_offline(disk);
-        let mut candidates = pin!(self.by_preference(disk));
+        let mut refusal = self.offline_refusal(disk);
+        let mut candidates = pin!(self.disks_by_preference(disk));
         while let Some(handle) = candidates.next().await {
             let reservation = match self.reserve(&handle, bytes, true) {
                 Ok(reservation) => reservation,
@@ -115,8 +115,8 @@ impl StoreState {
         meta: RecordMeta,
         length_max: u64,
         reservation: Reservation,
-    ) -> Open {
-        Open {
+    ) -> OpenRecord {
+        OpenRecord {
             inner: Arc::clone(self),
             disk: Arc::clone(&handle.disk),
             meta,
@@ -128,7 +128,7 @@ impl StoreState {
     }
 
     /// The error to return if no attached disk is eligible for the record.
-    fn refusal_of_offline(&self, disk: Option<DiskId>) -> Refusal {
+    fn offline_refusal(&self, disk: Option<DiskId>) -> Refusal {
         if let Some(disk) = disk {
             let missing = || Error::Unwritable { reason: format!("disk {disk} is not in use here") };
             return Refusal(self.handle_of(disk).is_err().then(missing));
@@ -145,22 +145,22 @@ impl StoreState {
     ///
     /// Each disk is yielded twice. The first pass uses the cached free space, so that a hanging disk does not delay a
     /// record that another disk can take. The second pass yields each disk after measuring its free space.
-    fn by_preference(&self, disk: Option<DiskId>) -> impl Stream<Item = DiskHandle> + Send + use<> {
+    fn disks_by_preference(&self, disk: Option<DiskId>) -> impl Stream<Item = DiskHandle> + Send + use<> {
         let is_allowed = |handle: &&DiskHandle| match disk {
             Some(disk) => disk == handle.disk.owner.disk,
             None => !self.is_draining(handle),
         };
         let mut disks = Vec::new();
         for (at, handle) in self.disks().filter(is_allowed).enumerate() {
-            let room = handle.disk.space.room();
+            let room = handle.disk.space.usage();
             let score = room.free / (1 + u64::from(room.writers));
             disks.push(((handle.disk.is_degraded(), std::cmp::Reverse(score), at), handle.clone()));
         }
         disks.sort_by_key(|(score, _)| *score);
         let disks: Vec<DiskHandle> = disks.into_iter().map(|(_, handle)| handle).collect();
         let measured = stream::iter(disks.clone()).map(|handle| async move {
-            if handle.disk.refusal().is_none() {
-                handle.disk.measure().await;
+            if handle.disk.refusal_reason().is_none() {
+                handle.disk.refresh_free_space().await;
             }
             handle
         });
@@ -169,17 +169,17 @@ impl StoreState {
 
     fn reserve(&self, handle: &DiskHandle, bytes: u64, bulk: bool) -> Result<Reservation, Error> {
         let disk = &handle.disk;
-        if let Some(reason) = disk.refusal() {
+        if let Some(reason) = disk.refusal_reason() {
             let reason = format!("{}: {reason}", disk.disk.describe());
             return Err(Error::Unwritable { reason });
         }
         let limit = if bulk { self.config.writers_per_disk_max } else { SMALL_WRITERS_PER_DISK_MAX };
         let reservation = disk.space.reserve(bytes, bulk, limit).map_err(|refused| match refused {
-            super::space::Refused::Full => Error::Full { bytes },
-            super::space::Refused::Busy => Error::Busy { what: "chunks written" },
+            super::space::ReserveError::Full => Error::Full { bytes },
+            super::space::ReserveError::Busy => Error::Busy { what: "chunks written" },
         })?;
         for other in self.disks().filter(|other| other.disk.number != disk.number) {
-            other.disk.space.reserved_by(&disk.space, bytes);
+            other.disk.space.record_other_reservation(&disk.space, bytes);
         }
         Ok(reservation)
     }

@@ -21,7 +21,7 @@ use common::disk::{Disk, DiskFile, OpenMode};
 
 use super::checkpoint_file::{Encoder, file_name, parse_name};
 use super::disk_handle::{CheckpointList, DiskHandle};
-use super::disk_identity::{create_aside, put_in_place};
+use super::disk_identity::{create_temporary, finish_replace};
 use super::error::Error;
 use super::index::{Content, DiskNumber, SegmentId};
 use super::journal::{self, JOURNAL_BYTES};
@@ -31,7 +31,7 @@ use super::schema::PAGE;
 pub(super) const SLICE_RECORDS: usize = if cfg!(test) { 4 } else { 4096 };
 
 /// Writes a checkpoint of `handle`'s disk if anything changed since the last one.
-pub(super) async fn make(handle: &DiskHandle) -> Result<(), Error> {
+pub(super) async fn write_if_changed(handle: &DiskHandle) -> Result<(), Error> {
     let disk = &handle.disk;
     let _alone = handle.checkpoint_permit.acquire().await.map_err(|_| Error::Closed)?;
     let mut list = handle.checkpoints.lock().clone();
@@ -42,9 +42,9 @@ pub(super) async fn make(handle: &DiskHandle) -> Result<(), Error> {
     let journal = handle.journal.rotate().await?;
     let number = list.next_number;
     let name = file_name(number);
-    let file = create_aside(&disk.disk, &name).await?;
+    let file = create_temporary(&disk.disk, &name).await?;
     let written = write(handle, &file, journal, number).await;
-    let bytes = put_in_place(&disk.disk, &name, &file, written).await?;
+    let bytes = finish_replace(&disk.disk, &name, &file, written).await?;
     disk.space.add(bytes);
     list.next_number += 1;
     list.files.push((number, journal));
@@ -118,7 +118,7 @@ async fn append(file: &DiskFile, end: &mut u64, pieces: Vec<AlignedBuf>) -> Resu
 
 async fn sync_holes(handle: &DiskHandle, segments: &BTreeSet<SegmentId>) -> Result<(), Error> {
     for id in segments {
-        match handle.disk.open_for_change(*id).await {
+        match handle.disk.open_for_writing(*id).await {
             Ok(file) => file.sync().await?,
             // The segment was deleted in the meantime, and its bytes with it.
             Err(Error::Disk(common::disk::Error::NotFound { .. })) => {}
@@ -129,7 +129,7 @@ async fn sync_holes(handle: &DiskHandle, segments: &BTreeSet<SegmentId>) -> Resu
 }
 
 pub(super) fn trim_tombstones(content: &mut Content, number: DiskNumber) {
-    let all_recovered = content.held().is_none();
+    let all_recovered = content.held_reason().is_none();
     let Content { records, disks, .. } = content;
     if let Some(own) = disks.get_mut(&number) {
         own.tombstones.trim(all_recovered, |replica| records.contains(replica));
@@ -144,7 +144,7 @@ async fn remove_old(handle: &DiskHandle, mut list: CheckpointList) -> Result<(),
             Ok(file) => file.length().await.unwrap_or(0),
             Err(_) => 0,
         };
-        remove_if_there(&disk.disk, &file_name(number)).await?;
+        remove_if_exists(&disk.disk, &file_name(number)).await?;
         disk.space.remove(length);
         *handle.checkpoints.lock() = list.clone();
     }
@@ -153,17 +153,17 @@ async fn remove_old(handle: &DiskHandle, mut list: CheckpointList) -> Result<(),
         // A checkpoint that was damaged or unreadable at startup is deleted once two newer, intact ones exist.
         let is_outdated = parse_name(&name).is_some_and(|number| number < oldest);
         if is_outdated && list.files.len() > 1 {
-            remove_if_there(&disk.disk, &name).await?;
+            remove_if_exists(&disk.disk, &name).await?;
         }
         if journal::parse_name(&name).is_some_and(|number| number < needed) {
-            remove_if_there(&disk.disk, &name).await?;
+            remove_if_exists(&disk.disk, &name).await?;
             disk.space.remove(JOURNAL_BYTES);
         }
     }
     Ok(())
 }
 
-pub(super) async fn remove_if_there(disk: &Disk, name: &str) -> Result<(), Error> {
+pub(super) async fn remove_if_exists(disk: &Disk, name: &str) -> Result<(), Error> {
     match disk.remove(name).await {
         Ok(()) | Err(common::disk::Error::NotFound { .. }) => Ok(()),
         Err(error) => Err(error.into()),

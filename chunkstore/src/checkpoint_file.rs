@@ -30,7 +30,7 @@ use super::index::{DiskContent, DiskNumber, Entry, Segment, SegmentId, State};
 use super::record::Layout;
 use super::records::Records;
 use super::schema::{
-    CHECKPOINT_TAG, Extent, FORMAT_VERSION, PAGE, Unreadable, close_head, open_head, parse_file_number, take,
+    CHECKPOINT_TAG, DecodeError, Extent, FORMAT_VERSION, PAGE, finish_head, parse_file_number, take, verify_head,
 };
 use super::segment::Owner;
 
@@ -71,7 +71,7 @@ pub(super) struct CheckpointFile {
 impl CheckpointFile {
     /// Opens the checkpoint `number`. The inner error means that the checkpoint is damaged or has an unsupported
     /// version.
-    pub(super) async fn open(disk: &Disk, owner: Owner, number: u64) -> Result<Result<Self, Unreadable>, Error> {
+    pub(super) async fn open(disk: &Disk, owner: Owner, number: u64) -> Result<Result<Self, DecodeError>, Error> {
         let file = disk.open(&file_name(number), OpenMode::ReadDirect).await?;
         let head = file.read(0, PAGE_BYTES, AlignedBuf::unpooled(PAGE_BYTES)).await?;
         Ok(Head::decode(head.as_slice(), owner, number).map(|head| Self { file, head }))
@@ -121,15 +121,15 @@ struct Head {
 }
 
 impl Head {
-    fn decode(bytes: &[u8], owner: Owner, number: u64) -> Result<Self, Unreadable> {
-        let mut body = open_head(bytes, CHECKPOINT_TAG, number, 0)?;
+    fn decode(bytes: &[u8], owner: Owner, number: u64) -> Result<Self, DecodeError> {
+        let mut body = verify_head(bytes, CHECKPOINT_TAG, number, 0)?;
         let stated = (ClusterId::new(take(&mut body)), DiskId::new(take(&mut body)), body.get_u64());
         if stated != (owner.cluster, owner.disk, number) {
-            return Err(Unreadable::Damaged);
+            return Err(DecodeError::Damaged);
         }
         Ok(Self {
             journal: body.get_u64(),
-            highest_segment: u32::try_from(body.get_u64()).map_err(|_| Unreadable::Damaged)?,
+            highest_segment: u32::try_from(body.get_u64()).map_err(|_| DecodeError::Damaged)?,
             epoch: Epoch::new(body.get_u64()),
             segments: body.get_u64(),
             records: body.get_u64(),
@@ -154,7 +154,7 @@ impl Head {
         out.put_u64(self.tombstones);
         out.put_u64(self.body_bytes);
         out.put_u64(self.body_checksum);
-        close_head(out, number, 0)
+        finish_head(out, number, 0)
     }
 }
 
@@ -419,7 +419,7 @@ pub(super) mod tests {
         let mut last_fields = &mut file[98..114];
         last_fields.put_u64(body.len() as u64);
         last_fields.put_u64(crc64(&body));
-        file = close_head(file, NUMBER, 0);
+        file = finish_head(file, NUMBER, 0);
         file.resize(PAGE_BYTES, 0);
         [file, body].concat()
     }

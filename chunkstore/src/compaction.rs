@@ -17,10 +17,10 @@ use common::disk::{DiskFile, OpenMode, PAGE_BYTES};
 use common::ids::ReplicaId;
 use common::time::Instant;
 
-use super::checkpoint::{SLICE_RECORDS, remove_if_there};
+use super::checkpoint::{SLICE_RECORDS, remove_if_exists};
 use super::disk::StoreDisk;
 use super::disk_handle::DiskHandle;
-use super::disk_identity::{create_aside, put_in_place};
+use super::disk_identity::{create_temporary, finish_replace};
 use super::error::Error;
 use super::index::{Segment, SegmentId};
 use super::schema::{Extent, PAGE};
@@ -60,11 +60,11 @@ impl Compactor {
     pub(super) async fn step(&mut self, handle: &DiskHandle) {
         let disk: &StoreDisk = &handle.disk;
         let now = disk.space.clock.now();
-        if !disk.lacks_holes() || now < self.next || disk.refusal().is_some() {
+        if !disk.cannot_punch_holes() || now < self.next || disk.refusal_reason().is_some() {
             return;
         }
         self.failed.retain(|_, at| now.since(*at) < RETRY_AFTER);
-        let room = disk.space.room();
+        let room = disk.space.usage();
         let share = if room.free < room.capacity / TIGHT_SHARE { DROPPED_SHARE_IF_TIGHT } else { DROPPED_SHARE };
         let dropped = dropped_records(disk);
         let count: usize = dropped.values().map(Vec::len).sum();
@@ -146,7 +146,7 @@ fn segment_state(disk: &StoreDisk, id: SegmentId) -> Option<Segment> {
 async fn compact(disk: &StoreDisk, id: SegmentId, mut dropped: DroppedRecords, live_bytes: u64) -> Result<(), Error> {
     let name = disk.segment_name(id)?.file_name();
     if live_bytes == 0 {
-        remove_if_there(&disk.disk, &name).await?;
+        remove_if_exists(&disk.disk, &name).await?;
     } else {
         // The copy may use the disk's reserved space, but must leave room for the journal.
         let available = disk.disk.space().await?.available.get();
@@ -155,12 +155,13 @@ async fn compact(disk: &StoreDisk, id: SegmentId, mut dropped: DroppedRecords, l
         }
         dropped.sort_unstable();
         let source = disk.disk.open(&name, OpenMode::ReadDirect).await?;
-        let target = create_aside(&disk.disk, &name).await?;
+        let target = create_temporary(&disk.disk, &name).await?;
         let written = copy_except(&source, &target, &dropped).await;
-        put_in_place(&disk.disk, &name, &target, written).await?;
+        finish_replace(&disk.disk, &name, &target, written).await?;
     }
     disk.close_read_files(id);
-    let bytes = disk.index.write(|content| dropped.iter().map(|(_, replica)| content.forget(*replica)).sum::<u64>());
+    let bytes =
+        disk.index.write(|content| dropped.iter().map(|(_, replica)| content.remove_reclaimed(*replica)).sum::<u64>());
     disk.space.remove(bytes);
     disk.remove_empty_segments().await;
     Ok(())

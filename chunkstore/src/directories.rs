@@ -2,8 +2,8 @@
 
 use std::sync::{Arc, OnceLock};
 
+use super::data_directory::DataDirectory;
 use super::index::DiskNumber;
-use super::slot::DataDirectory;
 
 /// The maximum number of directories, including released ones, that a store can use between restarts.
 const DIRECTORIES_MAX: usize = 1024;

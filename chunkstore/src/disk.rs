@@ -23,7 +23,7 @@ use tokio::sync::watch;
 use super::config::StoreConfig;
 use super::error::Error;
 use super::index::{DiskNumber, Index, Segment, SegmentId};
-use super::retry::Retry;
+use super::retry::RetryBackoff;
 use super::schema::PAGE;
 use super::segment::{OpenSegment, Owner, SegmentName};
 use super::space::Space;
@@ -61,7 +61,7 @@ pub(super) struct StoreDisk {
     /// Guards a channel that closes when the running measurement of free space ends.
     measuring: Mutex<Option<watch::Receiver<()>>>,
     /// Guards the time of the next retry after a disk failure.
-    retry: Mutex<Retry>,
+    retry: Mutex<RetryBackoff>,
     /// Guards the set of operations whose failure is already logged. A success removes the operation from the set.
     logged: Mutex<BTreeSet<&'static str>>,
 }
@@ -104,7 +104,7 @@ impl StoreDisk {
     }
 
     /// Why the disk refuses all changes, if it does.
-    pub(super) fn refusal(&self) -> Option<String> {
+    pub(super) fn refusal_reason(&self) -> Option<String> {
         let held = self.index.read(|content| {
             let own = content.disks.get(&self.number)?;
             own.held.as_ref().map(|reason| format!("it is not recovered yet: {reason}"))
@@ -134,7 +134,7 @@ impl StoreDisk {
         match self.disk.state() {
             DiskState::Poisoned(reason) => because(reason, "check the disk, then restart this node"),
             DiskState::Stopped(reason) => because(reason, "it is retried periodically"),
-            state => self.refusal().or(match state {
+            state => self.refusal_reason().or(match state {
                 DiskState::Strained(reason) => Some(reason),
                 _ => None,
             }),
@@ -142,8 +142,8 @@ impl StoreDisk {
     }
 
     /// Whether a retry of the disk is due. If so, schedules the next one.
-    pub(super) fn is_due(&self, now: Instant) -> bool {
-        self.retry.lock().is_due(now)
+    pub(super) fn claim_retry(&self, now: Instant) -> bool {
+        self.retry.lock().claim_retry(now)
     }
 
     /// Logs the first failure of an operation that is retried. Further failures are not logged until the operation has
@@ -171,11 +171,11 @@ impl StoreDisk {
     }
 
     /// Whether space is reclaimed by [`super::compaction`] instead of by punching holes.
-    pub(super) fn lacks_holes(&self) -> bool {
+    pub(super) fn cannot_punch_holes(&self) -> bool {
         self.lacks_holes.load(Ordering::SeqCst)
     }
 
-    pub(super) fn set_lacks_holes(&self) {
+    pub(super) fn disable_hole_punching(&self) {
         if !self.lacks_holes.swap(true, Ordering::SeqCst) {
             let disk = self.disk.describe();
             tracing::info!(disk, "the file system cannot punch holes; segments are compacted instead");
@@ -204,7 +204,7 @@ impl StoreDisk {
         if let Some(segment) = idle {
             return Ok(segment);
         }
-        let id = self.index.write(|content| content.disk(self.number).next_segment()).ok_or_else(|| {
+        let id = self.index.write(|content| content.disk(self.number).allocate_segment_id()).ok_or_else(|| {
             let reason = format!("{}: it has run out of segment numbers", self.disk.describe());
             Error::Unwritable { reason }
         })?;
@@ -260,7 +260,7 @@ impl StoreDisk {
 
     /// Deletes the files of sealed segments without records. Maintenance retries failed deletions.
     pub(super) async fn remove_empty_segments(&self) {
-        if self.refusal().is_some() {
+        if self.refusal_reason().is_some() {
             return;
         }
         let empty = self.index.write(|content| {
@@ -306,7 +306,7 @@ impl StoreDisk {
             ReadFrom::Medium => OpenMode::ReadDirect,
         };
         let name = self.segment_name(id)?.file_name();
-        let file = self.in_time(self.disk.open(&name, mode)).await?;
+        let file = self.with_timeout(self.disk.open(&name, mode)).await?;
         self.read_files.insert(key, file.clone());
         Ok(file)
     }
@@ -319,12 +319,12 @@ impl StoreDisk {
         bytes: usize,
         buffer: AlignedBuf,
     ) -> Result<AlignedBuf, Error> {
-        self.in_time(file.read(offset, bytes, buffer)).await
+        self.with_timeout(file.read(offset, bytes, buffer)).await
     }
 
     /// Applies a timeout to `operation`. If the disk hangs, the timeout lets the reader release its resources and use
     /// another replica.
-    pub(super) async fn in_time<T>(
+    pub(super) async fn with_timeout<T>(
         &self,
         operation: impl Future<Output = Result<T, common::disk::Error>>,
     ) -> Result<T, Error> {
@@ -334,7 +334,7 @@ impl StoreDisk {
     }
 
     /// Reads a sample of segments from the medium until one read succeeds. Fails if none does.
-    pub(super) async fn try_reading(&self) -> Result<(), Error> {
+    pub(super) async fn probe_reads(&self) -> Result<(), Error> {
         let ids: Vec<SegmentId> = self.index.read(|content| {
             let own = content.disks.get(&self.number);
             own.map(|own| own.segments.keys().copied().collect()).unwrap_or_default()
@@ -356,7 +356,7 @@ impl StoreDisk {
     }
 
     /// Opens a segment to punch holes or to sync them.
-    pub(super) async fn open_for_change(&self, id: SegmentId) -> Result<DiskFile, Error> {
+    pub(super) async fn open_for_writing(&self, id: SegmentId) -> Result<DiskFile, Error> {
         let name = self.segment_name(id)?.file_name();
         Ok(self.disk.open(&name, OpenMode::Update).await?)
     }
@@ -383,7 +383,7 @@ impl StoreDisk {
     }
 
     /// Queries the file system's free space if the last result is outdated. Waits at most [`ANSWER_MAX`].
-    pub(super) async fn measure(self: &Arc<Self>) {
+    pub(super) async fn refresh_free_space(self: &Arc<Self>) {
         let mut ended = {
             let mut measuring = self.measuring.lock();
             if measuring.is_none() && !self.space.is_stale() {
@@ -402,7 +402,7 @@ impl StoreDisk {
         tokio::spawn(async move {
             match this.disk.space().await {
                 Ok(space) => {
-                    this.space.measured(space);
+                    this.space.record_measurement(space);
                     this.log_success(MEASURE);
                 }
                 Err(error) => this.log_failure(MEASURE, &error),

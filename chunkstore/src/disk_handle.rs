@@ -85,7 +85,7 @@ impl DiskHandle {
     }
 
     pub(super) fn usage(&self) -> DiskUsage {
-        let room = self.disk.space.room();
+        let room = self.disk.space.usage();
         let full = || match room {
             SpaceUsage { capacity: 0, .. } => Some("its free space cannot be measured".to_owned()),
             SpaceUsage { free: 0, .. } => Some("it is full".to_owned()),

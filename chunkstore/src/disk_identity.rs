@@ -18,7 +18,7 @@ use common::ids::{ClusterId, DiskId, NodeId};
 use common::random::Random;
 
 use super::error::Error;
-use super::schema::{ENCRYPTED_FORMAT, FORMAT_VERSION, PAGE, refuse_version};
+use super::schema::{ENCRYPTED_FORMAT, FORMAT_VERSION, PAGE, describe_unsupported_version};
 use super::segment::Owner;
 
 pub(super) const NAME: &str = "identity";
@@ -43,15 +43,15 @@ pub(super) async fn claim(disk: &Disk, who: Identity, random: &Random) -> Result
         if foreign_file.is_none() {
             // Only the identity file exists, so the first startup did not complete. That startup may have failed to
             // sync the file's directory entry, and a later sync would not persist that entry. Write the file again.
-            replace(disk, NAME, print(owner)).await?;
+            replace(disk, NAME, encode(owner)).await?;
         }
         return Ok((owner, false));
     }
     if let Some(foreign_file) = foreign_file {
-        return Err(refuse(disk, unknown(foreign_file)));
+        return Err(refuse(disk, foreign_file_reason(foreign_file)));
     }
     let owner = Owner { cluster: who.cluster, node: who.node, disk: DiskId::new(random.bytes()) };
-    replace(disk, NAME, print(owner)).await?;
+    replace(disk, NAME, encode(owner)).await?;
     Ok((owner, true))
 }
 
@@ -66,7 +66,7 @@ pub async fn owner_at(path: &Path) -> Result<Option<Identity>, Error> {
     let found = match foreign_file(&names) {
         _ if names.iter().any(|name| name == NAME) => parse(&read_page(&disk, NAME).await?).map(Some),
         None => Ok(None),
-        Some(foreign_file) => Err(unknown(foreign_file)),
+        Some(foreign_file) => Err(foreign_file_reason(foreign_file)),
     };
     disk.close();
     let owner = found.map_err(|reason| refuse(&disk, reason))?;
@@ -75,11 +75,11 @@ pub async fn owner_at(path: &Path) -> Result<Option<Identity>, Error> {
 
 /// Returns a file that a new data directory should not contain, if there is one.
 fn foreign_file(names: &[String]) -> Option<&String> {
-    let own = [aside(NAME), aside("probe")];
+    let own = [temporary_name(NAME), temporary_name("probe")];
     names.iter().find(|name| *name != NAME && !own.contains(name))
 }
 
-fn unknown(foreign_file: &str) -> String {
+fn foreign_file_reason(foreign_file: &str) -> String {
     format!(
         "it contains files (for example '{foreign_file}') but no DBFS '{NAME}' file; configure an empty directory, or restore the '{NAME}' file"
     )
@@ -109,7 +109,7 @@ fn refuse(disk: &Disk, reason: String) -> Error {
 /// Marks the directory as encrypted, so that builds without encryption support refuse it. They would otherwise mistake
 /// it for an empty disk.
 pub(super) async fn mark_encrypted(disk: &Disk, owner: Owner) -> Result<(), Error> {
-    let marked = print_format(owner, ENCRYPTED_FORMAT);
+    let marked = encode_with_format(owner, ENCRYPTED_FORMAT);
     if read_page(disk, NAME).await? == marked.as_slice() { Ok(()) } else { replace(disk, NAME, marked).await }
 }
 
@@ -121,11 +121,11 @@ pub(super) async fn read_page(disk: &Disk, name: &str) -> Result<Vec<u8>, Error>
 }
 
 /// Encodes the identity as readable lines and a checksum over them, padded to a page with newlines.
-pub(super) fn print(owner: Owner) -> AlignedBuf {
-    print_format(owner, FORMAT_VERSION)
+pub(super) fn encode(owner: Owner) -> AlignedBuf {
+    encode_with_format(owner, FORMAT_VERSION)
 }
 
-fn print_format(owner: Owner, format: u16) -> AlignedBuf {
+fn encode_with_format(owner: Owner, format: u16) -> AlignedBuf {
     let mut text =
         format!("{TITLE}\nformat: {format}\ncluster: {}\nnode: {}\ndisk: {}\n", owner.cluster, owner.node, owner.disk);
     let sum = crc64(text.as_bytes());
@@ -151,7 +151,7 @@ pub(super) fn parse(bytes: &[u8]) -> Result<Owner, String> {
     };
     let format: u16 = field("format")?.parse().map_err(|_| damaged())?;
     if ![FORMAT_VERSION, ENCRYPTED_FORMAT].contains(&format) {
-        return Err(format!("it is {}", refuse_version(format)));
+        return Err(format!("it is {}", describe_unsupported_version(format)));
     }
     Ok(Owner {
         cluster: field("cluster")?.parse().map_err(|_| damaged())?,
@@ -161,21 +161,21 @@ pub(super) fn parse(bytes: &[u8]) -> Result<Owner, String> {
 }
 
 /// The temporary name under which a file is written before it replaces `name`.
-pub(super) fn aside(name: &str) -> String {
+pub(super) fn temporary_name(name: &str) -> String {
     format!("{name}.new")
 }
 
 /// Atomically and durably replaces the file `name` by `content`: after a power cut the file has the old or the new
 /// content.
 pub(super) async fn replace(disk: &Disk, name: &str, content: AlignedBuf) -> Result<(), Error> {
-    let file = create_aside(disk, name).await?;
+    let file = create_temporary(disk, name).await?;
     let written = file.write(0, vec![content.freeze()]).await;
-    put_in_place(disk, name, &file, written.map_err(Error::from)).await
+    finish_replace(disk, name, &file, written.map_err(Error::from)).await
 }
 
 /// Creates the replacement for the file `name`, under a temporary name.
-pub(super) async fn create_aside(disk: &Disk, name: &str) -> Result<DiskFile, Error> {
-    let aside = aside(name);
+pub(super) async fn create_temporary(disk: &Disk, name: &str) -> Result<DiskFile, Error> {
+    let aside = temporary_name(name);
     match disk.remove(&aside).await {
         Ok(()) | Err(common::disk::Error::NotFound { .. }) => {}
         Err(error) => return Err(error.into()),
@@ -185,13 +185,13 @@ pub(super) async fn create_aside(disk: &Disk, name: &str) -> Result<DiskFile, Er
 
 /// `written` is the result of writing `file`. If it is `Ok`, atomically and durably replaces `name` with `file`.
 /// Otherwise removes `file`. Returns `written`.
-pub(super) async fn put_in_place<T>(
+pub(super) async fn finish_replace<T>(
     disk: &Disk,
     name: &str,
     file: &DiskFile,
     written: Result<T, Error>,
 ) -> Result<T, Error> {
-    let aside = aside(name);
+    let aside = temporary_name(name);
     let outcome = async {
         let written = written?;
         file.sync().await?;
@@ -213,7 +213,7 @@ mod tests {
     #[test]
     fn identities_print_and_parse() {
         let owner = Owner { cluster: ClusterId::new([1; 16]), node: NodeId::new(2), disk: DiskId::new([3; 16]) };
-        let page = print(owner);
+        let page = encode(owner);
         assert_eq!(page.len(), BYTES_MAX);
         assert_eq!(parse(page.as_slice()), Ok(owner));
         for at in 0..190 {

@@ -11,11 +11,11 @@
 
 use common::disk::health::DiskState;
 
+use super::data_directory::DataDirectory;
 use super::disk_handle::DiskHandle;
 use super::index::{Content, JournalEntry};
 use super::open::merge;
-use super::recovery::{Loaded, load};
-use super::slot::DataDirectory;
+use super::recovery::{RecoveredDisk, load};
 use super::store_state::StoreState;
 
 impl StoreState {
@@ -25,7 +25,7 @@ impl StoreState {
         let Some(_recovery_lock) = slot.try_lock_recovery() else {
             return;
         };
-        if slot.is_due(self.clock.now()) {
+        if slot.claim_retry(self.clock.now()) {
             let opened = self.open_disk(slot).await;
             if let Some((handle, _)) = self.attach(slot, opened) {
                 self.recover(handle).await;
@@ -38,18 +38,18 @@ impl StoreState {
         let state = disk.disk.state();
         let is_held = self.is_held(handle);
         let is_stopped = matches!(state, DiskState::Stopped(_));
-        let is_due = (is_held || is_stopped) && disk.is_due(self.clock.now());
+        let is_due = (is_held || is_stopped) && disk.claim_retry(self.clock.now());
         let works = match state {
             DiskState::Working => true,
             DiskState::Strained(_) => disk.disk.probe().await.is_ok(),
             // Also read existing segments, because the probe only reads back its own write.
-            DiskState::Stopped(_) => is_due && disk.try_reading().await.is_ok() && disk.disk.probe().await.is_ok(),
+            DiskState::Stopped(_) => is_due && disk.probe_reads().await.is_ok() && disk.disk.probe().await.is_ok(),
             DiskState::Poisoned(_) => false,
         };
         if works && is_held && is_due {
             self.recover(handle).await;
         }
-        disk.measure().await;
+        disk.refresh_free_space().await;
     }
 
     /// Whether the disk's recovery is incomplete.
@@ -66,10 +66,10 @@ impl StoreState {
     }
 
     /// Merges a recovered disk into the index, and uses it again.
-    pub(super) async fn readmit(&self, handle: &DiskHandle, mut loaded: Loaded) {
+    pub(super) async fn readmit(&self, handle: &DiskHandle, mut loaded: RecoveredDisk) {
         let disk = &handle.disk;
         let path = disk.disk.describe();
-        handle.continue_from(&loaded);
+        handle.resume_numbering(&loaded);
         let is_released = self.index.write(|content| {
             if self.slots.get(disk.number).is_none_or(|slot| slot.is_released()) {
                 return true;
@@ -81,7 +81,7 @@ impl StoreState {
         if is_released {
             return;
         }
-        self.count(handle, &loaded);
+        self.update_usage_and_epoch(handle, &loaded);
         self.lost.lock().extend(loaded.report.lost.iter().copied());
         if self.is_held(handle) {
             return;

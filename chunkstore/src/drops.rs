@@ -136,7 +136,7 @@ impl StoreState {
 
     /// Groups a drop order by disk. Tombstones of unknown replicas go to the first writable disk.
     pub(super) fn split_drops(&self, replicas: &[ReplicaId]) -> Drops {
-        let healthy = self.disks().find(|handle| handle.disk.refusal().is_none());
+        let healthy = self.disks().find(|handle| handle.disk.refusal_reason().is_none());
         let fallback = healthy.map_or(DiskNumber(0), |handle| handle.disk.number);
         let mut drops = Drops::default();
         self.index.read(|content| {

@@ -19,12 +19,12 @@ use common::encryption::{Cipher, DataKey, MasterKeys};
 use common::error::chain;
 use common::units::ByteCount;
 
-use super::checkpoint::remove_if_there;
+use super::checkpoint::remove_if_exists;
 use super::compaction::copy_except;
-use super::disk_identity::{self, aside, create_aside, put_in_place, read_page, replace};
+use super::data_directory::DataDirectory;
+use super::disk_identity::{self, create_temporary, finish_replace, read_page, replace, temporary_name};
 use super::error::Error;
 use super::segment::Owner;
-use super::slot::DataDirectory;
 
 /// The name prefixes of the files that are encrypted.
 const PREFIXES: [&str; 3] = ["segment-", "journal-", "checkpoint-"];
@@ -93,12 +93,12 @@ async fn check_space(disk: &Disk, names: &[&String]) -> Result<(), Error> {
 /// Replaces the file `name` with an encrypted copy that has the same holes. An incomplete file is removed without being
 /// copied.
 async fn convert(disk: &Disk, encrypted: &Disk, name: &str) -> Result<(), Error> {
-    if !name.ends_with(&aside("")) {
+    if !name.ends_with(&temporary_name("")) {
         let source = disk.open(name, OpenMode::ReadDirect).await?;
-        let target = create_aside(encrypted, name).await?;
+        let target = create_temporary(encrypted, name).await?;
         let written = copy_except(&source, &target, &[]).await;
-        put_in_place(encrypted, name, &target, written).await?;
+        finish_replace(encrypted, name, &target, written).await?;
         common::fail::point("encryption.copied");
     }
-    remove_if_there(disk, name).await
+    remove_if_exists(disk, name).await
 }

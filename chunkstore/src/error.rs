@@ -89,7 +89,7 @@ pub enum Error {
 
 impl Error {
     /// Copies the error, so that every caller that was waiting for the same sync can receive it.
-    pub(super) fn shared(&self) -> Self {
+    pub(super) fn duplicate(&self) -> Self {
         match self {
             Error::Full { bytes } => Error::Full { bytes: *bytes },
             Error::Disk(disk::Error::Full { disk }) => Error::Disk(disk::Error::Full { disk: disk.clone() }),

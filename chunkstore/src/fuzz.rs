@@ -9,7 +9,7 @@ use dbfs_tests::fuzz::{Target, run};
 use crate::index::{JournalEntry, SegmentId};
 use crate::record::tests::{header, place, trailer};
 use crate::record::{Header, Trailer};
-use crate::schema::{close_head, place_checksum};
+use crate::schema::{finish_head, positional_checksum};
 use crate::segment::{Owner, SegmentName, decode_head, encode_head};
 use crate::{checkpoint_file, disk_identity, journal};
 
@@ -20,7 +20,7 @@ fn owner() -> Owner {
     Owner { cluster: ClusterId::new([1; 16]), node: NodeId::new(2), disk: DISK }
 }
 
-fn notes() -> Vec<JournalEntry> {
+fn journal_entries() -> Vec<JournalEntry> {
     let replica = |number| ReplicaId::new(AttemptId::new(Epoch::new(1), 2), Generation::new(number));
     vec![JournalEntry::Tombstone(replica(1)), JournalEntry::Epoch(Epoch::new(9)), JournalEntry::Suspect(replica(2))]
 }
@@ -38,14 +38,14 @@ fn file_name(bytes: &[u8]) -> Option<String> {
 fn reseal_trailer(bytes: &[u8]) -> Vec<u8> {
     let mut body = bytes.to_vec();
     body.resize(Trailer::announced_bytes(bytes).unwrap_or(bytes.len() + 8) - 8, 0);
-    let sum = place_checksum(place().seed, place().offset, &body);
+    let sum = positional_checksum(place().seed, place().offset, &body);
     [&body[..], &sum.to_be_bytes()].concat()
 }
 
 fn reseal_page(bytes: &[u8]) -> Vec<u8> {
     let mut body = bytes.to_vec();
     body.resize(PAGE_BYTES - 8, 0);
-    let sum = place_checksum(journal::seed(DISK, 3), 4096, &body);
+    let sum = positional_checksum(journal::seed(DISK, 3), 4096, &body);
     [&body[..], &sum.to_be_bytes()].concat()
 }
 
@@ -63,7 +63,7 @@ fn mutated_disk_formats_decode_unchanged_or_are_refused() {
         Target::protected(
             "identity",
             [owner()],
-            |owner| disk_identity::print(*owner).as_slice().to_vec(),
+            |owner| disk_identity::encode(*owner).as_slice().to_vec(),
             |bytes| disk_identity::parse(bytes).ok(),
             reseal_identity,
         ),
@@ -72,14 +72,14 @@ fn mutated_disk_formats_decode_unchanged_or_are_refused() {
             [owner()],
             |owner| encode_head(SEGMENT, *owner),
             |bytes| decode_head(bytes, SEGMENT).ok(),
-            |bytes| close_head(bytes.to_vec(), SEGMENT.seed, 0),
+            |bytes| finish_head(bytes.to_vec(), SEGMENT.seed, 0),
         ),
         Target::protected(
             "record header",
             [header()],
             |header| header.encode(place()),
             |bytes| Header::decode(bytes, place()).ok(),
-            |bytes| close_head(bytes.to_vec(), place().seed, place().offset),
+            |bytes| finish_head(bytes.to_vec(), place().seed, place().offset),
         ),
         Target::protected(
             "record trailer",
@@ -90,7 +90,7 @@ fn mutated_disk_formats_decode_unchanged_or_are_refused() {
         ),
         Target::protected(
             "journal page",
-            [notes()],
+            [journal_entries()],
             |notes| journal::encode_page(DISK, 3, 4096, notes),
             |bytes| journal::decode_page(DISK, 3, 4096, bytes).ok(),
             reseal_page,

@@ -143,12 +143,12 @@ impl Index {
 
     /// Returns the record of a replica if it is not known to be damaged.
     pub(super) fn find_stored(&self, replica: ReplicaId) -> Result<Entry, Error> {
-        let entry = self.find_held(replica)?;
-        if entry.state == State::Suspect { Err(damaged_before(replica.attempt())) } else { Ok(entry) }
+        let entry = self.find_stored_or_suspect(replica)?;
+        if entry.state == State::Suspect { Err(known_damage_error(replica.attempt())) } else { Ok(entry) }
     }
 
     /// Returns the record of a replica, even if it is suspect.
-    pub(super) fn find_held(&self, replica: ReplicaId) -> Result<Entry, Error> {
+    pub(super) fn find_stored_or_suspect(&self, replica: ReplicaId) -> Result<Entry, Error> {
         let content = self.content.read();
         let attempt = replica.attempt();
         match content.records.get(replica) {
@@ -157,7 +157,7 @@ impl Index {
                 State::Dropped => Err(Error::Dropped { attempt }),
             },
             None if content.has_tombstone(replica) => Err(Error::Dropped { attempt }),
-            None => Err(content.unknown(attempt)),
+            None => Err(content.unknown_attempt_error(attempt)),
         }
     }
 
@@ -165,7 +165,7 @@ impl Index {
     /// before suspect replicas. Within each group, the newest comes first.
     pub(super) fn find_readable(&self, attempt: AttemptId) -> Result<Vec<ReplicaId>, Error> {
         let content = self.content.read();
-        let all = || content.records.of(attempt);
+        let all = || content.records.for_attempt(attempt);
         let in_state = |state: State| all().filter(move |(_, entry)| entry.state == state);
         let readable = in_state(State::Suspect).chain(in_state(State::Stored));
         let mut readable: Vec<_> = readable.map(|(replica, _)| *replica).collect();
@@ -175,12 +175,12 @@ impl Index {
         }
         // A newer replica may be on a disk that is not recovered.
         let has_tombstone = || content.disks.values().any(|disk| disk.tombstones.contains_any_of(attempt));
-        let is_certain = content.held().is_none() && (all().next().is_some() || has_tombstone());
-        Err(if is_certain { Error::Dropped { attempt } } else { content.unknown(attempt) })
+        let is_certain = content.held_reason().is_none() && (all().next().is_some() || has_tombstone());
+        Err(if is_certain { Error::Dropped { attempt } } else { content.unknown_attempt_error(attempt) })
     }
 }
 
-const fn damaged_before(attempt: AttemptId) -> Error {
+const fn known_damage_error(attempt: AttemptId) -> Error {
     Error::Damaged { attempt, part: "the damage was detected earlier" }
 }
 
@@ -190,20 +190,20 @@ impl Content {
     }
 
     /// The error for an attempt without any known replica.
-    fn unknown(&self, attempt: AttemptId) -> Error {
-        match self.held() {
+    fn unknown_attempt_error(&self, attempt: AttemptId) -> Error {
+        match self.held_reason() {
             Some(reason) => Error::Unrecovered { reason: reason.to_owned() },
             None => Error::NotFound { attempt },
         }
     }
 
     /// If a disk is not recovered, returns the reason. That disk may hold replicas that the index does not list.
-    pub(super) fn held(&self) -> Option<&str> {
+    pub(super) fn held_reason(&self) -> Option<&str> {
         self.disks.values().find_map(|disk| disk.held.as_deref())
     }
 
     /// Whether a record of `replica` is in the index or being written, on any disk.
-    pub(super) fn knows(&self, replica: ReplicaId) -> bool {
+    pub(super) fn has_record_or_writer(&self, replica: ReplicaId) -> bool {
         self.records.contains(replica) || self.writing.contains_key(&replica)
     }
 
@@ -225,7 +225,7 @@ impl Content {
 
     /// Adds a durable record and moves the end of its segment past it. If the replica already has a tombstone, the
     /// record is added as dropped, so that its bytes are reclaimed. The call then fails with [`Error::Dropped`].
-    pub(super) fn enter(&mut self, replica: ReplicaId, mut entry: Entry) -> Result<(), Error> {
+    pub(super) fn insert_record(&mut self, replica: ReplicaId, mut entry: Entry) -> Result<(), Error> {
         self.writing.remove(&replica);
         let dropped = self.has_tombstone(replica);
         if dropped {
@@ -249,7 +249,7 @@ impl Content {
     pub(super) fn apply(&mut self, disk: DiskNumber, note: JournalEntry) {
         match note {
             JournalEntry::Tombstone(replica) => {
-                let is_awaited = self.held().is_some() && !self.records.contains(replica);
+                let is_awaited = self.held_reason().is_some() && !self.records.contains(replica);
                 let home = self.disk(disk);
                 home.changes += 1;
                 home.tombstones.insert(replica, is_awaited);
@@ -262,7 +262,7 @@ impl Content {
             }
             JournalEntry::Suspect(replica) => {
                 self.disk(disk).changes += 1;
-                self.suspect(replica);
+                self.mark_suspect(replica);
             }
             JournalEntry::Epoch(epoch) => {
                 let disk = self.disk(disk);
@@ -273,7 +273,7 @@ impl Content {
     }
 
     /// Marks a record as damaged. Returns whether it counted as intact before.
-    pub(super) fn suspect(&mut self, replica: ReplicaId) -> bool {
+    pub(super) fn mark_suspect(&mut self, replica: ReplicaId) -> bool {
         match self.records.get_mut(replica) {
             Some(entry) if entry.state == State::Stored => {
                 entry.state = State::Suspect;
@@ -285,7 +285,7 @@ impl Content {
     }
 
     /// Removes a dropped record whose bytes are reclaimed, and returns its size on disk. The tombstone stays.
-    pub(super) fn forget(&mut self, replica: ReplicaId) -> u64 {
+    pub(super) fn remove_reclaimed(&mut self, replica: ReplicaId) -> u64 {
         let Some(entry) = self.records.get(replica).copied() else {
             return 0;
         };
@@ -307,7 +307,7 @@ impl Content {
 
 impl DiskContent {
     /// Assigns the id of the next segment; `None` if all are used up.
-    pub(super) fn next_segment(&mut self) -> Option<SegmentId> {
+    pub(super) fn allocate_segment_id(&mut self) -> Option<SegmentId> {
         self.highest_segment = self.highest_segment.checked_add(1)?;
         Some(SegmentId(self.highest_segment))
     }

@@ -35,7 +35,9 @@ use tokio::task::JoinHandle;
 use super::disk::StoreDisk;
 use super::error::Error;
 use super::index::JournalEntry;
-use super::schema::{FORMAT_VERSION, JOURNAL_TAG, PAGE, Unreadable, check_version, parse_file_number, place_checksum};
+use super::schema::{
+    DecodeError, FORMAT_VERSION, JOURNAL_TAG, PAGE, check_version, parse_file_number, positional_checksum,
+};
 
 /// Length of a journal file: room for about 40,000 entries.
 pub(super) const JOURNAL_BYTES: u64 = 1 << 20;
@@ -88,10 +90,10 @@ impl Journal {
 
 struct Task {
     disk: Arc<StoreDisk>,
-    current: Option<Current>,
+    current: Option<OpenJournal>,
 }
 
-struct Current {
+struct OpenJournal {
     number: u64,
     file: DiskFile,
     position: u64,
@@ -121,7 +123,7 @@ impl Task {
                 for answer in answers {
                     // The caller may have stopped waiting. If the append succeeded, the entries are still added to the
                     // index.
-                    let _ = answer.send(outcome.as_ref().copied().map_err(Error::shared));
+                    let _ = answer.send(outcome.as_ref().copied().map_err(Error::duplicate));
                 }
             }
             if let Some(answer) = rotation {
@@ -131,7 +133,7 @@ impl Task {
     }
 
     async fn append(&mut self, notes: &[JournalEntry]) -> Result<(), Error> {
-        if let Some(reason) = self.disk.refusal() {
+        if let Some(reason) = self.disk.refusal_reason() {
             let reason = format!("{}: {reason}", self.disk.disk.describe());
             return Err(Error::Unwritable { reason });
         }
@@ -176,7 +178,7 @@ impl Task {
         number
     }
 
-    async fn create(&mut self) -> Result<Current, Error> {
+    async fn create(&mut self) -> Result<OpenJournal, Error> {
         let number = self.disk.next_journal();
         let disk = &self.disk.disk;
         let file = match disk.open(&file_name(number), OpenMode::Create).await {
@@ -192,7 +194,7 @@ impl Task {
         self.disk.raise_next_journal(number + 1);
         self.disk.log_success(CREATE);
         self.disk.space.add(JOURNAL_BYTES);
-        Ok(Current { number, file, position: 0 })
+        Ok(OpenJournal { number, file, position: 0 })
     }
 }
 
@@ -235,7 +237,7 @@ pub(super) fn encode_page(disk: DiskId, number: u64, offset: u64, notes: &[Journ
         }
     }
     out.resize(PAGE_BYTES - 8, 0);
-    let sum = place_checksum(seed(disk, number), offset, &out);
+    let sum = positional_checksum(seed(disk, number), offset, &out);
     out.put_u64(sum);
     out
 }
@@ -246,26 +248,26 @@ pub(super) fn decode_page(
     number: u64,
     offset: u64,
     page: &[u8],
-) -> Result<Vec<JournalEntry>, Unreadable> {
-    let (body, sum) = page.split_at_checked(PAGE_BYTES - 8).ok_or(Unreadable::Damaged)?;
-    let mut rest = body.strip_prefix(&JOURNAL_TAG).ok_or(Unreadable::Damaged)?;
-    if sum != place_checksum(seed(disk, number), offset, body).to_be_bytes() {
-        return Err(Unreadable::Damaged);
+) -> Result<Vec<JournalEntry>, DecodeError> {
+    let (body, sum) = page.split_at_checked(PAGE_BYTES - 8).ok_or(DecodeError::Damaged)?;
+    let mut rest = body.strip_prefix(&JOURNAL_TAG).ok_or(DecodeError::Damaged)?;
+    if sum != positional_checksum(seed(disk, number), offset, body).to_be_bytes() {
+        return Err(DecodeError::Damaged);
     }
     check_version(rest.get_u16())?;
     let count = usize::from(rest.get_u16());
     let notes = rest.get(4 + 16 + 8..).unwrap_or_default().chunks_exact(NOTE_BYTES);
-    notes.take(count).map(decode_note).collect()
+    notes.take(count).map(decode_entry).collect()
 }
 
-fn decode_note(mut bytes: &[u8]) -> Result<JournalEntry, Unreadable> {
+fn decode_entry(mut bytes: &[u8]) -> Result<JournalEntry, DecodeError> {
     let kind = bytes.get_u8();
-    let replica = ReplicaId::try_from(bytes).map_err(|_| Unreadable::Damaged);
+    let replica = ReplicaId::try_from(bytes).map_err(|_| DecodeError::Damaged);
     match kind {
         1 => replica.map(JournalEntry::Tombstone),
         2 => Ok(JournalEntry::Epoch(Epoch::new(bytes.get_u64()))),
         3 => replica.map(JournalEntry::Suspect),
-        _ => Err(Unreadable::Damaged),
+        _ => Err(DecodeError::Damaged),
     }
 }
 

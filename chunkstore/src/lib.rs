@@ -26,7 +26,7 @@
 //! - A replica that [`Store::drop_replicas`] reported as dropped never reappears (P6). The attempt can be stored again
 //!   under a higher generation, which is not affected by drop orders for the old replica or by damage to it.
 //! - A full disk and a failed fsync return errors that name the remedy (P11).
-//! - A data directory that cannot be used does not affect the others ([`slot`]).
+//! - A data directory that cannot be used does not affect the others ([`data_directory`]).
 //!
 //! The store does not know the network, the cluster's manifests, or which other nodes hold a replica.
 //!
@@ -49,6 +49,7 @@ mod bulk_parts;
 mod checkpoint;
 mod checkpoint_file;
 mod compaction;
+mod data_directory;
 mod directories;
 mod disk;
 mod disk_handle;
@@ -66,7 +67,6 @@ mod replay;
 mod retry;
 mod scan;
 mod schema;
-mod slot;
 mod small_record_batcher;
 mod space;
 mod store_state;
@@ -87,12 +87,13 @@ use common::time::Clock;
 use common::units::ByteCount;
 use futures::future::join_all;
 
+pub use data_directory::OfflineDisk;
 pub use disk_handle::{DiskUsage, SegmentUsage};
 pub use mounts::Mounts;
-pub use slot::OfflineDisk;
 pub use unindexed::Gap;
 
 use config::StoreConfig;
+use data_directory::{DataDirectory, DiskOrigin};
 use disk_handle::DiskHandle;
 use disk_identity::Identity;
 use drops::Dropped;
@@ -101,7 +102,6 @@ use index::{DiskNumber, State};
 use reader::Reader;
 use record::{InventoryItem, RecordMeta, Stored};
 use recovery::Recovered;
-use slot::{DataDirectory, DiskOrigin};
 use store_state::StoreState;
 use writer::Begun;
 
@@ -132,7 +132,7 @@ impl Store {
         clock: Clock,
         random: Random,
     ) -> Result<(Self, Vec<Recovered>), Error> {
-        let slots = open::configured_slots(config)?;
+        let slots = open::configured_directories(config)?;
         let (inner, reports) = open::open(config, identity, clock, random, slots).await;
         let store = Self(inner);
         if let Some(error) = store.0.slots.iter().find_map(|slot| slot.take_encryption_failure()) {
@@ -278,7 +278,7 @@ impl Store {
     /// change. Only one task may call this.
     /// Errors: [`Error::Invalid`] if the configuration is invalid: nothing changes.
     pub async fn follow(&self, config: &StoreConfig) -> Result<Vec<String>, Error> {
-        self.0.follow(config).await
+        self.0.reconfigure(config).await
     }
 
     /// Returns the memory limit for read buffers.

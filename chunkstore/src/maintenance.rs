@@ -16,10 +16,10 @@ use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt};
 
 use super::compaction::Compactor;
+use super::data_directory::DataDirectory;
 use super::disk::ANSWER_MAX;
 use super::disk_handle::DiskHandle;
 use super::error::Error;
-use super::slot::DataDirectory;
 use super::store_state::StoreState;
 use super::{checkpoint, reclaim};
 
@@ -62,7 +62,7 @@ impl StoreState {
         let period = self.config.checkpoint_period.get();
         let mut last = self.clock.now();
         let mut last_all = last;
-        let mut last_bytes = self.entered_bytes(slot);
+        let mut last_bytes = self.added_bytes(slot);
         let mut compactor = Compactor::default();
         while shutdown.guard(self.clock.sleep(TICK.min(period))).await.is_some() && !slot.is_released() {
             self.retry_disk(slot).await;
@@ -73,7 +73,7 @@ impl StoreState {
             // Interrupting a compaction is safe, because compaction also tolerates a crash.
             let _ = shutdown.guard(Box::pin(compactor.step(handle))).await;
             let now = self.clock.now();
-            let bytes = self.entered_bytes(slot);
+            let bytes = self.added_bytes(slot);
             let many_bytes = bytes.saturating_sub(last_bytes) >= CHECKPOINT_AFTER_BYTES;
             if now.since(last) < period && !many_bytes {
                 continue;
@@ -107,7 +107,7 @@ impl StoreState {
         })
     }
 
-    fn entered_bytes(&self, slot: &DataDirectory) -> u64 {
+    fn added_bytes(&self, slot: &DataDirectory) -> u64 {
         self.index.read(|content| content.disks.get(&slot.number).map_or(0, |own| own.entered_bytes))
     }
 }
@@ -115,6 +115,6 @@ impl StoreState {
 impl DiskHandle {
     /// Writes a checkpoint if the disk takes writes.
     pub(super) async fn checkpoint(&self) -> Result<(), Error> {
-        if self.disk.refusal().is_some() { Ok(()) } else { checkpoint::make(self).await }
+        if self.disk.refusal_reason().is_some() { Ok(()) } else { checkpoint::write_if_changed(self).await }
     }
 }

@@ -30,7 +30,7 @@ impl Mounts {
 
     /// Whether the store has used `directory` as a disk, and has not released it since.
     pub fn has_disk(&self, directory: &Path) -> bool {
-        self.known(directory).is_some()
+        self.recorded_mount_point(directory).is_some()
     }
 
     /// Allows a new disk in `directory`. A running store releases the old disk at its next [`crate::Store::follow`].
@@ -59,7 +59,7 @@ impl Mounts {
         self.0.as_ref().map(|folder| folder.join(name))
     }
 
-    fn known(&self, directory: &Path) -> Option<PathBuf> {
+    fn recorded_mount_point(&self, directory: &Path) -> Option<PathBuf> {
         let bytes = std::fs::read(self.file(directory)?).ok()?;
         Some(PathBuf::from(OsString::from_vec(bytes)))
     }
@@ -67,7 +67,7 @@ impl Mounts {
     /// Checks whether a new disk may be created in `directory`. Fails if the directory was used as a disk before. The
     /// error names the remedy.
     pub(super) fn check(&self, directory: &Path) -> Result<(), String> {
-        match (self.known(directory), mount_point(directory)) {
+        match (self.recorded_mount_point(directory), mount_point(directory)) {
             (Some(known), Some(now)) if known != now && now.starts_with(&known) => Err(format!(
                 "the file system at {} hides the directory that was used so far; unmount it, or run `dbfs node disk replace`",
                 now.display()
@@ -85,12 +85,12 @@ impl Mounts {
 
     /// Records the current mount point of `directory`. If this fails, the only effect is that the store cannot detect a
     /// missing disk there.
-    pub(super) fn remember(&self, directory: &Path) {
+    pub(super) fn record_mount_point(&self, directory: &Path) {
         let (Some(file), Some(now)) = (self.file(directory), mount_point(directory)) else {
             return;
         };
         self.take_replaced(directory);
-        if self.known(directory).as_ref() == Some(&now) {
+        if self.recorded_mount_point(directory).as_ref() == Some(&now) {
             return;
         }
         let folder = file.parent().map_or(Ok(()), |folder| create_directories(folder, 0o700));
@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn file_systems_begin_at_their_mounts() {
+    fn mount_point_of_a_path_is_found() {
         assert_eq!(mount_point(Path::new("/proc/self/fd")), Some("/proc".into()));
         assert_eq!(mount_point(Path::new("/proc/no/such")), Some("/proc".into()));
     }
@@ -126,7 +126,7 @@ mod tests {
         let mounts = Mounts(Some(folder.path().join("mounts")));
         let directory = folder.path().join("disk");
         assert_eq!(mounts.check(&directory), Ok(()));
-        mounts.remember(&directory);
+        mounts.record_mount_point(&directory);
         assert!(mounts.check(&directory).unwrap_err().contains("is missing"));
         std::fs::write(mounts.file(&directory).unwrap(), "/disks/1").unwrap();
         let refused = mounts.check(&directory).unwrap_err();

@@ -17,7 +17,7 @@ use common::encryption::{Cipher, Domain};
 use common::ids::{AttemptId, Digest, VersionId};
 
 use crate::record::{Layout, Trailer, trailer_bytes};
-use crate::schema::{BLOCK, FORMAT_VERSION, HEAD_BYTES, PAGE, RECORD_TAG, TRAILER_TAG, place_checksum, take};
+use crate::schema::{BLOCK, FORMAT_VERSION, HEAD_BYTES, PAGE, RECORD_TAG, TRAILER_TAG, positional_checksum, take};
 use crate::segment::SegmentName;
 
 const GENERATION_BYTES: usize = 8;
@@ -128,7 +128,7 @@ impl SegmentFile {
     /// Whether `bytes` end with a valid positional checksum for the record at `offset`.
     fn is_intact(&self, bytes: &[u8], offset: u64) -> bool {
         let parts = bytes.split_last_chunk();
-        parts.is_some_and(|(body, sum)| u64::from_be_bytes(*sum) == place_checksum(self.seed, offset, body))
+        parts.is_some_and(|(body, sum)| u64::from_be_bytes(*sum) == positional_checksum(self.seed, offset, body))
     }
 
     fn header(&self, page: &[u8], at: u64) -> Option<(FoundRecord, Layout)> {

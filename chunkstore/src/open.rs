@@ -20,6 +20,7 @@ use tokio::sync::{Notify, OwnedMutexGuard, Semaphore, mpsc};
 use tokio::task::JoinHandle;
 
 use super::config::{DirectoryConfig, StoreConfig};
+use super::data_directory::{DataDirectory, DiskOrigin, NOT_RESPONDING};
 use super::directories::Directories;
 use super::disk::{ANSWER_MAX, StoreDisk};
 use super::disk_handle::DiskHandle;
@@ -30,9 +31,8 @@ use super::index::{Content, DiskNumber, Index, State};
 use super::journal::Journal;
 use super::mounts::Mounts;
 use super::reclaim;
-use super::recovery::{Loaded, Recovered, load};
+use super::recovery::{Recovered, RecoveredDisk, load};
 use super::segment::Owner;
-use super::slot::{DataDirectory, DiskOrigin, NOT_RESPONDING};
 use super::small_record_batcher::SmallRecordBatcher;
 use super::space::Space;
 use super::store_state::StoreState;
@@ -55,17 +55,21 @@ pub(super) struct OwnDisk {
 }
 
 /// The result of opening a disk. The error comes with the disk's handle if the disk could be opened but is unusable.
-pub(super) type Opened = Result<OwnDisk, (Option<Disk>, Error)>;
+pub(super) type OpenResult = Result<OwnDisk, (Option<Disk>, Error)>;
 
 /// Returns the data directories of `config` without opening them.
-pub(super) fn configured_slots(config: &StoreConfig) -> Result<Vec<Arc<DataDirectory>>, Error> {
+pub(super) fn configured_directories(config: &StoreConfig) -> Result<Vec<Arc<DataDirectory>>, Error> {
     config.validate()?;
     let entries = (0..).map(DiskNumber).zip(&config.directories);
-    Ok(entries.map(|(number, entry)| slot_of(config, number, entry)).collect())
+    Ok(entries.map(|(number, entry)| configured_directory(config, number, entry)).collect())
 }
 
 /// Returns one data directory of `config` without opening it.
-pub(super) fn slot_of(config: &StoreConfig, number: DiskNumber, entry: &DirectoryConfig) -> Arc<DataDirectory> {
+pub(super) fn configured_directory(
+    config: &StoreConfig,
+    number: DiskNumber,
+    entry: &DirectoryConfig,
+) -> Arc<DataDirectory> {
     let simulated = config.simulated.iter().find(|disk| entry.path.as_os_str() == disk.name());
     let place = simulated.map(|disk| DiskOrigin::Opened(disk.disk())).unwrap_or_else(|| DiskOrigin::Directory {
         path: entry.path.clone(),
@@ -123,7 +127,7 @@ pub(super) async fn open(
 
 /// Runs `works` concurrently and returns the results of those that finish within `limit`. The others keep running, and
 /// their results are passed to `late`.
-async fn in_time<T, F>(
+async fn join_within<T, F>(
     clock: &Clock,
     limit: Duration,
     works: impl Iterator<Item = impl Future<Output = T> + Send + 'static>,
@@ -159,7 +163,7 @@ where
 }
 
 /// Merges the recovered disks into one index. A tombstone on any disk applies to the replica's record on every disk.
-pub(super) fn merge(content: &mut Content, mut all: Vec<(DiskNumber, &mut Loaded)>) {
+pub(super) fn merge(content: &mut Content, mut all: Vec<(DiskNumber, &mut RecoveredDisk)>) {
     for (number, loaded) in &mut all {
         let number = *number;
         content.disks.insert(number, std::mem::take(&mut loaded.content));
@@ -178,7 +182,9 @@ pub(super) fn merge(content: &mut Content, mut all: Vec<(DiskNumber, &mut Loaded
                 }
             }
             if is_twice {
-                loaded.problem(format!("replica {replica} is stored on two disks; the copy on this disk is ignored"));
+                loaded.report_problem(format!(
+                    "replica {replica} is stored on two disks; the copy on this disk is ignored"
+                ));
             } else if entry.state == State::Suspect {
                 suspects.insert(replica);
             }
@@ -225,7 +231,7 @@ impl DiskHandle {
 
     /// Continues the numbering of the journals and checkpoints that recovery found. Must run before the index declares
     /// the disk writable, because the store never appends to a journal of an earlier process.
-    pub(super) fn continue_from(&self, loaded: &Loaded) {
+    pub(super) fn resume_numbering(&self, loaded: &RecoveredDisk) {
         self.disk.raise_next_journal(loaded.next_journal);
         *self.checkpoints.lock() = loaded.checkpoints.clone();
     }
@@ -243,7 +249,7 @@ impl StoreState {
             }
         });
         let this = Arc::clone(self);
-        let late = move |(slot, opened, recovery_lock): (Arc<DataDirectory>, Opened, OwnedMutexGuard<()>)| {
+        let late = move |(slot, opened, recovery_lock): (Arc<DataDirectory>, OpenResult, OwnedMutexGuard<()>)| {
             let this = Arc::clone(&this);
             async move {
                 if let Some((handle, _)) = this.attach(&slot, opened) {
@@ -252,7 +258,7 @@ impl StoreState {
                 drop(recovery_lock);
             }
         };
-        let mut answered = in_time(&self.clock, ANSWER_MAX, opening, late).await;
+        let mut answered = join_within(&self.clock, ANSWER_MAX, opening, late).await;
         // Sorted so that, if two directories are copies of one disk, every start picks the same one.
         answered.sort_by_key(|(slot, ..)| slot.number);
         for slot in self.slots.iter().filter(|slot| !slot.is_converting()) {
@@ -276,40 +282,40 @@ impl StoreState {
             (handle, loaded, recovery_lock)
         });
         let this = Arc::clone(self);
-        let late = move |(handle, loaded, recovery_lock): (DiskHandle, Loaded, OwnedMutexGuard<()>)| {
+        let late = move |(handle, loaded, recovery_lock): (DiskHandle, RecoveredDisk, OwnedMutexGuard<()>)| {
             let this = Arc::clone(&this);
             async move {
                 this.readmit(&handle, loaded).await;
                 drop(recovery_lock);
             }
         };
-        let mut all = in_time(&self.clock, RECOVERY_MAX, loading, late).await;
+        let mut all = join_within(&self.clock, RECOVERY_MAX, loading, late).await;
         all.sort_by_key(|(handle, ..)| handle.disk.number);
         for (handle, loaded, _) in &all {
-            handle.continue_from(loaded);
+            handle.resume_numbering(loaded);
         }
         self.index.write(|content| {
             merge(content, all.iter_mut().map(|(handle, loaded, _)| (handle.disk.number, loaded)).collect());
         });
         for (handle, loaded, _) in &all {
-            self.count(handle, loaded);
+            self.update_usage_and_epoch(handle, loaded);
         }
         let handles: Vec<DiskHandle> = all.iter().map(|(handle, ..)| handle.clone()).collect();
         let reports = all.into_iter().map(|(_, loaded, _)| loaded.report).collect();
         let tidying = handles.into_iter().map(|handle| async move {
-            handle.disk.measure().await;
+            handle.disk.refresh_free_space().await;
             handle.tidy_after_recovery().await;
         });
-        in_time(&self.clock, ANSWER_MAX, tidying, |()| std::future::ready(())).await;
+        join_within(&self.clock, ANSWER_MAX, tidying, |()| std::future::ready(())).await;
         reports
     }
 
     /// Opens the disk of `slot`, checks its owner, and unlocks it.
-    pub(super) async fn open_disk(&self, slot: &DataDirectory) -> Opened {
+    pub(super) async fn open_disk(&self, slot: &DataDirectory) -> OpenResult {
         let (disk, beside) = slot.open().await.map_err(|error| (None, error))?;
         let claimed = async {
             let (owner, is_new) = claim(&disk, self.identity, &self.random).await?;
-            slot.with_mounts(Mounts::remember).await;
+            slot.with_mounts(Mounts::record_mount_point).await;
             Ok(OwnDisk { disk: unlock(slot, &disk, owner, self.config.keys.as_ref()).await?, beside, owner, is_new })
         };
         claimed.await.map_err(|error| (Some(disk), error))
@@ -318,7 +324,7 @@ impl StoreState {
     /// Starts the tasks of an opened disk. Returns the disk's handle and whether the disk is new. The disk accepts no
     /// changes until its recovery is merged into the index. Returns `None` if the disk cannot be used, and records the
     /// reason in the slot.
-    pub(super) fn attach<'a>(&self, slot: &'a DataDirectory, opened: Opened) -> Option<(&'a DiskHandle, bool)> {
+    pub(super) fn attach<'a>(&self, slot: &'a DataDirectory, opened: OpenResult) -> Option<(&'a DiskHandle, bool)> {
         // This lock is held until the function returns, so that two copies of one disk are not attached at the same
         // time.
         let mut tasks = self.tasks.lock();
@@ -330,9 +336,9 @@ impl StoreState {
             Ok(own) => {
                 let is_new = own.is_new;
                 let handle = self.start(slot, own, &mut tasks);
-                ("it has not been read yet".to_owned(), Some((slot.fill(handle), is_new)))
+                ("it has not been read yet".to_owned(), Some((slot.attach(handle), is_new)))
             }
-            Err((disk, error)) => (slot.leave(disk.as_ref(), error), None),
+            Err((disk, error)) => (slot.mark_offline(disk.as_ref(), error), None),
         };
         // The directory may have been removed from the configuration while it was being opened.
         let is_released = slot.is_released();
@@ -385,7 +391,7 @@ impl StoreState {
     }
 
     /// Updates the disk's used space and the store's highest epoch from the recovered index.
-    pub(super) fn count(&self, handle: &DiskHandle, loaded: &Loaded) {
+    pub(super) fn update_usage_and_epoch(&self, handle: &DiskHandle, loaded: &RecoveredDisk) {
         let disk = &handle.disk;
         let (used, epoch) = self.index.read(|content| {
             let own = content.disks.get(&disk.number);

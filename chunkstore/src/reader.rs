@@ -210,14 +210,14 @@ impl StoreState {
         let known = Header::decode(head.as_slice(), place).is_ok_and(|header| header.meta.replica == replica);
         drop(head);
         if !known {
-            return Err(self.damaged(&record.handle, replica, "header").await);
+            return Err(self.report_damage(&record.handle, replica, "header").await);
         }
         let mut block = 0;
         while block < record.blocks() {
             let count = (record.blocks() - block).min(BLOCKS_PER_PART_MAX);
-            let (_, bad) = self.try_blocks(&record, block, count, ReadFrom::Medium).await?;
+            let (_, bad) = self.read_and_check_blocks(&record, block, count, ReadFrom::Medium).await?;
             if let Some(bad) = bad {
-                return Err(self.corrupt(&record, bad).await);
+                return Err(self.report_corrupt_block(&record, bad).await);
             }
             block += count;
         }
@@ -255,7 +255,7 @@ impl StoreState {
     /// Opens a record to read its blocks, even if it is suspect. If the trailer is damaged, its surviving checksums are
     /// still used to verify blocks.
     async fn open_blocks(&self, replica: ReplicaId) -> Result<Record, Error> {
-        let entry = self.index.find_held(replica)?;
+        let entry = self.index.find_stored_or_suspect(replica)?;
         let damage = match self.open_entry(replica, entry, ReadFrom::Cache).await {
             // Recovery records a length of 0 if it cannot locate the trailer.
             Err(damage @ Error::Damaged { .. }) if entry.length > 0 => damage,
@@ -264,7 +264,7 @@ impl StoreState {
         let handle = self.handle(entry.disk)?.clone();
         let bytes = match self.read_trailer_bytes(&handle, &entry, ReadFrom::Medium).await {
             Ok(bytes) => bytes,
-            Err(error) => return Err(if is_of_medium(&error) { damage } else { error }),
+            Err(error) => return Err(if is_medium_error(&error) { damage } else { error }),
         };
         let Entry { layout, upload, version, index, .. } = entry;
         let length = u64::from(entry.length);
@@ -287,8 +287,8 @@ impl StoreState {
         };
         let trailer = match found {
             Ok(Some(trailer)) if trailer.replica == replica && trailer.length == u64::from(entry.length) => trailer,
-            Ok(_) => return Err(self.damaged(&handle, replica, "trailer").await),
-            Err(error) => return Err(self.unreadable(&handle, replica, "trailer", error).await),
+            Ok(_) => return Err(self.report_damage(&handle, replica, "trailer").await),
+            Err(error) => return Err(self.classify_read_error(&handle, replica, "trailer", error).await),
         };
         let trailer = Arc::new(trailer);
         self.trailers.insert(replica, Arc::clone(&trailer));
@@ -316,20 +316,20 @@ impl StoreState {
 
     /// Returns `count` verified blocks, starting at `first`.
     async fn read_blocks(&self, record: &Record, first: u32, count: u32, from: ReadFrom) -> Result<Bytes, Error> {
-        let (bytes, bad) = match self.try_blocks(record, first, count, from).await {
+        let (bytes, bad) = match self.read_and_check_blocks(record, first, count, from).await {
             Ok((bytes, None)) => return Ok(bytes),
             // The page cache or the transfer may have corrupted the bytes, so read them again from the medium.
-            Ok(_) | Err(Error::Disk(_)) => self.try_blocks(record, first, count, ReadFrom::Medium).await?,
+            Ok(_) | Err(Error::Disk(_)) => self.read_and_check_blocks(record, first, count, ReadFrom::Medium).await?,
             Err(error) => return Err(error),
         };
         match bad {
             None => Ok(bytes),
-            Some(bad) => Err(self.corrupt(record, bad).await),
+            Some(bad) => Err(self.report_corrupt_block(record, bad).await),
         }
     }
 
     /// Reads blocks. Returns them with the index of the first block that fails its checksum, if any.
-    async fn try_blocks(
+    async fn read_and_check_blocks(
         &self,
         record: &Record,
         first: u32,
@@ -353,7 +353,7 @@ impl StoreState {
             Ok(buffer) => buffer.freeze(),
             Err(error) if from == ReadFrom::Cache => return Err(error),
             Err(error) => {
-                return Err(self.unreadable(&record.handle, record.replica, "payload", error).await);
+                return Err(self.classify_read_error(&record.handle, record.replica, "payload", error).await);
             }
         };
         if buffer.len() < skip + length {
@@ -391,12 +391,12 @@ impl StoreState {
     ) -> Result<AlignedBuf, Error> {
         match self.read_pooled(&record.handle, file, offset, bytes).await {
             Ok(buffer) => Ok(buffer),
-            Err(error) => Err(self.unreadable(&record.handle, record.replica, part, error).await),
+            Err(error) => Err(self.classify_read_error(&record.handle, record.replica, part, error).await),
         }
     }
 
-    async fn corrupt(&self, record: &Record, block: u32) -> Error {
-        match self.damaged(&record.handle, record.replica, "payload").await {
+    async fn report_corrupt_block(&self, record: &Record, block: u32) -> Error {
+        match self.report_damage(&record.handle, record.replica, "payload").await {
             Error::Damaged { attempt, .. } => Error::Corrupt { attempt, block },
             other => other,
         }
@@ -405,14 +405,20 @@ impl StoreState {
     /// Classifies a failed read. After a medium error, checks whether other parts of the disk are readable. If they
     /// are, a bad sector has destroyed the record. Otherwise the whole disk has failed. Any other error is temporary
     /// (memory, file descriptors) and says nothing about the record.
-    async fn unreadable(&self, handle: &DiskHandle, replica: ReplicaId, part: &'static str, error: Error) -> Error {
-        if !is_of_medium(&error) {
-            return self.index.find_held(replica).err().unwrap_or(error);
+    async fn classify_read_error(
+        &self,
+        handle: &DiskHandle,
+        replica: ReplicaId,
+        part: &'static str,
+        error: Error,
+    ) -> Error {
+        if !is_medium_error(&error) {
+            return self.index.find_stored_or_suspect(replica).err().unwrap_or(error);
         }
-        match handle.disk.try_reading().await {
-            Ok(()) => self.damaged(handle, replica, part).await,
+        match handle.disk.probe_reads().await {
+            Ok(()) => self.report_damage(handle, replica, part).await,
             Err(failure) => {
-                if is_of_medium(&failure) {
+                if is_medium_error(&failure) {
                     handle.disk.disk.stop(format!("nothing on it can be read: {}", chain(&failure)));
                 }
                 error
@@ -421,11 +427,11 @@ impl StoreState {
     }
 
     /// Marks a damaged record as suspect, unless it was dropped in the meantime. Returns the error for the caller.
-    async fn damaged(&self, handle: &DiskHandle, replica: ReplicaId, part: &'static str) -> Error {
-        if let Err(gone) = self.index.find_held(replica) {
+    async fn report_damage(&self, handle: &DiskHandle, replica: ReplicaId, part: &'static str) -> Error {
+        if let Err(gone) = self.index.find_stored_or_suspect(replica) {
             return gone;
         }
-        if self.index.write(|content| content.suspect(replica)) {
+        if self.index.write(|content| content.mark_suspect(replica)) {
             tracing::warn!(%replica, part, disk = handle.disk.disk.describe(), "marked a damaged record as suspect");
             // If this fails, the first read after a restart detects the damage again.
             if let Err(error) = handle.journal.append(vec![JournalEntry::Suspect(replica)]).await {
@@ -436,6 +442,6 @@ impl StoreState {
     }
 }
 
-fn is_of_medium(error: &Error) -> bool {
+fn is_medium_error(error: &Error) -> bool {
     matches!(error, Error::Disk(error) if error.is_of_medium())
 }

@@ -17,10 +17,10 @@ const PUNCH: &str = "reclaim the space of dropped records";
 /// Punches a hole for every dropped record of `disk`, then deletes empty segments. After a failure the record stays
 /// listed, and the next call retries it. Concurrent calls are safe.
 pub(super) async fn punch_dropped(disk: &StoreDisk) {
-    if disk.refusal().is_some() {
+    if disk.refusal_reason().is_some() {
         return;
     }
-    if disk.lacks_holes() {
+    if disk.cannot_punch_holes() {
         return disk.remove_empty_segments().await;
     }
     let work = disk.index.read(|content| {
@@ -35,7 +35,8 @@ pub(super) async fn punch_dropped(disk: &StoreDisk) {
     });
     for (segment, records) in work {
         let gone = punch(disk, segment, &records).await;
-        let bytes = disk.index.write(|content| gone.iter().map(|replica| content.forget(*replica)).sum::<u64>());
+        let bytes =
+            disk.index.write(|content| gone.iter().map(|replica| content.remove_reclaimed(*replica)).sum::<u64>());
         disk.space.remove(bytes);
     }
     disk.remove_empty_segments().await;
@@ -44,7 +45,7 @@ pub(super) async fn punch_dropped(disk: &StoreDisk) {
 /// Punches a hole for each of `records`. Returns the replicas whose bytes are now reclaimed.
 async fn punch(disk: &StoreDisk, segment: SegmentId, records: &[(ReplicaId, Entry)]) -> Vec<ReplicaId> {
     let mut gone = Vec::with_capacity(records.len());
-    let file = match disk.open_for_change(segment).await {
+    let file = match disk.open_for_writing(segment).await {
         Ok(file) => file,
         Err(super::error::Error::Disk(common::disk::Error::NotFound { .. })) => {
             gone.extend(records.iter().map(|(replica, _)| *replica));
@@ -59,7 +60,7 @@ async fn punch(disk: &StoreDisk, segment: SegmentId, records: &[(ReplicaId, Entr
         match file.punch(entry.extent.offset(), entry.extent.bytes()).await {
             Ok(()) => gone.push(*replica),
             Err(error) if error.is_unsupported() => {
-                disk.set_lacks_holes();
+                disk.disable_hole_punching();
                 return gone;
             }
             Err(error) => {

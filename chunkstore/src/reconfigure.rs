@@ -4,19 +4,19 @@
 //! Invariant: a usable directory that holds chunks is not released, unless the operator has replaced its disk.
 
 use super::config::{DirectoryConfig, StoreConfig};
+use super::data_directory::{DataDirectory, NOT_RESPONDING};
 use super::disk::ANSWER_MAX;
 use super::disk_handle::DiskHandle;
 use super::error::Error;
 use super::index::State;
 use super::mounts::Mounts;
-use super::open::slot_of;
-use super::slot::{DataDirectory, NOT_RESPONDING};
+use super::open::configured_directory;
 use super::store_state::StoreState;
 
 impl StoreState {
     /// Switches to the directories in `config`. Returns the directories that are no longer listed but still hold
     /// chunks. Only one task calls this.
-    pub(super) async fn follow(&self, config: &StoreConfig) -> Result<Vec<String>, Error> {
+    pub(super) async fn reconfigure(&self, config: &StoreConfig) -> Result<Vec<String>, Error> {
         config.validate()?;
         let is_named = |slot: &DataDirectory| config.directories.iter().any(|entry| slot.is_at(&entry.path));
         let unnamed: Vec<_> = self.slots.iter().filter(|slot| !is_named(slot)).cloned().collect();
@@ -47,7 +47,7 @@ impl StoreState {
             reason: format!("restart the node to use {path}: too many data directories were added since it started"),
         })?;
         self.index.write(|content| content.disk(number).held = Some(NOT_RESPONDING.to_owned()));
-        self.slots.add(slot_of(&self.config, number, entry));
+        self.slots.add(configured_directory(&self.config, number, entry));
         tracing::info!(%path, "a data directory was added");
         self.added.notify_one();
         Ok(())

@@ -45,8 +45,8 @@ use common::ids::{ClusterId, ClusterUploadSeq, Digest, DiskId, ReplicaId, Versio
 use common::units::BLOCK_BYTES;
 
 use super::schema::{
-    BLOCK, BLOCKS_MAX, FORMAT_VERSION, HEAD_BYTES, PAGE, RECORD_TAG, TRAILER_TAG, Unreadable, check_version,
-    close_head, open_head, place_checksum, take,
+    BLOCK, BLOCKS_MAX, DecodeError, FORMAT_VERSION, HEAD_BYTES, PAGE, RECORD_TAG, TRAILER_TAG, check_version,
+    finish_head, positional_checksum, take, verify_head,
 };
 
 /// The maximum length of a stored path hint, in bytes. Longer ones are truncated.
@@ -209,11 +209,11 @@ impl Header {
         out.put_u64(place.segment);
         out.put_u64(place.offset);
         out.put_slice(hint.as_bytes());
-        close_head(out, place.seed, place.offset)
+        finish_head(out, place.seed, place.offset)
     }
 
-    pub(super) fn decode(bytes: &[u8], place: RecordPlace) -> Result<Self, Unreadable> {
-        let mut body = open_head(bytes, RECORD_TAG, place.seed, place.offset)?;
+    pub(super) fn decode(bytes: &[u8], place: RecordPlace) -> Result<Self, DecodeError> {
+        let mut body = verify_head(bytes, RECORD_TAG, place.seed, place.offset)?;
         let layout = u8::try_from(body.get_u16()).ok().and_then(Layout::from_code);
         let block_bytes = body.get_u32();
         let cluster = ClusterId::new(take(&mut body));
@@ -226,17 +226,17 @@ impl Header {
         let settled = body.get_u64();
         let segment = body.get_u64();
         let offset = body.get_u64();
-        let hint = body.get(..hint_bytes).ok_or(Unreadable::Damaged)?;
+        let hint = body.get(..hint_bytes).ok_or(DecodeError::Damaged)?;
         let fits = block_bytes == BLOCK_BYTES as u32
             && segment == place.segment
             && offset == place.offset
             && length_max <= u64::from(BLOCKS_MAX) * BLOCK;
         if !fits {
-            return Err(Unreadable::Damaged);
+            return Err(DecodeError::Damaged);
         }
         Ok(Self {
             cluster,
-            layout: layout.ok_or(Unreadable::Damaged)?,
+            layout: layout.ok_or(DecodeError::Damaged)?,
             meta: RecordMeta {
                 replica,
                 upload,
@@ -282,7 +282,7 @@ impl Trailer {
         for sum in &self.checksums {
             out.put_u64(*sum);
         }
-        let sum = place_checksum(place.seed, place.offset, &out);
+        let sum = positional_checksum(place.seed, place.offset, &out);
         out.put_u64(sum);
         out
     }
@@ -308,14 +308,14 @@ impl Trailer {
         std::iter::from_fn(|| rest.try_get_u64().ok()).take(blocks).collect()
     }
 
-    pub(super) fn decode(bytes: &[u8], place: RecordPlace) -> Result<Self, Unreadable> {
-        let length = Self::announced_bytes(bytes).ok_or(Unreadable::Damaged)?;
-        let whole = bytes.get(..length).ok_or(Unreadable::Damaged)?;
-        let (body, mut sum) = whole.split_at_checked(length - 8).ok_or(Unreadable::Damaged)?;
-        if sum.get_u64() != place_checksum(place.seed, place.offset, body) {
-            return Err(Unreadable::Damaged);
+    pub(super) fn decode(bytes: &[u8], place: RecordPlace) -> Result<Self, DecodeError> {
+        let length = Self::announced_bytes(bytes).ok_or(DecodeError::Damaged)?;
+        let whole = bytes.get(..length).ok_or(DecodeError::Damaged)?;
+        let (body, mut sum) = whole.split_at_checked(length - 8).ok_or(DecodeError::Damaged)?;
+        if sum.get_u64() != positional_checksum(place.seed, place.offset, body) {
+            return Err(DecodeError::Damaged);
         }
-        let mut body = body.get(TRAILER_TAG.len()..).ok_or(Unreadable::Damaged)?;
+        let mut body = body.get(TRAILER_TAG.len()..).ok_or(DecodeError::Damaged)?;
         check_version(body.get_u16())?;
         let layout = u8::try_from(body.get_u16()).ok().and_then(Layout::from_code);
         let blocks = body.get_u32() as usize;
@@ -329,10 +329,10 @@ impl Trailer {
         let digest = Digest::new(take(&mut body));
         let checksums: Vec<u64> = std::iter::from_fn(|| body.try_get_u64().ok()).collect();
         if offset != place.offset || checksums.len() != blocks || length.div_ceil(BLOCK) != blocks as u64 {
-            return Err(Unreadable::Damaged);
+            return Err(DecodeError::Damaged);
         }
         Ok(Self {
-            layout: layout.ok_or(Unreadable::Damaged)?,
+            layout: layout.ok_or(DecodeError::Damaged)?,
             replica,
             upload,
             version,
@@ -344,8 +344,8 @@ impl Trailer {
     }
 }
 
-fn take_replica(body: &mut &[u8]) -> Result<ReplicaId, Unreadable> {
-    ReplicaId::try_from(&take::<24>(body)[..]).map_err(|_| Unreadable::Damaged)
+fn take_replica(body: &mut &[u8]) -> Result<ReplicaId, DecodeError> {
+    ReplicaId::try_from(&take::<24>(body)[..]).map_err(|_| DecodeError::Damaged)
 }
 
 /// The part of a path hint that is stored.
@@ -406,9 +406,9 @@ pub(super) mod tests {
                 let Some(byte) = bytes.get_mut(at) else { continue };
                 *byte ^= 0x10;
                 if is_head {
-                    assert_eq!(Header::decode(&bytes, place()), Err(Unreadable::Damaged), "byte {at}");
+                    assert_eq!(Header::decode(&bytes, place()), Err(DecodeError::Damaged), "byte {at}");
                 } else {
-                    assert_eq!(Trailer::decode(&bytes, place()), Err(Unreadable::Damaged), "byte {at}");
+                    assert_eq!(Trailer::decode(&bytes, place()), Err(DecodeError::Damaged), "byte {at}");
                 }
             }
         }
@@ -430,9 +430,9 @@ pub(super) mod tests {
         for version in [1, 3] {
             let mut head = header().encode(place());
             head[9] = version;
-            let sum = place_checksum(5, 8192, &head[..HEAD_BYTES - 8]);
+            let sum = positional_checksum(5, 8192, &head[..HEAD_BYTES - 8]);
             head[HEAD_BYTES - 8..].copy_from_slice(&sum.to_be_bytes());
-            assert_eq!(Header::decode(&head, place()), Err(Unreadable::OtherVersion(version.into())));
+            assert_eq!(Header::decode(&head, place()), Err(DecodeError::OtherVersion(version.into())));
         }
     }
 

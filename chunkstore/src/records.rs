@@ -125,17 +125,17 @@ impl<E> Records<E> {
 
     /// The records after `after`, in order.
     pub(super) fn after(&self, after: Option<ReplicaId>) -> impl Iterator<Item = &(ReplicaId, E)> {
-        self.from(after.unwrap_or(FIRST_KEY)).skip_while(move |(replica, _)| Some(*replica) == after)
+        self.iter_from(after.unwrap_or(FIRST_KEY)).skip_while(move |(replica, _)| Some(*replica) == after)
     }
 
     /// The records of an attempt, the oldest first.
-    pub(super) fn of(&self, attempt: AttemptId) -> impl Iterator<Item = &(ReplicaId, E)> {
+    pub(super) fn for_attempt(&self, attempt: AttemptId) -> impl Iterator<Item = &(ReplicaId, E)> {
         let all = ReplicaId::all_of(attempt);
-        self.from(*all.start()).take_while(move |(replica, _)| all.contains(replica))
+        self.iter_from(*all.start()).take_while(move |(replica, _)| all.contains(replica))
     }
 
     /// The records from `first` on, in order.
-    fn from(&self, first: ReplicaId) -> impl Iterator<Item = &(ReplicaId, E)> {
+    fn iter_from(&self, first: ReplicaId) -> impl Iterator<Item = &(ReplicaId, E)> {
         let key = self.pages.range(..=first).next_back().map_or(FIRST_KEY, |(key, _)| *key);
         self.pages.range(key..).flat_map(move |(_, page)| {
             let skipped = page.partition_point(|(replica, _)| *replica < first);
@@ -213,7 +213,7 @@ mod tests {
                 let after = copied(records.after(Some(replica)));
                 prop_assert!(after.into_iter().eq(map.clone().into_iter().filter(|(other, _)| *other > replica)));
                 let attempt = replica.attempt();
-                let of = copied(records.of(attempt));
+                let of = copied(records.for_attempt(attempt));
                 prop_assert!(of.into_iter().eq(map.clone().into_iter().filter(|(other, _)| other.attempt() == attempt)));
                 prop_assert!(records.pages.values().all(|page| (1..=PAGE_RECORDS_MAX).contains(&page.len())));
             }

@@ -32,15 +32,15 @@ use common::disk::{Disk, OpenMode, PAGE_BYTES};
 use common::error::chain;
 use common::ids::{DiskId, ReplicaId};
 
-use super::checkpoint::remove_if_there;
+use super::checkpoint::remove_if_exists;
 use super::checkpoint_file::{self, CheckpointFile, Snapshot};
 use super::disk_handle::CheckpointList;
-use super::disk_identity::aside;
+use super::disk_identity::temporary_name;
 use super::error::Error;
 use super::index::{DiskContent, DiskNumber, Entry, JournalEntry};
 use super::journal::{self, JOURNAL_BYTES};
 use super::records::Records;
-use super::schema::{PAGE, Unreadable, refuse_version};
+use super::schema::{DecodeError, PAGE, describe_unsupported_version};
 use super::segment::{Owner, SegmentName};
 use super::sync_recovered::sync_found;
 
@@ -67,7 +67,7 @@ pub struct Recovered {
 }
 
 /// The result of a disk's recovery, before it is merged into the index.
-pub(super) struct Loaded {
+pub(super) struct RecoveredDisk {
     pub(super) content: DiskContent,
     pub(super) records: Records<Entry>,
     /// Records whose segment is missing.
@@ -83,8 +83,8 @@ pub(super) struct Loaded {
 
 /// Reads `disk`, seals its segments and persists the data that it finds. If an I/O error occurs or the data has an
 /// unsupported format, the disk is held.
-pub(super) async fn load(disk: &Disk, owner: Owner, number: DiskNumber, is_new: bool) -> Loaded {
-    let mut loaded = Loaded::new(disk, owner, is_new);
+pub(super) async fn load(disk: &Disk, owner: Owner, number: DiskNumber, is_new: bool) -> RecoveredDisk {
+    let mut loaded = RecoveredDisk::new(disk, owner, is_new);
     if let Err(error) = loaded.load_all(disk, owner, number).await {
         // Discard the partial result. Without all journal entries, recovery cannot tell which records were dropped.
         // Without all segments, it cannot tell which records are missing.
@@ -95,7 +95,7 @@ pub(super) async fn load(disk: &Disk, owner: Owner, number: DiskNumber, is_new: 
     loaded
 }
 
-impl Loaded {
+impl RecoveredDisk {
     fn new(disk: &Disk, owner: Owner, is_new: bool) -> Self {
         Self {
             content: DiskContent::default(),
@@ -120,13 +120,13 @@ impl Loaded {
         }
     }
 
-    pub(super) fn problem(&mut self, sentence: String) {
+    pub(super) fn report_problem(&mut self, sentence: String) {
         self.report.problems.push(sentence);
     }
 
     /// Marks the disk as held. Only the first reason is kept.
     fn hold(&mut self, reason: String) {
-        self.problem(format!("the disk is read-only until this is resolved: {reason}"));
+        self.report_problem(format!("the disk is read-only until this is resolved: {reason}"));
         self.content.held.get_or_insert(reason);
     }
 
@@ -134,15 +134,15 @@ impl Loaded {
     /// support.
     async fn load_all(&mut self, disk: &Disk, owner: Owner, number: DiskNumber) -> Result<(), Error> {
         let names = disk.list().await?;
-        for name in names.iter().filter(|name| name.ends_with(&aside(""))) {
-            if let Err(error) = remove_if_there(disk, name).await {
-                self.problem(format!("failed to remove {name}: {error}"));
+        for name in names.iter().filter(|name| name.ends_with(&temporary_name(""))) {
+            if let Err(error) = remove_if_exists(disk, name).await {
+                self.report_problem(format!("failed to remove {name}: {error}"));
             }
         }
         self.load_checkpoint(disk, owner, number, &names).await?;
         self.load_journals(disk, owner, &names).await?;
         let segments: BTreeSet<SegmentName> = names.iter().filter_map(|name| SegmentName::parse(name)).collect();
-        self.note_missing_segments(&segments);
+        self.record_missing_segments(&segments);
         let mut left = 0;
         let mut first = None;
         for name in segments {
@@ -176,11 +176,11 @@ impl Loaded {
                 // Only the newest valid checkpoint is loaded. Older ones only determine which journals are kept.
                 Ok(Ok(file)) if !is_found => match file.read(number).await {
                     Ok(Some(snapshot)) => {
-                        self.take_snapshot(file.journal(), snapshot);
+                        self.apply_snapshot(file.journal(), snapshot);
                         is_found = true;
                         Ok(Ok(file))
                     }
-                    Ok(None) => Ok(Err(Unreadable::Damaged)),
+                    Ok(None) => Ok(Err(DecodeError::Damaged)),
                     Err(error) => Err(error),
                 },
                 opened => opened,
@@ -190,16 +190,16 @@ impl Loaded {
                     self.other_bytes += file.bytes();
                     self.checkpoints.files.insert(0, (at, file.journal()));
                 }
-                Ok(Err(Unreadable::OtherVersion(version))) => {
-                    let reason = format!("it has a checkpoint {}", refuse_version(version));
+                Ok(Err(DecodeError::OtherVersion(version))) => {
+                    let reason = format!("it has a checkpoint {}", describe_unsupported_version(version));
                     return Err(Error::Directory { path: disk.describe().into(), reason });
                 }
-                Ok(Err(Unreadable::Damaged)) => {
+                Ok(Err(DecodeError::Damaged)) => {
                     // The damaged checkpoint is not added to the list. It is deleted once two newer checkpoints exist.
-                    self.problem(format!("checkpoint {at} is damaged; the segments are read instead"));
+                    self.report_problem(format!("checkpoint {at} is damaged; the segments are read instead"));
                 }
                 Err(Error::Disk(error)) if error.is_of_medium() => {
-                    self.problem(format!("checkpoint {at} cannot be read: {}", chain(&error)));
+                    self.report_problem(format!("checkpoint {at} cannot be read: {}", chain(&error)));
                 }
                 Err(error) => return Err(error),
             }
@@ -207,7 +207,7 @@ impl Loaded {
         Ok(())
     }
 
-    fn take_snapshot(&mut self, journal: u64, snapshot: Snapshot) {
+    fn apply_snapshot(&mut self, journal: u64, snapshot: Snapshot) {
         let Snapshot { highest_segment, epoch, segments, records, tombstones } = snapshot;
         self.next_journal = journal;
         self.content.highest_segment = highest_segment;
@@ -235,16 +235,16 @@ impl Loaded {
             for (at, page) in content.as_slice().chunks(PAGE_BYTES).enumerate() {
                 match journal::decode_page(owner.disk, number, at as u64 * PAGE, page) {
                     Ok(notes) => self.notes.extend(notes),
-                    Err(Unreadable::OtherVersion(version)) => {
-                        let reason = format!("it has a journal {}", refuse_version(version));
+                    Err(DecodeError::OtherVersion(version)) => {
+                        let reason = format!("it has a journal {}", describe_unsupported_version(version));
                         return Err(Error::Directory { path: disk.describe().into(), reason });
                     }
-                    Err(Unreadable::Damaged) if page.iter().all(|byte| *byte == 0) => {}
-                    Err(Unreadable::Damaged) => damaged += 1,
+                    Err(DecodeError::Damaged) if page.iter().all(|byte| *byte == 0) => {}
+                    Err(DecodeError::Damaged) => damaged += 1,
                 }
             }
             if damaged > 1 {
-                self.problem(format!("journal {number} has {damaged} damaged pages; deletions may be undone"));
+                self.report_problem(format!("journal {number} has {damaged} damaged pages; deletions may be undone"));
             }
             // A killed process may have left unsynced entries. They take effect now, so they must be made durable.
             if let Err(error) = sync_journal(disk, number, end).await {
@@ -254,7 +254,7 @@ impl Loaded {
         Ok(())
     }
 
-    fn note_missing_segments(&mut self, there: &BTreeSet<SegmentName>) {
+    fn record_missing_segments(&mut self, there: &BTreeSet<SegmentName>) {
         let there: BTreeSet<_> = there.iter().map(|name| name.id).collect();
         self.content.segments.retain(|id, _| there.contains(id));
         let missing = &mut self.missing;

@@ -27,9 +27,9 @@ use common::ids::ReplicaId;
 
 use super::error::Error;
 use super::index::{DiskNumber, Entry, JournalEntry, Segment, SegmentId, State};
-use super::recovery::Loaded;
-use super::scan::{Found, Scan, scan};
-use super::schema::{Extent, PAGE, Unreadable, refuse_version};
+use super::recovery::RecoveredDisk;
+use super::scan::{Scan, ScannedRecord, scan};
+use super::schema::{DecodeError, Extent, PAGE, describe_unsupported_version};
 use super::segment::{SegmentName, decode_head};
 use super::sync_recovered::sync_found;
 
@@ -50,7 +50,7 @@ impl ClassifiedRecords {
     }
 }
 
-impl Loaded {
+impl RecoveredDisk {
     /// Recovers the records that the segment `name` holds beyond the checkpoint. After [`Error::Disk`], no record is
     /// recovered and the file is unchanged. Fails with [`Error::Directory`] if this build does not support the
     /// segment's version.
@@ -83,13 +83,13 @@ impl Loaded {
         self.report.replayed += classified.records.len() as u64;
         self.records.extend(classified.records);
         if !scan.unreadable.is_empty() {
-            self.problem(format!(
+            self.report_problem(format!(
                 "{} has {} pages that cannot be read; it will be scanned again at the next start",
                 name.file_name(),
                 scan.unreadable.len()
             ));
         } else if !sealed && unsure.is_none() {
-            self.problem(format!("failed to free the space after the last record of {}", name.file_name()));
+            self.report_problem(format!("failed to free the space after the last record of {}", name.file_name()));
         }
         let segment = Segment {
             seed: name.seed,
@@ -107,21 +107,24 @@ impl Loaded {
         let head = match file.read(0, PAGE_BYTES, AlignedBuf::unpooled(PAGE_BYTES)).await {
             Ok(head) => head,
             Err(error) if error.is_of_medium() => {
-                self.problem(format!("the head of {} cannot be read: {error}", name.file_name()));
+                self.report_problem(format!("the head of {} cannot be read: {error}", name.file_name()));
                 return Ok(());
             }
             Err(error) => return Err(error.into()),
         };
         match decode_head(head.as_slice(), name) {
             Ok(_) => Ok(()),
-            Err(Unreadable::OtherVersion(version)) => Err(Error::Directory {
+            Err(DecodeError::OtherVersion(version)) => Err(Error::Directory {
                 path: name.file_name().into(),
-                reason: format!("it is {}", refuse_version(version)),
+                reason: format!("it is {}", describe_unsupported_version(version)),
             }),
-            Err(Unreadable::Damaged) => {
+            Err(DecodeError::Damaged) => {
                 // An all-zero head means that the power failed before the segment's first record was synced.
                 if head.as_slice().iter().any(|byte| *byte != 0) {
-                    self.problem(format!("the head of {} is damaged; its records are read anyway", name.file_name()));
+                    self.report_problem(format!(
+                        "the head of {} is damaged; its records are read anyway",
+                        name.file_name()
+                    ));
                 }
                 Ok(())
             }
@@ -174,7 +177,7 @@ impl Loaded {
             };
             if self.records.contains(found.replica) || !entered.insert(found.replica) {
                 classified.mark_unclassified_from(found.start);
-                self.problem(format!("replica {} is stored twice; the second copy is ignored", found.replica));
+                self.report_problem(format!("replica {} is stored twice; the second copy is ignored", found.replica));
                 continue;
             }
             classified.end = classified.end.max(extent.end());
@@ -184,7 +187,7 @@ impl Loaded {
     }
 }
 
-pub(super) fn entry(disk: DiskNumber, segment: SegmentId, found: &Found, extent: Extent) -> Entry {
+pub(super) fn entry(disk: DiskNumber, segment: SegmentId, found: &ScannedRecord, extent: Extent) -> Entry {
     Entry {
         disk,
         segment,
@@ -199,7 +202,7 @@ pub(super) fn entry(disk: DiskNumber, segment: SegmentId, found: &Found, extent:
 }
 
 /// Returns the end of a damaged record. If the end is unknown, returns the start of the next record.
-fn damaged_end(found: &Found, next: u64) -> u64 {
+fn damaged_end(found: &ScannedRecord, next: u64) -> u64 {
     if found.length > 0 || next == u64::MAX { found.end.min(next) } else { next }
 }
 

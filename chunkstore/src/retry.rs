@@ -5,7 +5,7 @@ use std::time::Duration;
 use common::time::Instant;
 
 /// Exponential backoff. The delay resets to its minimum after a long time without an attempt.
-pub(super) struct Retry {
+pub(super) struct RetryBackoff {
     due: Instant,
     last: Instant,
     wait: Duration,
@@ -15,15 +15,15 @@ const RETRY_WAIT_MIN: Duration = Duration::from_secs(1);
 const RETRY_WAIT_MAX: Duration = Duration::from_secs(60);
 const RESET_AFTER: Duration = Duration::from_secs(600);
 
-impl Default for Retry {
+impl Default for RetryBackoff {
     fn default() -> Self {
         Self { due: Instant::default(), last: Instant::default(), wait: RETRY_WAIT_MIN }
     }
 }
 
-impl Retry {
+impl RetryBackoff {
     /// Whether an attempt is due. Schedules the next one if so.
-    pub(super) fn is_due(&mut self, now: Instant) -> bool {
+    pub(super) fn claim_retry(&mut self, now: Instant) -> bool {
         if now < self.due {
             return false;
         }

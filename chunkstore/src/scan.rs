@@ -19,7 +19,7 @@ use common::units::BLOCK_BYTES;
 
 use super::error::Error;
 use super::record::{Header, Layout, Trailer, trailer_bytes};
-use super::schema::{BLOCK, BLOCKS_MAX, PAGE, RECORD_TAG, TRAILER_TAG, Unreadable, refuse_version};
+use super::schema::{BLOCK, BLOCKS_MAX, DecodeError, PAGE, RECORD_TAG, TRAILER_TAG, describe_unsupported_version};
 use super::segment::SegmentName;
 
 const WINDOW_BYTES: usize = 1 << 20;
@@ -28,7 +28,7 @@ const SECTOR_BYTES: usize = 512;
 
 /// A record, or the recognisable part of a damaged one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Found {
+pub(super) struct ScannedRecord {
     pub(super) replica: ReplicaId,
     pub(super) upload: ClusterUploadSeq,
     pub(super) version: VersionId,
@@ -46,7 +46,7 @@ pub(super) struct Found {
 
 /// The result of verifying the blocks of a record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Payload {
+enum PayloadState {
     Whole,
     /// Blocks fail their checksums, although all of their sectors were written.
     Rotten,
@@ -57,7 +57,7 @@ enum Payload {
 #[derive(Default, Debug)]
 pub(super) struct Scan {
     /// Ordered by position.
-    pub(super) found: Vec<Found>,
+    pub(super) found: Vec<ScannedRecord>,
     /// According to the record headers, the segment was already durable up to this position when the last write began.
     pub(super) settled: u64,
     pub(super) bytes: u64,
@@ -96,7 +96,7 @@ struct Scanner {
 
 impl Scanner {
     /// Returns the record whose header or trailer begins at the page `at`, if there is one.
-    async fn record_at(&mut self, at: u64, settled: &mut u64) -> Result<Option<Found>, Error> {
+    async fn record_at(&mut self, at: u64, settled: &mut u64) -> Result<Option<ScannedRecord>, Error> {
         let page = self.window.get(at, PAGE_BYTES).await?;
         if page.starts_with(&RECORD_TAG) {
             match Header::decode(page, self.name.place(at)) {
@@ -104,8 +104,8 @@ impl Scanner {
                     *settled = (*settled).max(header.settled);
                     return self.record(header, at).await.map(Some);
                 }
-                Err(Unreadable::OtherVersion(version)) => return Err(self.refuse(version)),
-                Err(Unreadable::Damaged) => return Ok(None),
+                Err(DecodeError::OtherVersion(version)) => return Err(self.unsupported_version_error(version)),
+                Err(DecodeError::Damaged) => return Ok(None),
             }
         }
         if page.starts_with(&TRAILER_TAG) {
@@ -114,19 +114,19 @@ impl Scanner {
             };
             // The record's header is damaged. With a valid header, the scan would have handled this trailer as part of
             // the record.
-            return Ok(self.trailer(at, start).await?.map(|trailer| found(&trailer, start, false)));
+            return Ok(self.trailer(at, start).await?.map(|trailer| record_from_trailer(&trailer, start, false)));
         }
         Ok(None)
     }
 
-    async fn record(&mut self, header: Header, start: u64) -> Result<Found, Error> {
+    async fn record(&mut self, header: Header, start: u64) -> Result<ScannedRecord, Error> {
         match self.find_trailer(&header, start).await? {
             Some(trailer) => {
                 let payload = self.verify_payload(&trailer, start).await?;
-                let is_rotten = payload == Payload::Rotten;
-                Ok(Found { is_rotten, ..found(&trailer, start, payload == Payload::Whole) })
+                let is_rotten = payload == PayloadState::Rotten;
+                Ok(ScannedRecord { is_rotten, ..record_from_trailer(&trailer, start, payload == PayloadState::Whole) })
             }
-            None => Ok(Found {
+            None => Ok(ScannedRecord {
                 replica: header.meta.replica,
                 upload: header.meta.upload,
                 version: header.meta.version,
@@ -184,13 +184,13 @@ impl Scanner {
                 let belongs = start + trailer.layout.trailer_at(trailer.length) == at;
                 Ok(belongs.then_some(trailer))
             }
-            Err(Unreadable::OtherVersion(version)) => Err(self.refuse(version)),
-            Err(Unreadable::Damaged) => Ok(None),
+            Err(DecodeError::OtherVersion(version)) => Err(self.unsupported_version_error(version)),
+            Err(DecodeError::Damaged) => Ok(None),
         }
     }
 
-    async fn verify_payload(&mut self, trailer: &Trailer, start: u64) -> Result<Payload, Error> {
-        let mut verdict = Payload::Whole;
+    async fn verify_payload(&mut self, trailer: &Trailer, start: u64) -> Result<PayloadState, Error> {
+        let mut verdict = PayloadState::Whole;
         let payload = start + trailer.layout.payload_at();
         for (index, stated) in trailer.checksums.iter().enumerate() {
             let offset = index as u64 * BLOCK;
@@ -200,26 +200,26 @@ impl Scanner {
             let length = (trailer.length - offset).min(BLOCK) as usize;
             let bytes = self.window.get(from, (skip + BLOCK_BYTES).next_multiple_of(PAGE_BYTES)).await?;
             let Some(block) = bytes.get(skip..skip + length) else {
-                return Ok(Payload::Incomplete);
+                return Ok(PayloadState::Incomplete);
             };
             if block_checksum(trailer.replica.attempt(), index as u32, block) != *stated {
                 if block.chunks(SECTOR_BYTES).any(|sector| sector.iter().all(|byte| *byte == 0)) {
-                    return Ok(Payload::Incomplete);
+                    return Ok(PayloadState::Incomplete);
                 }
-                verdict = Payload::Rotten;
+                verdict = PayloadState::Rotten;
             }
         }
         Ok(verdict)
     }
 
-    fn refuse(&self, version: u16) -> Error {
-        let reason = format!("it has records {}", refuse_version(version));
+    fn unsupported_version_error(&self, version: u16) -> Error {
+        let reason = format!("it has records {}", describe_unsupported_version(version));
         Error::Directory { path: self.window.file.name().into(), reason }
     }
 }
 
-fn found(trailer: &Trailer, start: u64, whole: bool) -> Found {
-    Found {
+fn record_from_trailer(trailer: &Trailer, start: u64, whole: bool) -> ScannedRecord {
+    ScannedRecord {
         replica: trailer.replica,
         upload: trailer.upload,
         version: trailer.version,

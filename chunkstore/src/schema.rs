@@ -49,7 +49,7 @@ pub(super) const BLOCKS_MAX: u32 = (CHUNK_BYTES_MAX / BLOCK) as u32;
 
 /// Why a structure cannot be decoded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Unreadable {
+pub(super) enum DecodeError {
     /// Absent or damaged.
     Damaged,
     /// Intact, but of a version that this build does not read.
@@ -58,7 +58,7 @@ pub(super) enum Unreadable {
 
 /// Describes an unsupported format version and the remedy. The text completes a sentence such as "it has a journal
 /// ...".
-pub(super) fn refuse_version(version: u16) -> String {
+pub(super) fn describe_unsupported_version(version: u16) -> String {
     if version > FORMAT_VERSION {
         format!("of format {version}, which a newer build wrote; run the newer version")
     } else {
@@ -70,7 +70,7 @@ pub(super) fn refuse_version(version: u16) -> String {
 
 /// Returns the checksum of `bytes`, bound to their `offset` and to the file's `seed`. Bytes from another file, an
 /// earlier file or another offset fail this checksum, and so do bytes that a client forged.
-pub(super) fn place_checksum(seed: u64, offset: u64, bytes: &[u8]) -> u64 {
+pub(super) fn positional_checksum(seed: u64, offset: u64, bytes: &[u8]) -> u64 {
     crc64(bytes) ^ mix(seed ^ mix(offset))
 }
 
@@ -88,27 +88,27 @@ pub(super) fn parse_file_number(digits: &str) -> Option<u64> {
 }
 
 /// Completes a head: pads `out` with zeros and appends the checksum, so that it is [`HEAD_BYTES`] long.
-pub(super) fn close_head(mut out: Vec<u8>, seed: u64, offset: u64) -> Vec<u8> {
+pub(super) fn finish_head(mut out: Vec<u8>, seed: u64, offset: u64) -> Vec<u8> {
     out.resize(HEAD_BYTES - 8, 0);
-    let sum = place_checksum(seed, offset, &out);
+    let sum = positional_checksum(seed, offset, &out);
     out.extend_from_slice(&sum.to_be_bytes());
     out
 }
 
 /// Verifies tag, checksum and version of a head. Returns the bytes after the version.
-pub(super) fn open_head(bytes: &[u8], tag: [u8; 8], seed: u64, offset: u64) -> Result<&[u8], Unreadable> {
-    let head = bytes.get(..HEAD_BYTES).ok_or(Unreadable::Damaged)?;
-    let (body, mut sum) = head.split_at_checked(HEAD_BYTES - 8).ok_or(Unreadable::Damaged)?;
-    let mut rest = body.strip_prefix(&tag).ok_or(Unreadable::Damaged)?;
-    if sum.get_u64() != place_checksum(seed, offset, body) {
-        return Err(Unreadable::Damaged);
+pub(super) fn verify_head(bytes: &[u8], tag: [u8; 8], seed: u64, offset: u64) -> Result<&[u8], DecodeError> {
+    let head = bytes.get(..HEAD_BYTES).ok_or(DecodeError::Damaged)?;
+    let (body, mut sum) = head.split_at_checked(HEAD_BYTES - 8).ok_or(DecodeError::Damaged)?;
+    let mut rest = body.strip_prefix(&tag).ok_or(DecodeError::Damaged)?;
+    if sum.get_u64() != positional_checksum(seed, offset, body) {
+        return Err(DecodeError::Damaged);
     }
-    check_version(rest.try_get_u16().map_err(|_| Unreadable::Damaged)?)?;
+    check_version(rest.try_get_u16().map_err(|_| DecodeError::Damaged)?)?;
     Ok(rest)
 }
 
-pub(super) const fn check_version(version: u16) -> Result<(), Unreadable> {
-    if version == FORMAT_VERSION { Ok(()) } else { Err(Unreadable::OtherVersion(version)) }
+pub(super) const fn check_version(version: u16) -> Result<(), DecodeError> {
+    if version == FORMAT_VERSION { Ok(()) } else { Err(DecodeError::OtherVersion(version)) }
 }
 
 /// A range of a segment, in pages: a segment is far shorter than 2^32 pages.

@@ -59,7 +59,9 @@ use common::ids::{ClusterId, DiskId, NodeId};
 use super::error::Error;
 use super::index::SegmentId;
 use super::record::RecordPlace;
-use super::schema::{FORMAT_VERSION, PAGE, SEGMENT_TAG, Unreadable, close_head, open_head, parse_file_number, take};
+use super::schema::{
+    DecodeError, FORMAT_VERSION, PAGE, SEGMENT_TAG, finish_head, parse_file_number, take, verify_head,
+};
 
 const NAME_PREFIX: &str = "segment-";
 
@@ -136,12 +138,12 @@ pub(super) fn encode_head(name: SegmentName, owner: Owner) -> Vec<u8> {
     out.put_slice(owner.disk.bytes());
     out.put_u64(name.id.0.into());
     out.put_u64(name.seed);
-    close_head(out, name.seed, 0)
+    finish_head(out, name.seed, 0)
 }
 
 /// Verifies the head of a segment. Returns the owner that it states.
-pub(super) fn decode_head(bytes: &[u8], name: SegmentName) -> Result<Owner, Unreadable> {
-    let mut body = open_head(bytes, SEGMENT_TAG, name.seed, 0)?;
+pub(super) fn decode_head(bytes: &[u8], name: SegmentName) -> Result<Owner, DecodeError> {
+    let mut body = verify_head(bytes, SEGMENT_TAG, name.seed, 0)?;
     Ok(Owner {
         cluster: ClusterId::new(take(&mut body)),
         node: NodeId::new(body.get_u64()),

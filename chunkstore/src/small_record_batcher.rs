@@ -139,7 +139,7 @@ impl Task {
             batch.sort_by_key(|request| request.record.is_cached);
             let disk = Arc::clone(&self.disk);
             match refuse_while_hung(&disk, &mut inbox, self.write(&batch, bytes)).await {
-                Ok(extents) => self.enter(batch, &extents).await,
+                Ok(extents) => self.index_and_acknowledge(batch, &extents).await,
                 Err(error) => self.refuse(batch, &error).await,
             }
             self.release_if_full().await;
@@ -207,7 +207,7 @@ impl Task {
         parts.push(buffer.freeze());
     }
 
-    async fn enter(&self, batch: Vec<Request>, extents: &[Extent]) {
+    async fn index_and_acknowledge(&self, batch: Vec<Request>, extents: &[Extent]) {
         let Some(segment) = self.segment.as_ref().map(|segment| segment.name.id) else {
             return;
         };
@@ -215,7 +215,7 @@ impl Task {
             let entries = batch.iter().zip(extents).map(|(request, extent)| {
                 let SmallRecord { meta, layout, length, .. } = &request.record;
                 let place = (self.disk.number, segment, *extent);
-                content.enter(meta.replica, Entry::stored(meta, (*layout, *length), place))
+                content.insert_record(meta.replica, Entry::stored(meta, (*layout, *length), place))
             });
             entries.collect()
         });
@@ -223,7 +223,7 @@ impl Task {
         let dropped = outcomes.iter().any(Result::is_err);
         for (request, outcome) in batch.into_iter().zip(outcomes) {
             let SmallRecord { meta, layout, length, digest, reservation, .. } = request.record;
-            reservation.keep(layout.record_bytes(length));
+            reservation.commit(layout.record_bytes(length));
             let stored = meta.stored(self.disk.owner.disk, length, digest);
             // The caller may have stopped waiting. It can still look the replica up.
             let _ = request.answer.send(outcome.map(|()| stored));
@@ -237,7 +237,7 @@ impl Task {
         if let Some(segment) = self.segment.take() {
             self.disk.seal(segment).await;
         }
-        batch.into_iter().for_each(|request| request.refuse(&self.disk, error.shared()));
+        batch.into_iter().for_each(|request| request.refuse(&self.disk, error.duplicate()));
     }
 
     async fn release_if_full(&mut self) {
@@ -251,11 +251,11 @@ impl Task {
 async fn refuse_while_hung<F: Future>(disk: &StoreDisk, inbox: &mut mpsc::Receiver<Request>, writing: F) -> F::Output {
     let mut writing = pin!(writing);
     loop {
-        match disk.in_time(async { Ok(writing.as_mut().await) }).await {
+        match disk.with_timeout(async { Ok(writing.as_mut().await) }).await {
             Ok(outcome) => return outcome,
             Err(error) => {
                 while let Ok(request) = inbox.try_recv() {
-                    request.refuse(disk, error.shared());
+                    request.refuse(disk, error.duplicate());
                 }
             }
         }

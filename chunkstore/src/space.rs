@@ -40,7 +40,7 @@ struct Counts {
 
 /// Why a reservation was refused.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Refused {
+pub(super) enum ReserveError {
     Full,
     Busy,
 }
@@ -89,19 +89,19 @@ impl Space {
         measured.is_none_or(|at| now.since(at) >= MEASURE_PERIOD)
     }
 
-    pub(super) fn measured(&self, file_system: FileSystem) {
+    pub(super) fn record_measurement(&self, file_system: FileSystem) {
         let mut counts = self.counts.lock();
         counts.file_system = file_system;
         counts.reserved_since = 0;
         counts.measured = Some(self.clock.now());
     }
 
-    pub(super) fn room(&self) -> SpaceUsage {
+    pub(super) fn usage(&self) -> SpaceUsage {
         let counts = self.counts.lock();
-        self.room_of(&counts)
+        self.compute_usage(&counts)
     }
 
-    fn room_of(&self, counts: &Counts) -> SpaceUsage {
+    fn compute_usage(&self, counts: &Counts) -> SpaceUsage {
         let taken = counts.used + counts.reserved + self.reserve;
         let available = counts.file_system.available.get();
         let physical = available.saturating_sub(counts.reserved_since + self.reserve + self.beside);
@@ -124,14 +124,14 @@ impl Space {
         bytes: u64,
         holds_segment: bool,
         writers_max: u32,
-    ) -> Result<Reservation, Refused> {
+    ) -> Result<Reservation, ReserveError> {
         let mut counts = self.counts.lock();
-        if self.room_of(&counts).free < bytes {
-            return Err(Refused::Full);
+        if self.compute_usage(&counts).free < bytes {
+            return Err(ReserveError::Full);
         }
         let writers = counts.writers_of(holds_segment);
         if *writers >= writers_max {
-            return Err(Refused::Busy);
+            return Err(ReserveError::Busy);
         }
         *writers += 1;
         counts.reserved += bytes;
@@ -140,7 +140,7 @@ impl Space {
     }
 
     /// Accounts for `bytes` that the directory `other` has reserved, if it is on the same file system.
-    pub(super) fn reserved_by(&self, other: &Space, bytes: u64) {
+    pub(super) fn record_other_reservation(&self, other: &Space, bytes: u64) {
         let theirs = other.counts.lock().file_system.file_system;
         let mut counts = self.counts.lock();
         if theirs.is_some() && theirs == counts.file_system.file_system {
@@ -169,7 +169,7 @@ impl Space {
 
 impl Reservation {
     /// Converts the reservation into `bytes` of used space, at most the reserved amount.
-    pub(super) fn keep(self, bytes: u64) {
+    pub(super) fn commit(self, bytes: u64) {
         self.space.counts.lock().used += bytes;
     }
 }
@@ -194,7 +194,7 @@ mod tests {
     fn space(capacity: Option<u64>, available: u64) -> Arc<Space> {
         let (capacity, none) = (capacity.map(ByteCount::new), ByteCount::default());
         let space = Space::new(capacity, ByteCount::new(100), none, Clock::real());
-        space.measured(file_system(available));
+        space.record_measurement(file_system(available));
         space
     }
 
@@ -202,24 +202,24 @@ mod tests {
     fn reservations_never_exceed_the_capacity() {
         let space = space(Some(1000), 10_000);
         let first = space.reserve(600, true, 9).ok().unwrap();
-        assert_eq!(space.reserve(301, true, 9).err(), Some(Refused::Full));
-        assert_eq!(space.reserve(1, true, 1).err(), Some(Refused::Busy));
+        assert_eq!(space.reserve(301, true, 9).err(), Some(ReserveError::Full));
+        assert_eq!(space.reserve(1, true, 1).err(), Some(ReserveError::Busy));
         let second = space.reserve(300, false, 1).ok().unwrap();
-        assert_eq!(space.room().free, 0);
-        assert_eq!(space.room().writers, 1);
-        first.keep(500);
+        assert_eq!(space.usage().free, 0);
+        assert_eq!(space.usage().writers, 1);
+        first.commit(500);
         drop(second);
-        assert_eq!((space.room().used, space.room().reserved), (500, 0));
-        assert_eq!(space.room().free, 400);
-        assert_eq!(space.room().writers, 0);
+        assert_eq!((space.usage().used, space.usage().reserved), (500, 0));
+        assert_eq!(space.usage().free, 400);
+        assert_eq!(space.usage().writers, 0);
     }
 
     #[test]
     fn reservations_are_limited_by_free_file_system_space() {
         let space = space(None, 1000);
-        assert_eq!(space.room().free, 900);
+        assert_eq!(space.usage().free, 900);
         let reservation = space.reserve(900, true, 9).ok().unwrap();
-        reservation.keep(900);
+        reservation.commit(900);
         assert!(space.reserve(1, true, 9).is_err(), "reservations since the last measurement count");
         space.remove(900);
         assert!(space.is_stale());
@@ -228,11 +228,11 @@ mod tests {
     #[test]
     fn directories_on_one_file_system_do_not_promise_the_same_bytes() {
         let (one, other) = (space(None, 1000), space(None, 1000));
-        other.reserved_by(&one, 600);
-        assert_eq!(other.room().free, 300);
-        other.measured(FileSystem { file_system: Some(8), ..file_system(1000) });
-        other.reserved_by(&one, 600);
-        assert_eq!(other.room().free, 900);
+        other.record_other_reservation(&one, 600);
+        assert_eq!(other.usage().free, 300);
+        other.record_measurement(FileSystem { file_system: Some(8), ..file_system(1000) });
+        other.record_other_reservation(&one, 600);
+        assert_eq!(other.usage().free, 900);
     }
 
     #[test]
@@ -240,8 +240,8 @@ mod tests {
         let beside = ByteCount::new(300);
         let space = Space::new(Some(ByteCount::new(5_000)), ByteCount::new(100), beside, Clock::real());
         let measured = |available| {
-            space.measured(file_system(available));
-            space.room().free
+            space.record_measurement(file_system(available));
+            space.usage().free
         };
         assert_eq!(measured(9_000), 4_900, "the other reserve does not reduce the directory's capacity");
         assert_eq!(measured(1_000), 600);

@@ -20,7 +20,7 @@ use super::error::Error;
 use super::index::{DiskNumber, Segment, SegmentId};
 use super::reclaim;
 use super::replay::entry;
-use super::scan::{Found, scan};
+use super::scan::{ScannedRecord, scan};
 use super::schema::{Extent, PAGE};
 use super::store_state::StoreState;
 use super::sync_recovered::sync_found;
@@ -42,9 +42,9 @@ impl StoreState {
         let sealed: BTreeSet<SegmentId> = self.index.read(|content| {
             let own = content.disks.get(&number).filter(|own| own.held.is_none());
             let segments = own.into_iter().flat_map(|own| &own.segments);
-            segments.filter(|(_, segment)| is_searched(segment)).map(|(id, _)| *id).collect()
+            segments.filter(|(_, segment)| should_search(segment)).map(|(id, _)| *id).collect()
         });
-        let covered = self.covered(number, &sealed);
+        let covered = self.indexed_extents(number, &sealed);
         let mut gaps = Vec::new();
         for segment in sealed {
             let mut end = PAGE;
@@ -60,7 +60,7 @@ impl StoreState {
     }
 
     /// Returns the sorted extents of the records in each of these segments.
-    fn covered(&self, disk: DiskNumber, segments: &BTreeSet<SegmentId>) -> BTreeMap<SegmentId, Vec<Extent>> {
+    fn indexed_extents(&self, disk: DiskNumber, segments: &BTreeSet<SegmentId>) -> BTreeMap<SegmentId, Vec<Extent>> {
         let mut covered: BTreeMap<SegmentId, Vec<Extent>> = BTreeMap::new();
         let mut after: Option<ReplicaId> = None;
         loop {
@@ -94,17 +94,17 @@ impl StoreState {
         let name = disk.segment_name(gap.segment)?;
         let file = disk.disk.open(&name.file_name(), OpenMode::ReadDirect).await?;
         let found = scan(&file, name, gap.range.clone()).await?.found;
-        let is_unknown = |found: &Found| {
+        let is_unknown = |found: &ScannedRecord| {
             let is_inside = found.whole && found.end <= gap.range.end;
-            is_inside && self.index.read(|content| !content.knows(found.replica))
+            is_inside && self.index.read(|content| !content.has_record_or_writer(found.replica))
         };
-        let found: Vec<Found> = found.into_iter().filter(is_unknown).collect();
+        let found: Vec<ScannedRecord> = found.into_iter().filter(is_unknown).collect();
         if found.is_empty() {
             return Ok(0);
         }
         let ranges: Vec<Range<u64>> = found.iter().map(|found| found.start..found.end).collect();
-        sync_found(&disk.open_for_change(gap.segment).await?, &ranges).await?;
-        let entered = enter(handle, gap.segment, &found).await;
+        sync_found(&disk.open_for_writing(gap.segment).await?, &ranges).await?;
+        let entered = add_to_index(handle, gap.segment, &found).await;
         // Without a checkpoint the next start would lose these records again, because it does not scan the segment.
         handle.checkpoint().await?;
         Ok(entered)
@@ -112,24 +112,24 @@ impl StoreState {
 }
 
 /// Whether to search `segment`. A sealed segment without indexed records is skipped, because it is being deleted.
-const fn is_searched(segment: &Segment) -> bool {
+const fn should_search(segment: &Segment) -> bool {
     segment.sealed && segment.records > 0
 }
 
 /// Adds durable records to the index. Returns the number of records added, not counting those with a tombstone.
-async fn enter(handle: &DiskHandle, segment: SegmentId, found: &[Found]) -> usize {
+async fn add_to_index(handle: &DiskHandle, segment: SegmentId, found: &[ScannedRecord]) -> usize {
     let disk = &handle.disk;
     let mut entered = 0;
     let mut bytes = 0;
     disk.index.write(|content| {
-        if !content.disk(disk.number).segments.get(&segment).is_some_and(is_searched) {
+        if !content.disk(disk.number).segments.get(&segment).is_some_and(should_search) {
             return;
         }
         for found in found {
             let extent = Extent::between(found.start, found.end);
-            if let Some(extent) = extent.filter(|_| !content.knows(found.replica)) {
+            if let Some(extent) = extent.filter(|_| !content.has_record_or_writer(found.replica)) {
                 bytes += extent.bytes();
-                let outcome = content.enter(found.replica, entry(disk.number, segment, found, extent));
+                let outcome = content.insert_record(found.replica, entry(disk.number, segment, found, extent));
                 entered += usize::from(outcome.is_ok());
             }
         }

@@ -51,11 +51,11 @@ pub enum Begun {
 /// A record that is being written. Dropping it abandons the record: nothing becomes visible, and the space is
 /// released.
 pub struct Writer {
-    open: Option<Open>,
+    open: Option<OpenRecord>,
 }
 
 /// The state of a record that is being written. A streamed record holds a segment, a small one does not.
-pub(super) struct Open {
+pub(super) struct OpenRecord {
     pub(super) inner: Arc<StoreState>,
     pub(super) disk: Arc<StoreDisk>,
     pub(super) meta: RecordMeta,
@@ -84,7 +84,7 @@ pub(super) struct Progress {
 }
 
 impl Writer {
-    pub(super) const fn new(open: Open) -> Self {
+    pub(super) const fn new(open: OpenRecord) -> Self {
         Self { open: Some(open) }
     }
 
@@ -134,7 +134,7 @@ impl Writer {
     pub async fn finish(mut self, digest: Digest) -> Result<Stored, Error> {
         let open = self.open.take().ok_or(Error::Closed)?;
         if open.segment.is_none() && open.is_storable() {
-            return open.pack(digest)?.await;
+            return open.submit_to_batcher(digest)?.await;
         }
         let runtime = open.inner.runtime.clone();
         runtime.spawn(open.finish(digest)).await.map_err(|_| Error::Closed)?
@@ -160,7 +160,7 @@ impl std::fmt::Debug for Writer {
     }
 }
 
-impl Open {
+impl OpenRecord {
     async fn append(&mut self, bytes: Bytes, checksums: &[u64]) -> Result<(), Error> {
         self.check(&bytes, checksums)?;
         let progress = &mut self.progress;
@@ -268,7 +268,7 @@ impl Open {
             (outcome, _) => outcome,
         };
         match outcome {
-            Ok(()) => self.enter(length, digest).await,
+            Ok(()) => self.add_to_index(length, digest).await,
             Err(error) => {
                 self.abandon().await;
                 Err(error)
@@ -281,7 +281,7 @@ impl Open {
     }
 
     /// Passes a small record to the disk's batcher, which owns it from then on.
-    fn pack(self, digest: Digest) -> Result<impl Future<Output = Result<Stored, Error>> + Send, Error> {
+    fn submit_to_batcher(self, digest: Digest) -> Result<impl Future<Output = Result<Stored, Error>> + Send, Error> {
         let batcher = self.inner.handle(self.disk.number)?.batcher.clone();
         let record = SmallRecord {
             meta: self.meta,
@@ -297,16 +297,16 @@ impl Open {
     }
 
     /// Adds the now durable record to the index and gives its segment back to the disk.
-    async fn enter(self, length: u64, digest: Digest) -> Result<Stored, Error> {
+    async fn add_to_index(self, length: u64, digest: Digest) -> Result<Stored, Error> {
         let mut segment = self.segment.ok_or(Error::Closed)?;
         let bytes = Layout::Bulk.record_bytes(length);
         let end = segment.position + bytes;
         let extent = Extent::between(segment.position, end).ok_or(Error::Closed)?;
         let place = (self.disk.number, segment.name.id, extent);
         let entry = Entry::stored(&self.meta, (Layout::Bulk, length), place);
-        let outcome = self.disk.index.write(|content| content.enter(self.meta.replica, entry));
+        let outcome = self.disk.index.write(|content| content.insert_record(self.meta.replica, entry));
         fail::point("replica.stored:after");
-        self.reservation.keep(bytes);
+        self.reservation.commit(bytes);
         segment.position = end;
         self.disk.release(segment).await;
         if outcome.is_err() {
@@ -339,6 +339,6 @@ pub(super) const fn layout_for(length_max: u64) -> Layout {
 }
 
 /// Whether `length_max` is a valid chunk length.
-pub(super) const fn is_length(length_max: u64) -> bool {
+pub(super) const fn is_valid_length(length_max: u64) -> bool {
     length_max > 0 && length_max <= CHUNK_BYTES_MAX
 }

@@ -178,7 +178,7 @@ impl Context {
         let _ = self.login_again.set(login_hint(profile));
         let client = self.connect(&target, profile.token.clone()).await?;
         self.remember_supernodes(&client, name, profile);
-        match self.renewed(&client, name, profile).await {
+        match self.renew_login(&client, name, profile).await {
             Ok(()) => {}
             Err(failure) if without_quorum && failure.retryable && profile.token.is_some() => {
                 self.console.warn(&format!("cannot verify the login: {}", failure.message));
@@ -227,7 +227,7 @@ impl Context {
     }
 
     /// Logs in again if the profile's token is no longer valid and its password is known.
-    async fn renewed(&self, client: &Client, name: &str, profile: &Profile) -> Result<(), Failure> {
+    async fn renew_login(&self, client: &Client, name: &str, profile: &Profile) -> Result<(), Failure> {
         let password = profile.password.as_deref().map(Secret::of);
         let password = password.or_else(|| self.environment.password());
         if let Some(password) = password {
@@ -266,7 +266,7 @@ impl Context {
     }
 
     /// Turns an authentication failure into an expired-login error, with a hint on how to log in again.
-    pub(crate) fn explain_login(&self, mut failure: Failure) -> Failure {
+    pub(crate) fn explain_login_failure(&self, mut failure: Failure) -> Failure {
         if failure.code == ErrorCode::Login && self.environment.get(ACCESS_KEY_ID).is_some() {
             return failure
                 .hint(format!("check {ACCESS_KEY_ID} and {SECRET_ACCESS_KEY}, or unset both to use a login"));
@@ -298,7 +298,12 @@ impl Context {
 
     /// Logs in again after a password change revoked all logins of `user`, and updates the token and the password in
     /// the connection's profile.
-    pub(crate) async fn log_in_anew(&self, connection: &Connection, user: &str, password: &str) -> Result<(), Failure> {
+    pub(crate) async fn log_in_with_new_password(
+        &self,
+        connection: &Connection,
+        user: &str,
+        password: &str,
+    ) -> Result<(), Failure> {
         let login = connection.client.login(user, password).await?;
         let Some(name) = &connection.profile else {
             return Ok(());

@@ -43,12 +43,12 @@ impl Context {
     /// Asks for confirmation before a destructive action. With `--yes`, succeeds without asking. Otherwise, fails if
     /// there is no terminal to ask on.
     pub async fn confirm(&self, question: String) -> Result<(), Failure> {
-        self.answered(move |console| console.confirm(&question)).await
+        self.run_prompt(move |console| console.confirm(&question)).await
     }
 
     /// Runs the blocking prompt `ask` on a separate thread and returns its answer. Signals are still handled
     /// meanwhile, and the shutdown signal ends the wait.
-    pub(crate) async fn answered<T: Send + 'static>(
+    pub(crate) async fn run_prompt<T: Send + 'static>(
         &self,
         ask: impl FnOnce(&Console) -> Result<T, Failure> + Send + 'static,
     ) -> Result<T, Failure> {
@@ -70,13 +70,13 @@ mod tests {
     #[tokio::test]
     async fn panic_in_a_prompt_is_not_reported_as_an_interruption() {
         let context = Context::of_process(Options::default(), Environment::of([]), Shutdown::new());
-        let asked: Result<(), Failure> = context.answered(|_| panic!("no terminal was ever like this")).await;
+        let asked: Result<(), Failure> = context.run_prompt(|_| panic!("no terminal was ever like this")).await;
         let failure = asked.unwrap_err();
         assert_eq!((failure.code.as_str(), failure.exit), ("E_PANIC", Exit::Other));
         assert!(failure.message.contains("no terminal was ever like this"), "{failure}");
         context.shutdown.trigger();
         let (_never, answer) = std::sync::mpsc::sync_channel::<()>(0);
-        let asked = context.answered(move |_| Ok(answer.recv().is_ok())).await;
+        let asked = context.run_prompt(move |_| Ok(answer.recv().is_ok())).await;
         assert_eq!(asked.unwrap_err().exit, Exit::Interrupted);
     }
 }

@@ -20,7 +20,7 @@ use client::Seams;
 const HANDSHAKE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
 
 /// Returns the CA certificate (PEM) from the certificate chain of the server at `address`.
-pub(crate) async fn presented_ca(seams: &Seams, address: &str) -> Result<String, Failure> {
+pub(crate) async fn fetch_ca(seams: &Seams, address: &str) -> Result<String, Failure> {
     let unreachable = |reason: String| {
         Failure::new(Exit::Unavailable, ErrorCode::Unreachable, format!("cannot reach {address}: {reason}"))
             .hint("check the address and that a supernode or chunkserver runs there")
@@ -128,7 +128,7 @@ mod tests {
         authority.issue(&Role::Supernode, &[], &directory.path().join("id")).unwrap();
         let seams = Seams::real();
         let address = serve(&directory.path().join("id"), &seams).await;
-        let shown = presented_ca(&seams, &address).await.unwrap();
+        let shown = fetch_ca(&seams, &address).await.unwrap();
         let expected = fingerprint(authority.certificate_pem()).unwrap();
         assert_eq!(fingerprint(&shown).unwrap(), expected);
         common::tls::client_config(&shown, ALPN_CONTROL).unwrap();
@@ -138,7 +138,7 @@ mod tests {
     async fn unreachable_server_is_a_retryable_failure() {
         let seams = Seams::real();
         let address = seams.network.bind("127.0.0.1:0").await.unwrap().address();
-        let failure = presented_ca(&seams, &address).await.unwrap_err();
+        let failure = fetch_ca(&seams, &address).await.unwrap_err();
         assert_eq!((failure.exit, failure.retryable), (Exit::Unavailable, true));
     }
 }

@@ -22,7 +22,7 @@ fn read_range(bytes: &[u8]) -> Option<String> {
 }
 
 #[test]
-fn texts_are_refused_or_have_one_meaning() {
+fn input_is_rejected_or_round_trips() {
     let mut profiles = Profiles::default();
     let profile = Profile::new(vec!["a:1".to_owned()], String::new(), String::new());
     profiles.profiles.insert("lab".to_owned(), profile);

@@ -190,7 +190,7 @@ pub async fn run_interruptible(
             if context.shutdown.is_triggered() && !failure.is_silent() {
                 failure.exit = Exit::Interrupted;
             }
-            Err(context.explain_login(failure))
+            Err(context.explain_login_failure(failure))
         }
     }
 }
@@ -238,11 +238,11 @@ async fn dispatch(context: &Context, command: Command) -> Result<(), Failure> {
         Command::Rebalance(args) => rebalance::run(context, args).await,
         Command::Scrub(args) => scrub::run(context, args).await,
         Command::Explain(args) => explain::run(context, &args),
-        Command::Version => version(context),
+        Command::Version => print_version(context),
     }
 }
 
-fn version(context: &Context) -> Result<(), Failure> {
+fn print_version(context: &Context) -> Result<(), Failure> {
     let (version, protocol) = (env!("CARGO_PKG_VERSION"), proto::PROTOCOL_VERSION);
     let json = serde_json::json!({
         "version": version, "protocol": protocol, "protocol_min": proto::PROTOCOL_VERSION_MIN,

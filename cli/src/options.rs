@@ -70,7 +70,7 @@ pub struct Options {
         long,
         global = true,
         value_name = "RATE",
-        value_parser = bandwidth,
+        value_parser = parse_bandwidth,
         help_heading = "Every command"
     )]
     pub bwlimit: Option<ByteCount>,
@@ -99,7 +99,7 @@ pub struct Options {
     pub ca: Option<PathBuf>,
 }
 
-fn bandwidth(text: &str) -> Result<ByteCount, String> {
+fn parse_bandwidth(text: &str) -> Result<ByteCount, String> {
     let rate: ByteCount = text.parse().map_err(|error| format!("{error}"))?;
     if rate < BYTES_PER_SECOND_MIN {
         return Err(format!(
@@ -197,7 +197,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn directories_follow_the_specification() {
+    fn directories_follow_the_xdg_specification() {
         let own = Environment::of([("XDG_CONFIG_HOME", "/c"), ("HOME", "/h")]);
         assert_eq!(own.xdg("XDG_CONFIG_HOME", ".config"), Some(PathBuf::from("/c")));
         assert_eq!(own.xdg("XDG_DATA_HOME", ".local/share"), Some(PathBuf::from("/h/.local/share")));

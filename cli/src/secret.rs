@@ -16,7 +16,7 @@ use crate::output::failure::Failure;
 /// Reads the existing password of `user` for a login.
 pub(crate) async fn password(context: &Context, user: &str, from_stdin: bool) -> Result<Secret, Failure> {
     if from_stdin {
-        return context.answered(|_| first_line()).await;
+        return context.run_prompt(|_| read_stdin_line()).await;
     }
     if let Some(password) = context.environment.password() {
         return Ok(password);
@@ -28,7 +28,7 @@ pub(crate) async fn password(context: &Context, user: &str, from_stdin: bool) ->
 /// read once.
 pub(crate) async fn new_password(context: &Context, user: &str, from_stdin: bool) -> Result<String, Failure> {
     let password = if from_stdin {
-        context.answered(|_| first_line()).await?
+        context.run_prompt(|_| read_stdin_line()).await?
     } else if let Some(password) = context.environment.get("DBFS_NEW_PASSWORD") {
         Secret::of(password)
     } else {
@@ -55,7 +55,7 @@ async fn prompt(context: &Context, question: String) -> Result<String, Failure> 
     }
     let terminal = std::fs::File::open("/dev/tty").map_err(|error| nobody(format!(": {error}")))?;
     let before = tcgetattr(&terminal);
-    let failure = match context.answered(move |_| Ok(rpassword::prompt_password(question))).await {
+    let failure = match context.run_prompt(move |_| Ok(rpassword::prompt_password(question))).await {
         // A signal may interrupt the read before this task sees the shutdown signal.
         Ok(Err(error)) if error.kind() == std::io::ErrorKind::Interrupted => Failure::interrupted(),
         Ok(answer) => return answer.map_err(|error| nobody(format!(": {error}"))),
@@ -69,7 +69,7 @@ async fn prompt(context: &Context, question: String) -> Result<String, Failure> 
 }
 
 /// Reads the password from the first line of `file`. The file must be readable only by its owner.
-pub(crate) fn of_file(console: &Console, file: &Path) -> Result<String, Failure> {
+pub(crate) fn read_password_file(console: &Console, file: &Path) -> Result<String, Failure> {
     check_private(file)?;
     let password = Secret::read_file(file).map_err(|error| Failure::local("cannot read", file, &error))?;
     if password.text.is_empty() {
@@ -94,7 +94,7 @@ pub fn generate(file: &Path, random: &Random) -> Result<String, Failure> {
     Ok(password)
 }
 
-fn first_line() -> Result<Secret, Failure> {
+fn read_stdin_line() -> Result<Secret, Failure> {
     let password = Secret::read(&mut std::io::stdin().lock())
         .map_err(|error| Failure::usage(format!("cannot read the password from stdin: {error}")))?;
     if password.text.is_empty() {

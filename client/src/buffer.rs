@@ -19,7 +19,7 @@ const IDLE_BUFFERS_MAX: usize = 128;
 
 /// A pool of buffers of [`FRAME_BYTES`]. Clones share it. The callers bound the number of buffers in use.
 #[derive(Clone, Default)]
-pub(crate) struct Buffers(Arc<Mutex<Vec<Vec<u8>>>>);
+pub(crate) struct BufferPool(Arc<Mutex<Vec<Vec<u8>>>>);
 
 /// A leased buffer. It returns to the pool when dropped or, after [`Buffer::freeze`], when the last [`Bytes`] is
 /// dropped.
@@ -28,10 +28,10 @@ pub(crate) struct Buffer {
     /// not aligned, because it would then become fully resident at once, even if little of it is used.
     bytes: Vec<u8>,
     length: usize,
-    home: Buffers,
+    home: BufferPool,
 }
 
-impl Buffers {
+impl BufferPool {
     /// Leases a buffer of [`FRAME_BYTES`] with arbitrary content.
     pub(crate) fn lease(&self) -> Buffer {
         let idle = self.0.lock().pop();
@@ -40,12 +40,12 @@ impl Buffers {
 }
 
 impl Buffer {
-    pub(crate) fn space(&mut self) -> &mut [u8] {
-        let start = self.start();
+    pub(crate) fn as_mut_slice(&mut self) -> &mut [u8] {
+        let start = self.aligned_start();
         self.bytes.get_mut(start..start + FRAME_BYTES).unwrap_or_default()
     }
 
-    fn start(&self) -> usize {
+    fn aligned_start(&self) -> usize {
         let address = self.bytes.as_ptr().addr();
         address.next_multiple_of(PAGE_BYTES) - address
     }
@@ -59,7 +59,7 @@ impl Buffer {
 
 impl AsRef<[u8]> for Buffer {
     fn as_ref(&self) -> &[u8] {
-        self.bytes.get(self.start()..self.start() + self.length).unwrap_or_default()
+        self.bytes.get(self.aligned_start()..self.aligned_start() + self.length).unwrap_or_default()
     }
 }
 
@@ -78,9 +78,9 @@ mod tests {
 
     #[test]
     fn buffer_returns_to_the_pool_after_its_last_reference() {
-        let buffers = Buffers::default();
+        let buffers = BufferPool::default();
         let mut buffer = buffers.lease();
-        buffer.space()[..3].copy_from_slice(b"abc");
+        buffer.as_mut_slice()[..3].copy_from_slice(b"abc");
         let bytes = buffer.freeze(3);
         let clone = bytes.clone();
         assert_eq!(clone, b"abc"[..]);

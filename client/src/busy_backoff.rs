@@ -44,12 +44,12 @@ impl BusyBackoff {
     }
 
     /// Resets the time limit and the backoff after progress.
-    pub(crate) fn progress(&mut self) {
+    pub(crate) fn record_progress(&mut self) {
         *self = Self::new();
     }
 
     /// Returns the next delay, which is at least `floor`. Returns `None` once the time limit is reached.
-    pub(crate) fn next(&mut self, settings: &Settings, floor: Duration) -> Option<Duration> {
+    pub(crate) fn next_delay(&mut self, settings: &Settings, floor: Duration) -> Option<Duration> {
         let now = settings.seams.clock.now();
         let since = *self.since.get_or_insert(now);
         if now.since(since) >= settings.limits.busy_wait_max {

@@ -14,7 +14,7 @@ use crate::routing::{Attempt, CallSpec, Router};
 use crate::settings::Settings;
 use crate::shared_cache::CacheCounts;
 use crate::upload::{
-    self, Condition, ResumeState, Scope, Source, UploadDetails, UploadKey, UploadOptions, UploadReceipt,
+    self, Condition, ResumeState, SendScope, Source, UploadDetails, UploadKey, UploadOptions, UploadReceipt,
 };
 
 /// How long a process waits at exit for pending reports of bad copies.
@@ -36,7 +36,7 @@ impl Client {
     /// incompatible.
     pub async fn connect(settings: Settings) -> Result<Self, Error> {
         let router = Router::new(settings)?;
-        router.enter().await?;
+        router.ensure_discovered().await?;
         Ok(Self(Arc::new(router)))
     }
 
@@ -107,7 +107,7 @@ impl Client {
         to: &RemotePath,
         options: UploadOptions,
     ) -> Result<UploadDetails, Error> {
-        self.run_upload(source, to, options, Scope::WholeFile, None).await
+        self.run_upload(source, to, options, SendScope::WholeFile, None).await
     }
 
     /// Like [`Client::upload_with_details`], but sends only the chunks that differ from the current version of `to`.
@@ -124,7 +124,7 @@ impl Client {
         to: &RemotePath,
         options: UploadOptions,
     ) -> Result<UploadDetails, Error> {
-        self.run_upload(source, to, options, Scope::Changes, None).await
+        self.run_upload(source, to, options, SendScope::Changes, None).await
     }
 
     /// Resumes an upload that was interrupted or whose outcome is unknown. If the upload has ended, returns its
@@ -156,7 +156,7 @@ impl Client {
         options: UploadOptions,
     ) -> Result<UploadDetails, Error> {
         let (path, resumed, options) = state.restore(options)?;
-        self.run_upload(source, &path, options, Scope::WholeFile, Some(resumed)).await
+        self.run_upload(source, &path, options, SendScope::WholeFile, Some(resumed)).await
     }
 
     /// Like [`Client::resume_upload_with_details`], but skips unchanged chunks as [`Client::upload_changes`] does.
@@ -170,7 +170,7 @@ impl Client {
         options: UploadOptions,
     ) -> Result<UploadDetails, Error> {
         let (path, resumed, options) = state.restore(options)?;
-        self.run_upload(source, &path, options, Scope::Changes, Some(resumed)).await
+        self.run_upload(source, &path, options, SendScope::Changes, Some(resumed)).await
     }
 
     /// Abandons an upload that will not be resumed, and guarantees that it is not published later. A version that is
@@ -180,7 +180,7 @@ impl Client {
     /// # Errors
     /// Fails if no server answers. In that case the upload may still be published.
     pub async fn forget_upload(&self, state: &ResumeState) -> Result<(), Error> {
-        upload::forget(&self.0, state).await
+        upload::abort_saved_upload(&self.0, state).await
     }
 
     /// Aborts an open upload. The supernodes commit the abort, so the upload will never be published.
@@ -229,7 +229,7 @@ impl Client {
         source: Source,
         to: &'a RemotePath,
         options: UploadOptions,
-        scope: Scope,
+        scope: SendScope,
         resumed: Option<upload::ResumedUpload>,
     ) -> BoxFuture<'a, Result<UploadDetails, Error>> {
         Box::pin(upload::run(&self.0, source, to, options, scope, resumed))
@@ -293,7 +293,7 @@ impl Client {
         send: impl Fn(Attempt, Request<M>) -> A,
     ) -> Result<T, Error> {
         let change_key = self.0.new_idempotency_key().await?;
-        self.0.ask_each(spec, |attempt| attempt.request_with_key(message.clone(), change_key), send).await
+        self.0.ask_with(spec, |attempt| attempt.request_with_key(message.clone(), change_key), send).await
     }
 }
 

@@ -78,7 +78,7 @@ impl Client {
     ) -> BoxFuture<'a, Result<Copied, Error>> {
         Box::pin(async move {
             if from.bucket() == to.bucket() {
-                return Ok(copied(to, &self.objects().change(change(from, to, &options)?).await?));
+                return Ok(parse_copied(to, &self.objects().change(copy_change(from, to, &options)?).await?));
             }
             let UploadReceipt { path, version, size, .. } = self.stream_copy(from, to, options).await?;
             Ok(Copied { path, version, size })
@@ -95,9 +95,9 @@ impl Client {
         pairs: &[(RemotePath, RemotePath)],
         options: &CopyOptions,
     ) -> Result<Vec<Result<Copied, Error>>, Error> {
-        let changes = pairs.iter().map(|(from, to)| change(from, to, options)).collect::<Result<_, _>>()?;
+        let changes = pairs.iter().map(|(from, to)| copy_change(from, to, options)).collect::<Result<_, _>>()?;
         let outcomes = self.objects().change_all(changes).await?;
-        Ok(pairs.iter().zip(outcomes).map(|((_, to), outcome)| Ok(copied(to, &outcome?))).collect())
+        Ok(pairs.iter().zip(outcomes).map(|((_, to), outcome)| Ok(parse_copied(to, &outcome?))).collect())
     }
 
     /// Returns the entry of one version of the file at `path`. Needs the right `read`.
@@ -187,7 +187,7 @@ impl Client {
             reader.read_to_end(&mut bytes).await.map_err(|error| Error::local("read", "the source", error))?;
             self.upload(Source::bytes(bytes), to, options).await?
         } else {
-            self.upload_while(download, reader, to, options).await?
+            self.upload_from_pipe(download, reader, to, options).await?
         };
         if receipt.size != source.size() || (!source.has_parts() && Some(receipt.digest) != source.digest()) {
             return Err(Error::WrongDigest { path: to.clone() });
@@ -196,7 +196,7 @@ impl Client {
     }
 
     /// Uploads the bytes that `download` writes to `pipe`.
-    async fn upload_while(
+    async fn upload_from_pipe(
         &self,
         download: BoxFuture<'_, Result<(), Error>>,
         pipe: impl AsyncRead + Send + 'static,
@@ -230,7 +230,7 @@ pub(crate) fn bucket_of(path: &RemotePath) -> Result<String, Error> {
     path.bucket().map(str::to_owned).ok_or_else(|| Error::Invalid("/ is not in a bucket".to_owned()))
 }
 
-fn change(from: &RemotePath, to: &RemotePath, options: &CopyOptions) -> Result<wire::Change, Error> {
+fn copy_change(from: &RemotePath, to: &RemotePath, options: &CopyOptions) -> Result<wire::Change, Error> {
     let from_version = options.version.map(VersionId::get);
     let copy = wire::CopyFile { from: from.to_string(), from_version, to: to.to_string() };
     Ok(wire::Change {
@@ -241,6 +241,6 @@ fn change(from: &RemotePath, to: &RemotePath, options: &CopyOptions) -> Result<w
     })
 }
 
-fn copied(to: &RemotePath, outcome: &wire::Outcome) -> Copied {
+fn parse_copied(to: &RemotePath, outcome: &wire::Outcome) -> Copied {
     Copied { path: to.clone(), version: VersionId::new(outcome.version), size: ByteCount::new(outcome.size) }
 }

@@ -24,7 +24,7 @@ fn is_unsupported(error: &io::Error) -> bool {
 
 /// Whether the error means that a lock or a directory sync is unavailable. Some file systems refuse these with a
 /// permission error, and a write-only directory cannot be opened for its sync. No content is lost in either case.
-fn is_missing(error: &io::Error) -> bool {
+fn is_unsupported_or_denied(error: &io::Error) -> bool {
     is_unsupported(error) || is_one_of(error, &[Errno::NOLCK, Errno::PERM, Errno::BADF, Errno::ACCESS, Errno::ISDIR])
 }
 
@@ -67,7 +67,7 @@ pub fn rename_with(from: &Path, to: &Path, fsync: bool) -> io::Result<()> {
         return Ok(());
     }
     let directory = parent(to);
-    ignore_if(is_missing, sync_directory(directory), directory)
+    ignore_if(is_unsupported_or_denied, sync_directory(directory), directory)
 }
 
 /// Flushes the content of `file` at `path` to disk if the file system supports that.
@@ -104,19 +104,19 @@ pub fn try_lock(file: &File, path: &Path) -> io::Result<bool> {
     match file.try_lock() {
         Ok(()) => Ok(true),
         Err(TryLockError::WouldBlock) => Ok(false),
-        Err(TryLockError::Error(error)) => without_locks(error, path).map(|()| true),
+        Err(TryLockError::Error(error)) => ignore_unsupported_lock(error, path).map(|()| true),
     }
 }
 
 /// Like [`try_lock`], but waits until the lock is free.
 pub fn lock(file: &File, path: &Path) -> io::Result<()> {
-    file.lock().or_else(|error| without_locks(error, path))
+    file.lock().or_else(|error| ignore_unsupported_lock(error, path))
 }
 
 /// Treats an unsupported lock as acquired, with a warning.
-fn without_locks(error: io::Error, path: &Path) -> io::Result<()> {
+fn ignore_unsupported_lock(error: io::Error, path: &Path) -> io::Result<()> {
     static WARNED: AtomicBool = AtomicBool::new(false);
-    if !is_missing(&error) {
+    if !is_unsupported_or_denied(&error) {
         return Err(error);
     }
     let what = "the file system does not support locks: two processes could write the same file";
@@ -133,13 +133,13 @@ mod tests {
         let path = Path::new("/mnt/x");
         for errno in [Errno::INVAL, Errno::NOTSUP, Errno::NOLCK, Errno::PERM, Errno::NOSYS] {
             let error = io::Error::from(errno);
-            assert!(ignore_if(is_missing, Err(error), path).is_ok(), "{errno}");
-            assert!(without_locks(errno.into(), path).is_ok(), "{errno}");
+            assert!(ignore_if(is_unsupported_or_denied, Err(error), path).is_ok(), "{errno}");
+            assert!(ignore_unsupported_lock(errno.into(), path).is_ok(), "{errno}");
         }
         for errno in [Errno::IO, Errno::NOSPC, Errno::DQUOT, Errno::ROFS] {
             let error = io::Error::from(errno);
-            assert!(ignore_if(is_missing, Err(error), path).is_err(), "{errno}");
-            assert!(without_locks(errno.into(), path).is_err(), "{errno}");
+            assert!(ignore_if(is_unsupported_or_denied, Err(error), path).is_err(), "{errno}");
+            assert!(ignore_unsupported_lock(errno.into(), path).is_err(), "{errno}");
         }
     }
 

@@ -161,7 +161,7 @@ impl Error {
     }
 
     /// A copy of this error for another caller that shared the same batched request.
-    pub(crate) fn shared(&self) -> Self {
+    pub(crate) fn clone_for_batch(&self) -> Self {
         match self {
             Error::Call { call, source } => Error::Call { call, source: source.clone() },
             Error::Unreachable { whom, tried, source } => {

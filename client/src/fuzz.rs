@@ -50,7 +50,7 @@ fn byte_ranges_are_refused_or_have_one_meaning() {
     };
     let read = |bytes: &[u8]| {
         let range: ByteRange = std::str::from_utf8(bytes).ok()?.parse().ok()?;
-        let _ = [0, 7, u64::MAX].map(|size| range.of(size));
+        let _ = [0, 7, u64::MAX].map(|size| range.to_extent(size));
         Some(range)
     };
     run(&[Target::new("byte range", [ByteRange::Between(1, 9), ByteRange::From(3), ByteRange::Last(5)], write, read)]);

@@ -86,7 +86,7 @@ fn summarize(found: Vec<Problem>) -> (Health, Vec<String>) {
 /// Returns the problems with their fixes.
 pub fn problems(installation: &Installation) -> Vec<Problem> {
     let mut found = Vec::new();
-    check_names(&installation.names, &mut found);
+    check_names_group(&installation.names, &mut found);
     if installation.clusters.is_empty() {
         found.push(Problem::new(
             Health::Unavailable,
@@ -100,7 +100,7 @@ pub fn problems(installation: &Installation) -> Vec<Problem> {
     found
 }
 
-fn check_names(names: &GroupState, found: &mut Vec<Problem>) {
+fn check_names_group(names: &GroupState, found: &mut Vec<Problem>) {
     if names.leader.is_none() {
         let text = "the names group has no leader: a majority of its supernodes must run";
         found.push(Problem::new(Health::Unavailable, text.to_owned(), START_MAJORITY));
@@ -124,11 +124,11 @@ fn check_names(names: &GroupState, found: &mut Vec<Problem>) {
     }
     check_voters("the names group", names.voters_wanted, &names.members, found);
     let answers = |member: &&Member| matches!(member.replication, Replication::UpToDate);
-    check_distinct("supernodes", names.members.iter().filter(answers), found);
+    check_distinct_names("supernodes", names.members.iter().filter(answers), found);
 }
 
 /// Reports names shared by several running members of a group, because commands cannot tell those members apart.
-fn check_distinct<'a>(kind: &str, running: impl Iterator<Item = &'a Member>, found: &mut Vec<Problem>) {
+fn check_distinct_names<'a>(kind: &str, running: impl Iterator<Item = &'a Member>, found: &mut Vec<Problem>) {
     let mut known = BTreeSet::new();
     let repeated: BTreeSet<&str> =
         running.map(|member| member.name.as_str()).filter(|name| !known.insert(*name)).collect();
@@ -218,7 +218,7 @@ fn check_cluster(cluster: &ClusterState, found: &mut Vec<Problem>) {
         ));
     }
     if !cluster.accepts_files {
-        check_refusal(cluster, found);
+        check_accepts_files(cluster, found);
     }
     if cluster.durability.reduced {
         let copies = cluster.durability.copies;
@@ -237,7 +237,7 @@ pub fn is_draining(cluster: &ClusterState) -> bool {
 }
 
 /// Adds the problem of a cluster that accepts no new files.
-fn check_refusal(cluster: &ClusterState, found: &mut Vec<Problem>) {
+fn check_accepts_files(cluster: &ClusterState, found: &mut Vec<Problem>) {
     let (name, reason) = (&cluster.name, &cluster.refuses_because);
     let problem = if no_space::is_supernode_metadata(reason) {
         let text = format!("no files, directories or users can be added: {reason}");
@@ -407,7 +407,7 @@ fn check_group(cluster: &ClusterState, found: &mut Vec<Problem>) {
     let members = cluster.nodes.iter().map(|node| &node.member);
     check_voters(&group, cluster.voters_wanted, members, found);
     let live = cluster.nodes.iter().filter(|node| node.state == NodeState::Live).map(|node| &node.member);
-    check_distinct(&format!("nodes of {group}"), live, found);
+    check_distinct_names(&format!("nodes of {group}"), live, found);
 }
 
 #[cfg(test)]

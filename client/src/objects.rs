@@ -98,7 +98,7 @@ impl<'a> Objects<'a> {
         const CALL: &str = "change objects";
         Box::pin(async move {
             let mut results = Vec::with_capacity(changes.len());
-            for request in requests(changes) {
+            for request in pack_requests(changes) {
                 let count = request.changes.len();
                 let reply = self.0.change(CALL, request, rpc!(objects.change_objects)).await?;
                 if reply.outcomes.len() != count {
@@ -125,7 +125,7 @@ impl<'a> Objects<'a> {
 }
 
 /// Packs `changes` into requests that stay within the servers' limits.
-fn requests(changes: Vec<wire::Change>) -> Vec<wire::ChangeObjectsRequest> {
+fn pack_requests(changes: Vec<wire::Change>) -> Vec<wire::ChangeObjectsRequest> {
     let (mut requests, mut bytes) = (Vec::<wire::ChangeObjectsRequest>::new(), 0);
     for change in changes {
         let length = change.encoded_len();

@@ -17,12 +17,12 @@ const CHUNK_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// The parallelism of one transfer.
 #[derive(Clone, Debug)]
-pub(crate) struct Pace {
+pub(crate) struct AdaptiveConcurrency {
     most: usize,
     now: usize,
 }
 
-impl Pace {
+impl AdaptiveConcurrency {
     /// Starts at `most`, which is also the upper limit.
     pub(crate) const fn new(most: usize) -> Self {
         let most = if most == 0 { 1 } else { most };
@@ -30,7 +30,7 @@ impl Pace {
     }
 
     /// How many chunks may be in flight.
-    pub(crate) const fn at_once(&self) -> usize {
+    pub(crate) const fn limit(&self) -> usize {
         self.now
     }
 
@@ -63,12 +63,12 @@ where
     R: Send + 'static,
     F: Future<Output = Result<R, Error>> + Send + 'static,
 {
-    let (mut pace, mut in_flight) = (Pace::new(most), JoinSet::new());
+    let (mut pace, mut in_flight) = (AdaptiveConcurrency::new(most), JoinSet::new());
     let mut items = pin!(items);
     let mut more = true;
     while more || !in_flight.is_empty() {
         tokio::select! {
-            item = items.next(), if more && in_flight.len() < pace.at_once() => match item {
+            item = items.next(), if more && in_flight.len() < pace.limit() => match item {
                 Some(item) => {
                     let (work, clock) = (work(item?), clock.clone());
                     in_flight.spawn(async move {
@@ -92,19 +92,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_slow_link_carries_few_chunks_at_once_and_a_fast_one_as_many_as_it_may() {
-        let mut pace = Pace::new(4);
+    fn concurrency_adapts_to_link_speed() {
+        let mut pace = AdaptiveConcurrency::new(4);
         pace.record(64 << 20, Duration::from_secs(2), 4);
-        assert_eq!(pace.at_once(), 4);
+        assert_eq!(pace.limit(), 4);
         // 64 MiB at 20 KB/s, four at once.
         pace.record(64 << 20, Duration::from_secs(13_400), 4);
-        assert_eq!(pace.at_once(), 1);
+        assert_eq!(pace.limit(), 1);
         // One chunk alone takes 20 s, so three in parallel take a minute.
         for expected in [2, 3, 3] {
-            pace.record(1 << 20, Duration::from_secs(20 * pace.at_once() as u64), pace.at_once());
-            assert_eq!(pace.at_once(), expected);
+            pace.record(1 << 20, Duration::from_secs(20 * pace.limit() as u64), pace.limit());
+            assert_eq!(pace.limit(), expected);
         }
         pace.record(1 << 20, Duration::ZERO, 1);
-        assert_eq!(pace.at_once(), 4);
+        assert_eq!(pace.limit(), 4);
     }
 }

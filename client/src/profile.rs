@@ -201,7 +201,7 @@ impl Store {
         let fail = |error| cannot_write(&self.directory, error);
         let create = || std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.directory);
         ownership::create_inheriting(&self.directory, create).map_err(fail)?;
-        let file = followed(self.path()).map_err(fail)?;
+        let file = resolve_symlinks(self.path()).map_err(fail)?;
         let lock = lock_file(&file.with_file_name("profiles.lock")).map_err(fail)?;
         durable::lock(&lock, &file).map_err(fail)?;
         Ok((file, lock))
@@ -212,7 +212,7 @@ impl Store {
 const LINKS_MAX: usize = 40;
 
 /// Follows the symbolic links at `path`. The final target need not exist yet.
-fn followed(mut path: PathBuf) -> std::io::Result<PathBuf> {
+fn resolve_symlinks(mut path: PathBuf) -> std::io::Result<PathBuf> {
     for _ in 0..LINKS_MAX {
         match std::fs::read_link(&path) {
             Ok(target) => path = path.parent().unwrap_or(Path::new("/")).join(target),
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn profiles_are_private_and_survive() {
+    fn profiles_are_private_and_persistent() {
         let directory = tempfile::tempdir().unwrap();
         let store = store(directory.path());
         assert_eq!(store.load().unwrap(), Profiles::default());
@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn a_link_is_written_through() {
+    fn update_writes_to_the_symlink_target() {
         let directory = tempfile::tempdir().unwrap();
         let (own, kept) = (directory.path().join("own"), directory.path().join("kept"));
         let store = store(&own);
@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn changes_at_once_are_all_kept() {
+    fn concurrent_updates_are_not_lost() {
         let directory = tempfile::tempdir().unwrap();
         let store = store(directory.path());
         std::thread::scope(|scope| {

@@ -42,14 +42,14 @@ impl Progress {
     }
 
     /// Adds bytes that were transferred and count as done.
-    pub(crate) fn moved(&self, bytes: u64) {
+    pub(crate) fn record_transferred(&self, bytes: u64) {
         let mut now = self.0.lock();
         now.bytes_moved += bytes;
         now.bytes_done += bytes;
     }
 
     /// Adds bytes that need no transfer, because an earlier process sent them or downloaded them.
-    pub(crate) fn found(&self, bytes: u64) {
+    pub(crate) fn record_reused(&self, bytes: u64) {
         self.0.lock().bytes_done += bytes;
     }
 
@@ -61,23 +61,23 @@ impl Progress {
     }
 
     /// Like [`Progress::subtract_bytes`], but for a completed chunk, so also decrements the chunk count.
-    pub(crate) fn chunk_undone(&self, bytes: u64) {
+    pub(crate) fn roll_back_chunk(&self, bytes: u64) {
         self.subtract_bytes(bytes);
         let mut now = self.0.lock();
         now.chunks_done = now.chunks_done.saturating_sub(1);
     }
 
     /// Resets the done counters because everything must be transferred again.
-    pub(crate) fn restarted(&self) {
+    pub(crate) fn record_restart(&self) {
         let mut now = self.0.lock();
         *now = ProgressSnapshot { bytes_done: 0, chunks_done: 0, retries: now.retries + 1, ..*now };
     }
 
-    pub(crate) fn chunk_done(&self) {
+    pub(crate) fn record_chunk_done(&self) {
         self.0.lock().chunks_done += 1;
     }
 
-    pub(crate) fn retried(&self) {
+    pub(crate) fn record_retry(&self) {
         self.0.lock().retries += 1;
     }
 }

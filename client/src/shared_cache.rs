@@ -95,7 +95,7 @@ pub(crate) struct SharedCache {
 #[derive(Default)]
 struct State {
     /// Opened on first use.
-    attempt: Option<Attempt>,
+    attempt: Option<ConnectAttempt>,
     failures: u32,
     bypassed_until: Instant,
     writes_paused_until: Instant,
@@ -107,7 +107,7 @@ struct State {
 
 /// A connection that is open or being opened. It is not cancelled when a lookup stops waiting for it.
 #[derive(Clone)]
-struct Attempt {
+struct ConnectAttempt {
     outcome: Shared<BoxFuture<'static, Result<Arc<Link>, String>>>,
     awaited_until: Instant,
 }
@@ -232,7 +232,7 @@ impl SharedCache {
         self.budget.saturating_mul(CONNECT_BUDGETS)
     }
 
-    fn current_attempt(&self) -> Option<Attempt> {
+    fn current_attempt(&self) -> Option<ConnectAttempt> {
         let (mut state, now) = (self.state.lock(), self.clock.now());
         if now < state.bypassed_until {
             return None;
@@ -241,7 +241,7 @@ impl SharedCache {
         Some(state.attempt.get_or_insert_with(|| self.start_attempt(now)).clone())
     }
 
-    fn start_attempt(&self, now: Instant) -> Attempt {
+    fn start_attempt(&self, now: Instant) -> ConnectAttempt {
         let opening = Link::open(self.url.clone(), self.network.clone(), self.clock.clone()).boxed();
         let (clock, limit) = (self.clock.clone(), CONNECT_TIMEOUT.max(self.connect_wait()));
         let task = AbortOnDropHandle::new(tokio::spawn(async move { clock.timeout(limit, opening).await }));
@@ -250,7 +250,7 @@ impl SharedCache {
             Ok(None) => Err(format!("Redis did not connect within {limit:.0?}")),
             Err(error) => Err(error.to_string()),
         });
-        Attempt { outcome: outcome.boxed().shared(), awaited_until: now + self.connect_wait() }
+        ConnectAttempt { outcome: outcome.boxed().shared(), awaited_until: now + self.connect_wait() }
     }
 }
 

@@ -10,10 +10,10 @@ use crate::error::Error;
 /// A cloneable handle to a task that sends its results through a channel. If the channel closes too early, the handle
 /// returns the reason. The task is aborted when the last handle is dropped.
 #[derive(Clone)]
-pub(crate) struct TaskHandle(Shared<BoxFuture<'static, Ended>>);
+pub(crate) struct TaskHandle(Shared<BoxFuture<'static, TaskOutcome>>);
 
 #[derive(Clone)]
-enum Ended {
+enum TaskOutcome {
     Done,
     Cancelled,
     Panicked(String),
@@ -22,15 +22,15 @@ enum Ended {
 impl TaskHandle {
     pub(crate) fn new(task: JoinHandle<()>) -> Self {
         let end = AbortOnDropHandle::new(task).map(|end| match end.map_err(Error::of_task) {
-            Ok(()) => Ended::Done,
-            Err(Error::Panicked(message)) => Ended::Panicked(message),
-            Err(_) => Ended::Cancelled,
+            Ok(()) => TaskOutcome::Done,
+            Err(Error::Panicked(message)) => TaskOutcome::Panicked(message),
+            Err(_) => TaskOutcome::Cancelled,
         });
         Self(end.boxed().shared())
     }
 
     /// Returns why the task sends no more results. Waits until the task ends.
-    pub(crate) async fn reason(&self) -> Error {
+    pub(crate) async fn exit_reason(&self) -> Error {
         let early = || Error::Panicked("a task ended before its last result".to_owned());
         self.check().await.err().unwrap_or_else(early)
     }
@@ -38,15 +38,15 @@ impl TaskHandle {
     /// Fails if the task panicked or was cancelled. Waits until the task ends.
     pub(crate) async fn check(&self) -> Result<(), Error> {
         match self.0.clone().await {
-            Ended::Done => Ok(()),
-            Ended::Cancelled => Err(Error::Interrupted),
-            Ended::Panicked(message) => Err(Error::Panicked(message)),
+            TaskOutcome::Done => Ok(()),
+            TaskOutcome::Cancelled => Err(Error::Interrupted),
+            TaskOutcome::Panicked(message) => Err(Error::Panicked(message)),
         }
     }
 }
 
 /// Runs `work` on a thread that may block.
-pub(crate) async fn blocking<T: Send + 'static>(
+pub(crate) async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Error> + Send + 'static,
 ) -> Result<T, Error> {
     tokio::task::spawn_blocking(work).await.map_err(Error::of_task)?
@@ -61,7 +61,7 @@ mod tests {
     async fn panic_message_reaches_every_waiter() {
         let watched = TaskHandle::new(tokio::spawn(async { panic!("the wheel came {}", "off") }));
         for waiting in [watched.clone(), watched.clone()] {
-            let error = waiting.reason().await;
+            let error = waiting.exit_reason().await;
             assert_eq!((error.code(), error.kind()), ("E_PANIC", Kind::Fatal));
             assert!(error.to_string().contains("the wheel came off"), "{error}");
         }
@@ -72,7 +72,7 @@ mod tests {
     async fn aborted_task_is_reported_as_interrupted() {
         let task = tokio::spawn(std::future::pending());
         task.abort();
-        assert!(matches!(TaskHandle::new(task).reason().await, Error::Interrupted));
+        assert!(matches!(TaskHandle::new(task).exit_reason().await, Error::Interrupted));
     }
 
     #[tokio::test]

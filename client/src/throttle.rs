@@ -44,7 +44,7 @@ impl Throttle {
     }
 
     /// Waits until `bytes` may be sent.
-    pub(crate) async fn pass(&self, bytes: u64) {
+    pub(crate) async fn acquire(&self, bytes: u64) {
         let Some(limit) = self.bytes_per_second else {
             return;
         };
@@ -71,10 +71,10 @@ mod tests {
     async fn throughput_stays_within_the_limit() {
         let time = ManualTime::default();
         let throttle = std::sync::Arc::new(Throttle::new(time.clock(), Some(ByteCount::mib(1))));
-        throttle.pass(1 << 20).await;
+        throttle.acquire(1 << 20).await;
         let mut next = tokio::spawn({
             let throttle = std::sync::Arc::clone(&throttle);
-            async move { throttle.pass(1 << 20).await }
+            async move { throttle.acquire(1 << 20).await }
         });
         tokio::task::yield_now().await;
         assert!(!next.is_finished(), "the earlier bytes use up the first second");
@@ -82,9 +82,9 @@ mod tests {
         (&mut next).await.unwrap();
         // An idle hour does not allow a burst.
         time.advance(Duration::from_secs(3600));
-        throttle.pass(1 << 20).await;
+        throttle.acquire(1 << 20).await;
         assert_eq!(throttle.free_at.lock().since(time.clock().now()), Duration::from_secs(1));
-        Throttle::new(time.clock(), None).pass(u64::MAX).await;
+        Throttle::new(time.clock(), None).acquire(u64::MAX).await;
     }
 
     #[test]

@@ -147,7 +147,7 @@ impl HistorySettings {
 
 /// The keys that a listing covers.
 #[derive(Clone, Copy)]
-enum Keys<'a> {
+enum KeyFilter<'a> {
     AtPath,
     Prefix(&'a str),
 }
@@ -161,9 +161,10 @@ impl Client {
             let (client, path) = (client.clone(), path.clone());
             async move {
                 let Some(key) = client.key_of_alias(&path).await? else {
-                    return client.version_page(&path, Keys::AtPath, &token, page_entries_max).await;
+                    return client.version_page(&path, KeyFilter::AtPath, &token, page_entries_max).await;
                 };
-                let (mut page, next) = client.version_page(&path, Keys::Prefix(&key), &token, page_entries_max).await?;
+                let (mut page, next) =
+                    client.version_page(&path, KeyFilter::Prefix(&key), &token, page_entries_max).await?;
                 let is_last = page.last().is_none_or(|version| version.key != key);
                 page.retain(|version| version.key == key);
                 Ok((page, if is_last { String::new() } else { next }))
@@ -177,7 +178,7 @@ impl Client {
         let (client, directory) = (self.clone(), directory.clone());
         Pages::new(move |token| {
             let (client, directory, prefix) = (client.clone(), directory.clone(), key_prefix(&directory));
-            async move { client.version_page(&directory, Keys::Prefix(&prefix), &token, page_entries_max).await }
+            async move { client.version_page(&directory, KeyFilter::Prefix(&prefix), &token, page_entries_max).await }
         })
     }
 
@@ -185,7 +186,7 @@ impl Client {
     async fn version_page(
         &self,
         path: &RemotePath,
-        keys: Keys<'_>,
+        keys: KeyFilter<'_>,
         token: &str,
         entries_max: Option<NonZeroU32>,
     ) -> Result<(Vec<FileVersion>, String), Error> {
@@ -196,8 +197,8 @@ impl Client {
         let mut request =
             wire::ListObjectsRequest { bucket, after_key, after_version, limit, versions: true, ..Default::default() };
         match keys {
-            Keys::AtPath => request.path = path.to_string(),
-            Keys::Prefix(prefix) => prefix.clone_into(&mut request.prefix),
+            KeyFilter::AtPath => request.path = path.to_string(),
+            KeyFilter::Prefix(prefix) => prefix.clone_into(&mut request.prefix),
         }
         let reply = self.objects().list(request).await?;
         let next = if reply.truncated { page_token(&reply.next_key, reply.next_version) } else { String::new() };
@@ -303,13 +304,13 @@ impl Client {
         let (Some(directory), Some(start)) = (path.parent(), path.name().and_then(start_of_aliased_key)) else {
             return Ok(None);
         };
-        if let Some(newest) = self.version_page(path, Keys::AtPath, "", NonZeroU32::new(1)).await?.0.pop() {
+        if let Some(newest) = self.version_page(path, KeyFilter::AtPath, "", NonZeroU32::new(1)).await?.0.pop() {
             return Ok(Some(newest.key));
         }
         // The servers map only the aliases of existing files to their keys.
         let (prefix, mut token) = (key_prefix(&directory) + &start, String::new());
         loop {
-            let (page, next) = self.version_page(path, Keys::Prefix(&prefix), &token, None).await?;
+            let (page, next) = self.version_page(path, KeyFilter::Prefix(&prefix), &token, None).await?;
             let found = page.into_iter().find(|version| version.path == *path);
             if found.is_some() || next.is_empty() {
                 return Ok(found.map(|version| version.key));

@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_machine_itself_reaches_loopback() {
+    fn loopback_addresses_are_recognized() {
         for (address, expected) in
             [("127.0.0.1:1", true), ("[::1]:1", true), ("localhost:1", true), ("10.0.0.1:1", false)]
         {

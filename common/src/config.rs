@@ -119,7 +119,7 @@ pub fn apply<T: Serialize + DeserializeOwned>(config: T, overrides: &[(String, S
             .split('.')
             .try_fold(&mut tree, |node, part| node.get_mut(part))
             .ok_or_else(|| fail("there is no such key".to_owned()))?;
-        *slot = value_like(slot, value);
+        *slot = parse_override_value(slot, value);
         current = serde_json::from_value(tree).map_err(|error| fail(error.to_string()))?;
     }
     Ok(current)
@@ -127,7 +127,7 @@ pub fn apply<T: Serialize + DeserializeOwned>(config: T, overrides: &[(String, S
 
 /// Parses `text` as JSON (numbers, booleans, lists). Keeps it as a string if the old value is a string or `text` is
 /// not valid JSON.
-fn value_like(old: &serde_json::Value, text: &str) -> serde_json::Value {
+fn parse_override_value(old: &serde_json::Value, text: &str) -> serde_json::Value {
     let as_text = || serde_json::Value::String(text.to_owned());
     if old.is_string() { as_text() } else { serde_json::from_str(text).unwrap_or_else(|_| as_text()) }
 }

@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn a_single_chunk_is_the_file() {
+    fn single_chunk_yields_the_file_digest() {
         for bytes in [&b"x"[..], &[7; 4096]] {
             let mut hasher = ChunkHasher::new(0);
             hasher.update(bytes);

@@ -33,7 +33,7 @@ fn parse_wrapped_key(bytes: &[u8]) -> Option<WrappedKey> {
 }
 
 #[test]
-fn texts_are_refused_or_have_one_meaning() {
+fn input_is_rejected_or_round_trips() {
     let key = "# key\nAAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=\n";
     let wrapped = DataKey::generate().wrap(&MasterKeys::read(key.as_bytes()).unwrap());
     run(&[

@@ -45,10 +45,10 @@ pub fn has_wildcard(text: &str) -> bool {
 /// The pattern of a search. Text with a wildcard is a glob. Other text matches a substring of the name, or of the path
 /// if the text contains a slash.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Pattern(Form);
+pub struct Pattern(PatternKind);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Form {
+enum PatternKind {
     Word { text: String, in_path: bool },
     Glob(Glob),
 }
@@ -61,18 +61,18 @@ impl Pattern {
     pub fn parse(text: &str) -> Result<Self, Error> {
         check_length(text)?;
         if has_wildcard(text) {
-            return Glob::parse(text).map(|glob| Self(Form::Glob(glob)));
+            return Glob::parse(text).map(|glob| Self(PatternKind::Glob(glob)));
         }
-        Ok(Self(Form::Word { text: literal(text), in_path: text.contains('/') }))
+        Ok(Self(PatternKind::Word { text: literal(text), in_path: text.contains('/') }))
     }
 
     /// Whether the file at `path`, relative to the directory in which the search begins, matches.
     pub fn matches(&self, path: &str) -> bool {
         match &self.0 {
-            Form::Word { text, in_path: false } => name_of(path).contains(text.as_str()),
+            PatternKind::Word { text, in_path: false } => name_of(path).contains(text.as_str()),
             // Adds a leading slash to `path`, because the search text may begin with one.
-            Form::Word { text, in_path: true } => format!("/{path}").contains(text.as_str()),
-            Form::Glob(glob) => glob.matches(path),
+            PatternKind::Word { text, in_path: true } => format!("/{path}").contains(text.as_str()),
+            PatternKind::Glob(glob) => glob.matches(path),
         }
     }
 
@@ -80,9 +80,9 @@ impl Pattern {
     /// string.
     pub fn texts_in_name(&self) -> Vec<String> {
         match &self.0 {
-            Form::Word { text, in_path: false } => vec![text.clone()],
-            Form::Word { in_path: true, .. } => Vec::new(),
-            Form::Glob(glob) => glob.texts_in_name.clone(),
+            PatternKind::Word { text, in_path: false } => vec![text.clone()],
+            PatternKind::Word { in_path: true, .. } => Vec::new(),
+            PatternKind::Glob(glob) => glob.texts_in_name.clone(),
         }
     }
 }
@@ -138,9 +138,9 @@ impl Glob {
             (true, true) => format!("{core}/**"),
             (true, false) => format!("**/{core}/**"),
         };
-        let parts = Reader::default().read(&spelled).ok_or_else(|| Error::OpenSet(text.to_owned()))?;
+        let parts = Parser::default().read(&spelled).ok_or_else(|| Error::OpenSet(text.to_owned()))?;
         Ok(Self {
-            automaton: Automaton::of(&parts),
+            automaton: Automaton::compile(&parts),
             whole_path: text.contains('/'),
             texts_in_name: texts_in_name(&parts),
         })
@@ -196,7 +196,7 @@ impl Part {
     }
 
     /// Whether this part matches the character with this code point.
-    fn takes(&self, letter: u32) -> bool {
+    fn matches_char(&self, letter: u32) -> bool {
         match self {
             Part::Exactly(wanted) => u32::from(*wanted) == letter,
             Part::One => letter != u32::from('/'),
@@ -222,11 +222,11 @@ impl Part {
 
 /// Parses a pattern into parts. The result never has two runs (`*` or `**`) side by side.
 #[derive(Default)]
-struct Reader {
+struct Parser {
     parts: Vec<Part>,
 }
 
-impl Reader {
+impl Parser {
     fn read(mut self, text: &str) -> Option<Vec<Part>> {
         let mut rest = text.chars().peekable();
         while let Some(next) = rest.next() {
@@ -241,7 +241,7 @@ impl Reader {
                 }
                 '*' => self.push_run(Part::Run),
                 '?' => self.parts.push(Part::One),
-                '[' => self.parts.push(set(&mut rest)?),
+                '[' => self.parts.push(parse_set(&mut rest)?),
                 '\\' => self.parts.push(Part::Exactly(rest.next().unwrap_or('\\'))),
                 other => self.parts.push(Part::Exactly(other)),
             }
@@ -264,7 +264,7 @@ impl Reader {
     }
 }
 
-fn set(rest: &mut std::iter::Peekable<std::str::Chars<'_>>) -> Option<Part> {
+fn parse_set(rest: &mut std::iter::Peekable<std::str::Chars<'_>>) -> Option<Part> {
     let negated = rest.next_if(|next| matches!(next, '!' | '^')).is_some();
     let mut ranges = Vec::new();
     loop {
@@ -311,7 +311,7 @@ struct Automaton {
 }
 
 impl Automaton {
-    fn of(parts: &[Part]) -> Self {
+    fn compile(parts: &[Part]) -> Self {
         let mut bounds: Vec<u32> = parts.iter().flat_map(Part::bounds).collect();
         bounds.extend([u32::from('/'), u32::from('/') + 1]);
         bounds.sort_unstable();
@@ -323,7 +323,8 @@ impl Automaton {
             }
             positions
         };
-        let takers = std::iter::once(&0).chain(&bounds).map(|letter| positions(&|part| part.takes(*letter))).collect();
+        let takers =
+            std::iter::once(&0).chain(&bounds).map(|letter| positions(&|part| part.matches_char(*letter))).collect();
         Self {
             takers,
             runs: positions(&Part::is_run),
@@ -338,7 +339,7 @@ impl Automaton {
         let mut live = vec![0_u64; self.runs.len()];
         let mut next = live.clone();
         set_bit(&mut live, 0);
-        self.leave_out_directories(&mut live);
+        self.skip_directories(&mut live);
         self.end_runs(&mut live);
         for letter in text.chars() {
             let letter_number = u32::from(letter);
@@ -353,7 +354,7 @@ impl Automaton {
                 carry = moving >> 63;
             }
             // `**/` can be skipped only at the beginning of a component, before it has matched any character.
-            self.leave_out_directories(&mut next);
+            self.skip_directories(&mut next);
             let staying = if letter == '/' { &self.across } else { &self.runs };
             for ((next, live), run) in next.iter_mut().zip(&live).zip(staying) {
                 *next |= live & run;
@@ -368,7 +369,7 @@ impl Automaton {
         word >> (self.end % 64) & 1 == 1
     }
 
-    fn leave_out_directories(&self, positions: &mut [u64]) {
+    fn skip_directories(&self, positions: &mut [u64]) {
         let mut carry = 0;
         for (word, directories) in positions.iter_mut().zip(&self.directories) {
             let skipping = *word & directories;

@@ -174,18 +174,18 @@ impl std::fmt::Debug for Network {
 /// such a port again. Any other port may be taken by an outgoing connection while the process is down.
 pub fn non_ephemeral_ports() -> RangeInclusive<u16> {
     let outgoing = std::fs::read_to_string(OUTGOING).ok();
-    beside(&outgoing.and_then(|text| range(&text)).unwrap_or(OUTGOING_USUAL))
+    largest_range_outside(&outgoing.and_then(|text| parse_port_range(&text)).unwrap_or(OUTGOING_USUAL))
 }
 
 /// The larger of the two port ranges below and above `outgoing`; all of `PORTS` if both have fewer than 1000 ports.
-fn beside(outgoing: &RangeInclusive<u16>) -> RangeInclusive<u16> {
+fn largest_range_outside(outgoing: &RangeInclusive<u16>) -> RangeInclusive<u16> {
     let below = *PORTS.start()..=outgoing.start().saturating_sub(1);
     let above = outgoing.end().saturating_add(1)..=*PORTS.end();
     let larger = if below.len() >= above.len() { below } else { above };
     if larger.len() >= 1000 { larger } else { PORTS }
 }
 
-fn range(text: &str) -> Option<RangeInclusive<u16>> {
+fn parse_port_range(text: &str) -> Option<RangeInclusive<u16>> {
     let mut numbers = text.split_whitespace().map(str::parse);
     let (first, last) = (numbers.next()?.ok()?, numbers.next()?.ok()?);
     (first <= last).then_some(first..=last)
@@ -209,7 +209,7 @@ impl Tcp {
 impl Transport for Tcp {
     fn bind<'a>(&'a self, address: &'a str) -> Pending<'a, io::Result<Box<dyn Listen>>> {
         Box::pin(async move {
-            let target = one_of(address, &resolve(address).await?)?;
+            let target = first_address(address, &resolve(address).await?)?;
             let socket = match target {
                 SocketAddr::V4(_) => tokio::net::TcpSocket::new_v4()?,
                 SocketAddr::V6(_) => tokio::net::TcpSocket::new_v6()?,
@@ -240,7 +240,7 @@ async fn resolve(address: &str) -> io::Result<Vec<SocketAddr>> {
 
 /// Returns the first entry of `found`, which lists the resolved addresses of `address`. Logs a warning if there are
 /// other addresses, because clients that connect by name may try them.
-fn one_of(address: &str, found: &[SocketAddr]) -> io::Result<SocketAddr> {
+fn first_address(address: &str, found: &[SocketAddr]) -> io::Result<SocketAddr> {
     let first = found
         .first()
         .copied()
@@ -309,12 +309,12 @@ impl TcpListen {
 
     /// Whether a connection with this descriptor leaves `reserved` descriptors free. The kernel assigns the lowest free
     /// descriptor, so the value of `descriptor` shows how many are in use.
-    fn leaves(&self, descriptor: i32, reserved: u64) -> bool {
+    fn leaves_reserve_free(&self, descriptor: i32, reserved: u64) -> bool {
         u64::try_from(descriptor).unwrap_or(0).saturating_add(reserved) < self.descriptors_max
     }
 
     /// Records that descriptors have run out. Logs only one warning per shortage.
-    fn run_out(&mut self) {
+    fn record_exhaustion(&mut self) {
         if !self.exhausted {
             self.exhausted = true;
             tracing::warn!(
@@ -326,8 +326,8 @@ impl TcpListen {
 
     /// Records an accepted connection. The shortage ends only when twice the reserve is free. One free descriptor is
     /// not enough, because waiting clients take each freed descriptor at once.
-    fn taken(&mut self, descriptor: i32) {
-        if self.exhausted && self.spare.is_some() && self.leaves(descriptor, self.reserved * 2) {
+    fn record_accept(&mut self, descriptor: i32) {
+        if self.exhausted && self.spare.is_some() && self.leaves_reserve_free(descriptor, self.reserved * 2) {
             self.exhausted = false;
             tracing::info!("file descriptors are free again: connections are accepted");
         }
@@ -339,18 +339,18 @@ impl Listen for TcpListen {
         Box::pin(async move {
             loop {
                 let pause = match self.listener.accept().await {
-                    Ok((stream, from)) if self.leaves(stream.as_raw_fd(), self.reserved) => {
-                        self.taken(stream.as_raw_fd());
+                    Ok((stream, from)) if self.leaves_reserve_free(stream.as_raw_fd(), self.reserved) => {
+                        self.record_accept(stream.as_raw_fd());
                         self.tuning.tune(&stream)?;
                         return Ok((Box::new(stream) as Connection, from.to_string()));
                     }
                     Ok((stream, _)) => {
                         drop(stream);
-                        self.run_out();
+                        self.record_exhaustion();
                         TURNED_AWAY_PAUSE
                     }
                     Err(error) if error.raw_os_error().is_some_and(|number| OUT_OF_DESCRIPTORS.contains(&number)) => {
-                        self.run_out();
+                        self.record_exhaustion();
                         // Without a free descriptor the pending connection cannot even be closed, and `accept` would
                         // report it again and again.
                         if self.spare.take().is_some() {
@@ -382,7 +382,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn both_ends_send_without_delay() {
+    async fn both_ends_set_tcp_nodelay() {
         let tuning = Tcp { congestion_control: Some("cubic".to_owned()) };
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
@@ -396,13 +396,13 @@ mod tests {
 
     #[test]
     fn listening_ports_avoid_the_ephemeral_range() {
-        assert_eq!(range("32768\t60999\n"), Some(32_768..=60_999));
-        assert_eq!(range("60999 32768"), None);
-        assert_eq!(range("1024"), None);
-        assert_eq!(beside(&(32_768..=60_999)), 10_000..=32_767);
-        assert_eq!(beside(&(1024..=50_000)), 50_001..=65_535);
-        assert_eq!(beside(&(1024..=65_535)), PORTS);
-        assert_eq!(beside(&(10_500..=65_535)), PORTS);
+        assert_eq!(parse_port_range("32768\t60999\n"), Some(32_768..=60_999));
+        assert_eq!(parse_port_range("60999 32768"), None);
+        assert_eq!(parse_port_range("1024"), None);
+        assert_eq!(largest_range_outside(&(32_768..=60_999)), 10_000..=32_767);
+        assert_eq!(largest_range_outside(&(1024..=50_000)), 50_001..=65_535);
+        assert_eq!(largest_range_outside(&(1024..=65_535)), PORTS);
+        assert_eq!(largest_range_outside(&(10_500..=65_535)), PORTS);
         assert!(non_ephemeral_ports().len() >= 1000);
     }
 
@@ -431,29 +431,29 @@ mod tests {
         taken.unwrap();
         assert!(!listener.exhausted);
         // While clients wait, each freed descriptor is taken at once: the shortage continues.
-        listener.run_out();
-        listener.taken(descriptor);
+        listener.record_exhaustion();
+        listener.record_accept(descriptor);
         assert!(listener.exhausted);
-        listener.taken(descriptor - 1);
+        listener.record_accept(descriptor - 1);
         assert!(!listener.exhausted);
         // A listener that uses the reserve accepts probes while others refuse connections.
         let last = i32::try_from(real - listener.reserved).unwrap();
-        assert!(!listener.leaves(last, listener.reserved));
+        assert!(!listener.leaves_reserve_free(last, listener.reserved));
         listener.use_reserve();
-        assert!(listener.leaves(last, listener.reserved));
+        assert!(listener.leaves_reserve_free(last, listener.reserved));
     }
 
     #[test]
     fn a_name_with_several_addresses_is_bound_to_the_first() {
         let of = |texts: &[&str]| -> Vec<SocketAddr> { texts.iter().map(|text| text.parse().unwrap()).collect() };
         let both = of(&["127.0.0.1:7", "[::1]:7"]);
-        let said = crate::telemetry::tests::logged(|| {
-            assert_eq!(one_of("localhost:7", &both).unwrap(), both[0]);
+        let said = crate::telemetry::tests::capture_logs(|| {
+            assert_eq!(first_address("localhost:7", &both).unwrap(), both[0]);
         });
         assert!(said.contains("localhost:7") && said.contains("::1"), "{said}");
-        let said = crate::telemetry::tests::logged(|| assert!(one_of("localhost:7", &both[..1]).is_ok()));
+        let said = crate::telemetry::tests::capture_logs(|| assert!(first_address("localhost:7", &both[..1]).is_ok()));
         assert_eq!(said, "");
-        assert_eq!(one_of("x:7", &[]).unwrap_err().kind(), io::ErrorKind::NotFound);
+        assert_eq!(first_address("x:7", &[]).unwrap_err().kind(), io::ErrorKind::NotFound);
     }
 
     #[tokio::test]

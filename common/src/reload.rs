@@ -53,8 +53,8 @@ pub async fn follow_identity<F>(
     F: Future<Output = Result<(), Box<dyn std::error::Error + Send + Sync>>>,
 {
     let mut requests = reload.requests();
-    let mut seen =
-        read(directory).filter(|_| Identity::load(directory).is_ok_and(|on_disk| on_disk.is_same_as(in_use)));
+    let mut seen = hash_identity_files(directory)
+        .filter(|_| Identity::load(directory).is_ok_and(|on_disk| on_disk.is_same_as(in_use)));
     let mut logged = None;
     loop {
         let is_asked = tokio::select! {
@@ -62,7 +62,7 @@ pub async fn follow_identity<F>(
             _ = requests.changed() => true,
             () = clock.sleep(PERIOD) => false,
         };
-        let now = read(directory);
+        let now = hash_identity_files(directory);
         if !is_asked && now == seen {
             continue;
         }
@@ -90,7 +90,7 @@ pub async fn follow_identity<F>(
 }
 
 /// Digests of the files; `None` if one of them cannot be read.
-fn read(directory: &Path) -> Option<Vec<blake3::Hash>> {
+fn hash_identity_files(directory: &Path) -> Option<Vec<blake3::Hash>> {
     let digest = |name: &&str| Some(blake3::hash(&std::fs::read(directory.join(name)).ok()?));
     FILES.iter().map(digest).collect()
 }

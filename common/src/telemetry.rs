@@ -57,15 +57,15 @@ where
     W: for<'a> MakeWriter<'a> + Send + Sync + 'static,
 {
     match exporter {
-        None => Registry::default().with(lines(writer, with_colours)).with(filter).into(),
+        None => Registry::default().with(text_layer(writer, with_colours)).with(filter).into(),
         // The exporter has a filter of its own.
         Some(exporter) => {
-            Registry::default().with(exporter).with(lines(writer, with_colours).with_filter(filter)).into()
+            Registry::default().with(exporter).with(text_layer(writer, with_colours).with_filter(filter)).into()
         }
     }
 }
 
-fn lines<S, W>(writer: W, with_colours: bool) -> impl Layer<S>
+fn text_layer<S, W>(writer: W, with_colours: bool) -> impl Layer<S>
 where
     S: Subscriber + for<'a> LookupSpan<'a>,
     W: for<'a> MakeWriter<'a> + Send + Sync + 'static,
@@ -103,7 +103,7 @@ fn write_field(writer: &mut Writer<'_>, field: &Field, value: &dyn Debug) -> fmt
     if field.name() != "message" {
         write!(writer, "{}=", field.name())?;
     }
-    let mut safe = Safe { writer, chars_left: FIELD_CHARS_MAX };
+    let mut safe = EscapingWriter { writer, chars_left: FIELD_CHARS_MAX };
     match write!(safe, "{value:?}") {
         Err(_) if safe.chars_left == 0 => writer.write_str("..."),
         written => written,
@@ -122,12 +122,12 @@ pub fn is_deceptive(char: char) -> bool {
 
 /// Escapes characters that could end the line or change how a terminal shows it. Returns an error at the length limit,
 /// which stops the formatting of the value.
-struct Safe<'a, 'w> {
+struct EscapingWriter<'a, 'w> {
     writer: &'a mut Writer<'w>,
     chars_left: usize,
 }
 
-impl Write for Safe<'_, '_> {
+impl Write for EscapingWriter<'_, '_> {
     fn write_str(&mut self, text: &str) -> fmt::Result {
         for char in text.chars() {
             self.chars_left = self.chars_left.checked_sub(1).ok_or(fmt::Error)?;
@@ -151,9 +151,9 @@ pub(crate) mod tests {
     use super::*;
 
     #[derive(Clone, Default)]
-    struct Lines(Arc<Mutex<Vec<u8>>>);
+    struct LogBuffer(Arc<Mutex<Vec<u8>>>);
 
-    impl io::Write for Lines {
+    impl io::Write for LogBuffer {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
             self.0.lock().extend(bytes);
             Ok(bytes.len())
@@ -165,8 +165,8 @@ pub(crate) mod tests {
     }
 
     /// The log output of `work`.
-    pub(crate) fn logged(work: impl FnOnce()) -> String {
-        let lines = Lines::default();
+    pub(crate) fn capture_logs(work: impl FnOnce()) -> String {
+        let lines = LogBuffer::default();
         let writer = lines.clone();
         let subscriber = subscriber(EnvFilter::new("debug"), move || writer.clone(), false, None);
         tracing::dispatcher::with_default(&subscriber, work);
@@ -175,7 +175,7 @@ pub(crate) mod tests {
 
     #[test]
     fn fields_for_exporters_are_not_logged() {
-        let text = logged(|| {
+        let text = capture_logs(|| {
             let span =
                 tracing::debug_span!("request", trace.span = 1, id = 7, code = tracing::field::Empty, trace.parent = 2);
             span.record("code", "E_X");
@@ -189,7 +189,7 @@ pub(crate) mod tests {
     fn log_fields_are_escaped_and_truncated() {
         let forged = "eve\n2026-01-01T00:00:00Z ERROR dbfs: the disk is lost\r\u{1b}[2J\u{202e}\u{61c}";
         let long = "x".repeat(900_000);
-        let text = logged(|| {
+        let text = capture_logs(|| {
             let span = tracing::debug_span!("request", agent = %forged, path = ?long);
             let _entered = span.enter();
             tracing::debug!(user = forged, path = %forged, error = %long, "{forged} and {long}");

@@ -38,7 +38,7 @@ pub use certificate::{
     CertificateContent, Error, Role, expected_name, expiry_of, fingerprint, is_cluster_name, key_of, peer_has_role,
     to_pem,
 };
-use certificate::{certificates, digest_of_key, is_issued_by, read_text, write_file};
+use certificate::{digest_of_key, is_issued_by, parse_certificates, read_text, write_file};
 pub use trust::own_authorities;
 
 /// ALPN of the control plane: gRPC over HTTP/2.
@@ -95,11 +95,11 @@ impl Identity {
         let (key, chain) = (read_text(&key_path)?, read_text(&chain_path)?);
         let roots_path = directory.join("ca.pem");
         let roots_pem = read_text(&roots_path)?;
-        let mut own = Self::read((&key_path, &key), (&chain_path, &chain), trusted(&roots_path, &roots_pem)?)?;
+        let mut own = Self::read((&key_path, &key), (&chain_path, &chain), parse_root_store(&roots_path, &roots_pem)?)?;
         // CAs other than `dbfs cert` omit their own certificate from the chain. Add the CA certificate, because users
         // recognise the installation by that certificate's fingerprint.
         if let [certificate] = own.chain.as_slice() {
-            let known = certificates(&roots_path, &roots_pem)?;
+            let known = parse_certificates(&roots_path, &roots_pem)?;
             let issuer = known.into_iter().find(|known| is_issued_by(certificate, known));
             own.chain.extend(issuer);
         }
@@ -108,14 +108,14 @@ impl Identity {
 
     fn read(key: (&Path, &str), chain: (&Path, &str), roots: Arc<RootCertStore>) -> Result<Self, Error> {
         let pem = [key.1, chain.1].concat();
-        let certificates = certificates(chain.0, chain.1)?;
+        let certificates = parse_certificates(chain.0, chain.1)?;
         let public_key = certificates.first().and_then(key_of);
         let public_key = public_key.ok_or_else(|| Error::Pem { path: chain.0.to_owned(), what: "certificate" })?;
         let keys: Result<Vec<_>, _> = PrivateKeyDer::pem_slice_iter(key.1.as_bytes()).collect();
         let keys = keys.ok().filter(|keys| !keys.is_empty());
         let keys = keys.ok_or_else(|| Error::Pem { path: key.0.to_owned(), what: "private key" })?;
         // The file holds two keys during a key replacement.
-        let own = keys.into_iter().find(|key| public_half(key) == Some(public_key));
+        let own = keys.into_iter().find(|key| public_key_digest(key) == Some(public_key));
         let own = own.ok_or_else(|| Error::OtherKey { key: key.0.to_owned(), certificate: chain.0.to_owned() })?;
         Ok(Self { pem, chain: certificates, key: Arc::new(own), public_key, roots })
     }
@@ -200,7 +200,7 @@ impl Identity {
 /// # Errors
 /// `ca_pem` holds no certificate.
 pub fn client_config(ca_pem: &str, alpn: &[u8]) -> Result<ClientConfig, Error> {
-    let roots = trusted(Path::new("the CA certificate"), ca_pem)?;
+    let roots = parse_root_store(Path::new("the CA certificate"), ca_pem)?;
     let mut config = client_builder().with_root_certificates(roots).with_no_client_auth();
     config.alpn_protocols = vec![alpn.to_vec()];
     Ok(config)
@@ -222,7 +222,7 @@ pub fn presented_role(error: &std::io::Error) -> Option<Role> {
         return None;
     };
     // rustls formats each name as `DnsName("...")`.
-    presented.iter().flat_map(|name| name.split('"')).find_map(Role::of_name)
+    presented.iter().flat_map(|name| name.split('"')).find_map(Role::from_server_name)
 }
 
 /// A TLS configuration that can be replaced while it is in use; existing connections continue. Clones share it.
@@ -259,14 +259,14 @@ impl<C> From<Arc<C>> for Reloadable<C> {
 }
 
 /// The digest of the public key of `key`, equal to [`key_of`] for a matching certificate.
-fn public_half(key: &PrivateKeyDer<'_>) -> Option<Digest> {
+fn public_key_digest(key: &PrivateKeyDer<'_>) -> Option<Digest> {
     let key = any_supported_type(key).ok()?;
     Some(digest_of_key(key.public_key()?.as_ref()))
 }
 
-fn trusted(path: &Path, pem: &str) -> Result<Arc<RootCertStore>, Error> {
+fn parse_root_store(path: &Path, pem: &str) -> Result<Arc<RootCertStore>, Error> {
     let mut roots = RootCertStore::empty();
-    for certificate in own_authorities(&certificates(path, pem)?) {
+    for certificate in own_authorities(&parse_certificates(path, pem)?) {
         roots.add(certificate).map_err(|error| Error::Config(error.into()))?;
     }
     Ok(Arc::new(roots))
@@ -341,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unreadable_key_is_named() {
+    fn error_names_the_unreadable_key_file() {
         let directory = tempfile::tempdir().unwrap();
         let own = directory.path().join("n1");
         Authority::open_or_create(directory.path()).unwrap().issue(&Role::Supernode, &[], &own).unwrap();

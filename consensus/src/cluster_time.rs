@@ -13,7 +13,7 @@ use common::time::{Clock, ClusterTime, Instant};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use crate::state::Applied;
+use crate::state::AppliedPosition;
 
 /// Cluster time is assumed to have advanced by at most this much while this member was down.
 const ABSENCE_MAX: Duration = Duration::from_secs(366 * 24 * 3600);
@@ -21,15 +21,15 @@ const ABSENCE_MAX: Duration = Duration::from_secs(366 * 24 * 3600);
 /// This member's knowledge of cluster time.
 pub(crate) struct Timekeeper {
     clock: Clock,
-    position: watch::Receiver<Applied>,
-    leading: watch::Sender<Option<Leading>>,
+    position: watch::Receiver<AppliedPosition>,
+    leading: watch::Sender<Option<OwnLeadership>>,
     heard: Mutex<ReceivedTime>,
     ahead_max: Duration,
 }
 
 /// This member's current leadership, which exists once the member has applied its `LeaderStarted` entry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Leading {
+pub(crate) struct OwnLeadership {
     pub(crate) term: u64,
     pub(crate) epoch: Epoch,
     /// Cluster time at `since`.
@@ -47,7 +47,7 @@ struct ReceivedTime {
 
 impl Timekeeper {
     /// `tick` is the interval at which an idle leader commits an entry.
-    pub(crate) fn new(clock: Clock, position: watch::Receiver<Applied>, tick: Duration) -> Self {
+    pub(crate) fn new(clock: Clock, position: watch::Receiver<AppliedPosition>, tick: Duration) -> Self {
         Self {
             clock,
             position,
@@ -71,16 +71,16 @@ impl Timekeeper {
     }
 
     /// This member's leadership, or `None` if it is not the leader or has not applied its `LeaderStarted` entry yet.
-    pub(crate) fn leading(&self) -> Option<Leading> {
+    pub(crate) fn leadership(&self) -> Option<OwnLeadership> {
         *self.leading.borrow()
     }
 
-    pub(crate) fn watch(&self) -> watch::Receiver<Option<Leading>> {
+    pub(crate) fn watch(&self) -> watch::Receiver<Option<OwnLeadership>> {
         self.leading.subscribe()
     }
 
     /// The cluster time for the next entry that `leading` appends.
-    pub(crate) fn stamp(&self, leading: Leading) -> ClusterTime {
+    pub(crate) fn stamp(&self, leading: OwnLeadership) -> ClusterTime {
         let applied = self.position.borrow().time;
         applied.max(leading.base + self.clock.now().since(leading.since))
     }
@@ -96,18 +96,18 @@ impl Timekeeper {
     }
 
     /// Cluster time since the last applied entry.
-    pub(crate) fn idle(&self, leading: Leading) -> Duration {
+    pub(crate) fn idle_time(&self, leading: OwnLeadership) -> Duration {
         self.stamp(leading).since(self.position.borrow().time)
     }
 
     /// Records that this member has applied its `LeaderStarted` entry of `term`, at log index `epoch`.
-    pub(crate) fn begin(&self, term: u64, epoch: Epoch) {
-        let leading = Leading { term, epoch, base: self.position.borrow().time, since: self.clock.now() };
+    pub(crate) fn begin_leadership(&self, term: u64, epoch: Epoch) {
+        let leading = OwnLeadership { term, epoch, base: self.position.borrow().time, since: self.clock.now() };
         self.leading.send_replace(Some(leading));
     }
 
     /// Records that this member is no longer the leader.
-    pub(crate) fn end(&self) {
+    pub(crate) fn end_leadership(&self) {
         self.leading.send_if_modified(|leading| leading.take().is_some());
     }
 
@@ -143,8 +143,8 @@ impl Timekeeper {
 
     /// An upper bound on how far cluster time has advanced since the last entry that this member applied.
     pub(crate) fn missed_time_max(&self) -> Duration {
-        match self.leading() {
-            Some(leading) => (self.idle(leading) + self.ahead_max).saturating_mul(4),
+        match self.leadership() {
+            Some(leading) => (self.idle_time(leading) + self.ahead_max).saturating_mul(4),
             None => self.latest_stamp().since(self.position.borrow().time),
         }
     }
@@ -157,7 +157,7 @@ impl Timekeeper {
 
     /// How long this member has been the leader, or `None` if it is not the leader.
     pub(crate) fn leading_for(&self) -> Option<Duration> {
-        let leading = self.leading()?;
+        let leading = self.leadership()?;
         Some(self.clock.now().since(leading.since))
     }
 
@@ -175,11 +175,11 @@ mod tests {
     use super::*;
     use crate::schema::Leadership;
 
-    fn at(millis: u64) -> Applied {
-        Applied {
+    fn at(millis: u64) -> AppliedPosition {
+        AppliedPosition {
             time: ClusterTime::from_millis(millis),
             leadership: Some(Leadership::default()),
-            ..Applied::default()
+            ..AppliedPosition::default()
         }
     }
 
@@ -189,7 +189,7 @@ mod tests {
         let tick = Duration::from_secs(2);
         let (old_position, watched) = watch::channel(at(1_000));
         let old = Timekeeper::new(time.clock(), watched, tick);
-        old.begin(1, Epoch::new(5));
+        old.begin_leadership(1, Epoch::new(5));
         time.advance(Duration::from_millis(700));
         assert_eq!(old.now().as_millis(), 1_700);
         // The old leader is partitioned and still believes that it leads. The new one has applied everything that was
@@ -200,8 +200,8 @@ mod tests {
         assert!(old.now() <= new.first_cluster_time());
         old_position.send_replace(at(90_000));
         assert!(old.now() >= ClusterTime::from_millis(90_000));
-        old.end();
-        assert_eq!(old.leading(), None);
+        old.end_leadership();
+        assert_eq!(old.leadership(), None);
     }
 
     #[test]
@@ -226,26 +226,26 @@ mod tests {
     }
 
     #[test]
-    fn a_member_misses_no_more_than_the_time_since_its_last_entry() {
+    fn missed_time_is_bounded_by_time_since_last_entry() {
         let time = ManualTime::default();
         let (hour, day) = (Duration::from_secs(3600), Duration::from_secs(24 * 3600));
         let keeper = |applied| {
             let (position, watched) = watch::channel(applied);
             (Timekeeper::new(time.clock(), watched, Duration::from_secs(2)), position)
         };
-        let (new, _) = keeper(Applied::default());
+        let (new, _) = keeper(AppliedPosition::default());
         assert!(new.missed_time_max() > 1000 * ABSENCE_MAX, "a new member knows nothing");
-        let known = Applied { log_id: Some(crate::fixture::id(1, 4)), ..at(1_000) };
+        let known = AppliedPosition { log_id: Some(crate::fixture::id(1, 4)), ..at(1_000) };
         let (follower, position) = keeper(known.clone());
         assert!(follower.missed_time_max() >= ABSENCE_MAX, "the follower has just started");
         follower.record_leader_time(1_000 + day.as_millis() as u64);
         assert!(follower.missed_time_max() >= day && follower.missed_time_max() < day + hour, "down for a day");
-        position.send_replace(Applied { time: ClusterTime::from_millis(1_000) + day, ..known.clone() });
+        position.send_replace(AppliedPosition { time: ClusterTime::from_millis(1_000) + day, ..known.clone() });
         assert!(follower.missed_time_max() < hour);
         time.advance(day);
         assert!(follower.missed_time_max() >= day, "the follower was partitioned");
         let (leader, _position) = keeper(known);
-        leader.begin(1, Epoch::new(5));
+        leader.begin_leadership(1, Epoch::new(5));
         assert!(leader.missed_time_max() < hour);
         time.advance(day);
         assert!(leader.missed_time_max() >= day, "the leader has lost its quorum");

@@ -25,7 +25,7 @@ pub type EntryId = (u64, u64);
 
 /// The label and the id of the group of the member in `directory`, if its identity is intact.
 pub fn group_of(directory: &Path) -> Option<(String, ClusterId)> {
-    let identity: Identity = schema::open("the identity", &std::fs::read(directory.join("identity")).ok()?).ok()?;
+    let identity: Identity = schema::unseal("the identity", &std::fs::read(directory.join("identity")).ok()?).ok()?;
     Some((identity.group, ClusterId::try_from(identity.cluster.as_ref()).ok()?))
 }
 
@@ -48,7 +48,7 @@ fn open_copy(from: &Path, to: &Path, cipher: &Cipher) -> io::Result<Connection> 
 
 fn read_sealed<T: Message + Default>(connection: &Connection, query: &str) -> io::Result<T> {
     let sealed: Vec<u8> = connection.query_row(query, [], |row| row.get(0)).map_err(failure)?;
-    schema::open("a record", &sealed)
+    schema::unseal("a record", &sealed)
 }
 
 /// A copy of a member's log.
@@ -105,7 +105,7 @@ impl StateCopy {
     /// # Errors
     /// The copy fails, or the position cannot be read.
     pub fn open(from: &Path, to: &Path, cipher: &Cipher) -> io::Result<Self> {
-        Self::of(open_copy(from, to, cipher)?)
+        Self::from_connection(open_copy(from, to, cipher)?)
     }
 
     /// Copies a database from a backup to the new file `to`. The copy of an encrypted backup is encrypted with a key
@@ -116,10 +116,10 @@ impl StateCopy {
     pub fn of_backup(file: &BackupFile, to: &Path) -> io::Result<Self> {
         let cipher = file.sealed_with.as_ref().map_or(Cipher::NONE, |_| Cipher::new(&DataKey::generate()));
         file.extract(to, &cipher)?;
-        Self::of(sqlite::open_copy(to, &cipher)?)
+        Self::from_connection(sqlite::open_copy(to, &cipher)?)
     }
 
-    fn of(tables: Connection) -> io::Result<Self> {
+    fn from_connection(tables: Connection) -> io::Result<Self> {
         let mut position: Position = read_sealed(&tables, "SELECT position FROM consensus_state")?;
         position.level = position.level.max(FeatureLevel::FIRST.get());
         let voters = count_voters(&read_sealed(&tables, "SELECT membership FROM consensus_state")?);
@@ -190,7 +190,7 @@ impl StateCopy {
                 position.leadership = Some(Leadership { epoch: id.index, term: id.term, node: started.node });
             }
             Some(Kind::RaiseLevel(raise)) if raise.level > machine.level().get() => {
-                return Err(schema::newer(format!("feature level {} needs a newer build", raise.level)));
+                return Err(schema::newer_build_error(format!("feature level {} needs a newer build", raise.level)));
             }
             Some(Kind::RaiseLevel(raise)) => {
                 while position.level < raise.level {

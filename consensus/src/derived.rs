@@ -9,7 +9,7 @@ use rusqlite::Connection;
 
 use crate::free_pages::FreePages;
 use crate::sqlite::{self, Sync};
-use crate::state::{remove_if_there, with_suffix};
+use crate::state::{remove_if_exists, with_suffix};
 
 /// Opens the database at `path` for writing, creating it if absent. A power cut may lose its latest commits.
 pub fn open_writer(path: &Path, cipher: &Cipher) -> io::Result<Connection> {
@@ -38,5 +38,5 @@ pub fn shrink(writer: &Connection) -> io::Result<()> {
 pub fn remove(path: &Path) -> io::Result<()> {
     // Remove the database file first. SQLite discards a write-ahead log that has no database, but it would open a
     // database whose log is missing.
-    ["", "-wal", "-shm"].iter().try_for_each(|suffix| remove_if_there(&with_suffix(path, suffix)))
+    ["", "-wal", "-shm"].iter().try_for_each(|suffix| remove_if_exists(&with_suffix(path, suffix)))
 }

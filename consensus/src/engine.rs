@@ -21,7 +21,7 @@ openraft::declare_raft_types!(
     /// A term has at most one leader. Entries are opaque bytes. Addresses are kept in `transport`, not in Raft.
     pub(crate) Types:
         D = Payload,
-        R = Answer,
+        R = ApplyResult,
         NodeId = u64,
         Node = EmptyNode,
         Term = u64,
@@ -57,7 +57,7 @@ impl fmt::Display for Payload {
 
 /// The result of applying an entry, returned to its proposer.
 #[derive(Debug)]
-pub(crate) enum Answer {
+pub(crate) enum ApplyResult {
     /// The entry is applied and has no result.
     Applied,
     /// One outcome per command, in order: `Vec<Outcome<M::Reply>>`.
@@ -65,7 +65,7 @@ pub(crate) enum Answer {
     /// The id of the new member, or the reason why the group refused the join or the member's record.
     Joined(Result<NodeId, JoinRefusal>),
     /// The outcome of a member's announcement.
-    Announced(Announced),
+    Announced(AnnounceOutcome),
 }
 
 /// Why the group refused a join.
@@ -79,7 +79,7 @@ pub(crate) enum JoinRefusal {
 
 /// The outcome of a member's announcement.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Announced {
+pub(crate) enum AnnounceOutcome {
     /// The announced record is stored.
     Recorded,
     /// The sender does not have the key of that member.
@@ -104,7 +104,7 @@ pub(crate) fn log_id(id: schema::LogId) -> LogId {
     LogId::new(leader(id.term), id.index)
 }
 
-pub(crate) fn log_id_out(id: &LogId) -> schema::LogId {
+pub(crate) fn log_id_to_schema(id: &LogId) -> schema::LogId {
     schema::LogId { term: id.committed_leader_id().term, index: id.index() }
 }
 
@@ -112,13 +112,13 @@ pub(crate) fn vote(vote: schema::Vote) -> Vote {
     if vote.committed { Vote::new_committed(vote.term, vote.node) } else { Vote::new(vote.term, vote.node) }
 }
 
-pub(crate) fn vote_out(vote: &Vote) -> schema::Vote {
+pub(crate) fn vote_to_schema(vote: &Vote) -> schema::Vote {
     schema::Vote { term: vote.leader_id.term, node: vote.leader_id.voted_for, committed: vote.committed }
 }
 
-pub(crate) fn membership_out(log_id: Option<&LogId>, membership: &Membership) -> schema::Membership {
+pub(crate) fn membership_to_schema(log_id: Option<&LogId>, membership: &Membership) -> schema::Membership {
     schema::Membership {
-        log_id: log_id.map(log_id_out),
+        log_id: log_id.map(log_id_to_schema),
         configs: membership
             .get_joint_config()
             .iter()
@@ -143,18 +143,18 @@ pub(crate) fn stored_membership(stored: &schema::Membership) -> io::Result<Store
 }
 
 /// Encodes an entry as it is stored in the log and sent between members.
-pub(crate) fn payload_out(payload: &EntryPayload<Payload, Membership>) -> Bytes {
+pub(crate) fn encode_payload(payload: &EntryPayload<Payload, Membership>) -> Bytes {
     match payload {
         EntryPayload::Blank => Bytes::from_static(&[schema::TAG_BLANK]),
         EntryPayload::Normal(payload) => payload.0.clone(),
         EntryPayload::Membership(membership) => {
-            schema::tagged(schema::TAG_MEMBERSHIP, &membership_out(None, membership))
+            schema::tagged(schema::TAG_MEMBERSHIP, &membership_to_schema(None, membership))
         }
     }
 }
 
 /// The inverse of [`encode_payload`].
-pub(crate) fn payload(bytes: Bytes) -> io::Result<EntryPayload<Payload, Membership>> {
+pub(crate) fn decode_payload(bytes: Bytes) -> io::Result<EntryPayload<Payload, Membership>> {
     match bytes.first() {
         Some(&schema::TAG_BLANK) => Ok(EntryPayload::Blank),
         Some(&schema::TAG_ENTRY) => Ok(EntryPayload::Normal(Payload(bytes))),

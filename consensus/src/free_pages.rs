@@ -55,7 +55,7 @@ impl FreePages {
         };
         let (all, free) = (number("page_count")?, number("freelist_count")?);
         let may_try = free != self.failed_at.load(Ordering::Relaxed) && !self.has_damage();
-        let can_shrink = may_try && is_worth_rewriting(all.saturating_sub(free), free, room_pages(connection));
+        let can_shrink = may_try && is_worth_rewriting(all.saturating_sub(free), free, disk_free_pages(connection));
         self.count.store(free, Ordering::Relaxed);
         self.can_shrink.store(can_shrink, Ordering::Relaxed);
         Ok(can_shrink)
@@ -87,7 +87,7 @@ const fn is_worth_rewriting(used: u64, free: u64, room: u64) -> bool {
 }
 
 /// The free space on the database's file system, in pages; 0 if it is unknown.
-fn room_pages(connection: &Connection) -> u64 {
+fn disk_free_pages(connection: &Connection) -> u64 {
     let space = connection.path().and_then(|path| common::disk::space_at(Path::new(path)).ok());
     space.map_or(0, |space| space.available.get() / PAGE_BYTES as u64)
 }

@@ -15,12 +15,12 @@ use proto::raft::v1 as pb;
 use crate::engine::{self, Entry};
 use crate::fixture::tick;
 use crate::log::end_mark::LogEnd;
-use crate::log::rows::checked;
+use crate::log::rows::decode_row;
 use crate::log::wal::lost_commits;
 use crate::schema::{self, Identity, LogId, Membership, Position, SnapshotMeta, Stage, Vote, Voters};
 use crate::state;
 use crate::transport::wire;
-use crate::vfs::{PAGE_BYTES, is_intact, stamp};
+use crate::vfs::{PAGE_BYTES, is_intact, write_checksum};
 
 const PAGE_AT: u64 = 3 * PAGE_BYTES as u64;
 
@@ -30,7 +30,7 @@ fn sealed<T: Message + Default + PartialEq + Debug + 'static>(example: T) -> Tar
         let content = &bytes[..bytes.len().saturating_sub(8)];
         [content, &crc64(content).to_be_bytes()].concat()
     };
-    let open = |bytes: &[u8]| schema::open("it", bytes).ok();
+    let open = |bytes: &[u8]| schema::unseal("it", bytes).ok();
     Target::protected(type_name::<T>(), [example], |value| schema::seal(value), open, reseal)
 }
 
@@ -41,14 +41,14 @@ fn row(index: u64, term: u64, payload: &[u8]) -> Vec<u8> {
 }
 
 fn write_row(entry: &Entry) -> Vec<u8> {
-    let id = engine::log_id_out(&entry.log_id());
-    row(id.index, id.term, &engine::payload_out(&entry.payload))
+    let id = engine::log_id_to_schema(&entry.log_id());
+    row(id.index, id.term, &engine::encode_payload(&entry.payload))
 }
 
 fn read_row(mut bytes: &[u8]) -> Option<Entry> {
     let mut number = || bytes.try_get_u64().ok();
     let (index, term, sum) = (number()?, number()?, number()?);
-    checked(index, term, bytes.to_vec(), sum).ok()
+    decode_row(index, term, bytes.to_vec(), sum).ok()
 }
 
 fn reseal_row(bytes: &[u8]) -> Vec<u8> {
@@ -62,7 +62,7 @@ fn reseal_row(bytes: &[u8]) -> Vec<u8> {
 fn reseal_page(bytes: &[u8]) -> Vec<u8> {
     let mut page = bytes.to_vec();
     page.resize(PAGE_BYTES, 0);
-    stamp(&mut page, PAGE_AT);
+    write_checksum(&mut page, PAGE_AT);
     page
 }
 
@@ -116,7 +116,7 @@ fn mutated_disk_formats_decode_unchanged_or_are_refused() {
 }
 
 #[test]
-fn peer_messages_are_refused_or_have_one_meaning() {
+fn mutated_peer_messages_are_refused_or_round_trip() {
     let commands = schema::Commands { commands: vec![schema::Command { epoch: Some(5), body: "ab".into() }] };
     let entry = schema::encode_entry(ClusterTime::from_millis(300), schema::Kind::Commands(commands));
     let append = |index| pb::AppendRequest {
@@ -129,7 +129,7 @@ fn peer_messages_are_refused_or_have_one_meaning() {
     run(&[
         Target::new("append request", [append(4), append(u64::MAX)], pb::AppendRequest::encode_to_vec, |bytes| {
             let request = pb::AppendRequest::decode(bytes).ok()?;
-            let _ = wire::append(request.clone());
+            let _ = wire::decode_append(request.clone());
             Some(request)
         }),
         Target::new(
@@ -141,7 +141,7 @@ fn peer_messages_are_refused_or_have_one_meaning() {
         Target::new(
             "description of a snapshot",
             [state::meta(&snapshot).unwrap()],
-            |meta| state::meta_out(meta).encode_to_vec(),
+            |meta| state::meta_to_schema(meta).encode_to_vec(),
             |bytes| state::meta(&SnapshotMeta::decode(bytes).ok()?).ok(),
         ),
     ]);

@@ -34,7 +34,7 @@ use crate::member::order_execution;
 use crate::member::own_key::OwnKey;
 use crate::member::peer_requests::MemberRequests;
 use crate::member::space::MemberSpace;
-use crate::member::start::{self, Started};
+use crate::member::start::{self, StartedMember};
 use crate::membership::member_view::MemberView;
 use crate::membership::order_validation::MemberOrder;
 use crate::membership::{Departures, MembershipTargets};
@@ -133,7 +133,7 @@ impl<M: Machine> Group<M> {
             health: started.health.clone(),
             timings: settings.timings,
             departures: Mutex::default(),
-            targets: MembershipTargets::of(&settings),
+            targets: MembershipTargets::from_settings(&settings),
             renewed: tokio::sync::Notify::new(),
         });
         let proposer = LogProposer {
@@ -185,7 +185,7 @@ impl<M: Machine> Group<M> {
                 () = group.inner.ended.triggered() => {}
                 () = failed.failed() => {
                     if let Some(directory) = &*group.inner.directory.lock() {
-                        directory.leave_mark();
+                        directory.write_failure_marker();
                     }
                     group.shutdown().await;
                 }
@@ -201,7 +201,7 @@ impl<M: Machine> Group<M> {
     /// [`Error::Level`], the command was not proposed. After [`Error::OutcomeUnknown`], the command may have been
     /// applied, or may be applied later.
     pub async fn propose(&self, command: M::Command) -> Result<M::Reply, Error> {
-        self.put(None, &command).await
+        self.submit(None, &command).await
     }
 
     /// Like [`Group::propose`], but the command has no effect unless `epoch` is still current when it is applied.
@@ -209,13 +209,13 @@ impl<M: Machine> Group<M> {
     /// # Errors
     /// Those of [`Group::propose`], and [`Error::Stale`].
     pub async fn propose_in(&self, epoch: Epoch, command: M::Command) -> Result<M::Reply, Error> {
-        self.put(Some(epoch), &command).await
+        self.submit(Some(epoch), &command).await
     }
 
     /// Runs the future `proposing`. All commands that the future proposes before its first yield go into the same log
     /// entry, up to the entry's size limit.
     pub async fn together<F: Future>(&self, proposing: F) -> F::Output {
-        self.inner.plug.during(proposing).await
+        self.inner.plug.hold_during(proposing).await
     }
 
     /// Checks whether the disks of the voters have room for a command that adds data. Only the leader knows the disks
@@ -239,8 +239,8 @@ impl<M: Machine> Group<M> {
         })
     }
 
-    async fn put(&self, epoch: Option<Epoch>, command: &M::Command) -> Result<M::Reply, Error> {
-        self.inner.proposer.leading()?;
+    async fn submit(&self, epoch: Option<Epoch>, command: &M::Command) -> Result<M::Reply, Error> {
+        self.inner.proposer.leadership()?;
         self.check_level(M::level_of(command))?;
         self.check_space_for(M::space_use(command))?;
         let bytes = command.encoded_len();
@@ -252,7 +252,7 @@ impl<M: Machine> Group<M> {
         let proposal = Proposal { epoch, body: command.encode_to_vec().into(), reply };
         self.inner.proposals.try_send(proposal).map_err(|refused| match refused {
             mpsc::error::TrySendError::Full(_) => Error::Busy,
-            mpsc::error::TrySendError::Closed(_) => self.gone(),
+            mpsc::error::TrySendError::Closed(_) => self.stopped_error(),
         })?;
         // An error means that the member stopped while the command was queued or in the log.
         outcome.await.map_err(|_| Error::OutcomeUnknown)?
@@ -311,7 +311,7 @@ impl<M: Machine> Group<M> {
         Err(Error::Level { needed, level })
     }
 
-    fn gone(&self) -> Error {
+    fn stopped_error(&self) -> Error {
         let health = &self.inner.proposer.member_view.health;
         health.check().err().unwrap_or(Error::Closed)
     }
@@ -343,7 +343,7 @@ impl<M: Machine> Group<M> {
             fsync_time,
             snapshots_sent: events.snapshots_sent.get(),
             snapshots_installed: events.snapshots_installed.get(),
-            space: space.here().map(|space| (space.free_bytes, space.reserve_bytes)),
+            space: space.local().map(|space| (space.free_bytes, space.reserve_bytes)),
             proposals: ((proposals_max - proposals.capacity()) as u64, proposals_max as u64),
         }
     }
@@ -357,7 +357,7 @@ impl<M: Machine> Group<M> {
     /// own leader tasks have failed and it must not continue under the old epoch.
     pub fn restart_epoch(&self) {
         let member_view = &self.inner.proposer.member_view;
-        member_view.timekeeper.end();
+        member_view.timekeeper.end_leadership();
         member_view.renewed.notify_one();
     }
 
@@ -374,7 +374,7 @@ impl<M: Machine> Group<M> {
 
     /// The reachability of each member, as the leader sees it; empty if this member is not the leader.
     pub fn reach(&self) -> BTreeMap<NodeId, Reachability> {
-        self.inner.proposer.member_view.reach()
+        self.inner.proposer.member_view.reachability()
     }
 
     /// Sets the members that should leave. While this member is the leader, it moves leadership and votes from
@@ -400,7 +400,7 @@ impl<M: Machine> Group<M> {
     /// For a member that is giving up its vote, returns why its machine must stay on, or `None` if the machine may be
     /// switched off. Only the leader knows this.
     pub fn needed_because(&self, node: NodeId) -> Option<&'static str> {
-        order_execution::needed_because(&self.inner.proposer, node)
+        order_execution::shutdown_blocker(&self.inner.proposer, node)
     }
 
     /// The number of voters. While a change of voters is uncommitted, returns the smaller of the old and new counts.
@@ -410,7 +410,7 @@ impl<M: Machine> Group<M> {
 
     /// The minimum number of members that have a committed command on stable storage: a majority of the voters.
     pub fn copies(&self) -> usize {
-        self.inner.proposer.member_view.copies()
+        self.inner.proposer.member_view.quorum_size()
     }
 
     /// Watches [`Group::status`]. Changes of role, leader and members arrive at once; `applied` and `now` are updated
@@ -504,7 +504,7 @@ impl<M: Machine> Group<M> {
 /// Builds the gRPC service that the other members call.
 fn service(
     settings: &Settings,
-    started: &Started,
+    started: &StartedMember,
     proposer: &LogProposer,
     here: ReadIndexBatcher,
 ) -> RaftServer<RaftService> {
@@ -542,7 +542,7 @@ fn close<'a>(proposer: &'a LogProposer, log: &'a LogStore, state: &'a StateMachi
 fn spawn_loops(
     settings: &Settings,
     proposer: &LogProposer,
-    started: &Started,
+    started: &StartedMember,
     loops: &Shutdown,
 ) -> watch::Receiver<GroupStatus> {
     let timings = settings.timings;

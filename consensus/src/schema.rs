@@ -128,7 +128,7 @@ impl From<&MemberRecord> for Record {
             zone: record.zone.clone(),
             host: record.host.clone(),
             level: record.level.get(),
-            public_keys: public_keys_out(&record.public_keys),
+            public_keys: encode_public_keys(&record.public_keys),
         }
     }
 }
@@ -147,7 +147,7 @@ impl From<Record> for MemberRecord {
     }
 }
 
-pub(crate) fn public_keys_out(keys: &[Digest]) -> Vec<Bytes> {
+pub(crate) fn encode_public_keys(keys: &[Digest]) -> Vec<Bytes> {
     keys.iter().map(|key| Bytes::copy_from_slice(key.bytes())).collect()
 }
 
@@ -177,7 +177,7 @@ pub(crate) fn decode_entry(payload: &Bytes) -> io::Result<Entry> {
         _ => return Err(invalid("a log entry has an unknown tag")),
     };
     if entry.format > ENTRY_FORMAT {
-        return Err(newer(format!(
+        return Err(newer_build_error(format!(
             "a log entry has format {}, this build reads up to {ENTRY_FORMAT}: upgrade this member",
             entry.format
         )));
@@ -188,7 +188,7 @@ pub(crate) fn decode_entry(payload: &Bytes) -> io::Result<Entry> {
         Some(_) => true,
     };
     if !is_known || 1 + entry.encoded_len() != payload.len() {
-        return Err(unknown("a log entry"));
+        return Err(unknown_format_error("a log entry"));
     }
     Ok(entry)
 }
@@ -199,17 +199,17 @@ pub(crate) fn decode_command<C: Message + Default>(body: Bytes) -> io::Result<C>
     let length = body.len();
     let command = C::decode(body).map_err(invalid)?;
     if command.encoded_len() != length {
-        return Err(unknown("a command"));
+        return Err(unknown_format_error("a command"));
     }
     Ok(command)
 }
 
-fn unknown(what: &str) -> io::Error {
-    newer(format!("{what} contains fields or values that this build does not know: upgrade this member"))
+fn unknown_format_error(what: &str) -> io::Error {
+    newer_build_error(format!("{what} contains fields or values that this build does not know: upgrade this member"))
 }
 
 /// An error for data that appears to come from a newer build.
-pub(crate) fn newer(reason: String) -> io::Error {
+pub(crate) fn newer_build_error(reason: String) -> io::Error {
     io::Error::new(io::ErrorKind::Unsupported, reason)
 }
 
@@ -222,7 +222,7 @@ pub(crate) fn seal(message: &impl Message) -> Vec<u8> {
 }
 
 /// The inverse of [`seal`].
-pub(crate) fn open<T: Message + Default>(what: &str, sealed: &[u8]) -> io::Result<T> {
+pub(crate) fn unseal<T: Message + Default>(what: &str, sealed: &[u8]) -> io::Result<T> {
     let broken = || invalid(format!("{what} fails its checksum"));
     let (content, checksum) = sealed.split_last_chunk::<8>().ok_or_else(broken)?;
     if crc64(content) != u64::from_be_bytes(*checksum) {
@@ -254,11 +254,11 @@ mod tests {
     fn flipped_bit_is_detected() {
         let vote = Vote { term: 7, node: 3, committed: true };
         let sealed = seal(&vote);
-        assert_eq!(open::<Vote>("vote", &sealed).unwrap(), vote);
+        assert_eq!(unseal::<Vote>("vote", &sealed).unwrap(), vote);
         for at in 0..sealed.len() {
             let mut broken = sealed.clone();
             broken[at] ^= 1;
-            assert!(open::<Vote>("vote", &broken).is_err());
+            assert!(unseal::<Vote>("vote", &broken).is_err());
         }
         assert_ne!(row_checksum(1, 2, b"x"), row_checksum(2, 1, b"x"));
     }

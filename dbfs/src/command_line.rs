@@ -72,25 +72,25 @@ pub(crate) enum Command {
 
 impl Command {
     /// Whether this is a server: a supernode, a chunkserver or a gateway.
-    pub(crate) const fn is_role(&self) -> bool {
+    pub(crate) const fn is_server(&self) -> bool {
         matches!(self, Command::Supernode(_) | Command::Chunkserver(_) | Command::Gateway(_))
     }
 
     /// Whether the command continues after its stdout is closed. Commands of `cli` decide this themselves.
     pub(crate) const fn ignores_closed_output(&self) -> bool {
-        self.is_role() || matches!(self, Command::Up(_) | Command::Down(_) | Command::Demo(_) | Command::Cert(_))
+        self.is_server() || matches!(self, Command::Up(_) | Command::Down(_) | Command::Demo(_) | Command::Cert(_))
     }
 
     /// Whether the command runs until it receives a signal.
-    pub(crate) const fn serves(&self) -> bool {
+    pub(crate) const fn runs_until_signal(&self) -> bool {
         match self {
             Command::Up(args) => !args.detaches(),
-            other => other.is_role(),
+            other => other.is_server(),
         }
     }
 
     /// How long a graceful shutdown may take after a signal. `None` means no limit.
-    pub(crate) const fn grace(&self) -> Option<Duration> {
+    pub(crate) const fn shutdown_timeout(&self) -> Option<Duration> {
         match self {
             Command::Client(command) => Some(cli::grace(command)),
             Command::Bench(_) | Command::Salvage(_) => Some(cli::TRANSFER_GRACE),
@@ -145,7 +145,7 @@ fn report(error: &clap::Error, json: bool) -> Exit {
     if json {
         let failure = match error.kind() {
             ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => Failure::usage("a command is missing"),
-            _ => Failure::usage(in_one_line(text)),
+            _ => Failure::usage(to_single_line(text)),
         };
         let failure = failure.hint("`--help` lists commands and options");
         eprintln!("{}", serde_json::to_string(&failure).unwrap_or_default());
@@ -156,7 +156,7 @@ fn report(error: &clap::Error, json: bool) -> Exit {
 }
 
 /// Returns the error on one line, without the usage text. Clap lists missing arguments on separate lines.
-fn in_one_line(text: &str) -> String {
+fn to_single_line(text: &str) -> String {
     let lines = text.lines().map(str::trim).take_while(|line| !line.is_empty());
     lines.collect::<Vec<_>>().join(" ")
 }
@@ -172,7 +172,7 @@ The output of `--help` for every command. This page is generated from the code.
 ";
 
     #[test]
-    fn the_page_says_what_help_prints() {
+    fn reference_page_matches_help_output() {
         fn add(command: &clap::Command, page: &mut String) {
             let is_whole = command.get_name() == "dbfs";
             // Global options are shown only once.
@@ -215,7 +215,7 @@ The output of `--help` for every command. This page is generated from the code.
     }
 
     #[test]
-    fn every_command_and_argument_has_a_text() {
+    fn every_command_and_argument_has_help() {
         fn check(command: &clap::Command, path: &str) {
             let path = format!("{path} {}", command.get_name());
             assert!(command.get_about().is_some(), "{path} has no text");

@@ -78,7 +78,7 @@ impl Network {
 
 impl Config {
     /// Sets each empty `host` to this machine's host name.
-    pub(crate) fn name_host(&mut self) {
+    pub(crate) fn set_default_host(&mut self) {
         for named in [&mut self.supernode.host, &mut self.chunkserver.host] {
             if named.is_empty() {
                 *named = host();
@@ -115,7 +115,7 @@ mod tests {
     use cli::output::failure::Exit;
 
     #[test]
-    fn the_kernel_must_know_the_congestion_control() {
+    fn unknown_congestion_control_is_rejected() {
         let chosen = |name: &str| Network { congestion_control: name.to_owned() }.congestion_control();
         assert_eq!((chosen("").unwrap(), chosen("reno").unwrap()), (None, Some("reno".to_owned())));
         assert_eq!(chosen("ren").unwrap_err().exit, Exit::Usage);

@@ -38,7 +38,7 @@ fn read(bytes: &[u8]) -> Option<Config> {
 }
 
 #[test]
-fn configurations_are_refused_or_have_one_meaning() {
+fn mutated_configurations_are_refused_or_round_trip() {
     assert!(read(EXAMPLE.as_bytes()).is_some());
     let target = Target::new("configuration", [], |config| to_yaml(config).unwrap().into_bytes(), read);
     run(&[target.with(EXAMPLE.as_bytes())]);

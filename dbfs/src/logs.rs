@@ -63,18 +63,18 @@ const BYTES_MAX: u64 = 16 << 20;
 const PERIOD: Duration = Duration::from_secs(10);
 
 /// Rotates the log at `path` whenever it is too long. Never returns.
-pub(crate) async fn keep_bounded(path: PathBuf, clock: Clock) {
+pub(crate) async fn rotate_periodically(path: PathBuf, clock: Clock) {
     loop {
         clock.sleep(PERIOD).await;
         let file = path.clone();
-        let bounded = tokio::task::spawn_blocking(move || bound(&file, BYTES_MAX)).await;
+        let bounded = tokio::task::spawn_blocking(move || rotate_if_oversized(&file, BYTES_MAX)).await;
         if let Ok(Err(error)) = bounded {
             tracing::warn!(path = %path.display(), %error, "cannot rotate the log");
         }
     }
 }
 
-fn bound(path: &Path, bytes_max: u64) -> io::Result<()> {
+fn rotate_if_oversized(path: &Path, bytes_max: u64) -> io::Result<()> {
     if std::fs::metadata(path)?.len() <= bytes_max {
         return Ok(());
     }
@@ -103,10 +103,10 @@ mod tests {
         let path = directory.path().join("alpha-1.log");
         let mut stderr = File::options().create(true).append(true).open(&path).unwrap();
         stderr.write_all(&[b'a'; 100]).unwrap();
-        bound(&path, 100).unwrap();
+        rotate_if_oversized(&path, 100).unwrap();
         assert_eq!(std::fs::metadata(&path).unwrap().len(), 100);
         stderr.write_all(b"b").unwrap();
-        bound(&path, 100).unwrap();
+        rotate_if_oversized(&path, 100).unwrap();
         stderr.write_all(b"after").unwrap();
         assert_eq!(std::fs::read(&path).unwrap(), b"after");
         let old = directory.path().join("alpha-1.log.old");
@@ -115,7 +115,7 @@ mod tests {
         std::fs::remove_file(&old).unwrap();
         std::fs::create_dir(&old).unwrap();
         stderr.write_all(&[b'c'; 101]).unwrap();
-        assert!(bound(&path, 100).is_err());
+        assert!(rotate_if_oversized(&path, 100).is_err());
         assert_eq!(std::fs::metadata(&path).unwrap().len(), 0);
     }
 }

@@ -65,26 +65,26 @@ fn main() -> ExitCode {
     let mut context = Context::of_process(line.options.clone(), Environment::of_process(), shutdown.clone());
     context.console = context.console.without(streams::closed());
     let context = Arc::new(context);
-    let runtime = match threads(&line.command).enable_all().build() {
+    let runtime = match runtime_builder(&line.command).enable_all().build() {
         Ok(runtime) => runtime,
-        Err(error) => return cannot(&context, "start threads", &error).into(),
+        Err(error) => return fail_with_io_error(&context, "start threads", &error).into(),
     };
-    let grace_exceeded = grace_exceeded(line.command.grace(), shutdown.clone(), context.seams.clock.clone());
+    let grace_exceeded = grace_exceeded(line.command.shutdown_timeout(), shutdown.clone(), context.seams.clock.clone());
     // Run the command on the runtime's threads, which also drive its connections. On the main thread, every reply would
     // need a cross-thread wake-up.
     let work = runtime.spawn({
         let context = Arc::clone(&context);
         async move {
-            let hangup = if line.command.is_role() {
+            let hangup = if line.command.is_server() {
                 signals::Hangup::Reload(context.reload.clone())
             } else {
                 signals::Hangup::End
             };
             let interrupted = match signals::listen(&shutdown, hangup) {
                 Ok(interrupted) => interrupted,
-                Err(error) => return cannot(&context, "listen for signals", &error),
+                Err(error) => return fail_with_io_error(&context, "listen for signals", &error),
             };
-            let serves = line.command.serves();
+            let serves = line.command.runs_until_signal();
             match Box::pin(run(&context, line)).await {
                 // For a server, SIGTERM is a normal shutdown (exit 0) and Ctrl-C is an interruption (exit 130).
                 Ok(()) if serves && interrupted.is_set() => Exit::Interrupted,
@@ -123,19 +123,19 @@ fn fail(context: &Context, failure: &Failure) -> Exit {
     failure.exit
 }
 
-fn cannot(context: &Context, what: &str, error: &std::io::Error) -> Exit {
+fn fail_with_io_error(context: &Context, what: &str, error: &std::io::Error) -> Exit {
     fail(context, &Failure::of(ErrorCode::Process, format!("cannot {what}: {error}")))
 }
 
 /// Sets the number of runtime threads. A client uses half of the cores and leaves the rest to its hashing threads and
 /// to servers on the same machine. More threads would mostly add wake-ups.
-fn threads(command: &Command) -> tokio::runtime::Builder {
+fn runtime_builder(command: &Command) -> tokio::runtime::Builder {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     let is_set = std::env::var_os(RUNTIME_THREADS).is_some();
-    if command.is_role() {
+    if command.is_server() {
         builder.event_interval(TASKS_PER_EVENT_CHECK).global_queue_interval(TASKS_PER_EVENT_CHECK);
     }
-    if !command.is_role() && !is_set {
+    if !command.is_server() && !is_set {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         builder.worker_threads((cores / 2).max(1));
     }
@@ -146,7 +146,7 @@ async fn run(context: &Context, line: CommandLine) -> Result<(), Failure> {
     if line.command.ignores_closed_output() {
         context.console.only_reports();
     }
-    if !line.command.is_role() {
+    if !line.command.is_server() {
         let filter = match line.options.verbose {
             0 => "error",
             1 => "warn,dbfs_client=info",
@@ -155,7 +155,7 @@ async fn run(context: &Context, line: CommandLine) -> Result<(), Failure> {
         let started = logs::start(context, filter, None);
         started.map_err(|error| Failure::usage(format!("DBFS_LOG is not a valid filter: {error}")))?;
     }
-    let grace = line.command.grace();
+    let grace = line.command.shutdown_timeout();
     let result = match line.command {
         Command::Client(command) => cli::run(context, command).await,
         Command::Supernode(args) => role::supernode(context, args).await,

@@ -60,9 +60,9 @@ pub(crate) fn run(context: &Context, args: Args) -> Result<(), Failure> {
                 }
                 None => None,
             };
-            ("config", configuration(&plan, rules.as_ref().map(|rules| rules.display().to_string())))
+            ("config", prometheus_config(&plan, rules.as_ref().map(|rules| rules.display().to_string())))
         }
-        Command::Metrics => ("page", page()),
+        Command::Metrics => ("page", metrics_reference()),
     };
     if context.console.is_json() {
         return context.console.document(&json!({ key: text }));
@@ -71,7 +71,7 @@ pub(crate) fn run(context: &Context, args: Args) -> Result<(), Failure> {
 }
 
 /// The configuration of Prometheus for the processes of `plan`.
-fn configuration(plan: &Plan, rules: Option<String>) -> String {
+fn prometheus_config(plan: &Plan, rules: Option<String>) -> String {
     let processes = plan.processes();
     let targets: Vec<&str> = processes.iter().map(|(process, _, _)| process.metrics.as_str()).collect();
     let rules = rules.map_or_else(String::new, |rules| format!("rule_files: [{}]\n", json!(format!("{rules}/*.yml"))));
@@ -83,7 +83,7 @@ fn configuration(plan: &Plan, rules: Option<String>) -> String {
 }
 
 /// The text of `docs/reference/metrics.md`.
-fn page() -> String {
+fn metrics_reference() -> String {
     let mut sections = server::metrics::sections();
     sections.push(section::<RaftMetrics>());
     sections.push(section::<EncryptionMetrics>());
@@ -109,13 +109,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_page_says_what_the_code_measures() {
-        dbfs_tests::check_page("metrics.md", &page());
+    fn reference_page_lists_every_metric() {
+        dbfs_tests::check_page("metrics.md", &metrics_reference());
     }
 
     #[test]
     fn names_follow_the_rules_and_are_used_once() {
-        let page = page();
+        let page = metrics_reference();
         let mut names: Vec<&str> =
             page.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next()).collect();
         let count = names.len();

@@ -66,7 +66,7 @@ pub(crate) struct ServerArgs {
 
 impl Args {
     /// Whether `--found` applies to the process `name`.
-    pub(crate) fn founds(&self, name: &str) -> bool {
+    pub(crate) fn should_found_group(&self, name: &str) -> bool {
         self.found.as_ref().is_some_and(|wanted| wanted.as_ref().is_none_or(|wanted| wanted == name))
     }
 }
@@ -77,16 +77,16 @@ pub(crate) async fn supernode(context: &Context, args: Args) -> Result<(), Failu
         let own = &config.supernode;
         owner("supernodes", &[&own.name, &own.advertise, &own.listen])
     })?;
-    config.supernode.found |= args.founds(&config.supernode.name);
+    config.supernode.found |= args.should_found_group(&config.supernode.name);
     let own = &config.supernode;
-    check(own.validate(), &own.identity_dir, &own.data_dir)?;
+    check_startup(own.validate(), &own.identity_dir, &own.data_dir)?;
     check_private(&own.admin.password_file)?;
     warn_if_root(&own.data_dir);
-    let seams = observe(context, &config, &owner, config.encryption.load(context).await?).await?;
+    let seams = start_monitoring(context, &config, &owner, config.encryption.load(context).await?).await?;
     let directories = args.rejoin_if_retired.then(|| Directories::of_supernode(own));
     let readiness = seams.readiness.clone();
     let ended = rejoin::run(context, directories, readiness, supernode::run(config.supernode, seams)).await?;
-    ended.map_err(|error| explain("supernode", error.kind(), &error))
+    ended.map_err(|error| role_failure("supernode", error.kind(), &error))
 }
 
 /// Warns if root runs a server in the `data_dir` of another user.
@@ -103,7 +103,7 @@ fn owner(cluster: &str, names: &[&String]) -> probes::Owner {
 }
 
 /// Starts the endpoint for metrics and probes, and returns the server's dependencies.
-async fn observe(
+async fn start_monitoring(
     context: &Context,
     config: &Config,
     owner: &probes::Owner,
@@ -141,12 +141,12 @@ pub(crate) async fn chunkserver(context: &Context, args: Args) -> Result<(), Fai
         let own = &config.chunkserver;
         owner(&own.cluster, &[&own.node, &own.advertise.control, &own.listen.control])
     })?;
-    config.chunkserver.found |= args.founds(&config.chunkserver.node);
+    config.chunkserver.found |= args.should_found_group(&config.chunkserver.node);
     let own = &config.chunkserver;
-    check(own.validate(), &own.identity_dir, &own.data_dir)?;
+    check_startup(own.validate(), &own.identity_dir, &own.data_dir)?;
     check_private_files(&own.data_dir.join("group"))?;
     warn_if_root(&own.data_dir);
-    let seams = observe(context, &config, &owner, config.encryption.load(context).await?).await?;
+    let seams = start_monitoring(context, &config, &owner, config.encryption.load(context).await?).await?;
     let (disks, configured) = watch::channel(config.chunkserver.store.clone());
     let rereading = reread_disks(context, &args.server, own.data_dir.join(RELOAD_FILE), &disks);
     let directories = args.rejoin_if_retired.then(|| Directories::of_node(own));
@@ -156,7 +156,7 @@ pub(crate) async fn chunkserver(context: &Context, args: Args) -> Result<(), Fai
         ended = rejoin::run(context, directories, readiness, server) => ended?,
         never = rereading => match never {},
     };
-    ended.map_err(|error| explain("chunkserver", error.kind(), &error))
+    ended.map_err(|error| role_failure("chunkserver", error.kind(), &error))
 }
 
 /// Runs a gateway until `context.shutdown`.
@@ -168,14 +168,14 @@ pub(crate) async fn gateway(context: &Context, args: ServerArgs) -> Result<(), F
     })?;
     config.gateway.validate().map_err(|error| Failure::of(ErrorCode::Config, chain(&error)))?;
     check_identity(&config.gateway.identity_dir)?;
-    let seams = observe(context, &config, &owner, None).await?;
+    let seams = start_monitoring(context, &config, &owner, None).await?;
     gateway::run(config.gateway, seams).await.map_err(|error| match error {
         gateway::Error::Identity(_) => {
             Failure::of(ErrorCode::Identity, chain(&error)).hint("`dbfs cert issue --gateway` writes an identity")
         }
         gateway::Error::Certificate(_) => Failure::of(ErrorCode::Config, chain(&error))
             .hint("check gateway.tls.certificate_file and gateway.tls.key_file"),
-        _ => explain("gateway", error.kind(), &error),
+        _ => role_failure("gateway", error.kind(), &error),
     })
 }
 
@@ -225,17 +225,21 @@ fn prepare(
         );
     }
     if let Some(log) = args.log.clone() {
-        tokio::spawn(logs::keep_bounded(log, context.seams.clock.clone()));
+        tokio::spawn(logs::rotate_periodically(log, context.seams.clock.clone()));
     }
     if args.lifeline {
         signals::exit_with_parent(&context.shutdown, &context.seams.clock);
     }
-    config.name_host();
+    config.set_default_host();
     Ok((config, owner))
 }
 
 /// Validates the role's configuration and identity, and checks that other users cannot read its keys.
-pub(crate) fn check(valid: Result<(), impl Error + 'static>, identity: &Path, data: &Path) -> Result<(), Failure> {
+pub(crate) fn check_startup(
+    valid: Result<(), impl Error + 'static>,
+    identity: &Path,
+    data: &Path,
+) -> Result<(), Failure> {
     pre_release::check_data_dir(data)?;
     valid.map_err(|error| Failure::of(ErrorCode::Config, chain(&error)))?;
     check_identity(identity)?;
@@ -251,7 +255,7 @@ fn check_identity(directory: &Path) -> Result<(), Failure> {
 
 /// Maps a role's error to a failure with a hint. The error kind alone says little about the fix, so the most common
 /// causes are recognized by their OS error.
-pub(crate) fn explain(role: &str, kind: Kind, error: &(dyn Error + 'static)) -> Failure {
+pub(crate) fn role_failure(role: &str, kind: Kind, error: &(dyn Error + 'static)) -> Failure {
     let causes = || std::iter::successors(Some(error), |&error| error.source());
     if let Some(error) = causes().find_map(|error| error.downcast_ref::<encryption::Error>()) {
         return error.clone().into();

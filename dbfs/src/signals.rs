@@ -47,7 +47,7 @@ impl Interrupted {
 /// Triggers `shutdown` at the first SIGINT or SIGTERM and exits at the second. A SIGINT or SIGHUP that was ignored
 /// when this process started stays ignored, except that a server always reloads on SIGHUP.
 pub(crate) fn listen(shutdown: &Shutdown, hangup: Hangup) -> std::io::Result<Interrupted> {
-    let ignored = ignored();
+    let ignored = ignored_signals();
     let is_ignored = |kind: SignalKind| ignored & (1 << (kind.as_raw_value() - 1)) != 0;
     let on = |kind| (!is_ignored(kind)).then(|| signal(kind)).transpose();
     let mut interrupt = on(SignalKind::interrupt())?;
@@ -76,7 +76,7 @@ pub(crate) fn listen(shutdown: &Shutdown, hangup: Hangup) -> std::io::Result<Int
                 }
             };
             if is_second {
-                end_at_once();
+                exit_immediately();
             }
             is_second = true;
             first.0.store(by_interrupt, Ordering::SeqCst);
@@ -97,7 +97,7 @@ async fn next(signal: &mut Option<Signal>) {
 }
 
 /// The signals that were ignored when this process started, as a bit mask: bit 0 is signal 1.
-fn ignored() -> u64 {
+fn ignored_signals() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
     mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or(0)
@@ -121,12 +121,12 @@ pub(crate) fn exit_with_parent(shutdown: &Shutdown, clock: &Clock) {
             tracing::info!("the parent process has died: shutting down");
             shutdown.trigger();
             clock.sleep(ORPHAN_GRACE).await;
-            end_at_once();
+            exit_immediately();
         }
     });
 }
 
 #[allow(clippy::disallowed_methods, reason = "the second signal asks for an exit at once")]
-fn end_at_once() -> ! {
+fn exit_immediately() -> ! {
     std::process::exit(Exit::Interrupted.number().into())
 }

@@ -29,7 +29,7 @@ impl Server {
         groups: &[String],
     ) -> Result<Vec<Self>, Failure> {
         let mut config = config::load(file, &context.environment, set)?;
-        config.name_host();
+        config.set_default_host();
         let roles = [
             (proto::SUPERNODES, &config.supernode.data_dir),
             (config.chunkserver.cluster.as_str(), &config.chunkserver.data_dir),
@@ -46,22 +46,22 @@ impl Server {
         let seams = role::seams(context, self.config.encryption.load(context).await?);
         let opened = if self.group == proto::SUPERNODES {
             let own = &self.config.supernode;
-            role::check(own.validate(), &own.identity_dir, &own.data_dir)?;
+            role::check_startup(own.validate(), &own.identity_dir, &own.data_dir)?;
             check_owner(&own.data_dir)?;
             supernode::open_stopped(own, &seams)
         } else {
             let own = &self.config.chunkserver;
-            role::check(own.validate(), &own.identity_dir, &own.data_dir)?;
+            role::check_startup(own.validate(), &own.identity_dir, &own.data_dir)?;
             check_owner(&own.data_dir)?;
             own.store.directories.iter().try_for_each(|disk| check_owner(&disk.path))?;
             chunkserver::open_stopped(own, &seams).await
         };
-        opened.map_err(|error| explain(&error))
+        opened.map_err(|error| node_failure(&error))
     }
 }
 
 pub(crate) fn group_failure(error: GroupError) -> Failure {
-    explain(&chunkserver::Error::Group(error))
+    node_failure(&chunkserver::Error::Group(error))
 }
 
 /// Fails if another user owns the directory, because the server would be unable to read the new files.
@@ -74,11 +74,11 @@ pub(crate) fn check_owner(disk: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-pub(crate) fn explain(error: &chunkserver::Error) -> Failure {
+pub(crate) fn node_failure(error: &chunkserver::Error) -> Failure {
     match error {
         chunkserver::Error::Config(invalid) => Failure::of(ErrorCode::Config, invalid.to_string()),
         chunkserver::Error::Group(GroupError::Retry { reason }) => Failure::of(ErrorCode::NoLeader, reason.clone()),
         chunkserver::Error::Group(GroupError::Settings { reason }) => Failure::of(ErrorCode::Config, reason.clone()),
-        error => role::explain("node", error.kind(), error),
+        error => role::role_failure("node", error.kind(), error),
     }
 }

@@ -22,11 +22,11 @@ impl TestHome {
         self.0.path().join(name).display().to_string()
     }
 
-    fn dbfs(&self, arguments: &[&str]) -> Ended {
+    fn dbfs(&self, arguments: &[&str]) -> CommandOutput {
         self.dbfs_with(arguments, &[])
     }
 
-    fn dbfs_with(&self, arguments: &[&str], environment: &[(&str, &str)]) -> Ended {
+    fn dbfs_with(&self, arguments: &[&str], environment: &[(&str, &str)]) -> CommandOutput {
         let output = Command::new(env!("CARGO_BIN_EXE_dbfs"))
             .args(arguments)
             .env_clear()
@@ -35,7 +35,7 @@ impl TestHome {
             .stdin(Stdio::null())
             .output()
             .unwrap();
-        Ended(output)
+        CommandOutput(output)
     }
 
     /// The sorted names of the files in the directory.
@@ -62,9 +62,9 @@ impl TestHome {
     }
 }
 
-struct Ended(Output);
+struct CommandOutput(Output);
 
-impl Ended {
+impl CommandOutput {
     fn code(&self) -> i32 {
         self.0.status.code().unwrap_or(-1)
     }
@@ -100,7 +100,7 @@ impl Ended {
     }
 }
 
-impl std::fmt::Debug for Ended {
+impl std::fmt::Debug for CommandOutput {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}\n--- stdout\n{}\n--- stderr\n{}", self.0.status, self.out(), self.err())
     }
@@ -239,7 +239,7 @@ fn closed_standard_streams_are_detected() {
             .env("HOME", place.0.path())
             .stdin(Stdio::null())
             .output();
-        Ended(output.unwrap())
+        CommandOutput(output.unwrap())
     };
     let ended = run("upload - /me/x <&-");
     ended.fails(2, "E_USAGE").hints();
@@ -505,7 +505,7 @@ fn no_code_is_without_an_explanation() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
     let mut missing = std::collections::BTreeSet::new();
     for part in CRATES {
-        sources(&root.join(part), &mut |text| {
+        visit_sources(&root.join(part), &mut |text| {
             for piece in text.split("\"E_").skip(1) {
                 let name: String = piece.chars().take_while(|c| c.is_ascii_uppercase() || *c == '_').collect();
                 let code = format!("E_{name}");
@@ -519,12 +519,12 @@ fn no_code_is_without_an_explanation() {
     assert!(missing.is_empty(), "not explained: {missing:?}");
 }
 
-fn sources(directory: &Path, see: &mut impl FnMut(&str)) {
+fn visit_sources(directory: &Path, see: &mut impl FnMut(&str)) {
     for entry in std::fs::read_dir(directory).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() {
             if path.file_name().is_some_and(|name| name != "target" && name != "tests") {
-                sources(&path, see);
+                visit_sources(&path, see);
             }
         } else if path.extension().is_some_and(|extension| extension == "rs")
             && path.file_name().is_some_and(|name| name != "tests.rs")
@@ -565,7 +565,7 @@ fn shells_get_their_completions() {
 }
 
 #[test]
-fn the_defaults_are_those_of_the_repository() {
+fn default_config_matches_config_yaml() {
     let place = TestHome::new();
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().join("config.yaml");
     let printed = place.dbfs(&["config-defaults"]);

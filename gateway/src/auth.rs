@@ -50,7 +50,7 @@ impl FromRequestParts<Gateway> for Caller {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, _: &Gateway) -> Result<Self, Problem> {
-        let (exchange, headers) = (Exchange::of(&parts.extensions), &parts.headers);
+        let (exchange, headers) = (Exchange::from_extensions(&parts.extensions), &parts.headers);
         if let Some(Authorization(key)) = headers.typed_get::<Authorization<Basic>>() {
             return Box::pin(Self::with_key(exchange, key.username().trim(), key.password().trim())).await;
         }
@@ -75,7 +75,7 @@ impl Caller {
     }
 
     /// Creates a caller from a token that the supernodes have issued to this gateway for `user`.
-    pub(crate) fn of_login(exchange: Exchange, token: &str, user: User) -> Result<Self, Problem> {
+    pub(crate) fn from_login(exchange: Exchange, token: &str, user: User) -> Result<Self, Problem> {
         Self { client: exchange.client(Some(token.to_owned())), account: user.id, user, exchange }.admit()
     }
 

@@ -44,7 +44,7 @@ impl Exchange {
         }
     }
 
-    pub(crate) fn of(extensions: &Extensions) -> Self {
+    pub(crate) fn from_extensions(extensions: &Extensions) -> Self {
         extensions.get::<Self>().expect("the listener adds an exchange to every request").clone()
     }
 
@@ -82,7 +82,7 @@ impl FromRequestParts<Gateway> for Exchange {
     type Rejection = std::convert::Infallible;
 
     async fn from_request_parts(parts: &mut Parts, _: &Gateway) -> Result<Self, Self::Rejection> {
-        Ok(Self::of(&parts.extensions))
+        Ok(Self::from_extensions(&parts.extensions))
     }
 }
 

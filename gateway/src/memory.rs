@@ -56,7 +56,7 @@ impl Budget {
     }
 
     /// Whether so much memory is free that a transfer may use larger buffers to run faster.
-    pub(crate) fn is_plentiful(&self) -> bool {
+    pub(crate) fn has_spare_memory(&self) -> bool {
         self.large.free.available_permits() >= self.large.share as usize
     }
 

@@ -7,7 +7,7 @@ use utoipa::openapi::OpenApi;
 use crate::auth::COOKIE;
 use crate::problem::{Document, MEDIA_TYPE};
 
-pub(crate) fn complete(generated: &OpenApi) -> Value {
+pub(crate) fn add_shared_parts(generated: &OpenApi) -> Value {
     let mut paths = Map::new();
     for (path, item) in &generated.paths.paths {
         let mut item = json!(item);

@@ -36,7 +36,7 @@ impl FromRequest<Gateway> for RequestBody {
             let detail = "request bodies with a Content-Encoding are not supported";
             return Err(Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, ErrorCode::MediaType, detail));
         }
-        let (exchange, body) = (Exchange::of(request.extensions()), request.into_body());
+        let (exchange, body) = (Exchange::from_extensions(request.extensions()), request.into_body());
         let length = body.size_hint().exact();
         Ok(Self::new(exchange, body, length))
     }

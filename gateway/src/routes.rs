@@ -15,18 +15,18 @@ use crate::problem::Problem;
 use crate::state::Gateway;
 use crate::{api, console, guard, openapi, session, transfer};
 
-fn documented() -> OpenApiRouter<Gateway> {
+fn documented_routes() -> OpenApiRouter<Gateway> {
     session::routes().merge(transfer::routes()).merge(api::routes())
 }
 
 /// The OpenAPI document that a gateway serves at `/openapi.json`.
 pub fn openapi_document() -> serde_json::Value {
-    openapi::complete(&documented().into_openapi())
+    openapi::add_shared_parts(&documented_routes().into_openapi())
 }
 
 pub(crate) fn router(gateway: &Gateway) -> Router {
     let document = ([(header::CONTENT_TYPE, "application/json")], Bytes::from(openapi_document().to_string()));
-    Router::from(documented())
+    Router::from(documented_routes())
         .route("/openapi.json", get(document))
         .route("/", get(console::index))
         .route("/assets/{*name}", get(console::asset))

@@ -70,7 +70,7 @@ async fn run_process(config: Config, seams: Seams) -> Result<(), Error> {
         OptionFuture::from(s3.map(|port| listener::serve(&gateway, port, tls.clone()))),
         Box::pin(heartbeat::run(&gateway, name)),
         shutdown.guard(reloading),
-        shutdown.guard(follow_identity(&gateway, &identity, &expiry)),
+        shutdown.guard(reconnect_on_identity_change(&gateway, &identity, &expiry)),
     );
     Ok(())
 }
@@ -90,7 +90,7 @@ fn link(config: &Config, seams: &Seams, identity: &Identity) -> Result<GatewayLi
 
 /// Replaces the connection to the supernodes when the TLS identity changes. Later requests use the new connection, and
 /// running transfers keep the old one.
-async fn follow_identity(gateway: &Gateway, in_use: &Identity, state: &Mutex<CertificateState>) {
+async fn reconnect_on_identity_change(gateway: &Gateway, in_use: &Identity, state: &Mutex<CertificateState>) {
     let Shared { config, seams, .. } = &**gateway;
     let replace = |identity: Identity| async move {
         *gateway.link.write() = link(config, seams, &identity)?;

@@ -71,11 +71,11 @@ pub(crate) fn register_stores(
     stores: impl Fn() -> Vec<(StoreStatus, Option<u64>)> + Send + Sync + 'static,
 ) -> Result<(), PrometheusError> {
     StoreMetrics::read_with(registry, &[], move |metrics| {
-        stores().iter().for_each(|(status, quota_bytes)| show_store(metrics, status, *quota_bytes));
+        stores().iter().for_each(|(status, quota_bytes)| set_store_gauges(metrics, status, *quota_bytes));
     })
 }
 
-fn show_store(metrics: &StoreMetrics, status: &StoreStatus, quota_bytes: Option<u64>) {
+fn set_store_gauges(metrics: &StoreMetrics, status: &StoreStatus, quota_bytes: Option<u64>) {
     let (name, shards) = ([status.name.as_str()], &status.shards);
     let in_state = |shard: &ShardStatus, state| shard.replicas.iter().filter(|it| it.state() == state).count();
     let led = shards.iter().filter(|shard| in_state(shard, ReplicaState::Leader) > 0);

@@ -131,8 +131,8 @@ impl Node {
         let (mut attempts, mut may_be_applied) = (0, false);
         loop {
             let view = store.shard(route.shard)?;
-            let outcome = match (view.local_shard(stale), self.other_node(view, attempts)) {
-                (Some(shard), _) => self.observe(&route, local(shard)).await,
+            let outcome = match (view.local_shard(stale), self.next_address(view, attempts)) {
+                (Some(shard), _) => self.run_with_metrics(&route, local(shard)).await,
                 (None, Some(address)) if !route.target.redirect => {
                     let timeout = FIRST_ATTEMPT_TIMEOUT + clock.now().since(begun) / 2;
                     let target = Target { redirect: true, ..route.target.clone() };
@@ -144,9 +144,9 @@ impl Node {
                 Err(error) if !route.target.redirect => error,
                 outcome => return outcome,
             };
-            may_be_applied |= route.is_write && leaves_outcome_open(&error);
+            may_be_applied |= route.is_write && is_outcome_unknown(&error);
             if !error.kind.is_passing() || clock.now().since(begun) >= GIVE_UP_AFTER {
-                let is_unknown = may_be_applied && !is_answer_of_shard(&error);
+                let is_unknown = may_be_applied && !is_from_state_machine(&error);
                 return Err(if is_unknown { RpcError::outcome_unknown(Kind::Conflict) } else { error });
             }
             attempts += 1;
@@ -155,7 +155,7 @@ impl Node {
         }
     }
 
-    async fn observe<R>(
+    async fn run_with_metrics<R>(
         &self,
         route: &Route<'_>,
         work: impl Future<Output = Result<R, RpcError>>,
@@ -188,7 +188,7 @@ impl Node {
 
     /// The control address for the next attempt. Retries alternate between the presumed leader and the other replicas,
     /// because the leader may have died.
-    fn other_node<'a>(&self, view: &'a ShardView, attempts: u32) -> Option<&'a str> {
+    fn next_address<'a>(&self, view: &'a ShardView, attempts: u32) -> Option<&'a str> {
         let leader =
             self.leader_of(view).and_then(|node| view.others.get(&node)).filter(|_| attempts.is_multiple_of(2));
         let next = || view.others.values().nth((attempts as usize / 2).checked_rem(view.others.len())?);
@@ -222,14 +222,14 @@ fn checked_id(id: WriteId, access: &Access) -> Result<WriteId, RpcError> {
     Ok(WriteId { born_millis: id.born_millis.min(access.expires_millis), ..id })
 }
 
-fn leaves_outcome_open(error: &RpcError) -> bool {
+fn is_outcome_unknown(error: &RpcError) -> bool {
     let code = error.error_code();
     matches!(code, ErrorCode::OutcomeUnknown | ErrorCode::Transport | ErrorCode::Deadline | ErrorCode::Panic)
         || (code == ErrorCode::NoLeader && error.kind == Kind::Retry)
 }
 
 /// Whether `error` came from the state machine. If so, earlier attempts had the same result or were never applied.
-fn is_answer_of_shard(error: &RpcError) -> bool {
+fn is_from_state_machine(error: &RpcError) -> bool {
     matches!(
         error.error_code(),
         ErrorCode::KvNotANumber | ErrorCode::KvOverflow | ErrorCode::Quota | ErrorCode::TooLarge

@@ -85,7 +85,7 @@ impl Supervisor {
                 let mut local = None;
                 if let Some(assignment) = self.assignment(&definition, index, shard, &others) {
                     previous.remove(&assignment.id);
-                    local = Some(self.run(assignment, shard).await);
+                    local = Some(self.ensure_running(assignment, shard).await);
                 }
                 shards.push(ShardView { placement: shard.clone(), others, local });
             }
@@ -125,7 +125,7 @@ impl Supervisor {
     }
 
     /// Returns the running replica for `assignment`, after starting or restarting it if necessary.
-    async fn run(&mut self, assignment: Assignment, shard: &ShardPlacement) -> Arc<Replica> {
+    async fn ensure_running(&mut self, assignment: Assignment, shard: &ShardPlacement) -> Arc<Replica> {
         if let Some(replica) = self.running.get(&assignment.id) {
             let current = &replica.assignment;
             // New addresses need no restart while the member has a quorum, because it learns them from its group.

@@ -73,7 +73,7 @@ async fn maintain(node: &Node, replica: &Replica, shard: &Shard) -> Error {
             members: members.into_iter().map(|(_, member)| member).collect(),
             ..KvReplicaReport::default()
         };
-        let (leaving, retired) = departures(&status.members, &placement);
+        let (leaving, retired) = members_to_retire(&status.members, &placement);
         shard.set_departures(&leaving, &retired);
         match successor {
             Some(successor) if clock.now().since(last_handover) >= HANDOVER_INTERVAL => {
@@ -127,7 +127,7 @@ fn is_superseded(member: &Member, members: &[Member]) -> bool {
 ///
 /// A voter is removed only after another member has replaced it as a voter, unless its node is lost. A member that is
 /// missing from the placement gives up its vote but is not removed, because this node's placement may be outdated.
-fn departures(members: &[Member], placement: &ShardPlacement) -> (BTreeSet<NodeId>, BTreeSet<NodeId>) {
+fn members_to_retire(members: &[Member], placement: &ShardPlacement) -> (BTreeSet<NodeId>, BTreeSet<NodeId>) {
     let (mut leaving, mut retired) = (BTreeSet::new(), BTreeSet::new());
     for member in members {
         let placed = placement.replicas.iter().find(|replica| Some(replica.id) == replica_of(member));

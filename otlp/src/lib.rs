@@ -62,7 +62,7 @@ pub fn exporter(service: &str, instance: &str, endpoint: Option<&str>) -> Result
     };
     let provider = SdkTracerProvider::builder()
         .with_resource(process.build())
-        .with_id_generator(GivenIds)
+        .with_id_generator(PresetIdGenerator)
         .with_batch_exporter(sending.build()?)
         .build();
     let spans = SpanExport { tracer: provider.tracer("dbfs"), provider };
@@ -218,9 +218,9 @@ thread_local! {
 }
 
 #[derive(Debug)]
-struct GivenIds;
+struct PresetIdGenerator;
 
-impl IdGenerator for GivenIds {
+impl IdGenerator for PresetIdGenerator {
     /// Never called: all spans have a parent, whose trace they share.
     fn new_trace_id(&self) -> TraceId {
         TraceId::INVALID

@@ -41,7 +41,7 @@ async fn spans_arrive_with_their_ids() {
     assert_eq!((inner.name.as_str(), &inner.parent, &outer.span), ("put", &outer.span, &id(primary.span())));
     assert_eq!((inner.service.as_str(), inner.instance.as_str()), ("dbfs-alpha", "alpha-1"));
     assert_eq!((&inner.events[..], outer.events.len()), (&["a disk is slow".to_owned()][..], 0));
-    assert_eq!(collector.all(), 2);
+    assert_eq!(collector.span_count(), 2);
 }
 
 #[test]

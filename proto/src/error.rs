@@ -8,7 +8,7 @@ use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
 
 use self::v1::ErrorDetail;
-use crate::control::Untrusted;
+use crate::control::UntrustedPeer;
 use crate::trace::REQUEST_ID_HEADER;
 
 mod code;
@@ -165,10 +165,10 @@ impl From<RpcError> for Status {
 }
 
 /// Returns the error for a connection attempt that failed because of the peer's certificate.
-fn untrusted(status: &Status) -> Option<RpcError> {
+fn untrusted_peer_error(status: &Status) -> Option<RpcError> {
     let mut source = std::error::Error::source(status);
     while let Some(error) = source {
-        if let Some(untrusted) = error.downcast_ref::<Untrusted>() {
+        if let Some(untrusted) = error.downcast_ref::<UntrustedPeer>() {
             let hint = "another installation or an impostor answers at this address: compare the output of `dbfs cert \
                         fingerprint` on a server before you log in again";
             return Some(RpcError::new(Kind::Denied, ErrorCode::Untrusted, untrusted.to_string()).hint(hint));
@@ -180,7 +180,7 @@ fn untrusted(status: &Status) -> Option<RpcError> {
 
 impl From<Status> for RpcError {
     fn from(status: Status) -> RpcError {
-        if let Some(error) = untrusted(&status) {
+        if let Some(error) = untrusted_peer_error(&status) {
             return error;
         }
         match ErrorDetail::decode(status.details()) {

@@ -81,7 +81,7 @@ fn genuine_statement(bytes: &[u8]) -> Option<Statement> {
 }
 
 #[test]
-fn messages_of_the_bulk_protocol_are_refused_or_have_one_meaning() {
+fn bulk_messages_are_refused_or_round_trip() {
     let data = [[0; 4].as_slice(), &[1; 8]].concat();
     let request = RequestNumber::new(9);
     let trace = TraceParent::parse("00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01");
@@ -183,12 +183,12 @@ pub(crate) fn request<T: Message + PartialEq + Default + Debug + 'static>(path: 
 }
 
 #[test]
-fn no_request_takes_more_memory_than_was_measured_before() {
+fn decoded_requests_stay_within_their_predicted_size() {
     run(&fuzz_targets());
 }
 
 #[test]
-fn errors_of_peers_have_one_meaning() {
+fn peer_errors_round_trip() {
     let error = RpcError::not_leader(Some("127.0.0.1:7001".to_owned())).hint("wait");
     run(&[Target::new(
         "error details",
@@ -199,7 +199,7 @@ fn errors_of_peers_have_one_meaning() {
 }
 
 #[test]
-fn traces_of_callers_are_refused_or_have_one_meaning() {
+fn trace_headers_are_refused_or_round_trip() {
     run(&[Target::new(
         "traceparent",
         TraceParent::parse("00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"),

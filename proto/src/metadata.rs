@@ -30,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_prefix_is_kept_for_known_keys() {
+    fn prefix_is_reserved_for_known_keys() {
         assert!(is_allowed(MODIFIED_NANOS, "-1") && is_allowed(EXECUTABLE, TRUE));
         assert!(is_allowed("dbfs", "x") && is_allowed("mine.dbfs.", ""));
         for (key, value) in

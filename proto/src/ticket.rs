@@ -148,10 +148,10 @@ impl TicketVerifier {
         if let Some((key, body)) = self.valid.get(ticket)
             && keys.contains(&key)
         {
-            return in_time(body, now);
+            return check_expiry(body, now);
         }
         let (key, body) = check_signature(keys, ticket)?;
-        let body = in_time(body, now)?;
+        let body = check_expiry(body, now)?;
         self.valid.insert(ticket.to_vec(), (key.clone(), body.clone()));
         Ok(body)
     }
@@ -176,7 +176,7 @@ fn check_signature<'k>(keys: &'k [VerifyingKey], ticket: &[u8]) -> Result<(&'k V
     Ok((key, body))
 }
 
-fn in_time(body: Body, now: ClusterTime) -> Result<Body, Error> {
+fn check_expiry(body: Body, now: ClusterTime) -> Result<Body, Error> {
     if now.as_millis() >= body.expires_millis { Err(Error::Expired) } else { Ok(body) }
 }
 

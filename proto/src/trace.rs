@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_valid_values_are_taken() {
+    fn invalid_trace_headers_are_refused() {
         let valid = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
         let parsed = TraceParent::parse(valid).unwrap();
         assert_eq!((parsed.id().to_string().as_str(), parsed.to_string().as_str()), (&valid[3..35], valid));

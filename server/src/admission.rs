@@ -41,20 +41,20 @@ pub struct RequestPermit {
 impl Admission {
     /// Allows `permits_max` concurrent requests, and `waiting_max` more that wait at most `wait_max` each.
     pub fn new(permits_max: u32, waiting_max: u32, wait_max: Duration, clock: Clock) -> Self {
-        Self::with(permits_max, 100, waiting_max, wait_max, clock)
+        Self::with_share(permits_max, 100, waiting_max, wait_max, clock)
     }
 
     /// Like [`Admission::new`], but serves holders round-robin and limits each to 75 % of the permits.
     pub fn shared(permits_max: u32, waiting_max: u32, wait_max: Duration, clock: Clock) -> Self {
-        Self::with(permits_max, SHARE_PERCENT, waiting_max, wait_max, clock)
+        Self::with_share(permits_max, SHARE_PERCENT, waiting_max, wait_max, clock)
     }
 
     /// Like [`Admission::shared`], but limits each holder to half of the permits. Meant for a few long requests.
     pub fn halved(permits_max: u32, waiting_max: u32, wait_max: Duration, clock: Clock) -> Self {
-        Self::with(permits_max, 50, waiting_max, wait_max, clock)
+        Self::with_share(permits_max, 50, waiting_max, wait_max, clock)
     }
 
-    fn with(permits_max: u32, share: u32, waiting_max: u32, wait_max: Duration, clock: Clock) -> Self {
+    fn with_share(permits_max: u32, share: u32, waiting_max: u32, wait_max: Duration, clock: Clock) -> Self {
         Self { permits: FairQueue::new(permits_max.into(), share, waiting_max as usize), weight: 1, wait_max, clock }
     }
 

@@ -139,7 +139,7 @@ impl PeriodicLoop {
             return outcome;
         }
         let (name, before) = (self.name, self.failure);
-        self.metrics.ran(name, outcome.as_ref().err().map(|error| error.kind), self.clock.wall());
+        self.metrics.record_step(name, outcome.as_ref().err().map(|error| error.kind), self.clock.wall());
         let Err(error) = &outcome else {
             self.backoff.reset();
             self.failure = Failure::None;
@@ -216,7 +216,7 @@ mod tests {
 
     const PERIOD: Duration = Duration::from_secs(4);
 
-    fn one(registry: &Registry, clock: Clock) -> PeriodicLoop {
+    fn test_loop(registry: &Registry, clock: Clock) -> PeriodicLoop {
         let metrics = LoopMetrics::create(&[]).unwrap();
         metrics.register(registry).unwrap();
         PeriodicLoop::new("test", PERIOD, clock, Random::seeded(1), metrics)
@@ -228,7 +228,7 @@ mod tests {
 
     #[test]
     fn transient_failure_does_not_mask_a_persistent_one() {
-        let mut one = one(&Registry::new(), Clock::real());
+        let mut one = test_loop(&Registry::new(), Clock::real());
         let full = || RpcError::new(Kind::Full, "E_NO_SPACE", "full");
         for (outcome, expected) in [
             (Err(RpcError::not_leader(None)), Failure::None),
@@ -244,7 +244,7 @@ mod tests {
     }
 
     /// Runs a loop whose steps return `outcomes`. Returns the time of each step.
-    fn steps(
+    fn spawn_loop(
         time: &ManualTime,
         registry: &Registry,
         trigger: &Arc<Notify>,
@@ -252,7 +252,7 @@ mod tests {
     ) -> mpsc::Receiver<Instant> {
         let (ran, steps) = mpsc::channel(outcomes.len());
         let (clock, mut outcomes) = (time.clock(), outcomes.into_iter());
-        let pace = one(registry, time.clock()).or_on_notify(trigger);
+        let pace = test_loop(registry, time.clock()).or_on_notify(trigger);
         tokio::spawn(pace.run(move || {
             ran.try_send(clock.now()).unwrap();
             std::future::ready(outcomes.next().unwrap_or(Ok(Step::Done)))
@@ -278,7 +278,7 @@ mod tests {
     async fn loop_runs_on_pending_work_a_trigger_or_its_period() {
         let (time, registry, trigger) = (ManualTime::default(), Registry::new(), Arc::default());
         let outcomes = [Step::More, Step::Idle, Step::Idle, Step::NotYet, Step::Done];
-        let mut steps = steps(&time, &registry, &trigger, outcomes.map(Ok).to_vec());
+        let mut steps = spawn_loop(&time, &registry, &trigger, outcomes.map(Ok).to_vec());
         assert_eq!(wait_for_step(&time, &mut steps).await, Duration::ZERO);
         assert_eq!(wait_for_step(&time, &mut steps).await, Duration::ZERO);
         trigger.notify_one();
@@ -300,7 +300,7 @@ mod tests {
         let (time, registry, trigger) = (ManualTime::default(), Registry::new(), Arc::default());
         let failures = |count| std::iter::repeat_n(Err(busy()), count);
         let outcomes = failures(8).chain([Ok(Step::More)]).chain(failures(3)).collect();
-        let mut steps = steps(&time, &registry, &trigger, outcomes);
+        let mut steps = spawn_loop(&time, &registry, &trigger, outcomes);
         wait_for_step(&time, &mut steps).await;
         let mut is_within = async |longest_millis| {
             let waited = wait_for_step(&time, &mut steps).await;

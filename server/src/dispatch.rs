@@ -80,7 +80,7 @@ impl std::fmt::Debug for QuorumCheck {
 }
 
 /// A request without its message.
-struct Received {
+struct RequestInfo {
     call: &'static str,
     /// The length of the encoded message.
     bytes: usize,
@@ -114,7 +114,7 @@ impl Dispatcher {
     {
         let repeatable = is_repeatable(&request);
         let (metadata, extensions, message) = request.into_parts();
-        let received = Received {
+        let received = RequestInfo {
             call,
             bytes: message.encoded_len(),
             repeatable,
@@ -128,17 +128,17 @@ impl Dispatcher {
 
     /// This function is boxed and not generic, so that it is compiled once rather than for each call of each service
     /// (`docs/contributing.md#build-time`).
-    fn answer<'a>(&'a self, lane: &'a Admission, received: Received, handler: AnyHandler) -> Answer<'a, AnyReply> {
+    fn answer<'a>(&'a self, lane: &'a Admission, received: RequestInfo, handler: AnyHandler) -> Answer<'a, AnyReply> {
         Box::pin(self.run(lane, received, handler))
     }
 
     async fn run(
         &self,
         lane: &Admission,
-        received: Received,
+        received: RequestInfo,
         handler: AnyHandler,
     ) -> Result<Response<AnyReply>, Status> {
-        let Received { call, bytes, repeatable, head: request } = received;
+        let RequestInfo { call, bytes, repeatable, head: request } = received;
         let begun = self.clock.now();
         let trace = match sent_trace(&request) {
             Some(caller) => caller.child(&self.random),
@@ -146,10 +146,10 @@ impl Dispatcher {
         };
         let id = trace.id();
         let holder = Peer::of(&request).map(Peer::holder);
-        let answer_within = answer_within(&request).filter(|_| repeatable);
+        let answer_within = reply_timeout(&request).filter(|_| repeatable);
         let memory = request.extensions().get::<Arc<HeldBytes>>().cloned();
         drop(request);
-        let _in_progress = self.metrics.received(call, bytes);
+        let _in_progress = self.metrics.record_request(call, bytes);
         let span = trace_span!(INFO, "request", trace, call, code = tracing::field::Empty);
         let handler = trace.handle(handler);
         let handler = async move {
@@ -157,9 +157,9 @@ impl Dispatcher {
             drop(memory);
             outcome
         };
-        let admitted = self.admitted(lane, holder, handler).instrument(span.clone());
+        let admitted = self.admit_and_run(lane, holder, handler).instrument(span.clone());
         let outcome = match answer_within {
-            Some(limit) => self.clock.timeout(limit, admitted).await.unwrap_or_else(|| Err(self.late())),
+            Some(limit) => self.clock.timeout(limit, admitted).await.unwrap_or_else(|| Err(self.deadline_error())),
             None => admitted.await,
         };
         let outcome = outcome.map_err(|error| match error.error_code() {
@@ -169,7 +169,7 @@ impl Dispatcher {
             _ => error,
         });
         let counted = outcome.as_ref().map(|reply| reply.bytes).map_err(|error| error.kind);
-        self.metrics.answered(call, counted, self.clock.now().since(begun));
+        self.metrics.record_reply(call, counted, self.clock.now().since(begun));
         let _entered = span.enter();
         match outcome {
             Ok(reply) => {
@@ -191,7 +191,7 @@ impl Dispatcher {
         }
     }
 
-    async fn admitted<R, F>(&self, lane: &Admission, holder: Option<Holder>, handler: F) -> Result<R, RpcError>
+    async fn admit_and_run<R, F>(&self, lane: &Admission, holder: Option<Holder>, handler: F) -> Result<R, RpcError>
     where
         R: Send + 'static,
         F: Future<Output = Result<R, RpcError>> + Send + 'static,
@@ -220,12 +220,12 @@ impl Dispatcher {
                 tracing::error!(%error, "a request handler panicked");
                 Err(RpcError::new(Kind::Retry, ErrorCode::Panic, "the request could not be handled"))
             }
-            None => Err(self.late()),
+            None => Err(self.deadline_error()),
         }
     }
 
     /// The error for a request that was not finished in time.
-    fn late(&self) -> RpcError {
+    fn deadline_error(&self) -> RpcError {
         if (self.has_quorum.0)() {
             RpcError::new(Kind::Retry, ErrorCode::Deadline, "the request took too long; it may still take effect")
         } else {
@@ -245,13 +245,13 @@ fn is_repeatable<Q: Idempotency>(request: &Request<Q>) -> bool {
 const ON_THE_WAY_MAX: Duration = Duration::from_secs(1);
 
 /// The caller's timeout, minus an allowance for the transit of request and reply.
-fn answer_within<Q>(request: &Request<Q>) -> Option<Duration> {
-    let limit = time_limit(request.metadata().get("grpc-timeout")?.to_str().ok()?)?;
+fn reply_timeout<Q>(request: &Request<Q>) -> Option<Duration> {
+    let limit = parse_grpc_timeout(request.metadata().get("grpc-timeout")?.to_str().ok()?)?;
     Some(limit - (limit / 3).min(ON_THE_WAY_MAX))
 }
 
 /// Reads a time limit as gRPC sends it: up to eight digits and a unit.
-fn time_limit(text: &str) -> Option<Duration> {
+fn parse_grpc_timeout(text: &str) -> Option<Duration> {
     let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
     let number = digits.parse().ok().filter(|_| digits.len() <= 8)?;
     Some(match unit {
@@ -320,7 +320,7 @@ mod tests {
                     ended.try_send(user).unwrap();
                     Ok(())
                 };
-                dispatcher.admitted(&lane, Some(Holder::Principal(UserId::new(user))), handler).await
+                dispatcher.admit_and_run(&lane, Some(Holder::Principal(UserId::new(user))), handler).await
             })
         };
         // Spawn the requests from the worker thread that serves them, which runs the newest task first.
@@ -359,9 +359,9 @@ mod tests {
     }
 
     #[test]
-    fn time_limits_are_read() {
+    fn grpc_timeouts_are_parsed() {
         let read = ["1H", "2M", "3S", "1500m", "1500000u", "7n", "", "S", "1x", "-1S", "123456789S", "1\u{e4}"]
-            .map(time_limit);
+            .map(parse_grpc_timeout);
         let millis = Duration::from_millis(1500);
         let hour = Duration::from_secs(3600);
         let some = [hour, hour / 30, millis * 2, millis, millis, Duration::from_nanos(7)].map(Some);

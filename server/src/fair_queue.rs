@@ -153,13 +153,13 @@ impl<H: Ord + Clone> FairQueue<H> {
 
     /// Serves waiting requests while there is capacity.
     fn serve(&self) {
-        while let Some((ready, turn)) = self.next() {
+        while let Some((ready, turn)) = self.grant_next() {
             // If the request was cancelled meanwhile, this drops the guard and releases its capacity, outside the lock.
             drop(ready.send(turn));
         }
     }
 
-    fn next(&self) -> Option<(oneshot::Sender<CapacityGuard<H>>, CapacityGuard<H>)> {
+    fn grant_next(&self) -> Option<(oneshot::Sender<CapacityGuard<H>>, CapacityGuard<H>)> {
         let mut state = self.0.lock();
         if state.order.is_empty() {
             return None;
@@ -274,28 +274,28 @@ mod tests {
     const BERT: UserId = UserId::new(2);
 
     /// Takes capacity if it is available at once.
-    fn now(turns: &FairQueue<UserId>, principal: UserId, units: u64) -> Option<CapacityGuard<UserId>> {
+    fn take_now(turns: &FairQueue<UserId>, principal: UserId, units: u64) -> Option<CapacityGuard<UserId>> {
         turns.take(principal, units).now_or_never().flatten()
     }
 
     #[tokio::test]
     async fn one_principal_never_holds_everything() {
         let turns = FairQueue::new(8, 75, WAITING_MAX);
-        let held: Vec<CapacityGuard<UserId>> = (0..3).filter_map(|_| now(&turns, ANNA, 2)).collect();
+        let held: Vec<CapacityGuard<UserId>> = (0..3).filter_map(|_| take_now(&turns, ANNA, 2)).collect();
         assert_eq!(held.len(), 3);
-        assert!(now(&turns, ANNA, 2).is_none(), "the share is used up");
+        assert!(take_now(&turns, ANNA, 2).is_none(), "the share is used up");
         assert!(turns.exceeds_share(&ANNA, 1) && !turns.exceeds_share(&BERT, 100));
-        let other = now(&turns, BERT, 2);
+        let other = take_now(&turns, BERT, 2);
         assert!(other.is_some(), "another user still gets capacity");
         drop(held);
-        assert!(now(&turns, ANNA, 100).is_none(), "the request exceeds the capacity");
-        assert!(now(&turns, ANNA, 6).is_some());
+        assert!(take_now(&turns, ANNA, 100).is_none(), "the request exceeds the capacity");
+        assert!(take_now(&turns, ANNA, 6).is_some());
     }
 
     #[tokio::test]
     async fn principals_take_turns_and_waiters_keep_their_places() {
         let turns = FairQueue::new(1, 75, WAITING_MAX);
-        let first = now(&turns, ANNA, 1).unwrap();
+        let first = take_now(&turns, ANNA, 1).unwrap();
         let (tell, mut served) = tokio::sync::mpsc::channel(8);
         for (principal, name) in [(ANNA, "a1"), (ANNA, "a2"), (ANNA, "a3"), (BERT, "b1"), (BERT, "b2")] {
             let (turns, tell) = (turns.clone(), tell.clone());
@@ -317,7 +317,7 @@ mod tests {
     #[tokio::test]
     async fn queue_is_bounded_and_one_principal_cannot_fill_it() {
         let turns = FairQueue::new(1, 75, WAITING_MAX);
-        let _held = now(&turns, ANNA, 1).unwrap();
+        let _held = take_now(&turns, ANNA, 1).unwrap();
         let mut waiting = Vec::new();
         let mut wait = |principal, count: usize| {
             for _ in 0..count {
@@ -342,7 +342,7 @@ mod tests {
     #[tokio::test]
     async fn large_request_is_not_overtaken_until_it_is_cancelled() {
         let turns = FairQueue::new(4, 100, WAITING_MAX);
-        let held = now(&turns, ANNA, 2).unwrap();
+        let held = take_now(&turns, ANNA, 2).unwrap();
         let large = tokio::spawn({
             let turns = turns.clone();
             async move { turns.take(BERT, 4).await.is_some() }

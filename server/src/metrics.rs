@@ -77,7 +77,7 @@ impl Drop for InProgress {
 
 impl RequestMetrics {
     /// Counts a request of `bytes` bytes.
-    pub(crate) fn received(&self, call: &str, bytes: usize) -> InProgress {
+    pub(crate) fn record_request(&self, call: &str, bytes: usize) -> InProgress {
         self.received_bytes.with_label_values(&[call]).inc_by(bytes as u64);
         let in_progress = self.in_progress.with_label_values(&[call]);
         in_progress.inc();
@@ -85,7 +85,7 @@ impl RequestMetrics {
     }
 
     /// Counts the answer to a request: its size in bytes or the kind of its error, and the time that it took.
-    pub(crate) fn answered(&self, call: &str, outcome: Result<usize, Kind>, took: Duration) {
+    pub(crate) fn record_reply(&self, call: &str, outcome: Result<usize, Kind>, took: Duration) {
         let word = outcome_label(outcome.err());
         self.answered.with_label_values(&[call, &word]).inc();
         self.sent_bytes.with_label_values(&[call]).inc_by(outcome.unwrap_or(0) as u64);
@@ -105,7 +105,7 @@ crate::metrics! {
 
 impl LoopMetrics {
     /// Counts one step of the loop `name`.
-    pub(crate) fn ran(&self, name: &str, failure: Option<Kind>, now: WallTime) {
+    pub(crate) fn record_step(&self, name: &str, failure: Option<Kind>, now: WallTime) {
         self.steps.with_label_values(&[name, &outcome_label(failure)]).inc();
         if failure.is_none() {
             let seconds = i64::try_from(now.as_millis() / 1000).unwrap_or(i64::MAX);
@@ -193,11 +193,11 @@ mod tests {
         let registry = Registry::new();
         let metrics = RequestMetrics::create(&[]).unwrap();
         metrics.register(&registry).unwrap();
-        let first = metrics.received("Stat", 10);
-        metrics.answered("Stat", Ok(30), Duration::from_millis(3));
+        let first = metrics.record_request("Stat", 10);
+        metrics.record_reply("Stat", Ok(30), Duration::from_millis(3));
         drop(first);
-        let _second = metrics.received("Stat", 10);
-        metrics.answered("Stat", Err(Kind::NotFound), Duration::from_millis(1));
+        let _second = metrics.record_request("Stat", 10);
+        metrics.record_reply("Stat", Err(Kind::NotFound), Duration::from_millis(1));
         let text = text(&registry);
         for line in [
             "dbfs_requests_total{call=\"Stat\",outcome=\"ok\"} 1",

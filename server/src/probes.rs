@@ -143,7 +143,7 @@ fn is_loopback(peer: &str) -> bool {
     peer.parse::<SocketAddr>().is_ok_and(|peer| peer.ip().to_canonical().is_loopback())
 }
 
-fn names_a_user(family: &MetricFamily) -> bool {
+fn has_user_label(family: &MetricFamily) -> bool {
     family.get_metric().iter().flat_map(|series| series.get_label()).any(|label| label.name() == "user")
 }
 
@@ -153,9 +153,9 @@ fn answer<B>(request: &Request<B>, peer: &str, sources: &Sources) -> hyper::http
             (StatusCode::UNAUTHORIZED, "send metrics.token as a bearer token\n".to_owned())
         }
         (&Method::GET, "/metrics") => {
-            let mut families = all(sources);
+            let mut families = gather_metrics(sources);
             if sources.token.is_none() && !is_loopback(peer) {
-                families.retain(|family| !names_a_user(family));
+                families.retain(|family| !has_user_label(family));
             }
             match TextEncoder::new().encode_to_string(&families) {
                 Ok(text) => (StatusCode::OK, text),
@@ -179,7 +179,7 @@ fn probe(holds: bool, otherwise: &str) -> (StatusCode, String) {
 
 /// Gathers the role's metrics and the standard process metrics (CPU, memory, open files). Adds the process's labels to
 /// each series that lacks them.
-fn all(sources: &Sources) -> Vec<MetricFamily> {
+fn gather_metrics(sources: &Sources) -> Vec<MetricFamily> {
     let mut families = sources.registry.gather();
     families.extend(prometheus::gather());
     for series in families.iter_mut().flat_map(MetricFamily::mut_metric) {

@@ -118,12 +118,12 @@ impl ConnectionCounts {
 
     /// The number of refusals since startup, by reason.
     pub fn refused(&self) -> [(&'static str, u64); 5] {
-        Refused::ALL.map(|(reason, refused)| (reason, self.0.refused(refused).load(Ordering::Relaxed)))
+        Refused::ALL.map(|(reason, refused)| (reason, self.0.refusal_counter(refused).load(Ordering::Relaxed)))
     }
 }
 
 impl Counts {
-    fn refused(&self, why: Refused) -> &AtomicU64 {
+    fn refusal_counter(&self, why: Refused) -> &AtomicU64 {
         let [handshake, certificate, size, slow, memory] = &self.refused;
         match why {
             Refused::Handshake => handshake,
@@ -166,13 +166,13 @@ struct Inner {
 struct State {
     /// A logical clock that provides connection numbers and the timestamps of last use.
     ticks: u64,
-    unauthenticated: Kind,
-    principals: Kind,
-    members: Kind,
+    unauthenticated: SlotPool,
+    principals: SlotPool,
+    members: SlotPool,
 }
 
 /// The connections of one kind.
-struct Kind {
+struct SlotPool {
     listener: &'static str,
     name: &'static str,
     count_max: usize,
@@ -181,7 +181,7 @@ struct Kind {
     bytes_max: u64,
     /// How many bytes one holder may have.
     bytes_share: u64,
-    open: BTreeMap<u64, Open>,
+    open: BTreeMap<u64, OpenConnection>,
     held: BTreeMap<Holder, HolderUsage>,
     /// The sum of the bytes of all connections.
     bytes: u64,
@@ -195,7 +195,7 @@ struct HolderUsage {
     bytes: u64,
 }
 
-struct Open {
+struct OpenConnection {
     holder: Holder,
     since: Instant,
     /// The peer has not begun its TLS handshake.
@@ -224,7 +224,7 @@ impl ConnectionSlots {
         let kind = |name, wanted, share_percent: u32| {
             let count_max = limit_by_descriptors(wanted, DESCRIPTORS_EACH);
             let bytes_max = limits.held_bytes_max;
-            Kind {
+            SlotPool {
                 listener,
                 name,
                 count_max,
@@ -255,7 +255,7 @@ impl ConnectionSlots {
             tokio::task::yield_now().await;
             match shutdown.guard(listener.accept()).await? {
                 Ok((stream, address)) => {
-                    let slot = shutdown.guard(self.enter(address)).await?;
+                    let slot = shutdown.guard(self.acquire(address)).await?;
                     return Some((stream, slot));
                 }
                 Err(error) => {
@@ -271,11 +271,11 @@ impl ConnectionSlots {
         self.0.closing.trigger();
     }
 
-    async fn enter(&self, address: String) -> ConnectionSlot {
+    async fn acquire(&self, address: String) -> ConnectionSlot {
         let source = Holder::Source(network_of(&address));
         loop {
             let freed = self.0.freed.notified();
-            match self.try_enter(&source) {
+            match self.try_acquire(&source) {
                 Ok((number, end)) => return ConnectionSlot { slots: self.clone(), number, address, end },
                 Err(wait_max) => {
                     let _ = self.0.clock.timeout(wait_max, freed).await;
@@ -286,18 +286,18 @@ impl ConnectionSlots {
 
     /// Takes a slot for an unauthenticated connection. On failure, returns the time until another connection can be
     /// evicted.
-    fn try_enter(&self, source: &Holder) -> Result<(u64, Shutdown), Duration> {
+    fn try_acquire(&self, source: &Holder) -> Result<(u64, Shutdown), Duration> {
         let now = self.0.clock.now();
         let mut state = self.0.state.lock();
         let kind = &mut state.unauthenticated;
-        let may_go = |open: &Open| open.is_silent || now.since(open.since) >= PATIENCE;
+        let may_go = |open: &OpenConnection| open.is_silent || now.since(open.since) >= PATIENCE;
         if !kind.has_room() && !self.0.evict(kind, 1, may_go) {
             let oldest = kind.open.values().next().map_or(PATIENCE, |open| now.since(open.since));
             return Err(PATIENCE.saturating_sub(oldest));
         }
         state.ticks += 1;
         let (number, end) = (state.ticks, self.0.closing.child());
-        let open = Open {
+        let open = OpenConnection {
             holder: source.clone(),
             since: now,
             is_silent: true,
@@ -308,7 +308,7 @@ impl ConnectionSlots {
             end: end.clone(),
         };
         state.unauthenticated.insert(number, open);
-        self.0.count(&state);
+        self.0.update_counts(&state);
         Ok((number, end))
     }
 }
@@ -317,26 +317,26 @@ impl Inner {
     /// Evicts one connection of `kind` that satisfies `may_go` and whose holder has at least `held_min` connections.
     /// Picks the holder with the most connections, and within that holder prefers silent, then idle, then least
     /// recently used connections.
-    fn evict(&self, kind: &mut Kind, held_min: usize, may_go: impl Fn(&Open) -> bool) -> bool {
+    fn evict(&self, kind: &mut SlotPool, held_min: usize, may_go: impl Fn(&OpenConnection) -> bool) -> bool {
         let most = kind.held.values().map(|held| held.connections).max().unwrap_or(0);
         // Return early. This case is frequent, because a connection that was denied a slot asks again with each
         // request.
         if most < held_min {
             return false;
         }
-        let held = |open: &Open| kind.held_by(&open.holder);
+        let held = |open: &OpenConnection| kind.held_by(&open.holder);
         let candidates = || kind.open.iter().filter(|(_, open)| held(open) >= held_min && may_go(open));
-        let rank = |open: &Open| (Reverse(held(open)), !open.is_silent, (open.is_busy)(), open.used);
+        let rank = |open: &OpenConnection| (Reverse(held(open)), !open.is_silent, (open.is_busy)(), open.used);
         // Fast path: a flood of silent connections causes thousands of evictions per second, and its oldest connection
         // is near the front of the map.
         let oldest_silent = candidates().find(|(_, open)| open.is_silent && held(open) == most);
         let first =
             oldest_silent.or_else(|| candidates().min_by_key(|(_, open)| rank(open))).map(|(number, _)| *number);
-        first.is_some_and(|number| self.end(kind, number))
+        first.is_some_and(|number| self.evict_connection(kind, number))
     }
 
     /// Evicts connection `number` to free its slot or memory for another one.
-    fn end(&self, kind: &mut Kind, number: u64) -> bool {
+    fn evict_connection(&self, kind: &mut SlotPool, number: u64) -> bool {
         let Some(evicted) = kind.remove(number) else {
             return false;
         };
@@ -345,7 +345,7 @@ impl Inner {
         true
     }
 
-    fn count(&self, state: &State) {
+    fn update_counts(&self, state: &State) {
         let Counts { unauthenticated, principals, members, .. } = &*self.counts.0;
         let kinds =
             [(unauthenticated, &state.unauthenticated), (principals, &state.principals), (members, &state.members)];
@@ -357,8 +357,8 @@ impl Inner {
     }
 }
 
-impl Kind {
-    fn insert(&mut self, number: u64, open: Open) {
+impl SlotPool {
+    fn insert(&mut self, number: u64, open: OpenConnection) {
         let held = self.held.entry(open.holder.clone()).or_default();
         held.connections += 1;
         held.bytes += open.bytes;
@@ -366,7 +366,7 @@ impl Kind {
         self.open.insert(number, open);
     }
 
-    fn remove(&mut self, number: u64) -> Option<Open> {
+    fn remove(&mut self, number: u64) -> Option<OpenConnection> {
         let open = self.open.remove(&number)?;
         self.bytes -= open.bytes;
         if let Some(held) = self.held.get_mut(&open.holder) {
@@ -480,9 +480,9 @@ impl ConnectionSlot {
             return false;
         }
         if let Some(open) = unauthenticated.remove(*number) {
-            kind.insert(*number, Open { holder, is_silent: false, used: *ticks, ..open });
+            kind.insert(*number, OpenConnection { holder, is_silent: false, used: *ticks, ..open });
         }
-        inner.count(&state);
+        inner.update_counts(&state);
         inner.freed.notify_one();
         true
     }
@@ -508,7 +508,7 @@ impl ConnectionSlot {
 
     /// Counts a refused connection or request.
     pub fn count_refused(&self, why: Refused) {
-        self.slots.0.counts.0.refused(why).fetch_add(1, Ordering::Relaxed);
+        self.slots.0.counts.0.refusal_counter(why).fetch_add(1, Ordering::Relaxed);
     }
 
     /// The clock of the listener.
@@ -541,7 +541,7 @@ impl Drop for ConnectionSlot {
         for kind in [unauthenticated, principals, members] {
             kind.remove(self.number);
         }
-        inner.count(&state);
+        inner.update_counts(&state);
         inner.freed.notify_one();
     }
 }

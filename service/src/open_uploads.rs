@@ -53,7 +53,7 @@ impl ReservedNumbers {
     {
         let mut numbers = self.lock().await;
         if (1..=NUMBERS_LOW).contains(&numbers.free.len()) && !numbers.reserving {
-            tokio::spawn(self.clone().add_ahead(reserve(&numbers)));
+            tokio::spawn(self.clone().reserve_ahead(reserve(&numbers)));
             numbers.reserving = true;
         }
         loop {
@@ -69,7 +69,7 @@ impl ReservedNumbers {
         self.0.lock().await
     }
 
-    async fn add_ahead(self, reserving: impl Future<Output = Result<RangeInclusive<u64>, RpcError>>) {
+    async fn reserve_ahead(self, reserving: impl Future<Output = Result<RangeInclusive<u64>, RpcError>>) {
         let reserved = reserving.await;
         let mut numbers = self.lock().await;
         numbers.reserving = false;

@@ -198,7 +198,7 @@ impl<M: Machine> Process<M> {
                 state.lock().expires = identity.expires();
                 if group.identity().public_key() != identity.public_key() {
                     // Keep using the old key for outgoing calls until the others have had time to learn the new one.
-                    clock.timeout(KEY_LEARNED_WAIT_MAX, key_is_learned(clock, others_answer)).await;
+                    clock.timeout(KEY_LEARNED_WAIT_MAX, wait_for_key_propagation(clock, others_answer)).await;
                     hosted.adopt_key(&identity).await?;
                     group.adopt_key(&identity).await?;
                     replace(&identity)?;
@@ -217,7 +217,7 @@ impl<M: Machine> Process<M> {
         let outcome = match started {
             Ok(()) => {
                 self.seams.readiness.set_ready(!self.seams.shutdown.is_triggered());
-                self.watch().await
+                self.wait_for_stop().await
             }
             failed => failed,
         };
@@ -246,7 +246,7 @@ impl<M: Machine> Process<M> {
     }
 
     /// Returns when shutdown is requested, or when the member or a part stops unexpectedly.
-    async fn watch(&mut self) -> Result<(), Error> {
+    async fn wait_for_stop(&mut self) -> Result<(), Error> {
         let mut status = self.group.watch();
         tokio::select! {
             biased;
@@ -269,7 +269,7 @@ impl<M: Machine> Process<M> {
 }
 
 /// Returns once `others_answer` has been true for [`KEY_LEARNED_AFTER`].
-async fn key_is_learned(clock: &Clock, others_answer: impl Fn() -> bool) {
+async fn wait_for_key_propagation(clock: &Clock, others_answer: impl Fn() -> bool) {
     let mut since = clock.now();
     while clock.now().since(since) < KEY_LEARNED_AFTER {
         clock.sleep(KEY_LEARNED_POLL_PERIOD).await;

@@ -92,12 +92,12 @@ pub(crate) fn register_group<M: Machine>(registry: &Registry, group: &Group<M>) 
             metrics.reserve_bytes.set([], reserve as f64);
         }
         if status.epoch.is_some() {
-            show_members(metrics, &group, &status);
+            set_member_metrics(metrics, &group, &status);
         }
     })
 }
 
-fn show_members<M: Machine>(metrics: &RaftMetrics, group: &Group<M>, status: &GroupStatus) {
+fn set_member_metrics<M: Machine>(metrics: &RaftMetrics, group: &Group<M>, status: &GroupStatus) {
     let names = member_names(status.members.iter().map(|member| (member.node_id.get(), member.name.clone())));
     for (node, reach) in group.reach() {
         let (Some(member), Some(name)) = (status.member(node), names.get(&node.get())) else { continue };
@@ -118,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn members_with_the_same_name_differ() {
+    fn members_with_the_same_name_get_distinct_labels() {
         let members = [(1, "a"), (2, "b"), (7, "a")].map(|(id, name)| (id, name.to_owned()));
         let names = member_names(members.into_iter()).into_values().collect::<Vec<_>>();
         assert_eq!(names, ["a/1", "b", "a/7"]);

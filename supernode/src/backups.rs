@@ -19,7 +19,7 @@ use service::backup::stored::parse_shard_group;
 
 use crate::context::Context;
 use crate::core::refusal::Refusal;
-use crate::names_group::unexpected;
+use crate::names_group::unexpected_reply;
 use crate::store::cluster::{self, Cluster};
 use crate::store::counter::LOCATIONS_IN_DOUBT;
 use crate::store::kv_store::{self, KvStore};
@@ -36,7 +36,7 @@ impl Context {
             return self.read_shard(store, shard, &request).await;
         }
         let cluster = self.active_cluster(&request.group).await?;
-        self.ask_cluster(&cluster, Question::Snapshot(request)).await?.piece.ok_or_else(unexpected)
+        self.ask_cluster(&cluster, Question::Snapshot(request)).await?.piece.ok_or_else(unexpected_reply)
     }
 
     pub(crate) async fn kv_stores(&self) -> Result<Vec<KvStore>, RpcError> {

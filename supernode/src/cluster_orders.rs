@@ -25,13 +25,13 @@ struct WaitingOrder {
 }
 
 /// Withdraws the order when dropped.
-struct Withdrawal<'a> {
+struct WithdrawGuard<'a> {
     orders: &'a ClusterOrders,
     cluster: ClusterId,
     number: u64,
 }
 
-impl Drop for Withdrawal<'_> {
+impl Drop for WithdrawGuard<'_> {
     fn drop(&mut self) {
         self.orders.take(self.cluster, self.number);
     }
@@ -43,7 +43,7 @@ impl ClusterOrders {
         let (ended, outcome) = oneshot::channel();
         let number = order.number;
         self.waiting.lock().insert(cluster, WaitingOrder { order, ended });
-        let _withdrawal = Withdrawal { orders: self, cluster, number };
+        let _withdrawal = WithdrawGuard { orders: self, cluster, number };
         outcome.await.ok()
     }
 

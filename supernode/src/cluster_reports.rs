@@ -24,7 +24,7 @@ use proto::error::ErrorCode;
 use proto::names::v1::ClusterStatus;
 use proto::no_space;
 
-use crate::core::placement::{Candidate, Policy, choose, load_bytes, refuses_because};
+use crate::core::placement::{Candidate, Policy, choose, load_bytes, refusal_reason};
 use crate::core::refusal::Refusal;
 use crate::store::cluster::Cluster;
 
@@ -56,7 +56,7 @@ struct EpochConflict {
 
 /// Total size of the files that were assigned to a cluster, in bytes.
 #[derive(Clone, Copy, Debug, Default)]
-struct Assigned {
+struct AssignedBytes {
     /// The total used for balancing. Files of unknown size count with an assumed size.
     load: u64,
     /// The total used to check for free space. Only files of known size count.
@@ -78,8 +78,8 @@ struct Report {
     registered: Arc<Cluster>,
     /// The size of the files assigned between the last two reports. It is kept because the cluster's own count lags
     /// behind by up to one report.
-    assigned_before: Assigned,
-    assigned_since: Assigned,
+    assigned_before: AssignedBytes,
+    assigned_since: AssignedBytes,
 }
 
 /// A report with its age, and whether the cluster receives new files.
@@ -118,7 +118,7 @@ impl ClusterReports {
     ) -> Result<(), Refusal> {
         let received = self.clock.now();
         let id = registered.id;
-        let mut current = self.current(ours);
+        let mut current = self.lock_for_epoch(ours);
         current.check_epoch(id, epoch, received)?;
         let accepted_before = current.reports.get(&id).map_or(current.since, |last| last.accepted);
         let same_leader = current.reports.get(&id).filter(|last| last.epoch == epoch);
@@ -131,7 +131,7 @@ impl ClusterReports {
             status: Arc::new(status),
             registered: Arc::new(registered),
             assigned_before: current.reports.get(&id).map(|last| last.assigned_since).unwrap_or_default(),
-            assigned_since: Assigned::default(),
+            assigned_since: AssignedBytes::default(),
         };
         current.reports.insert(id, report);
         Ok(())
@@ -140,13 +140,13 @@ impl ClusterReports {
     /// Checks that the cluster has not reported an epoch later than `epoch` during our epoch `ours`.
     /// Errors: `Stale`: the cluster has reported a later epoch.
     pub(crate) fn check_epoch(&self, ours: Epoch, id: ClusterId, epoch: Epoch) -> Result<(), Refusal> {
-        self.current(ours).check_epoch(id, epoch, self.clock.now())
+        self.lock_for_epoch(ours).check_epoch(id, epoch, self.clock.now())
     }
 
     /// Time since the cluster's last report. If the cluster has not reported during our epoch `ours`, the time since
     /// that epoch began.
     pub(crate) fn silence(&self, ours: Epoch, id: ClusterId) -> Duration {
-        let current = self.current(ours);
+        let current = self.lock_for_epoch(ours);
         let last = current.reports.get(&id).map_or(current.since, |report| report.received);
         self.clock.now().since(last)
     }
@@ -163,11 +163,11 @@ impl ClusterReports {
         random: &Random,
     ) -> Result<ClusterId, Refusal> {
         let now = self.clock.now();
-        let mut current = self.current(ours);
+        let mut current = self.lock_for_epoch(ours);
         let candidates: Vec<_> = current.reports.iter().map(|(id, report)| report.candidate(*id, now)).collect();
         let home = candidates.iter().find(|one| Some(one.id) == home && one.can_take(size_hint, policy));
         let chosen = home.map_or_else(|| choose(&candidates, size_hint, policy, random), |home| Ok(home.id));
-        let chosen = chosen.map_err(|refusal| current.explain(refusal))?;
+        let chosen = chosen.map_err(|refusal| current.add_full_disk_hint(refusal))?;
         if let Some(Report { assigned_since, .. }) = current.reports.get_mut(&chosen) {
             assigned_since.load = assigned_since.load.saturating_add(load_bytes(size_hint));
             assigned_since.known = assigned_since.known.saturating_add(size_hint.unwrap_or(0));
@@ -176,14 +176,14 @@ impl ClusterReports {
     }
 
     /// Whether the cluster `id` has reported recently, accepts files and has free space.
-    pub(crate) fn takes_files(&self, id: ClusterId, policy: Policy) -> bool {
+    pub(crate) fn accepts_files(&self, id: ClusterId, policy: Policy) -> bool {
         let candidate = self.received.lock().reports.get(&id).map(|report| report.candidate(id, self.clock.now()));
-        candidate.is_some_and(|candidate| refuses_because(&candidate, policy).is_none())
+        candidate.is_some_and(|candidate| refusal_reason(&candidate, policy).is_none())
     }
 
     /// The row of a cluster that has reported in our epoch `ours`.
-    pub(crate) fn registered(&self, ours: Epoch, id: ClusterId) -> Option<Arc<Cluster>> {
-        self.current(ours).reports.get(&id).map(|report| Arc::clone(&report.registered))
+    pub(crate) fn registered_cluster(&self, ours: Epoch, id: ClusterId) -> Option<Arc<Cluster>> {
+        self.lock_for_epoch(ours).reports.get(&id).map(|report| Arc::clone(&report.registered))
     }
 
     /// The node that leads the cluster, according to the cluster's last report.
@@ -194,7 +194,7 @@ impl ClusterReports {
     pub(crate) fn all(&self, policy: Policy) -> BTreeMap<ClusterId, ReportView> {
         let now = self.clock.now();
         let view = |(id, report): (&ClusterId, &Report)| {
-            let reason = refuses_because(&report.candidate(*id, now), policy);
+            let reason = refusal_reason(&report.candidate(*id, now), policy);
             let own = report.status.refuses_because.as_str();
             // The cluster's own reason is more specific, unless its report is outdated.
             let use_own = !own.is_empty() && now.since(report.received) <= policy.silence_max;
@@ -213,12 +213,12 @@ impl ClusterReports {
     }
 
     /// Discards the reports received in other epochs of the names group.
-    pub(crate) fn enter(&self, ours: Epoch) {
-        drop(self.current(ours));
+    pub(crate) fn enter_epoch(&self, ours: Epoch) {
+        drop(self.lock_for_epoch(ours));
     }
 
     /// The reports of epoch `ours` of the names group. Discards those received in other epochs.
-    fn current(&self, ours: Epoch) -> MutexGuard<'_, EpochReports> {
+    fn lock_for_epoch(&self, ours: Epoch) -> MutexGuard<'_, EpochReports> {
         let mut current = self.received.lock();
         if current.epoch != Some(ours) {
             *current = EpochReports { epoch: Some(ours), since: self.clock.now(), ..EpochReports::default() };
@@ -230,7 +230,7 @@ impl ClusterReports {
 impl EpochReports {
     /// If a metadata disk is full, names that disk in the hint of an out-of-space refusal. Adding chunk disks would not
     /// help in that case.
-    fn explain(&self, refusal: Refusal) -> Refusal {
+    fn add_full_disk_hint(&self, refusal: Refusal) -> Refusal {
         let mut reasons = self.reports.values().map(|report| report.status.refuses_because.as_str());
         match reasons.find(|reason| no_space::is_node_metadata(reason)) {
             Some(reason) if refusal.kind() == Kind::Full => refusal.hint(format!("{reason}: free some space there")),

@@ -179,7 +179,7 @@ impl Config {
     /// Checks the constraints that the types cannot express.
     /// Errors: the first invalid key, and how to correct it.
     pub fn validate(&self) -> Result<(), Invalid> {
-        self.check_place()?;
+        self.check_node_settings()?;
         self.check_timings()?;
         self.check_backup()?;
         self.check_limits()
@@ -197,7 +197,7 @@ impl Config {
         SECTION.require(*keep > 0, "backup.keep", "keep at least 1")
     }
 
-    fn check_place(&self) -> Result<(), Invalid> {
+    fn check_node_settings(&self) -> Result<(), Invalid> {
         SECTION.require(!self.data_dir.as_os_str().is_empty(), "data_dir", "name a directory on a local disk")?;
         SECTION.require(
             !self.identity_dir.as_os_str().is_empty(),
@@ -206,7 +206,7 @@ impl Config {
         )?;
         SECTION.address("listen", address::parse(&self.listen))?;
         SECTION.address("join", address::check_distinct(&self.join))?;
-        self.announced(&self.listen)?;
+        self.advertised_address(&self.listen)?;
         SECTION.require(matches!(self.voters, 1 | 3 | 5), "voters", "write 1, 3 or 5")?;
         SECTION.require(
             self.admin.user.is_empty() || !self.admin.password_file.as_os_str().is_empty(),
@@ -217,7 +217,7 @@ impl Config {
 
     /// The address that other processes connect to, if the process is bound to `bound`.
     /// Errors: others cannot connect to `bound`, and the configuration names no other address.
-    pub(crate) fn announced(&self, bound: &str) -> Result<String, Invalid> {
+    pub(crate) fn advertised_address(&self, bound: &str) -> Result<String, Invalid> {
         SECTION.address("advertise", address::announced(&self.advertise, bound, &self.join))
     }
 
@@ -303,16 +303,16 @@ impl Config {
 mod tests {
     use super::*;
 
-    fn good() -> Config {
+    fn valid_config() -> Config {
         Config { data_dir: "/data".into(), identity_dir: "/identity".into(), ..Config::default() }
     }
 
     #[test]
     fn defaults_need_only_their_directories() {
-        assert_eq!(good().validate(), Ok(()));
+        assert_eq!(valid_config().validate(), Ok(()));
         assert_eq!(Config::default().validate().unwrap_err().key, "data_dir");
-        let text = common::config::to_yaml(&good()).unwrap();
-        assert_eq!(common::config::parse::<Config>(&text), Ok(good()));
+        let text = common::config::to_yaml(&valid_config()).unwrap();
+        assert_eq!(common::config::parse::<Config>(&text), Ok(valid_config()));
         assert!(common::config::parse::<Config>("lisen: a").is_err());
     }
 
@@ -321,7 +321,7 @@ mod tests {
         let sizes =
             [(0, false), (32 << 10, false), (64 << 10, true), (3 << 20, false), (64 << 20, true), (128 << 20, false)];
         for (bytes, is_valid) in sizes {
-            let mut config = good();
+            let mut config = valid_config();
             config.limits.chunk_bytes = ByteCount::new(bytes);
             assert_eq!(config.validate().is_ok(), is_valid, "{bytes}");
         }
@@ -329,8 +329,8 @@ mod tests {
 
     #[test]
     fn invalid_settings_are_reported_by_key() {
-        type Spoil = fn(&mut Config);
-        let cases: [(&str, Spoil); 9] = [
+        type ConfigEdit = fn(&mut Config);
+        let cases: [(&str, ConfigEdit); 9] = [
             ("voters", |config| config.voters = 2),
             ("listen", |config| config.listen = "7001".to_owned()),
             ("admin.password_file", |config| config.admin.user = "root".to_owned()),
@@ -348,7 +348,7 @@ mod tests {
             }),
         ];
         for (key, spoil) in cases {
-            let mut config = good();
+            let mut config = valid_config();
             spoil(&mut config);
             assert_eq!(config.validate().unwrap_err().key, key);
         }

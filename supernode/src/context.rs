@@ -36,7 +36,7 @@ use crate::search_index::SearchIndex;
 use crate::store::cluster::Cluster;
 use crate::store::counter;
 use crate::store::key;
-use crate::store::read::totals::Census;
+use crate::store::read::totals::UsageStats;
 use crate::store::schema;
 
 /// The shared state of one running supernode. It dereferences to the names group, which nearly every request and loop
@@ -81,7 +81,7 @@ pub(crate) struct Context {
     pub(crate) scans: Admission,
     pub(crate) metrics: Metrics,
     /// Guards the last count of files and users.
-    pub(crate) census: Mutex<Option<Census>>,
+    pub(crate) census: Mutex<Option<UsageStats>>,
     /// Guards the status of the tiers that the metrics show.
     pub(crate) tiers: Mutex<Vec<proto::tier::v1::TierStatus>>,
     /// Wakes the trash expiry loop when an item is expired early.
@@ -111,9 +111,9 @@ impl Context {
     }
 
     /// Loads the signing keys from the local tables into the keyring.
-    pub(crate) async fn learn_keys(&self) -> Result<(), RpcError> {
+    pub(crate) async fn load_signing_keys(&self) -> Result<(), RpcError> {
         let seeds = self.read_local(|tables| Ok(key::all(tables)?)).await?;
-        self.keyring.learn(&seeds);
+        self.keyring.replace_keys(&seeds);
         Ok(())
     }
 
@@ -138,21 +138,21 @@ impl Context {
     }
 
     /// The total size of inline files above which the oldest files move to clusters, to make room for new files.
-    pub(crate) fn inline_kept_bytes_max(&self) -> u64 {
+    pub(crate) fn inline_high_water_bytes(&self) -> u64 {
         self.config.limits.inline_total_bytes_max.get() / 10 * 9
     }
 
     /// Whether inline files need to move and the cluster `id` accepts new files.
     pub(crate) async fn has_moves_for(&self, id: ClusterId) -> Result<bool, RpcError> {
-        if self.group.level() < schema::THIRD || !self.reports.takes_files(id, self.policy()) {
+        if self.group.level() < schema::THIRD || !self.reports.accepts_files(id, self.policy()) {
             return Ok(false);
         }
-        Ok(self.read_local(|tables| Ok(counter::INLINE_BYTES.get(tables)?)).await? > self.inline_kept_bytes_max())
+        Ok(self.read_local(|tables| Ok(counter::INLINE_BYTES.get(tables)?)).await? > self.inline_high_water_bytes())
     }
 
     /// Returns the row of a cluster, from the cache of reports in epoch `ours` or else from the local tables.
-    pub(crate) async fn registered(&self, ours: Epoch, id: ClusterId) -> Result<Arc<Cluster>, RpcError> {
-        match self.reports.registered(ours, id) {
+    pub(crate) async fn registered_cluster(&self, ours: Epoch, id: ClusterId) -> Result<Arc<Cluster>, RpcError> {
+        match self.reports.registered_cluster(ours, id) {
             Some(registered) => Ok(registered),
             None => self.cluster(id).await.map(Arc::new),
         }

@@ -9,7 +9,7 @@ use crate::context::Context;
 /// report its key counts as having none.
 /// Errors: `NotLeader`. `Busy` if the result depends on a server that has not reported yet.
 pub(crate) async fn all_servers_encrypt(context: &Context) -> Result<bool, RpcError> {
-    let ours = context.leading()?;
+    let ours = context.require_leader()?;
     if context.group.master_keys().is_none() {
         return Ok(false);
     }
@@ -20,7 +20,8 @@ pub(crate) async fn all_servers_encrypt(context: &Context) -> Result<bool, RpcEr
     }
     for cluster in context.active_clusters().await? {
         // Require a report from this epoch, because an older report may omit nodes that have joined since.
-        let answer = context.reports.registered(ours, cluster.id).and_then(|_| known.cluster_encrypts(cluster.id));
+        let answer =
+            context.reports.registered_cluster(ours, cluster.id).and_then(|_| known.cluster_encrypts(cluster.id));
         answers.push((format!("a node of cluster {}", cluster.name), answer));
     }
     if answers.iter().any(|(_, answer)| *answer == Some(false)) {

@@ -34,7 +34,7 @@ struct State {
 impl GatewayRegistry {
     /// Errors: `Invalid` for a bad name or URL. `Busy` if the registry is full of live gateways.
     pub(crate) fn record(&self, epoch: Epoch, now: Instant, heartbeat: HeartbeatRequest) -> Result<(), RpcError> {
-        let heartbeats = &mut self.current(epoch, now).heartbeats;
+        let heartbeats = &mut self.lock_for_epoch(epoch, now).heartbeats;
         if heartbeat.stopping {
             heartbeats.remove(&heartbeat.name);
             return Ok(());
@@ -60,7 +60,7 @@ impl GatewayRegistry {
             heartbeat_age_millis: u64::try_from(now.since(*at).as_millis()).unwrap_or(u64::MAX),
             load: heartbeat.load,
         };
-        self.current(epoch, now).heartbeats.values().map(status).collect()
+        self.lock_for_epoch(epoch, now).heartbeats.values().map(status).collect()
     }
 
     /// The URL of the first live gateway.
@@ -68,13 +68,13 @@ impl GatewayRegistry {
     /// it yet.
     pub(crate) fn locate(&self, epoch: Epoch, now: Instant) -> Result<Option<String>, RpcError> {
         let url = self.list(epoch, now).into_iter().find(|gateway| gateway.live).map(|gateway| gateway.url);
-        if url.is_none() && now.since(self.current(epoch, now).since) < SILENT_AFTER {
+        if url.is_none() && now.since(self.lock_for_epoch(epoch, now).since) < SILENT_AFTER {
             return Err(busy("no gateway has registered with the new leader yet"));
         }
         Ok(url)
     }
 
-    fn current(&self, epoch: Epoch, now: Instant) -> MutexGuard<'_, State> {
+    fn lock_for_epoch(&self, epoch: Epoch, now: Instant) -> MutexGuard<'_, State> {
         let mut state = self.0.lock();
         if state.epoch < Some(epoch) {
             *state = State { epoch: Some(epoch), since: now, heartbeats: BTreeMap::new() };

@@ -29,8 +29,8 @@ pub(crate) fn space_use(command: &log::Command) -> SpaceUse {
         // Moving an inline file to a cluster adds a few rows, and then frees the rows that hold its content.
         Command::Publish(_) | Command::BeginMoves(_) => SpaceUse::Concludes,
         Command::AppendAudit(_) | Command::PlanCopies(_) | Command::LeaseCopies(_) => SpaceUse::Concludes,
-        Command::ChangeAccess(command) => command.change.as_ref().map_or(SpaceUse::Adds, of_access_change),
-        Command::ChangeObjects(command) => of_object_changes(&command.changes),
+        Command::ChangeAccess(command) => command.change.as_ref().map_or(SpaceUse::Adds, access_space_use),
+        Command::ChangeObjects(command) => object_space_use(&command.changes),
         Command::AbortUpload(_)
         | Command::ExpireObjects(_)
         | Command::AbandonedUploads(_)
@@ -63,7 +63,7 @@ pub(crate) fn space_use(command: &log::Command) -> SpaceUse {
     }
 }
 
-fn of_object_changes(changes: &[ObjectChange]) -> SpaceUse {
+fn object_space_use(changes: &[ObjectChange]) -> SpaceUse {
     let all = |test: fn(&Action) -> bool| changes.iter().filter_map(|change| change.action.as_ref()).all(test);
     if all(|it| matches!(it, Action::Delete(_) | Action::AbortMultipart(_) | Action::DeleteBucket(_))) {
         SpaceUse::Frees
@@ -75,7 +75,7 @@ fn of_object_changes(changes: &[ObjectChange]) -> SpaceUse {
 }
 
 /// Revoking access must not wait for disk space.
-fn of_access_change(change: &Change) -> SpaceUse {
+fn access_space_use(change: &Change) -> SpaceUse {
     let adds = match change {
         Change::CreateBucket(_)
         | Change::CreateGroup(_)

@@ -39,7 +39,7 @@ struct Keys {
 
 impl Keyring {
     /// Replaces the cached keys with `seeds`, the current one first.
-    pub(crate) fn learn(&self, seeds: &[Seed]) {
+    pub(crate) fn replace_keys(&self, seeds: &[Seed]) {
         let keys: Vec<(SigningKey, ClusterTime)> = seeds
             .iter()
             .filter_map(|seed| Some((SigningKey::from_seed(seed.id, seed.secret.0.as_slice())?, seed.made)))
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn the_previous_key_is_good_until_it_is_forgotten() {
+    fn previous_key_verifies_until_it_is_removed() {
         let ring = Keyring::default();
         let at = ClusterTime::from_millis(100);
         let sign = || {
@@ -115,15 +115,15 @@ mod tests {
             ring.sign(at, Duration::from_secs(1), principal, purpose)
         };
         assert_eq!(sign().unwrap_err().code, "E_NO_KEY");
-        ring.learn(&[seed(1)]);
+        ring.replace_keys(&[seed(1)]);
         let old = sign().unwrap();
-        ring.learn(&[seed(2), seed(1)]);
+        ring.replace_keys(&[seed(2), seed(1)]);
         assert_eq!(ring.current(), Some((2, ClusterTime::from_millis(2))));
         assert_eq!(ring.verify(at, &old).unwrap().user_id, 7);
         assert!(ring.verify(at, &sign().unwrap()).is_ok());
         let late = ClusterTime::from_millis(1_100);
         assert_eq!(ring.verify(late, &old), Err(ticket::Error::Expired));
-        ring.learn(&[seed(3), seed(2)]);
+        ring.replace_keys(&[seed(3), seed(2)]);
         assert_eq!(ring.verify(at, &old), Err(ticket::Error::UnknownKey));
     }
 }

@@ -129,7 +129,7 @@ impl LoginLimits {
                 make_room(&mut tables.retry_deadlines, connection, |until| Some(*until));
                 tables.retry_deadlines.insert(connection, now + delay);
             }
-            return Err(delayed(delay + ROUNDING));
+            return Err(throttled_error(delay + ROUNDING));
         }
         let is_full = |(key, rule): &(u64, Rule)| {
             let counter = tables.counter(*key, now);
@@ -229,7 +229,7 @@ fn make_room<V>(table: &mut HashMap<u64, V>, key: u64, rank: impl Fn(&V) -> Opti
     }
 }
 
-fn delayed(wait: Duration) -> RpcError {
+fn throttled_error(wait: Duration) -> RpcError {
     let message = "too many wrong passwords were given for this account or from this address";
     RpcError::new(Kind::Busy, ErrorCode::LoginDelayed, message)
         .hint(format!("try again in {} s", wait.as_secs() + 1))

@@ -7,8 +7,8 @@ use server::metrics::{MetricTable, PrometheusError, register_queue};
 
 use crate::context::Context;
 use crate::metrics::{BackupMetrics, CensusMetrics, ClusterMetrics, GatewayMetrics, ReplicationMetrics, TierMetrics};
-use crate::store::read::totals::Census;
-use crate::store::replication::backlog::Need;
+use crate::store::read::totals::UsageStats;
+use crate::store::replication::backlog::TaskKind;
 
 /// Registers the scrape-time metrics.
 pub(crate) fn register(registry: &Registry, context: &Arc<Context>) -> Result<(), PrometheusError> {
@@ -25,25 +25,25 @@ pub(crate) fn register(registry: &Registry, context: &Arc<Context>) -> Result<()
         register_queue(registry, name, move || lane.usage())?;
     }
     let shared = Arc::clone(context);
-    BackupMetrics::read_with(registry, &[], move |metrics| show_backups(metrics, &shared))?;
+    BackupMetrics::read_with(registry, &[], move |metrics| set_backup_metrics(metrics, &shared))?;
     let shared = Arc::clone(context);
-    ClusterMetrics::read_with(registry, &[], move |metrics| show_clusters(metrics, &shared))?;
+    ClusterMetrics::read_with(registry, &[], move |metrics| set_cluster_metrics(metrics, &shared))?;
     let shared = Arc::clone(context);
-    ReplicationMetrics::read_with(registry, &[], move |metrics| show_replication(metrics, &shared))?;
+    ReplicationMetrics::read_with(registry, &[], move |metrics| set_replication_metrics(metrics, &shared))?;
     let shared = Arc::clone(context);
-    TierMetrics::read_with(registry, &[], move |metrics| show_tiers(metrics, &shared))?;
+    TierMetrics::read_with(registry, &[], move |metrics| set_tier_metrics(metrics, &shared))?;
     let shared = Arc::clone(context);
-    GatewayMetrics::read_with(registry, &[], move |metrics| show_gateways(metrics, &shared))?;
+    GatewayMetrics::read_with(registry, &[], move |metrics| set_gateway_metrics(metrics, &shared))?;
     let shared = Arc::clone(context);
     CensusMetrics::read_with(registry, &[], move |metrics| {
         let census = shared.census.lock();
         if let Some(census) = census.as_ref().filter(|_| shared.group.epoch().is_some()) {
-            show_census(metrics, census);
+            set_census_metrics(metrics, census);
         }
     })
 }
 
-fn show_clusters(metrics: &ClusterMetrics, context: &Context) {
+fn set_cluster_metrics(metrics: &ClusterMetrics, context: &Context) {
     if context.group.epoch().is_none() {
         return;
     }
@@ -61,7 +61,7 @@ fn show_clusters(metrics: &ClusterMetrics, context: &Context) {
     }
 }
 
-fn show_census(metrics: &CensusMetrics, census: &Census) {
+fn set_census_metrics(metrics: &CensusMetrics, census: &UsageStats) {
     metrics.files.set([], census.total.files as f64);
     metrics.file_bytes.set([], census.total.bytes as f64);
     metrics.inline_bytes.set([], census.inline_bytes as f64);
@@ -83,16 +83,16 @@ fn show_census(metrics: &CensusMetrics, census: &Census) {
     }
 }
 
-fn show_replication(metrics: &ReplicationMetrics, context: &Context) {
+fn set_replication_metrics(metrics: &ReplicationMetrics, context: &Context) {
     if let Some(overview) = context.copies.overview.lock().as_ref().filter(|_| context.group.epoch().is_some()) {
-        metrics.files_behind.set([], overview.files(Need::Copy) as f64);
+        metrics.files_behind.set([], overview.files(TaskKind::Copy) as f64);
         metrics.bytes_behind.set([], overview.bytes_behind() as f64);
         metrics.lag.set([], overview.lag_millis(context.now()).unwrap_or(0) as f64 / 1000.0);
-        metrics.files_lost.set([], overview.files(Need::Lost) as f64);
+        metrics.files_lost.set([], overview.files(TaskKind::Lost) as f64);
     }
 }
 
-fn show_backups(metrics: &BackupMetrics, context: &Context) {
+fn set_backup_metrics(metrics: &BackupMetrics, context: &Context) {
     if let Some(status) = context.backups.last_status.lock().as_ref().filter(|_| context.group.epoch().is_some()) {
         metrics.age.set([], status.age_millis.unwrap_or(context.now().as_millis()) as f64 / 1000.0);
         metrics.overdue.set([], f64::from(u8::from(status.overdue)));
@@ -100,7 +100,7 @@ fn show_backups(metrics: &BackupMetrics, context: &Context) {
     }
 }
 
-fn show_gateways(metrics: &GatewayMetrics, context: &Context) {
+fn set_gateway_metrics(metrics: &GatewayMetrics, context: &Context) {
     let Some(ours) = context.group.epoch() else { return };
     let gateways = context.gateways.list(ours, context.clock.now());
     for (state, live) in [("live", true), ("silent", false)] {
@@ -108,7 +108,7 @@ fn show_gateways(metrics: &GatewayMetrics, context: &Context) {
     }
 }
 
-fn show_tiers(metrics: &TierMetrics, context: &Context) {
+fn set_tier_metrics(metrics: &TierMetrics, context: &Context) {
     for tier in context.tiers.lock().iter().filter(|_| context.group.epoch().is_some()) {
         let (name, usage) = ([tier.name.as_str()], tier.usage.unwrap_or_default());
         metrics.failing.set(name, f64::from(u8::from(!tier.problems.is_empty() || usage.damaged_chunks > 0)));

@@ -38,7 +38,7 @@ impl NamesGroup {
 
     /// The epoch in which this supernode leads.
     /// Errors: `NotLeader`, with the leader's address if it is known.
-    pub(crate) fn leading(&self) -> Result<Epoch, RpcError> {
+    pub(crate) fn require_leader(&self) -> Result<Epoch, RpcError> {
         self.group.epoch().ok_or_else(|| {
             let other = self.group.other_leader();
             RpcError::not_leader(other.map(|leader| leader.record.control)).retry_after(RETRY_AFTER)
@@ -48,7 +48,7 @@ impl NamesGroup {
     /// Checks that this supernode is the leader, and that its group has the `level` that `features` need. The error is
     /// retryable if the group is about to raise its feature level.
     pub(crate) fn require_level(&self, level: FeatureLevel, features: &str) -> Result<(), RpcError> {
-        self.leading()?;
+        self.require_leader()?;
         if self.group.level() >= level {
             return Ok(());
         }
@@ -62,7 +62,7 @@ impl NamesGroup {
     pub(crate) async fn leadership_lost(&self) -> RpcError {
         let mut status = self.group.watch();
         loop {
-            if let Err(error) = self.leading() {
+            if let Err(error) = self.require_leader() {
                 return error;
             }
             if status.changed().await.is_err() {
@@ -77,7 +77,7 @@ impl NamesGroup {
         &self,
         query: impl FnOnce(&Connection) -> Result<T, ApplyError> + Send + 'static,
     ) -> Result<T, RpcError> {
-        result(self.group.read(move |tables| split_refusal(query(tables))).await)
+        to_rpc_result(self.group.read(move |tables| split_refusal(query(tables))).await)
     }
 
     /// Like [`NamesGroup::read`], but for a query that reads many rows. The query does not block short queries.
@@ -85,7 +85,7 @@ impl NamesGroup {
         &self,
         query: impl FnOnce(&Connection) -> Result<T, ApplyError> + Send + 'static,
     ) -> Result<T, RpcError> {
-        result(self.group.scan(move |tables| split_refusal(query(tables))).await)
+        to_rpc_result(self.group.scan(move |tables| split_refusal(query(tables))).await)
     }
 
     /// Runs `query` on the tables as applied on this supernode. On the leader they hold every write that it
@@ -94,7 +94,7 @@ impl NamesGroup {
         &self,
         query: impl FnOnce(&Connection) -> Result<T, ApplyError> + Send + 'static,
     ) -> Result<T, RpcError> {
-        result(self.group.read_local(move |tables| split_refusal(query(tables))).await)
+        to_rpc_result(self.group.read_local(move |tables| split_refusal(query(tables))).await)
     }
 
     /// Like [`NamesGroup::read_local`], but for a query that reads many rows.
@@ -102,7 +102,7 @@ impl NamesGroup {
         &self,
         query: impl FnOnce(&Connection) -> Result<T, ApplyError> + Send + 'static,
     ) -> Result<T, RpcError> {
-        result(self.group.scan_local(move |tables| split_refusal(query(tables))).await)
+        to_rpc_result(self.group.scan_local(move |tables| split_refusal(query(tables))).await)
     }
 
     /// Runs `query` on a snapshot that may miss the most recently applied commands. Use it only for checks that are
@@ -111,7 +111,7 @@ impl NamesGroup {
         &self,
         query: impl FnOnce(&Connection) -> Result<T, ApplyError> + Send + 'static,
     ) -> Result<T, RpcError> {
-        result(self.group.read_lagging(move |tables| split_refusal(query(tables))).await)
+        to_rpc_result(self.group.read_lagging(move |tables| split_refusal(query(tables))).await)
     }
 
     /// The registered cluster with this id, from the local tables.
@@ -124,7 +124,7 @@ impl NamesGroup {
     /// Commits `body` and returns the state machine's reply.
     /// Errors: the command was refused, or the group failed, in which case the outcome may be unknown.
     pub(crate) async fn propose(&self, body: Command, dedupe: Option<log::Dedupe>) -> Result<Reply, RpcError> {
-        body_of(self.propose_from(None, body, dedupe).await?)
+        reply_body(self.propose_from(None, body, dedupe).await?)
     }
 
     /// Like [`NamesGroup::propose`], with the `source` for the audit log. A refusal is returned as a reply.
@@ -144,7 +144,7 @@ impl NamesGroup {
     /// Errors: the same as for [`NamesGroup::propose`], and `NotLeader` if `epoch` has ended.
     pub(crate) async fn propose_in(&self, epoch: Epoch, body: Command) -> Result<Reply, RpcError> {
         let command = log::Command { body: Some(body), ..log::Command::default() };
-        body_of(self.group.propose_in(epoch, command).await.map_err(group_error)?)
+        reply_body(self.group.propose_in(epoch, command).await.map_err(group_error)?)
     }
 }
 
@@ -157,20 +157,20 @@ pub(crate) fn split_refusal<T>(outcome: Result<T, ApplyError>) -> rusqlite::Resu
     }
 }
 
-fn result<T>(outcome: Result<Result<T, Refusal>, consensus::Error>) -> Result<T, RpcError> {
+fn to_rpc_result<T>(outcome: Result<Result<T, Refusal>, consensus::Error>) -> Result<T, RpcError> {
     Ok(outcome.map_err(group_error)??)
 }
 
 /// The content of a reply, or the refusal.
-pub(crate) fn body_of(reply: log::Reply) -> Result<Reply, RpcError> {
+pub(crate) fn reply_body(reply: log::Reply) -> Result<Reply, RpcError> {
     match reply.refusal {
         Some(refusal) => Err(decode_refusal(refusal).into()),
-        None => reply.body.ok_or_else(unexpected),
+        None => reply.body.ok_or_else(unexpected_reply),
     }
 }
 
 /// The error for a reply whose type does not match the command.
-pub(crate) fn unexpected() -> RpcError {
+pub(crate) fn unexpected_reply() -> RpcError {
     RpcError::new(Kind::Fatal, ErrorCode::Internal, "the reply of the names group does not match the command")
 }
 

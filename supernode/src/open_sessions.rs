@@ -23,7 +23,7 @@ use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
 use service::open_uploads::{FreeNumbers, NUMBERS_RESERVED, OpenUploads, ReservedNumbers};
 
-use crate::names_group::{NamesGroup, group_error, unexpected};
+use crate::names_group::{NamesGroup, group_error, unexpected_reply};
 use crate::store::session::UploadTerms;
 use crate::store::user::Opener;
 
@@ -117,7 +117,7 @@ impl OpenSessions {
     /// Ensures that the first command of epoch `ours` (`CloseUploads`) has been applied. Until then, the state of an
     /// upload id that has no row is unknown.
     /// Errors: the epoch has ended, or the group did not accept the command.
-    pub(crate) async fn begin(&self, names: &NamesGroup, ours: Epoch) -> Result<(), RpcError> {
+    pub(crate) async fn begin_epoch(&self, names: &NamesGroup, ours: Epoch) -> Result<(), RpcError> {
         if self.known.lock().begun == Some(ours) {
             return Ok(());
         }
@@ -148,7 +148,7 @@ impl OpenSessions {
             numbers.take(|free| reserve(names.clone(), ours, self.closed_up_to(ours, free))).await?;
         session.opening.upload_id = number;
         let mut known = self.known.lock();
-        known.of(ours).ok_or_else(stale)?;
+        known.for_epoch(ours).ok_or_else(stale)?;
         let place = (session.user, session.key);
         if let Some(id) = known.keys.get(&place)
             && let Some(found) = known.sessions.get(*id)
@@ -160,11 +160,11 @@ impl OpenSessions {
     }
 
     fn numbers(&self, ours: Epoch) -> Option<ReservedNumbers> {
-        Some(self.known.lock().of(ours)?.numbers.clone())
+        Some(self.known.lock().for_epoch(ours)?.numbers.clone())
     }
 
     pub(crate) fn find(&self, ours: Epoch, id: UploadId) -> Option<Arc<OpenSession>> {
-        self.known.lock().of(ours)?.sessions.get(id).cloned()
+        self.known.lock().for_epoch(ours)?.sessions.get(id).cloned()
     }
 
     /// Binds an open session to the login of `caller`, who has requested it again. Its row will record that login.
@@ -180,15 +180,15 @@ impl OpenSessions {
 
     pub(crate) fn by_key(&self, ours: Epoch, user: UserId, key: IdempotencyKey) -> Option<Arc<OpenSession>> {
         let known = self.known.lock();
-        let known = known.of(ours)?;
+        let known = known.for_epoch(ours)?;
         known.sessions.get(*known.keys.get(&(user, key))?).cloned()
     }
 
     /// Returns how many in-memory sessions `user` has. Returns `None` if no session can be opened in memory with `key`:
     /// there are too many sessions, the key's session just got its row, or epoch `ours` has ended.
-    pub(crate) fn room(&self, ours: Epoch, user: UserId, key: IdempotencyKey) -> Option<u64> {
+    pub(crate) fn user_count_if_room(&self, ours: Epoch, user: UserId, key: IdempotencyKey) -> Option<u64> {
         let known = self.known.lock();
-        let known = known.of(ours)?;
+        let known = known.for_epoch(ours)?;
         if known.recorded.contains(&(user, key)) {
             return None;
         }
@@ -200,18 +200,18 @@ impl OpenSessions {
     /// Creation time of the oldest idempotency key in use here.
     pub(crate) fn oldest_key(&self, ours: Epoch) -> Option<ClusterTime> {
         let known = self.known.lock();
-        let sessions = known.of(ours)?.sessions.unrecorded();
+        let sessions = known.for_epoch(ours)?.sessions.unrecorded();
         let births = sessions.filter_map(|(_, session)| session.upload().map(|upload| upload.key_born_millis));
         births.min().map(ClusterTime::from_millis)
     }
 
     pub(crate) fn count(&self, ours: Epoch) -> u64 {
         let known = self.known.lock();
-        known.of(ours).map_or(0, |known| known.sessions.count() as u64)
+        known.for_epoch(ours).map_or(0, |known| known.sessions.count() as u64)
     }
 
     /// Drops sessions that the log has recorded.
-    pub(crate) fn recorded(&self, ours: Epoch, ids: impl IntoIterator<Item = UploadId>) {
+    pub(crate) fn mark_recorded(&self, ours: Epoch, ids: impl IntoIterator<Item = UploadId>) {
         let mut known = self.known.lock();
         if known.begun != Some(ours) {
             return;
@@ -230,7 +230,7 @@ impl OpenSessions {
     /// Sessions that have been open for at least `long` at `now`, oldest first, at most `limit`.
     pub(crate) fn long_lived(&self, ours: Epoch, now: Instant, long: Duration, limit: usize) -> Vec<Arc<OpenSession>> {
         let known = self.known.lock();
-        let lasting = known.of(ours).into_iter().flat_map(|known| known.sessions.long_lived(now, long));
+        let lasting = known.for_epoch(ours).into_iter().flat_map(|known| known.sessions.long_lived(now, long));
         lasting.take(limit).map(|(_, session)| Arc::clone(session)).collect()
     }
 
@@ -244,27 +244,27 @@ impl OpenSessions {
             return 0;
         }
         numbers.free.clear();
-        self.below_lowest(ours, &numbers).map_or(last, |closed| closed.min(last))
+        self.id_before_lowest_open(ours, &numbers).map_or(last, |closed| closed.min(last))
     }
 
     /// Returns a lower bound on the result of [`OpenSessions::close`], without reading the tables or discarding
     /// reserved ids.
     fn closed_up_to(&self, ours: Epoch, numbers: &FreeNumbers) -> u64 {
-        if numbers.reserving { 0 } else { self.below_lowest(ours, numbers).unwrap_or(0) }
+        if numbers.reserving { 0 } else { self.id_before_lowest_open(ours, numbers).unwrap_or(0) }
     }
 
     /// Finds the lowest upload id that belongs to an in-memory session or may still be assigned, and returns that id
     /// minus 1. Returns 0 if the epoch has ended.
-    fn below_lowest(&self, ours: Epoch, numbers: &FreeNumbers) -> Option<u64> {
+    fn id_before_lowest_open(&self, ours: Epoch, numbers: &FreeNumbers) -> Option<u64> {
         let known = self.known.lock();
-        let Some(known) = known.of(ours) else { return Some(0) };
+        let Some(known) = known.for_epoch(ours) else { return Some(0) };
         let open = known.sessions.unrecorded().next().map(|(id, _)| id.get());
         open.into_iter().chain(numbers.free.iter().copied()).min().map(|lowest| lowest.saturating_sub(1))
     }
 }
 
 impl EpochSessions {
-    fn of(&self, ours: Epoch) -> Option<&Self> {
+    fn for_epoch(&self, ours: Epoch) -> Option<&Self> {
         (self.begun == Some(ours)).then_some(self)
     }
 }
@@ -273,7 +273,7 @@ async fn reserve(names: NamesGroup, ours: Epoch, closed_up_to: u64) -> Result<st
     let command = log::ReserveUploads { count: NUMBERS_RESERVED.into(), closed_up_to };
     match names.propose_in(ours, Command::ReserveUploads(command)).await? {
         Reply::Reserved(reserved) => Ok(reserved.first..=reserved.last),
-        _ => Err(unexpected()),
+        _ => Err(unexpected_reply()),
     }
 }
 
@@ -310,7 +310,7 @@ mod tests {
         assert_eq!(sessions.closed_up_to(OURS, &*reserved.lock().await), 6);
         assert_eq!(sessions.close(OURS, 10).await, 6);
         assert!(reserved.lock().await.free.is_empty());
-        sessions.recorded(OURS, [UploadId::new(7)]);
+        sessions.mark_recorded(OURS, [UploadId::new(7)]);
         assert_eq!(sessions.close(OURS, 10).await, 10);
         // While a block of ids is being reserved, no ids can be closed: the block may hold ids below the last reserved
         // id.
@@ -325,7 +325,7 @@ mod tests {
     async fn upload_ids_that_can_still_be_assigned_are_not_closed() {
         let sessions = sessions().await;
         let reserved = sessions.numbers(OURS).unwrap();
-        sessions.recorded(OURS, [UploadId::new(7)]);
+        sessions.mark_recorded(OURS, [UploadId::new(7)]);
         let numbers = reserved.lock().await;
         assert_eq!(sessions.closed_up_to(OURS, &numbers), 7);
     }
@@ -337,9 +337,9 @@ mod tests {
         assert!(sessions.find(OURS, UploadId::new(7)).is_some());
         assert!(sessions.find(later, UploadId::new(7)).is_none());
         assert!(sessions.by_key(later, USER, KEY).is_none());
-        assert_eq!(sessions.room(later, USER, KEY), None);
+        assert_eq!(sessions.user_count_if_room(later, USER, KEY), None);
         assert_eq!((sessions.count(OURS), sessions.count(later)), (1, 0));
-        sessions.recorded(later, [UploadId::new(7)]);
+        sessions.mark_recorded(later, [UploadId::new(7)]);
         assert_eq!(sessions.count(OURS), 1);
         assert_eq!(sessions.close(later, 10).await, 0);
     }
@@ -358,10 +358,10 @@ mod tests {
     async fn recently_recorded_key_gets_no_in_memory_session() {
         let sessions = sessions().await;
         let other = IdempotencyKey::new([8; 16]);
-        assert_eq!(sessions.room(OURS, USER, other), Some(1));
-        sessions.recorded(OURS, [UploadId::new(7)]);
+        assert_eq!(sessions.user_count_if_room(OURS, USER, other), Some(1));
+        sessions.mark_recorded(OURS, [UploadId::new(7)]);
         assert!(sessions.by_key(OURS, USER, KEY).is_none());
-        assert_eq!(sessions.room(OURS, USER, KEY), None);
-        assert_eq!(sessions.room(OURS, USER, other), Some(0));
+        assert_eq!(sessions.user_count_if_room(OURS, USER, KEY), None);
+        assert_eq!(sessions.user_count_if_room(OURS, USER, other), Some(0));
     }
 }

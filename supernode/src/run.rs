@@ -116,7 +116,7 @@ pub fn open_stopped(config: &Config, seams: &Seams) -> Result<StoppedMember, Err
 }
 
 fn settings(config: &Config, seams: &Seams, identity: Identity, bound: &str) -> Result<Settings, Error> {
-    let control = config.announced(bound)?;
+    let control = config.advertised_address(bound)?;
     Ok(Settings {
         directory: config.data_dir.clone(),
         keys: seams.keys.clone(),

@@ -50,7 +50,8 @@ impl Rows {
         let is_unused = |id: u64, report: &ReportView| {
             let is_current =
                 report.status.tiers.as_ref().is_some_and(|all| all.policy_revision == self.policy_revision);
-            report.level < TIERING_LEVEL || is_current && part(report, id).is_some_and(|it| it.removing && it.unused)
+            report.level < TIERING_LEVEL
+                || is_current && tier_report(report, id).is_some_and(|it| it.removing && it.unused)
         };
         let mut removing = self.tiers.iter().filter(|(tier, _)| tier.removing).map(|(tier, _)| tier.id);
         removing.find(|id| reports.iter().all(|(_, report)| report.as_ref().is_some_and(|it| is_unused(*id, it))))
@@ -79,13 +80,13 @@ impl Rows {
 
     /// Adds the report of `cluster` to the status of `tier`.
     fn add(&self, status: &mut wire::TierStatus, tier: &Tier, cluster: &str, report: Option<&ReportView>) {
-        let own = report.and_then(|report| part(report, tier.id));
+        let own = report.and_then(|report| tier_report(report, tier.id));
         let usage = own.and_then(|own| own.usage).unwrap_or_default();
         let all = report.and_then(|report| report.status.tiers.as_ref());
         let is_current = all.is_some_and(|all| all.policy_revision == self.policy_revision && !all.busy);
         status.settled &= is_current && own.is_some_and(|own| !own.moving) && usage.waiting_chunks == 0;
         status.report_age_millis = status.report_age_millis.max(report.map_or(0, |it| it.age.as_millis() as u64));
-        sum(status.usage.get_or_insert_default(), &usage);
+        add_usage(status.usage.get_or_insert_default(), &usage);
         // Add no problem for a cluster without a report, because the installation's status already lists it as silent.
         let needs_upgrade = |report: &ReportView| report.level < TIERING_LEVEL && report.reporting_for > REPORT_AGE_MAX;
         if report.is_some_and(needs_upgrade) {
@@ -97,11 +98,11 @@ impl Rows {
     }
 }
 
-fn part(report: &ReportView, id: u64) -> Option<&wire::TierReport> {
+fn tier_report(report: &ReportView, id: u64) -> Option<&wire::TierReport> {
     report.status.tiers.as_ref()?.tiers.iter().find(|tier| tier.id == id)
 }
 
-fn sum(total: &mut wire::Usage, part: &wire::Usage) {
+fn add_usage(total: &mut wire::Usage, part: &wire::Usage) {
     let (found, all) = (part.verification.unwrap_or_default(), total.verification.get_or_insert_default());
     all.order = all.order.min(found.order);
     for (total, part) in [

@@ -2,10 +2,10 @@
 
 use common::lifecycle::{Replica, ReplicaEvent, Session, Version};
 
-use crate::cluster::Sealing;
+use crate::cluster::SealResult;
 use crate::protocol::Protocol;
 use crate::rules::Broken;
-use crate::state::{Answer, Client, Held, Message, Number, Outcome, Proposal, Reported, State};
+use crate::state::{Client, Message, Number, Outcome, Proposal, PublishReply, ReportedOutcome, SessionStorage, State};
 
 impl Protocol {
     /// Delivers one message, for the first time or again.
@@ -13,7 +13,7 @@ impl Protocol {
         match message {
             // At the names group.
             Message::OpenUpload(key) => {
-                if let Some(number) = state.names.open(key, self.sessions_held(), self.broken) {
+                if let Some(number) = state.names.open(key, self.initial_session_storage(), self.broken) {
                     state.net.insert(Message::Opened(key, number));
                 }
             }
@@ -33,8 +33,8 @@ impl Protocol {
                 let answer = state.names.publish(number, true, self.broken);
                 state.net.insert(Message::Published(number, answer));
             }
-            Message::Settled(number) => state.names.settled(number),
-            Message::ReleaseAcknowledged(number) => state.names.release_acknowledged(number),
+            Message::Settled(number) => state.names.acknowledge_outcome(number),
+            Message::ReleaseAcknowledged(number) => state.names.acknowledge_release(number),
             Message::Expire(number) => {
                 if state.names.expire(number, self.broken) {
                     state.net.insert(Message::Release(number));
@@ -109,14 +109,16 @@ impl Protocol {
             }
             Message::Seal(number, manifest) => {
                 let sealing = state.cluster.seal(number, manifest, self.broken);
-                if sealing == Sealing::NamesDoomed {
+                if sealing == SealResult::NamesDoomed {
                     state.net.insert(Message::SendAgain(number));
                 }
             }
             Message::Published(number, answer) => {
                 let outcome = match answer {
-                    Answer::Ended(outcome) => Some(outcome),
-                    Answer::Forgotten => (self.broken == Some(Broken::AbsentIsRefused)).then_some(Outcome::Refused),
+                    PublishReply::Ended(outcome) => Some(outcome),
+                    PublishReply::Forgotten => {
+                        (self.broken == Some(Broken::AbsentIsRefused)).then_some(Outcome::Refused)
+                    }
                 };
                 if let (Some(Version::Sealed), Some(outcome)) = (state.cluster.version(number), outcome) {
                     state.leader.proposals.insert(Proposal::Outcome(number, outcome));
@@ -152,14 +154,14 @@ fn receive_at_client(state: &mut State, message: Message) {
             }
         }
         Message::SessionEnded(number, Session::Published) | Message::Report(number, Outcome::Published) => {
-            tell(state, number, Reported::Success);
+            report_to_user(state, number, ReportedOutcome::Success);
         }
         Message::SessionEnded(number, session) if session.may_be_reported_failed() => {
-            tell(state, number, Reported::Failure);
+            report_to_user(state, number, ReportedOutcome::Failure);
         }
         // The error code says that the session was lost, so the client opens its upload again.
-        Message::Report(number, Outcome::Refused) if state.names.sessions[number].held == Held::Lost => {}
-        Message::Report(number, Outcome::Refused) => tell(state, number, Reported::Failure),
+        Message::Report(number, Outcome::Refused) if state.names.sessions[number].held == SessionStorage::Lost => {}
+        Message::Report(number, Outcome::Refused) => report_to_user(state, number, ReportedOutcome::Failure),
         Message::SendAgain(number) => {
             for client in state.clients.iter_mut().filter(|client| client.upload == Some(number)) {
                 client.sends_base_again = true;
@@ -170,7 +172,7 @@ fn receive_at_client(state: &mut State, message: Message) {
 }
 
 /// The client reports the result of the upload to its user. Only the first report counts.
-pub(crate) fn tell(state: &mut State, number: Number, told: Reported) {
+pub(crate) fn report_to_user(state: &mut State, number: Number, told: ReportedOutcome) {
     for client in state.clients.iter_mut().filter(|client| client.upload == Some(number)) {
         client.told.get_or_insert(told);
     }

@@ -8,7 +8,7 @@ use crate::state::{ChunkId, ClusterLog, Manifest, Number, Outcome, UploadRow};
 
 /// The result of a seal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Sealing {
+pub(crate) enum SealResult {
     /// The version exists, created by this command or by an earlier duplicate.
     Sealed,
     /// The upload was abandoned before.
@@ -70,7 +70,7 @@ impl ClusterLog {
 
     /// Whether `chunk` is a stored chunk of a small file and is not needed by this log. An upload in the leader's
     /// memory may still need the chunk.
-    pub(crate) fn has_no_use_for(&self, chunk: ChunkId) -> bool {
+    pub(crate) fn is_unreferenced(&self, chunk: ChunkId) -> bool {
         let in_flight = self
             .uploads
             .get(&chunk.upload)
@@ -88,18 +88,18 @@ impl ClusterLog {
     }
 
     /// `Seal(upload, manifest)`.
-    pub(crate) fn seal(&mut self, number: Number, manifest: Manifest, broken: Option<Broken>) -> Sealing {
+    pub(crate) fn seal(&mut self, number: Number, manifest: Manifest, broken: Option<Broken>) -> SealResult {
         let may_be_named = |id: &ChunkId| self.chunks.get(id).is_some_and(|chunk| chunk.may_be_named());
         let nameable = manifest.iter().flatten().all(may_be_named) || broken == Some(Broken::SealNamesDoomed);
         let row = self.row(number);
         match row.upload.next(UploadEvent::Seal) {
             Ok(sealed) if nameable => {
                 *row = UploadRow { upload: sealed, version: Some(Version::Sealed), manifest, numbered_by: None };
-                Sealing::Sealed
+                SealResult::Sealed
             }
-            Ok(_) => Sealing::NamesDoomed,
-            Err(refused) if refused.repeated => Sealing::Sealed,
-            Err(_) => Sealing::Abandoned,
+            Ok(_) => SealResult::NamesDoomed,
+            Err(refused) if refused.repeated => SealResult::Sealed,
+            Err(_) => SealResult::Abandoned,
         }
     }
 
@@ -115,13 +115,16 @@ impl ClusterLog {
     }
 
     /// `Outcome(upload, published | refused)`: records the reply of the names group to the publish.
-    pub(crate) fn outcome(&mut self, number: Number, outcome: Outcome) {
-        self.hear(number, if outcome == Outcome::Published { VersionEvent::Publish } else { VersionEvent::Refuse });
+    pub(crate) fn record_outcome(&mut self, number: Number, outcome: Outcome) {
+        self.apply_version_event(
+            number,
+            if outcome == Outcome::Published { VersionEvent::Publish } else { VersionEvent::Refuse },
+        );
     }
 
     /// `Release(version)`: records a release from the outbox of the names group.
     pub(crate) fn release(&mut self, number: Number) {
-        self.hear(number, VersionEvent::Release);
+        self.apply_version_event(number, VersionEvent::Release);
     }
 
     /// Whether this version is released or refused, and each of its chunks is either dropped or referenced by another
@@ -135,29 +138,29 @@ impl ClusterLog {
     /// `Reclaim(version)`: deletes its manifest.
     pub(crate) fn reclaim(&mut self, number: Number) {
         if self.may_reclaim(number) {
-            self.hear(number, VersionEvent::Reclaim);
+            self.apply_version_event(number, VersionEvent::Reclaim);
             self.row(number).manifest = Manifest::default();
         }
     }
 
     /// `Mark(chunk)`: marks the chunk unconditionally, because `Doom` checks the manifests again.
     pub(crate) fn mark(&mut self, chunk: ChunkId) {
-        self.move_chunk(chunk, ChunkEvent::Mark);
+        self.transition_chunk(chunk, ChunkEvent::Mark);
     }
 
     /// `Doom(chunk)`: checks the manifests again, then dooms the chunk permanently or spares it.
     pub(crate) fn doom(&mut self, chunk: ChunkId, broken: Option<Broken>) {
         let wanted = self.is_held(chunk) || self.is_being_written(chunk);
         let spare = wanted && broken != Some(Broken::DoomDoesNotLookAgain);
-        self.move_chunk(chunk, if spare { ChunkEvent::Spare } else { ChunkEvent::Doom });
+        self.transition_chunk(chunk, if spare { ChunkEvent::Spare } else { ChunkEvent::Doom });
     }
 
     /// `Dropped(chunk)`: every node has reported its tombstone.
-    pub(crate) fn dropped(&mut self, chunk: ChunkId) {
-        self.move_chunk(chunk, ChunkEvent::Drop);
+    pub(crate) fn record_dropped(&mut self, chunk: ChunkId) {
+        self.transition_chunk(chunk, ChunkEvent::Drop);
     }
 
-    fn move_chunk(&mut self, id: ChunkId, event: ChunkEvent) {
+    fn transition_chunk(&mut self, id: ChunkId, event: ChunkEvent) {
         if let Some(chunk) = self.chunks.get_mut(&id)
             && let Ok(moved) = chunk.next(event)
         {
@@ -167,7 +170,7 @@ impl ClusterLog {
 
     /// Applies an event from the names group. An event that contradicts this log changes nothing; the properties
     /// detect the contradiction.
-    fn hear(&mut self, number: Number, event: VersionEvent) {
+    fn apply_version_event(&mut self, number: Number, event: VersionEvent) {
         let row = self.row(number);
         if let Some(Ok(ClusterMove::To(moved))) = row.version.map(|version| version.next_in_cluster(event)) {
             row.version = Some(moved);

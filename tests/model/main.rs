@@ -68,26 +68,26 @@ use std::collections::BTreeSet;
 
 use stateright::{Checker, HasDiscoveries, Model};
 
-use crate::protocol::{Protocol, Writes};
-use crate::repair::Settled;
+use crate::protocol::{Protocol, UploadKind};
+use crate::repair::QuiescenceCache;
 use crate::rules::Broken;
 
 /// A new file on two nodes, from its first message to its last tombstone, with two crashes of the leader.
 fn new_file() -> Protocol {
     Protocol {
-        writes: Writes::NewFile,
+        writes: UploadKind::NewFile,
         nodes: 2,
         crashes_max: 2,
         names_crashes_max: 0,
         restores_max: 1,
         broken: None,
-        settled: Settled::default(),
+        settled: QuiescenceCache::default(),
     }
 }
 
 /// A small file on two nodes, which is only in the leader's memory until it is sealed, with one crash of the leader.
 fn small_file() -> Protocol {
-    Protocol { writes: Writes::SmallFile, crashes_max: 1, restores_max: 0, ..new_file() }
+    Protocol { writes: UploadKind::SmallFile, crashes_max: 1, restores_max: 0, ..new_file() }
 }
 
 /// A small file on one node, whose session is at first only in the memory of the names leader, with one crash of that
@@ -98,11 +98,11 @@ fn small_session() -> Protocol {
 
 /// An update that shares a chunk with the current version, while someone deletes that version.
 fn update() -> Protocol {
-    Protocol { writes: Writes::Update, nodes: 1, crashes_max: 0, restores_max: 0, ..new_file() }
+    Protocol { writes: UploadKind::Update, nodes: 1, crashes_max: 0, restores_max: 0, ..new_file() }
 }
 
 /// Checks all properties in every state. `states_min` detects a change that makes the model trivial.
-fn holds(protocol: Protocol, states_min: usize) {
+fn assert_properties_hold(protocol: Protocol, states_min: usize) {
     // Use all cores: the largest scenario runs longer than all other tests, and one thread would leave the other cores
     // idle.
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
@@ -113,7 +113,7 @@ fn holds(protocol: Protocol, states_min: usize) {
 }
 
 /// Breaks one rule and expects the checker to find a violation of `property`.
-fn is_noticed(scenario: Protocol, broken: Broken, property: &'static str) {
+fn assert_violation_found(scenario: Protocol, broken: Broken, property: &'static str) {
     let wanted = HasDiscoveries::AllOf(BTreeSet::from([property]));
     let protocol = Protocol { broken: Some(broken), ..scenario };
     let checker = protocol.checker().finish_when(wanted).spawn_bfs().join();
@@ -126,109 +126,109 @@ fn is_noticed(scenario: Protocol, broken: Broken, property: &'static str) {
 
 #[test]
 fn new_file_upload_is_safe_and_terminates() {
-    holds(new_file(), 10_000);
+    assert_properties_hold(new_file(), 10_000);
 }
 
 #[test]
 fn small_file_upload_is_safe_and_terminates() {
-    holds(small_file(), 10_000);
+    assert_properties_hold(small_file(), 10_000);
 }
 
 #[test]
 fn in_memory_session_is_safe_and_terminates() {
-    holds(small_session(), 500_000);
+    assert_properties_hold(small_session(), 500_000);
 }
 
 #[test]
 fn unrecorded_sessions_have_to_be_recorded_as_lost() {
-    is_noticed(small_session(), Broken::LostNotRecorded, properties::ONE_OUTCOME);
+    assert_violation_found(small_session(), Broken::LostNotRecorded, properties::ONE_OUTCOME);
 }
 
 #[test]
 fn key_is_rechecked_when_its_session_gets_a_row() {
-    is_noticed(small_session(), Broken::KeyNotLookedAtAgain, properties::ONE_VERSION_PER_KEY);
+    assert_violation_found(small_session(), Broken::KeyNotLookedAtAgain, properties::ONE_VERSION_PER_KEY);
 }
 
 #[test]
-fn unrecorded_upload_is_not_dead() {
-    is_noticed(small_file(), Broken::UnrecordedIsDead, properties::READERS_FIND_CHUNKS);
+fn dropping_chunks_of_in_memory_upload_violates_safety() {
+    assert_violation_found(small_file(), Broken::UnrecordedIsDead, properties::READERS_FIND_CHUNKS);
 }
 
 #[test]
-fn unrecorded_upload_number_ends_with_its_leader() {
-    is_noticed(small_file(), Broken::SealUnderAnOldNumber, properties::READERS_FIND_CHUNKS);
+fn sealing_under_old_leader_number_violates_safety() {
+    assert_violation_found(small_file(), Broken::SealUnderAnOldNumber, properties::READERS_FIND_CHUNKS);
 }
 
 #[test]
 fn update_racing_with_a_delete_is_safe_and_terminates() {
-    holds(update(), 250_000);
+    assert_properties_hold(update(), 250_000);
 }
 
 #[test]
 #[ignore = "takes minutes: the same with two nodes, with a restore, and with a leader that dies"]
 fn an_update_is_safe_in_wider_scenarios() {
-    holds(Protocol { nodes: 2, ..update() }, 500_000);
-    holds(Protocol { restores_max: 1, ..update() }, 500_000);
-    holds(Protocol { crashes_max: 1, ..update() }, 500_000);
+    assert_properties_hold(Protocol { nodes: 2, ..update() }, 500_000);
+    assert_properties_hold(Protocol { restores_max: 1, ..update() }, 500_000);
+    assert_properties_hold(Protocol { crashes_max: 1, ..update() }, 500_000);
 }
 
 #[test]
 fn doom_without_rechecking_manifests_violates_safety() {
-    is_noticed(update(), Broken::DoomDoesNotLookAgain, properties::HELD_IS_NOT_DOOMED);
-    is_noticed(update(), Broken::DoomDoesNotLookAgain, properties::READERS_FIND_CHUNKS);
+    assert_violation_found(update(), Broken::DoomDoesNotLookAgain, properties::HELD_IS_NOT_DOOMED);
+    assert_violation_found(update(), Broken::DoomDoesNotLookAgain, properties::READERS_FIND_CHUNKS);
 }
 
 #[test]
 fn a_seal_may_not_name_a_doomed_chunk() {
-    is_noticed(update(), Broken::SealNamesDoomed, properties::HELD_IS_NOT_DOOMED);
-    is_noticed(update(), Broken::SealNamesDoomed, properties::READERS_FIND_CHUNKS);
+    assert_violation_found(update(), Broken::SealNamesDoomed, properties::HELD_IS_NOT_DOOMED);
+    assert_violation_found(update(), Broken::SealNamesDoomed, properties::READERS_FIND_CHUNKS);
 }
 
 #[test]
 fn a_sealed_upload_may_not_be_abandoned() {
-    is_noticed(new_file(), Broken::AbandonAfterSeal, properties::SEALED_OR_ABANDONED);
+    assert_violation_found(new_file(), Broken::AbandonAfterSeal, properties::SEALED_OR_ABANDONED);
 }
 
 #[test]
 fn treating_an_unknown_outcome_as_refused_violates_safety() {
-    is_noticed(new_file(), Broken::UnknownIsRefused, properties::ONE_OUTCOME);
-    is_noticed(new_file(), Broken::UnknownIsRefused, properties::RECLAIMED_ON_ORDERS);
-    is_noticed(new_file(), Broken::UnknownIsRefused, properties::READERS_FIND_CHUNKS);
+    assert_violation_found(new_file(), Broken::UnknownIsRefused, properties::ONE_OUTCOME);
+    assert_violation_found(new_file(), Broken::UnknownIsRefused, properties::RECLAIMED_ON_ORDERS);
+    assert_violation_found(new_file(), Broken::UnknownIsRefused, properties::READERS_FIND_CHUNKS);
 }
 
 #[test]
 fn treating_an_absent_session_as_refused_violates_safety() {
-    is_noticed(new_file(), Broken::AbsentIsRefused, properties::ONE_OUTCOME);
+    assert_violation_found(new_file(), Broken::AbsentIsRefused, properties::ONE_OUTCOME);
 }
 
 #[test]
 fn outcomes_are_kept_until_acknowledged() {
-    is_noticed(new_file(), Broken::ForgetsTooEarly, properties::SETTLES);
+    assert_violation_found(new_file(), Broken::ForgetsTooEarly, properties::SETTLES);
 }
 
 #[test]
 fn releases_are_sent_until_acknowledged() {
-    is_noticed(new_file(), Broken::ReleaseSentOnce, properties::SETTLES);
+    assert_violation_found(new_file(), Broken::ReleaseSentOnce, properties::SETTLES);
 }
 
 #[test]
 fn keys_have_to_be_remembered() {
-    is_noticed(new_file(), Broken::KeyNotRemembered, properties::ONE_VERSION_PER_KEY);
+    assert_violation_found(new_file(), Broken::KeyNotRemembered, properties::ONE_VERSION_PER_KEY);
 }
 
 #[test]
 fn failure_needs_a_committed_abort() {
-    is_noticed(new_file(), Broken::FailureWithoutAbort, properties::TOLD_THE_TRUTH);
+    assert_violation_found(new_file(), Broken::FailureWithoutAbort, properties::TOLD_THE_TRUTH);
 }
 
 #[test]
 fn dropping_marked_chunks_before_doom_violates_safety() {
-    is_noticed(update(), Broken::DropsMarked, properties::DROPPED_AFTER_DOOM);
-    is_noticed(update(), Broken::DropsMarked, properties::READERS_FIND_CHUNKS);
+    assert_violation_found(update(), Broken::DropsMarked, properties::DROPPED_AFTER_DOOM);
+    assert_violation_found(update(), Broken::DropsMarked, properties::READERS_FIND_CHUNKS);
 }
 
 #[test]
 fn dropped_means_permanently_tombstoned_on_every_node() {
-    is_noticed(new_file(), Broken::DroppedWithoutTombstones, properties::DROPPED_AFTER_DOOM);
-    is_noticed(new_file(), Broken::TombstoneForgotten, properties::DROPPED_AFTER_DOOM);
+    assert_violation_found(new_file(), Broken::DroppedWithoutTombstones, properties::DROPPED_AFTER_DOOM);
+    assert_violation_found(new_file(), Broken::TombstoneForgotten, properties::DROPPED_AFTER_DOOM);
 }

@@ -4,29 +4,29 @@
 use common::lifecycle::{Session, SessionEvent, Version, VersionEvent};
 
 use crate::rules::Broken;
-use crate::state::{Answer, Held, Key, NamesLog, Number, Outcome, SessionRow};
+use crate::state::{Key, NamesLog, Number, Outcome, PublishReply, SessionRow, SessionStorage};
 
 impl NamesLog {
     /// The row of a session that is in the log and not deleted.
-    pub(crate) fn known(&self, number: Number) -> Option<&SessionRow> {
+    pub(crate) fn recorded_session(&self, number: Number) -> Option<&SessionRow> {
         let row = self.sessions.get(number);
-        row.filter(|row| row.held == Held::InLog && !row.forgotten)
+        row.filter(|row| row.held == SessionStorage::InLog && !row.forgotten)
     }
 
-    fn known_mut(&mut self, number: Number) -> Option<&mut SessionRow> {
+    fn recorded_session_mut(&mut self, number: Number) -> Option<&mut SessionRow> {
         let row = self.sessions.get_mut(number);
-        row.filter(|row| row.held == Held::InLog && !row.forgotten)
+        row.filter(|row| row.held == SessionStorage::InLog && !row.forgotten)
     }
 
     /// `OpenUpload(key)`: the same key returns the same session. Returns `None` for a key whose dedupe window is
     /// over.
-    pub(crate) fn open(&mut self, key: Key, held: Held, broken: Option<Broken>) -> Option<Number> {
-        let leads_to = |row: &SessionRow| row.key == key && row.held != Held::Lost;
+    pub(crate) fn open(&mut self, key: Key, held: SessionStorage, broken: Option<Broken>) -> Option<Number> {
+        let leads_to = |row: &SessionRow| row.key == key && row.held != SessionStorage::Lost;
         let found = self.sessions.iter().position(leads_to);
         if let Some(number) = found
             && (broken != Some(Broken::KeyNotRemembered) || self.sessions.len() > 1)
         {
-            let is_known = self.known(number).is_some() || self.is_in_memory(number);
+            let is_known = self.recorded_session(number).is_some() || self.is_in_memory(number);
             return is_known.then_some(number);
         }
         Some(self.begin(key, held))
@@ -36,12 +36,12 @@ impl NamesLog {
     pub(crate) fn open_lagging(&mut self, key: Key) -> Option<Number> {
         let of_key = |row: &&SessionRow| row.key == key;
         let mut rows = self.sessions.iter().filter(of_key);
-        let lags = rows.clone().any(|row| row.held == Held::InLog && !row.forgotten)
-            && rows.all(|row| row.held != Held::InMemory);
-        lags.then(|| self.begin(key, Held::InMemory))
+        let lags = rows.clone().any(|row| row.held == SessionStorage::InLog && !row.forgotten)
+            && rows.all(|row| row.held != SessionStorage::InMemory);
+        lags.then(|| self.begin(key, SessionStorage::InMemory))
     }
 
-    fn begin(&mut self, key: Key, held: Held) -> Number {
+    fn begin(&mut self, key: Key, held: SessionStorage) -> Number {
         self.sessions.push(SessionRow {
             held,
             key,
@@ -56,21 +56,21 @@ impl NamesLog {
 
     pub(crate) fn is_in_memory(&self, number: Number) -> bool {
         let row = self.sessions.get(number);
-        row.is_some_and(|row| row.held == Held::InMemory)
+        row.is_some_and(|row| row.held == SessionStorage::InMemory)
     }
 
     /// Creates the row of a session that was only in the leader's memory. This models a command that carries the
     /// session's `Opening`. If the log already has another session with the same key, marks the session as lost
     /// instead.
     pub(crate) fn record(&mut self, number: Number, broken: Option<Broken>) {
-        let Some(row) = self.sessions.get(number).filter(|row| row.held == Held::InMemory) else {
+        let Some(row) = self.sessions.get(number).filter(|row| row.held == SessionStorage::InMemory) else {
             return;
         };
-        let in_log = |other: &SessionRow| other.key == row.key && other.held == Held::InLog;
+        let in_log = |other: &SessionRow| other.key == row.key && other.held == SessionStorage::InLog;
         if self.sessions.iter().any(in_log) && broken != Some(Broken::KeyNotLookedAtAgain) {
-            self.lose(number);
+            self.mark_lost(number);
         } else {
-            self.sessions[number].held = Held::InLog;
+            self.sessions[number].held = SessionStorage::InLog;
         }
     }
 
@@ -79,35 +79,35 @@ impl NamesLog {
     pub(crate) fn change_leader(&mut self) {
         for number in 0..self.sessions.len() {
             if self.is_in_memory(number) {
-                self.lose(number);
+                self.mark_lost(number);
             }
         }
         self.crashes += 1;
     }
 
-    fn lose(&mut self, number: Number) {
+    fn mark_lost(&mut self, number: Number) {
         let row = &mut self.sessions[number];
-        row.held = Held::Lost;
+        row.held = SessionStorage::Lost;
         row.session = Session::Aborted;
         row.outcome_owed = false;
     }
 
     /// Applies a late `Publish` from an earlier leader. The command carries the `Opening` of a session that has since
     /// been recorded as lost.
-    pub(crate) fn publish_late(&mut self, number: Number, broken: Option<Broken>) -> Answer {
+    pub(crate) fn publish_late(&mut self, number: Number, broken: Option<Broken>) -> PublishReply {
         if broken == Some(Broken::LostNotRecorded) {
             let row = &mut self.sessions[number];
-            row.held = Held::InLog;
+            row.held = SessionStorage::InLog;
             row.session = Session::Open;
             return self.publish(number, true, broken);
         }
-        Answer::Ended(Outcome::Refused)
+        PublishReply::Ended(Outcome::Refused)
     }
 
     /// `AbortUpload`: changes only an open session. Returns the state of the session.
     pub(crate) fn abort(&mut self, number: Number, broken: Option<Broken>) -> Option<Session> {
         self.record(number, broken);
-        let row = self.known_mut(number)?;
+        let row = self.recorded_session_mut(number)?;
         if let Ok(aborted) = row.session.next(SessionEvent::Abort) {
             row.session = aborted;
         }
@@ -117,13 +117,13 @@ impl NamesLog {
     /// `Publish`: decided once; every repetition returns the same outcome. `conditions_hold` stands for if-match,
     /// existence, permission and quota at this entry. Publishing makes the path point at the version, and moves the
     /// previous one to the trash.
-    pub(crate) fn publish(&mut self, number: Number, conditions_hold: bool, broken: Option<Broken>) -> Answer {
+    pub(crate) fn publish(&mut self, number: Number, conditions_hold: bool, broken: Option<Broken>) -> PublishReply {
         self.record(number, broken);
-        if self.sessions[number].held == Held::Lost {
-            return Answer::Ended(Outcome::Refused);
+        if self.sessions[number].held == SessionStorage::Lost {
+            return PublishReply::Ended(Outcome::Refused);
         }
-        let Some(row) = self.known_mut(number) else {
-            return Answer::Forgotten;
+        let Some(row) = self.recorded_session_mut(number) else {
+            return PublishReply::Forgotten;
         };
         let event = if conditions_hold { SessionEvent::Publish } else { SessionEvent::Refuse };
         if let Ok(ended) = row.session.next(event) {
@@ -135,8 +135,8 @@ impl NamesLog {
             }
         }
         match self.sessions[number].session {
-            Session::Published => Answer::Ended(Outcome::Published),
-            Session::Refused | Session::Aborted => Answer::Ended(Outcome::Refused),
+            Session::Published => PublishReply::Ended(Outcome::Published),
+            Session::Refused | Session::Aborted => PublishReply::Ended(Outcome::Refused),
             Session::Open => unreachable!("publish ends an open session"),
         }
     }
@@ -144,13 +144,13 @@ impl NamesLog {
     /// Moves the version at the path to the trash.
     pub(crate) fn trash(&mut self) {
         if let Some(number) = self.path.take() {
-            self.move_version(number, VersionEvent::Trash);
+            self.transition_version(number, VersionEvent::Trash);
         }
     }
 
     /// Restores a version from the trash, if the path is free.
     pub(crate) fn restore(&mut self, number: Number) {
-        if self.path.is_none() && self.move_version(number, VersionEvent::Restore) {
+        if self.path.is_none() && self.transition_version(number, VersionEvent::Restore) {
             self.path = Some(number);
             self.restores += 1;
         }
@@ -158,7 +158,7 @@ impl NamesLog {
 
     /// Releases a version whose time in the trash is over, and adds an outbox row, both in one entry.
     pub(crate) fn expire(&mut self, number: Number, broken: Option<Broken>) -> bool {
-        let released = self.move_version(number, VersionEvent::Release);
+        let released = self.transition_version(number, VersionEvent::Release);
         if released && broken != Some(Broken::ReleaseSentOnce) {
             self.sessions[number].release_owed = true;
         }
@@ -166,8 +166,8 @@ impl NamesLog {
     }
 
     /// The cluster has recorded the outcome of this session in its own log.
-    pub(crate) fn settled(&mut self, number: Number) {
-        if let Some(row) = self.known_mut(number)
+    pub(crate) fn acknowledge_outcome(&mut self, number: Number) {
+        if let Some(row) = self.recorded_session_mut(number)
             && row.session != Session::Open
         {
             row.outcome_owed = false;
@@ -175,14 +175,14 @@ impl NamesLog {
     }
 
     /// The cluster has recorded the release in its own log.
-    pub(crate) fn release_acknowledged(&mut self, number: Number) {
+    pub(crate) fn acknowledge_release(&mut self, number: Number) {
         self.sessions[number].release_owed = false;
     }
 
     /// Whether a session may be deleted: its dedupe window is over, and the cluster has acknowledged its outcome.
     pub(crate) fn may_forget(&self, number: Number, broken: Option<Broken>) -> bool {
         let too_early = matches!(broken, Some(Broken::ForgetsTooEarly | Broken::AbsentIsRefused));
-        let row = self.known(number).filter(|row| row.session != Session::Open);
+        let row = self.recorded_session(number).filter(|row| row.session != Session::Open);
         row.is_some_and(|row| too_early || !row.outcome_owed)
     }
 
@@ -193,7 +193,7 @@ impl NamesLog {
         row.outcome_owed = false;
     }
 
-    fn move_version(&mut self, number: Number, event: VersionEvent) -> bool {
+    fn transition_version(&mut self, number: Number, event: VersionEvent) -> bool {
         let row = &mut self.sessions[number];
         let moved = row.version.and_then(|version| version.next(event).ok());
         if moved.is_some() {

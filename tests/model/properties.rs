@@ -3,8 +3,8 @@
 use common::lifecycle::{Chunk, Replica, Session, Upload, Version};
 use stateright::Property;
 
-use crate::protocol::{Protocol, Writes};
-use crate::state::{CLIENT_KEY, ChunkId, Disk, Manifest, Number, Reported, SessionRow, State, UploadRow};
+use crate::protocol::{Protocol, UploadKind};
+use crate::state::{CLIENT_KEY, ChunkId, Disk, Manifest, Number, ReportedOutcome, SessionRow, State, UploadRow};
 
 pub(crate) const READERS_FIND_CHUNKS: &str = "a reader of a path finds every chunk on every node";
 pub(crate) const HELD_IS_NOT_DOOMED: &str = "no manifest in force names a chunk that is doomed or dropped";
@@ -21,10 +21,10 @@ pub(crate) fn all(scenario: &Protocol) -> Vec<Property<Protocol>> {
     let mut all = always();
     all.extend(sometimes());
     if scenario.crashes_max > 0 {
-        all.extend(of_crashes());
+        all.extend(crash_properties());
     }
-    if scenario.writes == Writes::Update {
-        all.extend(of_updates());
+    if scenario.writes == UploadKind::Update {
+        all.extend(update_properties());
     }
     all
 }
@@ -32,21 +32,21 @@ pub(crate) fn all(scenario: &Protocol) -> Vec<Property<Protocol>> {
 fn always() -> Vec<Property<Protocol>> {
     vec![
         Property::always(READERS_FIND_CHUNKS, |_, state| readers_find_chunks(state)),
-        Property::always(HELD_IS_NOT_DOOMED, |_, state| held_is_not_doomed(state)),
+        Property::always(HELD_IS_NOT_DOOMED, |_, state| referenced_chunks_are_not_doomed(state)),
         Property::always(SEALED_OR_ABANDONED, |_, state| sealed_or_abandoned(state)),
         Property::always(ONE_OUTCOME, |_, state| one_outcome(state)),
         Property::always(ONE_VERSION_PER_KEY, |_, state| one_version_per_key(state)),
         Property::always(DROPPED_AFTER_DOOM, |_, state| dropped_after_doom(state)),
         Property::always(RECLAIMED_ON_ORDERS, |_, state| reclaimed_on_orders(state)),
-        Property::always(TOLD_THE_TRUTH, |_, state| told_the_truth(state)),
+        Property::always(TOLD_THE_TRUTH, |_, state| reported_outcome_is_correct(state)),
         Property::always(SETTLES, |protocol: &Protocol, state| protocol.settles(state)),
     ]
 }
 
 fn sometimes() -> Vec<Property<Protocol>> {
     vec![
-        Property::sometimes("success is reported", |_, state| told(state, Reported::Success)),
-        Property::sometimes("failure is reported", |_, state| told(state, Reported::Failure)),
+        Property::sometimes("success is reported", |_, state| client_reported(state, ReportedOutcome::Success)),
+        Property::sometimes("failure is reported", |_, state| client_reported(state, ReportedOutcome::Failure)),
         Property::sometimes("refused and dropped", |_, state: &State| {
             newest(state).is_some_and(|(_, row)| row.session == Session::Refused) && newest_is_dropped(state)
         }),
@@ -73,14 +73,14 @@ fn sometimes() -> Vec<Property<Protocol>> {
 const BASE: ChunkId = ChunkId { upload: 0, slot: 0 };
 
 /// States that only a scenario with crashes reaches.
-fn of_crashes() -> Vec<Property<Protocol>> {
+fn crash_properties() -> Vec<Property<Protocol>> {
     vec![Property::sometimes("visible, though the leader died", |_, state: &State| {
         state.leader.epoch > 0 && newest(state).is_some_and(|(number, _)| state.names.path == Some(number))
     })]
 }
 
 /// States that only an update reaches.
-fn of_updates() -> Vec<Property<Protocol>> {
+fn update_properties() -> Vec<Property<Protocol>> {
     vec![
         Property::sometimes("the update shares a chunk of a version that is gone", |_, state: &State| {
             state.cluster.version(0) == Some(Version::Gone)
@@ -121,7 +121,7 @@ fn newest_is_dropped(state: &State) -> bool {
     })
 }
 
-fn told(state: &State, told: Reported) -> bool {
+fn client_reported(state: &State, told: ReportedOutcome) -> bool {
     state.clients.iter().any(|client| client.told == Some(told))
 }
 
@@ -139,7 +139,7 @@ fn readers_find_chunks(state: &State) -> bool {
     })
 }
 
-fn held_is_not_doomed(state: &State) -> bool {
+fn referenced_chunks_are_not_doomed(state: &State) -> bool {
     state.cluster.chunks.iter().all(|(id, chunk)| chunk.may_be_named() || !state.cluster.is_held(*id))
 }
 
@@ -187,13 +187,13 @@ fn reclaimed_on_orders(state: &State) -> bool {
     })
 }
 
-fn told_the_truth(state: &State) -> bool {
+fn reported_outcome_is_correct(state: &State) -> bool {
     state.clients.iter().all(|client| {
         let session = client.upload.and_then(|number| state.names.sessions.get(number));
         match (client.told, session) {
             (None, _) => true,
-            (Some(Reported::Success), row) => row.is_some_and(|row| row.session == Session::Published),
-            (Some(Reported::Failure), row) => {
+            (Some(ReportedOutcome::Success), row) => row.is_some_and(|row| row.session == Session::Published),
+            (Some(ReportedOutcome::Failure), row) => {
                 // No session with the client's key may have been published.
                 let published = |row: &SessionRow| row.key == client.key && row.version.is_some();
                 row.is_some_and(|row| row.session.may_be_reported_failed())

@@ -9,13 +9,13 @@ use std::collections::BTreeMap;
 use common::lifecycle::{Chunk, Replica, Session, Upload, Version};
 use stateright::{Model, Property};
 
-use crate::arrivals::tell;
+use crate::arrivals::report_to_user;
 use crate::properties;
-use crate::repair::Settled;
+use crate::repair::QuiescenceCache;
 use crate::rules::Broken;
 use crate::state::{
-    Answer, CLIENT_KEY, ChunkId, Client, ClusterLog, Held, Key, Leader, Message, NamesLog, Number, Outcome, Proposal,
-    Reported, SessionRow, State, UploadRow,
+    CLIENT_KEY, ChunkId, Client, ClusterLog, Key, Leader, Message, NamesLog, Number, Outcome, Proposal, PublishReply,
+    ReportedOutcome, SessionRow, SessionStorage, State, UploadRow,
 };
 
 /// Maximum number of sessions per key, lost ones included.
@@ -23,7 +23,7 @@ const SESSIONS_MAX: usize = 2;
 
 /// The kind of upload that the client makes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Writes {
+pub(crate) enum UploadKind {
     NewFile,
     /// A small file. Its row is created by the seal, or by an earlier commit if the upload is slow.
     SmallFile,
@@ -33,7 +33,7 @@ pub(crate) enum Writes {
 
 /// One scenario: the installation, and the limits on faults.
 pub(crate) struct Protocol {
-    pub(crate) writes: Writes,
+    pub(crate) writes: UploadKind,
     pub(crate) nodes: usize,
     pub(crate) crashes_max: u8,
     /// The number of crashes of the names leader. If it is not 0, a new session exists only in that leader's memory at
@@ -41,7 +41,7 @@ pub(crate) struct Protocol {
     pub(crate) names_crashes_max: u8,
     pub(crate) restores_max: u8,
     pub(crate) broken: Option<Broken>,
-    pub(crate) settled: Settled,
+    pub(crate) settled: QuiescenceCache,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -87,15 +87,15 @@ impl Model for Protocol {
             clients: vec![],
             net: [Message::OpenUpload(CLIENT_KEY)].into(),
         };
-        if self.writes == Writes::Update {
+        if self.writes == UploadKind::Update {
             publish_base(&mut state);
         }
-        let base = (self.writes == Writes::Update).then_some(0);
+        let base = (self.writes == UploadKind::Update).then_some(0);
         state.clients.push(Client {
             key: CLIENT_KEY,
             base,
             upload: None,
-            small: self.writes == Writes::SmallFile,
+            small: self.writes == UploadKind::SmallFile,
             sends_base_again: false,
             told: None,
         });
@@ -104,8 +104,8 @@ impl Model for Protocol {
     }
 
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
-        self.progress(state, actions);
-        self.misfortune(state, actions);
+        self.add_progress_actions(state, actions);
+        self.add_faults_and_user_actions(state, actions);
     }
 
     fn next_state(&self, last: &State, action: Action) -> Option<State> {
@@ -127,7 +127,7 @@ impl Model for Protocol {
 fn publish_base(state: &mut State) {
     let chunk = ChunkId { upload: 0, slot: 0 };
     state.names.sessions.push(SessionRow {
-        held: Held::InLog,
+        held: SessionStorage::InLog,
         key: 0,
         session: Session::Published,
         version: Some(Version::Published),
@@ -142,7 +142,7 @@ fn publish_base(state: &mut State) {
     for disk in &mut state.disks {
         disk.insert(chunk, Replica::Stored);
     }
-    let published = Message::Published(0, Answer::Ended(Outcome::Published));
+    let published = Message::Published(0, PublishReply::Ended(Outcome::Published));
     let report = Message::Report(0, Outcome::Published);
     state.net.extend([Message::Publish(0), published, Message::Settled(0), report, Message::Bytes(chunk)]);
 }
@@ -150,11 +150,11 @@ fn publish_base(state: &mut State) {
 /// The possible next actions.
 impl Protocol {
     /// Actions without a new fault: messages arrive, proposals are committed, silent sessions are aborted.
-    pub(crate) fn progress(&self, state: &State, actions: &mut Vec<Action>) {
+    pub(crate) fn add_progress_actions(&self, state: &State, actions: &mut Vec<Action>) {
         actions.extend(state.net.iter().copied().map(Action::Receive));
         actions.extend(state.leader.proposals.iter().copied().map(Action::Commit));
         for (number, row) in state.names.sessions.iter().enumerate() {
-            if row.held == Held::InMemory {
+            if row.held == SessionStorage::InMemory {
                 actions.push(Action::RecordSession(number));
             } else if !row.forgotten && row.session == Session::Open {
                 actions.push(Action::AbortSilentSession(number));
@@ -163,15 +163,15 @@ impl Protocol {
     }
 
     /// Returns whether new sessions start in the log or only in the leader's memory.
-    pub(crate) fn sessions_held(&self) -> Held {
+    pub(crate) fn initial_session_storage(&self) -> SessionStorage {
         match self.names_crashes_max {
-            0 => Held::InLog,
-            _ => Held::InMemory,
+            0 => SessionStorage::InLog,
+            _ => SessionStorage::InMemory,
         }
     }
 
     /// Adds faults and user actions: crashes, failed conditions, deletions, restores, and expiry of dedupe windows.
-    fn misfortune(&self, state: &State, actions: &mut Vec<Action>) {
+    fn add_faults_and_user_actions(&self, state: &State, actions: &mut Vec<Action>) {
         if state.leader.epoch < self.crashes_max {
             actions.push(Action::LeaderCrash);
         }
@@ -189,7 +189,7 @@ impl Protocol {
             if asked && row.session == Session::Open {
                 actions.push(Action::ReceivePublishInVain(number));
             }
-            if asked && row.held == Held::Lost {
+            if asked && row.held == SessionStorage::Lost {
                 actions.push(Action::CommitLatePublish(number));
             }
             if row.version == Some(Version::Trashed) && state.names.restores < self.restores_max {
@@ -238,7 +238,7 @@ impl Protocol {
             Action::Forget(number) => state.names.forget(number),
             Action::Delete => state.names.trash(),
             Action::Restore(number) => state.names.restore(number),
-            Action::GiveUp(number) => tell(state, number, Reported::Failure),
+            Action::GiveUp(number) => report_to_user(state, number, ReportedOutcome::Failure),
         }
     }
 
@@ -246,12 +246,12 @@ impl Protocol {
         match proposal {
             Proposal::Open(number) => cluster.record(number, epoch),
             Proposal::Abandon(number) => cluster.abandon(number, self.broken),
-            Proposal::Outcome(number, outcome) => cluster.outcome(number, outcome),
+            Proposal::Outcome(number, outcome) => cluster.record_outcome(number, outcome),
             Proposal::Release(number) => cluster.release(number),
             Proposal::Reclaim(number) => cluster.reclaim(number),
             Proposal::Mark(chunk) => cluster.mark(chunk),
             Proposal::Doom(chunk) => cluster.doom(chunk, self.broken),
-            Proposal::Dropped(chunk) => cluster.dropped(chunk),
+            Proposal::Dropped(chunk) => cluster.record_dropped(chunk),
         }
     }
 }

@@ -19,7 +19,7 @@ const STEPS_MAX: usize = 500;
 
 /// Caches the result for each durable state, so that each state is checked once.
 #[derive(Default)]
-pub(crate) struct Settled(Mutex<HashMap<State, bool>>);
+pub(crate) struct QuiescenceCache(Mutex<HashMap<State, bool>>);
 
 impl Protocol {
     /// Whether the installation becomes quiescent when it runs from `state` without further faults.
@@ -31,20 +31,20 @@ impl Protocol {
         if let Some(settles) = known.get(&durable) {
             return *settles;
         }
-        let settles = self.runs_to_rest(durable.clone());
+        let settles = self.runs_to_quiescence(durable.clone());
         known.insert(durable, settles);
         settles
     }
 
-    fn runs_to_rest(&self, mut state: State) -> bool {
+    fn runs_to_quiescence(&self, mut state: State) -> bool {
         self.act(&mut state);
         for _ in 0..STEPS_MAX {
             let mut actions = vec![];
-            self.progress(&state, &mut actions);
+            self.add_progress_actions(&state, &mut actions);
             let next = actions.into_iter().find_map(|action| self.next_state(&state, action));
             match next {
                 Some(next) => state = next,
-                None => return is_at_rest(&state),
+                None => return is_quiescent(&state),
             }
         }
         false
@@ -52,7 +52,7 @@ impl Protocol {
 }
 
 /// Whether nothing is open, unacknowledged or waiting, and only chunks of published versions are kept.
-fn is_at_rest(state: &State) -> bool {
+fn is_quiescent(state: &State) -> bool {
     let sessions = state.names.sessions.iter().all(|row| {
         let owes_nothing = row.forgotten || (row.session != Session::Open && !row.outcome_owed);
         owes_nothing && !row.release_owed && row.version != Some(Version::Trashed)

@@ -128,7 +128,7 @@ impl Replicas {
     }
 
     /// Models `move_nodes.rs`, `node_seen.rs`, and the inventory check before a node is admitted.
-    fn move_node(&self, state: &mut State, node: usize, event: NodeEvent) -> Option<()> {
+    fn transition_node(&self, state: &mut State, node: usize, event: NodeEvent) -> Option<()> {
         match event {
             NodeEvent::Drain | NodeEvent::Keep => state.drain_ordered = event == NodeEvent::Drain,
             NodeEvent::Empty if state.has_row(node, &[Replica::Stored, Replica::Suspect]) => return None,
@@ -242,7 +242,7 @@ impl Model for Replicas {
     fn next_state(&self, before: &State, action: Action) -> Option<State> {
         let mut state = before.clone();
         match action {
-            Action::Move(node, event) => self.move_node(&mut state, node, event)?,
+            Action::Move(node, event) => self.transition_node(&mut state, node, event)?,
             Action::Copy(generation, step) => self.step(&mut state, generation, step)?,
             Action::BeginCopy(node) => {
                 let (row, record, order) = (Replica::Writing, Record::Absent, DropOrder::None);

@@ -48,18 +48,18 @@ impl Protocol {
         for (chunk, _) in state.cluster.chunks.iter().filter(|(_, life)| to_drop(**life)) {
             sent.extend((0..self.nodes).map(|node| Message::Drop(node, *chunk)));
         }
-        self.leader_judges_inventories(state, sent);
+        self.leader_drops_orphans(state, sent);
     }
 
     /// The leader drops stored chunks that are needed neither by the log nor by an upload in its memory.
-    fn leader_judges_inventories(&self, state: &State, sent: &mut Vec<Message>) {
+    fn leader_drops_orphans(&self, state: &State, sent: &mut Vec<Message>) {
         let in_flight = |chunk: &ChunkId| {
             let here = chunk.numbered_by() == Some(state.leader.epoch);
             here && state.leader.opened.contains(&chunk.upload) && self.broken != Some(Broken::UnrecordedIsDead)
         };
         for (node, disk) in state.disks.iter().enumerate() {
             let held = disk.iter().filter(|(_, replica)| replica.counts());
-            let dead = held.filter(|(chunk, _)| state.cluster.has_no_use_for(**chunk) && !in_flight(chunk));
+            let dead = held.filter(|(chunk, _)| state.cluster.is_unreferenced(**chunk) && !in_flight(chunk));
             sent.extend(dead.map(|(chunk, _)| Message::Drop(node, *chunk)));
         }
     }
@@ -124,7 +124,7 @@ fn client_sends(state: &State, sent: &mut Vec<Message>) {
 fn send_small(state: &State, number: Number, sent: &mut Vec<Message>) {
     sent.push(Message::AbortUpload(number));
     for epoch in 0..=state.leader.epoch {
-        let chunk = ChunkId::lone(number, epoch);
+        let chunk = ChunkId::for_small_file(number, epoch);
         sent.push(Message::Plan(chunk));
         let counts = |disk: &Disk| disk.get(&chunk).copied().is_some_and(Replica::counts);
         if state.disks.iter().all(counts) {

@@ -28,7 +28,7 @@ const LONE: u8 = 2;
 
 impl ChunkId {
     /// The only chunk of a small file, written under the upload number that the leader of `epoch` assigned.
-    pub(crate) const fn lone(upload: Number, epoch: u8) -> Self {
+    pub(crate) const fn for_small_file(upload: Number, epoch: u8) -> Self {
         Self { upload, slot: LONE + epoch }
     }
 
@@ -69,7 +69,7 @@ pub(crate) struct NamesLog {
 
 /// Where a session is recorded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Held {
+pub(crate) enum SessionStorage {
     /// In the log, as a row.
     InLog,
     /// Only in the memory of the names leader, which took the session's upload number from a reserved block.
@@ -80,7 +80,7 @@ pub(crate) enum Held {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct SessionRow {
-    pub(crate) held: Held,
+    pub(crate) held: SessionStorage,
     pub(crate) key: Key,
     pub(crate) session: Session,
     pub(crate) version: Option<Version>,
@@ -147,7 +147,7 @@ pub(crate) enum Outcome {
 
 /// The reply of the names group to a publish.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) enum Answer {
+pub(crate) enum PublishReply {
     Ended(Outcome),
     /// The upload number was assigned earlier, but its session is deleted. This means that the cluster has already
     /// acknowledged the outcome, and has it in its own log. This reply does not say what the outcome was.
@@ -166,11 +166,11 @@ pub(crate) struct Client {
     /// The base version's chunk is doomed, so the client sends that chunk itself.
     pub(crate) sends_base_again: bool,
     /// The result that the client reported to its user; `None` means "outcome unknown".
-    pub(crate) told: Option<Reported>,
+    pub(crate) told: Option<ReportedOutcome>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) enum Reported {
+pub(crate) enum ReportedOutcome {
     Success,
     Failure,
 }
@@ -190,7 +190,7 @@ pub(crate) enum Message {
     Report(Number, Outcome),
     // Leader to names group, and back.
     Publish(Number),
-    Published(Number, Answer),
+    Published(Number, PublishReply),
     UploadAbandoned(Number),
     Settled(Number),
     ReleaseAcknowledged(Number),

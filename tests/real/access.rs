@@ -54,8 +54,8 @@ fn users_can_access_only_their_own_files() {
     assert_eq!(bob(&["user", "add", "eve"]).code, 4);
     run_as(&installation, "ann", &["download", "/ann/secret", "-"]).ok();
 
-    wrong_passwords(&installation, &supernode, ca.to_str().unwrap());
-    disabled(&installation);
+    check_wrong_passwords(&installation, &supernode, ca.to_str().unwrap());
+    check_disabled_user(&installation);
 }
 
 /// A supernode logs user names, and a chunkserver logs its node name. A newline in such a name must not start a new log
@@ -79,7 +79,7 @@ fn newline_in_a_name_cannot_forge_a_log_line() {
     }
 }
 
-fn wrong_passwords(installation: &Installation, supernode: &str, ca: &str) {
+fn check_wrong_passwords(installation: &Installation, supernode: &str, ca: &str) {
     let url = format!("https://{supernode}");
     let wrong = |user: &str| {
         let mut command = installation.command();
@@ -96,7 +96,7 @@ fn wrong_passwords(installation: &Installation, supernode: &str, ca: &str) {
     assert!(logged.lines().any(|line| line.contains("login refused") && line.contains("zoe")));
 }
 
-fn disabled(installation: &Installation) {
+fn check_disabled_user(installation: &Installation) {
     installation.run(["user", "disable", "bob"]).ok();
     let ran = run_as(installation, "bob", &["list", "/bob"]);
     assert_eq!(ran.code, 4, "{}", ran.err);

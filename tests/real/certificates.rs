@@ -13,7 +13,7 @@ use rcgen::{
     KeyUsagePurpose,
 };
 
-use crate::restart::{Ending, work};
+use crate::restart::{StopOnDrop, run_load};
 
 /// The certificate expiry metric, documented in `docs/reference/metrics.md`.
 const EXPIRY: &str = "dbfs_certificate_expiry_timestamp_seconds";
@@ -34,8 +34,8 @@ fn ca_is_rotated_under_load() {
     let (caller, is_over) = (installation.caller(), AtomicBool::new(false));
     let scratch = installation.scratch().to_owned();
     let rounds = std::thread::scope(|scope| {
-        let load = scope.spawn(|| work(&caller, &scratch, &is_over));
-        let ending = Ending(&is_over);
+        let load = scope.spawn(|| run_load(&caller, &scratch, &is_over));
+        let ending = StopOnDrop(&is_over);
         let data = data.to_str().unwrap();
         let rotate = |step: &str| installation.run(["cert", "rotate", step, "--ca-dir", &ca, data]);
         let missing = |step: &str, earlier: &str| {
@@ -91,7 +91,7 @@ struct ForeignCa {
 }
 
 /// Encodes names as `PrintableString`, as Go does where it can. `dbfs cert` encodes them as UTF-8.
-fn named(parts: &[(DnType, &str)], alternatives: Vec<String>) -> CertificateParams {
+fn certificate_params(parts: &[(DnType, &str)], alternatives: Vec<String>) -> CertificateParams {
     let mut params = CertificateParams::new(alternatives).unwrap();
     params.distinguished_name = rcgen::DistinguishedName::new();
     for (kind, text) in parts {
@@ -105,7 +105,7 @@ fn named(parts: &[(DnType, &str)], alternatives: Vec<String>) -> CertificatePara
 impl ForeignCa {
     fn new() -> Self {
         let parts = [(DnType::OrganizationName, "Example"), (DnType::CommonName, "Example installation CA")];
-        let mut params = named(&parts, Vec::new());
+        let mut params = certificate_params(&parts, Vec::new());
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages =
             vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyEncipherment, KeyUsagePurpose::KeyCertSign];
@@ -121,7 +121,8 @@ impl ForeignCa {
 
     /// Writes an identity for `role` in the layout of a cert-manager secret, whose `tls.crt` does not include the CA.
     fn issue(&self, role: &str, directory: &Path) {
-        let mut params = named(&[(DnType::CommonName, role)], vec![role.to_owned(), "127.0.0.1".to_owned()]);
+        let mut params =
+            certificate_params(&[(DnType::CommonName, role)], vec![role.to_owned(), "127.0.0.1".to_owned()]);
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyEncipherment];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         let key = KeyPair::generate().unwrap();

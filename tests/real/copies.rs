@@ -9,13 +9,13 @@ use dbfs_tests::{Installation, Role, Shape, digest_of, is_ready, until, write_ge
 use crate::foreground::Foreground;
 
 /// A copy of a process's directory, with a configuration that uses the copy and other ports.
-struct Copy {
+struct ClonedDirectory {
     role: &'static str,
     original: String,
     config: PathBuf,
 }
 
-impl Copy {
+impl ClonedDirectory {
     fn of(installation: &Installation, name: &str) -> Self {
         let process = installation.processes.iter().find(|one| one.name == name);
         let process = process.unwrap();
@@ -48,7 +48,7 @@ impl Copy {
     }
 
     /// Starts the copy and waits until it fails, with one error that contains all of `mentions`.
-    fn is_refused(&self, mentions: &[&str]) {
+    fn assert_start_refused(&self, mentions: &[&str]) {
         let log = self.config.with_extension("log");
         let mut command = Command::new(dbfs_tests::dbfs_binary());
         command.arg(self.role).arg("--config").arg(&self.config);
@@ -65,7 +65,7 @@ impl Copy {
     }
 }
 
-fn says(log: &Path, text: &str) -> bool {
+fn log_contains(log: &Path, text: &str) -> bool {
     std::fs::read_to_string(log).is_ok_and(|log| log.contains(text))
 }
 
@@ -82,7 +82,7 @@ fn lag(status: &serde_json::Value, name: &str) -> Option<u64> {
 }
 
 #[test]
-fn a_copied_directory_runs_neither_beside_its_original_nor_in_its_place() {
+fn cloned_directory_is_refused_whether_original_is_up_or_down() {
     let mut installation = Installation::start(Shape::ONE_CLUSTER);
     let (names, alpha) = (installation.leader_of("names"), installation.leader_of("alpha"));
     let follower = |role: Role, leader: &str| {
@@ -94,16 +94,16 @@ fn a_copied_directory_runs_neither_beside_its_original_nor_in_its_place() {
     for name in &originals {
         installation.process(name).kill();
     }
-    let copies = originals.each_ref().map(|name| Copy::of(&installation, name));
+    let copies = originals.each_ref().map(|name| ClonedDirectory::of(&installation, name));
     for name in &originals {
         installation.restart(name, &[]);
     }
     installation.wait_until_healthy();
     for (name, copy) in originals.iter().zip(&copies) {
-        copy.is_refused(&[&copy.original, "is a copy of that node's", "stop one of the two"]);
+        copy.assert_start_refused(&[&copy.original, "is a copy of that node's", "stop one of the two"]);
         let log = installation.process(name).log.clone();
         until(&format!("{name} to say that it was copied"), || {
-            says(&log, "started from a copy of this node's data directory").then_some(())
+            log_contains(&log, "started from a copy of this node's data directory").then_some(())
         });
     }
     let source = installation.scratch().join("source");
@@ -128,7 +128,7 @@ fn a_copied_directory_runs_neither_beside_its_original_nor_in_its_place() {
         installation.process(name).kill();
     }
     for copy in &copies {
-        copy.is_refused(&["this data directory is an old copy", "delete log.db in this directory"]);
+        copy.assert_start_refused(&["this data directory is an old copy", "delete log.db in this directory"]);
     }
     // Follow the error message's advice for the case that the original is lost.
     for ((name, copy), log) in originals.iter().zip(&copies).zip(["log.db", "group/log.db"]) {

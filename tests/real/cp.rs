@@ -28,22 +28,24 @@ fn copies_share_chunks_and_cross_buckets() {
     copy_keeps_the_chunks_until_it_is_deleted(&installation, &admin);
     trees_keep_metadata_and_empty_directories(&installation, &admin);
     copies_need_rights_and_quota(&installation, &admin);
-    tokio::runtime::Runtime::new().unwrap().block_on(file_of_parts_moves_between_buckets(&installation, &admin));
+    tokio::runtime::Runtime::new().unwrap().block_on(multipart_file_moves_between_buckets(&installation, &admin));
 }
 
 /// Waits until the nodes store `mib` MiB of chunks, with a tolerance for their journals.
 fn wait_for_usage(installation: &Installation, baseline: u64, mib: u64) {
     let expected = baseline + mib * MIB;
-    until(&format!("{mib} MiB of chunks"), || used(installation).is_some_and(|used| used.abs_diff(expected) < 2 * MIB));
+    until(&format!("{mib} MiB of chunks"), || {
+        used_bytes(installation).is_some_and(|used| used.abs_diff(expected) < 2 * MIB)
+    });
 }
 
-fn used(installation: &Installation) -> Option<u64> {
+fn used_bytes(installation: &Installation) -> Option<u64> {
     installation.status()?["clusters"][0]["load"]["used_bytes"].as_u64()
 }
 
 fn copy_keeps_the_chunks_until_it_is_deleted(installation: &Installation, admin: &Actor) {
     let digest = write_generated(&installation.scratch().join("large"), 6 * MIB, 1);
-    let baseline = until("the space in use", || used(installation));
+    let baseline = until("the space in use", || used_bytes(installation));
     admin.ok("upload large /admin/source");
     admin.ok("upload large /admin/control");
     wait_for_usage(installation, baseline, 12);
@@ -145,7 +147,7 @@ pub(crate) async fn upload_parts(client: &Client, bucket: &str, key: &str, parts
     Action::CompleteMultipart(complete)
 }
 
-async fn file_of_parts_moves_between_buckets(installation: &Installation, admin: &Actor) {
+async fn multipart_file_moves_between_buckets(installation: &Installation, admin: &Actor) {
     let client = crate::clients::connect(installation).await;
     let content = std::fs::read(installation.scratch().join("large")).unwrap();
     let parts = content.split_at(usize::try_from(PART_BYTES_MIN).unwrap());

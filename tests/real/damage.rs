@@ -19,20 +19,20 @@ use crate::settings::{DROP_SOON, Overrides, SCRUB_SOON, SMALL_SEGMENTS};
 const PAGE: u64 = 4096;
 
 /// An installation with files, one of whose nodes is damaged.
-struct Damaged {
+struct DamageFixture {
     installation: Installation,
     victim: &'static str,
     /// The path and the digest of each file.
     files: Vec<(String, String)>,
 }
 
-impl Damaged {
+impl DamageFixture {
     fn start(files: u64, timers: Overrides) -> Self {
         let overrides = [SMALL_SEGMENTS, DROP_SOON, timers].concat();
-        Self::on(Installation::with_one_supernode(Shape::ONE_CLUSTER, &overrides), files)
+        Self::with_installation(Installation::with_one_supernode(Shape::ONE_CLUSTER, &overrides), files)
     }
 
-    fn on(installation: Installation, files: u64) -> Self {
+    fn with_installation(installation: Installation, files: u64) -> Self {
         let source = installation.scratch().join("source");
         let upload = |number: u64| {
             let digest = write_generated(&source, 1 + ((number * 7_919) << (number % 6)), number);
@@ -82,7 +82,7 @@ impl Damaged {
                 Role::Chunkserver => said.contains("disk recovered"),
                 Role::Supernode | Role::Gateway => is_ready(&process.metrics),
             };
-            let is_well = has_started && is_whole(&self.installation.status()?);
+            let is_well = has_started && is_fully_healthy(&self.installation.status()?);
             is_well.then_some(None)
         })
     }
@@ -97,7 +97,7 @@ impl Damaged {
     }
 
     /// How many damaged copies the node has found since its start.
-    fn copies_found(&self) -> f64 {
+    fn damaged_copies_found(&self) -> f64 {
         self.installation.metric(self.victim, "dbfs_damaged_copies_total")
     }
 
@@ -110,7 +110,7 @@ impl Damaged {
             // Add a margin, because the reported status lags.
             let oldest = 2.0 + self.installation.metric(self.victim, "dbfs_disk_unverified_seconds");
             let is_over = Duration::from_secs_f64(oldest) < clock.now().since(begun);
-            (is_over && is_whole(&self.installation.status()?)).then(|| self.copies_found())
+            (is_over && is_fully_healthy(&self.installation.status()?)).then(|| self.damaged_copies_found())
         })
     }
 
@@ -125,12 +125,12 @@ impl Damaged {
     }
 }
 
-fn is_whole(status: &Value) -> bool {
+fn is_fully_healthy(status: &Value) -> bool {
     status["health"] == "healthy" && status["clusters"][0]["under_replicated_chunks"] == 0
 }
 
 /// Groups the node's files by kind. For example, all segments form one kind.
-fn files(directory: &Path) -> BTreeMap<String, Vec<PathBuf>> {
+fn files_by_kind(directory: &Path) -> BTreeMap<String, Vec<PathBuf>> {
     let (mut kinds, mut directories) = (BTreeMap::<String, Vec<PathBuf>>::new(), vec![directory.to_owned()]);
     while let Some(next) = directories.pop() {
         for path in std::fs::read_dir(next).unwrap().map(|entry| entry.unwrap().path()) {
@@ -176,27 +176,29 @@ fn damage(path: &Path, way: usize, random: &Random) {
 
 #[test]
 fn damage_to_any_file_of_a_node_is_detected() {
-    damage_each_kind(Damaged::start(12, &[]));
+    damage_each_kind(DamageFixture::start(12, &[]));
 }
 
 #[test]
 fn damage_to_any_file_of_a_supernode_is_detected() {
     let installation = Installation::start_with(Shape::ONE_CLUSTER, &[SMALL_SEGMENTS, DROP_SOON].concat());
-    let damaged = Damaged::on(installation, 3);
+    let damaged = DamageFixture::with_installation(installation, 3);
     let leader = damaged.installation.leader_of("names");
     let victim = ["supernode-1", "supernode-2"].into_iter().find(|name| *name != leader).unwrap();
-    damage_each_kind(Damaged { victim, ..damaged });
+    damage_each_kind(DamageFixture { victim, ..damaged });
 }
 
 /// Damages each kind of file in one way, or in all four if `DBFS_EVERY_DAMAGE` is set.
-fn damage_each_kind(mut damaged: Damaged) {
+fn damage_each_kind(mut damaged: DamageFixture) {
     let ways = if std::env::var_os("DBFS_EVERY_DAMAGE").is_some() { 4 } else { 1 };
     let random = Random::seeded(dbfs_tests::seed(7));
-    let kinds: Vec<String> = files(&damaged.directory().join("data")).into_keys().collect();
+    let kinds: Vec<String> = files_by_kind(&damaged.directory().join("data")).into_keys().collect();
     for (number, kind) in kinds.iter().enumerate() {
         for way in number..number + ways {
             damaged.kill();
-            let Some(path) = files(&damaged.directory().join("data")).remove(kind).and_then(|mut all| all.pop()) else {
+            let Some(path) =
+                files_by_kind(&damaged.directory().join("data")).remove(kind).and_then(|mut all| all.pop())
+            else {
                 continue;
             };
             let intact = std::fs::read(&path).unwrap();
@@ -222,10 +224,10 @@ fn damage_each_kind(mut damaged: Damaged) {
 #[test]
 fn all_damage_of_a_node_heals_in_one_pass() {
     let corruptions = std::env::var("DBFS_CORRUPTIONS").map_or(500, |text| text.parse::<u64>().unwrap());
-    let mut damaged = Damaged::start(40, SCRUB_SOON);
+    let mut damaged = DamageFixture::start(40, SCRUB_SOON);
     damaged.kill();
     let random = Random::seeded(dbfs_tests::seed(11));
-    let mut kinds = files(&damaged.directory().join("data"));
+    let mut kinds = files_by_kind(&damaged.directory().join("data"));
     kinds.retain(|kind, _| !kind.ends_with("identity") && !kind.ends_with("key.pem"));
     let kinds: Vec<Vec<PathBuf>> = kinds.into_values().collect();
     for number in 0..corruptions {
@@ -238,7 +240,7 @@ fn all_damage_of_a_node_heals_in_one_pass() {
 
     // The node reads much of its disk at startup, and may have found the earlier damage that way. Add more damage now.
     // Only the scrubber can find the new damage, because no client reads the files.
-    let segments = files(&damaged.directory().join("data")).remove("chunks/segment").unwrap();
+    let segments = files_by_kind(&damaged.directory().join("data")).remove("chunks/segment").unwrap();
     for number in 0..corruptions {
         damage(&segments[number as usize % segments.len()], 0, &random);
     }
@@ -246,7 +248,7 @@ fn all_damage_of_a_node_heals_in_one_pass() {
     eprintln!("{corruptions} corruptions have damaged {at_start} copies, and as many more {}", found - at_start);
     assert!(at_start > 0.0 && found > at_start);
     damaged.check_copies();
-    assert_eq!(damaged.copies_found(), found, "a reader found damage that the scrubber missed");
+    assert_eq!(damaged.damaged_copies_found(), found, "a reader found damage that the scrubber missed");
 }
 
 /// The bytes that these nodes have copied from other nodes since they started.
@@ -259,7 +261,7 @@ fn copied_bytes(installation: &Installation, nodes: &[&str]) -> f64 {
 #[test]
 fn rolled_back_disk_is_brought_up_to_date() {
     const LATE_BYTES: u64 = 200_000;
-    let mut damaged = Damaged::start(12, &[]);
+    let mut damaged = DamageFixture::start(12, &[]);
     let disk = damaged.directory().join("data/chunks");
     let aside = damaged.installation.scratch().join("aside");
     damaged.kill();

@@ -20,7 +20,7 @@ const PATIENCE: Duration = Duration::from_secs(20);
 type Tls = rustls::StreamOwned<rustls::ClientConnection, TcpStream>;
 
 /// Connects to `address` without a certificate. Returns the connection if it is served.
-fn visit(installation: &Installation, address: &str, certificate: &Certificate) -> Option<Tls> {
+fn connect_anonymously(installation: &Installation, address: &str, certificate: &Certificate) -> Option<Tls> {
     let ca = std::fs::read_to_string(installation.data().join("ca/ca.pem")).unwrap();
     let config = Arc::new(tls::client_config(&ca, ALPN_CONTROL).unwrap());
     let name = tls::expected_name(certificate).unwrap();
@@ -51,7 +51,7 @@ fn is_open(tls: &mut Tls) -> bool {
     }
 }
 
-fn lines(installation: &Installation, name: &str, text: &str) -> usize {
+fn count_log_lines(installation: &Installation, name: &str, text: &str) -> usize {
     let log = installation.data().join("logs").join(format!("{name}.log"));
     let log = std::fs::read_to_string(log).unwrap();
     log.lines().filter(|line| line.contains(text)).count()
@@ -62,7 +62,7 @@ fn elections(installation: &Installation, member: &str) -> usize {
     let all = &installation.processes;
     let member = all.iter().find(|process| process.name == member).unwrap();
     let others = all.iter().filter(|one| one.cluster == member.cluster && one.name != member.name);
-    others.map(|one| lines(installation, &one.name, "this member is now the leader")).sum()
+    others.map(|one| count_log_lines(installation, &one.name, "this member is now the leader")).sum()
 }
 
 #[test]
@@ -86,8 +86,9 @@ fn client_flood_does_not_cut_off_any_member_from_its_group() {
     ];
     let mut flood = Vec::new();
     for (name, address, certificate) in &flooded {
-        let mut served: Vec<Tls> =
-            (0..FLOOD_CONNECTIONS).map(|_| visit(&installation, address, certificate).expect(name)).collect();
+        let mut served: Vec<Tls> = (0..FLOOD_CONNECTIONS)
+            .map(|_| connect_anonymously(&installation, address, certificate).expect(name))
+            .collect();
         until(&format!("the excess connections to be evicted at {name}"), || {
             let open = served.iter_mut().filter_map(|tls| is_open(tls).then_some(())).count();
             (open <= PLACES).then_some(())
@@ -107,11 +108,11 @@ fn client_flood_does_not_cut_off_any_member_from_its_group() {
             (installation.probe(flooded, "/quorumz") == 200).then_some(())
         });
         // The warning is logged once per listener.
-        assert!((1..=2).contains(&lines(&installation, flooded, "connection limit reached")), "{flooded}");
+        assert!((1..=2).contains(&count_log_lines(&installation, flooded, "connection limit reached")), "{flooded}");
     }
     drop((flood, silent));
     for (name, address, certificate) in &flooded {
-        until(&format!("{name} to serve again"), || visit(&installation, address, certificate));
+        until(&format!("{name} to serve again"), || connect_anonymously(&installation, address, certificate));
     }
     installation.restart(&names, &[]);
     installation.restart(&alpha, &[]);

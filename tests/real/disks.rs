@@ -13,12 +13,12 @@ const NODES: [&str; 3] = ["alpha-1", "alpha-2", "alpha-3"];
 const FILE: &str = "/admin/f";
 
 /// An installation with one file of one chunk.
-struct WithFile {
+struct SingleFileFixture {
     installation: Installation,
     digest: String,
 }
 
-impl WithFile {
+impl SingleFileFixture {
     fn start(timers: Overrides) -> Self {
         let installation =
             Installation::with_one_supernode(Shape::ONE_CLUSTER, &[SMALL_SEGMENTS, DROP_SOON, timers].concat());
@@ -40,7 +40,7 @@ impl WithFile {
     }
 
     /// Waits until the file is on exactly two live nodes other than `without`, and returns them.
-    fn two_holders(&self, without: &str) -> Vec<String> {
+    fn wait_for_two_holders(&self, without: &str) -> Vec<String> {
         until(&format!("two copies without '{without}'"), || {
             let mut nodes = holders(&self.installation, FILE)?.concat();
             nodes.retain(|node| node != without);
@@ -74,8 +74,8 @@ impl WithFile {
 
 #[test]
 fn an_emptied_directory_is_a_missing_disk_until_it_is_replaced() {
-    let mut stored = WithFile::start(DEAD_SOON);
-    let victim = stored.two_holders("").remove(0);
+    let mut stored = SingleFileFixture::start(DEAD_SOON);
+    let victim = stored.wait_for_two_holders("").remove(0);
     let disk = stored.first_disk(&victim);
     assert!(stored.change_disk(&victim, "replace", &disk).err.contains("is not empty"));
     stored.installation.run(["heal", "stop"]).ok();
@@ -88,7 +88,7 @@ fn an_emptied_directory_is_a_missing_disk_until_it_is_replaced() {
         stored.installation.run(["heal", "plan"]).out.contains("1 chunk with 1 of 2 copies: copy").then_some(())
     });
     until("repair to start", || stored.installation.try_run(["heal", "start"]));
-    stored.two_holders(&victim);
+    stored.wait_for_two_holders(&victim);
     assert_eq!(std::fs::read_dir(&disk).unwrap().count(), 0, "the node leaves the directory alone");
 
     stored.change_disk(&victim, "replace", &disk).ok();
@@ -99,8 +99,8 @@ fn an_emptied_directory_is_a_missing_disk_until_it_is_replaced() {
 
 #[test]
 fn commands_exchange_the_disk_of_a_running_node() {
-    let stored = WithFile::start(&[]);
-    let node = stored.two_holders("").remove(0);
+    let stored = SingleFileFixture::start(&[]);
+    let node = stored.wait_for_two_holders("").remove(0);
     let (old, new) = (stored.first_disk(&node), stored.installation.scratch().join("second disk"));
     assert!(stored.change_disk(&node, "remove", &old).err.contains("the only disk"));
     assert!(stored.change_disk(&node, "add", stored.installation.scratch()).err.contains("contains files"));
@@ -121,7 +121,7 @@ fn commands_exchange_the_disk_of_a_running_node() {
 
 #[test]
 fn io_error_at_read_write_or_fsync_fails_the_disk_but_not_the_node() {
-    let mut stored = WithFile::start(DEAD_SOON);
+    let mut stored = SingleFileFixture::start(DEAD_SOON);
     let faults = DiskFaults::prepare(&stored.installation.scratch().join("faults"));
     for node in NODES {
         stored.installation.process(node).environment.extend(faults.environment());
@@ -131,7 +131,7 @@ fn io_error_at_read_write_or_fsync_fails_the_disk_but_not_the_node() {
     // The fsync fault comes last, because it disables the disk until the node is restarted.
     for fault in [DiskFault::Read, DiskFault::Write, DiskFault::Sync] {
         stored.installation.wait_until_healthy();
-        let victim = stored.two_holders("").remove(0);
+        let victim = stored.wait_for_two_holders("").remove(0);
         faults.begin(fault, &stored.first_disk(&victim));
         until(&format!("{fault:?} to fail the disk of {victim}"), || {
             match fault {
@@ -141,7 +141,7 @@ fn io_error_at_read_write_or_fsync_fails_the_disk_but_not_the_node() {
             stored.check_file();
             stored.shows_disk(&victim, &["failing"]).then_some(())
         });
-        stored.two_holders(&victim);
+        stored.wait_for_two_holders(&victim);
         until("the node to be a live voter", || (stored.live_node(&victim)?["voter"] == true).then_some(()));
         faults.end();
     }
@@ -153,12 +153,12 @@ fn io_error_at_read_write_or_fsync_fails_the_disk_but_not_the_node() {
 #[test]
 fn machines_are_replaced_one_after_the_other() {
     let rounds = std::env::var("DBFS_REPLACEMENTS").map_or(2, |text| text.parse::<usize>().unwrap());
-    let mut stored = WithFile::start(DEAD_SOON);
+    let mut stored = SingleFileFixture::start(DEAD_SOON);
     stored.installation.wait_until_healthy();
-    let mut survivor = stored.two_holders("").remove(0);
+    let mut survivor = stored.wait_for_two_holders("").remove(0);
     for round in 1..=rounds {
         // Destroy the older copy, so that the file depends on the copy made in the previous round.
-        let mut pair = stored.two_holders("");
+        let mut pair = stored.wait_for_two_holders("");
         pair.sort_by_key(|node| *node != survivor);
         let victim = pair.remove(0);
         survivor = pair.remove(0);
@@ -177,7 +177,7 @@ fn machines_are_replaced_one_after_the_other() {
                 .then_some(())
         });
         stored.installation.wait_until_healthy();
-        stored.two_holders("");
+        stored.wait_for_two_holders("");
         stored.check_file();
         eprintln!("replacement {round}: {victim}, which was node {old}");
     }

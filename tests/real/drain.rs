@@ -6,13 +6,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use dbfs_tests::{Installation, Shape, digest_of, signal, until, write_generated};
 
 use crate::paused_upload::{PausedUpload, SOURCE_BYTES, nodes};
-use crate::restart::Ending;
+use crate::restart::StopOnDrop;
 use crate::settings::{DROP_SOON, SMALL_CHUNKS, SMALL_SEGMENTS};
 
 const FOUR_NODES: Shape = Shape { supernodes: 3, clusters: 1, nodes: 4 };
 
 /// Uploads small files until `is_over`, and returns how many.
-fn upload_meanwhile(installation: &Installation, source: &str, is_over: &AtomicBool) -> usize {
+fn upload_until_stopped(installation: &Installation, source: &str, is_over: &AtomicBool) -> usize {
     let mut count = 0;
     while !is_over.load(Ordering::Relaxed) {
         installation.run(["upload", source, &format!("/admin/during/{count}")]).ok();
@@ -35,7 +35,7 @@ fn a_node_is_drained_under_load_switched_off_and_retired() {
     let victim = installation.leader_of("alpha");
     let is_over = AtomicBool::new(false);
     let count = std::thread::scope(|scope| {
-        let load = scope.spawn(|| upload_meanwhile(&installation, &small, &is_over));
+        let load = scope.spawn(|| upload_until_stopped(&installation, &small, &is_over));
         let drained = installation.run(["node", "drain", "--wait", &victim]);
         is_over.store(true, Ordering::Relaxed);
         drained.ok();
@@ -151,7 +151,7 @@ fn a_node_that_joins_under_load_takes_its_share() {
             }
             count
         });
-        let ending = Ending(&is_over);
+        let ending = StopOnDrop(&is_over);
         installation.restart(name, &[]);
         until("the new node to have chunks", || {
             let mut nodes = nodes(&installation)?.into_iter();

@@ -49,7 +49,7 @@ pub(crate) fn restart_all(installation: &mut Installation, role: Role, environme
     }
 }
 
-struct Walk {
+struct CrashFixture {
     installation: Installation,
     source: PathBuf,
     digest: String,
@@ -58,17 +58,17 @@ struct Walk {
     armed: Option<Role>,
 }
 
-impl Walk {
+impl CrashFixture {
     fn start(deadlines: &[(&str, &str)]) -> Self {
-        Self::on(Installation::start_with(Shape::ONE_CLUSTER, deadlines))
+        Self::with_installation(Installation::start_with(Shape::ONE_CLUSTER, deadlines))
     }
 
     /// Like [`CrashFixture::start`], but with a single supernode, for tests of chunkserver fail points.
     fn with_one_supernode(deadlines: &[(&str, &str)]) -> Self {
-        Self::on(Installation::with_one_supernode(Shape::ONE_CLUSTER, deadlines))
+        Self::with_installation(Installation::with_one_supernode(Shape::ONE_CLUSTER, deadlines))
     }
 
-    fn on(installation: Installation) -> Self {
+    fn with_installation(installation: Installation) -> Self {
         let source = installation.scratch().join("source");
         let digest = write_generated(&source, 300_000, 7);
         Self { installation, source, digest, round: 0, armed: None }
@@ -108,17 +108,17 @@ impl Walk {
     }
 
     /// Waits until a process has died at the fail point, and restarts it.
-    fn until_hit(&mut self, point: &str, ended: usize) {
+    fn wait_for_fail_point(&mut self, point: &str, ended: usize) {
         let mut ended = ended;
         until(&format!("a process to reach {point}"), || {
             ended += self.installation.start_missing();
             (ended > 0).then_some(())
         });
-        self.settle();
+        self.restart_until_healthy();
     }
 
     /// Kills a node that does not lead, and returns its name.
-    fn silence_a_follower(&mut self) -> String {
+    fn kill_follower(&mut self) -> String {
         let leader = self.installation.leader_of("alpha");
         let names = ["alpha-1", "alpha-2", "alpha-3"];
         let silent = names.into_iter().find(|name| *name != leader).unwrap();
@@ -127,7 +127,7 @@ impl Walk {
     }
 
     /// Waits until a process other than `silent` has died.
-    fn until_another_dies(&mut self, silent: &str, point: &str) {
+    fn wait_for_other_crash(&mut self, silent: &str, point: &str) {
         until(&format!("a process to reach {point}"), || {
             let others = self.installation.processes.iter_mut();
             others
@@ -177,7 +177,7 @@ impl Walk {
     }
 
     /// Restarts processes until the installation is healthy.
-    fn settle(&mut self) {
+    fn restart_until_healthy(&mut self) {
         until("the installation to be healthy again", || {
             self.installation.start_missing();
             let status = self.installation.status()?;
@@ -191,8 +191,8 @@ fn text(value: &serde_json::Value) -> String {
 }
 
 #[test]
-fn death_at_seal_and_publish_loses_and_doubles_nothing() {
-    let mut walk = Walk::start(&[]);
+fn crash_at_seal_or_publish_loses_and_duplicates_nothing() {
+    let mut walk = CrashFixture::start(&[]);
     let points = [
         (Role::Chunkserver, "upload.sealed"),
         (Role::Chunkserver, "version.published"),
@@ -207,7 +207,7 @@ fn death_at_seal_and_publish_loses_and_doubles_nothing() {
             let path = format!("/admin/file {}", walk.round);
             let ended = walk.upload(&path);
             files += 1;
-            walk.until_hit(&point, ended);
+            walk.wait_for_fail_point(&point, ended);
             walk.check(&path);
             let status = walk.installation.status().unwrap();
             assert_eq!(status["files"].as_u64(), Some(files), "after {point}");
@@ -217,21 +217,21 @@ fn death_at_seal_and_publish_loses_and_doubles_nothing() {
 
 #[test]
 fn upload_survives_a_death_in_the_middle_of_a_chunk() {
-    let mut walk = Walk::with_one_supernode(SMALL_CHUNKS);
+    let mut walk = CrashFixture::with_one_supernode(SMALL_CHUNKS);
     let source = walk.source.clone();
     walk.digest = write_generated(&source, 2 * CHUNK + CHUNK / 2, 9);
     for point in ["put.primary.mid", "put.delegate.mid"] {
         walk.arm(Role::Chunkserver, point);
         let path = format!("/admin/file {}", walk.round);
         let ended = walk.upload(&path);
-        walk.until_hit(point, ended);
+        walk.wait_for_fail_point(point, ended);
         walk.check(&path);
     }
 }
 
 #[test]
 fn crash_during_a_refusal_keeps_the_first_version() {
-    let mut walk = Walk::start(&[]);
+    let mut walk = CrashFixture::start(&[]);
     for (role, transition) in [(Role::Supernode, "session.refused"), (Role::Chunkserver, "version.refused")] {
         for side in ["before", "after"] {
             let point = format!("{transition}:{side}");
@@ -252,7 +252,7 @@ fn crash_during_a_refusal_keeps_the_first_version() {
             late.stdin.take().unwrap().write_all(b"too late").unwrap();
             let (ran, ended) = walk.installation.supervise(late, "the late upload");
             assert_eq!(ran.code, 6, "{point}: {}", ran.err);
-            walk.until_hit(&point, early + ended);
+            walk.wait_for_fail_point(&point, early + ended);
             walk.check(&path);
         }
     }
@@ -260,7 +260,7 @@ fn crash_during_a_refusal_keeps_the_first_version() {
 
 #[test]
 fn death_during_reclaim_drops_only_deleted_data() {
-    let mut walk = Walk::start(RECLAIM_SOON);
+    let mut walk = CrashFixture::start(RECLAIM_SOON);
     walk.upload("/admin/kept");
     let points = [
         (Role::Supernode, "version.trashed"),
@@ -277,7 +277,7 @@ fn death_during_reclaim_drops_only_deleted_data() {
         for side in ["before", "after"] {
             let point = format!("{transition}:{side}");
             walk.upload("/admin/doomed");
-            walk.settle();
+            walk.restart_until_healthy();
             walk.arm(role, &point);
             let mut ended = 0;
             // Each armed leader dies in turn, and the resulting elections can outlast the client's deadline.
@@ -287,7 +287,7 @@ fn death_during_reclaim_drops_only_deleted_data() {
                 assert!(matches!(ran.code, 0 | 3) || (ran.code == 5 && died > 0), "{point}: {ran:?}");
                 ran.code != 5
             });
-            walk.until_hit(&point, ended);
+            walk.wait_for_fail_point(&point, ended);
             assert_eq!(walk.installation.run(["stat", "/admin/doomed"]).code, 3, "after {point}");
             until("the deleted file's chunk to be dropped", || {
                 walk.installation.start_missing();
@@ -301,7 +301,7 @@ fn death_during_reclaim_drops_only_deleted_data() {
 
 #[test]
 fn crash_during_a_trash_restore_restores_the_file_once() {
-    let mut walk = Walk::start(&[]);
+    let mut walk = CrashFixture::start(&[]);
     walk.upload("/admin/back");
     for side in ["before", "after"] {
         let point = format!("version.restored:{side}");
@@ -315,20 +315,20 @@ fn crash_during_a_trash_restore_restores_the_file_once() {
             ended += walk.installation.start_missing();
             walk.installation.try_run(["stat", "/admin/back"])
         });
-        walk.until_hit(&point, ended);
+        walk.wait_for_fail_point(&point, ended);
         walk.check("/admin/back");
         assert_eq!(walk.installation.status().unwrap()["files"].as_u64(), Some(1));
     }
 }
 
 #[test]
-fn death_at_an_abandonment_leaves_nothing_visible() {
+fn crash_while_abandoning_upload_leaves_nothing_visible() {
     for (role, transition, timers) in
         [(Role::Chunkserver, "upload.abandoned", ABANDON_SOON), (Role::Supernode, "session.aborted", ABORT_SOON)]
     {
-        let mut walk = Walk::start(&[SMALL_CHUNKS, timers].concat());
+        let mut walk = CrashFixture::start(&[SMALL_CHUNKS, timers].concat());
         write_generated(&walk.source, SOURCE_BYTES, 8);
-        let open_in_cluster = |walk: &Walk| walk.installation.status()?["clusters"][0]["uploads_open"].as_u64();
+        let open_in_cluster = |walk: &CrashFixture| walk.installation.status()?["clusters"][0]["uploads_open"].as_u64();
         for side in ["before", "after"] {
             let point = format!("{transition}:{side}");
             walk.arm(role, &point);
@@ -338,7 +338,7 @@ fn death_at_an_abandonment_leaves_nothing_visible() {
             }
             upload.child.kill().unwrap();
             upload.child.wait().unwrap();
-            walk.until_hit(&point, 0);
+            walk.wait_for_fail_point(&point, 0);
             until("the upload to be over", || {
                 // Keep restarting processes, because the next leader also finds the upload silent and may die at the
                 // fail point.
@@ -353,15 +353,15 @@ fn death_at_an_abandonment_leaves_nothing_visible() {
 
 #[test]
 fn crash_while_a_node_is_declared_dead_loses_nothing() {
-    let mut walk = Walk::with_one_supernode(NOTICE_SOON);
+    let mut walk = CrashFixture::with_one_supernode(NOTICE_SOON);
     walk.upload("/admin/kept");
     for transition in ["node.suspected", "node.died"] {
         for side in ["before", "after"] {
             let point = format!("{transition}:{side}");
             walk.arm(Role::Chunkserver, &point);
-            let silent = walk.silence_a_follower();
-            walk.until_another_dies(&silent, &point);
-            walk.settle();
+            let silent = walk.kill_follower();
+            walk.wait_for_other_crash(&silent, &point);
+            walk.restart_until_healthy();
             walk.check("/admin/kept");
         }
     }
@@ -372,16 +372,16 @@ fn death_while_a_node_returns_loses_nothing() {
     // With the default deadlines a node stays suspect for long enough to be seen and to return.
     for (transition, state, deadlines) in [("node.cleared", "suspect", &[][..]), ("node.returned", "dead", NOTICE_SOON)]
     {
-        let mut walk = Walk::with_one_supernode(deadlines);
+        let mut walk = CrashFixture::with_one_supernode(deadlines);
         walk.upload("/admin/kept");
         for side in ["before", "after"] {
             let point = format!("{transition}:{side}");
             walk.arm(Role::Chunkserver, &point);
-            let silent = walk.silence_a_follower();
+            let silent = walk.kill_follower();
             let expected = (silent.clone(), state.to_owned());
             until(&format!("{silent} to be {state}"), || walk.states().contains(&expected).then_some(()));
             walk.installation.restart(&silent, &[]);
-            walk.until_hit(&point, 0);
+            walk.wait_for_fail_point(&point, 0);
             walk.check("/admin/kept");
         }
     }
@@ -390,14 +390,14 @@ fn death_while_a_node_returns_loses_nothing() {
 #[test]
 fn crash_during_node_admission_creates_no_duplicate_node() {
     for side in ["before", "after"] {
-        let mut walk = Walk::with_one_supernode(&[]);
+        let mut walk = CrashFixture::with_one_supernode(&[]);
         walk.upload("/admin/kept");
         let point = format!("node.admitted:{side}");
         walk.arm(Role::Chunkserver, &point);
-        let emptied = walk.silence_a_follower();
+        let emptied = walk.kill_follower();
         std::fs::remove_dir_all(walk.installation.data().join(&emptied).join("data")).unwrap();
         walk.installation.restart(&emptied, &[]);
-        walk.until_another_dies(&emptied, &point);
+        walk.wait_for_other_crash(&emptied, &point);
         // The old node is dead, and exactly one new node is live.
         until("the emptied node to rejoin under a new id", || {
             walk.installation.start_missing();
@@ -411,7 +411,7 @@ fn crash_during_node_admission_creates_no_duplicate_node() {
 
 #[test]
 fn drain_and_undrain_complete_despite_a_crash() {
-    let mut walk = Walk::with_one_supernode(&[]);
+    let mut walk = CrashFixture::with_one_supernode(&[]);
     walk.upload("/admin/kept");
     for transition in ["node.draining", "node.drained", "node.kept"] {
         for side in ["before", "after"] {
@@ -434,7 +434,10 @@ fn drain_and_undrain_complete_despite_a_crash() {
 #[test]
 fn node_retirement_completes_despite_a_crash() {
     for side in ["before", "after"] {
-        let mut walk = Walk::on(Installation::with_one_supernode(Shape { nodes: 4, ..Shape::ONE_CLUSTER }, &[]));
+        let mut walk = CrashFixture::with_installation(Installation::with_one_supernode(
+            Shape { nodes: 4, ..Shape::ONE_CLUSTER },
+            &[],
+        ));
         walk.upload("/admin/kept");
         walk.arm(Role::Chunkserver, &format!("node.gone:{side}"));
         // The status may still show a report from before the restart.
@@ -449,7 +452,7 @@ fn node_retirement_completes_despite_a_crash() {
             (walk.states().len() == 3).then_some(())
         });
         assert!(ended > 0, "no process died {side} the commit");
-        walk.settle();
+        walk.restart_until_healthy();
         walk.check("/admin/kept");
     }
 }
@@ -457,7 +460,7 @@ fn node_retirement_completes_despite_a_crash() {
 #[test]
 fn death_at_the_report_of_a_damaged_copy_loses_nothing() {
     for side in ["before", "after"] {
-        let mut walk = Walk::with_one_supernode(&[]);
+        let mut walk = CrashFixture::with_one_supernode(&[]);
         walk.upload("/admin/kept");
         let point = format!("replica.suspected:{side}");
         walk.arm(Role::Chunkserver, &point);

@@ -36,7 +36,7 @@ async fn store(client: &Client, number: usize) {
 }
 
 /// The number of files that the cluster holds, and its total number of chunks.
-fn in_cluster(installation: &Installation) -> Option<(usize, u64)> {
+fn cluster_totals(installation: &Installation) -> Option<(usize, u64)> {
     let listed = installation.run(["list", "--json", "/admin/small"]);
     let moved = listed.out.matches("\"clusters\":[\"alpha\"]").count();
     Some((moved, installation.status()?["clusters"][0]["chunks"].as_u64()?))
@@ -78,7 +78,7 @@ async fn inline_files_move_to_a_cluster_despite_leader_deaths() {
         restart_all(&mut installation, role, &[]);
         let moved = (round + 1) * MOVED;
         until(&format!("{moved} files in the cluster, and no other chunk, after {point}"), || {
-            (in_cluster(&installation)? == (moved, moved as u64)).then_some(())
+            (cluster_totals(&installation)? == (moved, moved as u64)).then_some(())
         });
     }
     is_over.store(true, Ordering::Relaxed);
@@ -98,5 +98,5 @@ async fn inline_files_move_to_a_cluster_despite_leader_deaths() {
 
     let options = DeleteOptions { recursive: true, ..DeleteOptions::default() };
     client.delete(&"/admin/small".parse().unwrap(), options).await.unwrap();
-    until("the cluster to drop their chunks", || (in_cluster(&installation)? == (0, 0)).then_some(()));
+    until("the cluster to drop their chunks", || (cluster_totals(&installation)? == (0, 0)).then_some(()));
 }

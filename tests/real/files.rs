@@ -29,16 +29,16 @@ fn files_of_every_size_round_trip() {
         assert_eq!(digest_of(&copy), digest, "size {size}");
         fs::remove_file(&copy).unwrap();
     }
-    ranges(&installation);
-    streams(&installation);
+    check_ranges(&installation);
+    check_streams(&installation);
     streams_of_the_wrong_length_store_nothing(&installation);
-    names(&installation);
-    parts_of_a_deleted_tree(&installation);
-    few_descriptors(&installation);
+    check_unusual_names(&installation);
+    check_partial_restore(&installation);
+    check_low_open_file_limit(&installation);
 }
 
 /// A tree is transferred completely under a hard limit of 40 open files.
-fn few_descriptors(installation: &Installation) {
+fn check_low_open_file_limit(installation: &Installation) {
     const FILES: u64 = 48;
     let (tree, back) = (installation.scratch().join("limited"), installation.scratch().join("limited-back"));
     fs::create_dir(&tree).unwrap();
@@ -80,7 +80,7 @@ fn files_keep_their_chunk_size_when_the_setting_changes() {
     }
 }
 
-fn ranges(installation: &Installation) {
+fn check_ranges(installation: &Installation) {
     let source = installation.scratch().join("ranged");
     write_generated(&source, 3 * BLOCK + 100, 77);
     installation.run(["upload", source.to_str().unwrap(), "/admin/ranged"]).ok();
@@ -93,7 +93,7 @@ fn ranges(installation: &Installation) {
     }
 }
 
-fn streams(installation: &Installation) {
+fn check_streams(installation: &Installation) {
     let source = installation.scratch().join("streamed");
     let digest = write_generated(&source, CHUNK + 777, 5);
     let mut upload = installation.command();
@@ -137,7 +137,7 @@ fn blake3_hex(bytes: &[u8]) -> String {
     blake3::hash(bytes).to_hex().to_string()
 }
 
-fn parts_of_a_deleted_tree(installation: &Installation) {
+fn check_partial_restore(installation: &Installation) {
     let source = installation.scratch().join("tree");
     for name in ["a.txt", "b.log", "sub/c.txt", "sub/d[1]", "sub/e.log", "secret/f"] {
         fs::create_dir_all(source.join(name).parent().unwrap()).unwrap();
@@ -163,7 +163,7 @@ fn parts_of_a_deleted_tree(installation: &Installation) {
     assert_eq!(files(), "a.txt\nsub/c.txt\nsub/d[1]\nsub/e.log\n");
 }
 
-fn names(installation: &Installation) {
+fn check_unusual_names(installation: &Installation) {
     let source = installation.scratch().join("named");
     let digest = write_generated(&source, 100, 6);
     let long = "n".repeat(255);

@@ -24,7 +24,7 @@ fn pid(installation: &Installation, name: &str) -> Option<u32> {
     u32::try_from(running["processes"][name]["pid"].as_u64()?).ok()
 }
 
-fn says(log: &Path, text: &str) -> bool {
+fn log_contains(log: &Path, text: &str) -> bool {
     std::fs::read_to_string(log).is_ok_and(|log| log.contains(text))
 }
 
@@ -52,7 +52,7 @@ fn foreground_up_survives_a_replaced_binary_and_a_second_up() {
     let before = pid(&installation, "alpha-1").unwrap();
     signal(before, "KILL");
     until("the node to be started again", || pid(&installation, "alpha-1").filter(|now| *now != before));
-    until("the notice about the replaced binary", || says(&log, "the dbfs binary was replaced").then_some(()));
+    until("the notice about the replaced binary", || log_contains(&log, "the dbfs binary was replaced").then_some(()));
     installation.leader_of("alpha");
 
     // A process that cannot start is retried after a pause, or when another `dbfs up` asks for it.
@@ -60,7 +60,7 @@ fn foreground_up_survives_a_replaced_binary_and_a_second_up() {
     let whole = std::fs::read_to_string(&config).unwrap();
     std::fs::write(&config, "chunkserver: {colour: red}\n").unwrap();
     signal(pid(&installation, "alpha-1").unwrap(), "KILL");
-    until("the report that the node keeps failing", || says(&log, "keeps failing").then_some(()));
+    until("the report that the node keeps failing", || log_contains(&log, "keeps failing").then_some(()));
     let data = installation.data();
     let up = ["up", "--data", data.to_str().unwrap()];
     let ran = installation.run(up);

@@ -28,7 +28,7 @@ impl SmallDisk {
     }
 
     /// Restarts `node` with a 256 MiB tmpfs as its only disk. Returns `None` if this process may not mount.
-    pub(crate) fn give_to(installation: &mut Installation, node: &str) -> Option<Self> {
+    pub(crate) fn mount_for_node(installation: &mut Installation, node: &str) -> Option<Self> {
         let at = installation.scratch().join("small");
         std::fs::create_dir(&at).unwrap();
         let disk = Self::mount(at, "256m")?;
@@ -52,7 +52,7 @@ impl Drop for SmallDisk {
 #[test]
 fn a_full_disk_takes_no_chunks_until_there_is_room() {
     let mut installation = Installation::with_one_supernode(Shape::ONE_CLUSTER, &SMALL);
-    let Some(disk) = SmallDisk::give_to(&mut installation, "alpha-3") else {
+    let Some(disk) = SmallDisk::mount_for_node(&mut installation, "alpha-3") else {
         return;
     };
     let source = installation.scratch().join("source");
@@ -106,7 +106,7 @@ fn a_full_disk_takes_no_chunks_until_there_is_room() {
 #[test]
 fn directories_on_one_file_system_count_its_space_once() {
     let mut installation = Installation::with_one_supernode(Shape::ONE_CLUSTER, &SMALL);
-    let Some(disk) = SmallDisk::give_to(&mut installation, "alpha-3") else {
+    let Some(disk) = SmallDisk::mount_for_node(&mut installation, "alpha-3") else {
         return;
     };
     let directories = format!(r#"[{{"path": "{0}/one"}}, {{"path": "{0}/two"}}]"#, disk.0.display());
@@ -147,17 +147,17 @@ fn deleting_small_files_frees_a_full_metadata_disk() {
         round += 1;
         let refused = upload(&format!("/admin/small/{round}")).err.contains("E_NO_SPACE");
         let status = installation.run(["status", "--check"]);
-        (refused && length_of_state(&data) > 40 << 20 && status.code == 5 && status.out.contains("supernode-1"))
+        (refused && state_size_bytes(&data) > 40 << 20 && status.code == 5 && status.out.contains("supernode-1"))
             .then_some(())
     });
 
     installation.run(["delete", "-r", "--permanent", "--yes", "/admin/small"]).ok();
-    until("the database to shrink", || (length_of_state(&data) < 8 << 20).then_some(()));
+    until("the database to shrink", || (state_size_bytes(&data) < 8 << 20).then_some(()));
     until("uploads to work again", || (upload("/admin/again").code == 0).then_some(()));
 }
 
 /// The total length of the state machine's databases in the data directory of a supernode.
-fn length_of_state(data: &Path) -> u64 {
+fn state_size_bytes(data: &Path) -> u64 {
     let is_state = |name: String| name.starts_with("state-") && Path::new(&name).extension() == Some("db".as_ref());
     let files = std::fs::read_dir(data).unwrap().flatten();
     let states = files.filter(|file| is_state(file.file_name().to_string_lossy().into_owned()));

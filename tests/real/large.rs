@@ -16,7 +16,7 @@ const SERVER_MEMORY_MAX: u64 = 300 * MIB;
 const CONTROL_BYTES_MAX: f64 = 8.0 * MIB as f64;
 
 /// Waits for a client and returns its peak memory.
-fn watch(mut child: Child) -> u64 {
+fn wait_for_peak_memory(mut child: Child) -> u64 {
     let mut peak = 0;
     within(Duration::from_secs(300), "the transfer to end", || {
         peak = peak.max(peak_memory_of(child.id()));
@@ -30,12 +30,13 @@ fn memory_stays_flat_and_bytes_go_straight_to_their_nodes() {
     let installation = Installation::start(Shape::FULL);
     let source = installation.scratch().join("source");
     let digest = write_generated(&source, SIZE, 1);
-    let before: Vec<f64> = installation.processes.iter().map(|process| control(&installation, process)).collect();
+    let before: Vec<f64> =
+        installation.processes.iter().map(|process| control_plane_bytes(&installation, process)).collect();
 
     let upload = |arguments: &[&str], stdin: Stdio| {
         let mut command = installation.command();
         command.args(arguments).stdin(stdin).stdout(Stdio::null()).stderr(Stdio::inherit());
-        watch(command.spawn().unwrap())
+        wait_for_peak_memory(command.spawn().unwrap())
     };
     let from_path = upload(&["upload", "-q", source.to_str().unwrap(), "/admin/large"], Stdio::null());
     assert!(from_path < CLIENT_MEMORY_MAX, "uploading took {} MiB", from_path / MIB);
@@ -56,22 +57,22 @@ fn memory_stays_flat_and_bytes_go_straight_to_their_nodes() {
     for (process, before) in installation.processes.iter().zip(before) {
         let memory = process.peak_memory();
         assert!(memory < SERVER_MEMORY_MAX, "{} took {} MiB", process.name, memory / MIB);
-        let through = control(&installation, process) - before;
+        let through = control_plane_bytes(&installation, process) - before;
         assert!(through < CONTROL_BYTES_MAX, "{through} bytes passed the control plane of {}", process.name);
     }
-    traffic_is_what_the_plans_say(&installation);
+    assert_bytes_forwarded_once(&installation);
     until("both transfers to be counted", || (installation.status()?["files"] == 2).then_some(()));
 }
 
 /// Bytes that a process has received and sent on the control plane.
-fn control(installation: &Installation, process: &Process) -> f64 {
+fn control_plane_bytes(installation: &Installation, process: &Process) -> f64 {
     let metrics = ["dbfs_request_bytes_total", "dbfs_reply_bytes_total"];
     let both = metrics.map(|metric| installation.metric(&process.name, metric));
     both.iter().sum()
 }
 
 /// Nodes received every byte from a client once, and forwarded it once.
-fn traffic_is_what_the_plans_say(installation: &Installation) {
+fn assert_bytes_forwarded_once(installation: &Installation) {
     let nodes = || installation.processes.iter().filter(|process| process.role == Role::Chunkserver);
     let sum = |metric: &str| nodes().map(|process| installation.metric(&process.name, metric)).sum::<f64>();
     let sent = 2.0 * SIZE as f64;

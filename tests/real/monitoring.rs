@@ -25,12 +25,12 @@ const EMPTY: &[(&str, &str)] = &[
     ("dbfs_data_failures_total", "no put and no get fails while everything runs"),
 ];
 
-fn monitoring() -> PathBuf {
+fn monitoring_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().join("monitoring")
 }
 
 fn files(folder: &str) -> Vec<PathBuf> {
-    let entries = std::fs::read_dir(monitoring().join(folder)).unwrap();
+    let entries = std::fs::read_dir(monitoring_dir().join(folder)).unwrap();
     let mut files: Vec<PathBuf> = entries.map(|entry| entry.unwrap().path()).collect();
     files.sort();
     files
@@ -48,15 +48,15 @@ fn rules_are_right_and_each_alert_has_its_page() {
             assert!(labels.starts_with("namespace"), "a rule drops the label `namespace`: ({labels}");
         }
     }
-    promtool(&["check", "config", monitoring().join("prometheus.yml").to_str().unwrap()], "").ok();
+    promtool(&["check", "config", monitoring_dir().join("prometheus.yml").to_str().unwrap()], "").ok();
     for tests in files("tests") {
         promtool(&["test", "rules", tests.to_str().unwrap()], "").ok();
     }
-    let alerts = std::fs::read_to_string(monitoring().join("rules/alerts.yml")).unwrap();
-    let tested = std::fs::read_to_string(monitoring().join("tests/alerts.yml")).unwrap();
+    let alerts = std::fs::read_to_string(monitoring_dir().join("rules/alerts.yml")).unwrap();
+    let tested = std::fs::read_to_string(monitoring_dir().join("tests/alerts.yml")).unwrap();
     let names = alerts.lines().filter_map(|line| line.trim().strip_prefix("- alert: "));
     let names: BTreeSet<String> = names.map(str::to_owned).collect();
-    let page = std::fs::read_to_string(monitoring().join("../docs/operate/alerts.md")).unwrap();
+    let page = std::fs::read_to_string(monitoring_dir().join("../docs/operate/alerts.md")).unwrap();
     let runbooks = page.lines().filter_map(|line| line.strip_prefix("## "));
     let runbooks: BTreeSet<String> = runbooks.map(str::to_owned).collect();
     assert_eq!(names, runbooks, "docs/operate/alerts.md must have exactly one section per alert");
@@ -74,10 +74,10 @@ fn prometheus_scrapes_all_metrics_and_faults_fire_alerts() {
     }
     let mut installation =
         Installation::start_with_gateways(Shape::ONE_CLUSTER, 1, &[("DBFS__CHUNKSERVER__TIER__PERIOD", "1s")]);
-    let prometheus = watch(&installation);
+    let prometheus = start_prometheus(&installation);
     let source = installation.scratch().join("source");
     write_generated(&source, 3 << 20, 1);
-    use_everything(&installation, source.to_str().unwrap());
+    run_typical_commands(&installation, source.to_str().unwrap());
     let mut s3 = S3Server::start();
     if let Some(s3) = &s3 {
         installation.run(["tier", "add", "cold"].map(str::to_owned).into_iter().chain(s3.flags())).ok();
@@ -129,7 +129,7 @@ fn prometheus_scrapes_all_metrics_and_faults_fire_alerts() {
         s3.restart();
     }
 
-    let small = SmallDisk::give_to(&mut installation, other);
+    let small = SmallDisk::mount_for_node(&mut installation, other);
     match &small {
         Some(disk) => {
             File::create(disk.path().join("another program")).unwrap().write_all(&vec![1; 236 << 20]).unwrap()
@@ -174,7 +174,7 @@ fn check_variables(prometheus: &Prometheus) {
 }
 
 /// Starts a Prometheus for `installation`. The `for` clauses are removed, so that alerts fire at once.
-fn watch(installation: &Installation) -> Prometheus {
+fn start_prometheus(installation: &Installation) -> Prometheus {
     let rules = installation.scratch().join("rules");
     std::fs::create_dir(&rules).unwrap();
     for file in files("rules") {
@@ -193,7 +193,7 @@ fn watch(installation: &Installation) -> Prometheus {
 }
 
 /// Runs typical user commands, so that the counters are not zero.
-fn use_everything(installation: &Installation, source: &str) {
+fn run_typical_commands(installation: &Installation, source: &str) {
     let back = installation.scratch().join("back");
     let mut adding = installation.command();
     adding.args(["user", "add", "--quota", "1GiB", "bob"]).env("DBFS_NEW_PASSWORD", "good enough for anybody");

@@ -44,7 +44,7 @@ const TIMINGS: [(&str, &str); 6] = [
     ("DBFS__CHUNKSERVER__TIMINGS__UPLOAD_SILENCE_MAX", "15s"),
 ];
 
-struct Hostile {
+struct HostileClient {
     user: Caller,
     names: NamesClient<Channel>,
     files: FilesClient<Channel>,
@@ -53,7 +53,7 @@ struct Hostile {
     content: Vec<u8>,
 }
 
-impl Hostile {
+impl HostileClient {
     async fn new(installation: &Installation) -> Self {
         let mut add = installation.command();
         add.env("DBFS_NEW_PASSWORD", PASSWORD).args(["user", "add", "--quota", "4MiB", "mallory"]);
@@ -157,7 +157,7 @@ enum Strategy {
     IsRefused,
 }
 
-async fn act(hostile: &mut Hostile, strategy: Strategy, round: u64, opened: &names::UploadSession) {
+async fn run_strategy(hostile: &mut HostileClient, strategy: Strategy, round: u64, opened: &names::UploadSession) {
     let upload = match strategy {
         Strategy::NeverEnds | Strategy::IsRefused => opened.clone(),
         Strategy::Aborts | Strategy::PublishesAndDeletes => hostile.open().await,
@@ -184,7 +184,7 @@ async fn act(hostile: &mut Hostile, strategy: Strategy, round: u64, opened: &nam
     }
 }
 
-fn used(installation: &Installation) -> u64 {
+fn used_bytes(installation: &Installation) -> u64 {
     let read = || installation.status()?["clusters"][0]["load"]["used_bytes"].as_u64();
     until("the space in use", read)
 }
@@ -193,11 +193,11 @@ fn used(installation: &Installation) -> u64 {
 async fn quota_limits_disk_usage() {
     let shape = Shape { supernodes: 1, clusters: 1, nodes: 3 };
     let installation = Arc::new(Installation::start_with(shape, &TIMINGS));
-    let mut hostile = Hostile::new(&installation).await;
+    let mut hostile = HostileClient::new(&installation).await;
     let source = installation.scratch().join("source");
     write_generated(&source, NORMAL_BYTES, 1);
     let source = source.to_str().unwrap().to_owned();
-    let mut expected = used(&installation) + OVERHEAD;
+    let mut expected = used_bytes(&installation) + OVERHEAD;
 
     for strategy in [Strategy::Aborts, Strategy::PublishesAndDeletes, Strategy::IsRefused, Strategy::NeverEnds] {
         let mut opened = Vec::new();
@@ -209,10 +209,10 @@ async fn quota_limits_disk_usage() {
             let (here, source) = (Arc::clone(&installation), source.clone());
             let normal = tokio::task::spawn_blocking(move || {
                 here.run(["upload", &source, &format!("/admin/{strategy:?}{round}")]).ok();
-                used(&here)
+                used_bytes(&here)
             });
             let upload = &opened[round as usize % opened.len()];
-            let ((), used) = tokio::join!(act(&mut hostile, strategy, round, upload), normal);
+            let ((), used) = tokio::join!(run_strategy(&mut hostile, strategy, round, upload), normal);
             most = most.max(used.unwrap());
         }
         expected += ROUNDS * 2 * NORMAL_BYTES;
@@ -220,7 +220,7 @@ async fn quota_limits_disk_usage() {
         let reports = || installation.metric_with("supernode-1", "dbfs_requests_total", "Heartbeat");
         let before = reports();
         until("three more reports of the cluster", || {
-            most = most.max(used(&installation));
+            most = most.max(used_bytes(&installation));
             reports() >= before + 3.0
         });
         // On a busy machine a normal upload may be retried, and its first attempts remain for a while.
@@ -228,6 +228,8 @@ async fn quota_limits_disk_usage() {
         assert!(most <= bound, "{strategy:?}: {} MiB", (most - expected) / MIB);
         assert!(most > expected, "{strategy:?}: the hostile client stored nothing");
         hostile.delete().await;
-        until(&format!("the space of {strategy:?} to be free"), || (used(&installation) <= expected).then_some(()));
+        until(&format!("the space of {strategy:?} to be free"), || {
+            (used_bytes(&installation) <= expected).then_some(())
+        });
     }
 }

@@ -134,7 +134,7 @@ fn a_node_returns_while_it_is_replaced() {
 
 /// The only copy of a file is on a node that is down.
 #[test]
-fn files_that_cannot_be_read_are_named() {
+fn unreadable_files_are_listed() {
     let mut installation = start(Shape::ONE_CLUSTER, &[DEAD_SOON]);
     let source = installation.scratch().join("source");
     write_generated(&source, 300_000, 9);

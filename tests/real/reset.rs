@@ -43,7 +43,7 @@ fn check_files(installation: &Installation, digests: &[String]) {
 }
 
 /// Waits until the status reports `copies` copies in total, and returns the status of the node `name`.
-fn once_counted(installation: &Installation, copies: u64, name: &str) -> Value {
+fn wait_for_copy_count(installation: &Installation, copies: u64, name: &str) -> Value {
     until("all copies to be counted", || {
         let counted = nodes(installation)?.iter().filter_map(|node| node["copies"].as_u64()).sum::<u64>();
         if counted == copies { node(installation, name) } else { None }
@@ -73,7 +73,7 @@ fn a_node_that_has_lost_its_metadata_keeps_its_chunks() {
     installation.wait_until_healthy();
     let leader = installation.leader_of("alpha");
     let victim = ["alpha-1", "alpha-2", "alpha-3"].into_iter().find(|name| *name != leader).unwrap();
-    let before = once_counted(&installation, 2 * digests.len() as u64, victim);
+    let before = wait_for_copy_count(&installation, 2 * digests.len() as u64, victim);
     assert!(before["copies"].as_u64().unwrap() > 0);
 
     let running = reset(&installation, victim, &[]);
@@ -108,7 +108,7 @@ fn a_node_that_has_lost_its_key_needs_an_administrator() {
     installation.wait_until_healthy();
     let leader = installation.leader_of("alpha");
     let victim = ["alpha-1", "alpha-2", "alpha-3"].into_iter().find(|name| *name != leader).unwrap();
-    let before = once_counted(&installation, 2, victim);
+    let before = wait_for_copy_count(&installation, 2, victim);
     installation.process(victim).kill();
     lose_metadata(&installation, victim);
     let (identity, ca) = (installation.data().join(victim).join("identity"), installation.data().join("ca"));
@@ -130,7 +130,7 @@ fn a_node_that_has_lost_its_key_needs_an_administrator() {
 
 /// The whole cluster is down, and a single node cannot recreate it.
 #[test]
-fn no_node_founds_its_cluster_again() {
+fn reset_node_cannot_recreate_its_cluster() {
     let mut installation = Installation::with_one_supernode(Shape::ONE_CLUSTER, &PATIENT);
     installation.wait_until_healthy();
     let nodes = ["alpha-1", "alpha-2", "alpha-3"];

@@ -86,8 +86,8 @@ fn a_rolling_restart_fails_no_command() {
     let scratch = installation.scratch().to_owned();
     let names: Vec<String> = installation.processes.iter().map(|process| process.name.clone()).collect();
     let rounds = std::thread::scope(|scope| {
-        let load = scope.spawn(|| work(&caller, &scratch, &is_over));
-        let ending = Ending(&is_over);
+        let load = scope.spawn(|| run_load(&caller, &scratch, &is_over));
+        let ending = StopOnDrop(&is_over);
         for name in names {
             signal(installation.process(&name).pid.unwrap(), "TERM");
             until(&format!("{name} to end"), || {
@@ -106,7 +106,7 @@ fn a_rolling_restart_fails_no_command() {
 
 /// Uploads, downloads and deletes a file until `is_over`, and returns the number of rounds. Every command must succeed.
 /// Concurrent calls need separate `scratch` directories.
-pub(crate) fn work(caller: &Caller, scratch: &Path, is_over: &AtomicBool) -> u32 {
+pub(crate) fn run_load(caller: &Caller, scratch: &Path, is_over: &AtomicBool) -> u32 {
     let file = |name: &str| scratch.join(name).to_str().unwrap().to_owned();
     let (source, back) = (file("source"), file("back"));
     let digest = write_generated(source.as_ref(), 5 << 20, 4);
@@ -124,9 +124,9 @@ pub(crate) fn work(caller: &Caller, scratch: &Path, is_over: &AtomicBool) -> u32
 }
 
 /// Stops the load when it is dropped, even if the test fails.
-pub(crate) struct Ending<'a>(pub(crate) &'a AtomicBool);
+pub(crate) struct StopOnDrop<'a>(pub(crate) &'a AtomicBool);
 
-impl Drop for Ending<'_> {
+impl Drop for StopOnDrop<'_> {
     fn drop(&mut self) {
         self.0.store(true, Ordering::Relaxed);
     }
@@ -159,7 +159,7 @@ fn up_restarts_an_existing_installation_and_down_stops_it() {
     let digest = write_generated(&source, 70_000, 3);
     installation.run(["upload", source.to_str().unwrap(), "/admin/kept"]).ok();
     let data = installation.data();
-    nothing_is_for_others(&data);
+    assert_private_permissions(&data);
     let data = data.to_str().unwrap();
     installation.run(["down", "--data", data]).ok();
     until("all processes to end", || installation.processes.iter().all(|process| !process.is_running()).then_some(()));
@@ -171,7 +171,7 @@ fn up_restarts_an_existing_installation_and_down_stops_it() {
     let entry = installation.run(["stat", "--json", "/admin/kept"]).ok().json();
     assert_eq!(entry["digest"].as_str(), Some(digest.as_str()));
     a_hangup_reloads_certificates(&installation);
-    up_starts_what_is_missing(&mut installation);
+    check_up_restarts_dead_processes(&mut installation);
     without_a_majority_commands_end_soon(&mut installation);
 }
 
@@ -191,7 +191,7 @@ fn a_hangup_reloads_certificates(installation: &Installation) {
 
 /// `status` shows a dead process. `dbfs up` restarts it, even if `running.json` is damaged. A process that cannot
 /// start does not stop the others.
-fn up_starts_what_is_missing(installation: &mut Installation) {
+fn check_up_restarts_dead_processes(installation: &mut Installation) {
     let data = installation.data();
     let up = ["up", "--detach", "--data", data.to_str().unwrap()];
     installation.process("supernode-3").kill();
@@ -244,13 +244,13 @@ fn without_a_majority_commands_end_soon(installation: &mut Installation) {
 
 /// Checks that other Unix users cannot enter a server's data directories, and that certificates are the only files they
 /// can read outside those directories.
-fn nothing_is_for_others(directory: &Path) {
+fn assert_private_permissions(directory: &Path) {
     for entry in std::fs::read_dir(directory).unwrap().flatten() {
         let metadata = entry.metadata().unwrap();
         let is_open = metadata.permissions().mode() & 0o077 != 0;
         let is_public = entry.path().extension().is_some_and(|extension| extension == "pem");
         if metadata.is_dir() && is_open {
-            nothing_is_for_others(&entry.path());
+            assert_private_permissions(&entry.path());
         } else if metadata.is_file() {
             assert!(!is_open || is_public, "{}", entry.path().display());
         }

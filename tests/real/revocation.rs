@@ -27,7 +27,7 @@ const LARGE: u64 = 64 << 20;
 const RATE: &str = "2MiB";
 
 /// The token, tickets and grants of one login.
-struct Access {
+struct LoginCredentials {
     caller: Caller,
     version: u64,
     upload: u64,
@@ -39,7 +39,7 @@ fn running(installation: &Installation, role: ProcessRole) -> impl Iterator<Item
 }
 
 /// Retries `call` at each process in turn until one succeeds. Panics on an error that is not transient.
-async fn ask<T, F: Future<Output = Result<tonic::Response<T>, Status>>>(
+async fn call_any<T, F: Future<Output = Result<tonic::Response<T>, Status>>>(
     installation: &Installation,
     role: ProcessRole,
     call: impl Fn(&Process) -> F,
@@ -65,30 +65,30 @@ fn files_at(caller: &Caller, process: &Process) -> FilesClient<tonic::transport:
     FilesClient::new(caller.channel(&process.control, &Role::Chunkserver("alpha".to_owned())))
 }
 
-impl Access {
+impl LoginCredentials {
     /// Logs `user` in, resolves the user's file, opens an upload, and gets grants.
-    async fn of(installation: &Installation, user: &'static str) -> Self {
+    async fn acquire(installation: &Installation, user: &'static str) -> Self {
         let mut caller = Caller::client(installation, user, &[]);
         let names = |process: &Process| names_at(&caller, process);
-        let token = ask(installation, ProcessRole::Supernode, |at| {
+        let token = call_any(installation, ProcessRole::Supernode, |at| {
             let mut names = names(at);
             async move { names.login(login(user, PASSWORD)).await }
         });
         let token = token.await.token;
-        let time = ask(installation, ProcessRole::Supernode, |at| {
+        let time = call_any(installation, ProcessRole::Supernode, |at| {
             let mut names = names(at);
             async move { names.hello(hello()).await }
         });
         let time = time.await.names_time_millis;
         caller.token = token;
-        let resolved = ask(installation, ProcessRole::Supernode, |at| {
+        let resolved = call_any(installation, ProcessRole::Supernode, |at| {
             let request = caller
                 .request(names::ResolveRequest { path: format!("/{user}/file"), ..names::ResolveRequest::default() });
             let mut names = names_at(&caller, at);
             async move { names.resolve(request).await }
         });
         let resolved = resolved.await;
-        let opened = ask(installation, ProcessRole::Supernode, |at| {
+        let opened = call_any(installation, ProcessRole::Supernode, |at| {
             let request = caller.request(open(time, &format!("/{user}/new"), [1; 16]));
             let mut names = names_at(&caller, at);
             async move { names.open_upload(request).await }
@@ -97,7 +97,7 @@ impl Access {
         let version = resolved.entry.unwrap().version;
         caller.read_ticket = resolved.ticket.to_vec();
         caller.upload_ticket = opened.ticket.to_vec();
-        let manifest = ask(installation, ProcessRole::Chunkserver, |at| {
+        let manifest = call_any(installation, ProcessRole::Chunkserver, |at| {
             let mut files = files_at(&caller, at);
             let request = manifest_request(version, &caller);
             async move { files.get_manifest(request).await }
@@ -156,7 +156,7 @@ impl Access {
     }
 
     /// Waits until every operation is refused. Without revocation, grants last two minutes and tickets an hour.
-    async fn is_over(&self, installation: &Installation) {
+    async fn wait_until_revoked(&self, installation: &Installation) {
         eventually("the revoked login to be refused everywhere", async || {
             let found = self.try_all(installation).await;
             // `Stale` counts as a refusal, because the grants may also have expired.
@@ -173,7 +173,7 @@ fn manifest_request(version: u64, caller: &Caller) -> files::GetManifestRequest 
 }
 
 /// Starts a command of `user` that takes half a minute.
-fn slow(installation: &Installation, user: &str, arguments: &[&str]) -> Child {
+fn spawn_slow_command(installation: &Installation, user: &str, arguments: &[&str]) -> Child {
     let mut command = installation.command();
     command.env("DBFS_USER", user).env("DBFS_PASSWORD", PASSWORD).args(["--bwlimit", RATE]).args(arguments);
     command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap()
@@ -196,16 +196,16 @@ async fn a_login_that_has_ended_is_refused_everywhere() {
     let source = source.to_str().unwrap().to_owned();
     add_users(&installation, &source, &["disabled", "changed", "left"]);
 
-    let disabled = Access::of(&installation, "disabled").await;
+    let disabled = LoginCredentials::acquire(&installation, "disabled").await;
     let good = disabled.try_all(&installation).await;
     // Only the leader plans chunks.
     let served = good.iter().filter(|(_, outcome)| outcome.is_ok()).count();
     assert_eq!(served, good.len() - 2, "{good:#?}");
     let mut transfers = [["upload", &source, "/disabled/late"], ["download", "/disabled/file", "-"]]
-        .map(|arguments| slow(&installation, "disabled", &arguments));
+        .map(|arguments| spawn_slow_command(&installation, "disabled", &arguments));
     until("the upload to start", || (installation.status()?["uploads_open"] == 2).then_some(()));
     installation.run(["user", "disable", "disabled"]).ok();
-    disabled.is_over(&installation).await;
+    disabled.wait_until_revoked(&installation).await;
     for transfer in &mut transfers {
         let ended = until("a transfer to end", || transfer.try_wait().unwrap());
         assert_eq!(ended.code(), Some(4));
@@ -213,24 +213,27 @@ async fn a_login_that_has_ended_is_refused_everywhere() {
     assert_eq!(installation.run(["stat", "/disabled/late"]).code, 3);
 
     // Revoke a login right after the leading supernode dies.
-    let changed = Access::of(&installation, "changed").await;
+    let changed = LoginCredentials::acquire(&installation, "changed").await;
     let leader = installation.leader_of("names");
     installation.process(&leader).kill();
     let mut passwd = installation.command();
     passwd.env("DBFS_NEW_PASSWORD", "another password that is long enough");
     passwd.args(["user", "passwd", "changed"]);
     until("a new leader", || passwd.output().unwrap().status.success().then_some(()));
-    changed.is_over(&installation).await;
+    changed.wait_until_revoked(&installation).await;
 
     // Logging out revokes only that login.
-    let (left, stays) = (Access::of(&installation, "left").await, Access::of(&installation, "left").await);
-    ask(&installation, ProcessRole::Supernode, |at| {
+    let (left, stays) = (
+        LoginCredentials::acquire(&installation, "left").await,
+        LoginCredentials::acquire(&installation, "left").await,
+    );
+    call_any(&installation, ProcessRole::Supernode, |at| {
         let request = left.caller.request(names::LogoutRequest::default());
         let mut names = names_at(&left.caller, at);
         async move { names.logout(request).await }
     })
     .await;
-    left.is_over(&installation).await;
+    left.wait_until_revoked(&installation).await;
     // A restarted process accepts nothing until it knows the revocations.
     let names: Vec<String> = installation.processes.iter().map(|process| process.name.clone()).collect();
     for name in names {
@@ -242,7 +245,7 @@ async fn a_login_that_has_ended_is_refused_everywhere() {
     }
     installation.wait_until_healthy();
     for ended in [&disabled, &changed, &left] {
-        ended.is_over(&installation).await;
+        ended.wait_until_revoked(&installation).await;
     }
     let good = stays.try_all(&installation).await;
     assert!(good.iter().all(|(_, outcome)| *outcome != Err(Kind::Denied)), "{good:#?}");

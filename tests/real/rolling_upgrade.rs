@@ -9,7 +9,7 @@ use dbfs_tests::{
     write_generated,
 };
 
-use crate::restart::{Ending, work};
+use crate::restart::{StopOnDrop, run_load};
 use crate::sharing::actor::Actor;
 use crate::sharing::upgraded::{check_private_access, check_sharing};
 
@@ -34,7 +34,7 @@ fn rolling_upgrade_succeeds_under_load() {
     let mut installation = Installation::nothing_yet(&[]);
     Ran::from(installation.up(&previous, Shape::ONE_CLUSTER).arg("--detach").output().unwrap()).ok();
     installation.adopt();
-    let kept = keep_files(&installation, &previous);
+    let kept = upload_with_previous_release(&installation, &previous);
     let admin = Actor::admin(&installation);
     let old_ann = admin.with_program(&previous).add_user(&installation, "ann");
     let ann = [old_ann.with_program(&dbfs_binary()), old_ann];
@@ -49,11 +49,11 @@ fn rolling_upgrade_succeeds_under_load() {
         (installation.caller().with_program(&program), scratch)
     });
     let rounds = std::thread::scope(|scope| {
-        let load = callers.each_ref().map(|(caller, scratch)| scope.spawn(|| work(caller, scratch, &is_over)));
-        let ending = Ending(&is_over);
+        let load = callers.each_ref().map(|(caller, scratch)| scope.spawn(|| run_load(caller, scratch, &is_over)));
+        let ending = StopOnDrop(&is_over);
         for name in &names {
             ann.iter().for_each(check_private_access);
-            end(&mut installation, name);
+            terminate(&mut installation, name);
             installation.restart(name, &[]);
             installation.wait_until_healthy();
         }
@@ -76,12 +76,12 @@ fn rolling_upgrade_succeeds_under_load() {
     ann.iter().for_each(check_private_access);
     check_sharing(&admin, &ann[1]);
     for name in ["supernode-2", "alpha-2"] {
-        go_back(&mut installation, name, &previous, known);
+        check_downgrade(&mut installation, name, &previous, known);
     }
 }
 
 /// Uploads files of several sizes with the previous release's binary. Returns their paths and digests.
-fn keep_files(installation: &Installation, previous: &Path) -> Vec<(String, String)> {
+fn upload_with_previous_release(installation: &Installation, previous: &Path) -> Vec<(String, String)> {
     let (caller, source) = (installation.caller().with_program(previous), installation.scratch().join("source"));
     let keep = |length: u64| {
         let (digest, path) = (write_generated(&source, length, length), format!("/admin/kept/{length}"));
@@ -92,21 +92,21 @@ fn keep_files(installation: &Installation, previous: &Path) -> Vec<(String, Stri
 }
 
 /// Stops the process `name` with SIGTERM and waits for it to exit.
-fn end(installation: &mut Installation, name: &str) {
+fn terminate(installation: &mut Installation, name: &str) {
     signal(installation.process(name).pid.unwrap(), "TERM");
-    until(&format!("{name} to end"), || is_over(installation.process(name)).then_some(()));
+    until(&format!("{name} to end"), || has_exited(installation.process(name)).then_some(()));
 }
 
-fn is_over(process: &mut Process) -> bool {
+fn has_exited(process: &mut Process) -> bool {
     process.reap();
     !process.is_running()
 }
 
 /// Downgrades the process `name` to `previous`, which supports feature level `known`. The process must work if the
 /// group is still at that level, and must otherwise exit with an upgrade hint.
-fn go_back(installation: &mut Installation, name: &str, previous: &Path, known: f64) {
+fn check_downgrade(installation: &mut Installation, name: &str, previous: &Path, known: f64) {
     let level = installation.metric(name, LEVEL);
-    end(installation, name);
+    terminate(installation, name);
     let log = installation.process(name).log.clone();
     let before = std::fs::read_to_string(&log).unwrap().len();
     previous.clone_into(&mut installation.process(name).program);
@@ -115,7 +115,7 @@ fn go_back(installation: &mut Installation, name: &str, previous: &Path, known: 
         installation.wait_until_healthy();
         return;
     }
-    until(&format!("{name} to refuse newer data"), || is_over(installation.process(name)).then_some(()));
+    until(&format!("{name} to refuse newer data"), || has_exited(installation.process(name)).then_some(()));
     let said = std::fs::read_to_string(&log).unwrap().split_off(before);
     assert!(said.contains("upgrade this member"), "{said}");
     installation.process(name).program = dbfs_binary();

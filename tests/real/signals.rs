@@ -6,7 +6,7 @@ use std::process::{Child, ChildStdout, Command, Stdio};
 
 use dbfs_tests::{Installation, Shape, dbfs_binary, interruptible, reserve, signal, started_by, until};
 
-use crate::terminal::top_gives_the_terminal_back;
+use crate::terminal::check_top_restores_terminal;
 
 const TINY: Shape = Shape { supernodes: 1, clusters: 1, nodes: 1 };
 
@@ -25,7 +25,7 @@ impl Running {
 
     /// Reads until a line contains `text`.
     #[track_caller]
-    fn says(&mut self, text: &str) {
+    fn wait_for_output(&mut self, text: &str) {
         let mut line = String::new();
         while !line.contains(text) {
             line.clear();
@@ -37,7 +37,7 @@ impl Running {
         signal(self.child.id(), name);
     }
 
-    fn code(mut self) -> Option<i32> {
+    fn wait_for_exit_code(mut self) -> Option<i32> {
         // Drains the output, so that a process that is still writing can exit.
         std::io::copy(&mut self.out, &mut std::io::sink()).unwrap();
         self.child.wait().unwrap().code()
@@ -52,7 +52,7 @@ impl Drop for Running {
 }
 
 /// Whether a process with `path` in its command line runs.
-fn is_at_work_in(path: &Path) -> bool {
+fn has_process_using(path: &Path) -> bool {
     let needle = path.as_os_str().as_encoded_bytes();
     let processes = std::fs::read_dir("/proc").unwrap().flatten();
     let mut lines = processes.filter_map(|entry| std::fs::read(entry.path().join("cmdline")).ok());
@@ -69,30 +69,30 @@ fn foreground_installation_stops_on_signals() {
 
     // Interrupts `dbfs up` before the installation is ready.
     let starting = Running::start(interruptible(&up));
-    until("a process of the installation", || is_at_work_in(&data.join("supernode-1")).then_some(()));
+    until("a process of the installation", || has_process_using(&data.join("supernode-1")).then_some(()));
     starting.signal("INT");
-    assert_eq!(starting.code(), Some(130));
-    assert!(!is_at_work_in(&data));
+    assert_eq!(starting.wait_for_exit_code(), Some(130));
+    assert!(!has_process_using(&data));
 
     let mut interrupted = Running::start(interruptible(&up));
-    interrupted.says("Ctrl-C stops it");
+    interrupted.wait_for_output("Ctrl-C stops it");
     interrupt_a_benchmark(&installation);
-    interrupt_a_question(&installation);
-    top_gives_the_terminal_back(&installation);
+    interrupt_a_prompt(&installation);
+    check_top_restores_terminal(&installation);
     interrupted.signal("INT");
-    assert_eq!(interrupted.code(), Some(130));
-    assert!(!is_at_work_in(&data));
+    assert_eq!(interrupted.wait_for_exit_code(), Some(130));
+    assert!(!has_process_using(&data));
 
     // When run as a background job under `nohup`, `dbfs up` stops only on SIGTERM, with exit status 0.
     let mut ignoring = Running::start(started_by("trap '' HUP INT; exec", &up));
-    ignoring.says("Ctrl-C stops it");
+    ignoring.wait_for_output("Ctrl-C stops it");
     for ignored in ["HUP", "INT"] {
         ignoring.signal(ignored);
     }
     installation.run(["status"]).ok();
     ignoring.signal("TERM");
-    assert_eq!(ignoring.code(), Some(0));
-    assert!(!is_at_work_in(&data));
+    assert_eq!(ignoring.wait_for_exit_code(), Some(0));
+    assert!(!has_process_using(&data));
 }
 
 /// An interrupted `dbfs bench` deletes its files.
@@ -102,7 +102,7 @@ fn interrupt_a_benchmark(installation: &Installation) {
     let stored = || installation.run(["list", "/admin"]).ok().out;
     until("the benchmark to begin", || stored().contains("bench-").then_some(()));
     benchmark.signal("INT");
-    assert_eq!(benchmark.code(), Some(130));
+    assert_eq!(benchmark.wait_for_exit_code(), Some(130));
     assert_eq!(stored(), "");
 }
 
@@ -112,7 +112,7 @@ fn reads_stdin(call: &str) -> bool {
 }
 
 /// A command that waits for input reacts to signals, even with a single runtime thread.
-fn interrupt_a_question(installation: &Installation) {
+fn interrupt_a_prompt(installation: &Installation) {
     let mut command = installation.command();
     command.args(["user", "passwd", "--password-stdin"]);
     let mut command = interruptible(command.env("TOKIO_WORKER_THREADS", "1"));
@@ -136,9 +136,9 @@ fn an_interrupted_demonstration_leaves_nothing_behind() {
     let mut command = Command::new(dbfs_binary());
     command.args(["demo", "--size", "64MiB"]).env("TMPDIR", place.path());
     let mut demo = Running::start(interruptible(&command));
-    demo.says("$ dbfs upload");
+    demo.wait_for_output("$ dbfs upload");
     demo.signal("INT");
-    assert_eq!(demo.code(), Some(130));
+    assert_eq!(demo.wait_for_exit_code(), Some(130));
     assert_eq!(std::fs::read_dir(place.path()).unwrap().count(), 0);
-    assert!(!is_at_work_in(place.path()));
+    assert!(!has_process_using(place.path()));
 }

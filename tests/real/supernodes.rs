@@ -7,9 +7,9 @@ use dbfs_tests::{Installation, Shape, own_ports, until, write_generated};
 use serde_json::Value;
 
 /// A manually added supernode. It is killed when the test ends.
-struct Added(Child);
+struct AddedSupernode(Child);
 
-impl Drop for Added {
+impl Drop for AddedSupernode {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();
@@ -18,7 +18,7 @@ impl Drop for Added {
 
 /// Starts `supernode-4` as `docs/operate/nodes-and-disks.md` describes. Other settings come from the configuration of
 /// `supernode-2`.
-fn add_supernode(installation: &mut Installation) -> Added {
+fn add_supernode(installation: &mut Installation) -> AddedSupernode {
     let at = |name: &str| installation.scratch().join(name).display().to_string();
     let (identity, data, port) = (at("identity of supernode-4"), at("data of supernode-4"), own_ports(2));
     let ca = installation.data().join("ca").display().to_string();
@@ -33,7 +33,7 @@ fn add_supernode(installation: &mut Installation) -> Added {
         .env("DBFS__SUPERNODE__IDENTITY_DIR", identity)
         .env("DBFS__METRICS__LISTEN", format!("127.0.0.1:{}", port + 1));
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-    Added(command.spawn().unwrap())
+    AddedSupernode(command.spawn().unwrap())
 }
 
 fn supernode(installation: &Installation, name: &str) -> Option<Value> {
@@ -55,7 +55,7 @@ fn nodes_are_found_right_after_the_supernodes_change_their_leader() {
 }
 
 #[test]
-fn leaders_move_and_a_supernode_is_replaced_by_order() {
+fn admin_transfers_leadership_and_replaces_a_supernode() {
     let mut installation = Installation::start(Shape::ONE_CLUSTER);
     for (group, shown) in [("supernodes", "names"), ("alpha", "alpha")] {
         let before = installation.leader_of(shown);

@@ -10,7 +10,7 @@ use dbfs_tests::{Installation, skip, until};
 const LEAVES_SCREEN: &str = "\x1b[?1049l";
 
 /// `dbfs top` shows the installation until `q` is pressed, and then restores the terminal.
-pub(crate) fn top_gives_the_terminal_back(installation: &Installation) {
+pub(crate) fn check_top_restores_terminal(installation: &Installation) {
     let top = installation.command();
     let program = top.get_program().to_str().unwrap();
     let shell = format!(

@@ -29,9 +29,9 @@ use dbfs_tests::{
 
 use crate::faults::retire_dead_nodes;
 use crate::replication::{kill_cluster, wait_for_copies};
-use crate::restart::Ending;
+use crate::restart::StopOnDrop;
 use crate::settings::SMALL_CHUNKS;
-use load::{Load, Tally};
+use load::{LoadClient, Tally};
 use plan::{BAD_NODE, BAD_SUPERNODE, Fault, SERVERS, Step, cluster_plan, pick, plan};
 
 /// The default run is short and always follows the same plan.
@@ -123,28 +123,28 @@ pub(super) fn run(faults: Scope) {
     let key_file = (faults == Scope::EncryptedServers).then(|| key.path().to_str().unwrap());
     let mut torture = Torture::start(isolation, faults, key_file);
     let scratch = torture.installation.scratch().to_owned();
-    let client = |number| Load::new(torture.installation.caller(), &scratch, number, seed.wrapping_add(number));
-    let clients: Vec<Load> = (1..=CLIENTS).map(client).collect();
+    let client = |number| LoadClient::new(torture.installation.caller(), &scratch, number, seed.wrapping_add(number));
+    let clients: Vec<LoadClient> = (1..=CLIENTS).map(client).collect();
     let is_over = AtomicBool::new(false);
-    let mut clients: Vec<Load> = std::thread::scope(|scope| {
+    let mut clients: Vec<LoadClient> = std::thread::scope(|scope| {
         let threads: Vec<_> = clients.into_iter().map(|client| scope.spawn(|| client.run(&is_over))).collect();
-        let ending = Ending(&is_over);
+        let ending = StopOnDrop(&is_over);
         let begun = torture.begun;
         let steps: Box<dyn Iterator<Item = Step>> =
             if faults == Scope::Clusters { Box::new(cluster_plan(seed)) } else { Box::new(plan(seed)) };
-        steps.take_while(|_| begun.elapsed() < lasting).for_each(|step| torture.play(step));
+        steps.take_while(|_| begun.elapsed() < lasting).for_each(|step| torture.run_step(step));
         drop(ending);
         threads.into_iter().map(|thread| thread.join().unwrap()).collect()
     });
-    let healed = torture.heal(faults.shape());
-    clients.iter_mut().for_each(Load::read_all);
+    let healed = torture.wait_for_repair(faults.shape());
+    clients.iter_mut().for_each(LoadClient::read_all);
     if faults == Scope::Clusters {
         wait_for_copies(&torture.installation);
         kill_cluster(&mut torture.installation, "alpha");
-        clients.iter_mut().for_each(Load::read_all);
+        clients.iter_mut().for_each(LoadClient::read_all);
         torture.installation.start_missing();
     }
-    let orphans = torture.orphans(&mut clients);
+    let orphans = torture.delete_all_and_find_leaks(&mut clients);
     let tallies: Vec<Tally> = clients.into_iter().map(|client| client.tally).collect();
     report(&tallies, healed, orphans.len());
     let violations: Vec<String> = tallies.into_iter().flat_map(|tally| tally.violations).chain(orphans).collect();
@@ -197,37 +197,39 @@ impl Torture {
     }
 
     /// Injects one fault, waits, and undoes it.
-    fn play(&mut self, Step { fault, lasting, calm }: Step) {
+    fn run_step(&mut self, Step { fault, lasting, calm }: Step) {
         eprintln!("{:5.1} s: {fault} for {lasting:.1?}", self.begun.elapsed().as_secs_f64());
         match fault {
             Fault::Kill(server) => {
                 self.installation.process(server).kill();
-                pass(lasting);
+                sleep_for(lasting);
             }
             Fault::KillAll => self.installation.kill_all(),
             Fault::Stop(server) => {
                 self.signal(server, "TERM");
-                pass(lasting / 2);
+                sleep_for(lasting / 2);
                 self.installation.process(server).kill();
             }
             Fault::Pause(server) => {
                 self.signal(server, "STOP");
-                pass(lasting);
+                sleep_for(lasting);
                 self.signal(server, "CONT");
             }
-            Fault::CutFrom(server) => self.disturb(&[(Some(server), None)], Effect::Cut, lasting),
-            Fault::CutTo(server) => self.disturb(&[(None, Some(server))], Effect::Cut, lasting),
+            Fault::CutFrom(server) => self.inject_network_fault(&[(Some(server), None)], Effect::Cut, lasting),
+            Fault::CutTo(server) => self.inject_network_fault(&[(None, Some(server))], Effect::Cut, lasting),
             Fault::Isolate(server) => {
-                self.disturb(&[(Some(server), None), (None, Some(server))], Effect::Cut, lasting);
+                self.inject_network_fault(&[(Some(server), None), (None, Some(server))], Effect::Cut, lasting);
             }
             Fault::Separate(server) => {
                 let others = SERVERS.into_iter().filter(|other| *other != server);
                 let links = others.flat_map(|other| [(Some(server), Some(other)), (Some(other), Some(server))]);
-                self.disturb(&links.collect::<Vec<_>>(), Effect::Cut, lasting);
+                self.inject_network_fault(&links.collect::<Vec<_>>(), Effect::Cut, lasting);
             }
-            Fault::CutBetween(one, other) => self.disturb(&[(Some(other), Some(one))], Effect::Cut, lasting),
+            Fault::CutBetween(one, other) => {
+                self.inject_network_fault(&[(Some(other), Some(one))], Effect::Cut, lasting)
+            }
             Fault::Slow(server, delay) => {
-                self.disturb(&[(Some(server), None), (None, Some(server))], Effect::Slow(delay), lasting);
+                self.inject_network_fault(&[(Some(server), None), (None, Some(server))], Effect::Slow(delay), lasting);
             }
             Fault::Disk(server, directory, fault) => self.fail_disk(server, directory, fault, lasting),
             Fault::DamageChunks(seed) => self.damage(BAD_NODE, "data/chunks", "segment-", seed),
@@ -235,16 +237,16 @@ impl Torture {
                 self.installation.process(server).kill();
                 self.damage(server, directory, "", seed);
             }
-            Fault::EmptyNode => self.empty(),
+            Fault::EmptyNode => self.wipe_bad_node(),
             Fault::KillCluster(cluster) => {
                 kill_cluster(&mut self.installation, cluster);
-                pass(lasting);
+                sleep_for(lasting);
             }
             Fault::Partition(one, other) => self.partition(one, other, lasting),
             Fault::ClusterAck(mode) => drop(self.installation.run(["bucket", "set", "admin", "--cluster-ack", mode])),
         }
         self.installation.start_missing();
-        pass(calm);
+        sleep_for(calm);
     }
 
     fn partition(&mut self, one: &str, other: &str, lasting: Duration) {
@@ -256,14 +258,14 @@ impl Torture {
             ones.iter().flat_map(|one| others.iter().map(move |other| (Some(one.as_str()), Some(other.as_str()))));
         let links: Vec<_> = pairs.flat_map(|(one, other)| [(one, other), (other, one)]).collect();
         assert!(!links.is_empty());
-        self.disturb(&links, Effect::Cut, lasting);
+        self.inject_network_fault(&links, Effect::Cut, lasting);
     }
 
     fn signal(&mut self, server: &str, name: &str) {
         self.installation.process(server).pid.into_iter().for_each(|pid| signal(pid, name));
     }
 
-    fn disturb(&mut self, links: &[(Option<&str>, Option<&str>)], effect: Effect, lasting: Duration) {
+    fn inject_network_fault(&mut self, links: &[(Option<&str>, Option<&str>)], effect: Effect, lasting: Duration) {
         let own = |name: Option<&str>| name.map(str::to_owned);
         let rules = links.iter().map(|(from, to)| Rule { from: own(*from), to: own(*to), effect }).collect();
         let set = |rules: Vec<Rule>| match &self.network {
@@ -271,14 +273,14 @@ impl Torture {
             Network::Relay(relay) => relay.set(&self.installation, rules),
         };
         set(rules);
-        pass(lasting);
+        sleep_for(lasting);
         set(Vec::new());
     }
 
     fn fail_disk(&mut self, server: &str, directory: &str, fault: DiskFault, lasting: Duration) {
         let disk = &self.disks[usize::from(server == BAD_SUPERNODE)];
         disk.begin(fault, &self.installation.data().join(server).join(directory));
-        pass(lasting);
+        sleep_for(lasting);
         disk.end();
         if fault == DiskFault::Sync {
             // After a failed fsync the disk's content is unknown until the server restarts and rereads it.
@@ -299,13 +301,13 @@ impl Torture {
         let random = Random::seeded(seed);
         if !files.is_empty() {
             let chosen = pick(&random, &files.iter().collect::<Vec<_>>());
-            overwrite(chosen, &random);
+            corrupt_file(chosen, &random);
         }
     }
 
     /// Wipes [`BAD_NODE`], but only while the installation is healthy: the voter lost in the previous wipe must be
     /// replaced first.
-    fn empty(&mut self) {
+    fn wipe_bad_node(&mut self) {
         if self.installation.status().is_none_or(|status| status["health"] != "healthy") {
             return;
         }
@@ -315,7 +317,7 @@ impl Torture {
 
     /// Waits until every chunk has its copies, and returns how long that took.
     #[allow(clippy::disallowed_methods, reason = "a test watches real processes by the real clock")]
-    fn heal(&mut self, shape: Shape) -> Duration {
+    fn wait_for_repair(&mut self, shape: Shape) -> Duration {
         let healing = Instant::now();
         self.installation.start_missing();
         within(PATIENCE, "every chunk to have its copies", || {
@@ -335,22 +337,22 @@ impl Torture {
 
     /// Deletes all files, and describes any leftovers that are not reclaimed in time.
     #[allow(clippy::disallowed_methods, reason = "a test watches real processes by the real clock")]
-    fn orphans(&self, clients: &mut [Load]) -> Vec<String> {
+    fn delete_all_and_find_leaks(&self, clients: &mut [LoadClient]) -> Vec<String> {
         let begun = Instant::now();
         loop {
             // An upload whose outcome was unknown may still appear.
-            clients.iter_mut().for_each(Load::delete_all);
-            let left = self.left();
+            clients.iter_mut().for_each(LoadClient::delete_all);
+            let left = self.describe_leftovers();
             if left.is_empty() || begun.elapsed() > PATIENCE {
                 eprintln!("{} orphans after {:.1?}", if left.is_empty() { "no" } else { "some" }, begun.elapsed());
                 return left;
             }
-            pass(Duration::from_secs(1));
+            sleep_for(Duration::from_secs(1));
         }
     }
 
     /// Describes the leftovers after all files were deleted, one per line: files, uploads, chunks and non-empty disks.
-    fn left(&self) -> Vec<String> {
+    fn describe_leftovers(&self) -> Vec<String> {
         let Some(status) = self.installation.status() else { return vec!["orphaned: no status".to_owned()] };
         let clusters = status["clusters"].as_array().unwrap();
         let of_clusters =
@@ -367,7 +369,7 @@ impl Torture {
 }
 
 /// Changes some bytes at random places, unless the server has deleted the file meanwhile.
-fn overwrite(path: &Path, random: &Random) {
+fn corrupt_file(path: &Path, random: &Random) {
     let Ok(file) = std::fs::File::options().write(true).open(path) else { return };
     let length = file.metadata().unwrap().len().max(1);
     for _ in 0..20 {
@@ -377,6 +379,6 @@ fn overwrite(path: &Path, random: &Random) {
 }
 
 #[allow(clippy::disallowed_methods, reason = "faults last for a while, whatever the installation does")]
-fn pass(time: Duration) {
+fn sleep_for(time: Duration) {
     std::thread::sleep(time);
 }

@@ -27,7 +27,7 @@ fn transfer(installation: &Installation) {
 
 /// Waits until `steps` appear in log lines that carry the trace id.
 #[cfg(not(feature = "otlp"))]
-fn are_logged(installation: &Installation, steps: &[&str]) {
+fn wait_until_logged(installation: &Installation, steps: &[&str]) {
     until("each step to be logged with the id", || {
         let logs = installation.processes.iter().map(|process| std::fs::read_to_string(&process.log).unwrap());
         let logs: String = logs.collect();
@@ -73,7 +73,7 @@ async fn a_transfer_is_one_trace() {
         [CLIENT_SPAN, CLIENT_SPAN, CLIENT_SPAN, "Seal"]
     );
     let forwarded = spans.iter().filter(|span| span.name == "put" && span.parent != CLIENT_SPAN);
-    let by_another = |span: &&collector::Exported| {
+    let by_another = |span: &&collector::ExportedSpan| {
         spans.iter().any(|other| other.span == span.parent && other.instance != span.instance && other.name == "put")
     };
     assert_eq!(forwarded.filter(by_another).count(), 2, "{spans:#?}");

@@ -160,7 +160,7 @@ fn write_the_data_of_this_release() {
 }
 
 /// The arguments of `command` for a client whose home is the cluster of `node`.
-fn at_home<'a>(installation: &'a Installation, node: &str, command: &[&'a str]) -> Vec<&'a str> {
+fn home_arguments<'a>(installation: &'a Installation, node: &str, command: &[&'a str]) -> Vec<&'a str> {
     let node = installation.processes.iter().find(|process| process.name == node).unwrap();
     [&["--endpoints", node.control.as_str()], command].concat()
 }
@@ -170,9 +170,9 @@ fn write_cache(installation: &Installation, caller: &Caller) {
     let source = installation.scratch().join("source");
     write_generated(&source, CACHED_BYTES, 1);
     caller.run(["bucket", "create", "far"]).ok();
-    caller.run(at_home(installation, "beta-1", &["upload", source.to_str().unwrap(), CACHED])).ok();
-    caller.run(at_home(installation, "alpha-1", &["download", CACHED, source.to_str().unwrap()])).ok();
-    let locate = at_home(installation, "alpha-1", &["locate", "--json", CACHED]);
+    caller.run(home_arguments(installation, "beta-1", &["upload", source.to_str().unwrap(), CACHED])).ok();
+    caller.run(home_arguments(installation, "alpha-1", &["download", CACHED, source.to_str().unwrap()])).ok();
+    let locate = home_arguments(installation, "alpha-1", &["locate", "--json", CACHED]);
     until("the cached file", || caller.run(&locate).json()["cached"] == true);
 }
 
@@ -195,11 +195,11 @@ fn check_updated(installation: &Installation) {
 }
 
 fn check_cache(installation: &Installation) {
-    let locate = at_home(installation, "alpha-1", &["locate", "--json", CACHED]);
+    let locate = home_arguments(installation, "alpha-1", &["locate", "--json", CACHED]);
     until("the cached file", || installation.try_run(&locate).filter(|ran| ran.json()["cached"] == true));
     let copy = installation.scratch().join("copy");
     let digest = write_generated(&installation.scratch().join("source"), CACHED_BYTES, 1);
-    installation.run(at_home(installation, "alpha-1", &["download", CACHED, copy.to_str().unwrap()])).ok();
+    installation.run(home_arguments(installation, "alpha-1", &["download", CACHED, copy.to_str().unwrap()])).ok();
     assert_eq!(digest_of(&copy), digest);
     assert_eq!(installation.run(["cluster", "links", "--json"]).ok().json()["links"][0]["second"], "beta");
 }

@@ -11,9 +11,9 @@ thread_local! {
 }
 
 #[global_allocator]
-static COUNTING: Counting = Counting;
+static COUNTING: CountingAllocator = CountingAllocator;
 
-struct Counting;
+struct CountingAllocator;
 
 /// The bytes that this thread has allocated so far, whether they were freed or not.
 pub fn allocated() -> usize {
@@ -25,7 +25,7 @@ fn count(bytes: usize) {
 }
 
 // SAFETY: each method passes its arguments to the system's allocator, whose contract is the same.
-unsafe impl GlobalAlloc for Counting {
+unsafe impl GlobalAlloc for CountingAllocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         count(layout.size());
         // SAFETY: see above.

@@ -166,7 +166,7 @@ pub fn run(targets: &[Target]) {
     };
     for seed in (first..).take_while(is_due) {
         for target in targets {
-            target.run(&damaged(&target.inputs, &Random::seeded(seed)), Some(seed));
+            target.run(&mutate(&target.inputs, &Random::seeded(seed)), Some(seed));
         }
     }
 }
@@ -191,7 +191,7 @@ fn run_guided(targets: &[Target], corpus: &std::path::Path) {
 }
 
 /// One of `inputs`, damaged in one to four places.
-fn damaged(inputs: &[Vec<u8>], random: &Random) -> Vec<u8> {
+fn mutate(inputs: &[Vec<u8>], random: &Random) -> Vec<u8> {
     let below = |bound: usize| random.below(bound as u64) as usize;
     let mut input = inputs[below(inputs.len())].clone();
     for _ in 0..=below(4) {

@@ -155,7 +155,7 @@ impl Installation {
         let mut installation = Self::prepare(shape.processes() + count, environment);
         let mut up = installation.command();
         up.args(installation.up_arguments(shape)).envs(environment.iter().copied());
-        installation.begin(up.args(["--detach", "--gateways", &count.to_string()]));
+        installation.launch(up.args(["--detach", "--gateways", &count.to_string()]));
         installation
     }
 
@@ -200,7 +200,7 @@ impl Installation {
         // `ulimit` sets the soft and the hard limit; `exec` then replaces the shell by the command.
         up.args(["-c", "ulimit -n \"$0\" && exec \"$@\"", &descriptors.to_string()]);
         up.arg(dbfs_binary()).args(installation.up_arguments(shape));
-        installation.begin(up.args(["--detach", "--gateways", "0"]));
+        installation.launch(up.args(["--detach", "--gateways", "0"]));
         installation
     }
 
@@ -252,7 +252,7 @@ impl Installation {
         all
     }
 
-    fn begin(&mut self, up: &mut Command) {
+    fn launch(&mut self, up: &mut Command) {
         let ran = Ran::from(up.output().expect("dbfs up runs"));
         self.adopt();
         ran.ok();
@@ -348,7 +348,7 @@ impl Installation {
 
     /// Restarts the process `name`, with `more` added to its environment.
     pub fn restart(&mut self, name: &str, more: &[(&str, &str)]) {
-        let environment = self.environment_and(more);
+        let environment = self.environment_with(more);
         let process = self.process(name);
         process.kill();
         process.start(&environment);
@@ -356,7 +356,7 @@ impl Installation {
 
     /// Restarts every process that is not running, and returns how many were restarted.
     pub fn start_missing(&mut self) -> usize {
-        let environment = self.environment_and(&[]);
+        let environment = self.environment_with(&[]);
         let mut started = 0;
         for process in &mut self.processes {
             process.reap();
@@ -385,7 +385,7 @@ impl Installation {
         (Ran::from(child.wait_with_output().expect("a child can be waited for")), ended)
     }
 
-    fn environment_and(&self, more: &[(&str, &str)]) -> Vec<(String, String)> {
+    fn environment_with(&self, more: &[(&str, &str)]) -> Vec<(String, String)> {
         let own = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
         self.environment.iter().cloned().chain(more.iter().map(own)).collect()
     }

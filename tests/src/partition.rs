@@ -15,11 +15,11 @@ type Pair = (String, String);
 
 /// The links that are cut, as pairs (from, to) of control addresses.
 #[derive(Clone, Default)]
-pub struct Cuts(Arc<Mutex<BTreeSet<Pair>>>, Arc<AtomicUsize>, Arc<Mutex<BTreeMap<Pair, Sent>>>);
+pub struct Cuts(Arc<Mutex<BTreeSet<Pair>>>, Arc<AtomicUsize>, Arc<Mutex<BTreeMap<Pair, LinkTraffic>>>);
 
 /// The traffic from one member to another.
 #[derive(Clone, Copy, Default)]
-struct Sent {
+struct LinkTraffic {
     bytes: u64,
     /// After this many bytes the connection breaks, once.
     break_at: Option<u64>,
@@ -28,7 +28,11 @@ struct Sent {
 impl Cuts {
     /// The network for the member at `own`.
     pub fn network(&self, own: &str) -> Network {
-        Network::from_transport(Arc::new(Cuttable { own: own.to_owned(), cuts: self.clone(), tcp: Network::tcp(None) }))
+        Network::from_transport(Arc::new(CuttableTransport {
+            own: own.to_owned(),
+            cuts: self.clone(),
+            tcp: Network::tcp(None),
+        }))
     }
 
     /// Cuts `one` off from all of `others`, in both directions.
@@ -66,13 +70,13 @@ impl Cuts {
     }
 }
 
-struct Cuttable {
+struct CuttableTransport {
     own: String,
     cuts: Cuts,
     tcp: Network,
 }
 
-impl Transport for Cuttable {
+impl Transport for CuttableTransport {
     fn bind<'a>(&'a self, address: &'a str) -> Pending<'a, io::Result<Box<dyn Listen>>> {
         Box::pin(self.tcp.bind(address))
     }

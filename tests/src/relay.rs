@@ -115,8 +115,8 @@ async fn accept(known: TcpListener, bound: SocketAddr, server: String, rules: wa
             let _ = (opened.set_nodelay(true), reached.set_nodelay(true));
             let (from_opener, to_opener) = opened.into_split();
             let (from_server, to_server) = reached.into_split();
-            let there = carry(from_opener, to_server, &link, true, rules.subscribe());
-            let back = carry(from_server, to_opener, &link, false, rules.subscribe());
+            let there = forward_bytes(from_opener, to_server, &link, true, rules.subscribe());
+            let back = forward_bytes(from_server, to_opener, &link, false, rules.subscribe());
             // An error on one side closes the other side.
             let _ = tokio::try_join!(there, back);
         });
@@ -124,7 +124,7 @@ async fn accept(known: TcpListener, bound: SocketAddr, server: String, rules: wa
 }
 
 /// Forwards bytes in one direction until end of stream.
-async fn carry(
+async fn forward_bytes(
     mut from: OwnedReadHalf,
     mut to: OwnedWriteHalf,
     link: &Link,
@@ -166,14 +166,14 @@ impl Link {
         if all.rules.is_empty() {
             return None;
         }
-        let opener = self.opener.get_or_init(|| owner(self.ports, &all.servers)).as_ref();
+        let opener = self.opener.get_or_init(|| socket_owner(self.ports, &all.servers)).as_ref();
         let (from, to) = if is_to_server { (opener, Some(&self.server)) } else { (Some(&self.server), opener) };
         all.rules.iter().find(|rule| rule.covers(from, to)).map(|rule| rule.effect)
     }
 }
 
 /// The server that holds the socket with these local and remote ports.
-fn owner((local, remote): (u16, u16), servers: &BTreeMap<u32, String>) -> Option<String> {
+fn socket_owner((local, remote): (u16, u16), servers: &BTreeMap<u32, String>) -> Option<String> {
     let table = std::fs::read_to_string("/proc/self/net/tcp").ok()?;
     let (local, remote) = (format!(":{local:04X}"), format!(":{remote:04X}"));
     let inode = table.lines().find_map(|line| {

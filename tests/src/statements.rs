@@ -28,9 +28,9 @@ pub fn statements(root: &Path, variants: &[(&str, &[&str])]) -> Vec<Statement> {
             if !VERBS.iter().any(|verb| text.starts_with(verb)) {
                 continue;
             }
-            let text = fill(&fill(&text, &here), &everywhere);
+            let text = substitute_constants(&substitute_constants(&text, &here), &everywhere);
             let texts = variants.iter().fold(vec![text], |texts, (name, values)| {
-                texts.iter().flat_map(|text| vary(text, name, values)).collect()
+                texts.iter().flat_map(|text| expand_variants(text, name, values)).collect()
             });
             found.extend(texts.into_iter().map(|sql| Statement { file: file.clone(), sql }));
         }
@@ -69,7 +69,7 @@ fn table(sql: &str, name: &str) -> String {
     aliased.map_or_else(|| name.to_owned(), |three| three[1].to_owned())
 }
 
-fn vary(text: &str, name: &str, values: &[&str]) -> Vec<String> {
+fn expand_variants(text: &str, name: &str, values: &[&str]) -> Vec<String> {
     let place = format!("{{{name}}}");
     if !text.contains(&place) {
         return vec![text.to_owned()];
@@ -77,7 +77,7 @@ fn vary(text: &str, name: &str, values: &[&str]) -> Vec<String> {
     values.iter().map(|value| text.replace(&place, value)).collect()
 }
 
-fn fill(text: &str, constants: &BTreeMap<String, String>) -> String {
+fn substitute_constants(text: &str, constants: &BTreeMap<String, String>) -> String {
     let mut text = text.to_owned();
     for (name, value) in constants {
         text = text.replace(&format!("{{{name}}}"), value);

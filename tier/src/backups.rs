@@ -22,14 +22,14 @@ const PART_BYTES: u64 = 16 << 20;
 /// Maps each group to its backups, and each backup (creation time, name) to its files.
 type Listing = BTreeMap<String, BTreeMap<(u64, String), Vec<String>>>;
 
-fn local(path: &Path) -> impl Fn(io::Error) -> Error {
+fn local_io_error(path: &Path) -> impl Fn(io::Error) -> Error {
     move |error| Error::unavailable(&format!("use {}", path.display()), &error)
 }
 
 /// Uploads the local `backup`, and reads it back to verify it.
 pub async fn store(bucket: &Bucket, group: &str, backup: &Path) -> Result<(), Error> {
-    let (mut entries, mut files) = (fs::read_dir(backup).await.map_err(local(backup))?, Vec::new());
-    while let Some(entry) = entries.next_entry().await.map_err(local(backup))? {
+    let (mut entries, mut files) = (fs::read_dir(backup).await.map_err(local_io_error(backup))?, Vec::new());
+    while let Some(entry) = entries.next_entry().await.map_err(local_io_error(backup))? {
         files.push(entry.file_name().to_string_lossy().into_owned());
     }
     files.sort_by_key(|file| file == MANIFEST);
@@ -52,12 +52,12 @@ pub async fn store(bucket: &Bucket, group: &str, backup: &Path) -> Result<(), Er
 
 /// Uploads the file at `path` as the object `name`, and returns the file's digest.
 async fn upload(bucket: &Bucket, name: &str, path: &Path) -> Result<blake3::Hash, Error> {
-    let (mut file, mut hasher) = (File::open(path).await.map_err(local(path))?, blake3::Hasher::new());
+    let (mut file, mut hasher) = (File::open(path).await.map_err(local_io_error(path))?, blake3::Hasher::new());
     let mut upload = bucket.put_multipart(name).await?;
     let send = async {
         loop {
             let mut part = Vec::new();
-            if (&mut file).take(PART_BYTES).read_to_end(&mut part).await.map_err(local(path))? == 0 {
+            if (&mut file).take(PART_BYTES).read_to_end(&mut part).await.map_err(local_io_error(path))? == 0 {
                 return bucket.request("write", name, PART_BYTES as usize, upload.complete()).await;
             }
             hasher.update(&part);
@@ -96,12 +96,12 @@ pub async fn fetch(bucket: &Bucket, directory: &Path, count: usize) -> Result<Ve
         for ((_, backup), files) in backups.into_iter().rev().filter(|(_, files)| is_complete(files)).take(count) {
             let (target, partial) = (directory.join(&backup), directory.join(format!(".{backup}.partial")));
             if !target.exists() {
-                disk::create_directories(&partial, 0o700).map_err(local(&partial))?;
+                disk::create_directories(&partial, 0o700).map_err(local_io_error(&partial))?;
                 for file in files {
                     download(bucket, &format!("{DIRECTORY}/{group}/{backup}/{file}"), &partial.join(file)).await?;
                 }
                 let published = disk::sync_directory(&partial).and_then(|()| disk::rename_durably(&partial, &target));
-                published.map_err(local(&target))?;
+                published.map_err(local_io_error(&target))?;
             }
             fetched.push(target);
         }
@@ -112,14 +112,14 @@ pub async fn fetch(bucket: &Bucket, directory: &Path, count: usize) -> Result<Ve
 async fn download(bucket: &Bucket, name: &str, path: &Path) -> Result<(), Error> {
     let mut body = bucket.get(name, None).await?;
     let created = File::options().write(true).create(true).truncate(true).mode(0o600).open(path).await;
-    let mut file = created.map_err(local(path))?;
+    let mut file = created.map_err(local_io_error(path))?;
     while let piece = body.next(usize::MAX).await?
         && !piece.is_empty()
     {
-        file.write_all(&piece).await.map_err(local(path))?;
+        file.write_all(&piece).await.map_err(local_io_error(path))?;
     }
-    file.flush().await.map_err(local(path))?;
-    disk::sync_file(&file.into_std().await).map_err(local(path))
+    file.flush().await.map_err(local_io_error(path))?;
+    disk::sync_file(&file.into_std().await).map_err(local_io_error(path))
 }
 
 fn is_complete(files: &[String]) -> bool {

@@ -54,10 +54,10 @@ impl Body {
     }
 
     async fn next_expected(&mut self, limit: usize) -> Result<Bytes, Error> {
-        Some(self.next(limit).await?).filter(|piece| !piece.is_empty()).ok_or_else(|| self.damaged())
+        Some(self.next(limit).await?).filter(|piece| !piece.is_empty()).ok_or_else(|| self.damaged_error())
     }
 
-    pub(crate) fn damaged(&self) -> Error {
+    pub(crate) fn damaged_error(&self) -> Error {
         Error::Damaged(self.name.clone())
     }
 }

@@ -92,7 +92,7 @@ impl Header {
     pub async fn read(body: &mut Body) -> Result<Self, Error> {
         let mut bytes = Vec::new();
         body.read(&mut bytes, START_BYTES).await?;
-        let mut fields = bytes.strip_prefix(MAGIC).ok_or_else(|| body.damaged())?;
+        let mut fields = bytes.strip_prefix(MAGIC).ok_or_else(|| body.damaged_error())?;
         let (flag, count) = (fields.get_u32(), fields.get_u32() as usize);
         body.read(&mut bytes, count.min(RECORDS_MAX) * ENTRY_BYTES + CHECKSUM_BYTES).await?;
         let mut entries = bytes.split_at(START_BYTES).1;
@@ -100,7 +100,7 @@ impl Header {
             |_| (AttemptId::from_bytes(entries.get_u128().to_be_bytes()), entries.get_u64().min(CHUNK_BYTES_MAX));
         let header = Self::new(flag == 1, &Vec::from_iter((0..count.min(RECORDS_MAX)).map(entry)));
         // Encoding the header recomputes its checksum, so this comparison also verifies the stored checksum.
-        if header.encode() == bytes { Ok(header) } else { Err(body.damaged()) }
+        if header.encode() == bytes { Ok(header) } else { Err(body.damaged_error()) }
     }
 }
 
@@ -194,7 +194,7 @@ impl RecordReader {
         let trailer = if self.opener.is_some() { TAG_BYTES } else { CHECKSUM_BYTES };
         let mut outcome = body.read(buffer, length + trailer).await;
         if outcome.is_ok() && !self.decode(buffer.split_at_mut(start).1, length) {
-            outcome = Err(body.damaged());
+            outcome = Err(body.damaged_error());
         }
         buffer.truncate(if outcome.is_ok() { start + length } else { start });
         self.left.start += length as u64;

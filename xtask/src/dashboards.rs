@@ -114,7 +114,7 @@ impl Dashboard {
                 "name": name, "label": name, "type": "query", "datasource": data_source(), "query": query,
                 "refresh": 2, "sort": 1, "multi": true, "includeAll": true, "allValue": ".*",
             }));
-            above.push(selection(name));
+            above.push(label_matcher(name));
         }
         all
     }
@@ -140,7 +140,7 @@ impl Dashboard {
 
     fn panel(&self, panel: &Panel, id: usize, place: &Value) -> Value {
         let names: Vec<&String> = self.variables.iter().chain(self.constants.keys()).collect();
-        let selected: Vec<String> = names.iter().map(|name| selection(name)).collect();
+        let selected: Vec<String> = names.iter().map(|name| label_matcher(name)).collect();
         // Only charts use range queries. In other panels, a range query would also show former leaders, and the last
         // value of a series that has ended.
         let is_instant = panel.kind != PanelKind::Chart;
@@ -192,7 +192,7 @@ fn data_source() -> Value {
     json!({"type": "prometheus", "uid": "${datasource}"})
 }
 
-fn selection(label: &str) -> String {
+fn label_matcher(label: &str) -> String {
     format!("{label}=~\"${label}\"")
 }
 

@@ -27,8 +27,8 @@ fn folders(root: &Path) -> Result<[(&'static str, BTreeMap<String, String>); 4]>
     let dashboards = dashboards::compile(root)?;
     Ok([
         (TARGET, compile(root)?),
-        (components::RULES_TARGET, components::of_rules(&read(&root.join(components::RULES_SOURCE))?)),
-        (components::DASHBOARDS_TARGET, components::of_dashboards(&dashboards)),
+        (components::RULES_TARGET, components::rules_component(&read(&root.join(components::RULES_SOURCE))?)),
+        (components::DASHBOARDS_TARGET, components::dashboards_component(&dashboards)),
         (dashboards::TARGET, dashboards),
     ])
 }
@@ -84,7 +84,7 @@ fn compile(root: &Path) -> Result<BTreeMap<String, String>> {
             ));
         }
     }
-    let shapes = shapes::of_requests(&descriptors)?;
+    let shapes = shapes::generate_request_shapes(&descriptors)?;
     let out = tempfile::tempdir().context("make a temporary folder")?;
     tonic_prost_build::configure().bytes(".").out_dir(out.path()).compile_fds(descriptors)?;
     let mut code = read(out.path())?;

@@ -112,7 +112,7 @@ fn tokens<'a>(lines: impl Iterator<Item = (usize, &'a str)>) -> Vec<(String, usi
                 in_string = true;
                 1
             } else if first == '\'' {
-                quoted(rest)
+                char_or_lifetime_length(rest)
             } else {
                 let name = rest.find(|sign: char| !sign.is_alphanumeric() && sign != '_').unwrap_or(rest.len());
                 let length = if rest.starts_with("::") { 2 } else { name.max(first.len_utf8()) };
@@ -129,7 +129,7 @@ fn tokens<'a>(lines: impl Iterator<Item = (usize, &'a str)>) -> Vec<(String, usi
 }
 
 /// The length of the character (`'a'`, `'\n'`) or lifetime (`'a`) at the start of `rest`.
-fn quoted(rest: &str) -> usize {
+fn char_or_lifetime_length(rest: &str) -> usize {
     let mut signs = rest.char_indices().skip(1);
     match (signs.next(), signs.next()) {
         (Some((_, '\\')), _) => rest.get(3..).and_then(|tail| tail.find('\'')).map_or(rest.len(), |end| end + 4),

@@ -2,10 +2,10 @@
 //! `.proto` files. It changes no files. It prints every finding, and fails if there are any. `cargo xtask generate`
 //! regenerates the code. `cargo xtask soak` runs the randomized tests for a long time.
 
-mod circles;
 #[cfg(test)]
 mod compatibility;
 mod components;
+mod cycles;
 mod dashboards;
 mod generate;
 mod imports;
@@ -63,7 +63,7 @@ fn tidy(root: &Path) -> ExitCode {
         }
     };
     let mut findings = rules::check(&tree);
-    findings.extend(circles::check(&tree));
+    findings.extend(cycles::check(&tree));
     findings.extend(links::check(&tree));
     match generate::stale(root) {
         Ok(stale) => findings.extend(stale),

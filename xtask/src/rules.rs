@@ -41,12 +41,12 @@ pub(crate) fn check(tree: &Tree) -> Vec<String> {
     let rules: [fn(&SourceFile) -> Vec<String>; 10] = [
         long_files,
         missing_headers,
-        empty_names,
+        vague_file_names,
         glob_imports,
         stubs,
-        crate_edges,
+        forbidden_dependencies,
         impure_core,
-        foreign_words,
+        registry_hosts,
         code_literals,
         long_comments,
     ];
@@ -71,7 +71,7 @@ fn missing_headers(file: &SourceFile) -> Vec<String> {
     Vec::new()
 }
 
-fn empty_names(file: &SourceFile) -> Vec<String> {
+fn vague_file_names(file: &SourceFile) -> Vec<String> {
     let name = file.path.rsplit('/').next().unwrap_or_default();
     let twin = name.strip_suffix(".rs").is_some_and(|stem| {
         stem.rsplit_once("_v").is_some_and(|(_, number)| number.bytes().all(|byte| byte.is_ascii_digit()))
@@ -95,7 +95,7 @@ fn stubs(file: &SourceFile) -> Vec<String> {
     findings(file, file.is_rust() && !file.path.starts_with("xtask/"), bad, "stub; implement or remove it")
 }
 
-fn crate_edges(file: &SourceFile) -> Vec<String> {
+fn forbidden_dependencies(file: &SourceFile) -> Vec<String> {
     let Some((owner, _)) = file.path.split_once('/') else {
         return Vec::new();
     };
@@ -121,7 +121,7 @@ fn impure_core(file: &SourceFile) -> Vec<String> {
     findings(file, is_core, bad, "core/ is pure: take time and randomness as arguments, return effects")
 }
 
-fn foreign_words(file: &SourceFile) -> Vec<String> {
+fn registry_hosts(file: &SourceFile) -> Vec<String> {
     let bad = |line: &str| FOREIGN_WORDS.iter().any(|word| line.contains(word));
     findings(file, file.path != "Cargo.lock", bad, "do not name a registry host")
 }

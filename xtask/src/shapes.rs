@@ -11,7 +11,7 @@ use protox::prost_reflect::prost_types::{DescriptorProto, FieldDescriptorProto, 
 const MAP_ENTRY_BYTES: usize = 96;
 
 /// The shapes of all non-streaming requests, by gRPC path.
-pub(crate) fn of_requests(descriptors: &FileDescriptorSet) -> Result<String> {
+pub(crate) fn generate_request_shapes(descriptors: &FileDescriptorSet) -> Result<String> {
     let mut types = BTreeMap::new();
     for file in &descriptors.file {
         for message in &file.message_type {

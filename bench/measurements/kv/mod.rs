@@ -82,15 +82,16 @@ pub(crate) async fn compare_with_etcd_and_valkey() {
     let mut table = Table::begin(&options);
     if versions[0] {
         let cluster = etcd::Cluster::start();
-        table.baseline = table.add("etcd", (1, 3), &[Connection::Etcd(cluster.connect_to_leader().await)]).await;
+        table.baseline =
+            table.measure_system("etcd", (1, 3), &[Connection::Etcd(cluster.connect_to_leader().await)]).await;
     }
     if versions[1] {
         let valkey = resp::Valkey::start();
         let connections = resp::connect(std::slice::from_ref(&valkey.address), None, table.clients_max()).await;
-        table.add("Valkey", (1, 1), &connections).await;
+        table.measure_system("Valkey", (1, 1), &connections).await;
     }
     for replicas in &options.replicas {
-        add_stores(&table, *replicas).await;
+        measure_stores(&table, *replicas).await;
     }
     if wants(Part::Failover) {
         measure_failover(options.failovers).await;
@@ -136,7 +137,12 @@ impl<'a> Table<'a> {
     }
 
     /// Fills an empty system and runs all workloads on it.
-    async fn add(&self, system: &str, (shards, replicas): (u32, u32), connections: &[Connection]) -> Vec<Figures> {
+    async fn measure_system(
+        &self,
+        system: &str,
+        (shards, replicas): (u32, u32),
+        connections: &[Connection],
+    ) -> Vec<Figures> {
         let Options { key_count, seconds, .. } = *self.options;
         load::fill(connections, key_count).await;
         let mut rows: Vec<Figures> = Vec::new();
@@ -161,7 +167,7 @@ impl<'a> Table<'a> {
 }
 
 /// Measures stores that have `replicas` replicas per shard. The cluster has one node per replica.
-async fn add_stores(table: &Table<'_>, replicas: u32) {
+async fn measure_stores(table: &Table<'_>, replicas: u32) {
     let options = table.options;
     let wants_client = options.only.contains(&Part::Dbfs);
     for &shards in &options.shards {
@@ -175,20 +181,20 @@ async fn add_stores(table: &Table<'_>, replicas: u32) {
         setup::wait_until_balanced(&installation, "bench", replicas as usize);
         if wants_client {
             let store = connect(&installation).await.open_store("bench").await.unwrap();
-            table.add("DBFS", (shards, replicas), &[Connection::Dbfs(store)]).await;
+            table.measure_system("DBFS", (shards, replicas), &[Connection::Dbfs(store)]).await;
         }
         if wants_unmerged {
             let (client, mut stores) = (connect(&installation).await, Vec::new());
             for _ in 0..table.clients_max() {
                 stores.push(Connection::Dbfs(client.open_store("bench").await.unwrap()));
             }
-            table.add("DBFS, unmerged", (shards, replicas), &stores).await;
+            table.measure_system("DBFS, unmerged", (shards, replicas), &stores).await;
         }
         if wants_resp {
             let addresses = setup::resp_addresses(&installation, "bench", replicas as usize);
             let key = setup::create_key(&installation, "bench");
             let connections = resp::connect(&addresses, Some(&key), table.clients_max()).await;
-            table.add("DBFS, RESP", (shards, replicas), &connections).await;
+            table.measure_system("DBFS, RESP", (shards, replicas), &connections).await;
         }
     }
 }

@@ -155,10 +155,10 @@ pub(super) fn scan(directory: &Path, cipher: &Cipher) -> io::Result<Vec<(ChunkIn
     let mut found = Vec::new();
     for file in files {
         let file = file?;
-        if !file.file_name().to_str().is_some_and(is_own_name) {
+        if !file.file_name().to_str().is_some_and(is_cache_file_name) {
             continue;
         }
-        match inspect(&file.path(), cipher) {
+        match read_header(&file.path(), cipher) {
             Some((chunk, used)) => found.push((chunk, file.path(), used)),
             None => fs::remove_file(file.path())?,
         }
@@ -166,13 +166,13 @@ pub(super) fn scan(directory: &Path, cipher: &Cipher) -> io::Result<Vec<(ChunkIn
     Ok(found)
 }
 
-fn is_own_name(name: &str) -> bool {
+fn is_cache_file_name(name: &str) -> bool {
     let parts = name.strip_suffix(SUFFIX).and_then(|stem| stem.split_once('-'));
     parts.is_some_and(|(key, unique)| key.len() == 32 && unique.len() == 16)
 }
 
 /// Returns `None` if the file is unreadable, truncated or has no valid header.
-fn inspect(path: &Path, cipher: &Cipher) -> Option<(ChunkInfo, WallTime)> {
+fn read_header(path: &Path, cipher: &Cipher) -> Option<(ChunkInfo, WallTime)> {
     let (file, mut header) = (File::open(path).ok()?, [0; HEADER_BYTES]);
     file.read_exact_at(&mut header, 0).ok()?;
     cipher.decrypt(domain(path), 0, &mut header);

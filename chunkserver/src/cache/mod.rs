@@ -54,7 +54,7 @@ pub(crate) struct ReadCache {
 }
 
 /// The outcome of [`ReadCache::admit`].
-pub(crate) enum Admitted {
+pub(crate) enum AdmitOutcome {
     /// The caller must fill the entry.
     New(Arc<Entry>),
     /// The chunk is cached, or another caller is filling it.
@@ -113,25 +113,25 @@ impl ReadCache {
     }
 
     /// Adds an entry for `chunk`, and evicts the least recently used entries to make room. Blocks.
-    pub(crate) fn admit(&self, chunk: ChunkInfo) -> io::Result<Admitted> {
+    pub(crate) fn admit(&self, chunk: ChunkInfo) -> io::Result<AdmitOutcome> {
         if self.bytes_max() == 0 || !self.is_loaded.load(Ordering::Acquire) {
-            return Ok(Admitted::Refused);
+            return Ok(AdmitOutcome::Refused);
         }
         disk::create_directories(&self.directory, 0o700)?;
-        let space = self.measure()?;
+        let space = self.measure_space()?;
         let mut index = self.index.lock();
         if let Some(entry) = index.touch(chunk.key, self.clock.wall()) {
-            return Ok(Admitted::Existing(entry));
+            return Ok(AdmitOutcome::Existing(entry));
         }
         // Entries that are being filled cannot be evicted.
         let room = self.limit(&index, space).checked_sub(chunk.disk_bytes());
-        let Some(room) = room.filter(|room| index.filling_bytes() <= *room) else { return Ok(Admitted::Refused) };
+        let Some(room) = room.filter(|room| index.filling_bytes() <= *room) else { return Ok(AdmitOutcome::Refused) };
         let evicted = index.evict(room, None);
         let entry = Entry::empty(chunk, self.directory.join(file::name(chunk.key, self.random.number())));
         index.insert(Arc::clone(&entry), self.clock.wall());
         drop(index);
         delete(&evicted);
-        Ok(Admitted::New(entry))
+        Ok(AdmitOutcome::New(entry))
     }
 
     /// Removes an entry that is damaged or could not be filled. Blocks.
@@ -149,7 +149,7 @@ impl ReadCache {
             return Ok(());
         }
         // If the free space cannot be read, assume that the directory and its files are gone. The limit is then 0.
-        let space = self.measure().ok();
+        let space = self.measure_space().ok();
         let unused_since = self.clock.wall().as_millis().saturating_sub(self.config.unused_max.as_millis());
         let mut index = self.index.lock();
         let limit = space.map_or(0, |space| self.limit(&index, space));
@@ -170,7 +170,7 @@ impl ReadCache {
         Ok(())
     }
 
-    fn measure(&self) -> io::Result<Space> {
+    fn measure_space(&self) -> io::Result<Space> {
         disk::space_at(&self.directory).inspect(|space| *self.file_system.lock() = space.file_system)
     }
 

@@ -20,7 +20,7 @@ use tokio::sync::Semaphore;
 
 use super::entry::{ChunkInfo, Entry};
 use super::transfer::{CacheReader, CacheWriter};
-use super::{Admitted, ReadCache, blocking};
+use super::{AdmitOutcome, ReadCache, blocking};
 
 /// The limit on concurrent fills from one kind of origin. Each holds two frames of 1 MiB (P10).
 const FILLS_MAX: usize = 32;
@@ -86,10 +86,10 @@ impl CacheAccess {
         // Create the writer in the same blocking task as the entry. If this get is cancelled meanwhile, the writer is
         // dropped, which discards the empty entry.
         let admitted = blocking(move || {
-            Ok(match if is_wanted { cache.admit(chunk)? } else { Admitted::Refused } {
-                Admitted::New(entry) => Some((Arc::clone(&entry), Some(CacheWriter::new(cache, entry, index)))),
-                Admitted::Existing(entry) => Some((entry, None)),
-                Admitted::Refused => None,
+            Ok(match if is_wanted { cache.admit(chunk)? } else { AdmitOutcome::Refused } {
+                AdmitOutcome::New(entry) => Some((Arc::clone(&entry), Some(CacheWriter::new(cache, entry, index)))),
+                AdmitOutcome::Existing(entry) => Some((entry, None)),
+                AdmitOutcome::Refused => None,
             })
         });
         let admitted = admitted.await.inspect_err(|error| tracing::warn!(%error, "cannot use the read cache"));

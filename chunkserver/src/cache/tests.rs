@@ -45,7 +45,7 @@ fn open(directory: &Path, chunks: u64) -> Arc<ReadCache> {
 }
 
 fn begin(cache: &Arc<ReadCache>, number: u8) -> CacheWriter {
-    let Admitted::New(entry) = cache.admit(chunk(number)).unwrap() else { panic!("chunk {number} is not new") };
+    let AdmitOutcome::New(entry) = cache.admit(chunk(number)).unwrap() else { panic!("chunk {number} is not new") };
     CacheWriter::new(Arc::clone(cache), entry, 0)
 }
 
@@ -80,8 +80,8 @@ fn chunks_being_filled_are_not_evicted_or_fetched_twice() {
     let directory = tempfile::tempdir().unwrap();
     let cache = open(directory.path(), 1);
     let writer = begin(&cache, 1);
-    assert!(matches!(cache.admit(chunk(1)).unwrap(), Admitted::Existing(_)));
-    assert!(matches!(cache.admit(chunk(2)).unwrap(), Admitted::Refused));
+    assert!(matches!(cache.admit(chunk(1)).unwrap(), AdmitOutcome::Existing(_)));
+    assert!(matches!(cache.admit(chunk(2)).unwrap(), AdmitOutcome::Refused));
     drop(writer);
     fill(&cache, 2);
     assert_eq!(cached(&cache), [2]);
@@ -158,7 +158,7 @@ fn cache_empties_when_its_file_system_lacks_free_space() {
     let directory = tempfile::tempdir().unwrap();
     fill(&open(directory.path(), 2), 1);
     let cache = open_with(directory.path(), CacheConfig { free_percent_min: 100, ..budget(2) }, Clock::real());
-    assert!(matches!(cache.admit(chunk(2)).unwrap(), Admitted::Refused));
+    assert!(matches!(cache.admit(chunk(2)).unwrap(), AdmitOutcome::Refused));
     assert_eq!(cached(&cache), [0; 0]);
 }
 

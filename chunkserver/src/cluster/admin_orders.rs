@@ -34,7 +34,7 @@ pub(crate) async fn execute(
 ) -> Result<wire::OrderOutcome, RpcError> {
     let done = match order.order {
         Some(Order::Repair(repair)) => set_repair(cluster, leadership, repair).await.map(|()| String::new()),
-        Some(Order::Node(node)) => order_node(cluster, leadership, node).await,
+        Some(Order::Node(node)) => execute_node_order(cluster, leadership, node).await,
         None => Err(RpcError::new(Kind::Invalid, ErrorCode::Invalid, "this build does not support the order")),
     };
     let (plan, refused) = match done {
@@ -72,7 +72,11 @@ async fn set_repair(cluster: &Cluster, leadership: &Leadership, order: wire::Rep
 }
 
 /// Executes an order for a node. For an order about votes or leadership, returns a description of the change.
-async fn order_node(cluster: &Cluster, leadership: &Leadership, order: wire::NodeOrder) -> Result<String, RpcError> {
+async fn execute_node_order(
+    cluster: &Cluster,
+    leadership: &Leadership,
+    order: wire::NodeOrder,
+) -> Result<String, RpcError> {
     let topology = cluster.topology.view().await?;
     let node = NodeId::new(order.node_id);
     let unknown = || {
@@ -81,7 +85,7 @@ async fn order_node(cluster: &Cluster, leadership: &Leadership, order: wire::Nod
     };
     let row = topology.nodes.get(&node).ok_or_else(unknown)?;
     if !order.disk_id.is_empty() {
-        return order_disk(cluster, leadership, &topology, row, order).await.map(|()| String::new());
+        return execute_disk_order(cluster, leadership, &topology, row, order).await.map(|()| String::new());
     }
     let order_member = async |member: MemberOrder| {
         let ordered = cluster.group.order_member(node, member, order.dry_run).await;
@@ -91,7 +95,7 @@ async fn order_node(cluster: &Cluster, leadership: &Leadership, order: wire::Nod
         NodeVerb::AddVoter | NodeVerb::RemoveVoter | NodeVerb::Lead | NodeVerb::AcceptKey
             if row.state == Node::Gone =>
         {
-            return Err(retired(row));
+            return Err(retired_error(row));
         }
         NodeVerb::AcceptKey => {
             let key = Digest::try_from(order.public_key.as_ref());
@@ -106,7 +110,7 @@ async fn order_node(cluster: &Cluster, leadership: &Leadership, order: wire::Nod
             check_stores_can_move(&topology, row)?;
             NodeMove::Drain
         }
-        NodeVerb::Undrain if row.state == Node::Gone => return Err(retired(row)),
+        NodeVerb::Undrain if row.state == Node::Gone => return Err(retired_error(row)),
         NodeVerb::Undrain => {
             let group = cluster.group.status();
             if group.member(node).is_some_and(|member| member.vote_policy != VotePolicy::Automatic) {
@@ -144,7 +148,7 @@ async fn order_node(cluster: &Cluster, leadership: &Leadership, order: wire::Nod
     Ok(String::new())
 }
 
-async fn order_disk(
+async fn execute_disk_order(
     cluster: &Cluster,
     leadership: &Leadership,
     topology: &ClusterTopology,
@@ -183,7 +187,7 @@ fn check_drain(
     disk: Option<DiskId>,
 ) -> Result<(), RpcError> {
     match row.state {
-        Node::Gone => return Err(retired(row)),
+        Node::Gone => return Err(retired_error(row)),
         Node::Dead => {
             let message = format!("node {} is dead: its chunks are copied from other nodes anyway", row.name);
             return Err(RpcError::new(Kind::Conflict, ErrorCode::NodeDead, message)
@@ -208,7 +212,7 @@ fn check_drain(
     let beside = |id: DiskId| {
         let disks = reports.get(&row.node).map_or(&[][..], |report| &report.disks);
         let takes = |disk: &&DiskStatus| disk.disk_id != id.bytes()[..] && disk.refuses_because.is_empty();
-        let parts: Vec<_> = disks.iter().filter(takes).map(crate::disk_totals::of_status).collect();
+        let parts: Vec<_> = disks.iter().filter(takes).map(crate::disk_totals::from_status).collect();
         (!parts.is_empty()).then(|| crate::disk_totals::sum(parts).free_bytes)
     };
     let free_of = |one: Candidate| match one.domain.node == row.node {
@@ -249,7 +253,7 @@ fn check_decommission(
         let message = format!("node {} cannot be retired: {why}", row.name);
         RpcError::new(Kind::Conflict, ErrorCode::NodeNeeded, message)
     };
-    let duties = duties::of(cluster, topology, row.node);
+    let duties = duties::of_node(cluster, topology, row.node);
     match row.state {
         Node::Drained => {}
         Node::Dead if accept_loss || (duties.copies == 0 && duties.stores == 0) => {}
@@ -271,7 +275,7 @@ fn check_decommission(
     }
 }
 
-fn retired(row: &NodeRow) -> RpcError {
+fn retired_error(row: &NodeRow) -> RpcError {
     RpcError::new(Kind::Conflict, ErrorCode::NodeRetired, format!("node {} was permanently retired", row.name))
         .hint("to use its machine again, start a new node with empty directories")
 }

@@ -32,7 +32,7 @@ impl Cluster {
     }
 
     /// Commits a new timeline of the names group, and closes the gap that a rebuild leaves in the sequence of releases.
-    pub(super) async fn follow_names(&self, epoch: Epoch, reply: &HeartbeatReply) -> Result<(), RpcError> {
+    pub(super) async fn follow_names_timeline(&self, epoch: Epoch, reply: &HeartbeatReply) -> Result<(), RpcError> {
         let HeartbeatReply { names_timeline, reclaim_paused, releases_forgotten, .. } = *reply;
         if names_timeline.max(self.group.timeline().get()) == 0 || self.group.level() < schema::FOURTH {
             return Ok(());

@@ -21,7 +21,7 @@ impl Cluster {
         let command = wire::Command { command: Some(command) };
         let proposed = self.group.propose_in(epoch, command).await;
         if changes_topology {
-            self.topology.changed();
+            self.topology.invalidate();
         }
         let reply = proposed.map_err(|error| group_error(&error))?;
         transitions.iter().copied().for_each(transition::after);

@@ -3,11 +3,11 @@
 use common::ids::NodeId;
 use consensus::{Condition, Member};
 
-use super::core::drain::Duties;
+use super::core::drain::NodeDependencies;
 use super::handle::Cluster;
 use super::store::topology::ClusterTopology;
 
-pub(crate) fn of(cluster: &Cluster, topology: &ClusterTopology, node: NodeId) -> Duties {
+pub(crate) fn of_node(cluster: &Cluster, topology: &ClusterTopology, node: NodeId) -> NodeDependencies {
     let (group, reach) = (cluster.group.status(), cluster.group.reach());
     let is_up = |member: &&Member| {
         let condition = reach.get(&member.node_id).map(|reach| reach.condition);
@@ -15,9 +15,9 @@ pub(crate) fn of(cluster: &Cluster, topology: &ClusterTopology, node: NodeId) ->
     };
     let others = || group.members.iter().filter(|member| member.node_id != node);
     let other_voters = || others().filter(|member| member.voter);
-    let can_vote = |member: &Member| !member.voter && topology.may_take(member.node_id);
-    Duties {
-        copies: topology.wanted_replicas(node),
+    let can_vote = |member: &Member| !member.voter && topology.accepts_copies(member.node_id);
+    NodeDependencies {
+        copies: topology.assigned_replicas(node),
         stores: topology.stores_on(node).count(),
         leads: cluster.node_id() == node,
         votes: group.member(node).is_some_and(|member| member.voter),

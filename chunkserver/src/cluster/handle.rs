@@ -146,7 +146,7 @@ impl Cluster {
 
     /// Returns this member's current leadership.
     /// Errors: `NotLeader`, with the leader's address if it is known.
-    pub(crate) fn lead(&self) -> Result<Arc<Leadership>, RpcError> {
+    pub(crate) fn require_leadership(&self) -> Result<Arc<Leadership>, RpcError> {
         let current = self.leadership.read().clone();
         match (current, self.group.epoch()) {
             (Some(leadership), Some(epoch)) if leadership.epoch == epoch => Ok(leadership),

@@ -47,7 +47,7 @@ fn all_nodes(cluster: &Cluster, leadership: &Leadership, topology: &ClusterTopol
 }
 
 /// Places new stores, updates quotas and drops stores, as the supernodes have ordered.
-pub(super) async fn follow_supernodes(
+pub(super) async fn apply_store_orders(
     cluster: &Cluster,
     leadership: &Leadership,
     wanted: &[StoreDefinition],
@@ -75,7 +75,9 @@ pub(super) async fn follow_supernodes(
 }
 
 /// The loop that moves the replicas and leaders of shards.
-pub(super) async fn revise((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)) -> Result<Step, RpcError> {
+pub(super) async fn revise_placements(
+    (cluster, leadership): (Arc<Cluster>, Arc<Leadership>),
+) -> Result<Step, RpcError> {
     if !cluster.topology.view().await?.stores.is_empty() {
         let plan = |planner: &mut Planner<'_>, placements: &[Placement]| {
             placements.iter().map(|placement| planner.revise(placement.clone())).collect()

@@ -27,7 +27,7 @@ use super::core::redundancy::ReplicaAvailability;
 use super::core::reported_copies::ReportedCopies;
 use super::core::write_quota::{self, WriteQuota};
 use super::open_uploads::KnownUploads;
-use super::publish::unpublished::Unpublished;
+use super::publish::unpublished::PublishQueue;
 use super::repair::repairs::Repairs;
 use super::store::disk::DiskRow;
 use super::store::node::NodeRow;
@@ -41,7 +41,7 @@ const ATTEMPTS_PER_USER_BITS: u32 = 40;
 pub(crate) struct Leadership {
     pub(crate) epoch: Epoch,
     pub(crate) since: Instant,
-    pub(crate) unpublished: Unpublished,
+    pub(crate) unpublished: PublishQueue,
     /// Notified when there is something to reclaim.
     pub(crate) reclaimable: Arc<Notify>,
     /// Whether the supernodes' last reply said that they have small files to move to this cluster.
@@ -114,7 +114,7 @@ impl NodeReport {
 
 /// Whether a heartbeat comes from the same process as the node's previous one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Heartbeat {
+pub(crate) enum HeartbeatOrigin {
     /// The same process as before, or the first one.
     Usual,
     /// Another process, after the previous one stopped sending heartbeats.
@@ -148,12 +148,12 @@ impl Leadership {
         since: Instant,
         keys: DataPlaneKeys,
         rows_up_to: UploadId,
-        write_terms: write_quota::Terms,
+        write_terms: write_quota::QuotaLimits,
     ) -> Self {
         Self {
             epoch,
             since,
-            unpublished: Unpublished::default(),
+            unpublished: PublishQueue::default(),
             reclaimable: Arc::default(),
             moves_wait: AtomicBool::new(false),
             replicates: AtomicBool::new(false),
@@ -188,9 +188,9 @@ impl Leadership {
 
     /// Records that an upload has ended. The end must already be committed, because this call allows the upload's data
     /// to be dropped.
-    pub(crate) fn ended(&self, upload: UploadId, now: Instant) {
-        self.uploads.ended(upload);
-        self.write_quota.lock().ended(upload, now);
+    pub(crate) fn record_upload_end(&self, upload: UploadId, now: Instant) {
+        self.uploads.mark_ended(upload);
+        self.write_quota.lock().record_upload_end(upload, now);
     }
 
     /// Returns all data-plane keys that the log keeps, the current one first.
@@ -204,13 +204,13 @@ impl Leadership {
 
     /// Records a node's report, unless another process with the same identity sent one within `fence`: only one
     /// process may use an identity at a time.
-    pub(crate) fn record_heartbeat(&self, node: NodeId, said: NodeReport, fence: Duration) -> Heartbeat {
+    pub(crate) fn record_heartbeat(&self, node: NodeId, said: NodeReport, fence: Duration) -> HeartbeatOrigin {
         let mut nodes = self.nodes.lock();
         let before = nodes.get(&node);
         let restarted = before.is_some_and(|before| before.incarnation != said.incarnation);
         if restarted && before.is_some_and(|before| said.at.since(before.at) < fence) {
             self.rivals.lock().insert(node);
-            return Heartbeat::Rival;
+            return HeartbeatOrigin::Rival;
         }
         if restarted {
             // A restarted process is refused as a duplicate until its predecessor has timed out. The predecessor has
@@ -226,11 +226,11 @@ impl Leadership {
             returned = ids.difference(&known).copied().chain(before.returned).collect();
         }
         nodes.insert(node, NodeReport { planned_bytes, is_compared, returned, ..said });
-        if restarted { Heartbeat::Restarted } else { Heartbeat::Usual }
+        if restarted { HeartbeatOrigin::Restarted } else { HeartbeatOrigin::Usual }
     }
 
     /// Whether another process was refused as `node` since the last call.
-    pub(crate) fn rival_heard(&self, node: NodeId) -> bool {
+    pub(crate) fn take_duplicate_notice(&self, node: NodeId) -> bool {
         self.rivals.lock().remove(&node)
     }
 
@@ -330,7 +330,7 @@ impl Leadership {
 
     /// Whether one node has reported evidence that the cluster lost state, and a second node may still confirm the
     /// loss. Confirmation is possible until the leader has compared the other nodes' disks with the log.
-    pub(crate) fn awaits_witness(&self, topology: &ClusterTopology) -> bool {
+    pub(crate) fn awaits_state_loss_confirmation(&self, topology: &ClusterTopology) -> bool {
         let mut others = topology.nodes.values().filter(|row| row.state.may_be_chosen() && !row.holds_reclaim());
         let nodes = self.nodes.lock();
         topology.nodes.values().any(NodeRow::holds_reclaim)
@@ -339,7 +339,7 @@ impl Leadership {
 
     /// Records that these disks of `node` were compared with the log. Returns false unless `disks` matches the node's
     /// last report.
-    pub(crate) fn compared(&self, node: NodeId, disks: &BTreeSet<DiskId>) -> bool {
+    pub(crate) fn mark_compared(&self, node: NodeId, disks: &BTreeSet<DiskId>) -> bool {
         let mut nodes = self.nodes.lock();
         let Some(said) = nodes.get_mut(&node).filter(|said| said.disk_ids() == *disks) else {
             return false;
@@ -349,7 +349,7 @@ impl Leadership {
     }
 
     /// Counts `bytes` as planned for `node`.
-    pub(crate) fn planned(&self, node: NodeId, bytes: u64) {
+    pub(crate) fn add_planned_bytes(&self, node: NodeId, bytes: u64) {
         if let Some(said) = self.nodes.lock().get_mut(&node) {
             said.planned_bytes = said.planned_bytes.saturating_add(bytes);
         }
@@ -363,7 +363,7 @@ mod tests {
     use super::*;
 
     fn leadership() -> Leadership {
-        let (keys, terms) = (DataPlaneKeys::default(), write_quota::Terms::default());
+        let (keys, terms) = (DataPlaneKeys::default(), write_quota::QuotaLimits::default());
         Leadership::new(Epoch::new(3), Instant::default(), keys, UploadId::default(), terms)
     }
 
@@ -416,11 +416,11 @@ mod tests {
         let node = NodeId::new(1);
         let free = |leadership: &Leadership| leadership.candidates(&topology)[0].free_bytes;
         leadership.record_heartbeat(node, report(1_000, false), Duration::ZERO);
-        leadership.planned(node, 400);
+        leadership.add_planned_bytes(node, 400);
         assert_eq!(free(&leadership), 600);
         leadership.record_heartbeat(node, report(1_000, false), Duration::ZERO);
         assert_eq!(free(&leadership), 800);
-        leadership.planned(node, 1_000_000);
+        leadership.add_planned_bytes(node, 1_000_000);
         assert_eq!(free(&leadership), 500, "plans alone must not fill a node");
     }
 
@@ -438,14 +438,14 @@ mod tests {
         };
         beat(&[id]);
         assert_eq!(availability(), ReplicaAvailability::Sound, "a new leader has no earlier report to compare with");
-        assert!(leadership.compared(node, &BTreeSet::from([id])));
+        assert!(leadership.mark_compared(node, &BTreeSet::from([id])));
         beat(&[]);
         beat(&[id]);
         beat(&[id]);
         assert_eq!(availability(), ReplicaAvailability::Doubtful);
         assert!(!leadership.is_all_compared(&topology));
-        assert!(!leadership.compared(node, &BTreeSet::new()), "the disk was not among those that were compared");
-        assert!(leadership.compared(node, &BTreeSet::from([id])) && leadership.is_all_compared(&topology));
+        assert!(!leadership.mark_compared(node, &BTreeSet::new()), "the disk was not among those that were compared");
+        assert!(leadership.mark_compared(node, &BTreeSet::from([id])) && leadership.is_all_compared(&topology));
         assert_eq!(availability(), ReplicaAvailability::Sound);
     }
 
@@ -462,15 +462,15 @@ mod tests {
             };
             leadership.record_heartbeat(node, said, fence)
         };
-        assert_eq!(beat(1_000, 1), Heartbeat::Usual);
-        assert_eq!(beat(1_400, 2), Heartbeat::Rival, "the first one is alive");
-        assert_eq!(beat(1_500, 1), Heartbeat::Usual);
-        assert!(leadership.rival_heard(node) && !leadership.rival_heard(node));
-        assert_eq!(beat(2_900, 2), Heartbeat::Rival, "repeated heartbeats of a rival must not expire the fence");
+        assert_eq!(beat(1_000, 1), HeartbeatOrigin::Usual);
+        assert_eq!(beat(1_400, 2), HeartbeatOrigin::Rival, "the first one is alive");
+        assert_eq!(beat(1_500, 1), HeartbeatOrigin::Usual);
+        assert!(leadership.take_duplicate_notice(node) && !leadership.take_duplicate_notice(node));
+        assert_eq!(beat(2_900, 2), HeartbeatOrigin::Rival, "repeated heartbeats of a rival must not expire the fence");
         assert_eq!(leadership.node_reports()[&node].incarnation, [1]);
-        assert_eq!(beat(3_000, 2), Heartbeat::Restarted, "the first one is silent");
-        assert!(!leadership.rival_heard(node), "a node is not told of its own restart");
-        assert_eq!(beat(3_100, 1), Heartbeat::Rival);
+        assert_eq!(beat(3_000, 2), HeartbeatOrigin::Restarted, "the first one is silent");
+        assert!(!leadership.take_duplicate_notice(node), "a node is not told of its own restart");
+        assert_eq!(beat(3_100, 1), HeartbeatOrigin::Rival);
     }
 
     #[test]

@@ -34,15 +34,15 @@ pub(crate) struct OpenUpload {
 
 impl OpenUpload {
     /// An upload whose client is active.
-    const fn heard(number: ClusterUploadSeq, chunk_bytes: u64, recorded: bool) -> Self {
+    const fn new_active(number: ClusterUploadSeq, chunk_bytes: u64, recorded: bool) -> Self {
         Self { number, chunk_bytes, recorded, touched: true }
     }
 }
 
 /// Guards the leader's in-memory state of uploads.
-pub(crate) struct KnownUploads(Mutex<Known>);
+pub(crate) struct KnownUploads(Mutex<UploadsState>);
 
-struct Known {
+struct UploadsState {
     open: OpenUploads<OpenUpload>,
     /// Uploads up to this one may have rows that are not loaded here.
     rows_up_to: UploadId,
@@ -53,7 +53,7 @@ struct Known {
 impl KnownUploads {
     /// Creates the state for a new leader. The tables may already have rows for uploads up to `rows_up_to`.
     pub(crate) fn new(rows_up_to: UploadId) -> Self {
-        Self(Mutex::new(Known { open: Default::default(), rows_up_to, ended: BTreeSet::new() }))
+        Self(Mutex::new(UploadsState { open: Default::default(), rows_up_to, ended: BTreeSet::new() }))
     }
 
     /// Returns the upload if it is known to be open, and records that its client is active.
@@ -71,8 +71,8 @@ impl KnownUploads {
     }
 
     /// Adds an open upload that has a row.
-    pub(crate) fn recorded(&self, upload: UploadId, number: ClusterUploadSeq, chunk_bytes: u64) -> OpenUpload {
-        let open = OpenUpload::heard(number, chunk_bytes, true);
+    pub(crate) fn add_recorded(&self, upload: UploadId, number: ClusterUploadSeq, chunk_bytes: u64) -> OpenUpload {
+        let open = OpenUpload::new_active(number, chunk_bytes, true);
         self.0.lock().open.insert_recorded(upload, open);
         open
     }
@@ -86,11 +86,11 @@ impl KnownUploads {
         chunk_bytes: u64,
         now: Instant,
     ) -> OpenUpload {
-        *self.0.lock().open.begin(upload, OpenUpload::heard(number, chunk_bytes, false), now)
+        *self.0.lock().open.begin(upload, OpenUpload::new_active(number, chunk_bytes, false), now)
     }
 
     /// Records that an upload has ended.
-    pub(crate) fn ended(&self, upload: UploadId) {
+    pub(crate) fn mark_ended(&self, upload: UploadId) {
         let mut known = self.0.lock();
         known.open.remove(upload);
         if upload > known.rows_up_to {
@@ -104,7 +104,7 @@ impl KnownUploads {
     }
 
     /// Records that rows of uploads up to `upload` were deleted.
-    pub(crate) fn forgotten(&self, upload: UploadId) {
+    pub(crate) fn mark_forgotten(&self, upload: UploadId) {
         let mut known = self.0.lock();
         known.rows_up_to = known.rows_up_to.max(upload);
         let rows_up_to = known.rows_up_to;
@@ -123,7 +123,7 @@ impl KnownUploads {
 
     /// Records that an upload now has a row with the sequence number `number`. Does nothing if the upload has ended
     /// meanwhile.
-    pub(crate) fn confirm(&self, upload: UploadId, number: ClusterUploadSeq) {
+    pub(crate) fn mark_recorded(&self, upload: UploadId, number: ClusterUploadSeq) {
         let mut known = self.0.lock();
         if let Some(open) = known.open.get(upload).copied() {
             known.open.insert_recorded(upload, OpenUpload { number, recorded: true, ..open });
@@ -177,7 +177,7 @@ mod tests {
         let second = Duration::from_secs(1);
         assert!(uploads.long_lived(moment(1), second, 10).is_empty());
         assert_eq!(uploads.long_lived(moment(2), second, 10), [(UPLOAD, open)]);
-        uploads.confirm(UPLOAD, NUMBER);
+        uploads.mark_recorded(UPLOAD, NUMBER);
         assert!(uploads.unrecorded().is_empty());
         assert!(uploads.long_lived(moment(9), second, 10).is_empty());
         assert_eq!(uploads.take_active(10), [UPLOAD]);
@@ -191,16 +191,16 @@ mod tests {
         assert!(uploads.may_have_row(UploadId::new(7)));
         assert!(!uploads.may_have_row(UPLOAD));
         uploads.begin(UPLOAD, NUMBER, 64, moment(1));
-        uploads.ended(UPLOAD);
-        uploads.confirm(UPLOAD, NUMBER);
+        uploads.mark_ended(UPLOAD);
+        uploads.mark_recorded(UPLOAD, NUMBER);
         assert!(uploads.find(UPLOAD).is_none());
         assert!(uploads.may_have_row(UPLOAD));
         for upload in 10..10 + ENDED_MAX as u64 {
-            uploads.ended(UploadId::new(upload));
+            uploads.mark_ended(UploadId::new(upload));
         }
         assert!(uploads.may_have_row(UPLOAD), "evicted from `ended`, but covered by `rows_up_to`");
         assert!(!uploads.may_have_row(UploadId::new(1 << 40)));
-        uploads.forgotten(UploadId::new(1 << 41));
+        uploads.mark_forgotten(UploadId::new(1 << 41));
         assert!(uploads.may_have_row(UploadId::new(1 << 40)));
     }
 }

@@ -51,7 +51,7 @@ impl<T: Send + 'static> QueryCache<T> {
     }
 
     /// Clears the cache, so that the next use reads the tables.
-    pub(crate) fn changed(&self) {
+    pub(crate) fn invalidate(&self) {
         let mut state = self.state.lock();
         state.cached = None;
         state.changes += 1;

@@ -21,7 +21,7 @@ impl Cluster {
     }
 }
 
-pub(super) async fn follow_supernodes(
+pub(super) async fn commit_definitions(
     cluster: &Cluster,
     leadership: &Leadership,
     offered: Option<wire::Definitions>,

@@ -75,11 +75,12 @@ impl Cgroups {
             let statistics = || read(&directory.join("memory.stat"));
             // `hierarchical_memory_limit` includes the limits of ancestor cgroups that a container cannot see.
             let inherited = (own.is_v1 && depth == 0).then(|| field(&statistics(), "hierarchical_memory_limit"));
-            let limit = limits.iter().filter_map(|name| number(&directory.join(name))).chain(inherited.flatten()).min();
+            let limit =
+                limits.iter().filter_map(|name| read_number(&directory.join(name))).chain(inherited.flatten()).min();
             let limit = limit.filter(|limit| *limit < UNLIMITED_BYTES)?;
             let statistics = statistics();
             let cached: u64 = reclaimable.iter().filter_map(|name| field(&statistics, name)).sum();
-            let used = number(&directory.join(current))?.saturating_sub(cached);
+            let used = read_number(&directory.join(current))?.saturating_sub(cached);
             Some(Usage { used: used as f64, limit: limit as f64 })
         };
         own.directories.iter().enumerate().filter_map(usage).collect()
@@ -124,7 +125,7 @@ impl Cgroups {
             return field(&statistics, "usage_usec").map(Duration::from_micros);
         }
         if let Some(account) = self.membership("cpuacct").filter(|account| account.cgroup == own.cgroup) {
-            return number(&account.directories.get(depth)?.join("cpuacct.usage")).map(Duration::from_nanos);
+            return read_number(&account.directories.get(depth)?.join("cpuacct.usage")).map(Duration::from_nanos);
         }
         // cgroup v1 accounts for CPU time in the separate `cpuacct` hierarchy. If that hierarchy has no matching
         // cgroup, only this process's time is known.
@@ -182,7 +183,7 @@ impl Mount {
 /// The CPU quota of a cgroup. "No quota" is `max` in v2 and `-1` in v1; neither parses as a `u64`.
 fn quota_cores(directory: &Path, is_v1: bool) -> Option<f64> {
     let (quota, period): (u64, u64) = if is_v1 {
-        (number(&directory.join("cpu.cfs_quota_us"))?, number(&directory.join("cpu.cfs_period_us"))?)
+        (read_number(&directory.join("cpu.cfs_quota_us"))?, read_number(&directory.join("cpu.cfs_period_us"))?)
     } else {
         let text = read(&directory.join("cpu.max"));
         let (quota, period) = text.trim().split_once(' ')?;
@@ -195,7 +196,7 @@ fn read(file: &Path) -> String {
     String::from_utf8_lossy(&std::fs::read(file).unwrap_or_default()).into_owned()
 }
 
-fn number(file: &Path) -> Option<u64> {
+fn read_number(file: &Path) -> Option<u64> {
     read(file).trim().parse().ok()
 }
 

@@ -55,7 +55,7 @@ pub(crate) struct CopyWorker {
 }
 
 #[derive(Default)]
-struct Work {
+struct LeasedCopies {
     /// The copies in progress, with their lengths.
     running: BTreeMap<ReplicaId, u64>,
     stored: BTreeSet<ReplicaId>,
@@ -65,15 +65,15 @@ struct Work {
 pub(crate) async fn run(worker: CopyWorker) {
     let mut pace = worker.cluster.periodic_loop("copies", RENEW_PERIOD);
     let mut permits = BTreeMap::<DiskId, Arc<Semaphore>>::new();
-    let (mut work, mut tasks) = (Work::default(), JoinSet::new());
+    let (mut work, mut tasks) = (LeasedCopies::default(), JoinSet::new());
     loop {
         if work.is_empty() {
             worker.waiting.notified().await;
         }
-        let outcome = ask(&worker, &mut work).await.map(|copies| {
+        let outcome = report_and_lease(&worker, &mut work).await.map(|copies| {
             for planned in copies {
                 let of_disk = permits.entry(planned.disk).or_insert_with(|| Arc::new(Semaphore::new(PERMITS_PER_DISK)));
-                let copying = make(worker.plane.clone(), Arc::clone(of_disk), planned);
+                let copying = execute_copy(worker.plane.clone(), Arc::clone(of_disk), planned);
                 tasks.spawn_on(copying, &worker.data);
             }
             // If there is no work, restart the loop, which waits until a heartbeat reply announces work.
@@ -97,14 +97,14 @@ pub(crate) async fn run(worker: CopyWorker) {
     }
 }
 
-impl Work {
+impl LeasedCopies {
     fn is_empty(&self) -> bool {
         self.running.is_empty() && self.stored.is_empty() && self.failed.is_empty()
     }
 }
 
 /// Returns how much of its copying capacity this node should use, in thousandths.
-fn share(worker: &CopyWorker) -> u64 {
+fn capacity_share(worker: &CopyWorker) -> u64 {
     let in_flight = u64::try_from(worker.plane.counters().in_flight_bytes.get()).unwrap_or(0);
     let memory = in_flight * 1000 / worker.plane.settings().write_in_flight_bytes_max.get().max(1);
     // The leader puts copies on the disk with the most free space.
@@ -122,9 +122,9 @@ fn headroom(loads: [u64; 3], disk_latency: Duration) -> u64 {
 }
 
 /// Reports finished copies and leases more.
-async fn ask(worker: &CopyWorker, work: &mut Work) -> Result<Vec<PlannedCopy>, RpcError> {
+async fn report_and_lease(worker: &CopyWorker, work: &mut LeasedCopies) -> Result<Vec<PlannedCopy>, RpcError> {
     let bytes: u64 = work.running.values().sum();
-    let share = share(worker);
+    let share = capacity_share(worker);
     let free = (COPIES_MAX * share / 1000).saturating_sub(work.running.len() as u64);
     let request = wire::LeaseCopiesRequest {
         cluster_id: worker.cluster.cluster_id().bytes().to_vec().into(),
@@ -139,12 +139,12 @@ async fn ask(worker: &CopyWorker, work: &mut Work) -> Result<Vec<PlannedCopy>, R
     let reply = worker.link.lease_copies(request).await?;
     work.stored.clear();
     work.failed.clear();
-    let copies: Vec<PlannedCopy> = reply.copies.iter().filter_map(planned).collect();
+    let copies: Vec<PlannedCopy> = reply.copies.iter().filter_map(parse_planned_copy).collect();
     work.running.extend(copies.iter().map(|copy| (copy.meta.replica, copy.length)));
     Ok(copies)
 }
 
-async fn make(plane: DataPlane, permits: Arc<Semaphore>, planned: PlannedCopy) -> (ReplicaId, bool) {
+async fn execute_copy(plane: DataPlane, permits: Arc<Semaphore>, planned: PlannedCopy) -> (ReplicaId, bool) {
     let replica = planned.meta.replica;
     let needed = planned.length.div_ceil(PERMIT_BYTES).clamp(1, PERMITS_PER_COPY_MAX);
     let _permits = permits.acquire_many(u32::try_from(needed).unwrap_or(1)).await;
@@ -166,7 +166,7 @@ async fn make(plane: DataPlane, permits: Arc<Semaphore>, planned: PlannedCopy) -
 }
 
 /// Parses a planned copy. A malformed one is skipped, and its lease expires.
-fn planned(copy: &wire::PlannedCopy) -> Option<PlannedCopy> {
+fn parse_planned_copy(copy: &wire::PlannedCopy) -> Option<PlannedCopy> {
     let sources = copy.sources.iter().map(|source| (NodeId::new(source.node_id), source.grant.clone()));
     Some(PlannedCopy {
         meta: RecordMeta {

@@ -67,7 +67,7 @@ pub(crate) struct HeartbeatSender {
 }
 
 #[derive(Default)]
-struct Unreported {
+struct PendingReports {
     suspect: BTreeSet<ReplicaId>,
     /// Replicas already reported as suspect to this leader. Each replica is reported only once per leadership.
     said: BTreeSet<ReplicaId>,
@@ -77,14 +77,14 @@ struct Unreported {
 }
 
 pub(crate) async fn run(beat: HeartbeatSender) {
-    let mut unreported = Unreported { suspect: beat.lost.iter().copied().collect(), ..Unreported::default() };
+    let mut unreported = PendingReports { suspect: beat.lost.iter().copied().collect(), ..PendingReports::default() };
     let clock = &beat.cluster.clock;
     let mut pace = beat.cluster.periodic_loop("heartbeat", beat.cluster.config.timings.heartbeat_period.get());
     let mut status = beat.cluster.group.watch();
     let mut refused_since = None;
     loop {
         let known = leader(&mut status);
-        let outcome = match one(&beat, &mut unreported, &mut pace).await {
+        let outcome = match send_heartbeat(&beat, &mut unreported, &mut pace).await {
             Err(error) if error.code == ErrorCode::SecondIncarnation => {
                 let since = *refused_since.get_or_insert(clock.now());
                 // A restarted process is refused until the previous process's heartbeats have timed out.
@@ -97,8 +97,8 @@ pub(crate) async fn run(beat: HeartbeatSender) {
         };
         let news = async {
             tokio::select! {
-                () = new_leader(&mut status, known) => {}
-                () = beat.orders.progress() => {}
+                () = wait_for_new_leader(&mut status, known) => {}
+                () = beat.orders.wait_for_progress() => {}
             }
         };
         pace.pause(outcome, news).await;
@@ -110,7 +110,7 @@ fn leader(status: &mut watch::Receiver<GroupStatus>) -> Option<NodeId> {
 }
 
 /// Waits until a node other than `known` becomes the leader.
-async fn new_leader(status: &mut watch::Receiver<GroupStatus>, known: Option<NodeId>) {
+async fn wait_for_new_leader(status: &mut watch::Receiver<GroupStatus>, known: Option<NodeId>) {
     while status.changed().await.is_ok() {
         let now = leader(status);
         if now.is_some() && now != known {
@@ -120,7 +120,11 @@ async fn new_leader(status: &mut watch::Receiver<GroupStatus>, known: Option<Nod
     std::future::pending().await
 }
 
-async fn one(beat: &HeartbeatSender, unreported: &mut Unreported, pace: &mut PeriodicLoop) -> Result<Step, RpcError> {
+async fn send_heartbeat(
+    beat: &HeartbeatSender,
+    unreported: &mut PendingReports,
+    pace: &mut PeriodicLoop,
+) -> Result<Step, RpcError> {
     collect_suspects(beat, unreported);
     let request = request(beat, unreported);
     let dropped = id_list::decode(&request.dropped_replicas);
@@ -128,8 +132,8 @@ async fn one(beat: &HeartbeatSender, unreported: &mut Unreported, pace: &mut Per
     let verified = id_list::decode(&request.verified_replicas);
     let reply = beat.link.heartbeat(request).await?;
     pace.set_period(next_period(beat, &reply));
-    let more = beat.orders.reported(&dropped);
-    beat.orders.verified_reported(&verified);
+    let more = beat.orders.ack_drops(&dropped);
+    beat.orders.ack_verifications(&verified);
     for replica in suspect {
         unreported.suspect.remove(&replica);
         unreported.said.insert(replica);
@@ -147,12 +151,12 @@ async fn one(beat: &HeartbeatSender, unreported: &mut Unreported, pace: &mut Per
         unreported.said_to = epoch;
         unreported.counted = std::mem::take(&mut unreported.said);
     }
-    learn(beat, epoch, &reply);
+    apply_reply(beat, epoch, &reply);
     if let Some(kv) = &beat.kv {
         kv.learn(reply.kv.unwrap_or_default());
     }
     beat.store.set_draining(id_list::decode(&reply.draining_disks));
-    beat.scrubbed.order(reply.scrub_paused, ClusterTime::from_millis(reply.scrub_ordered_millis));
+    beat.scrubbed.apply_settings(reply.scrub_paused, ClusterTime::from_millis(reply.scrub_ordered_millis));
     if reply.compare {
         beat.inventory_wanted.notify_one();
     }
@@ -178,7 +182,7 @@ fn next_period(beat: &HeartbeatSender, reply: &wire::HeartbeatReply) -> Duration
     }
 }
 
-fn collect_suspects(beat: &HeartbeatSender, unreported: &mut Unreported) {
+fn collect_suspects(beat: &HeartbeatSender, unreported: &mut PendingReports) {
     // A reported record stays suspect until it is dropped, so the store keeps returning it first. Raise the limit by
     // the number of reported records, so that new records are returned too.
     let limit = SUSPECTS_MAX + unreported.said.len();
@@ -191,7 +195,7 @@ fn collect_suspects(beat: &HeartbeatSender, unreported: &mut Unreported) {
     }
 }
 
-fn request(beat: &HeartbeatSender, unreported: &Unreported) -> wire::HeartbeatRequest {
+fn request(beat: &HeartbeatSender, unreported: &PendingReports) -> wire::HeartbeatRequest {
     let (mut usage, now) = (beat.store.usage(), beat.cluster.context.now());
     if let Some(cache) = &beat.cache {
         usage.iter_mut().for_each(|disk| count_as_free(disk, cache.bytes_on(disk.file_system.file_system)));
@@ -221,8 +225,8 @@ fn request(beat: &HeartbeatSender, unreported: &Unreported) -> wire::HeartbeatRe
         ..wire::DiskReport::default()
     });
     let disks: Vec<wire::DiskReport> = used.chain(offline).collect();
-    let space = disk_totals::sum(disks.iter().map(disk_totals::of_report));
-    let dropped = beat.orders.dropped(REPORTS_PER_REQUEST_MAX);
+    let space = disk_totals::sum(disks.iter().map(disk_totals::from_report));
+    let dropped = beat.orders.unreported_drops(REPORTS_PER_REQUEST_MAX);
     let suspect = unreported.suspect.iter().take(REPORTS_PER_REQUEST_MAX);
     let hot = (beat.hot_chunks)(usage.iter().map(|disk| disk.records).sum());
     wire::HeartbeatRequest {
@@ -248,7 +252,7 @@ fn request(beat: &HeartbeatSender, unreported: &Unreported) -> wire::HeartbeatRe
         epoch_seen: beat.store.epoch().get(),
         dropped_replicas: id_list::encode(dropped.into_iter().map(ReplicaId::to_bytes)),
         suspect_replicas: id_list::encode(suspect.map(|replica| replica.to_bytes())),
-        verified_replicas: id_list::encode(beat.orders.verified().into_iter().map(ReplicaId::to_bytes)),
+        verified_replicas: id_list::encode(beat.orders.unreported_verifications().into_iter().map(ReplicaId::to_bytes)),
     }
 }
 
@@ -269,7 +273,7 @@ fn micros(span: Duration) -> u64 {
     u64::try_from(span.as_micros()).unwrap_or(u64::MAX)
 }
 
-fn learn(beat: &HeartbeatSender, epoch: Epoch, reply: &wire::HeartbeatReply) {
+fn apply_reply(beat: &HeartbeatSender, epoch: Epoch, reply: &wire::HeartbeatReply) {
     let keys = reply.keys.iter().map(|key| DataPlaneKey::new(KeyId::new(key.key_id), &key.key)).collect();
     let peers =
         reply.nodes.iter().map(|node| (NodeId::new(node.node_id), node.data.clone())).collect::<BTreeMap<_, _>>();

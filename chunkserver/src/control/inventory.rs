@@ -73,7 +73,7 @@ pub(crate) async fn run(reporter: Reporter) {
 /// Compares every part of the disks that the current leader has not settled. Returns the number of items sent, or the
 /// first error.
 pub(crate) async fn report_changes(reporter: &Reporter, settled: &mut SettledRanges) -> Result<usize, RpcError> {
-    settled.follow(reporter.cluster.context.epoch());
+    settled.set_epoch(reporter.cluster.context.epoch());
     let disks: Vec<DiskId> = reporter.store.usage().iter().map(|disk| disk.disk).collect();
     let mut outcome: Result<usize, RpcError> = Ok(0);
     let mut failure = None;
@@ -83,7 +83,7 @@ pub(crate) async fn report_changes(reporter: &Reporter, settled: &mut SettledRan
     }
     if outcome.is_ok() {
         let disk_ids = id_list::encode(disks.iter().map(|disk| *disk.bytes()));
-        let compared = wire::InventoryRequest { complete: true, disk_ids, ..request(reporter) };
+        let compared = wire::InventoryRequest { complete: true, disk_ids, ..empty_request(reporter) };
         reporter.link.report_inventory(compared).await?;
     }
     failure.map_or(outcome, Err)
@@ -105,7 +105,7 @@ async fn report_disk(
     if !settled.is_compared(disk) {
         compare_ranges(reporter, settled, disk).await?;
     }
-    let (mut reported, mut drops) = (0, Drops::default());
+    let (mut reported, mut drops) = (0, DropStatus::default());
     let mut page = Page { after: None, items: Vec::new() };
     for range in Ranges::of(&reporter.store, disk) {
         // Yield, because these threads also send heartbeats.
@@ -114,7 +114,7 @@ async fn report_disk(
         let is_settled = settled.contains(before, &range);
         if is_settled || page.items.len() + range.len() > ITEMS_PER_REQUEST_MAX {
             if !page.items.is_empty() {
-                reported += report(reporter, settled, disk, &page, before, &mut drops).await?;
+                reported += report_page(reporter, settled, disk, &page, before, &mut drops).await?;
                 reporter.cluster.clock.sleep(PAGE_PAUSE).await;
             }
             let after = if is_settled { range.last().map(|item| item.replica) } else { before };
@@ -125,7 +125,7 @@ async fn report_disk(
         }
     }
     // The log may have replicas beyond the last one that the disk has.
-    reported += report(reporter, settled, disk, &page, None, &mut drops).await?;
+    reported += report_page(reporter, settled, disk, &page, None, &mut drops).await?;
     *failure = drops.failure.or(failure.take());
     Ok(reported)
 }
@@ -154,7 +154,7 @@ async fn compare_ranges(reporter: &Reporter, settled: &mut SettledRanges, disk: 
             disk_id: disk.bytes().to_vec().into(),
             after: before.map(|range| range.first.to_bytes().to_vec().into()).unwrap_or_default(),
             ranges: sums.collect(),
-            ..request(reporter)
+            ..empty_request(reporter)
         };
         let reply = reporter.link.report_inventory(compared).await?;
         let equal = reply.equal_ranges.into_iter().collect();
@@ -168,19 +168,19 @@ async fn compare_ranges(reporter: &Reporter, settled: &mut SettledRanges, disk: 
 /// Holds the first error from executing drops on a disk. The disk is still compared after a failure, and does not delay
 /// other disks.
 #[derive(Default)]
-struct Drops {
+struct DropStatus {
     failure: Option<RpcError>,
 }
 
 /// Sends a page that lists all replicas of the disk up to `through`, and executes the orders in the reply. Returns the
 /// number of items sent.
-async fn report(
+async fn report_page(
     reporter: &Reporter,
     settled: &mut SettledRanges,
     disk: DiskId,
     page: &Page,
     through: Option<ReplicaId>,
-    drops: &mut Drops,
+    drops: &mut DropStatus,
 ) -> Result<usize, RpcError> {
     let bound = |id: Option<ReplicaId>| id.map(|id| id.to_bytes().to_vec().into()).unwrap_or_default();
     let items = page.items.iter().map(|item| wire::InventoryItem {
@@ -195,12 +195,12 @@ async fn report(
         items: items.collect(),
         after: bound(page.after),
         through: bound(through),
-        ..request(reporter)
+        ..empty_request(reporter)
     };
     let mut known = BTreeSet::new();
     let reply = loop {
         let reply = reporter.link.report_inventory(listed.clone()).await?;
-        let absent = absent(reporter, disk, &reply)?;
+        let absent = confirm_missing(reporter, disk, &reply)?;
         if absent.is_empty() {
             break reply;
         }
@@ -212,7 +212,7 @@ async fn report(
         }
         known.extend(absent.iter().copied());
         let absent = id_list::encode(absent.into_iter().map(ReplicaId::to_bytes));
-        reporter.link.report_inventory(wire::InventoryRequest { absent, ..request(reporter) }).await?;
+        reporter.link.report_inventory(wire::InventoryRequest { absent, ..empty_request(reporter) }).await?;
     };
     if reply.settled == page.items.len() as u64 && reply.missing.is_empty() {
         settled.add(Epoch::new(reply.epoch), page.after, &page.items);
@@ -224,7 +224,7 @@ async fn report(
 }
 
 /// A request that lists nothing.
-fn request(reporter: &Reporter) -> wire::InventoryRequest {
+fn empty_request(reporter: &Reporter) -> wire::InventoryRequest {
     wire::InventoryRequest {
         cluster_id: reporter.cluster.cluster_id().bytes().to_vec().into(),
         node_id: reporter.cluster.node_id().get(),
@@ -237,7 +237,11 @@ fn request(reporter: &Reporter) -> wire::InventoryRequest {
 /// the other reported replicas after it built its inventory.
 ///
 /// Errors: the disk is not recovered yet, so it may still hold the replicas.
-fn absent(reporter: &Reporter, disk: DiskId, reply: &wire::InventoryReply) -> Result<Vec<ReplicaId>, RpcError> {
+fn confirm_missing(
+    reporter: &Reporter,
+    disk: DiskId,
+    reply: &wire::InventoryReply,
+) -> Result<Vec<ReplicaId>, RpcError> {
     let mut absent = Vec::new();
     for replica in id_list::decode(&reply.missing) {
         match reporter.store.holds(replica, disk) {

@@ -69,7 +69,7 @@ impl OrderExecutor {
     /// Starts to make `epoch` durable, so that a restarted node refuses the orders of earlier leaders.
     pub(crate) fn persist_epoch(&self, epoch: Epoch) {
         if epoch > self.0.store.epoch()
-            && let Some(permit) = self.0.begin(Work::PersistEpoch)
+            && let Some(permit) = self.0.try_acquire(Work::PersistEpoch)
         {
             tokio::spawn(persist(permit, epoch));
         }
@@ -83,8 +83,8 @@ impl OrderExecutor {
             self.0.progress.notify_one();
         }
         for (disk, replicas) in drops.by_disk {
-            if let Some(permit) = self.0.begin(Work::DropOn(disk)) {
-                tokio::spawn(execute(permit, disk, epoch, replicas));
+            if let Some(permit) = self.0.try_acquire(Work::DropOn(disk)) {
+                tokio::spawn(execute_drops(permit, disk, epoch, replicas));
             }
         }
     }
@@ -97,14 +97,14 @@ impl OrderExecutor {
         let others = replicas.iter().filter(|replica| !on_disks.contains(replica)).copied().collect();
         let parts = by_disk.into_iter().map(|(disk, replicas)| (Some(disk), replicas));
         for (disk, replicas) in parts.chain([(None, others)]).filter(|(_, replicas)| !replicas.is_empty()) {
-            if let Some(permit) = self.0.begin(Work::VerifyOn(disk)) {
+            if let Some(permit) = self.0.try_acquire(Work::VerifyOn(disk)) {
                 tokio::spawn(verify(permit, replicas));
             }
         }
     }
 
     /// Returns the replicas that were verified and are not reported yet.
-    pub(crate) fn verified(&self) -> Vec<ReplicaId> {
+    pub(crate) fn unreported_verifications(&self) -> Vec<ReplicaId> {
         self.0.state.lock().verified.iter().copied().collect()
     }
 
@@ -114,7 +114,7 @@ impl OrderExecutor {
     }
 
     /// Records that the leader knows that `replicas` were verified.
-    pub(crate) fn verified_reported(&self, replicas: &[ReplicaId]) {
+    pub(crate) fn ack_verifications(&self, replicas: &[ReplicaId]) {
         let mut state = self.0.state.lock();
         for replica in replicas {
             state.verified.remove(replica);
@@ -122,12 +122,12 @@ impl OrderExecutor {
     }
 
     /// Returns at most `limit` replicas whose tombstones are durable and not reported yet.
-    pub(crate) fn dropped(&self, limit: usize) -> Vec<ReplicaId> {
+    pub(crate) fn unreported_drops(&self, limit: usize) -> Vec<ReplicaId> {
         self.0.state.lock().dropped.iter().take(limit).copied().collect()
     }
 
     /// Records that the leader has committed the drops of `replicas`. Returns whether there are more to report.
-    pub(crate) fn reported(&self, replicas: &[ReplicaId]) -> bool {
+    pub(crate) fn ack_drops(&self, replicas: &[ReplicaId]) -> bool {
         let mut state = self.0.state.lock();
         for replica in replicas {
             state.dropped.remove(replica);
@@ -136,14 +136,14 @@ impl OrderExecutor {
     }
 
     /// Waits until there is something new to report.
-    pub(crate) async fn progress(&self) {
+    pub(crate) async fn wait_for_progress(&self) {
         self.0.progress.notified().await;
     }
 }
 
 impl Inner {
     /// Returns `None` if another task is already doing `work`.
-    fn begin(self: &Arc<Self>, work: Work) -> Option<WorkPermit> {
+    fn try_acquire(self: &Arc<Self>, work: Work) -> Option<WorkPermit> {
         let is_new = self.state.lock().in_progress.insert(work);
         is_new.then(|| WorkPermit { inner: Arc::clone(self), work })
     }
@@ -180,7 +180,7 @@ async fn verify(permit: WorkPermit, replicas: Vec<ReplicaId>) {
     inner.progress.notify_one();
 }
 
-async fn execute(permit: WorkPermit, disk: DiskId, epoch: Epoch, replicas: Vec<ReplicaId>) {
+async fn execute_drops(permit: WorkPermit, disk: DiskId, epoch: Epoch, replicas: Vec<ReplicaId>) {
     let inner = &permit.inner;
     match inner.store.drop_on(disk, epoch, &replicas).await {
         Ok(()) => {

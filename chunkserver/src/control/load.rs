@@ -68,10 +68,10 @@ fn sample(system: &mut Option<(System, Cgroups, NetworkLoad)>, now: Instant, vie
     };
     system.refresh_cpu_usage();
     system.refresh_memory_specifics(MemoryRefreshKind::nothing().with_ram());
-    let cpu = permille(machine_cpu(system, cgroups.allowed_cpus()), &cgroups.sample_cpu(now));
+    let cpu = load_permille(machine_cpu(system, cgroups.allowed_cpus()), &cgroups.sample_cpu(now));
     let memory = Usage { used: system.used_memory() as f64, limit: system.total_memory() as f64 };
     view.0.cpu_permille.store(cpu, Ordering::Relaxed);
-    view.0.memory_permille.store(permille(memory, &cgroups.memory()), Ordering::Relaxed);
+    view.0.memory_permille.store(load_permille(memory, &cgroups.memory()), Ordering::Relaxed);
     view.0.network_permille.store(network.sample(PERIOD), Ordering::Relaxed);
     Ok(())
 }
@@ -88,7 +88,7 @@ fn machine_cpu(system: &System, is_allowed: impl Fn(u32) -> bool) -> Usage {
 
 /// Returns the load in thousandths: 1 - (capacity free for this process / smallest limit). Other processes affect the
 /// result only if the machine or a parent cgroup has less free capacity than this process's own cgroup.
-fn permille(machine: Usage, cgroups: &[Usage]) -> u32 {
+fn load_permille(machine: Usage, cgroups: &[Usage]) -> u32 {
     let limit = cgroups.iter().map(|cgroup| cgroup.limit).fold(machine.limit, f64::min);
     let free = cgroups.iter().map(|cgroup| cgroup.limit - cgroup.used).fold(machine.limit - machine.used, f64::min);
     ((1.0 - free / limit) * 1000.0).ceil().clamp(0.0, 1000.0) as u32
@@ -109,11 +109,15 @@ mod tests {
     #[test]
     fn load_is_relative_to_the_smallest_limit() {
         let usage = |used: f64, limit: f64| Usage { used, limit };
-        assert_eq!(permille(usage(16.0, 64.0), &[]), 250);
-        assert_eq!(permille(usage(16.0, 64.0), &[usage(1.0, 128.0)]), 250, "the limit exceeds the machine");
-        assert_eq!(permille(usage(2.0, 64.0), &[usage(2.0, 2.0)]), 1000, "a full container on an idle machine");
-        assert_eq!(permille(usage(48.0, 64.0), &[usage(0.5, 2.0)]), 250, "the machine has enough left");
-        assert_eq!(permille(usage(63.5, 64.0), &[usage(0.5, 2.0)]), 750, "the machine is nearly full");
-        assert_eq!(permille(usage(8.0, 64.0), &[usage(0.5, 2.0), usage(7.0, 8.0)]), 500, "siblings fill the parent");
+        assert_eq!(load_permille(usage(16.0, 64.0), &[]), 250);
+        assert_eq!(load_permille(usage(16.0, 64.0), &[usage(1.0, 128.0)]), 250, "the limit exceeds the machine");
+        assert_eq!(load_permille(usage(2.0, 64.0), &[usage(2.0, 2.0)]), 1000, "a full container on an idle machine");
+        assert_eq!(load_permille(usage(48.0, 64.0), &[usage(0.5, 2.0)]), 250, "the machine has enough left");
+        assert_eq!(load_permille(usage(63.5, 64.0), &[usage(0.5, 2.0)]), 750, "the machine is nearly full");
+        assert_eq!(
+            load_permille(usage(8.0, 64.0), &[usage(0.5, 2.0), usage(7.0, 8.0)]),
+            500,
+            "siblings fill the parent"
+        );
     }
 }

@@ -17,9 +17,9 @@ impl NetworkLoad {
     /// Finds the links in `directory`, which has the layout of `/sys/class/net`.
     pub(super) fn discover(directory: &Path) -> Self {
         let link = |path: PathBuf| {
-            let megabits = number(&path.join("speed")).filter(|speed| *speed > 0)?;
+            let megabits = read_number(&path.join("speed")).filter(|speed| *speed > 0)?;
             let counter = path.join("statistics/rx_bytes");
-            Some(Link { received: number(&counter)?, counter, bytes_per_second: megabits.saturating_mul(125_000) })
+            Some(Link { received: read_number(&counter)?, counter, bytes_per_second: megabits.saturating_mul(125_000) })
         };
         let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
         Self(entries.filter_map(|entry| link(entry.path())).collect())
@@ -28,7 +28,7 @@ impl NetworkLoad {
     /// Returns the load of the busiest link in thousandths, over the time `elapsed` since the last sample.
     pub(super) fn sample(&mut self, elapsed: Duration) -> u32 {
         let load = |link: &mut Link| {
-            let before = std::mem::replace(&mut link.received, number(&link.counter)?);
+            let before = std::mem::replace(&mut link.received, read_number(&link.counter)?);
             let possible = link.bytes_per_second as f64 * elapsed.as_secs_f64();
             Some((link.received.saturating_sub(before) as f64 * 1000.0 / possible).min(1000.0) as u32)
         };
@@ -36,7 +36,7 @@ impl NetworkLoad {
     }
 }
 
-fn number(file: &Path) -> Option<u64> {
+fn read_number(file: &Path) -> Option<u64> {
     std::fs::read_to_string(file).ok()?.trim().parse().ok()
 }
 

@@ -68,7 +68,7 @@ impl Pass {
     }
 
     /// Returns a new pass that begins at `now`.
-    const fn again(self, now: ClusterTime) -> Self {
+    const fn next_pass(self, now: ClusterTime) -> Self {
         Self { before: self.began, ..Self::new(now) }
     }
 
@@ -99,7 +99,7 @@ impl ScrubProgress {
     }
 
     /// Applies the administrator's scrub settings from a heartbeat reply.
-    pub(crate) fn order(&self, is_paused: bool, ordered: ClusterTime) {
+    pub(crate) fn apply_settings(&self, is_paused: bool, ordered: ClusterTime) {
         let mut progress = self.0.lock();
         (progress.is_paused, progress.ordered) = (is_paused, ordered);
     }
@@ -111,7 +111,7 @@ impl ScrubProgress {
         let progress = self.0.lock();
         let known = progress.passes.get(&disk).copied().unwrap_or(Pass::new(now));
         let pass = match known.began < progress.ordered {
-            true => known.again(progress.ordered),
+            true => known.next_pass(progress.ordered),
             false => Pass { began: known.began.min(now), ..known },
         };
         (pass, if pass.began == progress.ordered { Duration::ZERO } else { period })
@@ -119,12 +119,12 @@ impl ScrubProgress {
 
     /// Whether a step must stop because scrubbing was paused, or because an administrator has ordered or cancelled a
     /// scrub. `ordered` is the order time that the step last saw.
-    fn interrupts(&self, ordered: ClusterTime) -> bool {
+    fn should_interrupt(&self, ordered: ClusterTime) -> bool {
         let progress = self.0.lock();
         progress.is_paused || progress.ordered != ordered
     }
 
-    fn keep(&self, disk: DiskId, pass: Pass) {
+    fn store_pass(&self, disk: DiskId, pass: Pass) {
         self.0.lock().passes.insert(disk, pass);
     }
 }
@@ -135,7 +135,7 @@ pub(crate) async fn run(scrubber: Scrubber) {
     let file = cluster.config.data_dir.join(FILE);
     let reading = {
         let file = file.clone();
-        tokio::task::spawn_blocking(move || read(&file))
+        tokio::task::spawn_blocking(move || load_positions(&file))
     };
     scrubber.progress.0.lock().passes = reading.await.unwrap_or_default();
     let mut pace = cluster.periodic_loop("scrub", STEP_PERIOD.min(period / 100));
@@ -154,7 +154,7 @@ pub(crate) async fn run(scrubber: Scrubber) {
                 }
             }
             while steps.try_join_next().is_some() {}
-            remember(&scrubber, &file, &mut remembered).await;
+            save_positions_if_due(&scrubber, &file, &mut remembered).await;
             Ok(Step::Idle)
         };
         pace.pause(outcome, std::future::pending()).await;
@@ -171,15 +171,15 @@ async fn step(scrubber: Arc<Scrubber>, disk: DiskUsage, period: Duration) {
     let due = pass.due(disk.records, period, now).min(RECORDS_PER_STEP_MAX);
     let records = plane.store().inventory(Some(disk.disk), pass.after, usize::try_from(due).unwrap_or(0));
     let is_end = (records.len() as u64) < due;
-    progress.keep(disk.disk, pass);
+    progress.store_pass(disk.disk, pass);
     for record in records {
-        if progress.interrupts(ordered) {
+        if progress.should_interrupt(ordered) {
             return;
         }
         let begun = cluster.clock.now();
         let verifying = plane.store().verify(record.replica);
         if !record.suspect
-            && let Err(error) = plane.copy_pace().step_of_disk(&cluster.clock, verifying).await
+            && let Err(error) = plane.copy_pace().read_step(&cluster.clock, verifying).await
         {
             match error.kind() {
                 Kind::Corrupt => {
@@ -193,13 +193,13 @@ async fn step(scrubber: Arc<Scrubber>, disk: DiskUsage, period: Duration) {
         }
         cluster.metrics.scrubbed_bytes.inc_by(record.length);
         (pass.after, pass.done) = (Some(record.replica), pass.done + 1);
-        progress.keep(disk.disk, pass);
+        progress.store_pass(disk.disk, pass);
         let pace = Duration::from_micros(record.length.saturating_mul(1_000_000) / RATE_MAX);
         cluster.clock.sleep(pace.saturating_sub(cluster.clock.now().since(begun))).await;
     }
     if is_end && now >= pass.began + period {
         find_unindexed(&scrubber, disk.disk).await;
-        progress.keep(disk.disk, pass.again(now));
+        progress.store_pass(disk.disk, pass.next_pass(now));
     }
 }
 
@@ -212,7 +212,7 @@ async fn find_unindexed(scrubber: &Scrubber, disk: DiskId) {
             return;
         }
         let entering = plane.store().enter_unindexed(&gap);
-        match plane.copy_pace().step_of_disk(clock, entering).await {
+        match plane.copy_pace().read_step(clock, entering).await {
             Ok(0) => {}
             Ok(records) => {
                 tracing::error!(%disk, records, "restored records that were missing from the disk's index")
@@ -224,13 +224,13 @@ async fn find_unindexed(scrubber: &Scrubber, disk: DiskId) {
 }
 
 /// Saves the positions if `REMEMBER_PERIOD` has passed.
-async fn remember(scrubber: &Scrubber, file: &Path, remembered: &mut Instant) {
+async fn save_positions_if_due(scrubber: &Scrubber, file: &Path, remembered: &mut Instant) {
     let now = scrubber.cluster.clock.now();
     if now.since(*remembered) < REMEMBER_PERIOD {
         return;
     }
     *remembered = now;
-    let (file, text) = (file.to_owned(), write(&scrubber.progress.0.lock().passes));
+    let (file, text) = (file.to_owned(), format_positions(&scrubber.progress.0.lock().passes));
     let written = tokio::task::spawn_blocking(move || write_durably(&file, text.as_bytes(), 0o600)).await;
     if let Ok(Err(error)) = written {
         tracing::debug!(%error, "cannot save the scrub positions");
@@ -239,7 +239,7 @@ async fn remember(scrubber: &Scrubber, file: &Path, remembered: &mut Instant) {
 
 /// Formats one line per disk: its id, the start of the previous and of the current pass, the number of verified
 /// records, and the last verified record.
-fn write(passes: &BTreeMap<DiskId, Pass>) -> String {
+fn format_positions(passes: &BTreeMap<DiskId, Pass>) -> String {
     let line = |(disk, pass): (&DiskId, &Pass)| {
         let after = pass.after.map_or_else(|| "-".to_owned(), |after| after.to_string());
         format!("{disk} {} {} {} {after}\n", pass.before.as_millis(), pass.began.as_millis(), pass.done)
@@ -248,7 +248,7 @@ fn write(passes: &BTreeMap<DiskId, Pass>) -> String {
 }
 
 /// Reads the saved positions. A disk whose line cannot be parsed starts a new pass.
-fn read(file: &Path) -> BTreeMap<DiskId, Pass> {
+fn load_positions(file: &Path) -> BTreeMap<DiskId, Pass> {
     std::fs::read_to_string(file).unwrap_or_default().lines().filter_map(parse).collect()
 }
 
@@ -304,15 +304,15 @@ mod tests {
         let (period, disk) = (Duration::from_secs(100), DiskId::new([1; 16]));
         let at = |seconds: u64| ClusterTime::from_millis(seconds * 1_000);
         let progress = ScrubProgress::default();
-        progress.keep(disk, Pass { done: 9, ..Pass::new(at(50)) });
+        progress.store_pass(disk, Pass { done: 9, ..Pass::new(at(50)) });
         assert_eq!(progress.pass(disk, period, at(60)), (Pass { done: 9, ..Pass::new(at(50)) }, period));
-        progress.order(false, at(70));
+        progress.apply_settings(false, at(70));
         let (pass, within) = progress.pass(disk, period, at(71));
         assert_eq!((pass, within), (Pass { before: at(50), ..Pass::new(at(70)) }, Duration::ZERO));
         assert_eq!(pass.due(300, within, at(71)), u64::MAX);
-        progress.keep(disk, Pass { done: 300, ..pass });
+        progress.store_pass(disk, Pass { done: 300, ..pass });
         assert_eq!(progress.pass(disk, period, at(72)).0.done, 300, "a repeated order must not restart the pass");
-        progress.keep(disk, pass.again(at(72)));
+        progress.store_pass(disk, pass.next_pass(at(72)));
         assert_eq!(progress.pass(disk, period, at(73)), (Pass { before: at(70), ..Pass::new(at(72)) }, period));
     }
 
@@ -321,11 +321,11 @@ mod tests {
         let (period, disk) = (Duration::from_secs(100), DiskId::new([1; 16]));
         let at = |seconds: u64| ClusterTime::from_millis(seconds * 1_000);
         let (progress, begun) = (ScrubProgress::default(), Pass { done: 9, ..Pass::new(at(70)) });
-        progress.order(false, at(70));
-        progress.keep(disk, begun);
-        assert_eq!((progress.pass(disk, period, at(71)).1, progress.interrupts(at(70))), (Duration::ZERO, false));
-        progress.order(false, at(0));
-        assert!(progress.interrupts(at(70)));
+        progress.apply_settings(false, at(70));
+        progress.store_pass(disk, begun);
+        assert_eq!((progress.pass(disk, period, at(71)).1, progress.should_interrupt(at(70))), (Duration::ZERO, false));
+        progress.apply_settings(false, at(0));
+        assert!(progress.should_interrupt(at(70)));
         assert_eq!(progress.pass(disk, period, at(71)), (begun, period));
     }
 
@@ -339,19 +339,19 @@ mod tests {
             ),
             (DiskId::new([2; 16]), Pass::new(ClusterTime::from_millis(7))),
         ]);
-        let text = write(&passes);
+        let text = format_positions(&passes);
         assert_eq!(text.lines().filter_map(parse).collect::<BTreeMap<_, _>>(), passes);
         assert_eq!(parse("no position"), None);
     }
 
     #[test]
-    fn a_position_is_refused_or_has_one_meaning() {
+    fn position_is_rejected_or_round_trips() {
         let after = Some(ReplicaId::first(AttemptId::new(Epoch::new(3), 7)));
         let example = (DiskId::new([5; 16]), Pass { after, done: 9, ..Pass::new(ClusterTime::from_millis(50)) });
         dbfs_tests::fuzz::run(&[dbfs_tests::fuzz::Target::new(
             "position of the scrubber",
             [example],
-            |position| write(&BTreeMap::from([*position])).into_bytes(),
+            |position| format_positions(&BTreeMap::from([*position])).into_bytes(),
             |bytes| parse(std::str::from_utf8(bytes).ok()?.trim_end()),
         )]);
     }

@@ -54,7 +54,8 @@ impl SmallFileMover {
         // Do not move files to a cluster that may store only one copy. Such a move would weaken the durability that the
         // supernodes acknowledged.
         let is_durable = cluster.config.durability.copies_min() >= 2;
-        let leadership = cluster.lead().ok().filter(|ours| is_durable && ours.moves_wait.load(Ordering::Relaxed));
+        let leadership =
+            cluster.require_leadership().ok().filter(|ours| is_durable && ours.moves_wait.load(Ordering::Relaxed));
         let Some(leadership) = leadership else {
             return Ok(Step::Idle);
         };

@@ -13,10 +13,10 @@ use crate::cluster::Cluster;
 
 pub(crate) async fn run(cluster: Arc<Cluster>) {
     let period = cluster.config.timings.registry_period.get();
-    cluster.periodic_loop("ticket_rules", period).run(|| ask(&cluster)).await;
+    cluster.periodic_loop("ticket_rules", period).run(|| fetch_rules(&cluster)).await;
 }
 
-async fn ask(cluster: &Cluster) -> Result<Step, RpcError> {
+async fn fetch_rules(cluster: &Cluster) -> Result<Step, RpcError> {
     if cluster.supernodes.is_empty() {
         return Ok(Step::Done);
     }

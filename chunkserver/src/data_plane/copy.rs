@@ -22,7 +22,7 @@ use proto::error::ErrorCode;
 
 use super::copy_pace::Work;
 use super::server::{BufferReservation, DataPlane, failure};
-use super::write::in_time;
+use super::write::with_finish_timeout;
 use chunkstore::record::{RecordMeta, Stored};
 use chunkstore::writer::{Begun, Writer};
 
@@ -61,18 +61,18 @@ pub(crate) async fn copy(plane: &DataPlane, copy: &PlannedCopy) -> Result<Stored
 }
 
 async fn copy_chunk(plane: &DataPlane, copy: &PlannedCopy) -> Result<Stored, Failure> {
-    let of_store = |error: chunkstore::error::Error| failure::of_store(plane.me(), &error);
+    let of_store = |error: chunkstore::error::Error| failure::from_store_error(plane.me(), &error);
     let window = plane.admit_copy(copy.length).await?;
     let beginning =
         async { plane.store().begin(copy.meta.clone(), copy.length, Some(copy.disk)).await.map_err(of_store) };
-    let mut writer = match in_time(plane, plane.me(), beginning).await? {
+    let mut writer = match with_finish_timeout(plane, plane.me(), beginning).await? {
         Begun::Writing(writer) => writer,
         // The copy already exists, but the leader does not know that yet.
         Begun::Stored(stored) => return Ok(stored),
     };
     fetch_from_sources(plane, copy, &window, &mut writer).await?;
     let finishing = async { writer.finish(copy.digest).await.map_err(of_store) };
-    let stored = in_time(plane, plane.me(), finishing).await?;
+    let stored = with_finish_timeout(plane, plane.me(), finishing).await?;
     let verifying = plane.store().verify(copy.meta.replica);
     plane.copy_pace().step(plane.clock(), copy.disk, Work::Other, verifying).await.map_err(of_store)?;
     plane.counters().copied_bytes.inc_by(stored.length);
@@ -143,12 +143,13 @@ async fn fetch_small(
     let (me, target) = (plane.me(), plane.target(node)?);
     let getting = async {
         let chunk = async { plane.peers().pipeline_for_gets(&target).await?.get(copy.request(grant, 0)).await };
-        chunk.await.map_err(|error| failure::of_delegate(me, error))
+        chunk.await.map_err(|error| failure::from_delegate_error(me, error))
     };
     let step = async {
-        let chunk = in_time(plane, node, Box::pin(getting)).await?;
+        let chunk = with_finish_timeout(plane, node, Box::pin(getting)).await?;
         let storing = writer.append(chunk.data, &chunk.checksums);
-        in_time(plane, me, async { storing.await.map_err(|error| failure::of_store(me, &error)) }).await
+        with_finish_timeout(plane, me, async { storing.await.map_err(|error| failure::from_store_error(me, &error)) })
+            .await
     };
     plane.copy_pace().step(plane.clock(), copy.disk, Work::Other, step).await
 }
@@ -163,7 +164,7 @@ async fn fetch(
     writer: &mut Writer,
 ) -> Result<(), Failure> {
     let me = plane.me();
-    let of_peer = |error: PeerError| failure::of_delegate(me, error);
+    let of_peer = |error: PeerError| failure::from_delegate_error(me, error);
     let mut connection = plane.peers().connection(&plane.target(node)?).await.map_err(of_peer)?;
     let offset = writer.length();
     if !offset.is_multiple_of(BLOCK_BYTES as u64) {
@@ -177,7 +178,7 @@ async fn fetch(
         let kind = if copy.length - writer.length() >= DATA_BYTES_MAX as u64 { Work::FullFrame } else { Work::Other };
         let step = async {
             let room = buffer
-                .room(frame_bytes)
+                .prefix_mut(frame_bytes)
                 .ok_or_else(|| failure::malformed(me, "the buffer is too small for a frame"))?;
             let Some(received) = get.next(room).await.map_err(of_peer)? else {
                 return Err(failure::malformed(node, "the chunk is shorter than its recorded length"));
@@ -197,7 +198,10 @@ async fn fetch(
                 }
                 Ok(())
             };
-            in_time(plane, me, async { storing.await.map_err(|error| failure::of_store(me, &error)) }).await
+            with_finish_timeout(plane, me, async {
+                storing.await.map_err(|error| failure::from_store_error(me, &error))
+            })
+            .await
         };
         plane.copy_pace().step(plane.clock(), copy.disk, kind, step).await?;
     }

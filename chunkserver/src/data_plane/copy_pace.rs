@@ -83,7 +83,7 @@ struct UserActivity {
 }
 
 impl UserActivity {
-    fn follow(&mut self, now: Instant) {
+    fn advance_window(&mut self, now: Instant) {
         let passed = now.since(self.since);
         if passed >= WINDOW {
             let were_active = self.blocks >= BLOCKS_MIN && passed < WINDOW * 2;
@@ -94,15 +94,15 @@ impl UserActivity {
 
 impl CopyPace {
     /// Counts a block received from or sent to a user.
-    pub(crate) fn record_block_of_user(&self, now: Instant) {
+    pub(crate) fn record_user_block(&self, now: Instant) {
         let mut users = self.users.lock();
-        users.follow(now);
+        users.advance_window(now);
         users.blocks += 1;
     }
 
     pub(crate) fn are_users_active(&self, now: Instant) -> bool {
         let mut users = self.users.lock();
-        users.follow(now);
+        users.advance_window(now);
         users.were_active || users.blocks >= BLOCKS_MIN
     }
 
@@ -113,15 +113,20 @@ impl CopyPace {
         }
         let disk = Arc::clone(self.disks.lock().entry(disk).or_default());
         let _turn = clock.timeout(TURN_WAIT_MAX, disk.turn.lock()).await;
-        self.paced(clock, work, |took| disk.back_off(kind, took)).await
+        self.run_paced(clock, work, |took| disk.back_off(kind, took)).await
     }
 
     /// Like [`CopyPace::step`], for work that only reads from one disk. It does not wait for a turn.
-    pub(crate) async fn step_of_disk<T>(&self, clock: &Clock, work: impl Future<Output = T>) -> T {
-        self.paced(clock, work, |_| 1.0).await
+    pub(crate) async fn read_step<T>(&self, clock: &Clock, work: impl Future<Output = T>) -> T {
+        self.run_paced(clock, work, |_| 1.0).await
     }
 
-    async fn paced<T>(&self, clock: &Clock, work: impl Future<Output = T>, back_off: impl Fn(Duration) -> f64) -> T {
+    async fn run_paced<T>(
+        &self,
+        clock: &Clock,
+        work: impl Future<Output = T>,
+        back_off: impl Fn(Duration) -> f64,
+    ) -> T {
         let begun = clock.now();
         let outcome = work.await;
         let now = clock.now();
@@ -149,7 +154,7 @@ mod tests {
     async fn hung_copy_blocks_others_only_until_the_turn_times_out() {
         let (time, pace) = (ManualTime::default(), CopyPace::default());
         let clock = time.clock();
-        (0..BLOCKS_MIN).for_each(|_| pace.record_block_of_user(clock.now()));
+        (0..BLOCKS_MIN).for_each(|_| pace.record_user_block(clock.now()));
         let mut hanging = pin!(pace.step(&clock, DISK, Work::Other, std::future::pending::<()>()));
         let mut other = pin!(pace.step(&clock, DISK, Work::Other, std::future::ready(())));
         assert!(poll!(&mut hanging).is_pending() && poll!(&mut other).is_pending());
@@ -171,7 +176,7 @@ mod tests {
         time.advance(STEP);
         assert!(poll!(&mut alone).is_ready());
 
-        (0..BLOCKS_MIN).for_each(|_| pace.record_block_of_user(clock.now()));
+        (0..BLOCKS_MIN).for_each(|_| pace.record_user_block(clock.now()));
         let mut first = pin!(pace.step(&clock, DISK, Work::Other, clock.sleep(STEP)));
         let mut second = pin!(pace.step(&clock, DISK, Work::Other, clock.sleep(STEP)));
         assert!(poll!(&mut first).is_pending() && poll!(&mut second).is_pending());

@@ -117,7 +117,7 @@ mod tests {
 
     use super::*;
 
-    fn learned(time: u64, epoch: u64) -> HeartbeatUpdate {
+    fn heartbeat_update(time: u64, epoch: u64) -> HeartbeatUpdate {
         let key = DataPlaneKey::new(KeyId::new(epoch), &[1; 32]);
         HeartbeatUpdate {
             time: ClusterTime::from_millis(time),
@@ -132,7 +132,7 @@ mod tests {
         let time = ManualTime::default();
         let context = NodeContext::new(NodeId::new(1), ClusterId::new([1; 16]), time.clock());
         assert!(context.keys().current().is_none());
-        context.learn(learned(1_000, 5));
+        context.learn(heartbeat_update(1_000, 5));
         time.advance(Duration::from_millis(300));
         assert_eq!(context.now(), ClusterTime::from_millis(1_300));
         assert_eq!(context.peer_address(NodeId::new(2)).as_deref(), Some("127.0.0.1:9"));
@@ -143,14 +143,14 @@ mod tests {
     fn update_from_a_deposed_leader_is_ignored() {
         let clock = ManualTime::default().clock();
         let context = NodeContext::new(NodeId::new(1), ClusterId::new([1; 16]), clock);
-        context.learn(learned(1_000, 5));
-        context.learn(learned(9_000, 4));
+        context.learn(heartbeat_update(1_000, 5));
+        context.learn(heartbeat_update(9_000, 4));
         assert_eq!(context.epoch(), Epoch::new(5));
         assert_eq!(context.now(), ClusterTime::from_millis(1_000));
-        context.learn(learned(900, 6));
+        context.learn(heartbeat_update(900, 6));
         assert_eq!(context.now(), ClusterTime::from_millis(900));
         // Every reply of the current leader is applied.
-        context.learn(learned(950, 6));
+        context.learn(heartbeat_update(950, 6));
         assert_eq!(context.now(), ClusterTime::from_millis(950));
     }
 }

@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn sum_identifies_the_set_of_replicas() {
+    fn stale_or_incomplete_view_accepts_nothing() {
         let time = ManualTime::default();
         let clock = time.clock();
         let view = NamesView::new(clock.clone());

@@ -14,7 +14,7 @@ use super::cached::{cache_nodes, location};
 use super::file::File;
 use super::node::Overlay;
 use crate::cluster::api::manifest_cache::PAGE_CHUNKS;
-use crate::peers::failed;
+use crate::peers::transfer_error;
 
 /// How many nodes a route names for each chunk. The client uses the second node only if the first fails.
 const NODES_PER_CHUNK: usize = 2;
@@ -65,12 +65,12 @@ async fn get_route(
     request: wire::GetRouteRequest,
     ticket: Body,
 ) -> Result<wire::GetRouteReply, RpcError> {
-    let (file, first) = (File::of(request.ticket, ticket)?, request.first_index);
+    let (file, first) = (File::from_ticket(request.ticket, ticket)?, request.first_index);
     check_count(request.limit as usize)?;
-    overlay.rings(request.fresh_graph).await?;
+    overlay.peers_by_distance(request.fresh_graph).await?;
     // The first chunk reveals the chunk size, and with it the number of chunks.
     let mut found = overlay.search(&file, first..first.saturating_add(1), &[]).await?;
-    let chunk_bytes = found.first().ok_or_else(|| failed("the file has no such chunk"))?.chunk.chunk_bytes;
+    let chunk_bytes = found.first().ok_or_else(|| transfer_error("the file has no such chunk"))?.chunk.chunk_bytes;
     let chunk_count = file.chunk_count(chunk_bytes);
     let rest = first + 1..first.saturating_add(request.limit).min(chunk_count);
     if !rest.is_empty() {
@@ -104,7 +104,7 @@ async fn find_cached(
     request: wire::FindCachedRequest,
     ticket: Body,
 ) -> Result<wire::FindCachedReply, RpcError> {
-    let file = File::of(request.ticket, ticket)?;
+    let file = File::from_ticket(request.ticket, ticket)?;
     check_count(request.indices.len())?;
     match request.only_this_node {
         true => overlay.find_on_node(&file, &request.indices).await,

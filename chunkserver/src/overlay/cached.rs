@@ -17,7 +17,7 @@ use proto::overlay::v1::overlay_client::OverlayClient;
 use super::file::File;
 use super::node::Overlay;
 use crate::cache::entry::ChunkInfo;
-use crate::cluster::api::locations::on_node;
+use crate::cluster::api::locations::node_location;
 use crate::cluster::store::node::NodeRow;
 use crate::cluster::store::topology::ClusterTopology;
 use proto::bulk::ranking::rank;
@@ -46,8 +46,10 @@ pub(super) fn location(
 ) -> files::ChunkLocation {
     let read = wire::CacheRead { ticket: file.ticket.clone(), index, fetch, ..wire::CacheRead::default() };
     let grant = bytes::Bytes::from(read.to_grant());
-    let replica =
-        |node: &&NodeRow| files::ReplicaLocation { grant: grant.clone(), ..on_node(node, files::ReplicaState::Stored) };
+    let replica = |node: &&NodeRow| files::ReplicaLocation {
+        grant: grant.clone(),
+        ..node_location(node, files::ReplicaState::Stored)
+    };
     files::ChunkLocation {
         index,
         length: chunk.length,
@@ -79,9 +81,12 @@ impl Overlay {
             async move {
                 match is_own {
                     true => self.find_on_node(file, &indices).await.ok(),
-                    false => {
-                        self.cluster.clock.timeout(NODE_WAIT_MAX, self.ask(&group, file, indices, true)).await?.ok()
-                    }
+                    false => self
+                        .cluster
+                        .clock
+                        .timeout(NODE_WAIT_MAX, self.call_find_cached(&group, file, indices, true))
+                        .await?
+                        .ok(),
                 }
             }
         };
@@ -108,7 +113,7 @@ impl Overlay {
     }
 
     /// Sends `FindCached` to any member of `group`.
-    pub(super) async fn ask(
+    pub(super) async fn call_find_cached(
         &self,
         group: &RemoteGroup,
         file: &File,

@@ -21,7 +21,7 @@ pub(super) struct File {
 
 impl File {
     /// `body` is the verified content of `ticket`.
-    pub(super) fn of(ticket: Bytes, body: Body) -> Result<Self, RpcError> {
+    pub(super) fn from_ticket(ticket: Bytes, body: Body) -> Result<Self, RpcError> {
         let refused = || RpcError::new(Kind::Denied, ErrorCode::TicketPurpose, "the ticket is not for a cached read");
         let Some(Purpose::Read(read)) = body.purpose else { return Err(refused()) };
         let digest = Digest::try_from(read.digest.as_ref()).map_err(|_| refused())?;

@@ -21,7 +21,7 @@ use super::graph;
 use crate::cache::read_through::CacheAccess;
 use crate::cache::{ReadCache, blocking};
 use crate::cluster::Cluster;
-use crate::peers::{Peer, Peers, failed};
+use crate::peers::{Peer, Peers, transfer_error};
 
 /// How long the cluster graph is cached before it is fetched from the supernodes again.
 const GRAPH_AGE_MAX: Duration = Duration::from_secs(1);
@@ -33,7 +33,7 @@ const DEADLINES: Deadlines =
     Deadlines { connect: Duration::from_secs(3), frame: Duration::from_secs(10), answer: Duration::from_secs(10) };
 
 /// The clusters within the hop limit. Element `n` holds those that are `n` hops away.
-pub(super) type Rings = Arc<Vec<Vec<Arc<Peer>>>>;
+pub(super) type PeersByDistance = Arc<Vec<Vec<Arc<Peer>>>>;
 
 pub(crate) struct Overlay {
     pub(super) cluster: Arc<Cluster>,
@@ -41,7 +41,7 @@ pub(crate) struct Overlay {
     pub(super) peers: Peers,
     pub(super) access: CacheAccess,
     /// Guards the cached cluster graph, with the time at which it was requested.
-    rings: Mutex<Option<(Instant, Rings)>>,
+    rings: Mutex<Option<(Instant, PeersByDistance)>>,
     /// Lets one request at a time fetch the graph.
     graph_requests: Semaphore,
     /// Guards the time of each cluster's last failure.
@@ -82,14 +82,16 @@ impl Overlay {
             let cache = Arc::clone(&self.cache);
             async move {
                 let maintained = blocking(move || cache.maintain()).await;
-                maintained.map(|()| Step::Idle).map_err(|error| failed(format!("cannot load the read cache: {error}")))
+                maintained
+                    .map(|()| Step::Idle)
+                    .map_err(|error| transfer_error(format!("cannot load the read cache: {error}")))
             }
         };
         self.cluster.periodic_loop("read_cache", MAINTENANCE_PERIOD).run(step).await;
     }
 
     /// Returns the clusters by distance. With `fresh`, the result reflects every earlier change of the graph.
-    pub(super) async fn rings(&self, fresh: bool) -> Result<Rings, RpcError> {
+    pub(super) async fn peers_by_distance(&self, fresh: bool) -> Result<PeersByDistance, RpcError> {
         let (called, age_max) = (self.cluster.clock.now(), if fresh { Duration::ZERO } else { GRAPH_AGE_MAX });
         let recent = || self.rings.lock().clone().filter(|(asked, _)| *asked + age_max > called);
         if let Some((_, rings)) = recent() {
@@ -100,17 +102,18 @@ impl Overlay {
             return Ok(rings);
         }
         let asked = self.cluster.clock.now();
-        let rings = Box::pin(self.fetch_rings()).await?;
+        let rings = Box::pin(self.fetch_peers_by_distance()).await?;
         *self.rings.lock() = Some((asked, Arc::clone(&rings)));
         Ok(rings)
     }
 
-    async fn fetch_rings(&self) -> Result<Rings, RpcError> {
+    async fn fetch_peers_by_distance(&self) -> Result<PeersByDistance, RpcError> {
         let config = &self.cluster.config;
         let request = TicketRulesRequest { wants_graph: true, ..self.cluster.ticket_rules_request().await? };
         let graph = self.cluster.supernodes.ticket_rules(&request).await?.graph;
-        let graph = graph.ok_or_else(|| failed("a supernode runs a version without the cluster graph"))?;
-        let peers: Vec<_> = graph.clusters.iter().map(|one| self.peers.learn(one)).collect::<Result<_, _>>()?;
+        let graph = graph.ok_or_else(|| transfer_error("a supernode runs a version without the cluster graph"))?;
+        let peers: Vec<_> =
+            graph.clusters.iter().map(|one| self.peers.update_location(one)).collect::<Result<_, _>>()?;
         let names: Vec<&str> = peers.iter().map(|peer| peer.name.as_str()).collect();
         let rings = graph::by_distance(&config.cluster, &names, &graph.links, config.cache.hops_max);
         let of_ring =

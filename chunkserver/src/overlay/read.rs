@@ -15,19 +15,19 @@ use proto::ticket::{self, Body, Principal};
 
 use super::file::File;
 use super::node::Overlay;
-use super::search::Found;
+use super::search::FoundChunk;
 use crate::cache::entry::ChunkInfo;
 use crate::cache::read_through::{FrameReader, Origin, ReadThrough};
 use crate::data_plane::read::cached::{CachedChunk, CachedChunks, Remote};
 use crate::data_plane::server::failure;
-use crate::peers::failed;
-use crate::peers::reader::{ChunkReader, Located, Sources};
+use crate::peers::reader::{ChunkReader, LocatedChunk, Sources};
+use crate::peers::transfer_error;
 
 impl CachedChunks for Overlay {
     fn open(self: Arc<Self>, read: CacheRead, attempt: AttemptId) -> Result<Box<dyn CachedChunk>, Failure> {
         let (me, body) = (self.cluster.node_id(), self.verify(&read.ticket)?);
         let principal = body.principal();
-        let file = File::of(read.ticket, body).ok().filter(|file| file.key(read.index) == attempt);
+        let file = File::from_ticket(read.ticket, body).ok().filter(|file| file.key(read.index) == attempt);
         let file = Arc::new(file.ok_or_else(|| failure::not_permitted(me))?);
         let (index, fetch) = (read.index, read.fetch);
         let (overlay, tried) = (Arc::clone(&self), Vec::new());
@@ -54,7 +54,7 @@ impl Overlay {
                 ticket::Error::Revoked => grant::Error::Revoked,
                 ticket::Error::UnknownKey => grant::Error::UnknownKey,
             };
-            failure::of_grant(self.cluster.node_id(), error)
+            failure::from_grant_error(self.cluster.node_id(), error)
         })
     }
 }
@@ -75,22 +75,26 @@ struct NearestCopies {
 }
 
 impl Origin for NearestCopies {
-    type Found = Found;
+    type Found = FoundChunk;
     type Reader = ChunkReader<Self>;
 
     fn key(&self) -> (AttemptId, u32) {
         (self.file.key(self.index), self.index)
     }
 
-    async fn find(&self) -> Result<(ChunkInfo, Found), RpcError> {
+    async fn find(&self) -> Result<(ChunkInfo, FoundChunk), RpcError> {
         if !self.fetch {
             return Err(RpcError::new(Kind::NotFound, ErrorCode::ChunkNotHere, "the chunk is not cached here"));
         }
         let found = self.overlay.search(&self.file, self.index..self.index.saturating_add(1), &self.tried).await?;
-        found.into_iter().next().map(|found| (found.chunk, found)).ok_or_else(|| failed("the file has no such chunk"))
+        found
+            .into_iter()
+            .next()
+            .map(|found| (found.chunk, found))
+            .ok_or_else(|| transfer_error("the file has no such chunk"))
     }
 
-    fn reader(&self, found: Found, range: Range<u64>) -> Box<ChunkReader<Self>> {
+    fn reader(&self, found: FoundChunk, range: Range<u64>) -> Box<ChunkReader<Self>> {
         Box::new(ChunkReader::new(self.clone(), range, Some((found.peer, found.location))))
     }
 
@@ -106,7 +110,7 @@ impl FrameReader for ChunkReader<NearestCopies> {
 }
 
 impl Sources for NearestCopies {
-    async fn next(&mut self) -> Option<Result<Located, RpcError>> {
+    async fn next(&mut self) -> Option<Result<LocatedChunk, RpcError>> {
         if self.is_exhausted {
             return None;
         }

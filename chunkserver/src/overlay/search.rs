@@ -26,7 +26,7 @@ use crate::cache::entry::ChunkInfo;
 use crate::peers::Peer;
 
 /// The nearest copy of one chunk.
-pub(super) struct Found {
+pub(super) struct FoundChunk {
     pub(super) peer: Arc<Peer>,
     pub(super) hops: u32,
     pub(super) cached: bool,
@@ -39,7 +39,7 @@ struct Search<'a> {
     overlay: &'a Overlay,
     file: &'a File,
     wanted: Range<u32>,
-    found: BTreeMap<u32, Found>,
+    found: BTreeMap<u32, FoundChunk>,
     /// The latest error from a cluster that stores the file.
     failure: Option<RpcError>,
 }
@@ -51,14 +51,14 @@ impl Overlay {
         file: &'a File,
         wanted: Range<u32>,
         skipped: &'a [ClusterId],
-    ) -> BoxFuture<'a, Result<Vec<Found>, RpcError>> {
+    ) -> BoxFuture<'a, Result<Vec<FoundChunk>, RpcError>> {
         Box::pin(Search { overlay: self, file, wanted, found: BTreeMap::new(), failure: None }.run(skipped))
     }
 }
 
 impl Search<'_> {
-    async fn run(mut self, skipped: &[ClusterId]) -> Result<Vec<Found>, RpcError> {
-        let (rings, mut postponed) = (self.overlay.rings(false).await?, Vec::new());
+    async fn run(mut self, skipped: &[ClusterId]) -> Result<Vec<FoundChunk>, RpcError> {
+        let (rings, mut postponed) = (self.overlay.peers_by_distance(false).await?, Vec::new());
         for (hops, ring) in (0..).zip(rings.iter()) {
             let mut caches = Vec::new();
             for peer in ring.iter().filter(|peer| !skipped.contains(&peer.id)) {
@@ -122,7 +122,7 @@ impl Search<'_> {
                 if hops == 0 {
                     return (peer, overlay.find_in_cluster(file, &missing).await);
                 }
-                let reply = overlay.ask(&peer.group, file, missing, false).await;
+                let reply = overlay.call_find_cached(&peer.group, file, missing, false).await;
                 overlay.record_outcome(peer.id, !reply.as_ref().is_err_and(|error| error.kind.is_passing()));
                 (peer, reply)
             });
@@ -141,7 +141,7 @@ impl Search<'_> {
         for location in chunks.into_iter().filter(|location| self.wanted.contains(&location.index)) {
             if let Some(chunk) = self.file.check(chunk_bytes, &location) {
                 let peer = Arc::clone(peer);
-                self.found.entry(location.index).or_insert(Found { peer, hops, cached, chunk, location });
+                self.found.entry(location.index).or_insert(FoundChunk { peer, hops, cached, chunk, location });
             }
         }
     }

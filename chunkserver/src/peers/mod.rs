@@ -61,8 +61,8 @@ impl Peers {
     }
 
     /// Returns the connections to the cluster at `location`, and updates that cluster's addresses.
-    pub(crate) fn learn(&self, location: &ClusterLocation) -> Result<Arc<Peer>, RpcError> {
-        let id = ClusterId::try_from(location.cluster_id.as_ref()).map_err(failed)?;
+    pub(crate) fn update_location(&self, location: &ClusterLocation) -> Result<Arc<Peer>, RpcError> {
+        let id = ClusterId::try_from(location.cluster_id.as_ref()).map_err(transfer_error)?;
         self.get_or_add(id, &location.name).inspect(|peer| peer.group.learn(&location.members))
     }
 
@@ -76,7 +76,7 @@ impl Peers {
             return Ok(Arc::clone(peer));
         }
         let dialer = Dialer::new(self.network.clone(), self.data_tls.clone(), name, id, None, self.clock.clone());
-        let pool = Pool::new(dialer.map_err(failed)?.with_deadlines(self.deadlines), Limits::default());
+        let pool = Pool::new(dialer.map_err(transfer_error)?.with_deadlines(self.deadlines), Limits::default());
         let role = Role::Chunkserver(name.to_owned());
         let group = RemoteGroup::new(format!("members of cluster {name}"), role, Vec::new());
         Ok(Arc::clone(known.entry(id).or_insert(Arc::new(Peer { id, name: name.to_owned(), pool, group }))))
@@ -99,11 +99,11 @@ impl Peers {
 
 impl Peer {
     pub(crate) fn read_error(&self, why: impl Display) -> RpcError {
-        failed(format!("cannot read from cluster {}: {why}", self.name))
+        transfer_error(format!("cannot read from cluster {}: {why}", self.name))
     }
 }
 
 /// Returns a retryable error for a transfer between clusters.
-pub(crate) fn failed(why: impl Display) -> RpcError {
+pub(crate) fn transfer_error(why: impl Display) -> RpcError {
     RpcError::new(Kind::Retry, ErrorCode::NoRoute, why.to_string())
 }

@@ -17,16 +17,16 @@ use proto::bulk::pool::Pooled;
 use proto::error::RpcError;
 use proto::files::v1 as files;
 
-use super::{Peer, failed};
+use super::{Peer, transfer_error};
 
 /// One chunk's replicas in one cluster.
-pub(crate) type Located = (Arc<Peer>, files::ChunkLocation);
+pub(crate) type LocatedChunk = (Arc<Peer>, files::ChunkLocation);
 
 /// The clusters from which a chunk can be read.
 pub(crate) trait Sources: Send {
     /// Locates the chunk in the next cluster that has not been tried since data was last received. Returns `None` if
     /// there is none.
-    fn next(&mut self) -> impl Future<Output = Option<Result<Located, RpcError>>> + Send;
+    fn next(&mut self) -> impl Future<Output = Option<Result<LocatedChunk, RpcError>>> + Send;
 
     /// Records that `bytes` were received. From then on, every cluster may be tried again.
     fn received(&mut self, bytes: u64) -> impl Future<Output = ()> + Send;
@@ -41,7 +41,7 @@ pub(crate) struct ChunkReader<S> {
     /// Received bytes that belong to the next frame.
     excess: Vec<u8>,
     /// The current cluster, with the replicas that have not failed. The first replica is being read.
-    located: Option<Located>,
+    located: Option<LocatedChunk>,
     stream: Option<Get<Pooled>>,
     /// The chunk's digest in the source's manifest. It is known after the first frame.
     pub(crate) digest: bytes::Bytes,
@@ -49,7 +49,7 @@ pub(crate) struct ChunkReader<S> {
 
 impl<S: Sources> ChunkReader<S> {
     /// Reads `range`, which consists of whole blocks. If `located` is given, the reader tries it before `sources`.
-    pub(crate) fn new(sources: S, range: Range<u64>, located: Option<Located>) -> Self {
+    pub(crate) fn new(sources: S, range: Range<u64>, located: Option<LocatedChunk>) -> Self {
         let (offset, end, digest) = (range.start, range.end, bytes::Bytes::new());
         Self { sources, end, offset, excess: Vec::new(), located, stream: None, digest }
     }
@@ -77,7 +77,7 @@ impl<S: Sources> ChunkReader<S> {
     }
 
     async fn read_from_any(&mut self, into: &mut [u8]) -> Result<usize, RpcError> {
-        let mut last = failed("no cluster has a replica of the chunk");
+        let mut last = transfer_error("no cluster has a replica of the chunk");
         loop {
             let Some((source, mut chunk)) = self.located.take().filter(|(_, chunk)| !chunk.replicas.is_empty()) else {
                 match self.sources.next().await {

@@ -61,7 +61,7 @@ impl Node {
         let copying = replication::run(Arc::clone(&self.cluster), self.seams.network.clone(), tls, self.data.clone());
         process.run("replication between clusters", copying);
         let Self { cluster, kv, overlay, disks, seams, data, .. } = self;
-        process.run("disk reconfiguration", follow(store.clone(), disks, cluster.clock.clone()));
+        process.run("disk reconfiguration", follow_disk_config(store.clone(), disks, cluster.clock.clone()));
         let link = LeaderLink::new(Arc::clone(&cluster), seams.network, cluster.group.client_tls());
         let link = Arc::new(link);
         let view = load::LoadView::default();
@@ -166,7 +166,7 @@ impl Node {
         })?;
         let (network, tls) = (self.seams.network.clone(), self.credentials.data_client.clone());
         let tiering = Tiering::new(Arc::clone(&self.cluster), Arc::clone(&self.overlay.cache), network, tls);
-        plane.serve_cache((Arc::clone(&self.overlay) as _, Arc::clone(&tiering) as _));
+        plane.enable_read_cache((Arc::clone(&self.overlay) as _, Arc::clone(&tiering) as _));
         process.run("the tier worker", tiering::lead::run(tiering, self.data.clone()));
         let (credentials, group) = (self.credentials.clone(), self.cluster.group.clone());
         let cluster = Arc::clone(&self.cluster);
@@ -185,7 +185,7 @@ impl Node {
 }
 
 /// Adds and releases disks as the configuration changes. A disk is released once it holds no chunk any more.
-async fn follow(store: Store, mut configured: watch::Receiver<StoreConfig>, clock: Clock) {
+async fn follow_disk_config(store: Store, mut configured: watch::Receiver<StoreConfig>, clock: Clock) {
     let mut in_use = Vec::new();
     loop {
         let again = async {

@@ -50,7 +50,9 @@ pub(super) fn create(
         identity_dir: config.identity_dir.clone(),
     })?;
     let cluster = Arc::clone(cluster);
-    node.register_stores(move || cluster.lead().map(|it| it.last_status.lock().stores.clone()).unwrap_or_default())?;
+    node.register_stores(move || {
+        cluster.require_leadership().map(|it| it.last_status.lock().stores.clone()).unwrap_or_default()
+    })?;
     Ok(node)
 }
 

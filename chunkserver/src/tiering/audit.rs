@@ -2,7 +2,7 @@
 //!
 //! A periodic audit lists the bucket, and reads an object only if the listing omits it or shows an unexpected size. An
 //! audit that an administrator has ordered reads all objects. Both also handle objects that the tables do not list
-//! ([`Stray`]).
+//! ([`StrayReason`]).
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ use rusqlite::Connection;
 use super::node::file_name;
 use super::verify::{Condition, Round};
 use crate::cluster::Cluster;
-use crate::cluster::store::tiering::objects::{self, ObjectRow, Stray};
+use crate::cluster::store::tiering::objects::{self, ObjectRow, StrayReason};
 
 /// Limits on the objects per step: `LISTED_MAX` for a periodic audit, and `READ_MAX` for an audit that reads all
 /// objects.
@@ -110,14 +110,14 @@ async fn compare_page(round: &Round<'_>, pass: &mut Pass) -> Result<bool, RpcErr
 /// `listed` maps the numbers of objects to their sizes.
 async fn handle_strays(round: &Round<'_>, listed: BTreeMap<u64, u64>) -> Result<(), RpcError> {
     let query = move |tables: &Connection| {
-        let classify = |(number, size)| Ok(objects::stray(tables, number)?.map(|stray| (number, size, stray)));
+        let classify = |(number, size)| Ok(objects::classify_stray(tables, number)?.map(|stray| (number, size, stray)));
         listed.into_iter().filter_map(|object| classify(object).transpose()).collect::<rusqlite::Result<Vec<_>>>()
     };
     for (number, size, stray) in round.cluster().scan_local(query).await? {
         match stray {
-            Stray::Lost => round.adopt(number, size).await?,
-            Stray::Deleted => round.tier.buckets.primary.delete(&round.tier.object_name(number)).await?,
-            Stray::Foreign => {}
+            StrayReason::Lost => round.adopt(number, size).await?,
+            StrayReason::Deleted => round.tier.buckets.primary.delete(&round.tier.object_name(number)).await?,
+            StrayReason::Foreign => {}
         }
     }
     Ok(())

@@ -36,7 +36,7 @@ pub(crate) async fn run(tiering: Arc<Tiering>, data: Handle) {
 impl Leader {
     async fn step(&mut self) -> Result<Step, RpcError> {
         let cluster = Arc::clone(&self.tiering.cluster);
-        let Ok(leadership) = cluster.lead() else {
+        let Ok(leadership) = cluster.require_leadership() else {
             self.workers.clear();
             return Ok(Step::Idle);
         };
@@ -52,7 +52,7 @@ impl Leader {
         }
         policies::recall(&cluster, &leadership, &overview).await?;
         let releases = policies::release(&cluster, &leadership, &overview, &mut self.released).await?;
-        let assigns = policies::assign(&cluster, &leadership, &overview).await?;
+        let assigns = policies::apply_policies(&cluster, &leadership, &overview).await?;
         Ok(if releases || assigns { Step::More } else { Step::Idle })
     }
 }

@@ -68,7 +68,7 @@ impl Tiering {
             return Ok(Arc::clone(tier));
         }
         let (location, cluster) = (definition.location.clone().unwrap_or_default(), &self.cluster);
-        let key = definition.key.as_ref().try_into().map_err(|_| failed("the tier has no valid key"))?;
+        let key = definition.key.as_ref().try_into().map_err(|_| retryable_error("the tier has no valid key"))?;
         let tier = Arc::new(Tier {
             definition: definition.clone(),
             buckets: Buckets::open(&location, &cluster.clock, cluster.config.tier.timeout.get())?,
@@ -106,13 +106,13 @@ pub(super) fn file_name(number: u64) -> String {
 
 /// Everything needed to read and verify one chunk.
 #[derive(Clone, Copy)]
-pub(crate) struct Described {
+pub(crate) struct ChunkDescriptor {
     pub(super) chunk: Statement,
     /// The length of every chunk of its file but the last.
     pub(super) chunk_bytes: u64,
 }
 
-impl Described {
+impl ChunkDescriptor {
     /// `None` if the chunk is doomed or deleted.
     pub(crate) fn find(tables: &Connection, attempt: AttemptId) -> rusqlite::Result<Option<Self>> {
         let Some(row) = chunk::find(tables, attempt)?.filter(|row| row.state.may_be_named()) else { return Ok(None) };
@@ -129,6 +129,6 @@ impl Described {
 }
 
 /// An error that can be retried.
-pub(super) fn failed(reason: impl Into<String>) -> RpcError {
+pub(super) fn retryable_error(reason: impl Into<String>) -> RpcError {
     RpcError::new(Kind::Retry, ErrorCode::Tier, reason.into())
 }

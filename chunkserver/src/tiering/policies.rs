@@ -26,7 +26,11 @@ const BATCH: u32 = 1000;
 const RECALLS_MAX: u64 = 256;
 
 /// Applies the buckets' policies to the next queued versions. Returns whether more versions are waiting.
-pub(super) async fn assign(cluster: &Cluster, leadership: &Leadership, overview: &Overview) -> Result<bool, RpcError> {
+pub(super) async fn apply_policies(
+    cluster: &Cluster,
+    leadership: &Leadership,
+    overview: &Overview,
+) -> Result<bool, RpcError> {
     if !overview.tiering.has_unassigned {
         return Ok(false);
     }

@@ -20,7 +20,7 @@ use rusqlite::Connection;
 use tier::body::Body;
 use tier::object::{Record, RecordReader};
 
-use super::node::{Described, Tier, Tiering};
+use super::node::{ChunkDescriptor, Tier, Tiering};
 use crate::cache::entry::ChunkInfo;
 use crate::cache::read_through::{FrameReader, Origin, ReadThrough};
 use crate::cluster::store::tiering::{chunks, objects, summary};
@@ -31,11 +31,11 @@ const AVOID_TIMEOUTS: u32 = 3;
 
 impl TieredChunks for Tiering {
     fn open_granted(self: Arc<Self>, grant: Grant) -> Box<dyn CachedChunk> {
-        Box::new(self.cache.get(InTier { tiering: Arc::clone(&self), grant }))
+        Box::new(self.cache.get(TierOrigin { tiering: Arc::clone(&self), grant }))
     }
 }
 
-impl CachedChunk for ReadThrough<InTier> {
+impl CachedChunk for ReadThrough<TierOrigin> {
     fn remote(&self) -> Option<Remote> {
         self.is_miss().then_some(Remote::Tier)
     }
@@ -58,37 +58,37 @@ impl CachedChunk for ReadThrough<InTier> {
 }
 
 /// One chunk in a tier.
-struct InTier {
+struct TierOrigin {
     tiering: Arc<Tiering>,
     grant: Grant,
 }
 
 /// Where a chunk's record is.
-struct Found {
+struct RecordLocation {
     tier: Arc<Tier>,
     object: objects::ObjectRow,
     record: Record,
 }
 
-type Rows = (Described, Definition, objects::ObjectRow, u64);
+type Rows = (ChunkDescriptor, Definition, objects::ObjectRow, u64);
 
 fn find_rows(tables: &Connection, attempt: AttemptId) -> rusqlite::Result<Option<Rows>> {
-    let Some(row) = chunks::record(tables, attempt)? else { return Ok(None) };
+    let Some(row) = chunks::find_with_record(tables, attempt)? else { return Ok(None) };
     let found =
-        (Described::find(tables, attempt)?, summary::find(tables, row.tier)?, objects::find(tables, row.object)?);
+        (ChunkDescriptor::find(tables, attempt)?, summary::find(tables, row.tier)?, objects::find(tables, row.object)?);
     let (Some(chunk), Some(tier), Some(object)) = found else { return Ok(None) };
     Ok(Some((chunk, tier.definition.0, object, row.position)))
 }
 
-impl Origin for InTier {
-    type Found = Found;
+impl Origin for TierOrigin {
+    type Found = RecordLocation;
     type Reader = TierReader;
 
     fn key(&self) -> (AttemptId, u32) {
         (self.grant.attempt, self.grant.index)
     }
 
-    async fn find(&self) -> Result<(ChunkInfo, Found), RpcError> {
+    async fn find(&self) -> Result<(ChunkInfo, RecordLocation), RpcError> {
         let (cluster, attempt) = (&self.tiering.cluster, self.grant.attempt);
         let query = move |tables: &Connection| find_rows(tables, attempt);
         // This member may lag behind the one that issued the grant, and so may not have the rows yet.
@@ -96,14 +96,14 @@ impl Origin for InTier {
             None => cluster.read(query).await?,
             rows => rows,
         };
-        let (Described { chunk, chunk_bytes }, definition, object, position) =
+        let (ChunkDescriptor { chunk, chunk_bytes }, definition, object, position) =
             rows.ok_or_else(|| RpcError::new(Kind::NotFound, ErrorCode::ChunkNotHere, "the chunk is not in a tier"))?;
         let record = Record { attempt, length: chunk.length, position };
         let info = ChunkInfo { key: attempt, chunk_bytes, length: chunk.length, digest: chunk.digest };
-        Ok((info, Found { tier: self.tiering.open(&definition)?, object, record }))
+        Ok((info, RecordLocation { tier: self.tiering.open(&definition)?, object, record }))
     }
 
-    fn reader(&self, found: Found, left: Range<u64>) -> Box<TierReader> {
+    fn reader(&self, found: RecordLocation, left: Range<u64>) -> Box<TierReader> {
         let is_avoided = self.tiering.cluster.clock.now() < *found.tier.avoid_primary_until.lock();
         let bucket = usize::from(is_avoided && found.tier.buckets.replica.is_some());
         Box::new(TierReader { tiering: Arc::clone(&self.tiering), found, left, bucket, stream: None })
@@ -118,7 +118,7 @@ impl Origin for InTier {
 
 struct TierReader {
     tiering: Arc<Tiering>,
-    found: Found,
+    found: RecordLocation,
     left: Range<u64>,
     /// The index of the bucket in use.
     bucket: usize,
@@ -134,7 +134,7 @@ impl FrameReader for TierReader {
                 failures.clear();
                 continue;
             };
-            self.report(&error);
+            self.report_failure(&error);
             (self.bucket, self.stream) = ((self.bucket + 1) % buckets, None);
             failures.push(error);
             if failures.len() == buckets {
@@ -155,8 +155,8 @@ impl FrameReader for TierReader {
 
 impl TierReader {
     /// Records a failed read from the bucket in use. For the primary bucket, asks the leader to verify the object.
-    fn report(&self, error: &tier::Error) {
-        let (cluster, Found { tier, object, .. }) = (&self.tiering.cluster, &self.found);
+    fn report_failure(&self, error: &tier::Error) {
+        let (cluster, RecordLocation { tier, object, .. }) = (&self.tiering.cluster, &self.found);
         tracing::warn!(tier = tier.definition.name, bucket = self.bucket, %error, "cannot read a chunk");
         cluster.metrics.tier_read_failures.inc();
         if self.bucket == 0 {
@@ -169,7 +169,7 @@ impl TierReader {
     }
 
     async fn read_block(&mut self, frame: &mut Vec<u8>) -> Result<(), tier::Error> {
-        let Found { tier, object, record } = &self.found;
+        let RecordLocation { tier, object, record } = &self.found;
         let (reader, body) = match &mut self.stream {
             Some(stream) => stream,
             None => {

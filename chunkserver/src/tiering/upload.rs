@@ -17,13 +17,13 @@ use proto::tier_log::v1::{EndObject, step::Step};
 use rusqlite::Connection;
 use tier::object::{Header, RECORDS_MAX, RecordWriter};
 
-use super::node::{Described, failed};
+use super::node::{ChunkDescriptor, retryable_error};
 use super::verify::{Condition, Round};
 use crate::cluster::api::locations::Locator;
 use crate::cluster::store::replica;
 use crate::cluster::store::tiering::chunks::{self, Task};
 use crate::cluster::store::tiering::objects;
-use crate::peers::reader::{ChunkReader, Located, Sources};
+use crate::peers::reader::{ChunkReader, LocatedChunk, Sources};
 
 /// Chunks of up to this length are packed together into shared objects.
 const PACKED_BYTES_MAX: u64 = 1 << 20;
@@ -60,7 +60,8 @@ impl Uploads {
         self.skipped.retain(|_, failed| now.since(*failed) < SKIPPED_PERIODS * config.period.get());
         let shrunk_by = cluster.group.now().as_millis().checked_sub(config.repack_after.as_millis());
         let (shrunk_by, encrypts) = (shrunk_by.map(ClusterTime::from_millis), cluster.group.master_keys().is_some());
-        let query = move |tables: &Connection| select(tables, id, after, &to_rewrite(tables, id, shrunk_by, encrypts)?);
+        let query =
+            move |tables: &Connection| select(tables, id, after, &objects_to_rewrite(tables, id, shrunk_by, encrypts)?);
         let Selection { mut chunks, next, has_more_repacks } = cluster.scan_local(query).await?;
         chunks.retain(|described| !self.skipped.contains_key(&described.chunk.attempt));
         let selected = chunks.len();
@@ -75,7 +76,7 @@ impl Uploads {
 }
 
 struct Selection {
-    chunks: Vec<Described>,
+    chunks: Vec<ChunkDescriptor>,
     /// Where the scan of the waiting chunks continues; `None` if the scan is complete.
     next: Option<AttemptId>,
     has_more_repacks: bool,
@@ -83,13 +84,14 @@ struct Selection {
 
 /// Returns the objects that already had unused records at the time `shrunk_by`. If `encrypts` is set, also returns the
 /// unencrypted objects.
-fn to_rewrite(
+fn objects_to_rewrite(
     tables: &Connection,
     tier: u64,
     shrunk_by: Option<ClusterTime>,
     encrypts: bool,
 ) -> rusqlite::Result<BTreeSet<u64>> {
-    let shrunk = shrunk_by.map_or(Ok(Vec::new()), |time| objects::shrunk_by(tables, tier, time, STEP_REPACKS_MAX))?;
+    let shrunk =
+        shrunk_by.map_or(Ok(Vec::new()), |time| objects::with_garbage_since(tables, tier, time, STEP_REPACKS_MAX))?;
     let unencrypted = if encrypts { objects::unencrypted(tables, tier, STEP_REPACKS_MAX)? } else { Vec::new() };
     Ok(shrunk.into_iter().chain(unencrypted).collect())
 }
@@ -107,15 +109,15 @@ fn select(tables: &Connection, tier: u64, after: AttemptId, rewritten: &BTreeSet
         let staying = chunks::in_object(tables, *object)?.into_iter();
         rows.extend(staying.filter(|row| row.wanted == tier && row.task != Task::Upload));
     }
-    let chunks = rows.iter().filter_map(|row| Described::find(tables, row.attempt).transpose());
+    let chunks = rows.iter().filter_map(|row| ChunkDescriptor::find(tables, row.attempt).transpose());
     let has_more_repacks = rewritten.len() >= STEP_REPACKS_MAX as usize;
     Ok(Selection { chunks: chunks.collect::<rusqlite::Result<_>>()?, next, has_more_repacks })
 }
 
 /// Groups chunks into objects.
-fn pack(chunks: Vec<Described>) -> Vec<Vec<Described>> {
+fn pack(chunks: Vec<ChunkDescriptor>) -> Vec<Vec<ChunkDescriptor>> {
     let (small, large): (Vec<_>, Vec<_>) = chunks.into_iter().partition(|it| it.chunk.length <= PACKED_BYTES_MAX);
-    let (mut packs, mut bytes) = (Vec::<Vec<Described>>::new(), 0);
+    let (mut packs, mut bytes) = (Vec::<Vec<ChunkDescriptor>>::new(), 0);
     for described in small {
         bytes += described.chunk.length;
         match packs.last_mut().filter(|pack| pack.len() < RECORDS_MAX && bytes <= PACK_BYTES_MAX) {
@@ -131,9 +133,10 @@ fn pack(chunks: Vec<Described>) -> Vec<Vec<Described>> {
 }
 
 /// Writes one object. Returns the chunks that were left out of the object because they could not be read.
-async fn upload(round: &Round<'_>, chunks: Vec<Described>) -> Result<Vec<AttemptId>, RpcError> {
+async fn upload(round: &Round<'_>, chunks: Vec<ChunkDescriptor>) -> Result<Vec<AttemptId>, RpcError> {
     let (tier, encrypted) = (&round.tier, round.cluster().group.master_keys().is_some());
-    let read = |described: Described| async move { (described, Box::pin(encode(round, described, encrypted)).await) };
+    let read =
+        |described: ChunkDescriptor| async move { (described, Box::pin(encode(round, described, encrypted)).await) };
     let mut records = stream::iter(chunks).map(read).buffered(READS_MAX);
     let (mut included, mut parts, mut unreadable) = (Vec::new(), Vec::new(), Vec::new());
     while let Some((described, record)) = records.next().await {
@@ -164,7 +167,10 @@ async fn upload(round: &Round<'_>, chunks: Vec<Described>) -> Result<Vec<Attempt
     let expected = Vec::from_iter(included.into_iter().zip(header.records.iter().map(|record| record.position)));
     let (condition, verified) = Box::pin(round.read_back(number, encrypted, &expected)).await?;
     if condition != Condition::Intact {
-        return Err(failed(format!("object {} does not read back as it was written", tier.object_name(number))));
+        return Err(retryable_error(format!(
+            "object {} does not read back as it was written",
+            tier.object_name(number)
+        )));
     }
     common::fail::point("tier.verified");
     let end = EndObject { tier_id: tier.definition.id, bytes, encrypted, verified: Some(verified) };
@@ -175,7 +181,7 @@ async fn upload(round: &Round<'_>, chunks: Vec<Described>) -> Result<Vec<Attempt
 }
 
 /// Reads a chunk, and returns its record.
-async fn encode(round: &Round<'_>, described: Described, is_encrypted: bool) -> Result<Vec<Bytes>, RpcError> {
+async fn encode(round: &Round<'_>, described: ChunkDescriptor, is_encrypted: bool) -> Result<Vec<Bytes>, RpcError> {
     let sources = OwnCluster { round, described, is_tried: false };
     let (mut reader, mut frame) = (ChunkReader::new(sources, 0..described.chunk.length, None), Vec::new());
     let mut writer = RecordWriter::new(described.chunk.attempt, round.tier.key(is_encrypted));
@@ -190,25 +196,29 @@ async fn encode(round: &Round<'_>, described: Described, is_encrypted: bool) -> 
     }
     // Without this check, one bad chunk would make its whole object fail verification, and the tier would be blamed for
     // the damage.
-    if hasher.finish() == described.chunk.digest { Ok(writer.finish()) } else { Err(failed("it has a wrong digest")) }
+    if hasher.finish() == described.chunk.digest {
+        Ok(writer.finish())
+    } else {
+        Err(retryable_error("it has a wrong digest"))
+    }
 }
 
 /// Locates a chunk in this cluster.
 struct OwnCluster<'a> {
     round: &'a Round<'a>,
-    described: Described,
+    described: ChunkDescriptor,
     /// Whether the chunk was located since data was last received.
     is_tried: bool,
 }
 
 impl Sources for OwnCluster<'_> {
-    async fn next(&mut self) -> Option<Result<Located, RpcError>> {
+    async fn next(&mut self) -> Option<Result<LocatedChunk, RpcError>> {
         if std::mem::replace(&mut self.is_tried, true) {
             return None;
         }
         let (cluster, chunk) = (self.round.cluster(), self.described.chunk);
         let query = move |tables: &Connection| {
-            Ok((replica::of(tables, chunk.attempt)?, chunks::record(tables, chunk.attempt)?))
+            Ok((replica::of_attempt(tables, chunk.attempt)?, chunks::find_with_record(tables, chunk.attempt)?))
         };
         let locate = async {
             let ((replicas, record), locator) =

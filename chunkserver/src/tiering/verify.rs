@@ -13,7 +13,7 @@ use tier::Error;
 use tier::body::Body;
 use tier::object::{Header, Record, RecordReader};
 
-use super::node::{Described, Tier, Tiering};
+use super::node::{ChunkDescriptor, Tier, Tiering};
 use crate::cluster::store::tiering::{chunks, objects};
 use crate::cluster::{Cluster, Leadership};
 
@@ -32,7 +32,7 @@ pub(super) enum Condition {
 }
 
 /// A chunk, and the position of its record.
-pub(super) type Expected = (Described, u64);
+pub(super) type ExpectedRecord = (ChunkDescriptor, u64);
 
 impl Round<'_> {
     pub(super) fn cluster(&self) -> &Cluster {
@@ -52,7 +52,7 @@ impl Round<'_> {
         &self,
         number: u64,
         is_encrypted: bool,
-        expected: &[Expected],
+        expected: &[ExpectedRecord],
     ) -> Result<(Condition, log::Verified), Error> {
         let bucket = &self.tier.buckets.primary;
         let mut body = match bucket.get(&self.tier.object_name(number), None).await {
@@ -84,7 +84,7 @@ impl Round<'_> {
         &self,
         body: &mut Body,
         is_encrypted: bool,
-        expected: &Described,
+        expected: &ChunkDescriptor,
         position: u64,
     ) -> Result<bool, Error> {
         let record = Record { attempt: expected.chunk.attempt, length: expected.chunk.length, position };
@@ -145,7 +145,10 @@ impl Round<'_> {
 }
 
 /// Looks up the chunk of each record, skipping chunks that no longer exist.
-fn describe(tables: &Connection, records: impl Iterator<Item = (AttemptId, u64)>) -> rusqlite::Result<Vec<Expected>> {
-    let find = |(attempt, position)| Ok(Described::find(tables, attempt)?.map(|chunk| (chunk, position)));
+fn describe(
+    tables: &Connection,
+    records: impl Iterator<Item = (AttemptId, u64)>,
+) -> rusqlite::Result<Vec<ExpectedRecord>> {
+    let find = |(attempt, position)| Ok(ChunkDescriptor::find(tables, attempt)?.map(|chunk| (chunk, position)));
     records.filter_map(|record| find(record).transpose()).collect()
 }

@@ -12,7 +12,7 @@ use rusqlite::Connection;
 use server::background::Step;
 
 use super::audit::Audit;
-use super::node::{Tier, Tiering, failed};
+use super::node::{Tier, Tiering, retryable_error};
 use super::upload::Uploads;
 use super::verify::Round;
 use crate::cluster::Leadership;
@@ -41,7 +41,8 @@ pub(super) async fn run(tiering: Arc<Tiering>, leadership: Arc<Leadership>, id: 
 impl Worker {
     async fn tier(&self) -> Result<Arc<Tier>, RpcError> {
         let overview = self.tiering.cluster.overview.current().await?;
-        self.tiering.open(&overview.tiering.tier(self.id).ok_or_else(|| failed("the tier was removed"))?.definition.0)
+        self.tiering
+            .open(&overview.tiering.tier(self.id).ok_or_else(|| retryable_error("the tier was removed"))?.definition.0)
     }
 
     fn record<T>(&self, activity: Activity, outcome: &Result<T, RpcError>) {
@@ -60,7 +61,9 @@ impl Worker {
             let outcome = async { Ok(self.tier().await?.buckets.primary.probe().await?) }.await;
             self.record(Activity::Probe, &outcome);
             let of_replica = match &self.tier().await?.buckets.replica {
-                Some(replica) => replica.probe().await.map_err(|error| failed(format!("replica bucket: {error}"))),
+                Some(replica) => {
+                    replica.probe().await.map_err(|error| retryable_error(format!("replica bucket: {error}")))
+                }
                 None => Ok(()),
             };
             self.record(Activity::ReplicaProbe, &of_replica);
@@ -103,7 +106,7 @@ impl Worker {
 /// Deletes objects that no chunk refers to. Returns whether there are more.
 async fn delete_empty(round: &Round<'_>, audit: &mut Audit) -> Result<bool, RpcError> {
     let (cluster, id) = (round.cluster(), round.tier.definition.id);
-    let query = move |tables: &Connection| objects::empty(tables, id, DELETIONS_MAX);
+    let query = move |tables: &Connection| objects::unreferenced(tables, id, DELETIONS_MAX);
     let empty = cluster.read_local(query).await?;
     if empty.is_empty() || cluster.overview.current().await?.tiering.is_held {
         return Ok(false);
@@ -145,7 +148,7 @@ async fn move_due(round: &Round<'_>) -> Result<bool, RpcError> {
     if !overview.tiering.has_moves_due(id, now) || overview.tiering.is_held {
         return Ok(false);
     }
-    let mut due = cluster.read_local(move |tables| chunks::to_move(tables, id, MOVES_MAX)).await?;
+    let mut due = cluster.read_local(move |tables| chunks::pending_moves(tables, id, MOVES_MAX)).await?;
     due.retain(|chunk| chunk.move_at <= Some(now));
     let numbers = std::collections::BTreeSet::from_iter(due.iter().map(|chunk| chunk.object));
     let checks = stream::iter(numbers).map(|number| round.verify_stored(number));

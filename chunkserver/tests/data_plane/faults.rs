@@ -40,7 +40,7 @@ async fn block_corrupted_in_transit_is_refused() {
         let mut changed = sent.to_vec();
         changed[70_000] ^= 1;
         let mut connection = cluster.connect(0).await;
-        let mut sending = connection.put(&cluster.begin(attempt, hint)).unwrap();
+        let mut sending = connection.put(&cluster.put_request(attempt, hint)).unwrap();
         let outcome = match sending.send(&changed, &sums).await {
             Ok(()) => sending.finish(digest(&sent)).await.map(drop),
             Err(error) => Err(error),
@@ -76,7 +76,7 @@ async fn delegate_refuses_a_corrupt_block_from_the_primary() {
         let sums = blocks::checksums(attempt_id(attempt), 0, &sent);
         let mut changed = sent.to_vec();
         changed[150_000] ^= 4;
-        let good = cluster.begin(attempt, hint);
+        let good = cluster.put_request(attempt, hint);
         let begin = PutBegin { grant: good.delegate_grant, delegate_grant: Vec::new(), ..good };
         let mut sending = connection.put(&begin).unwrap();
         let outcome = match sending.send(&changed, &sums).await {
@@ -96,7 +96,7 @@ async fn delegate_refuses_a_corrupt_block_from_the_primary() {
 async fn blocks_of_another_attempt_are_refused() {
     let cluster = cluster(2).await;
     let sent = content(1000, 1);
-    let begin = cluster.begin(1, None);
+    let begin = cluster.put_request(1, None);
     let mut connection = cluster.connect(0).await;
     let mut sending = connection.put(&begin).unwrap();
     let sums = blocks::checksums(attempt_id(2), 0, &sent);
@@ -106,7 +106,7 @@ async fn blocks_of_another_attempt_are_refused() {
 }
 
 /// Sends `megabytes` of attempt 1 and leaves the put open.
-async fn send_some<'c>(
+async fn start_partial_put<'c>(
     connection: &'c mut proto::bulk::dial::Connection,
     begin: &PutBegin,
     megabytes: u32,
@@ -124,8 +124,8 @@ async fn send_some<'c>(
 async fn put_error_identifies_the_failed_delegate() {
     let cluster = cluster(2).await;
     let mut connection = cluster.connect(0).await;
-    let begin = cluster.begin(1, None);
-    let mut sending = send_some(&mut connection, &begin, 2).await;
+    let begin = cluster.put_request(1, None);
+    let mut sending = start_partial_put(&mut connection, &begin, 2).await;
     eventually("the delegate has received something", async || cluster.nodes[1].counters().received_bytes.get() > 0)
         .await;
     cluster.nodes[1].serving.abort();
@@ -148,7 +148,7 @@ async fn put_error_identifies_the_failed_delegate() {
 
     // The next put's error names the failed node too, although nothing listens at its address any more.
     for (attempt, hint) in [(2, None), (3, Some(1000))] {
-        let error = put(&mut connection, &cluster.begin(attempt, hint), &content(1000, 1)).await.unwrap_err();
+        let error = put(&mut connection, &cluster.put_request(attempt, hint), &content(1000, 1)).await.unwrap_err();
         assert_eq!(error.node(), NodeId::new(2), "{error}");
         assert_eq!(error.kind(), Kind::Retry, "{error}");
     }
@@ -159,8 +159,8 @@ async fn disconnected_or_aborted_put_frees_its_resources() {
     let cluster = cluster(2).await;
     for attempt in [1, 2] {
         let mut connection = cluster.connect(0).await;
-        let begin = cluster.begin(attempt, None);
-        let sending = send_some(&mut connection, &begin, 3).await;
+        let begin = cluster.put_request(attempt, None);
+        let sending = start_partial_put(&mut connection, &begin, 3).await;
         eventually("the put is in progress on both nodes", async || {
             cluster.nodes.iter().all(|node| node.counters().in_flight_bytes.get() > 0)
         })
@@ -180,7 +180,7 @@ async fn disconnected_or_aborted_put_frees_its_resources() {
     // The same attempt can be sent again once the nodes have discarded the first put.
     let sent = content(100_000, 1);
     loop {
-        match put(&mut cluster.connect(0).await, &cluster.begin(1, None), &sent).await {
+        match put(&mut cluster.connect(0).await, &cluster.put_request(1, None), &sent).await {
             Ok(_) => break,
             Err(error) => assert_eq!(error.kind(), Kind::Conflict, "{error}"),
         }
@@ -191,7 +191,7 @@ async fn disconnected_or_aborted_put_frees_its_resources() {
 async fn reader_disconnect_stops_the_get() {
     let cluster = cluster(1).await;
     let sent = content(32 << 20, 1);
-    put(&mut cluster.connect(0).await, &cluster.begin_at(0, None, 1, None), &sent).await.unwrap();
+    put(&mut cluster.connect(0).await, &cluster.put_request_at(0, None, 1, None), &sent).await.unwrap();
     let mut connection = cluster.connect(0).await;
     let request = cluster.get_request(0, 1, 0, sent.len() as u64);
     let mut reading = connection.get(&request).await.unwrap();

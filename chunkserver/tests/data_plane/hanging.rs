@@ -35,7 +35,7 @@ async fn a_put_is_not_acknowledged_while_one_copy_is_not_persisted() {
         for hint in [None, Some(100_000)] {
             attempt += 1;
             disks[hanging].set_faults(Faults { delay_max: Duration::from_secs(3600), ..Faults::default() });
-            let begin = cluster.begin(attempt, hint);
+            let begin = cluster.put_request(attempt, hint);
             let mut connection = cluster.connect(0).await;
             let outcome = put(&mut connection, &begin, &content(100_000, attempt)).await;
             let error = outcome.unwrap_err();
@@ -46,7 +46,7 @@ async fn a_put_is_not_acknowledged_while_one_copy_is_not_persisted() {
         }
     }
     // Disks that respond again are used again.
-    let begin = cluster.begin(90, None);
+    let begin = cluster.put_request(90, None);
     let mut connection = cluster.connect(0).await;
     put(&mut connection, &begin, &content(1000, 1)).await.unwrap();
 }
@@ -55,11 +55,11 @@ async fn a_put_is_not_acknowledged_while_one_copy_is_not_persisted() {
 async fn a_put_fails_when_one_copy_cannot_be_synced() {
     let time = ManualTime::default();
     let (cluster, disks) = on_simulated_disks(&time).await;
-    put(&mut cluster.connect(0).await, &cluster.begin(1, None), &content(1000, 1)).await.unwrap();
+    put(&mut cluster.connect(0).await, &cluster.put_request(1, None), &content(1000, 1)).await.unwrap();
     let now = disks[1].steps();
     disks[1].set_faults(Faults { errors_at: (now + 1..now + 200).collect(), ..Faults::default() });
     for (attempt, hint) in [(2, None), (3, Some(1000))] {
-        let begin = cluster.begin(attempt, hint);
+        let begin = cluster.put_request(attempt, hint);
         let mut connection = cluster.connect(0).await;
         let error = put(&mut connection, &begin, &content(1000, 1)).await.unwrap_err();
         assert_eq!(error.node(), NodeId::new(2), "{error}");

@@ -82,7 +82,7 @@ impl Cluster {
             let path = sink.unwrap_or(&own).join(format!("chunks-{number}"));
             stores.push(open_store(&path, NodeId::new(number), &clock).await);
         }
-        Self::of_stores(directory, stores, settings, network).await
+        Self::from_stores(directory, stores, settings, network).await
     }
 
     /// Starts one node for each of `disks`.
@@ -100,10 +100,10 @@ impl Cluster {
             stores.push(opened.await.0);
         }
         let directory = tempfile::tempdir().unwrap();
-        Self::of_stores(directory, stores, settings, Network::tcp(None)).await
+        Self::from_stores(directory, stores, settings, Network::tcp(None)).await
     }
 
-    async fn of_stores(
+    async fn from_stores(
         directory: tempfile::TempDir,
         stores: Vec<Store>,
         settings: DataPlaneSettings,
@@ -153,7 +153,7 @@ impl Cluster {
         }
         let ca_pem = authority.certificate_pem().to_owned();
         let cluster = Self { nodes, key, clock, network, ca_pem, node_keys, directory };
-        cluster.tell(&cluster.addresses());
+        cluster.announce_addresses(&cluster.addresses());
         cluster
     }
 
@@ -162,7 +162,7 @@ impl Cluster {
     }
 
     /// Tells every node the addresses of all nodes, like a heartbeat does.
-    pub(crate) fn tell(&self, addresses: &BTreeMap<NodeId, String>) {
+    pub(crate) fn announce_addresses(&self, addresses: &BTreeMap<NodeId, String>) {
         for node in &self.nodes {
             node.context.learn(HeartbeatUpdate {
                 time: ClusterTime::from_millis(1_000_000),
@@ -202,21 +202,21 @@ impl Cluster {
     }
 
     /// Returns a put request with grants for node 0 as primary and node 1 as delegate.
-    pub(crate) fn begin(&self, attempt: u64, length_hint: Option<u64>) -> PutBegin {
-        self.begin_at(0, Some(1), attempt, length_hint)
+    pub(crate) fn put_request(&self, attempt: u64, length_hint: Option<u64>) -> PutBegin {
+        self.put_request_at(0, Some(1), attempt, length_hint)
     }
 
-    pub(crate) fn begin_at(
+    pub(crate) fn put_request_at(
         &self,
         primary: usize,
         delegate: Option<usize>,
         attempt: u64,
         length_hint: Option<u64>,
     ) -> PutBegin {
-        self.begin_of(UserId::new(1), primary, delegate, attempt, length_hint)
+        self.put_request_as(UserId::new(1), primary, delegate, attempt, length_hint)
     }
 
-    pub(crate) fn begin_of(
+    pub(crate) fn put_request_as(
         &self,
         principal: UserId,
         primary: usize,

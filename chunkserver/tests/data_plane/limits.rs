@@ -38,7 +38,7 @@ async fn writes_beyond_the_memory_limit_are_refused_as_busy() {
     let (mut connections, mut refused) = (Vec::new(), 0);
     for attempt in 1..=6 {
         let mut connection = cluster.connect(0).await;
-        let begin = cluster.begin(attempt, None);
+        let begin = cluster.put_request(attempt, None);
         let mut sending = connection.put(&begin).unwrap();
         let data = content(DATA_BYTES_MAX, attempt);
         let sums = blocks::checksums(begin.attempt, 0, &data);
@@ -71,7 +71,7 @@ async fn writes_beyond_the_memory_limit_are_refused_as_busy() {
         nodes.iter().all(|node| node.counters().in_flight_bytes.get() == 0)
     })
     .await;
-    put(&mut cluster.connect(0).await, &cluster.begin(9, None), &content(100, 1)).await.unwrap();
+    put(&mut cluster.connect(0).await, &cluster.put_request(9, None), &content(100, 1)).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -88,7 +88,7 @@ async fn silent_client_is_disconnected() {
         cluster_with(2, DataPlaneSettings { progress_timeout: TIMEOUT, ..DataPlaneSettings::default() }).await;
     let counters = cluster.nodes[0].counters();
     let mut connection = cluster.connect(0).await;
-    let begin = cluster.begin(1, None);
+    let begin = cluster.put_request(1, None);
     let mut sending = connection.put(&begin).unwrap();
     let data = content(DATA_BYTES_MAX, 1);
     let sums = blocks::checksums(begin.attempt, 0, &data);
@@ -119,7 +119,7 @@ async fn stalled_reader_is_disconnected() {
     let cluster =
         cluster_with(1, DataPlaneSettings { progress_timeout: TIMEOUT, ..DataPlaneSettings::default() }).await;
     let sent = content(32 << 20, 1);
-    let begin = cluster.begin_at(0, None, 1, None);
+    let begin = cluster.put_request_at(0, None, 1, None);
     put(&mut cluster.connect(0).await, &begin, &sent).await.unwrap();
     let mut connection = cluster.connect(0).await;
     let request = cluster.get_request(0, 1, 0, sent.len() as u64);
@@ -136,12 +136,12 @@ type Halves = (
 );
 
 /// Opens a connection to send frames that the real client would not send.
-pub(crate) async fn raw(cluster: &Cluster) -> Halves {
-    raw_as(cluster, 0, None).await
+pub(crate) async fn connect_raw(cluster: &Cluster) -> Halves {
+    connect_raw_as(cluster, 0, None).await
 }
 
 /// Opens a connection like [`connect_raw`], but to `node`, and claims to be the node `me`.
-async fn raw_as(cluster: &Cluster, node: usize, me: Option<NodeId>) -> Halves {
+async fn connect_raw_as(cluster: &Cluster, node: usize, me: Option<NodeId>) -> Halves {
     let identity = Identity::load(&cluster.directory.path().join("identity1")).unwrap();
     let tls = std::sync::Arc::new(identity.client_config(ALPN_BULK).unwrap());
     let stream = cluster.network.connect(&cluster.nodes[node].address).await.unwrap();
@@ -166,11 +166,11 @@ async fn pool_limits_its_connections() {
     assert!(matches!(none, Error::NoneFree { .. }), "{none}");
     assert_eq!(none.kind(), Kind::Busy);
     drop(other);
-    drop(one.put(&cluster.begin_at(0, None, 1, None)).unwrap());
+    drop(one.put(&cluster.put_request_at(0, None, 1, None)).unwrap());
     drop(one);
     assert_eq!(pool.connections(), 1, "the connection with an unfinished put must not be kept");
     let mut again = pool.connection(&target).await.unwrap();
-    let begin = cluster.begin_at(0, None, 2, None);
+    let begin = cluster.put_request_at(0, None, 2, None);
     put(&mut again, &begin, &content(1000, 1)).await.unwrap();
 }
 
@@ -178,7 +178,7 @@ async fn pool_limits_its_connections() {
 async fn malformed_frame_closes_the_connection() {
     let cluster = cluster(1).await;
     let garbage = [0x55; HEADER_BYTES];
-    let (mut reader, mut stream) = raw(&cluster).await;
+    let (mut reader, mut stream) = connect_raw(&cluster).await;
     stream.write_all(&garbage).await.unwrap();
     stream.flush().await.unwrap();
     let frame = reader.next().await.unwrap().unwrap();
@@ -191,11 +191,11 @@ async fn malformed_frame_closes_the_connection() {
 async fn excess_requests_and_reused_request_numbers_are_refused() {
     let settings = DataPlaneSettings { requests_per_connection_max: 2, ..DataPlaneSettings::default() };
     let cluster = cluster_with(1, settings).await;
-    let (mut reader, stream) = raw(&cluster).await;
+    let (mut reader, stream) = connect_raw(&cluster).await;
     let mut writer = FrameWriter::new(stream);
     // Puts whose blocks never arrive.
     for number in 1..=3 {
-        let begin = cluster.begin_at(0, None, number, None);
+        let begin = cluster.put_request_at(0, None, number, None);
         writer.control(RequestNumber::new(number as u32), &begin);
     }
     writer.flush().await.unwrap();
@@ -204,7 +204,7 @@ async fn excess_requests_and_reused_request_numbers_are_refused() {
     assert_eq!((failure.kind, failure.code.as_str()), (Kind::Busy, "E_REQUESTS_BUSY"));
     assert_eq!(frame.request, RequestNumber::new(3));
     // A new request that reuses the number of a request in progress does not replace that request.
-    writer.control(RequestNumber::new(1), &cluster.begin_at(0, None, 4, None));
+    writer.control(RequestNumber::new(1), &cluster.put_request_at(0, None, 4, None));
     writer.flush().await.unwrap();
     let goodbye: Goodbye = reader.next().await.unwrap().unwrap().decode().unwrap();
     assert_eq!(goodbye.code, "E_MALFORMED");
@@ -230,7 +230,7 @@ async fn silent_connections_do_not_lock_out_clients() {
     }
     // The primary reaches its delegate, too.
     let mut connection = cluster.connect(0).await;
-    put(&mut connection, &cluster.begin(1, None), &content(1000, 1)).await.unwrap();
+    put(&mut connection, &cluster.put_request(1, None), &content(1000, 1)).await.unwrap();
     assert!(cluster.nodes[0].plane.slots().evicted() >= 50);
     for _ in 0..3 {
         greeted.push(cluster.connect(0).await);
@@ -241,10 +241,10 @@ async fn silent_connections_do_not_lock_out_clients() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_trickle_of_small_frames_is_refused() {
     let cluster = cluster(1).await;
-    let (mut reader, stream) = raw(&cluster).await;
+    let (mut reader, stream) = connect_raw(&cluster).await;
     let mut writer = FrameWriter::new(stream);
     let request = RequestNumber::new(1);
-    writer.control(request, &cluster.begin_at(0, None, 1, None));
+    writer.control(request, &cluster.put_request_at(0, None, 1, None));
     let data = content(65_536, 1);
     for block in 0..64 {
         let sums = blocks::checksums(attempt_id(1), block, &data);
@@ -262,9 +262,9 @@ async fn cancelled_get_stops_sending() {
     let settings = DataPlaneSettings { gets_in_flight_max: 1, ..DataPlaneSettings::default() };
     let cluster = cluster_with(1, settings).await;
     let sent = content(32 << 20, 1);
-    let begin = cluster.begin_at(0, None, 1, None);
+    let begin = cluster.put_request_at(0, None, 1, None);
     put(&mut cluster.connect(0).await, &begin, &sent).await.unwrap();
-    let (mut reader, stream) = raw(&cluster).await;
+    let (mut reader, stream) = connect_raw(&cluster).await;
     let mut writer = FrameWriter::new(stream);
     let (first, second) = (RequestNumber::new(1), RequestNumber::new(2));
     writer.control(first, &cluster.get_request(0, 1, 0, sent.len() as u64));
@@ -297,8 +297,8 @@ async fn connections_beyond_the_limit_are_refused_with_a_reason() {
     let cluster = cluster_with(2, settings).await;
     // Nodes are limited separately: the only client's put still reaches the delegate.
     let mut held = cluster.connect(0).await;
-    put(&mut held, &cluster.begin(1, None), &content(100_000, 1)).await.unwrap();
-    let (mut reader, stream) = raw(&cluster).await;
+    put(&mut held, &cluster.put_request(1, None), &content(100_000, 1)).await.unwrap();
+    let (mut reader, stream) = connect_raw(&cluster).await;
     let mut writer = FrameWriter::new(stream);
     writer.control(RequestNumber::new(1), &cluster.get_request(0, 1, 0, 1));
     writer.flush().await.unwrap();
@@ -307,7 +307,7 @@ async fn connections_beyond_the_limit_are_refused_with_a_reason() {
     assert!(goodbye.retry_after > Duration::ZERO);
     assert!(held.is_reusable());
     // The primary's connection occupies the delegate's only slot for nodes.
-    let (mut reader, _writer) = raw_as(&cluster, 1, Some(NodeId::new(1))).await;
+    let (mut reader, _writer) = connect_raw_as(&cluster, 1, Some(NodeId::new(1))).await;
     let goodbye: Goodbye = reader.next().await.unwrap().unwrap().decode().unwrap();
     assert_eq!(goodbye.code, "E_CONNECTIONS_BUSY");
 }
@@ -319,7 +319,7 @@ async fn an_old_connection_takes_no_new_requests() {
     let mut old = cluster.connect(0).await;
     let refused = async {
         for number in 1.. {
-            let begin = cluster.begin_at(0, None, number, None);
+            let begin = cluster.put_request_at(0, None, number, None);
             if let Err(error) = put(&mut old, &begin, &content(1000, number)).await {
                 return error;
             }

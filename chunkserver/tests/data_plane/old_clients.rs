@@ -45,7 +45,7 @@ impl RawClient {
 
     /// Begins a put of unknown length to two nodes, and sends `data` in one frame.
     async fn begin_put(&mut self, cluster: &Cluster, attempt: u64, data: &[u8]) {
-        let (request, begin) = (RequestNumber::new(1), cluster.begin(attempt, None));
+        let (request, begin) = (RequestNumber::new(1), cluster.put_request(attempt, None));
         self.writer.control(request, &begin);
         self.writer.data(request, 0, &blocks::checksums(begin.attempt, 0, data), data).await.unwrap();
         self.writer.flush().await.unwrap();

@@ -20,9 +20,9 @@ use proto::bulk::transport::FrameWriter;
 
 use super::cluster_with;
 use super::harness::{Cluster, attempt_id, content, digest, get, put};
-use super::limits::raw;
+use super::limits::connect_raw;
 
-fn cramped() -> DataPlaneSettings {
+fn low_memory_settings() -> DataPlaneSettings {
     DataPlaneSettings {
         // Memory for the buffers of two client puts.
         write_in_flight_bytes_max: ByteCount::mib(16),
@@ -37,10 +37,10 @@ fn cramped() -> DataPlaneSettings {
 /// would give up on a node that stays silent for long, but they get PROGRESS frames while they wait.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_clients_share_few_slots_and_all_succeed() {
-    let cluster = Arc::new(cluster_with(2, cramped()).await);
+    let cluster = Arc::new(cluster_with(2, low_memory_settings()).await);
     let quick =
         Deadlines { frame: Duration::from_millis(800), answer: Duration::from_millis(1600), ..Deadlines::default() };
-    let held = hold_all(&cluster).await;
+    let held = exhaust_client_memory(&cluster).await;
     let clients = (100..116).map(|attempt| {
         let cluster = Arc::clone(&cluster);
         tokio::spawn(async move {
@@ -48,7 +48,7 @@ async fn many_clients_share_few_slots_and_all_succeed() {
             let dialer = cluster.dialer().with_deadlines(quick);
             let mut connection = dialer.connect(&target).await.unwrap();
             let sent = content(2 * DATA_BYTES_MAX + 5, attempt);
-            put(&mut connection, &cluster.begin(attempt, None), &sent).await
+            put(&mut connection, &cluster.put_request(attempt, None), &sent).await
         })
     });
     let clients: Vec<_> = clients.collect();
@@ -88,13 +88,13 @@ async fn store(cluster: &Cluster, attempt: u64, content: &bytes::Bytes) {
 /// for each other would deadlock.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn client_load_does_not_block_puts_between_nodes() {
-    let settings = DataPlaneSettings { admission_wait_max: Span::millis(100), ..cramped() };
+    let settings = DataPlaneSettings { admission_wait_max: Span::millis(100), ..low_memory_settings() };
     let cluster = cluster_with(2, settings).await;
-    let held = hold_all(&cluster).await;
-    let further = cluster.begin(8, None);
+    let held = exhaust_client_memory(&cluster).await;
+    let further = cluster.put_request(8, None);
     let error = put(&mut cluster.connect(0).await, &further, &content(1000, 8)).await.unwrap_err();
     assert_eq!(error.kind(), Kind::Busy, "{error}");
-    let through_the_other = cluster.begin_at(1, Some(0), 9, None);
+    let through_the_other = cluster.put_request_at(1, Some(0), 9, None);
     let receipt = put(&mut cluster.connect(1).await, &through_the_other, &content(1000, 9)).await;
     assert_eq!(receipt.unwrap().copies.len(), 2);
     drop(held);
@@ -104,11 +104,11 @@ async fn client_load_does_not_block_puts_between_nodes() {
 /// used up, only that user waits.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn user_at_the_memory_limit_does_not_delay_forwarded_puts_of_others() {
-    let settings = DataPlaneSettings { principal_share_percent: 10, ..cramped() };
+    let settings = DataPlaneSettings { principal_share_percent: 10, ..low_memory_settings() };
     let cluster = Arc::new(cluster_with(3, settings).await);
     let (primary, delegate) = (&cluster.nodes[0], &cluster.nodes[1]);
     let mut large = cluster.connect(2).await;
-    let begin = cluster.begin_at(2, Some(1), 1, None);
+    let begin = cluster.put_request_at(2, Some(1), 1, None);
     let data = content(DATA_BYTES_MAX, 1);
     let mut holding = large.put(&begin).unwrap();
     holding.send(&data, &blocks::checksums(attempt_id(1), 0, &data)).await.unwrap();
@@ -118,13 +118,13 @@ async fn user_at_the_memory_limit_does_not_delay_forwarded_puts_of_others() {
     let same_user = tokio::spawn({
         let cluster = Arc::clone(&cluster);
         async move {
-            let begin = cluster.begin_at(0, Some(1), 2, Some(1000));
+            let begin = cluster.put_request_at(0, Some(1), 2, Some(1000));
             put(&mut cluster.connect(0).await, &begin, &content(1000, 2)).await
         }
     });
     eventually("the small put is forwarded", async || primary.counters().forwarded_bytes.get() >= 1000).await;
     for attempt in 10..20 {
-        let begin = cluster.begin_of(UserId::new(2), 0, Some(1), attempt, Some(1000));
+        let begin = cluster.put_request_as(UserId::new(2), 0, Some(1), attempt, Some(1000));
         let receipt = put(&mut cluster.connect(0).await, &begin, &content(1000, attempt)).await;
         assert_eq!(receipt.unwrap().copies.len(), 2);
     }
@@ -134,11 +134,11 @@ async fn user_at_the_memory_limit_does_not_delay_forwarded_puts_of_others() {
 }
 
 /// Starts puts that reserve all memory for clients and then send nothing more.
-async fn hold_all(cluster: &Cluster) -> Vec<Connection> {
+async fn exhaust_client_memory(cluster: &Cluster) -> Vec<Connection> {
     let mut held = Vec::new();
     for attempt in 1..=2 {
         let mut connection = cluster.connect(0).await;
-        let begin = cluster.begin(attempt, None);
+        let begin = cluster.put_request(attempt, None);
         let data = content(DATA_BYTES_MAX, attempt);
         let sums = blocks::checksums(attempt_id(attempt), 0, &data);
         let mut sending = connection.put(&begin).unwrap();
@@ -153,9 +153,9 @@ async fn hold_all(cluster: &Cluster) -> Vec<Connection> {
 }
 
 /// Starts a put of `principal` that sends one frame and then nothing more.
-async fn begin_and_stop(cluster: &Cluster, principal: u64, attempt: u64) -> Connection {
+async fn start_stalled_put(cluster: &Cluster, principal: u64, attempt: u64) -> Connection {
     let mut connection = cluster.connect(0).await;
-    let begin = cluster.begin_of(UserId::new(principal), 0, None, attempt, None);
+    let begin = cluster.put_request_as(UserId::new(principal), 0, None, attempt, None);
     let data = content(DATA_BYTES_MAX, attempt);
     let mut sending = connection.put(&begin).unwrap();
     sending.send(&data, &blocks::checksums(begin.attempt, 0, &data)).await.unwrap();
@@ -166,13 +166,17 @@ async fn begin_and_stop(cluster: &Cluster, principal: u64, attempt: u64) -> Conn
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stalled_writer_is_evicted_for_a_waiting_one() {
     let hour = Span::seconds(3600);
-    let settings =
-        DataPlaneSettings { principal_share_percent: 50, progress_timeout: hour, transfer_grace: hour, ..cramped() };
+    let settings = DataPlaneSettings {
+        principal_share_percent: 50,
+        progress_timeout: hour,
+        transfer_grace: hour,
+        ..low_memory_settings()
+    };
     let cluster = cluster_with(1, settings).await;
-    let _held = [begin_and_stop(&cluster, 7, 1).await, begin_and_stop(&cluster, 8, 2).await];
+    let _held = [start_stalled_put(&cluster, 7, 1).await, start_stalled_put(&cluster, 8, 2).await];
     let received = || cluster.nodes[0].counters().received_bytes.get();
     eventually("both puts are in progress", async || received() >= 2 * DATA_BYTES_MAX as u64).await;
-    let begin = cluster.begin_of(UserId::new(9), 0, None, 3, None);
+    let begin = cluster.put_request_as(UserId::new(9), 0, None, 3, None);
     put(&mut cluster.connect(0).await, &begin, &content(1000, 3)).await.unwrap();
     assert_eq!(cluster.nodes[0].counters().slow_peers_ended.get(), 1, "evicting one slow peer is enough");
 }
@@ -183,11 +187,11 @@ async fn stalled_readers_do_not_starve_others_of_memory() {
     let settings = DataPlaneSettings { progress_timeout: Span::seconds(3600), ..DataPlaneSettings::default() };
     let cluster = cluster_with(1, settings).await;
     let sent = content(48 << 20, 1);
-    put(&mut cluster.connect(0).await, &cluster.begin_at(0, None, 1, None), &sent).await.unwrap();
+    put(&mut cluster.connect(0).await, &cluster.put_request_at(0, None, 1, None), &sent).await.unwrap();
     let mut stuck = Vec::new();
     for _ in 0..60 {
         let mut connection = cluster.connect(0).await;
-        drop(connection.get(&get_of(&cluster, 7, sent.len() as u64)).await.unwrap());
+        drop(connection.get(&get_request_as(&cluster, 7, sent.len() as u64)).await.unwrap());
         stuck.push(connection);
     }
     let sent_bytes = || cluster.nodes[0].counters().sent_bytes.get();
@@ -198,11 +202,11 @@ async fn stalled_readers_do_not_starve_others_of_memory() {
         before = sent_bytes();
         cluster.clock.sleep(Duration::from_millis(500)).await;
     }
-    let read = get(&mut cluster.connect(0).await, &get_of(&cluster, 8, 10)).await.unwrap();
+    let read = get(&mut cluster.connect(0).await, &get_request_as(&cluster, 8, 10)).await.unwrap();
     assert_eq!(read, sent[..10]);
 }
 
-fn get_of(cluster: &Cluster, principal: u64, length: u64) -> GetRequest {
+fn get_request_as(cluster: &Cluster, principal: u64, length: u64) -> GetRequest {
     let mut grant = cluster.grant(0, 1, Operation::Read);
     grant.principal.user = UserId::new(principal);
     GetRequest { grant: grant.seal(&cluster.key), ..cluster.get_request(0, 1, 0, length) }
@@ -210,27 +214,30 @@ fn get_of(cluster: &Cluster, principal: u64, length: u64) -> GetRequest {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_user_cannot_take_all_read_slots() {
-    let settings =
-        DataPlaneSettings { principal_share_percent: 75, admission_wait_max: Span::millis(100), ..cramped() };
+    let settings = DataPlaneSettings {
+        principal_share_percent: 75,
+        admission_wait_max: Span::millis(100),
+        ..low_memory_settings()
+    };
     let cluster = cluster_with(1, settings).await;
     let sent = content(32 << 20, 1);
-    let begin = cluster.begin_at(0, None, 1, None);
+    let begin = cluster.put_request_at(0, None, 1, None);
     put(&mut cluster.connect(0).await, &begin, &sent).await.unwrap();
     // Readers that do not read.
     let mut stuck = Vec::new();
     for _ in 0..3 {
         let mut connection = cluster.connect(0).await;
-        let request = get_of(&cluster, 7, sent.len() as u64);
+        let request = get_request_as(&cluster, 7, sent.len() as u64);
         drop(connection.get(&request).await.unwrap());
         stuck.push(connection);
     }
     let counters = cluster.nodes[0].counters();
     eventually("the stalled readers are served", async || counters.sent_bytes.get() > 3 << 20).await;
     let mut connection = cluster.connect(0).await;
-    let error = get(&mut connection, &get_of(&cluster, 7, 10)).await.unwrap_err();
+    let error = get(&mut connection, &get_request_as(&cluster, 7, 10)).await.unwrap_err();
     assert_eq!(error.kind(), Kind::Busy, "{error}");
     assert!(error.retry_after() > Duration::ZERO);
-    let other = get(&mut connection, &get_of(&cluster, 8, 10)).await.unwrap();
+    let other = get(&mut connection, &get_request_as(&cluster, 8, 10)).await.unwrap();
     assert_eq!(other, sent[..10]);
 }
 
@@ -244,7 +251,7 @@ async fn with_connections(count_max: u32) -> Cluster {
     };
     let cluster = cluster_with(1, settings).await;
     let mut connection = cluster.connect(0).await;
-    let begin = cluster.begin_at(0, None, 1, None);
+    let begin = cluster.put_request_at(0, None, 1, None);
     put(&mut connection, &begin, b"x").await.unwrap();
     drop(connection);
     let counters = cluster.nodes[0].counters();
@@ -258,16 +265,16 @@ async fn one_user_does_not_take_all_connections() {
     let mut held = Vec::new();
     for _ in 0..3 {
         let mut connection = cluster.connect(0).await;
-        get(&mut connection, &get_of(&cluster, 7, 1)).await.unwrap();
+        get(&mut connection, &get_request_as(&cluster, 7, 1)).await.unwrap();
         held.push(connection);
     }
-    let mut begin = cluster.begin_at(0, None, 2, None);
+    let mut begin = cluster.put_request_at(0, None, 2, None);
     let mut grant = cluster.grant(0, 2, Operation::WritePrimary { delegate: None });
     grant.principal.user = UserId::new(7);
     begin.grant = grant.seal(&cluster.key);
     // Sequentially, because there is only one slot for a connection without a grant.
     let mut reading = cluster.connect(0).await;
-    let read = get(&mut reading, &get_of(&cluster, 7, 1)).await.unwrap_err();
+    let read = get(&mut reading, &get_request_as(&cluster, 7, 1)).await.unwrap_err();
     let mut writing = cluster.connect(0).await;
     let written = put(&mut writing, &begin, b"y").await.unwrap_err();
     let refused = [read, written];
@@ -281,17 +288,17 @@ async fn one_user_does_not_take_all_connections() {
     assert!(!reading.is_reusable() && !writing.is_reusable(), "a pool must not keep them");
     // A second user gets the last slot. A third user evicts a connection of the user who has the most.
     let mut other = cluster.connect(0).await;
-    get(&mut other, &get_of(&cluster, 8, 1)).await.unwrap();
+    get(&mut other, &get_request_as(&cluster, 8, 1)).await.unwrap();
     assert!(held.iter_mut().all(Connection::is_reusable));
     let mut third = cluster.connect(0).await;
-    get(&mut third, &get_of(&cluster, 9, 1)).await.unwrap();
+    get(&mut third, &get_request_as(&cluster, 9, 1)).await.unwrap();
     eventually("the first one is evicted", async || !held[0].is_reusable()).await;
     assert!(held[1].is_reusable() && held[2].is_reusable() && other.is_reusable());
     // Once a connection of the first user ends, the user may open another one.
     drop((held.pop(), third));
     eventually("two connections end", async || cluster.nodes[0].counters().connections.get() == 2).await;
     let mut further = cluster.connect(0).await;
-    get(&mut further, &get_of(&cluster, 7, 1)).await.unwrap();
+    get(&mut further, &get_request_as(&cluster, 7, 1)).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -299,22 +306,22 @@ async fn connections_without_a_grant_are_evicted_for_authenticated_ones() {
     let cluster = with_connections(3).await;
     let mut silent = cluster.connect(0).await;
     // A client that requests a chunk for which its grant is not valid, and never reads.
-    let (_reader, stream) = raw(&cluster).await;
+    let (_reader, stream) = connect_raw(&cluster).await;
     let mut writer = FrameWriter::new(stream);
-    let mut foreign = get_of(&cluster, 9, 1);
+    let mut foreign = get_request_as(&cluster, 9, 1);
     foreign.grant = cluster.grant(0, 5, Operation::Read).seal(&cluster.key);
     writer.control(RequestNumber::new(1), &foreign);
     writer.flush().await.unwrap();
     let mut connections = Vec::new();
     for principal in 7..10 {
         let mut connection = cluster.connect(0).await;
-        get(&mut connection, &get_of(&cluster, principal, 1)).await.unwrap();
+        get(&mut connection, &get_request_as(&cluster, principal, 1)).await.unwrap();
         connections.push(connection);
     }
     eventually("the silent one is evicted", async || !silent.is_reusable()).await;
     // Now every connection has presented a valid grant, so none is evicted.
     let mut refused = cluster.connect(0).await;
-    let error = get(&mut refused, &get_of(&cluster, 10, 1)).await.unwrap_err();
+    let error = get(&mut refused, &get_request_as(&cluster, 10, 1)).await.unwrap_err();
     assert!(error.kind().is_passing(), "{error}");
     assert!(connections.iter_mut().all(Connection::is_reusable));
 }
@@ -323,9 +330,9 @@ async fn connections_without_a_grant_are_evicted_for_authenticated_ones() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn connection_that_never_reads_is_evicted() {
     let cluster = with_connections(1).await;
-    let (_reader, stream) = raw(&cluster).await;
+    let (_reader, stream) = connect_raw(&cluster).await;
     let mut writer = FrameWriter::new(stream);
-    let without_grant = GetRequest { grant: Vec::new(), ..get_of(&cluster, 9, 1) };
+    let without_grant = GetRequest { grant: Vec::new(), ..get_request_as(&cluster, 9, 1) };
     let (data, sums) = (vec![0; DATA_BYTES_MAX], [0; 16]);
     let mut number = RequestNumber::new(1);
     // Send until the node can no longer write its refusals and stops reading.
@@ -341,16 +348,19 @@ async fn connection_that_never_reads_is_evicted() {
         }
     }
     let mut connection = cluster.connect(0).await;
-    get(&mut connection, &get_of(&cluster, 7, 1)).await.unwrap();
+    get(&mut connection, &get_request_as(&cluster, 7, 1)).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn transfer_below_the_minimum_rate_is_aborted() {
-    let settings =
-        DataPlaneSettings { transfer_grace: Span::millis(300), bytes_per_second_min: ByteCount::mib(64), ..cramped() };
+    let settings = DataPlaneSettings {
+        transfer_grace: Span::millis(300),
+        bytes_per_second_min: ByteCount::mib(64),
+        ..low_memory_settings()
+    };
     let cluster = cluster_with(1, settings).await;
     let sent = content(32 << 20, 1);
-    let begin = cluster.begin_at(0, None, 1, None);
+    let begin = cluster.put_request_at(0, None, 1, None);
     // Each frame arrives soon enough not to count as a stall, but the transfer as a whole is too slow.
     let mut connection = cluster.connect(0).await;
     let mut sending = connection.put(&begin).unwrap();
@@ -380,9 +390,9 @@ async fn transfer_below_the_minimum_rate_is_aborted() {
     };
     assert!(error.to_string().contains("slow"), "{error}");
     // A small put whose data never arrives, on a connection that is not silent.
-    let (mut reader, stream) = raw(&cluster).await;
+    let (mut reader, stream) = connect_raw(&cluster).await;
     let mut writer = FrameWriter::new(stream);
-    writer.control(RequestNumber::new(1), &cluster.begin_at(0, None, 2, Some(1000)));
+    writer.control(RequestNumber::new(1), &cluster.put_request_at(0, None, 2, Some(1000)));
     let chatting = async {
         loop {
             writer.cancel(RequestNumber::new(99));

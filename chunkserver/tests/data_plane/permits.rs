@@ -27,7 +27,7 @@ async fn refused_put(cluster: &Cluster, begin: &PutBegin) -> (Kind, NodeId) {
 async fn a_put_needs_its_own_grant() {
     let cluster = cluster(2).await;
     let primary = NodeId::new(1);
-    let good = cluster.begin(1, None);
+    let good = cluster.put_request(1, None);
     let with = |grant: Vec<u8>| PutBegin { grant, ..good.clone() };
     let write = Operation::WritePrimary { delegate: Some(NodeId::new(2)) };
 
@@ -69,22 +69,22 @@ async fn a_put_needs_its_own_grant() {
     let said = PutBegin { length_hint: Some(100_000), ..short };
     assert_eq!(refused_put(&cluster, &said).await, (Kind::Full, primary));
     // The delegate verifies its own grant.
-    let bad_second = PutBegin { delegate_grant: cluster.begin(2, None).delegate_grant, ..good.clone() };
+    let bad_second = PutBegin { delegate_grant: cluster.put_request(2, None).delegate_grant, ..good.clone() };
     assert_eq!(refused_put(&cluster, &bad_second).await, (Kind::Denied, NodeId::new(2)));
 
     // Use another attempt, because the delegate may still be cleaning up the refused attempt.
-    let good = cluster.begin(3, None);
+    let good = cluster.put_request(3, None);
     put(&mut cluster.connect(0).await, &good, &content(100_000, 3)).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_small_put_needs_its_own_grant() {
     let cluster = cluster(2).await;
-    let good = cluster.begin(1, Some(100_000));
-    let replayed = PutBegin { grant: cluster.begin(2, None).grant, ..good.clone() };
+    let good = cluster.put_request(1, Some(100_000));
+    let replayed = PutBegin { grant: cluster.put_request(2, None).grant, ..good.clone() };
     let (primary, delegate) = (NodeId::new(1), NodeId::new(2));
     assert_eq!(refused_put(&cluster, &replayed).await, (Kind::Denied, primary));
-    let replayed = PutBegin { delegate_grant: cluster.begin(2, None).delegate_grant, ..good };
+    let replayed = PutBegin { delegate_grant: cluster.put_request(2, None).delegate_grant, ..good };
     assert_eq!(refused_put(&cluster, &replayed).await, (Kind::Denied, delegate));
 }
 
@@ -94,7 +94,7 @@ async fn a_get_needs_its_own_grant() {
     let sent = content(1000, 1);
     let mut connection = cluster.connect(0).await;
     for attempt in [1, 2] {
-        put(&mut connection, &cluster.begin(attempt, None), &sent).await.unwrap();
+        put(&mut connection, &cluster.put_request(attempt, None), &sent).await.unwrap();
     }
     let good = cluster.get_request(0, 1, 0, 1000);
     let mut expired = cluster.grant(0, 1, Operation::Read);
@@ -130,7 +130,7 @@ async fn a_get_needs_its_own_grant() {
 async fn copy_grant_is_valid_only_for_its_peer_node() {
     let cluster = cluster(2).await;
     let sent = content(1000, 1);
-    put(&mut cluster.connect(0).await, &cluster.begin(1, None), &sent).await.unwrap();
+    put(&mut cluster.connect(0).await, &cluster.put_request(1, None), &sent).await.unwrap();
     let identity = Identity::load(&cluster.directory.path().join("identity2")).unwrap();
     let tls = std::sync::Arc::new(identity.client_config(ALPN_BULK).unwrap());
     for (node, permitted) in [(2, true), (3, false)] {
@@ -150,7 +150,7 @@ async fn delegate_grant_is_accepted_only_from_the_primary() {
     let cluster = cluster(2).await;
     let identity = Identity::load(&cluster.directory.path().join("identity1")).unwrap();
     let of_a_node = std::sync::Arc::new(identity.client_config(ALPN_BULK).unwrap());
-    let good = cluster.begin(1, None);
+    let good = cluster.put_request(1, None);
     let begin = PutBegin { grant: good.delegate_grant, delegate_grant: Vec::new(), ..good };
     // Without a certificate, any client could claim to be node 1.
     let identity = Identity::load(&cluster.directory.path().join("identity2")).unwrap();
@@ -184,7 +184,7 @@ async fn a_node_is_recognised_on_a_connection_that_began_before_it_was_known() {
     let (network, clock) = (cluster.network.clone(), cluster.clock.clone());
     let dialer = Dialer::new(network, tls, CLUSTER, CLUSTER_ID, Some(primary), clock).unwrap();
     let mut connection = dialer.connect(&cluster.nodes[1].target()).await.unwrap();
-    let good = cluster.begin(1, None);
+    let good = cluster.put_request(1, None);
     let begin = PutBegin { grant: good.delegate_grant, delegate_grant: Vec::new(), ..good };
     let refused = put(&mut connection, &begin, &content(1000, 1)).await.unwrap_err();
     assert_eq!(refused.kind(), Kind::Denied);
@@ -197,7 +197,7 @@ async fn expired_grant_ends_a_read_in_progress() {
     let cluster = cluster(2).await;
     let sent = content(20 << 20, 1);
     let mut connection = cluster.connect(0).await;
-    put(&mut connection, &cluster.begin(1, None), &sent).await.unwrap();
+    put(&mut connection, &cluster.put_request(1, None), &sent).await.unwrap();
     let mut grant = cluster.grant(0, 1, Operation::Read);
     grant.expires = cluster.nodes[0].context.now() + Duration::from_millis(200);
     let mut request = cluster.get_request(0, 1, 0, sent.len() as u64);
@@ -226,7 +226,7 @@ fn end_login(node: &Node) {
 async fn grants_and_connections_end_with_their_login() {
     let cluster = cluster(2).await;
     let sent = content(20 << 20, 1);
-    put(&mut cluster.connect(0).await, &cluster.begin(1, None), &sent).await.unwrap();
+    put(&mut cluster.connect(0).await, &cluster.put_request(1, None), &sent).await.unwrap();
     let (mut idle, mut reading) = (cluster.connect(0).await, cluster.connect(0).await);
     get(&mut idle, &cluster.get_request(0, 1, 0, 10)).await.unwrap();
     let mut under_way = reading.get(&cluster.get_request(0, 1, 0, sent.len() as u64)).await.unwrap();
@@ -234,7 +234,7 @@ async fn grants_and_connections_end_with_their_login() {
     under_way.next(&mut buffer).await.unwrap().unwrap();
 
     end_login(&cluster.nodes[1]);
-    let refused = refused_put(&cluster, &cluster.begin(2, None)).await;
+    let refused = refused_put(&cluster, &cluster.put_request(2, None)).await;
     assert_eq!(refused, (Kind::Denied, NodeId::new(2)));
     end_login(&cluster.nodes[0]);
     let error = loop {

@@ -21,7 +21,7 @@ use super::harness::{Cluster, content, digest, get, put};
 const STALL: Duration = Duration::from_millis(400);
 const LENGTH: usize = 120_000;
 
-fn impatient() -> DataPlaneSettings {
+fn short_timeout_settings() -> DataPlaneSettings {
     DataPlaneSettings {
         progress_timeout: Span::millis(400),
         progress_period: Span::millis(40),
@@ -93,12 +93,12 @@ async fn carry(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_slow_link_is_waited_for_in_both_directions() {
-    let cluster = cluster_with(2, impatient()).await;
+    let cluster = cluster_with(2, short_timeout_settings()).await;
     let link = NarrowLink::to(&cluster, 0).await;
     let sent = content(LENGTH, 1);
     let begun = cluster.clock.now();
     let mut connection = link.connect(&cluster, 0).await;
-    put(&mut connection, &cluster.begin(1, None), &sent).await.unwrap();
+    put(&mut connection, &cluster.put_request(1, None), &sent).await.unwrap();
     assert!(cluster.clock.now().since(begun) > STALL * 2, "the link is not slow");
     let request = cluster.get_request(0, 1, 0, LENGTH as u64);
     assert_eq!(get(&mut connection, &request).await.unwrap(), sent);
@@ -107,7 +107,7 @@ async fn a_slow_link_is_waited_for_in_both_directions() {
     let pipeline = Pipeline::start(link.connect(&cluster, 0).await);
     let puts = (2..8).map(|attempt| {
         let data = content(20_000, attempt);
-        let begin = cluster.begin(attempt, Some(20_000));
+        let begin = cluster.put_request(attempt, Some(20_000));
         let small = SmallPut {
             checksums: proto::bulk::blocks::checksums(begin.attempt, 0, &data),
             digest: digest(&data),
@@ -123,30 +123,31 @@ async fn a_slow_link_is_waited_for_in_both_directions() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_slow_delegate_is_waited_for() {
-    let cluster = cluster_with(2, impatient()).await;
+    let cluster = cluster_with(2, short_timeout_settings()).await;
     let link = NarrowLink::to(&cluster, 1).await;
     let direct =
         NarrowLink { address: cluster.nodes[0].address.clone(), up: Budget::default(), down: Budget::default() };
     let mut addresses = cluster.addresses();
     addresses.insert(cluster.nodes[1].id, link.address.clone());
-    cluster.tell(&addresses);
+    cluster.announce_addresses(&addresses);
     let mut connection = direct.connect(&cluster, 0).await;
     for (attempt, hint) in [(1, None), (2, Some(LENGTH as u64))] {
-        let receipt = put(&mut connection, &cluster.begin(attempt, hint), &content(LENGTH, attempt)).await.unwrap();
+        let receipt =
+            put(&mut connection, &cluster.put_request(attempt, hint), &content(LENGTH, attempt)).await.unwrap();
         assert_eq!(receipt.copies.len(), 2);
     }
     // The link stalls half-way: the client receives nothing, and gives up after its time limit.
     link.up.store(LENGTH / 2, Ordering::SeqCst);
-    let begin = cluster.begin(3, None);
+    let begin = cluster.put_request(3, None);
     let error = put(&mut connection, &begin, &content(LENGTH, 3)).await.unwrap_err();
     assert!(error.kind().is_passing(), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn link_stalled_in_one_direction_times_out() {
-    let cluster = cluster_with(2, impatient()).await;
+    let cluster = cluster_with(2, short_timeout_settings()).await;
     let sent = content(LENGTH, 1);
-    put(&mut cluster.connect(0).await, &cluster.begin(1, None), &sent).await.unwrap();
+    put(&mut cluster.connect(0).await, &cluster.put_request(1, None), &sent).await.unwrap();
     let idle = || {
         let mut nodes = cluster.nodes.iter();
         nodes.all(|node| node.counters().in_flight_bytes.get() == 0)
@@ -158,7 +159,7 @@ async fn link_stalled_in_one_direction_times_out() {
             "up" => link.up.store(LENGTH / 2, Ordering::SeqCst),
             _ => link.down.store(0, Ordering::SeqCst),
         }
-        let error = put(&mut connection, &cluster.begin(attempt, None), &sent).await.unwrap_err();
+        let error = put(&mut connection, &cluster.put_request(attempt, None), &sent).await.unwrap_err();
         let noticed = matches!(error, Error::Timeout { .. } | Error::Refused { .. });
         assert!(noticed, "{direction}: {error}");
         eventually("the nodes have noticed too", async || idle()).await;

@@ -36,7 +36,7 @@ async fn a_chunk_of_any_length_is_stored_twice() {
         for hint in [None, Some(length as u64)] {
             attempt += 1;
             let sent = content(length, attempt);
-            let receipt = put(&mut connection, &cluster.begin(attempt, hint), &sent).await.unwrap();
+            let receipt = put(&mut connection, &cluster.put_request(attempt, hint), &sent).await.unwrap();
             let nodes: Vec<NodeId> = receipt.copies.iter().map(|copy| copy.node).collect();
             assert_eq!(nodes, [NodeId::new(1), NodeId::new(2)]);
             for copy in &receipt.copies {
@@ -58,7 +58,7 @@ async fn any_range_can_be_read() {
     let cluster = cluster(2).await;
     let mut connection = cluster.connect(0).await;
     let sent = content(3 * MIB + 777, 1);
-    put(&mut connection, &cluster.begin(1, None), &sent).await.unwrap();
+    put(&mut connection, &cluster.put_request(1, None), &sent).await.unwrap();
     let length = sent.len();
     let ranges = [
         (0, 1),
@@ -83,7 +83,7 @@ async fn put_without_a_delegate_stores_one_copy() {
     let cluster = cluster(1).await;
     let sent = content(2 * MIB, 1);
     for (attempt, hint) in [(1, None), (2, Some(sent.len() as u64))] {
-        let begin = cluster.begin_at(0, None, attempt, hint);
+        let begin = cluster.put_request_at(0, None, attempt, hint);
         let receipt = put(&mut cluster.connect(0).await, &begin, &sent).await.unwrap();
         assert_eq!(receipt.copies.len(), 1);
     }
@@ -93,7 +93,7 @@ async fn put_without_a_delegate_stores_one_copy() {
 async fn bytes_travel_once_over_each_hop() {
     let cluster = cluster(2).await;
     let sent = content(4 * MIB + 5, 1);
-    put(&mut cluster.connect(0).await, &cluster.begin(1, None), &sent).await.unwrap();
+    put(&mut cluster.connect(0).await, &cluster.put_request(1, None), &sent).await.unwrap();
     let request = cluster.get_request(1, 1, 0, sent.len() as u64);
     get(&mut cluster.connect(1).await, &request).await.unwrap();
     let (primary, delegate) = (cluster.nodes[0].counters(), cluster.nodes[1].counters());
@@ -119,7 +119,7 @@ async fn many_small_puts_share_a_connection() {
         tasks.spawn(async move {
             let data = content(1 + (number as usize * 37) % 3000, number);
             let put = SmallPut {
-                begin: cluster.begin(number, None),
+                begin: cluster.put_request(number, None),
                 checksums: blocks::checksums(attempt_id(number), 0, &data),
                 digest: digest(&data),
                 data,
@@ -160,7 +160,7 @@ async fn several_puts_and_gets_at_once() {
             let (primary, delegate) = ((number % 2) as usize, ((number + 1) % 2) as usize);
             let sent = content(6 * MIB, number);
             let target = cluster.nodes[primary].target();
-            let begin = cluster.begin_at(primary, Some(delegate), number, None);
+            let begin = cluster.put_request_at(primary, Some(delegate), number, None);
             let mut connection = pool.connection(&target).await.unwrap();
             put(&mut connection, &begin, &sent).await.unwrap();
             let request = cluster.get_request(primary, number, 0, sent.len() as u64);
@@ -182,7 +182,7 @@ async fn a_put_that_is_repeated_gets_the_same_receipt() {
     let mut connection = cluster.connect(0).await;
     for (attempt, length) in [(1, 1000), (2, 3 * MIB)] {
         let sent = content(length, attempt);
-        let begin = cluster.begin(attempt, Some(length as u64));
+        let begin = cluster.put_request(attempt, Some(length as u64));
         let first = put(&mut connection, &begin, &sent).await.unwrap();
         let again = put(&mut connection, &begin, &sent).await.unwrap();
         assert_eq!(first, again);

@@ -7,13 +7,13 @@ use common::units::Span;
 use proto::files::v1::seal_reply::Outcome;
 use proto::names::v1::{DiskStatus, NodeState};
 
-use super::installation::{CHUNK, Installation, content, dead_soon, drop_soon};
-use super::repair::two_copies_are_read;
+use super::installation::{CHUNK, Installation, content, shorten_dead_after, shorten_drop_delay};
+use super::repair::wait_for_readable_copies;
 
-async fn outlives(faults: Faults, disk_hang_after: Span) {
+async fn assert_survives_disk_fault(faults: Faults, disk_hang_after: Span) {
     let (installation, disks) = Installation::start_on_simulated_disks(disk_hang_after, |timings| {
-        dead_soon(timings);
-        drop_soon(timings);
+        shorten_dead_after(timings);
+        shorten_drop_delay(timings);
     })
     .await;
     let sent = content(1, 30 * CHUNK);
@@ -37,11 +37,11 @@ async fn outlives(faults: Faults, disk_hang_after: Span) {
 
     failing.set_faults(faults);
     // Read the chunks, so that the node notices the fault.
-    two_copies_are_read(&installation, leader, &sent, async |_| {}).await;
+    wait_for_readable_copies(&installation, leader, &sent, async |_| {}).await;
     let is_failing = || status(failing.name()).is_some_and(|disk| disk.failing);
     installation.eventually("the disk is reported", is_failing).await;
     installation.eventually("no replica is assigned to the disk", || copies(failing.name()) == 0).await;
-    two_copies_are_read(&installation, leader, &sent, async |_| {}).await;
+    wait_for_readable_copies(&installation, leader, &sent, async |_| {}).await;
     assert!(copies(other.name()) >= before && is_failing());
     let sent = content(2, 9 * CHUNK);
     assert!(matches!(installation.seal(&installation.send(2, &sent).await).await, Outcome::Published(_)));
@@ -54,7 +54,7 @@ async fn outlives(faults: Faults, disk_hang_after: Span) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_chunks_of_a_disk_that_fails_are_copied_elsewhere() {
-    outlives(
+    assert_survives_disk_fault(
         Faults { calls_failing: vec![(0..u64::MAX, libc::EIO)], ..Faults::default() },
         StoreConfig::default().disk_hang_after,
     )
@@ -63,5 +63,5 @@ async fn the_chunks_of_a_disk_that_fails_are_copied_elsewhere() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_chunks_of_a_disk_that_hangs_are_copied_elsewhere() {
-    outlives(Faults { calls_hanging: 0..u64::MAX, ..Faults::default() }, Span::seconds(2)).await;
+    assert_survives_disk_fault(Faults { calls_hanging: 0..u64::MAX, ..Faults::default() }, Span::seconds(2)).await;
 }

@@ -8,7 +8,7 @@ use proto::files::v1::seal_reply::Outcome;
 use proto::names::v1::{DiskStatus, NodeState, NodeStatus, NodeVerb};
 use proto::registry::v1::NodeOrder;
 
-use super::installation::{CHUNK, Installation, content, drop_soon};
+use super::installation::{CHUNK, Installation, content, shorten_drop_delay};
 
 /// The last reported status of the node `id`.
 fn status(installation: &Installation, id: u64) -> Option<NodeStatus> {
@@ -28,7 +28,7 @@ async fn order(installation: &Installation, node_id: u64, verb: NodeVerb, disk_i
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_leader_is_drained_switched_off_and_retired() {
-    let mut installation = Installation::start_with(drop_soon).await;
+    let mut installation = Installation::start_with(shorten_drop_delay).await;
     let sent = content(1, 12 * CHUNK + 9);
     let request = installation.send(1, &sent).await;
     assert!(matches!(installation.seal(&request).await, Outcome::Published(_)));
@@ -60,7 +60,7 @@ async fn the_leader_is_drained_switched_off_and_retired() {
     order(&installation, id, NodeVerb::Decommission, Bytes::new()).await;
     installation.eventually("the node is no member any more", || status(&installation, id).is_none()).await;
     installation.start_node(leader);
-    let failure = installation.failure_of(leader).await;
+    let failure = installation.wait_for_failure(leader).await;
     let is_retired = matches!(&failure, dbfs_chunkserver::Error::Group(error) if error.retired_member().is_some());
     assert!(is_retired, "{failure:?}");
     assert!(installation.read(other, 1).await == sent);
@@ -68,7 +68,7 @@ async fn the_leader_is_drained_switched_off_and_retired() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_disk_is_emptied_and_used_again() {
-    let installation = Installation::start_with(drop_soon).await;
+    let installation = Installation::start_with(shorten_drop_delay).await;
     let sent = content(1, 5 * CHUNK);
     let request = installation.send(1, &sent).await;
     assert!(matches!(installation.seal(&request).await, Outcome::Published(_)));

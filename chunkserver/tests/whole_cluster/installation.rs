@@ -33,12 +33,12 @@ use tonic::transport::Channel;
 use wire::seal_reply::Outcome;
 
 use super::muted_network::Mute;
-use super::names::Names;
+use super::names::FakeNames;
 
 pub(crate) const CHUNK: usize = 64 << 10;
 
 pub(crate) struct Installation {
-    pub(crate) names: Names,
+    pub(crate) names: FakeNames,
     pub(crate) nodes: Vec<Node>,
     pub(crate) clock: Clock,
     /// Partitions between the nodes' control servers.
@@ -69,14 +69,14 @@ fn timings() -> Timings {
 }
 
 /// For tests that wait until a replica is dropped.
-pub(crate) fn drop_soon(timings: &mut Timings) {
+pub(crate) fn shorten_drop_delay(timings: &mut Timings) {
     // `drop_delay` cannot be shorter than `grant_lifetime`.
     (timings.drop_delay, timings.grant_lifetime) = (Span::seconds(2), Span::seconds(2));
     timings.reclaim_period = Span::millis(50);
 }
 
 /// For tests that wait until a node or a disk is declared dead.
-pub(crate) fn dead_soon(timings: &mut Timings) {
+pub(crate) fn shorten_dead_after(timings: &mut Timings) {
     timings.dead_after = Span::seconds(4);
 }
 
@@ -133,7 +133,7 @@ impl Installation {
         };
         let shutdown = Shutdown::new();
         let supernode = Identity::load(&issue(Role::Supernode, "supernode")).unwrap();
-        let (names, names_address) = Names::start(&supernode, shutdown.clone()).await;
+        let (names, names_address) = FakeNames::start(&supernode, shutdown.clone()).await;
         let network = Network::tcp(None);
         let mut nodes: Vec<Node> = Vec::new();
         let first = own_address();
@@ -181,7 +181,7 @@ impl Installation {
         for node in 0..self.nodes.len() {
             self.start_node(node);
         }
-        self.live_nodes(3).await;
+        self.wait_for_live_nodes(3).await;
         let nodes = self.names.received(|received| received.status.clone().unwrap().nodes);
         let all_vote = nodes.iter().all(|node| node.member.as_ref().unwrap().voter);
         assert!(all_vote, "the cluster accepts files before it can lose any one node: {nodes:?}");
@@ -216,14 +216,14 @@ impl Installation {
     }
 
     /// Waits until the process of a node ends by itself, and returns its error.
-    pub(crate) async fn failure_of(&mut self, node: usize) -> Error {
+    pub(crate) async fn wait_for_failure(&mut self, node: usize) -> Error {
         let running = self.nodes[node].running.take().unwrap();
         let ended = self.clock.timeout(Duration::from_secs(30), running.task).await;
         ended.expect("the node ends by itself").unwrap().unwrap_err()
     }
 
     /// Waits until the cluster reports to the names group that `count` nodes are live and that it accepts files.
-    pub(crate) async fn live_nodes(&self, count: usize) {
+    pub(crate) async fn wait_for_live_nodes(&self, count: usize) {
         let live = || {
             self.names.received(|received| {
                 let status = received.status.as_ref()?;
@@ -275,7 +275,7 @@ impl Installation {
     }
 
     /// The sum of the counter `name` over all running nodes.
-    pub(crate) fn counted(&self, name: &str) -> f64 {
+    pub(crate) fn counter_total(&self, name: &str) -> f64 {
         let nodes = (0..self.nodes.len()).filter_map(|node| self.metric(node, name));
         nodes.map(|metric| metric.get_counter().get_value()).sum()
     }
@@ -287,7 +287,7 @@ impl Installation {
     }
 
     /// Calls one node after the other until one answers.
-    async fn ask<T, F>(&self, call: impl Fn(FilesClient<Channel>) -> F) -> Result<T, RpcError>
+    async fn call_any_node<T, F>(&self, call: impl Fn(FilesClient<Channel>) -> F) -> Result<T, RpcError>
     where
         F: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
     {
@@ -317,7 +317,7 @@ impl Installation {
             upload_id: upload,
             chunks: vec![wire::ChunkRequest { index, length_hint: None, avoid_nodes: avoid.to_vec() }],
         };
-        let reply = self.ask(|mut files| {
+        let reply = self.call_any_node(|mut files| {
             let request = request.clone();
             async move { files.plan_chunks(request).await }
         });
@@ -396,7 +396,7 @@ impl Installation {
     }
 
     pub(crate) async fn seal(&self, request: &wire::SealRequest) -> Outcome {
-        let reply = self.ask(|mut files| {
+        let reply = self.call_any_node(|mut files| {
             let request = request.clone();
             async move { files.seal(request).await }
         });
@@ -411,7 +411,7 @@ impl Installation {
             receipt: Some(receipt.clone()),
         };
         eventually("a readable copy", async || {
-            let located = self.ask(|mut files| {
+            let located = self.call_any_node(|mut files| {
                 let request = request.clone();
                 async move { files.locate_chunk(request).await }
             });
@@ -448,7 +448,7 @@ impl Installation {
             upload_id: upload,
             wait_millis: 10_000,
         };
-        let reply = self.ask(|mut files| {
+        let reply = self.call_any_node(|mut files| {
             let request = request.clone();
             async move { files.get_outcome(request).await }
         });
@@ -479,7 +479,7 @@ impl Installation {
     /// Reports a copy that could not be read with `read_grant`.
     pub(crate) async fn report_copy(&self, read_grant: Bytes) {
         let request = wire::ReportCopiesRequest { read_grants: vec![read_grant] };
-        let reply = self.ask(|mut files| {
+        let reply = self.call_any_node(|mut files| {
             let request = request.clone();
             async move { files.report_copies(request).await }
         });
@@ -487,7 +487,7 @@ impl Installation {
     }
 
     /// Returns a client of `node` that has a node's certificate.
-    pub(crate) fn as_node(&self, node: usize) -> NodesClient<Channel> {
+    pub(crate) fn node_client(&self, node: usize) -> NodesClient<Channel> {
         let config = &self.nodes[node].config;
         let identity = Identity::load(&config.identity_dir).unwrap();
         let tls = Arc::new(identity.client_config(ALPN_CONTROL).unwrap());

@@ -8,7 +8,7 @@ use dbfs_tests::eventually;
 use proto::files::v1::seal_reply::Outcome;
 use proto::nodes::v1::InventoryRequest;
 
-use super::installation::{CHUNK, Installation, content, drop_soon};
+use super::installation::{CHUNK, Installation, content, shorten_drop_delay};
 
 fn published(outcome: Outcome) -> proto::files::v1::Published {
     match outcome {
@@ -60,7 +60,7 @@ async fn uploads_continue_after_leader_failover() {
     published(installation.seal(&request).await);
 
     installation.start_node(leader);
-    installation.live_nodes(3).await;
+    installation.wait_for_live_nodes(3).await;
     assert!(installation.read(leader, 3).await == fresh);
 }
 
@@ -91,7 +91,7 @@ async fn deposed_leader_gives_no_definite_answers() {
     let old = installation.leader();
     let control = |node: usize| &installation.nodes[node].config.listen.control;
     let others = || (0..3).filter(|node| *node != old);
-    let mut nodes = installation.as_node(old);
+    let mut nodes = installation.node_client(old);
     let inventory = InventoryRequest {
         cluster_id: installation.cluster_id().bytes().to_vec().into(),
         node_id: installation.leader_id(),
@@ -127,7 +127,7 @@ async fn chunks_on_a_lost_node_are_sent_again_from_their_other_copy() {
     let mut request = installation.send(1, &sent).await;
     let lost = (installation.leader() + 1) % 3;
     installation.stop_node(lost).await;
-    installation.live_nodes(2).await;
+    installation.wait_for_live_nodes(2).await;
     let lost_name = &installation.nodes[lost].config.node;
     let published = published(installation.seal_from_copies(1, &mut request).await);
     assert!(published.places.iter().all(|place| &place.node != lost_name));
@@ -146,7 +146,7 @@ async fn file_survives_a_restart_of_all_nodes() {
     for node in [2, 0, 1] {
         installation.start_node(node);
     }
-    installation.live_nodes(3).await;
+    installation.wait_for_live_nodes(3).await;
     for node in 0..3 {
         assert!(installation.read(node, 1).await == sent, "node {node}");
     }
@@ -156,7 +156,7 @@ async fn file_survives_a_restart_of_all_nodes() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_released_versions_are_dropped_from_the_disks() {
     let installation = Installation::start_with(|timings| {
-        drop_soon(timings);
+        shorten_drop_delay(timings);
         timings.mark_undo_window = Span::millis(10);
     })
     .await;
@@ -188,7 +188,7 @@ async fn new_leader_finds_orphans_of_an_unfinished_upload() {
         timings.inventory_period = Span::millis(200);
         timings.upload_silence_max = Span::seconds(2);
         timings.mark_undo_window = Span::millis(10);
-        drop_soon(timings);
+        shorten_drop_delay(timings);
     })
     .await;
     let sent = content(1, 2 * CHUNK);
@@ -197,8 +197,10 @@ async fn new_leader_finds_orphans_of_an_unfinished_upload() {
     installation.send_chunk(2, 0, &content(2, 100)).await;
     let leader = installation.leader();
     installation.stop_node(leader).await;
-    installation.eventually("the orphan is found", || installation.counted("dbfs_orphans_found_total") > 0.0).await;
+    installation
+        .eventually("the orphan is found", || installation.counter_total("dbfs_orphans_found_total") > 0.0)
+        .await;
     installation.start_node(leader);
-    installation.live_nodes(3).await;
+    installation.wait_for_live_nodes(3).await;
     assert!(installation.read(leader, 1).await == sent);
 }

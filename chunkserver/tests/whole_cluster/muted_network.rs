@@ -11,10 +11,10 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// Holds back a node's answers on connections that others opened to it.
 #[derive(Clone, Default)]
-pub(crate) struct Mute(Arc<Mutex<Held>>);
+pub(crate) struct Mute(Arc<Mutex<MuteState>>);
 
 #[derive(Default)]
-struct Held {
+struct MuteState {
     is_held: bool,
     waiting: Vec<Waker>,
 }
@@ -22,7 +22,7 @@ struct Held {
 impl Mute {
     /// Wraps `tcp` for the node.
     pub(crate) fn network(&self, tcp: Network) -> Network {
-        Network::from_transport(Arc::new(MutedStream { tcp, mute: self.clone() }))
+        Network::from_transport(Arc::new(MutedTransport { tcp, mute: self.clone() }))
     }
 
     /// Holds back answers from now on.
@@ -38,17 +38,17 @@ impl Mute {
     }
 }
 
-struct MutedStream {
+struct MutedTransport {
     tcp: Network,
     mute: Mute,
 }
 
-impl Transport for MutedStream {
+impl Transport for MutedTransport {
     fn bind<'a>(&'a self, address: &'a str) -> Pending<'a, io::Result<Box<dyn Listen>>> {
         Box::pin(async move {
             let listener = self.tcp.bind(address).await?;
             let mute = self.mute.clone();
-            Ok(Box::new(HushedListener { listener, mute }) as Box<dyn Listen>)
+            Ok(Box::new(MutedListener { listener, mute }) as Box<dyn Listen>)
         })
     }
 
@@ -57,17 +57,17 @@ impl Transport for MutedStream {
     }
 }
 
-struct HushedListener {
+struct MutedListener {
     listener: Box<dyn Listen>,
     mute: Mute,
 }
 
-impl Listen for HushedListener {
+impl Listen for MutedListener {
     fn accept(&mut self) -> Pending<'_, io::Result<(Connection, String)>> {
         Box::pin(async move {
             let (stream, from) = self.listener.accept().await?;
             let mute = self.mute.clone();
-            Ok((Box::new(HushedStream { stream, mute }) as Connection, from))
+            Ok((Box::new(MutedConnection { stream, mute }) as Connection, from))
         })
     }
 
@@ -76,18 +76,18 @@ impl Listen for HushedListener {
     }
 }
 
-struct HushedStream {
+struct MutedConnection {
     stream: Connection,
     mute: Mute,
 }
 
-impl AsyncRead for HushedStream {
+impl AsyncRead for MutedConnection {
     fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.stream).poll_read(context, into)
     }
 }
 
-impl AsyncWrite for HushedStream {
+impl AsyncWrite for MutedConnection {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         {
             let mut held = self.mute.0.lock();

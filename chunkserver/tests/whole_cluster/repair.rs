@@ -9,14 +9,14 @@ use dbfs_tests::{eventually, transient};
 use proto::files::v1::{ChunkLocation, seal_reply::Outcome};
 use proto::names::v1::NodeState;
 
-use super::installation::{CHUNK, Installation, content, dead_soon, drop_soon};
+use super::installation::{CHUNK, Installation, content, shorten_dead_after, shorten_drop_delay};
 
 /// Waits until every chunk of the version has exactly two copies on live nodes, and returns the manifest's chunks.
-async fn two_copies(installation: &Installation, node: usize, version: u64) -> Vec<ChunkLocation> {
-    copies(2, installation, node, version).await
+async fn wait_for_two_copies(installation: &Installation, node: usize, version: u64) -> Vec<ChunkLocation> {
+    wait_for_copies(2, installation, node, version).await
 }
 
-async fn copies(wanted: usize, installation: &Installation, node: usize, version: u64) -> Vec<ChunkLocation> {
+async fn wait_for_copies(wanted: usize, installation: &Installation, node: usize, version: u64) -> Vec<ChunkLocation> {
     eventually(&format!("{wanted} copies of each chunk"), async || {
         let chunks = installation.manifest(node, version).await.unwrap().chunks;
         let live = |chunk: &ChunkLocation| {
@@ -35,8 +35,8 @@ async fn copies(wanted: usize, installation: &Installation, node: usize, version
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn chunks_of_a_dead_node_are_repaired_and_surplus_is_dropped_on_its_return() {
     let mut installation = Installation::start_with(|timings| {
-        dead_soon(timings);
-        drop_soon(timings);
+        shorten_dead_after(timings);
+        shorten_drop_delay(timings);
     })
     .await;
     let sent = content(1, 20 * CHUNK + 99);
@@ -45,14 +45,14 @@ async fn chunks_of_a_dead_node_are_repaired_and_surplus_is_dropped_on_its_return
     let leader = installation.leader();
     let (dead, alive) = ((leader + 1) % 3, (leader + 2) % 3);
     installation.stop_node(dead).await;
-    installation.live_nodes(2).await;
+    installation.wait_for_live_nodes(2).await;
     let holders = |chunks: &[ChunkLocation]| -> BTreeSet<u64> {
         chunks.iter().flat_map(|chunk| &chunk.replicas).map(|replica| replica.node_id).collect()
     };
-    let survivors = holders(&two_copies(&installation, leader, 1).await);
+    let survivors = holders(&wait_for_two_copies(&installation, leader, 1).await);
     // A follower can still report the dead node as live.
     let repaired = eventually("the follower to apply the repairs", async || {
-        let chunks = two_copies(&installation, alive, 1).await;
+        let chunks = wait_for_two_copies(&installation, alive, 1).await;
         if holders(&chunks) == survivors { Ok(chunks) } else { Err(chunks) }
     });
     for chunk in repaired.await {
@@ -68,8 +68,8 @@ async fn chunks_of_a_dead_node_are_repaired_and_surplus_is_dropped_on_its_return
         }
     }
     installation.start_node(dead);
-    installation.live_nodes(3).await;
-    two_copies(&installation, alive, 1).await;
+    installation.wait_for_live_nodes(3).await;
+    wait_for_two_copies(&installation, alive, 1).await;
     assert!(installation.read(alive, 1).await == sent);
 }
 
@@ -89,12 +89,12 @@ async fn lose_records(installation: &mut Installation, node: usize) {
     }
     assert!(removed > 1, "the node had chunks and a checkpoint");
     installation.start_node(node);
-    installation.live_nodes(3).await;
+    installation.wait_for_live_nodes(3).await;
 }
 
 /// Waits until two copies of each chunk of version 1 can be read. Calls `missed` with the grant of each unreadable
 /// copy.
-pub(crate) async fn two_copies_are_read(
+pub(crate) async fn wait_for_readable_copies(
     installation: &Installation,
     node: usize,
     sent: &[u8],
@@ -121,11 +121,11 @@ pub(crate) async fn two_copies_are_read(
 /// An upload writes two copies, or one if the bucket's replication factor is 1. Repair adds as many further copies as
 /// the number of nodes allows. Copies that it cannot place are reported as missing.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_file_has_as_many_copies_as_its_bucket_wants() {
+async fn copies_match_the_bucket_replication_factor() {
     let installation = Installation::start().await;
     let sent = content(1, 6 * CHUNK + 99);
     for (upload, wanted, acknowledged, found) in [(1, 1, 1, 1), (2, 3, 2, 3), (3, 5, 2, 3), (4, 2, 2, 2)] {
-        installation.names.want_copies(wanted);
+        installation.names.set_copies(wanted);
         let request = installation.send(upload, &sent).await;
         assert!(request.receipts.iter().all(|receipt| receipt.copies.len() == acknowledged));
         let Outcome::Published(published) = installation.seal(&request).await else {
@@ -133,7 +133,7 @@ async fn a_file_has_as_many_copies_as_its_bucket_wants() {
         };
         let durability = published.durability.unwrap();
         assert_eq!((durability.copies as usize, durability.reduced), (acknowledged, wanted == 1));
-        let chunks = copies(found, &installation, 0, upload).await;
+        let chunks = wait_for_copies(found, &installation, 0, upload).await;
         assert!(chunks.iter().all(|chunk| chunk.copies_wanted == wanted));
     }
     let repair = || {
@@ -145,7 +145,7 @@ async fn a_file_has_as_many_copies_as_its_bucket_wants() {
     installation.eventually("nothing left that can be copied", || repair().1.left_bytes == 0).await;
     installation.eventually("a count of the chunks that need more nodes", || repair().0 == 7).await;
     assert!(repair().1.needs_nodes && repair().1.at_risk_chunks == 0);
-    copies(1, &installation, 0, 1).await;
+    wait_for_copies(1, &installation, 0, 1).await;
 }
 
 /// One node is down while files are written, and returns empty. Rebalancing gives its disk an equal share and then
@@ -160,12 +160,12 @@ async fn an_empty_disk_gets_its_share() {
     .await;
     let empty = (installation.leader() + 1) % 3;
     installation.stop_node(empty).await;
-    installation.live_nodes(2).await;
+    installation.wait_for_live_nodes(2).await;
     let sent = content(1, 160 * CHUNK);
     let request = installation.send(1, &sent).await;
     assert!(matches!(installation.seal(&request).await, Outcome::Published(_)));
     installation.start_node(empty);
-    installation.live_nodes(3).await;
+    installation.wait_for_live_nodes(3).await;
     let balance = || installation.names.received(|received| received.status.clone().unwrap().balance.unwrap());
     // The empty disk takes part in rebalancing only after it has been compared with the log.
     let has_share = || {
@@ -179,7 +179,7 @@ async fn an_empty_disk_gets_its_share() {
         has_share() && balance.fullest_permille - balance.emptiest_permille <= 50 && balance.moves.is_empty()
     };
     installation.eventually("disks that are filled alike", || balance().fullest_permille > 0 && is_even()).await;
-    let chunks = two_copies(&installation, empty, 1).await;
+    let chunks = wait_for_two_copies(&installation, empty, 1).await;
     let mut per_node = std::collections::BTreeMap::<u64, usize>::new();
     for replica in chunks.iter().flat_map(|chunk| &chunk.replicas) {
         *per_node.entry(replica.node_id).or_default() += 1;
@@ -197,8 +197,8 @@ async fn inventory_detects_lost_records_and_repairs_them() {
     assert!(matches!(installation.seal(&request).await, Outcome::Published(_)));
     let node = (installation.leader() + 1) % 3;
     lose_records(&mut installation, node).await;
-    two_copies_are_read(&installation, node, &sent, async |_| {}).await;
-    two_copies(&installation, node, 1).await;
+    wait_for_readable_copies(&installation, node, &sent, async |_| {}).await;
+    wait_for_two_copies(&installation, node, 1).await;
 }
 
 /// Records vanish from a disk long before the next inventory, and a reader reports the missing copies.
@@ -211,5 +211,5 @@ async fn missing_copy_reported_by_a_reader_is_repaired() {
     let node = (installation.leader() + 1) % 3;
     lose_records(&mut installation, node).await;
     let report = async |grant| installation.report_copy(grant).await;
-    two_copies_are_read(&installation, node, &sent, report).await;
+    wait_for_readable_copies(&installation, node, &sent, report).await;
 }

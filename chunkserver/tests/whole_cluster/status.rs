@@ -27,12 +27,12 @@ async fn order(installation: &Installation, order: Order) {
 /// Stores version 1 while `absent` is stopped, so that every chunk is on the two other nodes.
 async fn store_without(installation: &mut Installation, absent: usize) -> Vec<u8> {
     installation.stop_node(absent).await;
-    installation.live_nodes(2).await;
+    installation.wait_for_live_nodes(2).await;
     let sent = content(1, CHUNKS as usize * CHUNK);
     let request = installation.send(1, &sent).await;
     assert!(matches!(installation.seal(&request).await, Outcome::Published(_)));
     installation.start_node(absent);
-    installation.live_nodes(3).await;
+    installation.wait_for_live_nodes(3).await;
     sent
 }
 

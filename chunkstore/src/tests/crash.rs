@@ -378,7 +378,7 @@ fn dropped_records_stay_dropped_after_checkpoints_are_lost() {
 /// The index is copied in slices: records that are added or dropped between two slices are neither lost nor
 /// revived.
 #[test]
-fn records_entered_while_a_checkpoint_is_copied_are_kept() {
+fn records_added_during_a_checkpoint_are_kept() {
     for seed in 0..24 {
         let lab = Lab::simulated(seed, 1);
         in_runtime(async {

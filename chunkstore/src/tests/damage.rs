@@ -342,6 +342,6 @@ async fn directory_with_foreign_files_is_refused() {
     let (store, _) = lab.open_as(super::lab::IDENTITY).await;
     assert!(store.offline()[0].reason.contains("thesis.tex"));
     assert!(write(&store, 1, 100).await.is_err());
-    store.0.look_after_disks().await;
+    store.0.retry_all_disks().await;
     assert_eq!(lab.disk().names(), ["thesis.tex"]);
 }

@@ -26,7 +26,7 @@ async fn directories_are_added_and_released_while_the_store_runs() {
     write(&store, 0, 100_000).await.unwrap();
     store.follow(&config(&["a", "b"])).await.unwrap();
     assert_eq!(store.offline().len(), 1, "a new directory is offline until maintenance attaches it");
-    store.0.look_after_disks().await;
+    store.0.retry_all_disks().await;
     let [_, added] = store.usage().try_into().unwrap();
     let Begun::Writing(mut writer) = store.begin(meta(1), 100_000, Some(added.disk)).await.unwrap() else {
         panic!("the replica exists")
@@ -47,7 +47,7 @@ async fn directories_are_added_and_released_while_the_store_runs() {
     elsewhere.close().await.unwrap();
 
     store.follow(&config(&["b", "a"])).await.unwrap();
-    store.0.look_after_disks().await;
+    store.0.retry_all_disks().await;
     assert_eq!(store.usage().len(), 2, "a released directory can be added again");
     assert!(store.follow(&config(&[])).await.is_err());
     assert_eq!(store.usage().len(), 2);

@@ -35,11 +35,11 @@ async fn descriptor_exhaustion_refuses_writes_with_a_reason_and_recovers() {
     }
     assert!(refused > 5, "{refused} refused");
     let _ = store.checkpoint().await;
-    store.0.look_after_disks().await;
+    store.0.retry_all_disks().await;
     assert!(reason(&store).unwrap().contains("Too many open files"), "{:?}", reason(&store));
     assert!(store.suspects(9).is_empty());
     lab.disk().set_faults(Faults::default());
-    store.0.look_after_disks().await;
+    store.0.retry_all_disks().await;
     assert_eq!(reason(&store), None);
     write(&store, 30, 400_000).await.unwrap();
     assert_stored(&store, 0, 100_000).await;
@@ -66,7 +66,7 @@ async fn disk_recovers_from_write_errors_but_not_from_a_failed_fsync() {
         assert!(reason(&store).unwrap().contains("Input/output error"));
         assert_eq!(write(&store, 3, 100).await.unwrap_err().kind(), Kind::Retry);
         assert_stored(&store, 0, 100_000).await;
-        store.0.look_after_disks().await;
+        store.0.retry_all_disks().await;
         assert_eq!(reason(&store).is_none(), comes_back, "{call:?}: {:?}", reason(&store));
         assert_eq!(write(&store, 4, 100).await.is_ok(), comes_back, "{call:?}");
         let (store, _) = lab.after_power_cut().await;
@@ -180,7 +180,7 @@ async fn record_is_not_reported_absent_while_a_disk_is_unrecovered() {
     assert_eq!(dropped.replicas.len(), 2);
     write(&store, 20, 100_000).await.unwrap();
     lab.disk().set_faults(Faults::default());
-    store.0.look_after_disks().await;
+    store.0.retry_all_disks().await;
     assert_eq!(reason(&store), None);
     for sequence in 0..8 {
         match sequence {
@@ -233,13 +233,13 @@ async fn unreadable_disk_fails_without_marking_its_records_suspect() {
     assert!(is_failing() && store.suspects(1).is_empty());
     let clock = Clock::real();
     for _ in 0..10 {
-        store.0.look_after_disks().await;
+        store.0.retry_all_disks().await;
         assert!(is_failing(), "only the probe file is readable");
         clock.sleep(Duration::from_secs(60)).await;
     }
     let damaged = segments().next().unwrap();
     lab.disk().set_faults(Faults { unreadable: pages(damaged).collect(), ..Faults::default() });
-    store.0.look_after_disks().await;
+    store.0.retry_all_disks().await;
     assert!(!is_failing());
     let mut lost = 0;
     for sequence in 0..12 {

@@ -16,7 +16,7 @@ pub(super) fn keys(digits: &[char]) -> Option<MasterKeys> {
 }
 
 /// A disk with [`RECORDS`] and a dropped record.
-async fn filled(keys: Option<MasterKeys>) -> Lab {
+async fn filled_lab(keys: Option<MasterKeys>) -> Lab {
     let mut lab = Lab::simulated(1, 1);
     lab.config_mut().keys = keys;
     let store = lab.open().await.0;
@@ -41,7 +41,7 @@ fn has_plaintext(lab: &Lab) -> bool {
 #[test]
 fn conversion_with_a_power_cut_at_every_step_keeps_all_records() {
     in_runtime(async {
-        let unencrypted = filled(None).await;
+        let unencrypted = filled_lab(None).await;
         assert!(has_plaintext(&unencrypted));
         for cut in 1.. {
             let mut lab = unencrypted.fork(cut);
@@ -66,7 +66,7 @@ fn conversion_with_a_power_cut_at_every_step_keeps_all_records() {
 #[test]
 fn unusable_key_changes_nothing_and_rotation_rewrites_only_the_key_files() {
     in_runtime(async {
-        let mut lab = filled(keys(&['a'])).await;
+        let mut lab = filled_lab(keys(&['a'])).await;
         // Recovery seals the segments.
         drop(lab.open().await);
         let before = files(&lab);

@@ -24,7 +24,7 @@ const ROTTEN: u64 = 9;
 
 /// Returns a disk after a crash. It has a checkpoint, journals, and segments that neither covers yet. Some of the
 /// disk's records are dropped, damaged, or abandoned after a partial write.
-async fn crashed(seed: u64) -> Lab {
+async fn crashed_lab(seed: u64) -> Lab {
     let mut lab = Lab::simulated(seed, 1);
     lab.config_mut().segment_bytes = common::units::ByteCount::new(128 << 10);
     let (store, _) = lab.open().await;
@@ -36,7 +36,7 @@ async fn crashed(seed: u64) -> Lab {
     for (sequence, length) in [(6, 140_000), (7, 500), (8, 67_000), (9, 80_000), (10, 68_000)] {
         write(&store, sequence, length).await.unwrap();
     }
-    rot(&lab, ROTTEN);
+    corrupt_payload(&lab, ROTTEN);
     assert_eq!(read(&store, ROTTEN).await.unwrap_err().kind(), Kind::Corrupt);
     store.drop_replicas(Epoch::new(3), &[replica(7)]).await.unwrap();
     write(&store, 11, 700).await.unwrap();
@@ -51,7 +51,7 @@ async fn crashed(seed: u64) -> Lab {
 }
 
 /// Damages one payload byte of the record `sequence`, in whichever file it is.
-fn rot(lab: &Lab, sequence: u64) {
+fn corrupt_payload(lab: &Lab, sequence: u64) {
     let content = payload(sequence, 4096);
     let wanted = &content[..64];
     for name in lab.disk().names() {
@@ -65,14 +65,14 @@ fn rot(lab: &Lab, sequence: u64) {
     panic!("the record {sequence} is nowhere");
 }
 
-fn failing(lab: &Lab, from: u64, count: u64, code: i32) {
+fn inject_errors(lab: &Lab, from: u64, count: u64, code: i32) {
     let first = lab.disk().calls() + from;
     lab.disk()
         .set_faults(Faults { calls_failing: vec![(first..first.saturating_add(count), code)], ..Faults::default() });
 }
 
 /// Every acknowledged record is present and readable; dropped and damaged ones are not served.
-async fn assert_all_there(store: &Store, context: &str) {
+async fn assert_all_present(store: &Store, context: &str) {
     for (sequence, length) in STORED {
         match read(store, sequence).await {
             Ok(content) => assert!(content == payload(sequence, length), "{context}: {sequence}"),
@@ -103,7 +103,7 @@ fn reason(store: &Store) -> Option<String> {
 }
 
 /// For a disk that is not recovered, every result is either correct or a temporary error.
-async fn assert_nothing_wrong(store: &Store, context: &str) {
+async fn assert_correct_or_retryable(store: &Store, context: &str) {
     for (sequence, length) in STORED {
         match read(store, sequence).await {
             Ok(content) => assert!(content == payload(sequence, length), "{context}: {sequence}"),
@@ -117,10 +117,10 @@ async fn assert_nothing_wrong(store: &Store, context: &str) {
 
 /// Recovers while `count` operations fail, starting with the operation `from`. Returns false once recovery ends
 /// before that operation.
-async fn fail_one_start(lab: Lab, from: u64, count: u64, code: i32, met: &mut BTreeSet<Call>) -> bool {
+async fn run_startup_with_errors(lab: Lab, from: u64, count: u64, code: i32, met: &mut BTreeSet<Call>) -> bool {
     let context = format!("{count} calls from {from} fail with {code}");
     let first = lab.disk().calls() + 1;
-    failing(&lab, from, count, code);
+    inject_errors(&lab, from, count, code);
     let (store, _) = lab.open_as(IDENTITY).await;
     let calls = lab.disk().calls_from(first);
     let reached = calls.len() as u64 >= from;
@@ -129,15 +129,15 @@ async fn fail_one_start(lab: Lab, from: u64, count: u64, code: i32, met: &mut BT
     // If two reads of a page fail, its record stays suspect until the next start reads the page.
     let is_bad_page = code == libc::EIO && count == 2;
     if !is_bad_page {
-        assert_nothing_wrong(&store, &context).await;
+        assert_correct_or_retryable(&store, &context).await;
         let is_poisoned = is_poisoned(&store);
-        store.0.look_after_disks().await;
+        store.0.retry_all_disks().await;
         if is_poisoned {
-            assert_nothing_wrong(&store, &context).await;
+            assert_correct_or_retryable(&store, &context).await;
             assert!(reason(&store).is_some(), "{context}");
             assert!(write(&store, 20, 100).await.is_err(), "{context}");
         } else {
-            assert_all_there(&store, &context).await;
+            assert_all_present(&store, &context).await;
             assert_eq!(reason(&store), None, "{context}");
             write(&store, 20, 100).await.unwrap();
         }
@@ -148,7 +148,7 @@ async fn fail_one_start(lab: Lab, from: u64, count: u64, code: i32, met: &mut BT
     }
     let (store, reports) = lab.after_power_cut().await;
     assert_eq!(reports[0].lost, [], "{context}");
-    assert_all_there(&store, &context).await;
+    assert_all_present(&store, &context).await;
     reached
 }
 
@@ -156,12 +156,12 @@ async fn fail_one_start(lab: Lab, from: u64, count: u64, code: i32, met: &mut BT
 fn io_error_at_any_step_of_startup_loses_nothing() {
     let mut met = BTreeSet::new();
     let walk = async {
-        let labs = [crashed(0).await, crashed(1).await];
+        let labs = [crashed_lab(0).await, crashed_lab(1).await];
         for (count, stride) in [(1, 1), (2, 3), (u64::MAX, 3)] {
             for code in CODES {
                 let mut from = 1;
                 let lab = |from: u64| labs[from as usize % labs.len()].fork(from);
-                while fail_one_start(lab(from), from, count, code, &mut met).await {
+                while run_startup_with_errors(lab(from), from, count, code, &mut met).await {
                     from += stride;
                 }
             }
@@ -226,13 +226,20 @@ async fn temporarily_unreadable_records_are_recovered() {
 
 /// Runs a workload in which `count` operations fail, starting with the operation `from`, and ends it with a kill or a
 /// power cut. Returns false if the workload ends before that operation.
-async fn fail_one_life(lab: Lab, is_killed: bool, from: u64, count: u64, code: i32, met: &mut BTreeSet<Call>) -> bool {
+async fn run_workload_with_errors(
+    lab: Lab,
+    is_killed: bool,
+    from: u64,
+    count: u64,
+    code: i32,
+    met: &mut BTreeSet<Call>,
+) -> bool {
     let context = format!("{count} calls from {from} fail with {code}");
     let store = lab.open().await.0;
     let mut model = Model::default();
     model.run(&store, &Step::Write(vec![300, 70_000, 20])).await;
     let first = lab.disk().calls() + 1;
-    failing(&lab, from, count, code);
+    inject_errors(&lab, from, count, code);
     let life = [
         Step::Raise,
         Step::Write(vec![1_060_000, 500]),
@@ -256,7 +263,7 @@ async fn fail_one_life(lab: Lab, is_killed: bool, from: u64, count: u64, code: i
     lab.disk().set_faults(Faults::default());
     model.check(&store, &context).await;
     let poisoned = is_poisoned(&store);
-    store.0.look_after_disks().await;
+    store.0.retry_all_disks().await;
     assert_eq!(reason(&store).is_some(), poisoned, "{context}");
     let more = [Step::Write(vec![50, 70_000]), Step::Checkpoint, Step::Drop(5), Step::Checkpoint];
     for step in &more {
@@ -284,7 +291,7 @@ fn cached_data_is_not_treated_as_durable_after_a_failed_fsync() {
         for from in 1.. {
             let lab = Lab::simulated(from, 1);
             lab.disk().refuse_direct_io();
-            if !fail_one_life(lab, true, from, 1, libc::EIO, &mut met).await {
+            if !run_workload_with_errors(lab, true, from, 1, libc::EIO, &mut met).await {
                 break;
             }
         }
@@ -301,7 +308,7 @@ fn io_error_at_any_step_of_operation_loses_nothing() {
             let mut from = 1;
             loop {
                 let (lab, is_killed) = (Lab::simulated(from, 1), from.is_multiple_of(2));
-                if !fail_one_life(lab, is_killed, from, count, code, &mut met).await {
+                if !run_workload_with_errors(lab, is_killed, from, count, code, &mut met).await {
                     break;
                 }
                 from += stride;

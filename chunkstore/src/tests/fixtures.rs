@@ -62,7 +62,7 @@ async fn assert_directory(lab: &Lab) {
     assert!(read(&store, 1).await.unwrap() == payload(1, 700));
 }
 
-fn plant(fixture: &[u8]) -> Lab {
+fn load_fixture(fixture: &[u8]) -> Lab {
     let lab = Lab::simulated(1, 1);
     for (name, content) in unpack(fixture) {
         lab.disk().plant(&name, &content);
@@ -72,14 +72,14 @@ fn plant(fixture: &[u8]) -> Lab {
 
 #[tokio::test]
 async fn format_2_is_still_read() {
-    assert_directory(&plant(FORMAT_2)).await;
+    assert_directory(&load_fixture(FORMAT_2)).await;
 }
 
 #[tokio::test]
 async fn format_1_is_refused_and_not_touched() {
-    let lab = plant(FORMAT_1);
+    let lab = load_fixture(FORMAT_1);
     let (store, reports) = lab.open_as(IDENTITY).await;
-    store.0.look_after_disks().await;
+    store.0.retry_all_disks().await;
     assert!(reports.is_empty() && store.usage().is_empty());
     let refused = &store.offline()[0].reason;
     assert!(refused.contains("format 1") && refused.contains("configure an empty directory"), "{refused}");

@@ -30,13 +30,13 @@ fn maintain(store: &Store) -> (Shutdown, JoinHandle<()>) {
     (shutdown, tokio::spawn(async move { store.maintain(until).await }))
 }
 
-fn all_work(store: &Store) -> bool {
+fn all_disks_work(store: &Store) -> bool {
     let usage = store.usage();
     usage.len() == 2 && usage.iter().all(|disk| disk.refuses_because.is_none())
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_disk_that_hangs_in_a_start_joins_when_it_answers() {
+async fn disk_hung_at_startup_joins_when_it_responds() {
     let clock = Clock::real();
     let before = two_disks(80).await;
     for from in 1.. {
@@ -49,7 +49,7 @@ async fn a_disk_that_hangs_in_a_start_joins_when_it_answers() {
         let (shutdown, maintaining) = maintain(&store);
         // The disk may look healthy until the hang is detected.
         clock.sleep(Duration::from_secs(30)).await;
-        assert!(!all_work(&store), "call {from}");
+        assert!(!all_disks_work(&store), "call {from}");
         write(&store, 20, 100_000).await.unwrap();
         assert_stored(&store, 20, 100_000).await;
         for sequence in 0..RECORDS {
@@ -61,7 +61,7 @@ async fn a_disk_that_hangs_in_a_start_joins_when_it_answers() {
             }
         }
         lab.disk().set_faults(Faults::default());
-        eventually_within(PATIENCE, "the disk joins", async || all_work(&store)).await;
+        eventually_within(PATIENCE, "the disk joins", async || all_disks_work(&store)).await;
         for sequence in (0..RECORDS).chain([20]) {
             assert_stored(&store, sequence, 100_000).await;
         }
@@ -149,7 +149,7 @@ async fn one_hung_operation_marks_its_disk_as_failing() {
     store.verify(on_first).await.unwrap();
     assert_eq!(is_failing(), [true, false], "the operation has still not returned");
     lab.disk().set_faults(Faults::default());
-    eventually_within(PATIENCE, "the disk works again", async || all_work(&store)).await;
+    eventually_within(PATIENCE, "the disk works again", async || all_disks_work(&store)).await;
     shutdown.trigger();
     maintaining.await.unwrap();
 }
@@ -157,7 +157,7 @@ async fn one_hung_operation_marks_its_disk_as_failing() {
 /// One disk fails and the other hangs. Raising the epoch fails within a bounded time, and succeeds once the first disk
 /// works again.
 #[tokio::test(start_paused = true)]
-async fn an_epoch_waits_for_no_disk_that_hangs() {
+async fn raising_the_epoch_does_not_block_on_a_hung_disk() {
     let lab = two_disks(82).await;
     let (store, _) = lab.open().await;
     let [hanging, other] = lab.disks() else { panic!("two disks") };

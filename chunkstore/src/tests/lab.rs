@@ -22,7 +22,7 @@ use super::super::{OfflineDisk, Store};
 
 impl StoreState {
     /// Retries every disk once, as maintenance does periodically.
-    pub(super) async fn look_after_disks(&self) {
+    pub(super) async fn retry_all_disks(&self) {
         for slot in self.slots.iter() {
             self.retry_disk(slot).await;
         }

@@ -94,18 +94,18 @@ async fn disk_rejoins_once_its_identity_is_readable() {
         if case == 2 {
             assert!(disk.flip("identity", 30, 1));
         }
-        store.0.look_after_disks().await;
+        store.0.retry_all_disks().await;
         assert_eq!(store.offline(), []);
         assert_eq!(store.usage().len(), 2);
-        assert_the_rest_is_there(&store).await;
+        assert_other_records_stored(&store).await;
         write(&store, 21, 100_000).await.unwrap();
         let (store, _) = lab.after_power_cut().await;
-        assert_the_rest_is_there(&store).await;
+        assert_other_records_stored(&store).await;
         assert_stored(&store, 21, 100_000).await;
     }
 }
 
-async fn assert_the_rest_is_there(store: &Store) {
+async fn assert_other_records_stored(store: &Store) {
     for sequence in [0, 1] {
         let gone = read(store, sequence).await.unwrap_err();
         assert!(matches!(gone, Error::Dropped { .. }), "{gone}");
@@ -125,7 +125,7 @@ async fn a_directory_that_lost_its_identity_gets_no_new_one() {
     let (store, _) = lab.open_as(IDENTITY).await;
     assert!(reason(&store).contains("no DBFS 'identity' file"), "{}", reason(&store));
     assert_the_other_works(&store, 20).await;
-    store.0.look_after_disks().await;
+    store.0.retry_all_disks().await;
     assert_eq!(lab.disk().names(), names);
     let (store, _) = {
         lab.disks().iter().for_each(SimulatedDisk::end_process);
@@ -177,7 +177,7 @@ async fn without_any_disk_a_node_follows_its_leader() {
     assert!(dropped.replicas.is_empty(), "no disk has the tombstone");
 
     lab.disks().iter().for_each(|disk| disk.set_faults(Faults::default()));
-    store.0.look_after_disks().await;
+    store.0.retry_all_disks().await;
     assert_eq!(store.offline(), []);
     for sequence in 0..RECORDS {
         assert_stored(&store, sequence, 100_000).await;
@@ -218,7 +218,7 @@ async fn a_directory_whose_file_system_is_missing_is_left_alone() {
     write(&store, 1, 100).await.unwrap();
     std::fs::remove_dir_all(&mounts).unwrap();
     std::fs::remove_file(folder.path().join("file")).unwrap();
-    store.0.look_after_disks().await;
+    store.0.retry_all_disks().await;
     assert_eq!(store.offline(), []);
     assert!(disk.join("identity").exists() && blocked.join("identity").exists());
 }
@@ -260,7 +260,7 @@ fn offline_disk_does_not_prevent_trimming_tombstones_of_other_disks() {
     for sequence in 1..TOMBSTONES_PER_DISK_MAX as u64 + 10 {
         content.records.insert(replica(sequence), entry);
         content.apply(here, JournalEntry::Tombstone(replica(sequence)));
-        content.forget(replica(sequence));
+        content.remove_reclaimed(replica(sequence));
     }
     trim_tombstones(&mut content, here);
     let count = |content: &mut Content| content.disk(here).tombstones.oldest_first().count();
@@ -273,7 +273,7 @@ fn offline_disk_does_not_prevent_trimming_tombstones_of_other_disks() {
 }
 
 /// Sets the first structure in a file to the next format version, and keeps its checksum valid.
-fn upgrade(disk: &SimulatedDisk, name: &str, length: usize) {
+fn bump_format_version(disk: &SimulatedDisk, name: &str, length: usize) {
     let mut content = disk.content(name).unwrap();
     let (body, sum) = content[..length].split_at_mut(length - 8);
     let before = crc64(body);
@@ -295,7 +295,7 @@ async fn directory_of_a_newer_build_is_refused_and_unchanged() {
         }
         let disk = lab.disk();
         let name = disk.names().into_iter().find(|name| name.starts_with(kind)).unwrap();
-        upgrade(disk, &name, length);
+        bump_format_version(disk, &name, length);
         let files = || disk.names().into_iter().map(|name| (disk.content(&name), name)).collect::<Vec<_>>();
         let before = files();
         let (store, _) = lab.open_as(IDENTITY).await;

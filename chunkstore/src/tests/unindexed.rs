@@ -75,6 +75,6 @@ async fn dropped_records_are_not_reindexed() {
         assert!(read(&store, sequence).await.is_err());
     }
     assert_eq!(store.inventory(None, None, 20).len(), 7);
-    let is_forgotten = store.0.index.read(|content| !content.knows(replica(4)));
+    let is_forgotten = store.0.index.read(|content| !content.has_record_or_writer(replica(4)));
     assert!(is_forgotten, "its space is reclaimed");
 }

@@ -122,15 +122,15 @@ fn parse_extensions(text: &str) -> Result<Extensions, String> {
 
 /// A bucket as the commands print it.
 #[derive(Serialize)]
-struct Described {
+struct BucketView {
     #[serde(flatten)]
     details: BucketDetails,
     #[serde(flatten)]
     history: HistorySettings,
 }
 
-impl Described {
-    async fn of(client: &Client, details: BucketDetails) -> Result<Self, Failure> {
+impl BucketView {
+    async fn fetch(client: &Client, details: BucketDetails) -> Result<Self, Failure> {
         let history = client.find_history_settings(&details.bucket.name).await?;
         Ok(Self { details, history: history.unwrap_or_default() })
     }
@@ -150,8 +150,8 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         Verb::List => {
             let client = &connection.client;
             let buckets = futures::stream::iter(client.list_bucket_details().await?);
-            let buckets = buckets.map(|details| Described::of(client, details)).buffered(LOOKUPS_AT_ONCE);
-            let buckets: Vec<Described> = buckets.try_collect().await?;
+            let buckets = buckets.map(|details| BucketView::fetch(client, details)).buffered(LOOKUPS_AT_ONCE);
+            let buckets: Vec<BucketView> = buckets.try_collect().await?;
             if console.is_json() {
                 return buckets.iter().try_for_each(|bucket| console.object(bucket));
             }
@@ -184,7 +184,7 @@ async fn create(console: &Console, connection: &Connection, args: CreateArgs) ->
         })?;
     }
     print_note(console, args.history.note(history));
-    let bucket = Described { details, history };
+    let bucket = BucketView { details, history };
     console.answer(&bucket, || row(console, &bucket).join("  "))
 }
 
@@ -245,7 +245,7 @@ async fn set(console: &Console, connection: &Connection, args: SetArgs) -> Resul
     if let Some(change) = history {
         client.set_history_settings(name, change).await?;
     }
-    let bucket = Described::of(client, find_visible(client, name).await?).await?;
+    let bucket = BucketView::fetch(client, find_visible(client, name).await?).await?;
     let details = &bucket.details;
     print_note(console, args.tier_change().map(|_| "existing files follow in the background: see `dbfs tier status`"));
     if args.clusters.is_some_and(|clusters| clusters > 1) {
@@ -258,7 +258,10 @@ async fn set(console: &Console, connection: &Connection, args: SetArgs) -> Resul
         if !only_copies {
             return row(console, &bucket).join("  ");
         }
-        format!("{name}  {} of each file that is uploaded from now on; earlier files keep theirs", copies_of(details))
+        format!(
+            "{name}  {} of each file that is uploaded from now on; earlier files keep theirs",
+            describe_copies(details)
+        )
     })
 }
 
@@ -276,7 +279,9 @@ async fn check_history_change(connection: &Connection, name: &str, change: Histo
     // An unrestricted access key may change the settings without the `manage` right. For access keys, leave this check
     // to the servers.
     if connection.access_key_id.is_none()
-        && rights::at(client, &RemotePath::root().join(name)?).await?.is_some_and(|own| !own.contains(Rights::MANAGE))
+        && rights::fetch(client, &RemotePath::root().join(name)?)
+            .await?
+            .is_some_and(|own| !own.contains(Rights::MANAGE))
     {
         return Err(Failure::of(ErrorCode::Denied, format!("changing the bucket {name} needs the right manage")));
     }
@@ -326,7 +331,7 @@ async fn set_as_admin(client: &Client, args: &SetArgs) -> Result<bool, Failure> 
     Ok(!updates && !sets_policy && tier_change.is_none())
 }
 
-fn copies_of(details: &BucketDetails) -> String {
+fn describe_copies(details: &BucketDetails) -> String {
     match details.bucket.copies {
         1 => "1 copy (reduced durability)".to_owned(),
         more => format!("{more} copies"),
@@ -347,11 +352,11 @@ fn usage(details: &BucketDetails) -> String {
     }
 }
 
-fn row(console: &Console, Described { details, history }: &Described) -> Vec<String> {
+fn row(console: &Console, BucketView { details, history }: &BucketView) -> Vec<String> {
     let mut row = vec![
         console.name_out(&details.bucket.name),
         format!("owner {}", console.name_out(&details.bucket.owner)),
-        copies_of(details),
+        describe_copies(details),
         usage(details),
     ];
     let (clusters, ack) = (details.cluster_policy.clusters, human::word(&details.cluster_policy.cluster_ack));

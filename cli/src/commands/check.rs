@@ -3,7 +3,7 @@
 use proto::error::ErrorCode;
 use serde_json::json;
 
-use crate::commands::sync::print_left_out;
+use crate::commands::sync::print_skipped;
 use crate::context::Context;
 use crate::output::failure::Failure;
 use crate::output::human;
@@ -73,7 +73,7 @@ fn report(context: &Context, roots: &Roots, comparison: &Comparison, preserve: b
         let object = json!({ "difference": word, "local": local, "path": remote });
         console.item(&object, || format!("{word:<11}  {}", console.name_out(shown)))?;
     }
-    print_left_out(console, comparison.left_out);
+    print_skipped(console, comparison.left_out);
     let summary = json!({
         "summary": true, "equal": equal, "differences": differences, "errors": errors, "left_out": comparison.left_out,
     });

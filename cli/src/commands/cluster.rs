@@ -70,8 +70,10 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         Verb::Links => cluster_links::list(context).await,
         Verb::Drain(args) => cluster_removal::drain(context, args).await,
         Verb::Retire(args) => cluster_removal::retire(context, args).await,
-        Verb::AddVoter(member) => order(context, member, NodeOrder::AddVoter, "chosen to vote").await,
-        Verb::RemoveVoter(member) => order(context, member, NodeOrder::RemoveVoter, "chosen as a non-voter").await,
+        Verb::AddVoter(member) => send_node_order(context, member, NodeOrder::AddVoter, "chosen to vote").await,
+        Verb::RemoveVoter(member) => {
+            send_node_order(context, member, NodeOrder::RemoveVoter, "chosen as a non-voter").await
+        }
         Verb::TransferLeader { group, member, dry_run } => {
             let connection = context.connection(None).await?;
             let found = match member {
@@ -83,7 +85,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     }
 }
 
-async fn order(context: &Context, member: MemberArgs, order: NodeOrder, done: &str) -> Result<(), Failure> {
+async fn send_node_order(context: &Context, member: MemberArgs, order: NodeOrder, done: &str) -> Result<(), Failure> {
     let MemberArgs { group, member, dry_run } = member;
     let connection = context.connection(None).await?;
     let found = node::find(context, &connection, &format!("{group}/{member}")).await?;
@@ -92,9 +94,9 @@ async fn order(context: &Context, member: MemberArgs, order: NodeOrder, done: &s
 
 /// Chooses a voter of `group` other than the leader. The request names this voter, so that a retried request transfers
 /// the leadership only once.
-async fn next_leader(context: &Context, connection: &Connection, group: &str) -> Result<node::Found, Failure> {
-    let members = node::members_of(node::reported_status(context, connection).await?, group)?;
-    let can_lead = |found: &node::Found| {
+async fn next_leader(context: &Context, connection: &Connection, group: &str) -> Result<node::NodeTarget, Failure> {
+    let members = node::members_of(node::wait_for_cluster_reports(context, connection).await?, group)?;
+    let can_lead = |found: &node::NodeTarget| {
         let member = &found.node.member;
         let stays = [VotePolicy::Automatic, VotePolicy::Preferred].contains(&member.vote_policy);
         let is_ready = member.voter && member.replication == Replication::UpToDate && stays;

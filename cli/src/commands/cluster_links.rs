@@ -35,7 +35,7 @@ pub(super) async fn change(context: &Context, args: LinkArgs, is_linked: bool) -
         return print_planned(console, &first, &format!("{verb} clusters {first} and {second}"));
     }
     if let Ok(report) = client.report().await {
-        note_on_neighbours(console, &report);
+        print_neighbour_note(console, &report);
     }
     let document = json!({ "first": first, "second": second, "linked": is_linked });
     console.answer(&document, || format!("clusters {first} and {second} are {state}"))
@@ -46,14 +46,14 @@ pub(super) async fn list(context: &Context) -> Result<(), Failure> {
     if console.is_json() {
         return console.document(&json!({ "links": report.overlay.links }));
     }
-    note_on_neighbours(console, &report);
+    print_neighbour_note(console, &report);
     let rows: Vec<_> = report.overlay.links.into_iter().map(|link| vec![link.first, link.second]).collect();
     console.format_table(&["CLUSTER", "LINKED TO"], &rows, &[]).iter().try_for_each(|line| console.line(line))
 }
 
 /// Prints a note if there are no links (all clusters are then neighbours), or if some clusters have no neighbours.
 /// Neither case is obvious from the list of links.
-fn note_on_neighbours(console: &Console, report: &Report) {
+fn print_neighbour_note(console: &Console, report: &Report) {
     let names = report.installation.clusters.iter().map(|cluster| cluster.name.as_str());
     let unlinked: Vec<&str> = names.filter(|name| report.overlay.linked_to(name).is_empty()).collect();
     if report.overlay.links.is_empty() {

@@ -15,11 +15,11 @@ use crate::context::Context;
 use crate::output::console::Console;
 use crate::output::failure::Failure;
 use crate::transfer::batch::BatchResult;
-use crate::transfer::copy_plan::{CopyPlan, Existing, Item};
+use crate::transfer::copy_plan::{CopyPlan, Item, OverwritePolicy};
 use crate::transfer::destination::{self, Pair, Targets};
-use crate::transfer::remote::{Remote, profile_of, remotes, sources_and_destination};
+use crate::transfer::remote::{Remote, parse_remotes, profile_of, sources_and_destination};
 use crate::transfer::resolve::{self, NestedSources};
-use crate::transfer::spool::SpoolPlace;
+use crate::transfer::spool::SpoolStorage;
 use client::Client;
 use client::copy::{Copied, CopyOptions};
 use client::names::Entry;
@@ -67,7 +67,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let planning = context.shutdown.guard(Box::pin(plan(context, &args))).await;
     let (client, plan) = planning.unwrap_or_else(|| Err(Failure::interrupted()))?;
     if args.dry_run {
-        return plan.transfers().chain(plan.shared()).try_for_each(|item| print_planned(console, &item?));
+        return plan.transfers().chain(plan.server_side_copies()).try_for_each(|item| print_planned(console, &item?));
     }
     let mut options = CopyOptions::default();
     (options.version, options.shutdown) = (args.version.map(VersionId::new), context.shutdown.clone());
@@ -79,31 +79,31 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     };
     let print = |item: &Item, copied| print_copied(console, item, copied);
     let mut parts = plan.run_transfers(context, &client, ("copying", "copied"), transfer, print).await?;
-    let sharing = Box::pin(copy_shared(console, &client, &plan, &options, &mut parts));
+    let sharing = Box::pin(copy_server_side(console, &client, &plan, &options, &mut parts));
     match context.shutdown.guard(sharing).await {
-        Some(result) => result.and_then(|()| parts.end(None)),
+        Some(result) => result.and_then(|()| parts.finish(None)),
         None => Err(Failure::interrupted_while("copying", parts.count_done(), &plan.count().to_string())),
     }
 }
 
 async fn plan(context: &Context, args: &Args) -> Result<(Client, CopyPlan), Failure> {
     let (sources, to) = sources_and_destination(&args.paths)?;
-    let (sources, to): (_, Remote) = (remotes(sources)?, to.parse()?);
+    let (sources, to): (_, Remote) = (parse_remotes(sources)?, to.parse()?);
     if args.version.is_some() && sources.len() > 1 {
         return Err(Failure::usage("--version is for one file"));
     }
     let client = context.connection(profile_of(sources.iter().chain([&to]))?).await?.client;
-    let place = SpoolPlace::of(context);
-    let existing = if args.if_none_match { Existing::Ignore } else { Existing::Replace };
+    let place = SpoolStorage::from_context(context);
+    let existing = if args.if_none_match { OverwritePolicy::Ignore } else { OverwritePolicy::Replace };
     if let (Some(version), [Remote { path, .. }]) = (args.version, sources.as_slice()) {
         let found = client.stat_version(path, VersionId::new(version)).await;
         let source = Entry { path: path.clone(), ..found.map_err(|error| Failure::from(error).at(path.as_str()))? };
-        let target = destination::target(destination::meaning(&to.as_typed(), false)?, &to.path, path)?;
+        let target = destination::target(destination::classify(&to.as_typed(), false)?, &to.path, path)?;
         let plan = CopyPlan::new(&client, &place, [Ok((source, target))].into_iter(), &to.path, existing).await?;
         return Ok((client, plan));
     }
     let resolved = resolve::expand(context, &client, &place, &sources, NestedSources::LeaveOut).await?;
-    let meaning = destination::meaning(&to.as_typed(), resolve::are_several(&sources, &resolved))?;
+    let meaning = destination::classify(&to.as_typed(), resolve::may_be_several(&sources, &resolved))?;
     if let Some(directory) = resolved.directory.as_ref().filter(|_| !args.recursive) {
         let failure = Failure::usage(format!("{directory} is a directory"));
         return Err(failure.at(directory.as_str()).hint("use -r to copy it with all its content"));
@@ -140,47 +140,48 @@ async fn copy_one(client: &Client, item: Item, options: CopyOptions) -> Result<O
     if !item.source.is_file() {
         client.make_directory(&item.to, item.source.metadata).await?;
     } else if item.same.is_none() {
-        return Ok(Some(client.copy(&item.source.path, &item.to, options).await.map_err(advise)?));
+        return Ok(Some(client.copy(&item.source.path, &item.to, options).await.map_err(copy_failure)?));
     }
     Ok(None)
 }
 
 /// Runs server-side copies of the files whose source and target are in the same bucket.
-async fn copy_shared(
+async fn copy_server_side(
     console: &Console,
     client: &Client,
     plan: &CopyPlan,
     options: &CopyOptions,
     parts: &mut BatchResult,
 ) -> Result<(), Failure> {
-    let requests = futures::stream::iter(plan.shared()).chunks(ITEMS_PER_REQUEST_MAX).map(|items| async move {
-        let items = items.into_iter().collect::<Result<Vec<Item>, Failure>>()?;
-        let changed = items.iter().filter(|item| item.same.is_none());
-        let pairs: Vec<_> = changed.map(|item| (item.source.path.clone(), item.to.clone())).collect();
-        let results = client.copy_within_bucket(&pairs, options).await?;
-        Ok::<_, Failure>((items, results))
-    });
+    let requests =
+        futures::stream::iter(plan.server_side_copies()).chunks(ITEMS_PER_REQUEST_MAX).map(|items| async move {
+            let items = items.into_iter().collect::<Result<Vec<Item>, Failure>>()?;
+            let changed = items.iter().filter(|item| item.same.is_none());
+            let pairs: Vec<_> = changed.map(|item| (item.source.path.clone(), item.to.clone())).collect();
+            let results = client.copy_within_bucket(&pairs, options).await?;
+            Ok::<_, Failure>((items, results))
+        });
     let mut replies = pin!(requests.buffered(REQUESTS_AT_ONCE));
     while let Some(reply) = replies.next().await {
         let (items, mut results) = match reply {
             Ok((items, results)) => (items, results.into_iter()),
             Err(failure) if plan.count() == 1 => return Err(failure),
             Err(failure) => {
-                parts.list_failed(failure, Some(plan.count()));
+                parts.record_list_failure(failure, Some(plan.count()));
                 break;
             }
         };
         for item in items {
             let result = if item.same.is_none() { results.next() } else { None };
             let print = |copied| print_copied(console, &item, copied);
-            parts.add(item.source.path.as_str(), result.transpose().map_err(advise), print)?;
+            parts.add(item.source.path.as_str(), result.transpose().map_err(copy_failure), print)?;
         }
     }
     Ok(())
 }
 
 /// Converts `error`, and replaces its default hint if that hint does not apply to a copy.
-fn advise(error: client::Error) -> Failure {
+fn copy_failure(error: client::Error) -> Failure {
     let failure = Failure::from(error);
     match failure.code {
         ErrorCode::Exists => failure.hint("to replace existing files, copy without --if-none-match"),

@@ -16,13 +16,13 @@ use crate::context::Context;
 use crate::output::console::Console;
 use crate::output::failure::Failure;
 use crate::output::human;
-use crate::output::json::With;
-use crate::transfer::batch::{BatchResult, Retry, changes_at_once};
+use crate::output::json::WithExtra;
+use crate::transfer::batch::{BatchResult, RetryCommand, changes_at_once};
 use crate::transfer::destination;
-use crate::transfer::remote::{Remote, profile_of, remotes};
+use crate::transfer::remote::{Remote, parse_remotes, profile_of};
 use crate::transfer::resolve::{self, NestedSources, ResolvedSources};
 use crate::transfer::rights;
-use crate::transfer::spool::SpoolPlace;
+use crate::transfer::spool::SpoolStorage;
 use client::Client;
 use client::access::Rights;
 use client::names::{DeleteOptions, Entry};
@@ -83,14 +83,14 @@ impl Plan {
 }
 
 pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
-    let remotes = remotes(&args.paths)?;
+    let remotes = parse_remotes(&args.paths)?;
     let profile = profile_of(&remotes)?;
     let client = context.connection(profile).await?.client;
-    let plan = plan(context, &client, &SpoolPlace::of(context), &args, &remotes).await?;
+    let plan = plan(context, &client, &SpoolStorage::from_context(context), &args, &remotes).await?;
     let console = &context.console;
     if args.dry_run {
-        plan.paths().try_for_each(|path| console.planned(path?.as_str()))?;
-        return plan.trashed.iter().try_for_each(|remote| console.planned(remote.path.as_str()));
+        plan.paths().try_for_each(|path| console.print_planned(path?.as_str()))?;
+        return plan.trashed.iter().try_for_each(|remote| console.print_planned(remote.path.as_str()));
     }
     confirm(context, &args, &plan).await?;
     let options = DeleteOptions {
@@ -111,7 +111,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
             let files = human::count(deleted.files, "file");
             let totals = if is_hidden { String::new() } else { format!(" ({files}, {})", deleted.size) };
             let text = || format!("{}  deleted{totals}", console.name_out(path));
-            console.item(&With { extra: json!({ "path": path }), object: &deleted }, text)
+            console.item(&WithExtra { extra: json!({ "path": path }), object: &deleted }, text)
         })?;
     }
     for remote in &plan.trashed {
@@ -122,13 +122,13 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let mut words = vec!["dbfs", "delete"];
     words.extend(args.recursive.then_some("-r"));
     words.extend(args.permanent.then_some("--permanent"));
-    parts.end(Some(Retry { words, profile, last: None }))
+    parts.finish(Some(RetryCommand { words, profile, last: None }))
 }
 
 async fn plan(
     context: &Context,
     client: &Client,
-    place: &SpoolPlace,
+    place: &SpoolStorage,
     args: &Args,
     remotes: &[Remote],
 ) -> Result<Plan, Failure> {
@@ -178,9 +178,9 @@ async fn find_hidden(context: &Context, client: &Client, remotes: &[Remote]) -> 
         if context.may_be_pattern(path) || visible.as_ref().is_some_and(|visible| visible.contains(path)) {
             continue;
         }
-        if rights::at(client, &parent).await?.is_some_and(rights::allow_stat) {
+        if rights::fetch(client, &parent).await?.is_some_and(rights::allow_stat) {
             visible = Some(parent);
-        } else if rights::is_blind(client, path, Rights::DELETE).await? {
+        } else if rights::has_right_without_stat(client, path, Rights::DELETE).await? {
             hidden.insert(path.clone());
         }
     }

@@ -19,14 +19,14 @@ use crate::output::failure::Failure;
 use crate::output::human;
 use crate::output::progress::ProgressDisplay;
 use crate::transfer::attributes;
-use crate::transfer::batch::{BatchResult, Retry};
+use crate::transfer::batch::{BatchResult, RetryCommand};
 use crate::transfer::destination::{self, DestinationKind};
 use crate::transfer::download_plan::{DownloadPlan, DownloadRequest, Item};
 use crate::transfer::local_target::{LocalTarget, TargetOptions};
-use crate::transfer::parallel::{self, Expected, Job, TransferOptions};
-use crate::transfer::remote::{profile_of, remotes, sources_and_destination};
+use crate::transfer::parallel::{self, Job, TransferOptions, TransferTotals};
+use crate::transfer::remote::{parse_remotes, profile_of, sources_and_destination};
 use crate::transfer::resolve::{self, NestedSources, ResolvedSources};
-use crate::transfer::spool::SpoolPlace;
+use crate::transfer::spool::SpoolStorage;
 use crate::transfer::symlink;
 use client::download::{ByteRange, DownloadOptions, DownloadReport, Sink, is_stdout};
 use client::{Client, Progress};
@@ -84,7 +84,7 @@ pub struct CatArgs {
 
 pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let (sources, to) = sources_and_destination(&args.paths)?;
-    let sources = remotes(sources)?;
+    let sources = parse_remotes(sources)?;
     if to == "-" || is_stdout(Path::new(to)) {
         context.console.check_stdout()?;
     }
@@ -92,13 +92,13 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let selection = args.transfer.selection()?;
     let expected = Arc::default();
     let searching = ProgressDisplay::start(&context.console, &context.seams.clock, {
-        let expected = Arc::<Expected>::clone(&expected);
+        let expected = Arc::<TransferTotals>::clone(&expected);
         move || expected.reading()
     });
     let request = DownloadRequest {
         context,
         client: &connection.client,
-        place: &SpoolPlace::of(context),
+        place: &SpoolStorage::from_context(context),
         recursive: args.transfer.recursive,
         preserve: args.preserve,
         version: args.version.map(VersionId::new),
@@ -123,7 +123,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     if args.version.is_some() && plan.count() > 1 {
         return Err(Failure::usage("--version is for one file"));
     }
-    if let Some(left_out) = plan.left_out.words() {
+    if let Some(left_out) = plan.left_out.describe() {
         context.console.note(&format!("left out {left_out} (--preserve restores links)"));
     }
     if args.transfer.dry_run {
@@ -136,10 +136,10 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
 
 pub(crate) async fn cat(context: &Context, args: CatArgs) -> Result<(), Failure> {
     context.console.check_stdout()?;
-    let sources = remotes(&args.paths)?;
+    let sources = parse_remotes(&args.paths)?;
     let profile = profile_of(&sources)?;
     let connection = context.connection(profile).await?;
-    let place = SpoolPlace::of(context);
+    let place = SpoolStorage::from_context(context);
     // Each source is resolved separately, so a file that is named twice is printed twice.
     let mut resolved = Vec::new();
     for source in sources.chunks(1) {
@@ -155,22 +155,22 @@ pub(crate) async fn cat(context: &Context, args: CatArgs) -> Result<(), Failure>
     for entry in resolved.iter().flat_map(ResolvedSources::entries) {
         let from = entry?.path;
         if parts.is_stopped() {
-            parts.untried(from.as_str());
+            parts.record_untried(from.as_str());
             continue;
         }
         let options = DownloadOptions { shutdown: context.shutdown.clone(), ..DownloadOptions::default() };
         match print_file(&connection.client, &from, options).await {
             Ok(report) => {
                 bad_copies.print(&from, &report);
-                parts.done(from.as_str());
+                parts.record_done(from.as_str());
             }
             Err(failure) if failure.is_silent() => return Err(failure),
-            Err(failure) => parts.failed(from.as_str(), failure),
+            Err(failure) => parts.record_failure(from.as_str(), failure),
         }
     }
     bad_copies.print_unreachable();
     finish_downloads(context, &connection.client).await;
-    parts.end(Some(Retry { words: vec!["dbfs", "cat"], profile, last: None }))
+    parts.finish(Some(RetryCommand { words: vec!["dbfs", "cat"], profile, last: None }))
 }
 
 /// Waits for the client's background work, and warns if the shared cache did not work.
@@ -185,7 +185,8 @@ async fn download_all(context: &Context, client: &Client, plan: DownloadPlan, ar
     let (console, transfer) = (&context.console, &args.transfer);
     let began = context.seams.clock.now();
     let options = TargetOptions { follow: plan.follow, preserve: args.preserve, fsync: !args.no_fsync };
-    let target = &LocalTarget::new(plan.base.clone().unwrap_or_default(), options, &SpoolPlace::of(context));
+    let target =
+        &LocalTarget::new(plan.base.clone().unwrap_or_default(), options, &SpoolStorage::from_context(context));
     let all_exist = create_directories(&plan, target)?;
     let several = plan.count() > 1;
     let download = |item: Item, progress: Progress| {
@@ -201,7 +202,7 @@ async fn download_all(context: &Context, client: &Client, plan: DownloadPlan, ar
             match download_one(client, target, &item, options).await {
                 Ok(report) if report.damaged.is_some() => {
                     print_report(console, &item, &report, several)?;
-                    Err(damaged(&report).at(item.from.as_str()))
+                    Err(skipped_damage_failure(&report).at(item.from.as_str()))
                 }
                 Ok(report) => {
                     if let Some(local) = item.to.as_deref().filter(|_| transfer.recursive || args.preserve) {
@@ -221,7 +222,7 @@ async fn download_all(context: &Context, client: &Client, plan: DownloadPlan, ar
         print_report(console, &item, &report, several)?;
         Ok(item.from.to_string())
     };
-    let jobs = (plan.expected(), futures::stream::iter(plan.jobs()));
+    let jobs = (plan.totals(), futures::stream::iter(plan.jobs()));
     let verbs = ("downloading", "downloaded");
     let mut parts = parallel::run(
         context,
@@ -234,23 +235,23 @@ async fn download_all(context: &Context, client: &Client, plan: DownloadPlan, ar
     .await?;
     let (files, total) = (parts.count_done() as u64, parts.count() as u64);
     if let Err(failure) = finish_directories(context, &plan, target, all_exist, &mut parts) {
-        parts.list_failed(failure, None);
+        parts.record_list_failure(failure, None);
     }
     if transfer.recursive && console.is_json() {
         console.object(&attributes::summary(files, bytes, plan.left_out, args.preserve))?;
     }
     if several && !console.is_json() {
-        let (of_total, verified) = proof(files, total);
+        let (of_total, verified) = summary_suffixes(files, total);
         let count = format!("{}{of_total}", human::count(files, "file"));
-        console.line(&format!("{}{verified}", parallel::totals(context, began, &count, files, bytes)))?;
+        console.line(&format!("{}{verified}", parallel::describe_totals(context, began, &count, files, bytes)))?;
     }
     bad_copies.print_unreachable();
-    parts.end(None)
+    parts.finish(None)
 }
 
 /// Returns two parts of the summary line: " of `total`" unless all files were downloaded, and a note on verification.
 /// Only the downloaded `files` count as verified.
-fn proof(files: u64, total: u64) -> (String, &'static str) {
+fn summary_suffixes(files: u64, total: u64) -> (String, &'static str) {
     match files {
         _ if files == total => (String::new(), ", every byte verified"),
         0 => (format!(" of {total}"), ", nothing was downloaded"),
@@ -318,11 +319,11 @@ fn finish_directories(
     parts: &mut BatchResult,
 ) -> Result<(), Failure> {
     if !all_exist {
-        plan.visit_empty_directories(&SpoolPlace::of(context), |from, local| {
+        plan.visit_empty_directories(&SpoolStorage::from_context(context), |from, local| {
             if parts.is_stopped() && !local.is_dir() {
-                parts.untried(from);
+                parts.record_untried(from);
             } else if let Err(failure) = target.create_directory(local, None) {
-                parts.failed(from, explain_conflict(Some(local), false, failure));
+                parts.record_failure(from, explain_conflict(Some(local), false, failure));
             }
         })?;
     }
@@ -392,7 +393,7 @@ fn print_planned(context: &Context, job: &Job<Item>) -> Result<(), Failure> {
 }
 
 /// The error for a download that skipped unreadable ranges.
-fn damaged(report: &DownloadReport) -> Failure {
+fn skipped_damage_failure(report: &DownloadReport) -> Failure {
     let missing = report.damaged.iter().flat_map(|damaged| &damaged.missing);
     let bytes = ByteCount::new(missing.map(|range| range.last - range.first + 1).sum());
     let stored = report.damaged.as_ref().map(|damaged| damaged.stored.display().to_string());
@@ -443,8 +444,8 @@ mod tests {
 
     #[test]
     fn only_downloaded_files_count_as_verified() {
-        assert_eq!(proof(3, 3), (String::new(), ", every byte verified"));
-        assert_eq!(proof(0, 3), (" of 3".to_owned(), ", nothing was downloaded"));
-        assert_eq!(proof(2, 3), (" of 3".to_owned(), ", every byte of these verified"));
+        assert_eq!(summary_suffixes(3, 3), (String::new(), ", every byte verified"));
+        assert_eq!(summary_suffixes(0, 3), (" of 3".to_owned(), ", nothing was downloaded"));
+        assert_eq!(summary_suffixes(2, 3), (" of 3".to_owned(), ", every byte of these verified"));
     }
 }

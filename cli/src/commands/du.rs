@@ -11,9 +11,9 @@ use crate::commands::list;
 use crate::context::Context;
 use crate::output::console::{Colour, Console};
 use crate::output::failure::Failure;
-use crate::transfer::remote::{profile_of, remotes};
+use crate::transfer::remote::{parse_remotes, profile_of};
 use crate::transfer::resolve::{self, NestedSources};
-use crate::transfer::spool::SpoolPlace;
+use crate::transfer::spool::SpoolStorage;
 use client::Client;
 use client::names::{Entry, ListOptions};
 
@@ -67,7 +67,7 @@ impl Usage {
 }
 
 pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
-    let remotes = remotes(&args.paths)?;
+    let remotes = parse_remotes(&args.paths)?;
     let connection = context.connection(profile_of(&remotes)?).await?;
     let mut report = Report {
         console: &context.console,
@@ -81,7 +81,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         }
         return Ok(());
     }
-    let place = SpoolPlace::of(context);
+    let place = SpoolStorage::from_context(context);
     let resolved = resolve::expand(context, &connection.client, &place, &remotes, NestedSources::Keep).await?;
     for entry in resolved.entries() {
         let entry = entry?;

@@ -17,13 +17,13 @@ pub(crate) enum Action {
 
 /// The background task to control.
 #[derive(Clone, Copy)]
-pub(crate) enum Work {
+pub(crate) enum BackgroundTask {
     Repair { force: bool, accept_unplanned: bool },
     Rebalancing,
     Verification,
 }
 
-impl Work {
+impl BackgroundTask {
     /// The task's JSON key and its display name.
     const fn names(self) -> (&'static str, &'static str) {
         match self {
@@ -50,12 +50,12 @@ impl Work {
 }
 
 /// Applies `action` to `work` in the cluster `only`, or in each of `clusters`, and prints what was done.
-pub(crate) async fn order(
+pub(crate) async fn apply_action(
     context: &Context,
     client: &Client,
     clusters: Vec<ClusterState>,
     only: Option<String>,
-    work: Work,
+    work: BackgroundTask,
     action: Action,
 ) -> Result<(), Failure> {
     let console = &context.console;
@@ -64,7 +64,11 @@ pub(crate) async fn order(
         None => clusters.into_iter().map(|cluster| cluster.name).collect(),
     };
     let (key, what) = work.names();
-    let what = if matches!((work, action), (Work::Verification, Action::Stop)) { "ordered verification" } else { what };
+    let what = if matches!((work, action), (BackgroundTask::Verification, Action::Stop)) {
+        "ordered verification"
+    } else {
+        what
+    };
     let done = match action {
         Action::Start => "started",
         Action::Pause => "paused",
@@ -79,5 +83,5 @@ pub(crate) async fn order(
             })
         })?;
     }
-    parts.end(None)
+    parts.finish(None)
 }

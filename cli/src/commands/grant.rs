@@ -12,7 +12,7 @@ use crate::commands::preflight::{self, parse_name, print_planned};
 use crate::context::Context;
 use crate::output::console::Console;
 use crate::output::failure::Failure;
-use crate::output::json::{With, right_names};
+use crate::output::json::{WithExtra, right_names};
 use crate::transfer::destination;
 use crate::transfer::remote::Remote;
 use crate::transfer::rights;
@@ -141,8 +141,8 @@ async fn add(
 ) -> Result<(), Failure> {
     let grantee = args.grantee();
     let mut is_missing = false;
-    if rights::at(client, path).await?.is_some_and(rights::allow_stat) {
-        let nearest = destination::nearest(client, path).await?;
+    if rights::fetch(client, path).await?.is_some_and(rights::allow_stat) {
+        let nearest = destination::find_nearest(client, path).await?;
         if let Some(file) = nearest.as_ref().filter(|entry| entry.is_file()) {
             let message = format!("{} is a file, but a grant needs a bucket or a directory", file.path);
             return Err(Failure::of(ErrorCode::Path, message).hint("share the directory that contains the file"));
@@ -194,8 +194,11 @@ async fn remove(
     Ok(())
 }
 
-fn change_json<'a>(path: &RemotePath, grantee: &'a Grantee, rights: Rights, changed: bool) -> With<&'a Grantee> {
-    With { extra: json!({ "path": path.as_str(), "rights": right_names(rights), "changed": changed }), object: grantee }
+fn change_json<'a>(path: &RemotePath, grantee: &'a Grantee, rights: Rights, changed: bool) -> WithExtra<&'a Grantee> {
+    WithExtra {
+        extra: json!({ "path": path.as_str(), "rights": right_names(rights), "changed": changed }),
+        object: grantee,
+    }
 }
 
 /// The checks of a dry run. Only an administrator can check that a group exists.
@@ -238,7 +241,7 @@ async fn list(console: &Console, client: &Client, path: &RemotePath) -> Result<(
 async fn explain(console: &Console, client: &Client, path: &RemotePath, user: Option<&str>) -> Result<(), Failure> {
     let explanation = client.explain_rights(path, user).await?;
     if console.is_json() {
-        return console.document(&With { extra: json!({ "path": path.as_str() }), object: &explanation });
+        return console.document(&WithExtra { extra: json!({ "path": path.as_str() }), object: &explanation });
     }
     let row = |(name, right): (&str, Rights)| {
         let decision = if explanation.rights.contains(right) { "allowed" } else { "denied" };

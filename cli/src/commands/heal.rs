@@ -6,7 +6,7 @@ use common::ids::VersionId;
 use common::path::RemotePath;
 use serde_json::json;
 
-use crate::commands::each_cluster::{self, Action, Work};
+use crate::commands::each_cluster::{self, Action, BackgroundTask};
 use crate::connection::Connection;
 use crate::context::Context;
 use crate::output::console::Console;
@@ -69,7 +69,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     }
     let (only, action, force, accept_unplanned) = match args.verb {
         Verb::Plan => return clusters.iter().try_for_each(|cluster| plan(console, cluster)),
-        Verb::Status { files: true } => return damaged_files(&connection, console, &clusters).await,
+        Verb::Status { files: true } => return print_damaged_files(&connection, console, &clusters).await,
         Verb::Status { files: false } => {
             return clusters.iter().try_for_each(|cluster| {
                 let (missing, repair) = (cluster.under_replicated_chunks, &cluster.repair);
@@ -88,8 +88,8 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         Verb::Pause { cluster } => (cluster, Action::Pause, false, false),
         Verb::Stop { cluster } => (cluster, Action::Stop, false, false),
     };
-    let work = Work::Repair { force, accept_unplanned };
-    each_cluster::order(context, &connection.client, clusters, only, work, action).await
+    let work = BackgroundTask::Repair { force, accept_unplanned };
+    each_cluster::apply_action(context, &connection.client, clusters, only, work, action).await
 }
 
 fn plan(console: &Console, cluster: &ClusterState) -> Result<(), Failure> {
@@ -113,7 +113,11 @@ fn step_line(step: &RepairStep) -> String {
 
 /// Prints the path of each damaged file. The supernodes have no index from version to path, because it would slow down
 /// every upload. This function therefore lists all files until it has found every damaged version.
-async fn damaged_files(connection: &Connection, console: &Console, clusters: &[ClusterState]) -> Result<(), Failure> {
+async fn print_damaged_files(
+    connection: &Connection,
+    console: &Console,
+    clusters: &[ClusterState],
+) -> Result<(), Failure> {
     let damaged = clusters
         .iter()
         .flat_map(|cluster| cluster.repair.damaged_versions.iter().map(|version| (*version, cluster.name.as_str())));

@@ -18,7 +18,7 @@ use crate::context::Context;
 use crate::options::{ACCESS_KEY_ID, SECRET_ACCESS_KEY};
 use crate::output::failure::Failure;
 use crate::output::human;
-use crate::output::json::With;
+use crate::output::json::WithExtra;
 use crate::transfer::remote::Remote;
 
 /// How long `key create` waits for the S3 endpoint, which it needs only for a hint.
@@ -139,7 +139,8 @@ async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
     }
     let CreatedKey { key, credentials, .. } = client.create_key(new).await?;
     if console.is_json() {
-        return console.document(&With { extra: json!({ "secret_access_key": credentials.secret() }), object: &key });
+        return console
+            .document(&WithExtra { extra: json!({ "secret_access_key": credentials.secret() }), object: &key });
     }
     console.line(&format!("{ACCESS_KEY_ID}={}", credentials.id()))?;
     console.line(&format!("{SECRET_ACCESS_KEY}={}", credentials.secret()))?;

@@ -11,7 +11,7 @@ use crate::output::human;
 use crate::transfer::remote::Remote;
 use crate::transfer::resolve::{self, NestedSources};
 use crate::transfer::sorter::Sorter;
-use crate::transfer::spool::SpoolPlace;
+use crate::transfer::spool::SpoolStorage;
 use client::names::{Entry, EntryKind, ListOptions, Pages};
 
 /// The number of entries that are printed together, with aligned columns.
@@ -55,7 +55,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let remote = args.path.as_deref().map(str::parse::<Remote>).transpose()?;
     let connection = context.connection(remote.as_ref().and_then(|remote| remote.profile.as_deref())).await?;
     let recursive = args.recursive || remote.is_none();
-    let place = SpoolPlace::of(context);
+    let place = SpoolStorage::from_context(context);
     let mut listing = Listing {
         console: &context.console,
         long: args.long,
@@ -69,10 +69,12 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         walk(context, &connection, &place, &mut listing, remote, recursive).await?;
     } else {
         for bucket in default_paths(context, &connection).await? {
-            listing.pages(connection.client.list(&bucket, ListOptions { recursive, ..ListOptions::default() })).await?;
+            listing
+                .add_pages(connection.client.list(&bucket, ListOptions { recursive, ..ListOptions::default() }))
+                .await?;
         }
     }
-    listing.end()
+    listing.finish()
 }
 
 /// The default paths for a command without path arguments: the user's own buckets, sorted by name.
@@ -88,7 +90,7 @@ pub(crate) async fn default_paths(context: &Context, connection: &Connection) ->
 async fn walk(
     context: &Context,
     connection: &Connection,
-    place: &SpoolPlace,
+    place: &SpoolStorage,
     listing: &mut Listing<'_>,
     remote: &Remote,
     recursive: bool,
@@ -97,7 +99,7 @@ async fn walk(
     let client = &connection.client;
     let options = || ListOptions { recursive, ..ListOptions::default() };
     if path.is_root() {
-        return listing.pages(client.list(path, options())).await;
+        return listing.add_pages(client.list(path, options())).await;
     }
     let below = if recursive { NestedSources::LeaveOut } else { NestedSources::Keep };
     let resolved = resolve::expand(context, client, place, std::slice::from_ref(remote), below).await?;
@@ -108,7 +110,7 @@ async fn walk(
         if entry.is_file() || (several && !recursive) {
             listing.add(entry)?;
         } else {
-            listing.pages(client.list(&entry.path, options())).await?;
+            listing.add_pages(client.list(&entry.path, options())).await?;
         }
     }
     Ok(())
@@ -129,11 +131,11 @@ struct Listing<'a> {
 }
 
 impl Listing<'_> {
-    async fn pages(&mut self, mut pages: Pages) -> Result<(), Failure> {
+    async fn add_pages(&mut self, mut pages: Pages) -> Result<(), Failure> {
         while let Some(page) = pages.next_page().await? {
             page.into_iter().try_for_each(|entry| self.add(entry))?;
             // Prints the batch now, so that the output is not delayed until the next page arrives.
-            self.show()?;
+            self.print_batch()?;
         }
         Ok(())
     }
@@ -155,25 +157,25 @@ impl Listing<'_> {
         if self.together.len() < SHOWN_TOGETHER {
             return Ok(());
         }
-        self.show()
+        self.print_batch()
     }
 
     /// Prints the sorted entries and the last batch.
-    fn end(mut self) -> Result<(), Failure> {
+    fn finish(mut self) -> Result<(), Failure> {
         if let Some(sorter) = self.sorter.take() {
             for entry in sorter.sorted()? {
                 self.add_in_order(Entry::try_from(entry?)?)?;
             }
         }
-        self.show()
+        self.print_batch()
     }
 
-    fn show(&mut self) -> Result<(), Failure> {
+    fn print_batch(&mut self) -> Result<(), Failure> {
         let entries = std::mem::take(&mut self.together);
         if self.console.is_json() {
             return entries.iter().try_for_each(|entry| self.console.object(entry));
         }
-        for line in lines(self.console, &entries, self.long, self.whole_paths, self.is_first) {
+        for line in format_entries(self.console, &entries, self.long, self.whole_paths, self.is_first) {
             self.console.line(&line)?;
         }
         self.is_first &= entries.is_empty();
@@ -182,7 +184,7 @@ impl Listing<'_> {
 }
 
 /// Formats entries as text, one line each. On a terminal, the first batch of a `long` listing has a header row.
-pub(crate) fn lines(
+pub(crate) fn format_entries(
     console: &Console,
     entries: &[Entry],
     long: bool,

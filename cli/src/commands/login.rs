@@ -55,7 +55,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let profiles = store.load()?;
     let known = profiles.choose(context.options.profile.as_deref()).unwrap_or(None);
     let address = match (&args.url, known) {
-        (Some(url), _) => address_of(url)?,
+        (Some(url), _) => parse_address(url)?,
         (None, Some((_, profile))) => profile.supernodes.first().cloned().unwrap_or_default(),
         (None, None) => return Err(Failure::usage("name a supernode: dbfs login HOST:PORT")),
     };
@@ -64,7 +64,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let user = args.user.as_deref().map(|user| common::text::trim_value(user).to_owned());
     let user = match user.or_else(|| same.map(|(_, profile)| profile.user.clone())) {
         Some(user) => user,
-        None => ask_user(context).await?,
+        None => prompt_user_name(context).await?,
     };
     let name = args
         .name
@@ -124,7 +124,7 @@ pub(crate) async fn logout(context: &Context, _args: LogoutArgs) -> Result<(), F
     let Some((name, profile)) = profiles.choose(context.options.profile.as_deref())? else {
         return Err(Failure::new(Exit::NotFound, ErrorCode::NoProfile, "no profile is in use"));
     };
-    let ended = end_login(context, profile).await;
+    let ended = revoke_login(context, profile).await;
     store.update(|all| {
         if let Some(profile) = all.profiles.get_mut(name) {
             profile.token = None;
@@ -148,7 +148,7 @@ pub(crate) async fn logout(context: &Context, _args: LogoutArgs) -> Result<(), F
 }
 
 /// Revokes the login of `profile` on the servers, which invalidates its token.
-async fn end_login(context: &Context, profile: &Profile) -> Result<(), Failure> {
+async fn revoke_login(context: &Context, profile: &Profile) -> Result<(), Failure> {
     let Some(token) = profile.token.clone() else {
         return Ok(());
     };
@@ -166,7 +166,7 @@ async fn trusted_ca(context: &Context, args: &Args, address: &str, known: Option
     let (ca_pem, is_trusted) = match (&context.options.ca, known) {
         (Some(file), _) => (read(file)?, true),
         (None, Some(profile)) => (profile.ca_pem.clone(), true),
-        (None, None) => (first_contact::presented_ca(&context.seams, address).await?, false),
+        (None, None) => (first_contact::fetch_ca(&context.seams, address).await?, false),
     };
     let fingerprint = common::tls::fingerprint(&ca_pem)?;
     if let Some(expected) = &args.ca_fingerprint {
@@ -192,9 +192,9 @@ async fn trusted_ca(context: &Context, args: &Args, address: &str, known: Option
     let ask = |console: &Console| {
         let otherwise = "compare the fingerprint with `dbfs cert fingerprint` on a server, and pass it with \
                          --ca-fingerprint";
-        console.confirm_in_person("Trust this installation from now on?", otherwise)
+        console.confirm_interactively("Trust this installation from now on?", otherwise)
     };
-    context.answered(ask).await?;
+    context.run_prompt(ask).await?;
     Ok(ca_pem)
 }
 
@@ -202,11 +202,11 @@ fn read(file: &Path) -> Result<String, Failure> {
     common::text::read(file).map_err(|error| Failure::local("cannot read", file, &error))
 }
 
-async fn ask_user(context: &Context) -> Result<String, Failure> {
+async fn prompt_user_name(context: &Context) -> Result<String, Failure> {
     if !context.console.can_ask() {
         return Err(Failure::usage("a login name is needed").hint("use --user or DBFS_USER"));
     }
-    let answer = context.answered(|console| console.ask("Login name: ")).await?;
+    let answer = context.run_prompt(|console| console.ask("Login name: ")).await?;
     match answer.trim() {
         "" => Err(Failure::usage("a login name is needed")),
         name => Ok(name.to_owned()),
@@ -214,7 +214,7 @@ async fn ask_user(context: &Context) -> Result<String, Failure> {
 }
 
 /// Parses the `host:port` that a user typed. Accepts a URL, and a host without a port if it is unambiguous.
-fn address_of(url: &str) -> Result<String, Failure> {
+fn parse_address(url: &str) -> Result<String, Failure> {
     let rest = match url.split_once("://") {
         Some(("https" | "dbfs", rest)) => rest.trim_end_matches('/'),
         Some(_) => {
@@ -258,10 +258,10 @@ mod tests {
             ("::1", "[::1]:7001"),
             ("[::1]", "[::1]:7001"),
         ] {
-            assert_eq!(address_of(text).unwrap(), address, "{text}");
+            assert_eq!(parse_address(text).unwrap(), address, "{text}");
         }
         for text in ["", "ftp://host", "host:port", "host:", "a/b", "user@host", ":1", "::1:47061", "::1:7001"] {
-            assert!(address_of(text).is_err(), "{text}");
+            assert!(parse_address(text).is_err(), "{text}");
         }
         assert_eq!(host_of("10.0.0.1:7000"), "10.0.0.1");
         assert_eq!(host_of("[::1]:7000"), "--1");

@@ -7,9 +7,9 @@ use proto::error::ErrorCode;
 
 use crate::context::Context;
 use crate::output::failure::Failure;
-use crate::transfer::batch::{BatchResult, Retry};
+use crate::transfer::batch::{BatchResult, RetryCommand};
 use crate::transfer::destination;
-use crate::transfer::remote::{profile_of, remotes};
+use crate::transfer::remote::{parse_remotes, profile_of};
 use crate::transfer::rights;
 use client::Client;
 use client::access::Rights;
@@ -26,7 +26,7 @@ pub struct Args {
 }
 
 pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
-    let remotes = remotes(&args.paths)?;
+    let remotes = parse_remotes(&args.paths)?;
     let profile = profile_of(&remotes)?;
     let client = context.connection(profile).await?.client;
     for remote in &remotes {
@@ -34,7 +34,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     }
     let console = &context.console;
     if args.dry_run {
-        return remotes.iter().try_for_each(|remote| console.planned(remote.path.as_str()));
+        return remotes.iter().try_for_each(|remote| console.print_planned(remote.path.as_str()));
     }
     let mut parts = BatchResult::new(context, "created");
     for remote in &remotes {
@@ -42,16 +42,17 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         let created = client.make_directory(&remote.path, BTreeMap::new()).await;
         parts.add(path, created, |entry| console.item(&entry, || format!("{}/", console.name_out(path))))?;
     }
-    parts.end(Some(Retry { words: vec!["dbfs", "mkdir"], profile, last: None }))
+    parts.finish(Some(RetryCommand { words: vec!["dbfs", "mkdir"], profile, last: None }))
 }
 
 async fn check(client: &Client, path: &RemotePath) -> Result<(), Failure> {
     // Skip the check for a caller who may write but not list, because the parent directories may be hidden from that
     // caller.
-    if rights::at(client, path).await?.is_some_and(|own| own.contains(Rights::WRITE) && !own.contains(Rights::LIST)) {
+    if rights::fetch(client, path).await?.is_some_and(|own| own.contains(Rights::WRITE) && !own.contains(Rights::LIST))
+    {
         return Ok(());
     }
-    let failure = match destination::nearest(client, path).await? {
+    let failure = match destination::find_nearest(client, path).await? {
         Some(there) if there.is_file() && there.path == *path => {
             Failure::of(ErrorCode::Exists, format!("{path} is a file")).hint("choose another name")
         }

@@ -14,13 +14,13 @@ use serde_json::json;
 use crate::commands::mv_between_buckets;
 use crate::context::Context;
 use crate::output::failure::Failure;
-use crate::output::json::With;
-use crate::transfer::batch::{BatchResult, Retry, changes_at_once};
+use crate::output::json::WithExtra;
+use crate::transfer::batch::{BatchResult, RetryCommand, changes_at_once};
 use crate::transfer::destination::{self, DestinationKind, Pair, Targets};
-use crate::transfer::remote::{Remote, profile_of, remotes, sources_and_destination};
+use crate::transfer::remote::{Remote, parse_remotes, profile_of, sources_and_destination};
 use crate::transfer::resolve::{self, NestedSources, ResolvedSources};
 use crate::transfer::rights;
-use crate::transfer::spool::SpoolPlace;
+use crate::transfer::spool::SpoolStorage;
 use client::Client;
 use client::access::Rights;
 use client::names::{Entry, EntryKind, ListOptions, Pages};
@@ -73,7 +73,7 @@ impl Moves {
     }
 
     /// Returns the moves within a bucket if `staying` is true, and otherwise the moves between buckets.
-    fn only(&self, staying: bool) -> impl Iterator<Item = Result<(Entry, RemotePath), Failure>> {
+    fn filter_by_bucket(&self, staying: bool) -> impl Iterator<Item = Result<(Entry, RemotePath), Failure>> {
         self.all()
             .filter(move |pair| !matches!(pair, Ok((entry, to)) if (entry.path.bucket() == to.bucket()) != staying))
     }
@@ -81,16 +81,16 @@ impl Moves {
 
 pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let (sources, to) = sources_and_destination(&args.paths)?;
-    let (sources, to): (_, Remote) = (remotes(sources)?, to.parse()?);
+    let (sources, to): (_, Remote) = (parse_remotes(sources)?, to.parse()?);
     let profile = profile_of(sources.iter().chain([&to]))?;
     let planning = Box::pin(async {
         let client = context.connection(profile).await?.client;
-        let place = SpoolPlace::of(context);
+        let place = SpoolStorage::from_context(context);
         let sources = mv_between_buckets::remaining_sources(context, &client, &sources, &to).await?;
         let resolved = resolve::expand(context, &client, &place, &sources, NestedSources::LeaveOut).await?;
         let meaning = plan(&client, &place, &sources, &resolved, &to, args.replace).await?;
         let moves = Moves { client, resolved, meaning, to: to.path.clone() };
-        let leaving = || moves.only(false);
+        let leaving = || moves.filter_by_bucket(false);
         let copies = mv_between_buckets::plan(&moves.client, &place, leaving, &to.path, args.replace).await?;
         Ok((moves, copies))
     });
@@ -107,7 +107,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         });
     }
     let print = |from: &RemotePath, moved: &Entry| {
-        console.item(&With { extra: json!({ "from": from.as_str() }), object: moved }, || line(from, &moved.path))
+        console.item(&WithExtra { extra: json!({ "from": from.as_str() }), object: moved }, || line(from, &moved.path))
     };
     let mut parts = match copies.count() {
         0 => BatchResult::new(context, "moved"),
@@ -119,7 +119,11 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     words.extend(args.replace.then_some("--replace"));
     // Suggest no retry command for a move between buckets. Its items are individual files of a tree, and only the
     // original command maps them to the right targets.
-    parts.end((copies.count() == 0).then(|| Retry { words, profile, last: args.paths.last().map(String::as_str) }))
+    parts.finish((copies.count() == 0).then(|| RetryCommand {
+        words,
+        profile,
+        last: args.paths.last().map(String::as_str),
+    }))
 }
 
 async fn rename_all(
@@ -128,7 +132,7 @@ async fn rename_all(
     parts: &mut BatchResult,
     print: impl Fn(&RemotePath, &Entry) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
-    let changes = futures::stream::iter(moves.only(true)).map(async |pair| {
+    let changes = futures::stream::iter(moves.filter_by_bucket(true)).map(async |pair| {
         let (entry, to) = pair?;
         let result = moves.client.rename(&entry.path, &to, replace).await;
         // The reply has no details if the caller has no right to stat the target.
@@ -148,13 +152,13 @@ async fn rename_all(
 /// interpreted: as a directory to move into, or as the new path.
 async fn plan(
     client: &Client,
-    place: &SpoolPlace,
+    place: &SpoolStorage,
     sources: &[Remote],
     resolved: &ResolvedSources,
     to: &Remote,
     replace: bool,
 ) -> Result<DestinationKind, Failure> {
-    let meaning = destination::meaning(&to.as_typed(), resolve::are_several(sources, resolved))?;
+    let meaning = destination::classify(&to.as_typed(), resolve::may_be_several(sources, resolved))?;
     resolve::check_not_nested(sources, resolved)?;
     let mut targets = Targets::new(place);
     for entry in resolved.entries() {
@@ -163,21 +167,21 @@ async fn plan(
         check_move(&entry, &to)?;
         targets.add(&Pair { target: to.to_string(), source: entry.path.to_string(), is_file: entry.is_file() })?;
     }
-    let own = rights::at(client, &to.path).await?.unwrap_or(Rights::ALL);
+    let own = rights::fetch(client, &to.path).await?.unwrap_or(Rights::ALL);
     let mut lookup = match meaning {
         _ if !rights::allow_stat(own) => TargetLookup::Nothing,
         DestinationKind::Into if !own.contains(Rights::LIST) => TargetLookup::Few,
-        DestinationKind::Into => TargetLookup::within(client, &to.path, resolved.count).await?,
+        DestinationKind::Into => TargetLookup::for_directory(client, &to.path, resolved.count).await?,
         DestinationKind::As => TargetLookup::Unknown,
     };
-    for pair in targets.distinct()? {
+    for pair in targets.into_distinct()? {
         let pair = pair?;
         let to: RemotePath = pair.target.parse()?;
         if pair.source != pair.target
             && pair.source.parse::<RemotePath>()?.bucket() == to.bucket()
-            && let Some(there) = lookup.at(client, &to).await?
+            && let Some(there) = lookup.find_existing(client, &to).await?
         {
-            check_taken(&there, &to, pair.is_file, replace)?;
+            check_existing_target(&there, &to, pair.is_file, replace)?;
         }
     }
     Ok(meaning)
@@ -210,8 +214,8 @@ enum TargetLookup {
 
 impl TargetLookup {
     /// Prepares the check of `count` targets in `directory`.
-    async fn within(client: &Client, directory: &RemotePath, count: u64) -> Result<Self, Failure> {
-        match destination::nearest(client, directory).await? {
+    async fn for_directory(client: &Client, directory: &RemotePath, count: u64) -> Result<Self, Failure> {
+        match destination::find_nearest(client, directory).await? {
             Some(there) if there.is_file() => Err(destination::not_a_directory(there.path.as_str())),
             Some(there) if there.path == *directory => Ok(match count {
                 0..=CHECKED_ONE_BY_ONE_MAX => TargetLookup::Few,
@@ -225,12 +229,12 @@ impl TargetLookup {
     }
 
     /// Returns the entry at `to`, or a file that exists where a parent directory of `to` would be.
-    async fn at(&mut self, client: &Client, to: &RemotePath) -> Result<Option<Entry>, Failure> {
+    async fn find_existing(&mut self, client: &Client, to: &RemotePath) -> Result<Option<Entry>, Failure> {
         let (pages, page) = match self {
             TargetLookup::Nothing => return Ok(None),
             TargetLookup::Few => return destination::find(client, to).await,
             TargetLookup::Unknown => {
-                let there = destination::nearest(client, to).await?;
+                let there = destination::find_nearest(client, to).await?;
                 return Ok(there.filter(|there| there.is_file() || there.path == *to));
             }
             TargetLookup::Listed(listed) => &mut **listed,
@@ -249,7 +253,7 @@ impl TargetLookup {
 }
 
 /// Refuses a move before it starts if the servers would refuse it because of the existing entry `there`.
-fn check_taken(there: &Entry, to: &RemotePath, is_file: bool, replace: bool) -> Result<(), Failure> {
+fn check_existing_target(there: &Entry, to: &RemotePath, is_file: bool, replace: bool) -> Result<(), Failure> {
     let exists = || Failure::of(ErrorCode::Exists, format!("{to} already exists"));
     let failure = match (replace, is_file, there.is_file()) {
         _ if there.path != *to => Failure::of(ErrorCode::NotADirectory, format!("{} is a file", there.path)),

@@ -12,12 +12,12 @@ use proto::error::ErrorCode;
 use crate::context::Context;
 use crate::output::failure::Failure;
 use crate::transfer::batch::BatchResult;
-use crate::transfer::copy_plan::{CopyPlan, Existing, Item};
+use crate::transfer::copy_plan::{CopyPlan, Item, OverwritePolicy};
 use crate::transfer::destination::{self, DestinationKind};
 use crate::transfer::remote::Remote;
 use crate::transfer::rights;
 use crate::transfer::sorter::Sorter;
-use crate::transfer::spool::SpoolPlace;
+use crate::transfer::spool::SpoolStorage;
 use client::Client;
 use client::access::Rights;
 use client::copy::CopyOptions;
@@ -56,7 +56,7 @@ pub(super) async fn remaining_sources(
 /// Plans the move of each source to its target.
 pub(super) async fn plan<I: Iterator<Item = Result<(Entry, RemotePath), Failure>>>(
     client: &Client,
-    place: &SpoolPlace,
+    place: &SpoolStorage,
     roots: impl Fn() -> I,
     to: &RemotePath,
     replace: bool,
@@ -73,11 +73,12 @@ pub(super) async fn plan<I: Iterator<Item = Result<(Entry, RemotePath), Failure>
             return Err(Failure::of(ErrorCode::Denied, message).at(path.as_str()));
         }
     }
-    CopyPlan::new(client, place, roots(), to, if replace { Existing::Replace } else { Existing::Refuse }).await
+    CopyPlan::new(client, place, roots(), to, if replace { OverwritePolicy::Replace } else { OverwritePolicy::Refuse })
+        .await
 }
 
 async fn may_move(client: &Client, path: &RemotePath) -> Result<bool, Failure> {
-    let own = rights::at(client, path).await?;
+    let own = rights::fetch(client, path).await?;
     Ok(own.is_none_or(|own| own.contains(Rights::READ) && own.contains(Rights::DELETE)))
 }
 
@@ -158,7 +159,7 @@ async fn remove_directories(
     plan: &CopyPlan,
     parts: &mut BatchResult,
 ) -> Result<(), Failure> {
-    let mut sorter = Sorter::<String>::new(&SpoolPlace::of(context));
+    let mut sorter = Sorter::<String>::new(&SpoolStorage::from_context(context));
     for directory in plan.directories() {
         let directory = directory?;
         sorter.push((usize::MAX - directory.len()).to_be_bytes(), &directory)?;
@@ -167,9 +168,12 @@ async fn remove_directories(
         let directory = directory?;
         match client.delete(&directory.parse()?, DeleteOptions::default()).await {
             Err(error) if error.error_code() == ErrorCode::NotEmpty => {
-                parts.failed(&directory, Failure::from(error).hint("run the command again to move the new files"));
+                parts.record_failure(
+                    &directory,
+                    Failure::from(error).hint("run the command again to move the new files"),
+                );
             }
-            Err(error) if error.kind() != Kind::NotFound => parts.failed(&directory, error.into()),
+            Err(error) if error.kind() != Kind::NotFound => parts.record_failure(&directory, error.into()),
             _ => {}
         }
     }

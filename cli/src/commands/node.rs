@@ -13,7 +13,7 @@ use crate::connection::Connection;
 use crate::context::Context;
 use crate::output::failure::Failure;
 use crate::output::human;
-use crate::output::json::With;
+use crate::output::json::WithExtra;
 use client::health;
 
 /// The subcommands that connect to the installation.
@@ -119,7 +119,7 @@ pub(crate) async fn run(context: &Context, verb: Verb) -> Result<(), Failure> {
 }
 
 /// A node of a cluster or a supernode, or one disk of a node.
-pub(crate) struct Found {
+pub(crate) struct NodeTarget {
     /// The name of the cluster, or `supernodes`.
     pub(crate) group: String,
     pub(crate) leader: Option<String>,
@@ -131,7 +131,10 @@ pub(crate) struct Found {
 
 /// Returns the status once every cluster has reported, or after [`REPORT_WAIT_MAX`]. A new supernode leader does not
 /// know the names and states of a cluster's nodes until the cluster's next heartbeat.
-pub(crate) async fn reported_status(context: &Context, connection: &Connection) -> Result<Installation, Failure> {
+pub(crate) async fn wait_for_cluster_reports(
+    context: &Context,
+    connection: &Connection,
+) -> Result<Installation, Failure> {
     let clock = &context.seams.clock;
     let began = clock.now();
     loop {
@@ -145,26 +148,26 @@ pub(crate) async fn reported_status(context: &Context, connection: &Connection) 
 }
 
 /// The nodes of all clusters, then the supernodes.
-fn all(installation: Installation) -> Vec<Found> {
+fn all_nodes(installation: Installation) -> Vec<NodeTarget> {
     let mut all = Vec::new();
     for cluster in installation.clusters {
         let cluster = Arc::new(cluster);
         for node in &cluster.nodes {
             let (group, leader) = (cluster.name.clone(), cluster.leader.clone());
             let (cluster, node) = (Some(Arc::clone(&cluster)), node.clone());
-            all.push(Found { group, leader, cluster, node, disk: None });
+            all.push(NodeTarget { group, leader, cluster, node, disk: None });
         }
     }
     for member in &installation.names.members {
         let (group, leader) = (SUPERNODES.to_owned(), installation.names.leader.clone());
-        all.push(Found { group, leader, cluster: None, node: NodeInfo::of_supernode(member), disk: None });
+        all.push(NodeTarget { group, leader, cluster: None, node: NodeInfo::of_supernode(member), disk: None });
     }
     all
 }
 
 /// The members of one group.
-pub(crate) fn members_of(installation: Installation, group: &str) -> Result<Vec<Found>, Failure> {
-    let mut members = all(installation);
+pub(crate) fn members_of(installation: Installation, group: &str) -> Result<Vec<NodeTarget>, Failure> {
+    let mut members = all_nodes(installation);
     members.retain(|found| found.group == group);
     if members.is_empty() {
         return Err(Failure::of(ErrorCode::ClusterNotFound, format!("there is no cluster {group}")).at(group));
@@ -173,8 +176,8 @@ pub(crate) fn members_of(installation: Installation, group: &str) -> Result<Vec<
 }
 
 /// Finds the node or supernode that `name` refers to.
-pub(crate) async fn find(context: &Context, connection: &Connection, name: &str) -> Result<Found, Failure> {
-    let is_meant = |found: &Found| {
+pub(crate) async fn find(context: &Context, connection: &Connection, name: &str) -> Result<NodeTarget, Failure> {
+    let is_meant = |found: &NodeTarget| {
         // A machine that lost its disks rejoins under the same name with a new node id.
         let (own, number) = (&found.node.member.name, found.node.member.node.to_string());
         let within = name.strip_prefix(&found.group).and_then(|rest| rest.strip_prefix('/'));
@@ -183,7 +186,7 @@ pub(crate) async fn find(context: &Context, connection: &Connection, name: &str)
             || (name == number && found.cluster.is_some())
             || within.is_some_and(|member| member == own || member == number)
     };
-    let mut meant = all(reported_status(context, connection).await?).into_iter().filter(is_meant);
+    let mut meant = all_nodes(wait_for_cluster_reports(context, connection).await?).into_iter().filter(is_meant);
     match (meant.next(), meant.next()) {
         (Some(found), None) => Ok(found),
         (None, _) => Err(Failure::of(ErrorCode::NodeNotFound, format!("there is no node {name}")).at(name)),
@@ -200,7 +203,7 @@ async fn find_disk(
     connection: &Connection,
     node: &str,
     path: Option<String>,
-) -> Result<Found, Failure> {
+) -> Result<NodeTarget, Failure> {
     let mut found = find(context, connection, node).await?;
     if let Some(path) = path {
         let disk = found.node.disks.iter().find(|disk| disk.path == path && disk.id.is_some());
@@ -213,7 +216,7 @@ async fn find_disk(
     Ok(found)
 }
 
-impl Found {
+impl NodeTarget {
     pub(crate) fn name(&self) -> &str {
         &self.node.member.name
     }
@@ -223,7 +226,7 @@ impl Found {
     }
 
     /// Describes the node or disk for messages.
-    fn what(&self, name: &str) -> String {
+    fn describe(&self, name: &str) -> String {
         match &self.disk {
             Some(disk) => format!("disk {} of node {name}", disk.path),
             None if self.cluster.is_none() => format!("supernode {name}"),
@@ -236,7 +239,7 @@ impl Found {
     }
 
     /// Sends `order`, and returns a description of the changes to voters and leadership.
-    async fn order(&self, connection: &Connection, order: NodeOrder, dry_run: bool) -> Result<String, Failure> {
+    async fn send_order(&self, connection: &Connection, order: NodeOrder, dry_run: bool) -> Result<String, Failure> {
         connection
             .client
             .order_node(&self.group, self.node.member.node, order, dry_run)
@@ -253,12 +256,12 @@ impl Found {
         dry_run: bool,
         done: &str,
     ) -> Result<(), Failure> {
-        let plan = self.order(connection, order, true).await?;
-        context.console.message(&changes(&plan));
+        let plan = self.send_order(connection, order, true).await?;
+        context.console.message(&format_changes(&plan));
         if dry_run {
-            return self.planned(context);
+            return self.print_planned(context);
         }
-        self.order(connection, order, false).await?;
+        self.send_order(connection, order, false).await?;
         self.report(context, done)
     }
 
@@ -266,24 +269,24 @@ impl Found {
         let console = &context.console;
         let disk = self.disk.as_ref().map(|disk| &disk.path);
         let json = json!({ "node": self.name(), "disk": disk, "cluster": self.group, "done": done });
-        console.answer(&json, || format!("{} is {done}", self.what(&console.name_out(self.name()))))
+        console.answer(&json, || format!("{} is {done}", self.describe(&console.name_out(self.name()))))
     }
 
-    fn planned(&self, context: &Context) -> Result<(), Failure> {
-        context.console.planned(self.name())
+    fn print_planned(&self, context: &Context) -> Result<(), Failure> {
+        context.console.print_planned(self.name())
     }
 }
 
 /// Formats the changes to voters and leadership as a sentence.
-fn changes(plan: &str) -> String {
+fn format_changes(plan: &str) -> String {
     if plan.is_empty() { "Votes and leadership stay as they are.".to_owned() } else { format!("{plan}.") }
 }
 
 async fn list(context: &Context, connection: &Connection, only: Option<String>) -> Result<(), Failure> {
-    let installation = reported_status(context, connection).await?;
+    let installation = wait_for_cluster_reports(context, connection).await?;
     let nodes = match &only {
         Some(group) => members_of(installation, group)?,
-        None => all(installation),
+        None => all_nodes(installation),
     };
     let console = &context.console;
     let mut rows = Vec::new();
@@ -291,7 +294,7 @@ async fn list(context: &Context, connection: &Connection, only: Option<String>) 
         let (node, stores) = (&found.node, found.cluster.is_some());
         if console.is_json() {
             let extra = json!({ "cluster": found.group });
-            console.object(&With { extra, object: node })?;
+            console.object(&WithExtra { extra, object: node })?;
             continue;
         }
         let stored = |text: String| if stores { text } else { String::new() };
@@ -312,12 +315,12 @@ async fn list(context: &Context, connection: &Connection, only: Option<String>) 
     console.table_with_header(&header, &rows, &[])
 }
 
-fn info(context: &Context, found: &Found) -> Result<(), Failure> {
+fn info(context: &Context, found: &NodeTarget) -> Result<(), Failure> {
     let (console, node) = (&context.console, &found.node);
     let is_leader = found.role() == "leader";
     let extra = json!({ "cluster": found.group, "leads": is_leader });
     if console.is_json() {
-        return console.document(&With { extra, object: node });
+        return console.document(&WithExtra { extra, object: node });
     }
     let state = match node.state {
         NodeState::Drained => health::describe_drained_node(node),
@@ -356,7 +359,7 @@ fn info(context: &Context, found: &Found) -> Result<(), Failure> {
 async fn drain(
     context: &Context,
     connection: &Connection,
-    found: &Found,
+    found: &NodeTarget,
     wait: bool,
     dry_run: bool,
 ) -> Result<(), Failure> {
@@ -367,17 +370,17 @@ async fn drain(
         "voter" => "; it votes, and another node takes over if there is one",
         _ => "",
     };
-    let plan = found.order(connection, order, true).await?;
+    let plan = found.send_order(connection, order, true).await?;
     let name = console.name(found.name());
     let (used, copies) = found.disk.as_ref().map_or((node.load.used, node.copies), |disk| (disk.used, disk.copies));
     console.message(&match found.cluster {
-        Some(_) => format!("{} holds {used} to move (copies: {copies}){role}", found.what(&name)),
-        None => changes(&plan),
+        Some(_) => format!("{} holds {used} to move (copies: {copies}){role}", found.describe(&name)),
+        None => format_changes(&plan),
     });
     if dry_run {
-        return found.planned(context);
+        return found.print_planned(context);
     }
-    found.order(connection, order, false).await?;
+    found.send_order(connection, order, false).await?;
     let done = match &found.disk {
         Some(_) => "drained: it may be removed",
         None => "drained: its machine may be switched off",
@@ -395,19 +398,19 @@ async fn drain(
 pub async fn drain_disk(context: &Context, name: &str, path: &str, dry_run: bool) -> Result<(), Failure> {
     let connection = context.connection(None).await?;
     let found = find_disk(context, &connection, name, Some(path.to_owned())).await?;
-    found.order(&connection, NodeOrder::Drain(found.disk_id()), dry_run).await?;
+    found.send_order(&connection, NodeOrder::Drain(found.disk_id()), dry_run).await?;
     if dry_run { Ok(()) } else { wait_until_drained(context, &connection, &found).await }
 }
 
-async fn wait_until_drained(context: &Context, connection: &Connection, found: &Found) -> Result<(), Failure> {
+async fn wait_until_drained(context: &Context, connection: &Connection, found: &NodeTarget) -> Result<(), Failure> {
     let name = format!("{}/{}", found.group, found.node.member.node);
     let path = found.disk.as_ref().map(|disk| disk.path.clone());
     let mut said = String::new();
     loop {
         match find_disk(context, connection, &name, path.clone()).await {
-            Ok(Found { node, disk, .. }) => {
+            Ok(NodeTarget { node, disk, .. }) => {
                 let failed = |code, state: &str| {
-                    Err(Failure::of(code, format!("{} is {state}", found.what(found.name()))).at(found.name()))
+                    Err(Failure::of(code, format!("{} is {state}", found.describe(found.name()))).at(found.name()))
                 };
                 let needed_because = match &disk {
                     Some(disk) if disk.draining && disk.copies == 0 => return Ok(()),
@@ -436,7 +439,7 @@ async fn wait_until_drained(context: &Context, connection: &Connection, found: &
 }
 
 /// Describes the progress of the drain of `disk`, and why it is blocked if the cluster reports a reason.
-async fn describe_disk_drain(connection: &Connection, found: &Found, disk: &DiskInfo) -> String {
+async fn describe_disk_drain(connection: &Connection, found: &NodeTarget, disk: &DiskInfo) -> String {
     let progress = health::describe_disk_drain(disk);
     let key = (found.node.member.node, disk.path.clone());
     // If this request fails, the next poll reports the failure.
@@ -455,20 +458,23 @@ async fn decommission(
     dry_run: bool,
 ) -> Result<(), Failure> {
     let found = find(context, connection, name).await?;
-    let plan = found.order(connection, order, true).await?;
-    let effects = found.cluster.as_ref().map_or_else(|| changes(&plan), |cluster| loss(cluster, &found.node));
+    let plan = found.send_order(connection, order, true).await?;
+    let effects = found
+        .cluster
+        .as_ref()
+        .map_or_else(|| format_changes(&plan), |cluster| describe_data_loss(cluster, &found.node));
     context.console.message(&effects);
     if dry_run {
-        return found.planned(context);
+        return found.print_planned(context);
     }
     let name = context.console.name(found.name());
-    context.confirm(format!("Retire {} permanently?", found.what(&name))).await?;
-    found.order(connection, order, false).await?;
+    context.confirm(format!("Retire {} permanently?", found.describe(&name))).await?;
+    found.send_order(connection, order, false).await?;
     found.report(context, "retired")
 }
 
 /// Describes the data that is lost if `node` is retired.
-fn loss(cluster: &ClusterState, node: &NodeInfo) -> String {
+fn describe_data_loss(cluster: &ClusterState, node: &NodeInfo) -> String {
     let (copies, repair) = (node.copies, &cluster.repair);
     if copies == 0 {
         return "No data is stored only on this node.".to_owned();

@@ -45,7 +45,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
 }
 
 /// The number of live nodes that have a stored copy.
-fn counted(chunk: &PlacedChunk) -> usize {
+fn live_replica_count(chunk: &PlacedChunk) -> usize {
     let is_good = |copy: &&PlacedCopy| copy.state == ReplicaState::Stored && copy.node_state == NodeState::Live;
     chunk.copies.iter().filter(is_good).map(|copy| copy.node).collect::<BTreeSet<_>>().len()
 }
@@ -66,7 +66,7 @@ fn row(context: &Context, chunk: &PlacedChunk) -> Vec<String> {
         chunk.digest.to_string().chars().take(12).collect(),
         match chunk.copies_wanted {
             0 => "in S3".to_owned(),
-            wanted => format!("{} of {wanted}", counted(chunk)),
+            wanted => format!("{} of {wanted}", live_replica_count(chunk)),
         },
         chunk.copies.iter().map(copy).collect::<Vec<_>>().join(", "),
     ]

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::commands::each_cluster::{self, Action, Work};
+use crate::commands::each_cluster::{self, Action, BackgroundTask};
 use crate::context::Context;
 use crate::output::failure::Failure;
 use crate::output::human;
@@ -55,7 +55,8 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
                 let found = json!({ "cluster": cluster.name, "balance": cluster.balance });
                 console.item(&found, || {
                     let moves = cluster.balance.moves.iter().filter(|_| shows_moves).map(move_line);
-                    let first = format!("cluster {}  {}", console.name_out(&cluster.name), state(&cluster.balance));
+                    let first =
+                        format!("cluster {}  {}", console.name_out(&cluster.name), describe_balance(&cluster.balance));
                     std::iter::once(first).chain(moves).collect::<Vec<_>>().join("\n")
                 })
             });
@@ -64,10 +65,10 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         Verb::Pause { cluster } => (cluster, Action::Pause),
         Verb::Stop { cluster } => (cluster, Action::Stop),
     };
-    each_cluster::order(context, &connection.client, clusters, only, Work::Rebalancing, action).await
+    each_cluster::apply_action(context, &connection.client, clusters, only, BackgroundTask::Rebalancing, action).await
 }
 
-fn state(balance: &Evenness) -> String {
+fn describe_balance(balance: &Evenness) -> String {
     let (least, most) = (balance.emptiest_permille / 10, balance.fullest_permille / 10);
     let next = match (balance.moves.is_empty(), balance.paused) {
         (true, false) => "nothing to move".to_owned(),

@@ -8,7 +8,7 @@ use common::path::RemotePath;
 use common::units::ByteCount;
 use serde_json::{Value, json};
 
-use crate::commands::each_cluster::{self, Action, Work};
+use crate::commands::each_cluster::{self, Action, BackgroundTask};
 use crate::connection::Connection;
 use crate::context::Context;
 use crate::output::console::Console;
@@ -56,17 +56,19 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let console = &context.console;
     let clusters = connection.client.status().await?.clusters;
     let (only, action) = match args.verb {
-        Verb::Plan => return clusters.iter().try_for_each(|cluster| plan(console, cluster)),
+        Verb::Plan => return clusters.iter().try_for_each(|cluster| print_plan(console, cluster)),
         Verb::Status => {
             let damage = connection.client.damaged_copies().await?;
             let paths = find_paths(&connection, &damage).await;
-            return clusters.iter().try_for_each(|cluster| status(console, cluster, damage.get(&cluster.name), &paths));
+            return clusters
+                .iter()
+                .try_for_each(|cluster| print_status(console, cluster, damage.get(&cluster.name), &paths));
         }
         Verb::Start { cluster } => (cluster, Action::Start),
         Verb::Pause { cluster } => (cluster, Action::Pause),
         Verb::Stop { cluster } => (cluster, Action::Stop),
     };
-    each_cluster::order(context, &connection.client, clusters, only, Work::Verification, action).await
+    each_cluster::apply_action(context, &connection.client, clusters, only, BackgroundTask::Verification, action).await
 }
 
 /// Finds the paths of the files with damaged copies. The supernodes have no index from version to path, so this lists
@@ -91,13 +93,13 @@ async fn find_paths(connection: &Connection, damage: &BTreeMap<String, DamageRep
     paths
 }
 
-fn status(
+fn print_status(
     console: &Console,
     cluster: &ClusterState,
     damage: Option<&DamageReport>,
     paths: &Paths,
 ) -> Result<(), Failure> {
-    let (paused, age) = (cluster.scrub_paused, age(cluster));
+    let (paused, age) = (cluster.scrub_paused, max_scrub_age(cluster));
     let copy = |copy: &DamagedCopy| {
         json!({
             "path": paths.get(&copy.version),
@@ -154,7 +156,7 @@ fn millis(span: Duration) -> u64 {
     u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }
 
-fn plan(console: &Console, cluster: &ClusterState) -> Result<(), Failure> {
+fn print_plan(console: &Console, cluster: &ClusterState) -> Result<(), Failure> {
     let (mut disks, mut rows, mut bytes) = (Vec::new(), Vec::new(), 0_u64);
     for node in cluster.nodes.iter().filter(|node| node.state != NodeState::Dead) {
         for disk in node.disks.iter().filter(|disk| disk.id.is_some()) {
@@ -179,7 +181,7 @@ fn plan(console: &Console, cluster: &ClusterState) -> Result<(), Failure> {
 }
 
 /// The longest time that any block has gone without verification. `None` if a disk in use has not reported this value.
-fn age(cluster: &ClusterState) -> Option<Duration> {
+fn max_scrub_age(cluster: &ClusterState) -> Option<Duration> {
     let disks = cluster.nodes.iter().flat_map(|node| &node.disks).filter(|disk| disk.id.is_some());
     let ages: Option<Vec<Duration>> = disks.map(|disk| disk.unverified_for).collect();
     ages?.into_iter().max()

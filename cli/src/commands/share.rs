@@ -16,7 +16,7 @@ use crate::commands::preflight::{parse_name, print_planned};
 use crate::context::Context;
 use crate::output::failure::Failure;
 use crate::output::human;
-use crate::output::json::With;
+use crate::output::json::WithExtra;
 use crate::transfer::remote::Remote;
 
 /// Creates, lists and revokes links for people without an account.
@@ -93,7 +93,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
             Err(Failure::usage("`list` and `revoke` must come directly after `dbfs share`"))
         }
         Some(Verb::List { user }) => list(context, user.as_deref()).await,
-        Some(Verb::Revoke { id, dry_run }) => revoke(context, id_in(&id), dry_run).await,
+        Some(Verb::Revoke { id, dry_run }) => revoke(context, extract_id(&id), dry_run).await,
     }
 }
 
@@ -125,7 +125,7 @@ async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
     let CreatedShare { share, secret, .. } = client.create_share(new).await?;
     let url = format!("{}/s/{secret}", gateway.trim_end_matches('/'));
     if console.is_json() {
-        return console.document(&With { extra: json!({ "url": url }), object: &share });
+        return console.document(&WithExtra { extra: json!({ "url": url }), object: &share });
     }
     console.line(&url)?;
     console.flush()?;
@@ -197,7 +197,7 @@ async fn find(client: &Client, id: &str) -> Result<Share, Failure> {
 }
 
 /// Extracts the id from a link's URL or secret. Returns an id unchanged.
-fn id_in(text: &str) -> &str {
+fn extract_id(text: &str) -> &str {
     let secret = text.rsplit_once("/s/").map_or(text, |(_, secret)| secret);
     secret.split_once('-').map_or(secret, |(id, _)| id)
 }

@@ -7,9 +7,9 @@ use crate::context::Context;
 use crate::output::console::Console;
 use crate::output::failure::Failure;
 use crate::output::human;
-use crate::transfer::remote::{profile_of, remotes};
+use crate::transfer::remote::{parse_remotes, profile_of};
 use crate::transfer::resolve::{self, NestedSources};
-use crate::transfer::spool::SpoolPlace;
+use crate::transfer::spool::SpoolStorage;
 use client::names::{Entry, EntryKind};
 
 /// Shows a file, directory or bucket.
@@ -21,9 +21,9 @@ pub struct Args {
 }
 
 pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
-    let remotes = remotes(&args.paths)?;
+    let remotes = parse_remotes(&args.paths)?;
     let connection = context.connection(profile_of(&remotes)?).await?;
-    let place = SpoolPlace::of(context);
+    let place = SpoolStorage::from_context(context);
     let resolved = resolve::expand(context, &connection.client, &place, &remotes, NestedSources::Keep).await?;
     let is_single = remotes.len() == 1 && !resolved.by_pattern;
     for entry in resolved.entries() {

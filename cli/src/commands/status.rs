@@ -44,7 +44,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         if let Ok(Report { installation, .. }) = &status
             && expiring.is_none()
         {
-            let (warnings, summary) = ask_servers(context, installation).await?;
+            let (warnings, summary) = check_certificates_and_keys(context, installation).await?;
             (expiring, keys) = (Some(warnings), summary);
         }
         let expiring = expiring.as_deref().unwrap_or_default();
@@ -80,8 +80,11 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
 }
 
 /// Returns the warnings about certificates and the summary of the master keys. Only administrators get them.
-async fn ask_servers(context: &Context, installation: &Installation) -> Result<(Vec<String>, Option<String>), Failure> {
-    if !is_for_administrators(installation) {
+async fn check_certificates_and_keys(
+    context: &Context,
+    installation: &Installation,
+) -> Result<(Vec<String>, Option<String>), Failure> {
+    if !has_admin_details(installation) {
         return Ok((Vec::new(), None));
     }
     let keys = async {
@@ -105,7 +108,7 @@ fn check(health: Health) -> Result<(), Failure> {
 }
 
 /// Whether the status includes space and load, which only administrators see.
-pub(crate) fn is_for_administrators(installation: &Installation) -> bool {
+pub(crate) fn has_admin_details(installation: &Installation) -> bool {
     installation.clusters.iter().any(|cluster| cluster.load.capacity.get() > 0)
 }
 
@@ -118,7 +121,7 @@ pub(crate) const fn colour(health: Health) -> Colour {
 }
 
 /// Summarizes the stored data, for example `3 files, 1 MiB, 0 uploads in progress`.
-pub(crate) fn contents(installation: &Installation) -> String {
+pub(crate) fn summarize_contents(installation: &Installation) -> String {
     let (files, uploads) = (installation.files, installation.uploads_open);
     format!("{}, {}, {} in progress", human::count(files, "file"), installation.size, human::count(uploads, "upload"))
 }
@@ -127,7 +130,7 @@ fn lines(console: &Console, report: &Report, expiring: &[String]) -> Vec<String>
     let installation = &report.installation;
     let (health, problems) = report.assess();
     let health = console.paint_out(colour(health), &human::word(&health));
-    let mut lines = vec![format!("{health}  {}", contents(installation))];
+    let mut lines = vec![format!("{health}  {}", summarize_contents(installation))];
     lines.extend(problems.iter().chain(expiring).map(|problem| format!("  - {problem}")));
     if installation.buckets_with_one_copy > 0 {
         let buckets = human::count(installation.buckets_with_one_copy, "bucket");
@@ -154,7 +157,7 @@ fn lines(console: &Console, report: &Report, expiring: &[String]) -> Vec<String>
     }
     if !report.gateways.is_empty() {
         lines.extend([String::new(), console.paint_out(Colour::Bold, "gateways")]);
-        lines.extend(gateway_lines(console, &report.gateways, is_for_administrators(installation)));
+        lines.extend(gateway_lines(console, &report.gateways, has_admin_details(installation)));
     }
     if let Some(status) = &report.replication
         && (status.replicated_buckets > 0 || !status.draining.is_empty())
@@ -232,7 +235,7 @@ fn names_lines(console: &Console, names: &GroupState) -> Vec<String> {
                 state @ (NodeState::Drained | NodeState::Draining) => {
                     console.paint_out(Colour::Yellow, &human::word(&state))
                 }
-                _ => replication(console, member),
+                _ => describe_replication(console, member),
             },
             member.role(names.leader.as_ref()).to_owned(),
             member.control.clone(),
@@ -245,7 +248,7 @@ fn names_lines(console: &Console, names: &GroupState) -> Vec<String> {
 
 /// Describes how far a member has replicated the log, with the time since its last answer or the number of missing
 /// entries.
-fn replication(console: &Console, member: &Member) -> String {
+fn describe_replication(console: &Console, member: &Member) -> String {
     match member.replication {
         Replication::UpToDate => "up to date".to_owned(),
         Replication::CatchingUp => {
@@ -289,7 +292,7 @@ fn cluster_lines(console: &Console, cluster: &ClusterState, misplaced_chunks: Op
                 _ => console.paint_out(Colour::Yellow, &state),
             },
             node.member.role(cluster.leader.as_ref()).to_owned(),
-            replication(console, &node.member),
+            describe_replication(console, &node.member),
         ];
         if sees_load {
             row.push(format!("{} used", node.load.used));

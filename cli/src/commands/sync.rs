@@ -12,15 +12,15 @@ use crate::context::Context;
 use crate::output::console::Console;
 use crate::output::failure::Failure;
 use crate::output::human;
-use crate::output::json::With;
-use crate::transfer::attributes::LeftOut;
+use crate::output::json::WithExtra;
+use crate::transfer::attributes::SkippedCounts;
 use crate::transfer::batch::BatchResult;
-use crate::transfer::local_target::{Follow, LocalTarget, TargetOptions};
+use crate::transfer::local_target::{FollowLinks, LocalTarget, TargetOptions};
 use crate::transfer::parallel::{self, JOBS_DEFAULT, PARALLEL_MAX};
 use crate::transfer::remote::Remote;
 use crate::transfer::resume::ResumeStates;
-use crate::transfer::spool::SpoolPlace;
-use crate::transfer::sync::apply::{Applied, Executor};
+use crate::transfer::spool::SpoolStorage;
+use crate::transfer::sync::apply::{Executor, StepResult};
 use crate::transfer::sync::compare;
 use crate::transfer::sync::plan::{self, Action, Phase, Step, Steps};
 use crate::transfer::sync::roots::{Direction, Roots};
@@ -87,7 +87,7 @@ struct Summary {
     deleted: u64,
     directories: u64,
     modes: u64,
-    left_out: LeftOut,
+    left_out: SkippedCounts,
     dry_run: bool,
 }
 
@@ -97,15 +97,15 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let hint = "write `dbfs sync LOCAL REMOTE --up` or `dbfs sync REMOTE LOCAL --down`";
     let remote = remote.parse::<Remote>().map_err(|failure| failure.hint(hint))?;
     let connection = context.connection(remote.profile.as_deref()).await?;
-    let (client, place) = (&connection.client, SpoolPlace::of(context));
+    let (client, place) = (&connection.client, SpoolStorage::from_context(context));
     let comparing = Box::pin(async {
         let roots = Roots::find(client, direction, local, &remote).await?;
         Ok((compare::run(context, client, &roots, &args.scan, args.checksum).await?, roots))
     });
     let (comparison, roots) = context.shutdown.guard(comparing).await.unwrap_or_else(|| Err(Failure::interrupted()))?;
-    let phases = plan::make(&roots, &comparison, args.delete, &place)?;
+    let phases = plan::build_phases(&roots, &comparison, args.delete, &place)?;
     let (preserve, resume) = (args.scan.preserve, !args.no_resume);
-    let options = TargetOptions { follow: Follow::Never, preserve, fsync: !args.no_fsync };
+    let options = TargetOptions { follow: FollowLinks::Never, preserve, fsync: !args.no_fsync };
     let target = LocalTarget::new(roots.local.clone(), options, &place);
     let states = ResumeStates::new(context, &connection, resume);
     let executor = Executor { context, client, roots: &roots, states, target, preserve, resume };
@@ -121,9 +121,11 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     if args.delete && parts.has_failures() {
         context.console.warn("--delete was not completed because of errors");
     }
-    print_left_out(&context.console, summary.left_out);
-    context.console.item(&With { extra: json!({ "summary": true }), object: &summary }, || summary.text(direction))?;
-    parts.end(None)
+    print_skipped(&context.console, summary.left_out);
+    context
+        .console
+        .item(&WithExtra { extra: json!({ "summary": true }), object: &summary }, || summary.text(direction))?;
+    parts.finish(None)
 }
 
 async fn run_phases(
@@ -138,7 +140,7 @@ async fn run_phases(
     let apply = |step: Step, progress| async move {
         match step.difference.failure() {
             Some(failure) => Err(failure),
-            None if args.dry_run => Ok((Applied::default(), step)),
+            None if args.dry_run => Ok((StepResult::default(), step)),
             None => Ok((Box::pin(executor.apply(&step, progress)).await?, step)),
         }
     };
@@ -147,7 +149,7 @@ async fn run_phases(
         if steps.phase.deletes() && parts.has_failures() {
             continue;
         }
-        let print = |(applied, step): (Applied, Step)| {
+        let print = |(applied, step): (StepResult, Step)| {
             if let Some(report) = &applied.download {
                 bad_copies.print(&report.entry.path, report);
             }
@@ -173,7 +175,7 @@ fn print_step(
     console: &Console,
     roots: &Roots,
     step: &Step,
-    applied: &Applied,
+    applied: &StepResult,
     dry_run: bool,
 ) -> Result<String, Failure> {
     let (local, remote) = roots.names(step.difference.relative());
@@ -189,15 +191,15 @@ fn print_step(
     Ok(destination.clone())
 }
 
-pub(crate) fn print_left_out(console: &Console, left_out: LeftOut) {
-    if let Some(words) = left_out.words().filter(|_| !console.is_json()) {
+pub(crate) fn print_skipped(console: &Console, left_out: SkippedCounts) {
+    if let Some(words) = left_out.describe().filter(|_| !console.is_json()) {
         let advice = if left_out.symbolic_links > 0 { " (--preserve includes links)" } else { "" };
         console.note(&format!("left out {words}{advice}"));
     }
 }
 
 impl Summary {
-    const fn add(&mut self, step: &Step, applied: &Applied) {
+    const fn add(&mut self, step: &Step, applied: &StepResult) {
         self.bytes += step.size;
         self.transferred_bytes += applied.transferred;
         match step.action {

@@ -15,13 +15,13 @@ use crate::context::Context;
 use crate::output::console::{Colour, Console};
 use crate::output::failure::Failure;
 use crate::output::human;
-use crate::output::json::With;
-use crate::transfer::batch::{BatchResult, Retry};
+use crate::output::json::WithExtra;
+use crate::transfer::batch::{BatchResult, RetryCommand};
 use crate::transfer::destination;
-use crate::transfer::remote::{Remote, profile_of, remotes};
+use crate::transfer::remote::{Remote, parse_remotes, profile_of};
 use crate::transfer::sorter::Sorter;
-use crate::transfer::spool::{Spool, SpoolPlace};
-use crate::transfer::trash_walk::{Next, walk};
+use crate::transfer::spool::{Spool, SpoolStorage};
+use crate::transfer::trash_walk::{WalkControl, walk};
 use client::Client;
 use client::names::TrashEntry;
 
@@ -106,7 +106,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
                 None => list::default_paths(context, &connection).await?,
             };
             let mut is_first = true;
-            let next = if recursive { Next::Descend } else { Next::Skip };
+            let next = if recursive { WalkControl::Descend } else { WalkControl::Skip };
             let mut print =
                 |entry: &TrashEntry| print_entry(&context.console, entry, std::mem::take(&mut is_first)).map(|()| next);
             for path in &paths {
@@ -151,7 +151,7 @@ pub(crate) async fn has_items(client: &Client, path: &RemotePath) -> Result<bool
     let mut found = false;
     walk(client, path, |_| {
         found = true;
-        Ok(Next::Stop)
+        Ok(WalkControl::Stop)
     })
     .await?;
     Ok(found)
@@ -160,18 +160,18 @@ pub(crate) async fn has_items(client: &Client, path: &RemotePath) -> Result<bool
 async fn restore(context: &Context, args: &RestoreArgs) -> Result<(), Failure> {
     let (ids, paths): (Vec<String>, Vec<String>) =
         args.what.iter().cloned().partition(|text| text.parse::<u64>().is_ok());
-    let remotes = remotes(&paths)?;
+    let remotes = parse_remotes(&paths)?;
     let to = args.to.as_deref().map(str::parse::<Remote>).transpose()?;
     let profile = profile_of(remotes.iter().chain(&to))?;
     let connection = context.connection(profile).await?;
-    let place = SpoolPlace::of(context);
+    let place = SpoolStorage::from_context(context);
     let mut found = Sorter::new(&place);
-    let mut add = |item: Chosen| found.push(item.path.as_str(), &item);
+    let mut add = |item: RestoreItem| found.push(item.path.as_str(), &item);
     choose_by_id(&connection, ids, &mut add).await?;
     for remote in &remotes {
-        choose(context, &connection, &place, remote, &mut add).await?;
+        choose_by_path(context, &connection, &place, remote, &mut add).await?;
     }
-    let chosen = distinct(&place, found)?;
+    let chosen = deduplicate(&place, found)?;
     if to.is_some() && chosen.count() != 1 {
         return Err(Failure::usage("--to is for one item"));
     }
@@ -183,10 +183,10 @@ async fn restore(context: &Context, args: &RestoreArgs) -> Result<(), Failure> {
         // Only a dry run checks targets here. In a real run, the servers check each target before restoring an item.
         if args.dry_run {
             let free = match at < TARGETS_CHECKED_MAX && !(item.merges && to.is_none()) {
-                true => check_free(&connection.client, &item.target(to.as_ref())?).await,
+                true => check_target_free(&connection.client, &item.target(to.as_ref())?).await,
                 false => Ok(()),
             };
-            parts.add(name, free, |()| console.planned(name))?;
+            parts.add(name, free, |()| console.print_planned(name))?;
             continue;
         }
         let target = to.as_ref().map(|to| item.target(Some(to))).transpose()?;
@@ -196,15 +196,15 @@ async fn restore(context: &Context, args: &RestoreArgs) -> Result<(), Failure> {
         };
         parts.add(name, restored, |entry| {
             let text = || format!("{}  restored", console.name_out(entry.path.as_str()));
-            console.item(&With { extra: json!({ "id": id }), object: &entry }, text)
+            console.item(&WithExtra { extra: json!({ "id": id }), object: &entry }, text)
         })?;
     }
-    parts.end(Some(Retry { words: vec!["dbfs", "trash", "restore"], profile, last: None }))
+    parts.finish(Some(RetryCommand { words: vec!["dbfs", "trash", "restore"], profile, last: None }))
 }
 
 /// Fails if the servers would refuse to restore an item to `to`.
-async fn check_free(client: &Client, to: &RemotePath) -> Result<(), Failure> {
-    let failure = match destination::nearest(client, to).await? {
+async fn check_target_free(client: &Client, to: &RemotePath) -> Result<(), Failure> {
+    let failure = match destination::find_nearest(client, to).await? {
         Some(there) if there.path == *to => {
             Failure::of(ErrorCode::Exists, format!("{to} already exists")).at(to.as_str())
         }
@@ -220,7 +220,7 @@ fn not_in_trash(message: String, name: &str) -> Failure {
 
 /// An item of the trash that the user chose.
 #[derive(Clone, PartialEq, Message)]
-struct Chosen {
+struct RestoreItem {
     #[prost(uint64, tag = "1")]
     id: u64,
     /// The item's path, or its id if the user specified the id.
@@ -237,8 +237,8 @@ struct Chosen {
     merges: bool,
 }
 
-impl Chosen {
-    fn of(entry: &TrashEntry) -> Self {
+impl RestoreItem {
+    fn from_entry(entry: &TrashEntry) -> Self {
         let path = entry.item.path.to_string();
         Self { id: entry.item.id, name: path.clone(), path, is_part: entry.inside.is_some(), merges: entry.merges }
     }
@@ -262,10 +262,10 @@ impl Chosen {
 
 /// Returns each item once, ordered by path. A directory comes before the items that were deleted from it earlier. Fails
 /// if two items have the same original path.
-fn distinct(place: &SpoolPlace, found: Sorter<Chosen>) -> Result<Spool<Chosen>, Failure> {
+fn deduplicate(place: &SpoolStorage, found: Sorter<RestoreItem>) -> Result<Spool<RestoreItem>, Failure> {
     let distinct = Spool::new(place);
     // The kept items whose paths are prefixes of the current one, shortest first.
-    let mut prefixes: Vec<Chosen> = Vec::new();
+    let mut prefixes: Vec<RestoreItem> = Vec::new();
     for item in found.sorted()? {
         let item = item?;
         prefixes.retain(|kept| item.path.starts_with(&kept.path));
@@ -273,7 +273,7 @@ fn distinct(place: &SpoolPlace, found: Sorter<Chosen>) -> Result<Spool<Chosen>, 
             continue;
         }
         if let Some(last) = prefixes.last().filter(|last| last.path == item.path) {
-            return Err(destination::same_target(&last.name, &item.name, &item.path));
+            return Err(destination::duplicate_target(&last.name, &item.name, &item.path));
         }
         distinct.push(&item)?;
         prefixes.push(item);
@@ -285,7 +285,7 @@ fn distinct(place: &SpoolPlace, found: Sorter<Chosen>) -> Result<Spool<Chosen>, 
 async fn choose_by_id(
     connection: &Connection,
     ids: Vec<String>,
-    add: &mut impl FnMut(Chosen) -> Result<(), Failure>,
+    add: &mut impl FnMut(RestoreItem) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     let mut wanted: BTreeMap<u64, String> =
         ids.into_iter().filter_map(|name| Some((name.parse().ok()?, name))).collect();
@@ -296,7 +296,7 @@ async fn choose_by_id(
         let last = page.last().map(|entry| entry.item.id);
         for entry in page {
             if let Some(name) = wanted.remove(&entry.item.id) {
-                add(Chosen { name, ..Chosen::of(&entry) })?;
+                add(RestoreItem { name, ..RestoreItem::from_entry(&entry) })?;
             }
         }
         // Items are listed newest first, so later pages have only smaller ids.
@@ -312,20 +312,20 @@ async fn choose_by_id(
 
 /// Calls `add` with the newest item that was deleted at the given path. If there is no such item and the path is a
 /// pattern, calls `add` with the newest item of each matching path.
-async fn choose(
+async fn choose_by_path(
     context: &Context,
     connection: &Connection,
-    place: &SpoolPlace,
+    place: &SpoolStorage,
     remote: &Remote,
-    add: &mut impl FnMut(Chosen) -> Result<(), Failure>,
+    add: &mut impl FnMut(RestoreItem) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     let wanted = &remote.path;
     let mut exact = None;
     // Bucket names never contain wildcards, so a path with a wildcard in its bucket can only be a pattern.
     if !wanted.bucket().is_some_and(has_wildcard) {
         walk(&connection.client, wanted, |entry| {
-            exact = (entry.item.path == *wanted).then(|| Chosen::of(entry));
-            Ok(if exact.is_some() { Next::Stop } else { Next::Skip })
+            exact = (entry.item.path == *wanted).then(|| RestoreItem::from_entry(entry));
+            Ok(if exact.is_some() { WalkControl::Stop } else { WalkControl::Skip })
         })
         .await?;
     }
@@ -336,12 +336,12 @@ async fn choose(
     if context.may_be_pattern(wanted) {
         let glob = Glob::parse(wanted.as_str())?;
         let depth = if wanted.as_str().contains("**") { usize::MAX } else { wanted.components().count() };
-        walk(&connection.client, &literal_above(wanted), |entry| {
+        walk(&connection.client, &literal_prefix(wanted), |entry| {
             let path = &entry.item.path;
             if glob.matches(path.as_str().trim_start_matches('/')) {
-                return matching.push(path.as_str(), &Chosen::of(entry)).map(|()| Next::Skip);
+                return matching.push(path.as_str(), &RestoreItem::from_entry(entry)).map(|()| WalkControl::Skip);
             }
-            Ok(if path.components().count() < depth { Next::Descend } else { Next::Skip })
+            Ok(if path.components().count() < depth { WalkControl::Descend } else { WalkControl::Skip })
         })
         .await?;
     }
@@ -356,7 +356,7 @@ async fn choose(
     }
     match last {
         Some(_) => {
-            context.note_pattern(wanted);
+            context.print_pattern_notice(wanted);
             Ok(())
         }
         None => Err(not_in_trash(format!("the trash has no item from {wanted}"), wanted.as_str())),
@@ -364,15 +364,15 @@ async fn choose(
 }
 
 /// The longest prefix of `path` that has no wildcard.
-fn literal_above(path: &RemotePath) -> RemotePath {
+fn literal_prefix(path: &RemotePath) -> RemotePath {
     let above = std::iter::successors(Some(path.clone()), RemotePath::parent);
     above.into_iter().find(|path| !has_wildcard(path.as_str())).unwrap_or_else(RemotePath::root)
 }
 
 async fn empty(context: &Context, paths: &[String], dry_run: bool) -> Result<(), Failure> {
-    let remotes = remotes(paths)?;
+    let remotes = parse_remotes(paths)?;
     let connection = context.connection(profile_of(&remotes)?).await?;
-    let place = SpoolPlace::of(context);
+    let place = SpoolStorage::from_context(context);
     let chosen = Spool::new(&place);
     if remotes.is_empty() {
         let buckets = list::default_paths(context, &connection).await?;
@@ -386,13 +386,14 @@ async fn empty(context: &Context, paths: &[String], dry_run: bool) -> Result<(),
         if !context.may_be_pattern(path) || has_items(&connection.client, path).await? {
             chosen.push(&path.to_string())?;
         } else {
-            choose(context, &connection, &place, remote, &mut |item| chosen.push(&item.path)).await?;
+            choose_by_path(context, &connection, &place, remote, &mut |item| chosen.push(&item.path)).await?;
         }
     }
     let console = &context.console;
     if dry_run {
         for path in chosen.reader() {
-            let print = |entry: &TrashEntry| console.planned(entry.item.path.as_str()).map(|()| Next::Skip);
+            let print =
+                |entry: &TrashEntry| console.print_planned(entry.item.path.as_str()).map(|()| WalkControl::Skip);
             walk(&connection.client, &path?.parse()?, print).await?;
         }
         return Ok(());
@@ -410,7 +411,7 @@ async fn empty(context: &Context, paths: &[String], dry_run: bool) -> Result<(),
         let emptied = connection.client.empty_trash(&path.parse()?).await;
         parts.add(&path, emptied, |items| print_emptied(console, &path, items))?;
     }
-    parts.end(None)
+    parts.finish(None)
 }
 
 /// Prints the number of trash items that were released at or below `path`.

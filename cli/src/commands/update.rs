@@ -12,7 +12,7 @@ use serde_json::json;
 use crate::commands::upload::receipt_lines;
 use crate::context::Context;
 use crate::output::failure::Failure;
-use crate::output::json::With;
+use crate::output::json::WithExtra;
 use crate::transfer::destination::DestinationKind;
 use crate::transfer::parallel::{self, Job};
 use crate::transfer::remote::Remote;
@@ -49,7 +49,7 @@ pub struct Args {
 pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let console = &context.console;
     let remote: Remote = args.destination.parse()?;
-    let meaning = destination::meaning(&remote.as_typed(), false)?;
+    let meaning = destination::classify(&remote.as_typed(), false)?;
     let is_stdin = args.source.as_os_str() == "-";
     args.stdin.check(is_stdin)?;
     if is_stdin {
@@ -60,7 +60,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         DestinationKind::Into if is_stdin => {
             return Err(Failure::usage(format!("{remote} is a directory")).hint("name the file"));
         }
-        DestinationKind::Into => remote.path.join(&walk::own_name(&args.source)?)?,
+        DestinationKind::Into => remote.path.join(&walk::base_name(&args.source)?)?,
     };
     let size = if is_stdin { None } else { Some(local_size(&args)?) };
     let connection = context.connection(remote.profile.as_deref()).await?;
@@ -95,7 +95,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         args.stdin.warn_if_emptied(console, replaced, receipt);
         if console.is_json() {
             let source = args.source.display().to_string();
-            console.object(&With { extra: json!({ "source": source }), object: &details })?;
+            console.object(&WithExtra { extra: json!({ "source": source }), object: &details })?;
         } else {
             receipt_lines(console, &details, false).iter().try_for_each(|line| console.line(line))?;
             let UploadReceipt { chunks, chunks_sent, sent, .. } = receipt;
@@ -106,8 +106,8 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         }
         Ok(receipt.path.to_string())
     };
-    let parts = parallel::run(context, ("updating", "updated"), parallel::only(job), 1, send, print).await?;
-    parts.end(None)
+    let parts = parallel::run(context, ("updating", "updated"), parallel::single_job(job), 1, send, print).await?;
+    parts.finish(None)
 }
 
 /// Returns the metadata for the new content. The modification time is updated or removed, the multipart upload's part
@@ -118,7 +118,7 @@ fn updated_metadata(mut metadata: BTreeMap<String, String>, source: Option<&Path
         && let Some(source) = source
         && let Ok(found) = std::fs::metadata(source)
     {
-        let now = attributes::of(&found).remove(MODIFIED_NANOS);
+        let now = attributes::to_stored_metadata(&found).remove(MODIFIED_NANOS);
         metadata.extend(now.map(|nanos| (MODIFIED_NANOS.to_owned(), nanos)));
     }
     metadata

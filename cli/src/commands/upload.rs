@@ -17,8 +17,8 @@ use crate::context::Context;
 use crate::output::console::Console;
 use crate::output::failure::Failure;
 use crate::output::human;
-use crate::output::json::With;
-use crate::transfer::attributes::{self, LeftOut};
+use crate::output::json::WithExtra;
+use crate::transfer::attributes::{self, SkippedCounts};
 use crate::transfer::batch::BatchResult;
 use crate::transfer::destination;
 use crate::transfer::parallel::{self, TransferOptions};
@@ -28,7 +28,7 @@ use crate::transfer::rights;
 use crate::transfer::send::send_one;
 use crate::transfer::stdin::StdinOptions;
 use crate::transfer::symlink;
-use crate::transfer::upload_plan::{UploadPlan, Work, left_out, roots};
+use crate::transfer::upload_plan::{UploadPlan, Work, check_sources, join_walk};
 use crate::transfer::walk::Links;
 use client::access::Rights;
 use client::replication::ClusterAck;
@@ -80,7 +80,7 @@ pub struct Args {
 }
 
 /// The result for one file or directory.
-enum Done {
+enum ItemOutcome {
     File(String, Box<UploadDetails>),
     Directory(RemotePath),
 }
@@ -88,7 +88,7 @@ enum Done {
 pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let (sources, to) = sources_and_destination(&args.paths)?;
     let to: Remote = to.parse()?;
-    let metadata = metadata(&args.meta)?;
+    let metadata = parse_metadata(&args.meta)?;
     let is_stdin = sources.iter().any(|source| source == "-");
     args.stdin.check(is_stdin)?;
     if is_stdin {
@@ -105,8 +105,8 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     // Assume that users may stat paths in their own bucket, which saves a request in the common case. If the assumption
     // is wrong, the later lookups merely find nothing.
     let is_home = connection.access_key_id.is_none() && to.path.bucket() == Some(connection.user.as_str());
-    let may_stat = is_home || !rights::is_blind(&connection.client, &to.path, Rights::WRITE).await?;
-    let roots = roots(&connection.client, sources, &to, args.transfer.recursive, may_stat).await?;
+    let may_stat = is_home || !rights::has_right_without_stat(&connection.client, &to.path, Rights::WRITE).await?;
+    let roots = check_sources(&connection.client, sources, &to, args.transfer.recursive, may_stat).await?;
     let links = match (args.follow, args.preserve) {
         (true, _) => Links::Follow,
         (false, true) => Links::Keep,
@@ -150,9 +150,9 @@ async fn upload_all(
         async move { Box::pin(upload_one(&client, &states, work, options, args)).await }
     };
     let (mut files, mut bytes) = (0, 0);
-    let print = |done: Done| match done {
-        Done::Directory(path) => Ok(path.to_string()),
-        Done::File(source, details) => {
+    let print = |done: ItemOutcome| match done {
+        ItemOutcome::Directory(path) => Ok(path.to_string()),
+        ItemOutcome::File(source, details) => {
             files += 1;
             bytes += details.receipt.size.get();
             stdin.warn_if_emptied(&context.console, replaced, &details.receipt);
@@ -164,19 +164,19 @@ async fn upload_all(
     let jobs = (plan.expected, plan.jobs);
     let at_once = transfer.files_at_once(&connection.client);
     let mut parts = parallel::run(context, verbs, jobs, at_once, send, print).await?;
-    let left_out = left_out(plan.walking).await.unwrap_or_else(|failure| {
-        parts.list_failed(failure, None);
-        LeftOut::default()
+    let left_out = join_walk(plan.walking).await.unwrap_or_else(|failure| {
+        parts.record_list_failure(failure, None);
+        SkippedCounts::default()
     });
-    print_left_out(context, left_out);
+    print_skipped(context, left_out);
     if transfer.recursive && context.console.is_json() {
         context.console.object(&attributes::summary(files, bytes, left_out, args.preserve))?;
     }
     if several && !context.console.is_json() {
-        let totals = parallel::totals(context, began, &human::count(files, "file"), files, bytes);
+        let totals = parallel::describe_totals(context, began, &human::count(files, "file"), files, bytes);
         context.console.line(&totals)?;
     }
-    parts.end(None)
+    parts.finish(None)
 }
 
 /// Uploads one entry of the plan. With `-r` or `--preserve`, also stores its modification time and mode.
@@ -186,18 +186,19 @@ async fn upload_one(
     work: Work,
     mut options: UploadOptions,
     args: &Args,
-) -> Result<Done, Failure> {
+) -> Result<ItemOutcome, Failure> {
     match work {
         Work::Refused(failure) => Err(failure),
         Work::Link { local, to } => {
-            let details =
-                symlink::upload(client, &local, &to, options).await.map_err(|failure| advise(failure, false))?;
-            Ok(Done::File(local.display().to_string(), Box::new(details)))
+            let details = symlink::upload(client, &local, &to, options)
+                .await
+                .map_err(|failure| with_upload_hint(failure, false))?;
+            Ok(ItemOutcome::File(local.display().to_string(), Box::new(details)))
         }
         Work::Directory { local, to } => {
             let made = client.make_directory(&to, attributes::read(&local, args.preserve)).await;
-            made.map_err(|error| advise(error.into(), false))?;
-            Ok(Done::Directory(to))
+            made.map_err(|error| with_upload_hint(error.into(), false))?;
+            Ok(ItemOutcome::Directory(to))
         }
         Work::File(item) => {
             if let Some(local) = item.local.as_deref().filter(|_| args.transfer.recursive || args.preserve) {
@@ -207,15 +208,15 @@ async fn upload_one(
             }
             let source = item.source();
             match Box::pin(send_one(client, states, &item, args.stdin, options)).await {
-                Ok(details) => Ok(Done::File(source, Box::new(details))),
-                Err(failure) => Err(advise(failure, item.local.is_none()).at(&source)),
+                Ok(details) => Ok(ItemOutcome::File(source, Box::new(details))),
+                Err(failure) => Err(with_upload_hint(failure, item.local.is_none()).at(&source)),
             }
         }
     }
 }
 
 /// Replaces the default hint of `failure` if that hint does not apply to an upload.
-fn advise(failure: Failure, is_stdin: bool) -> Failure {
+fn with_upload_hint(failure: Failure, is_stdin: bool) -> Failure {
     let hint = match failure.code {
         ErrorCode::IsADirectory | ErrorCode::NotADirectory => {
             "move or delete the remote files and directories that are in the way, or upload to another directory"
@@ -229,8 +230,8 @@ fn advise(failure: Failure, is_stdin: bool) -> Failure {
     failure.hint(hint)
 }
 
-fn print_left_out(context: &Context, left_out: LeftOut) {
-    if let Some(left_out) = left_out.words()
+fn print_skipped(context: &Context, left_out: SkippedCounts) {
+    if let Some(left_out) = left_out.describe()
         && !context.console.is_json()
     {
         context.console.note(&format!("left out {left_out} (--follow follows links, --preserve stores them)"));
@@ -247,7 +248,7 @@ async fn print_plan(context: &Context, plan: UploadPlan) -> Result<(), Failure> 
             Work::Link { local, to } => (local.display().to_string(), to),
             Work::Directory { .. } => continue,
             Work::Refused(failure) => {
-                parts.failed(&job.name, failure);
+                parts.record_failure(&job.name, failure);
                 continue;
             }
         };
@@ -256,16 +257,16 @@ async fn print_plan(context: &Context, plan: UploadPlan) -> Result<(), Failure> 
             let size = job.size.map_or_else(|| "?".to_owned(), |size| ByteCount::new(size).to_string());
             format!("{} -> {} ({size})", console.name_out(&job.name), console.name_out(to.as_str()))
         })?;
-        parts.done(&job.name);
+        parts.record_done(&job.name);
     }
-    print_left_out(context, left_out(plan.walking).await?);
-    parts.end(None)
+    print_skipped(context, join_walk(plan.walking).await?);
+    parts.finish(None)
 }
 
 fn print_receipt(context: &Context, source: &str, details: &UploadDetails, several: bool) -> Result<(), Failure> {
     let console = &context.console;
     if console.is_json() {
-        return console.object(&With { extra: json!({ "source": source }), object: details });
+        return console.object(&WithExtra { extra: json!({ "source": source }), object: details });
     }
     if several && console.verbosity() == 0 {
         return Ok(());
@@ -315,7 +316,7 @@ fn condition(absent: bool, version: Option<u64>) -> Condition {
     }
 }
 
-fn metadata(pairs: &[String]) -> Result<BTreeMap<String, String>, Failure> {
+fn parse_metadata(pairs: &[String]) -> Result<BTreeMap<String, String>, Failure> {
     let split = |pair: &String| {
         pair.split_once('=')
             .filter(|(key, _)| !key.is_empty())
@@ -331,7 +332,7 @@ mod tests {
 
     #[test]
     fn metadata_has_keys() {
-        let pairs = |texts: &[&str]| metadata(&texts.iter().map(|text| (*text).to_owned()).collect::<Vec<_>>());
+        let pairs = |texts: &[&str]| parse_metadata(&texts.iter().map(|text| (*text).to_owned()).collect::<Vec<_>>());
         assert_eq!(pairs(&["a=b=c"]).unwrap()["a"], "b=c");
         assert!(pairs(&["=b"]).is_err() && pairs(&["b"]).is_err());
     }

@@ -10,7 +10,7 @@ use crate::commands::quota::Quota;
 use crate::context::Context;
 use crate::output::failure::Failure;
 use crate::output::human;
-use crate::output::json::With;
+use crate::output::json::WithExtra;
 use crate::secret;
 use client::Client;
 use client::names::{NewUser, Role, User};
@@ -49,7 +49,7 @@ enum Verb {
         #[arg(long, value_name = "SIZE")]
         quota: Option<Quota>,
         /// admin or user. A former administrator has to log in again
-        #[arg(long, value_name = "ROLE", value_parser = roles(), hide_possible_values = true)]
+        #[arg(long, value_name = "ROLE", value_parser = role_parser(), hide_possible_values = true)]
         role: Option<Role>,
     },
     /// Changes your password or, as admin, any user's password. Revokes the user's other logins
@@ -119,7 +119,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
             let password = secret::new_password(context, whose, password_stdin).await?;
             let user = client.set_password(name.as_deref(), &password).await?;
             if whose == connection.user
-                && let Err(failure) = context.log_in_anew(&connection, &user.name, &password).await
+                && let Err(failure) = context.log_in_with_new_password(&connection, &user.name, &password).await
             {
                 context.console.warn(&format!("log in again: {}", failure.message));
             }
@@ -160,7 +160,7 @@ async fn remove(context: &Context, client: &Client, name: String, dry_run: bool)
     context.console.answer(&json!({ "name": name, "changed": true }), || format!("user {name} removed"))
 }
 
-fn roles() -> impl TypedValueParser<Value = Role> {
+fn role_parser() -> impl TypedValueParser<Value = Role> {
     PossibleValuesParser::new(["admin", "user"]).map(|word| if word == "admin" { Role::Admin } else { Role::User })
 }
 
@@ -172,7 +172,7 @@ pub(crate) async fn whoami(context: &Context) -> Result<(), Failure> {
         return print(context, &user);
     };
     let text = || context.console.name_out(&format!("{}  access key {id}", user.name));
-    context.console.answer(&With { extra: json!({ "access_key_id": id }), object: &user }, text)
+    context.console.answer(&WithExtra { extra: json!({ "access_key_id": id }), object: &user }, text)
 }
 
 fn print(context: &Context, user: &User) -> Result<(), Failure> {

@@ -152,7 +152,7 @@ async fn restore(console: &Console, client: &Client, path: &RemotePath, selectio
             }
             found => (version, found?.latest),
         },
-        None => match first(client, path, |version| !version.latest && !version.delete_marker).await? {
+        None => match find_newest(client, path, |version| !version.latest && !version.delete_marker).await? {
             Some(found) => (found.version, false),
             None => return Err(not_found(client, path, format!("{path} has no earlier version")).await),
         },
@@ -193,14 +193,14 @@ fn print_planned(console: &Console, verb: &str, path: &RemotePath, version: Vers
 }
 
 async fn find(client: &Client, path: &RemotePath, version: VersionId) -> Result<FileVersion, Failure> {
-    match first(client, path, |listed| listed.version == version).await? {
+    match find_newest(client, path, |listed| listed.version == version).await? {
         Some(found) => Ok(found),
         None => Err(not_found(client, path, format!("{path} has no version {version}")).await),
     }
 }
 
 /// The newest version of `path` that `matches`.
-async fn first(
+async fn find_newest(
     client: &Client,
     path: &RemotePath,
     matches: impl Fn(&FileVersion) -> bool,

@@ -476,12 +476,12 @@ impl Failure {
     /// Creates a failure with the exit code and the hint of `code`.
     pub fn of(code: ErrorCode, message: impl Into<String>) -> Self {
         let exit = explain(&code).map_or(Exit::Other, |code| code.exit);
-        Self::new(exit, code, message).or_hint_of_code()
+        Self::new(exit, code, message).or_default_hint()
     }
 
     /// If the failure has no hint, sets the default hint of its error code.
     #[must_use]
-    pub(crate) fn or_hint_of_code(self) -> Self {
+    pub(crate) fn or_default_hint(self) -> Self {
         let hint = explain(&self.code).map_or("", |code| code.hint);
         self.or_hint(hint)
     }
@@ -503,7 +503,7 @@ from the code.
 ";
 
     #[test]
-    fn the_page_says_what_each_code_means() {
+    fn reference_page_explains_every_error_code() {
         let row = |code: Explanation| {
             format!("| `{}` | {} | {} | {} |\n", code.code, code.exit.number(), code.text, code.hint)
         };

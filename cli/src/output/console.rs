@@ -43,7 +43,7 @@ pub struct Closed {
 
 /// How a command reacts to a failed write to stdout.
 #[derive(Default)]
-enum Output {
+enum OutputMode {
     /// The output is the command's only result, so a failed write fails the command.
     #[default]
     Purpose,
@@ -55,7 +55,7 @@ enum Output {
 #[derive(Clone)]
 pub struct Console {
     out: Arc<Mutex<Box<dyn Write + Send>>>,
-    output: Arc<Mutex<Output>>,
+    output: Arc<Mutex<OutputMode>>,
     closed: Closed,
     err: Arc<Mutex<Box<dyn Write + Send>>>,
     json: bool,
@@ -139,7 +139,7 @@ impl Console {
     /// Lets the command continue after a failed write to stdout. Commands that make changes call this, because the
     /// process that reads their output may exit early (`dbfs upload -r ... | head`).
     pub fn only_reports(&self) {
-        *self.output.lock() = Output::Report(None);
+        *self.output.lock() = OutputMode::Report(None);
     }
 
     /// Fails if stdin was closed when the process started.
@@ -162,7 +162,7 @@ impl Console {
     fn write_out(&self, write: impl FnOnce(&mut dyn Write) -> io::Result<()>) -> Result<(), Failure> {
         let written = write(&mut **self.out.lock()).map_err(|error| Failure::output(&error));
         match (&mut *self.output.lock(), written) {
-            (Output::Report(first), Err(failure)) => {
+            (OutputMode::Report(first), Err(failure)) => {
                 first.get_or_insert(failure);
                 Ok(())
             }
@@ -173,7 +173,7 @@ impl Console {
     /// Like [`Console::write_out`], but in [`OutputMode::Purpose`] mode it also fails if stdout was closed when the
     /// process started.
     fn write_result(&self, write: impl FnOnce(&mut dyn Write) -> io::Result<()>) -> Result<(), Failure> {
-        if matches!(*self.output.lock(), Output::Purpose) {
+        if matches!(*self.output.lock(), OutputMode::Purpose) {
             self.check_stdout()?;
         }
         self.write_out(write)
@@ -257,16 +257,16 @@ impl Console {
 
     /// Writes the result as one JSON document, indented for readability.
     pub fn document(&self, value: &impl Serialize) -> Result<(), Failure> {
-        self.line(&encoded(serde_json::to_string_pretty(value))?)
+        self.line(&map_json_error(serde_json::to_string_pretty(value))?)
     }
 
     /// Writes one JSON object of a stream, on one line.
     pub fn object(&self, value: &impl Serialize) -> Result<(), Failure> {
-        self.line(&encoded(serde_json::to_string(value))?)
+        self.line(&map_json_error(serde_json::to_string(value))?)
     }
 
     /// Writes a path that the command would change without `--dry-run`.
-    pub(crate) fn planned(&self, path: &str) -> Result<(), Failure> {
+    pub(crate) fn print_planned(&self, path: &str) -> Result<(), Failure> {
         self.item(&serde_json::json!({ "path": path, "dry_run": true }), || self.name_out(path))
     }
 
@@ -278,7 +278,7 @@ impl Console {
     pub fn finish(&self) -> Result<(), Failure> {
         self.flush()?;
         match &mut *self.output.lock() {
-            Output::Report(Some(failure)) => Err(failure.clone()),
+            OutputMode::Report(Some(failure)) => Err(failure.clone()),
             _ => Ok(()),
         }
     }
@@ -334,11 +334,11 @@ impl Console {
             return Ok(());
         }
         let otherwise = "use --yes to confirm in advance, or --dry-run to see what the command would do";
-        self.confirm_in_person(question, otherwise)
+        self.confirm_interactively(question, otherwise)
     }
 
     /// Like [`Console::confirm`], but ignores `--yes`. `otherwise` is the hint shown if there is no terminal.
-    pub(crate) fn confirm_in_person(&self, question: &str, otherwise: &str) -> Result<(), Failure> {
+    pub(crate) fn confirm_interactively(&self, question: &str, otherwise: &str) -> Result<(), Failure> {
         if !self.asks {
             return Err(Failure::usage(format!("{question} There is no terminal to ask on.")).hint(otherwise));
         }
@@ -369,12 +369,12 @@ impl Console {
 
     /// Colours text for stderr, if colours are enabled.
     pub fn paint(&self, colour: Colour, text: &str) -> String {
-        painted(self.err_colour, colour, text)
+        paint_if(self.err_colour, colour, text)
     }
 
     /// Colours text for stdout, if colours are enabled.
     pub fn paint_out(&self, colour: Colour, text: &str) -> String {
-        painted(self.out_colour, colour, text)
+        paint_if(self.out_colour, colour, text)
     }
 
     fn write_err(&self, text: &str) {
@@ -396,7 +396,7 @@ fn shown_name(name: &str, on_terminal: bool) -> String {
     if on_terminal { human::plain(name) } else { name.to_owned() }
 }
 
-fn painted(wanted: bool, colour: Colour, text: &str) -> String {
+fn paint_if(wanted: bool, colour: Colour, text: &str) -> String {
     let code = match colour {
         _ if !wanted => return text.to_owned(),
         Colour::Red => "1;31",
@@ -408,7 +408,7 @@ fn painted(wanted: bool, colour: Colour, text: &str) -> String {
     format!("\u{1b}[{code}m{text}\u{1b}[0m")
 }
 
-fn encoded(result: Result<String, serde_json::Error>) -> Result<String, Failure> {
+fn map_json_error(result: Result<String, serde_json::Error>) -> Result<String, Failure> {
     result.map_err(|error| Failure::output(&error.into()))
 }
 
@@ -423,9 +423,9 @@ mod tests {
     use super::*;
 
     #[derive(Clone, Default)]
-    struct Written(Arc<Mutex<Vec<u8>>>);
+    struct CapturedOutput(Arc<Mutex<Vec<u8>>>);
 
-    impl Write for Written {
+    impl Write for CapturedOutput {
         fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
             self.0.lock().extend_from_slice(bytes);
             Ok(bytes.len())
@@ -435,7 +435,7 @@ mod tests {
         }
     }
 
-    impl Written {
+    impl CapturedOutput {
         fn text(&self) -> String {
             String::from_utf8(std::mem::take(&mut *self.0.lock())).unwrap()
         }
@@ -445,7 +445,7 @@ mod tests {
     fn control_characters_in_names_are_escaped_only_on_a_terminal() {
         const NAME: &str = "a\u{1b}[2J\u{202e}b";
         for seen in [true, false] {
-            let (out, err) = (Written::default(), Written::default());
+            let (out, err) = (CapturedOutput::default(), CapturedOutput::default());
             let options = Options::default();
             let mut console = Console::to_writers(&options, Box::new(out.clone()), Box::new(err.clone()));
             (console.out_is_terminal, console.err_is_terminal) = (seen, seen);
@@ -488,7 +488,7 @@ mod tests {
 
     #[test]
     fn hint_that_repeats_the_message_is_not_printed() {
-        let err = Written::default();
+        let err = CapturedOutput::default();
         let console = Console::to_writers(&Options::default(), Box::new(io::sink()), Box::new(err.clone()));
         console.failure(&Failure::usage("the login has expired: log in again").hint("log in again"));
         assert_eq!(err.text(), "error[E_USAGE]: the login has expired: log in again\n");
@@ -499,15 +499,15 @@ mod tests {
         use crate::context::Context;
         use crate::transfer::batch::BatchResult;
 
-        let (options, err) = (Options::default(), Written::default());
+        let (options, err) = (Options::default(), CapturedOutput::default());
         let context = Context {
             console: Console::to_writers(&options, Box::new(io::sink()), Box::new(err.clone())),
             ..Context::of_process(options, Environment::default(), common::shutdown::Shutdown::new())
         };
         let mut batch = BatchResult::new(&context, "moved");
-        batch.done("/me/a");
-        batch.failed("/me/b", Failure::usage("/me/b is a directory"));
-        assert!(batch.end(None).is_err());
+        batch.record_done("/me/a");
+        batch.record_failure("/me/b", Failure::usage("/me/b is a directory"));
+        assert!(batch.finish(None).is_err());
         assert_eq!(err.text(), "warning: not moved: /me/b is a directory [E_USAGE]\nmoved: /me/a\n");
     }
 }

@@ -247,7 +247,7 @@ impl From<client::Error> for Failure {
             client::Error::Local { source, .. } if failure.code == ErrorCode::LocalFile => {
                 failure.caused_by_local(source)
             }
-            _ => failure.or_hint_of_code(),
+            _ => failure.or_default_hint(),
         }
     }
 }

@@ -24,7 +24,7 @@ pub(crate) fn utc_date(time: UtcDateTime) -> String {
 }
 
 /// Parses `2026-11-21` as midnight UTC. Returns `None` for a day that does not exist or is before 1970.
-fn midnight_of(text: &str) -> Option<WallTime> {
+fn parse_date(text: &str) -> Option<WallTime> {
     let (year, rest) = text.split_once('-')?;
     let (month, day) = rest.split_once('-')?;
     let month = Month::try_from(month.parse::<u8>().ok()?).ok()?;
@@ -78,7 +78,7 @@ pub fn time(text: &str, now: WallTime) -> Result<WallTime, Failure> {
     if let Ok(age) = text.parse::<Span>() {
         return Ok(WallTime::from_millis(now.as_millis().saturating_sub(age.as_millis())));
     }
-    midnight_of(text).ok_or_else(|| {
+    parse_date(text).ok_or_else(|| {
         Failure::usage(format!("'{text}' is neither an age nor a date")).hint("use for example 36h, 7d or 2026-11-21")
     })
 }
@@ -90,7 +90,7 @@ pub fn table(rows: &[Vec<String>], right: &[bool]) -> Vec<String> {
     let widths: Vec<usize> = (0..columns)
         .map(|column| {
             let cells = rows.iter().filter_map(|row| row.get(column));
-            cells.map(|cell| visible(cell)).max().unwrap_or(0)
+            cells.map(|cell| display_width(cell)).max().unwrap_or(0)
         })
         .collect();
     let line = |row: &Vec<String>| {
@@ -98,7 +98,7 @@ pub fn table(rows: &[Vec<String>], right: &[bool]) -> Vec<String> {
         let count = filled.map_or(0, |last| last + 1);
         let cells = row.iter().zip(&widths).take(count).enumerate();
         let cells = cells.map(|(column, (cell, width))| {
-            let gap = " ".repeat(width.saturating_sub(visible(cell)));
+            let gap = " ".repeat(width.saturating_sub(display_width(cell)));
             match right.get(column) {
                 Some(true) => format!("{gap}{cell}"),
                 _ if column + 1 == count => cell.clone(),
@@ -111,7 +111,7 @@ pub fn table(rows: &[Vec<String>], right: &[bool]) -> Vec<String> {
 }
 
 /// The number of terminal columns that `text` takes. Colour sequences take none.
-fn visible(text: &str) -> usize {
+fn display_width(text: &str) -> usize {
     let mut parts = text.split('\u{1b}');
     let first = parts.next().map_or(0, str::width);
     first + parts.filter_map(|part| part.split_once('m')).map(|(_, shown)| shown.width()).sum::<usize>()
@@ -191,9 +191,9 @@ mod tests {
             assert_eq!(date(WallTime::from_millis(millis)), text);
         }
         assert_eq!(date(WallTime::from_millis(u64::MAX)), "9999-12-31 23:59:59");
-        assert_eq!(midnight_of("2000-02-29"), Some(WallTime::from_millis(951_782_400_000)));
+        assert_eq!(parse_date("2000-02-29"), Some(WallTime::from_millis(951_782_400_000)));
         for text in ["2026-02-29", "2026-13-01", "2026-00-01", "1969-12-31", "10000-01-01", "2026-01-01-01"] {
-            assert_eq!(midnight_of(text), None, "{text}");
+            assert_eq!(parse_date(text), None, "{text}");
         }
     }
 

@@ -11,7 +11,7 @@ pub(crate) fn right_names(rights: Rights) -> Vec<&'static str> {
 
 /// Serializes as one object with the fields of `extra` (a JSON object) and of `object`.
 #[derive(Clone, Debug, Serialize)]
-pub(crate) struct With<T> {
+pub(crate) struct WithExtra<T> {
     #[serde(flatten)]
     pub(crate) extra: Value,
     #[serde(flatten)]

@@ -40,7 +40,7 @@ pub(crate) const fn with_executable(mode: u32, is_executable: bool) -> u32 {
 }
 
 /// The metadata to store with a file or directory.
-pub(crate) fn of(found: &Metadata) -> BTreeMap<String, String> {
+pub(crate) fn to_stored_metadata(found: &Metadata) -> BTreeMap<String, String> {
     let mut kept = BTreeMap::new();
     kept.extend(modified_nanos(found).map(|nanos| (MODIFIED_NANOS.to_owned(), nanos.to_string())));
     if found.is_file() && found.mode() & 0o100 != 0 {
@@ -52,7 +52,7 @@ pub(crate) fn of(found: &Metadata) -> BTreeMap<String, String> {
 /// Like [`to_stored_metadata`], with the permission bits if `preserve` is set. Empty if `local` cannot be read.
 pub(crate) fn read(local: &Path, preserve: bool) -> BTreeMap<String, String> {
     let Ok(found) = std::fs::metadata(local) else { return BTreeMap::new() };
-    of(&found).into_iter().chain(preserve.then(|| mode_entry(mode_of(&found)))).collect()
+    to_stored_metadata(&found).into_iter().chain(preserve.then(|| mode_entry(mode_of(&found)))).collect()
 }
 
 pub(crate) fn modified_nanos(found: &Metadata) -> Option<i64> {
@@ -111,7 +111,7 @@ fn system_time(nanos: i64) -> Option<SystemTime> {
 }
 
 /// The JSON summary of a recursive transfer.
-pub(crate) fn summary(files: u64, bytes: u64, left_out: LeftOut, preserve: bool) -> serde_json::Value {
+pub(crate) fn summary(files: u64, bytes: u64, left_out: SkippedCounts, preserve: bool) -> serde_json::Value {
     let never_kept: &[&str] = if preserve { &NEVER_PRESERVED } else { &NEVER_KEPT };
     serde_json::json!({
         "summary": true, "files": files, "bytes": bytes, "left_out": left_out, "never_kept": never_kept,
@@ -120,12 +120,12 @@ pub(crate) fn summary(files: u64, bytes: u64, left_out: LeftOut, preserve: bool)
 
 /// The number of skipped entries of a tree, by kind.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
-pub(crate) struct LeftOut {
+pub(crate) struct SkippedCounts {
     pub symbolic_links: u64,
     pub special_files: u64,
 }
 
-impl LeftOut {
+impl SkippedCounts {
     /// Adds the counts of another tree.
     pub(crate) fn add(&mut self, other: Self) {
         self.symbolic_links += other.symbolic_links;
@@ -133,7 +133,7 @@ impl LeftOut {
     }
 
     /// The counts in words; `None` if nothing was skipped.
-    pub(crate) fn words(self) -> Option<String> {
+    pub(crate) fn describe(self) -> Option<String> {
         let count = |number, thing| (number > 0).then(|| human::count(number, thing));
         let links = count(self.symbolic_links, "symbolic link");
         let specials = count(self.special_files, "special file");
@@ -167,7 +167,7 @@ mod tests {
                 .unwrap()
                 .set_times(FileTimes::new().set_modified(modified))
                 .unwrap();
-            let kept = of(&std::fs::metadata(&from).unwrap());
+            let kept = to_stored_metadata(&std::fs::metadata(&from).unwrap());
             assert!(kept.iter().all(|(key, value)| proto::metadata::is_allowed(key, value)), "{kept:?}");
             restore(&to, &kept).unwrap();
             let back = std::fs::metadata(&to).unwrap();
@@ -180,8 +180,8 @@ mod tests {
 
     #[test]
     fn skipped_files_are_described_by_kind() {
-        assert_eq!(LeftOut::default().words(), None);
-        let some = LeftOut { symbolic_links: 1, special_files: 2 };
-        assert_eq!(some.words().as_deref(), Some("1 symbolic link and 2 special files"));
+        assert_eq!(SkippedCounts::default().describe(), None);
+        let some = SkippedCounts { symbolic_links: 1, special_files: 2 };
+        assert_eq!(some.describe().as_deref(), Some("1 symbolic link and 2 special files"));
     }
 }

@@ -33,8 +33,8 @@ pub(crate) struct BatchResult {
     console: Console,
     /// The global options. A suggested retry command repeats some of them.
     options: Options,
-    done: Names,
-    failed: Names,
+    done: BoundedNames,
+    failed: BoundedNames,
     /// The first failure. If the command has only one item, the caller prints it.
     first: Option<Failure>,
     is_first_printed: bool,
@@ -49,12 +49,12 @@ pub(crate) struct BatchResult {
 }
 
 #[derive(Debug, Default)]
-struct Names {
+struct BoundedNames {
     count: usize,
     kept: Vec<String>,
 }
 
-impl Names {
+impl BoundedNames {
     fn add(&mut self, name: &str) {
         self.count += 1;
         if self.kept.len() < NAMES_MAX {
@@ -64,7 +64,7 @@ impl Names {
 }
 
 /// A command that retries the failed items on the same installation: `words`, then the items' names, then `last`.
-pub(crate) struct Retry<'a> {
+pub(crate) struct RetryCommand<'a> {
     pub(crate) words: Vec<&'a str>,
     /// The profile that the remote paths name.
     pub(crate) profile: Option<&'a str>,
@@ -78,8 +78,8 @@ impl BatchResult {
             verb,
             console: context.console.clone(),
             options: context.options.clone(),
-            done: Names::default(),
-            failed: Names::default(),
+            done: BoundedNames::default(),
+            failed: BoundedNames::default(),
             first: None,
             is_first_printed: false,
             stop: None,
@@ -99,22 +99,22 @@ impl BatchResult {
         match result {
             Ok(value) => {
                 print(value)?;
-                self.done(name);
+                self.record_done(name);
             }
-            Err(error) => self.failed(name, error.into()),
+            Err(error) => self.record_failure(name, error.into()),
         }
         Ok(())
     }
 
     /// Records that `name` was completed.
-    pub(crate) fn done(&mut self, name: &str) {
-        self.print_first();
+    pub(crate) fn record_done(&mut self, name: &str) {
+        self.print_first_failure();
         self.done.add(name);
     }
 
     /// Records that `name` failed. Prints the failure at once, because only the batch's first failure is stored.
-    pub(crate) fn failed(&mut self, name: &str, failure: Failure) {
-        self.print_first();
+    pub(crate) fn record_failure(&mut self, name: &str, failure: Failure) {
+        self.print_first_failure();
         let failure = failure.at(name);
         let is_more = self.count() > 0;
         self.failed.add(name);
@@ -131,16 +131,16 @@ impl BatchResult {
     }
 
     /// Records that `name` was not tried because of an earlier failure.
-    pub(crate) fn untried(&mut self, name: &str) {
-        self.print_first();
+    pub(crate) fn record_untried(&mut self, name: &str) {
+        self.print_first_failure();
         self.failed.add(name);
         self.untried += 1;
     }
 
     /// Records that listing the items failed partway. Call this after the last listed item. `total` is the length of
     /// the whole list, if known.
-    pub(crate) fn list_failed(&mut self, failure: Failure, total: Option<u64>) {
-        self.print_first();
+    pub(crate) fn record_list_failure(&mut self, failure: Failure, total: Option<u64>) {
+        self.print_first_failure();
         let total = total.and_then(|total| usize::try_from(total).ok());
         let missing = total.map_or(0, |total| total.saturating_sub(self.count()));
         self.failed.count += missing;
@@ -184,7 +184,7 @@ impl BatchResult {
     }
 
     /// Prints the first failure, if any, exactly once. Printing is delayed until there is more than one item.
-    fn print_first(&mut self) {
+    fn print_first_failure(&mut self) {
         if let (false, Some(first), Some(name)) = (self.is_first_printed, &self.first, self.failed.kept.first()) {
             self.print_failure(name, first);
             self.is_first_printed = true;
@@ -217,7 +217,7 @@ impl BatchResult {
     ///
     /// The hint of `E_PARTIAL` suggests the `retry` command, if given. It suggests repeating the original command only
     /// if every failure was temporary.
-    pub(crate) fn end(mut self, retry: Option<Retry<'_>>) -> Result<(), Failure> {
+    pub(crate) fn finish(mut self, retry: Option<RetryCommand<'_>>) -> Result<(), Failure> {
         let (total, failed, verb) = (self.count(), self.failed.count, self.verb);
         if total > 1 {
             self.print();
@@ -255,7 +255,7 @@ impl BatchResult {
 
     /// Prints which items were completed and which were not.
     pub(crate) fn print(&mut self) {
-        self.print_first();
+        self.print_first_failure();
         if self.failed.count == 0 || self.done.count == 0 || self.console.is_json() {
             return;
         }
@@ -268,26 +268,26 @@ impl BatchResult {
     }
 }
 
-impl Retry<'_> {
+impl RetryCommand<'_> {
     /// The shell command line for the `failed` items.
     fn command(&self, options: &Options, failed: &[String]) -> String {
         let profile = self.profile.map(str::to_owned).or_else(|| options.profile.clone());
         let endpoints = (!options.endpoints.is_empty()).then(|| options.endpoints.join(","));
         let ca = options.ca.as_ref().map(|file| file.display().to_string());
         let at = [("--profile", profile), ("--endpoints", endpoints), ("--ca", ca)];
-        let at = at.into_iter().filter_map(|(flag, value)| Some([flag.to_owned(), quoted(&value?)]));
-        let words = self.words.iter().copied().map(quoted).chain(at.flatten());
+        let at = at.into_iter().filter_map(|(flag, value)| Some([flag.to_owned(), shell_quote(&value?)]));
+        let words = self.words.iter().copied().map(shell_quote).chain(at.flatten());
         // The names are literal paths. If any contains a wildcard, add `--no-glob` so that it is not treated as a
         // pattern.
         let is_literal = failed.iter().any(|name| common::glob::has_wildcard(name));
         let words = words.chain(is_literal.then(|| "--no-glob".to_owned()));
-        let words = words.chain(failed.iter().map(|name| quoted(name)));
-        words.chain(self.last.map(quoted)).collect::<Vec<_>>().join(" ")
+        let words = words.chain(failed.iter().map(|name| shell_quote(name)));
+        words.chain(self.last.map(shell_quote)).collect::<Vec<_>>().join(" ")
     }
 }
 
 /// Quotes a word for a shell where necessary.
-fn quoted(word: &str) -> String {
+fn shell_quote(word: &str) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "/._-+:,=@%".contains(c);
     if !word.is_empty() && word.chars().all(is_plain) {
         word.to_owned()
@@ -303,7 +303,7 @@ mod tests {
     #[test]
     fn retry_command_is_quoted_for_the_shell() {
         let failed = ["/me/a", "/me/a b", "/me/it's"].map(str::to_owned);
-        let mut retry = Retry { words: vec!["dbfs", "mv"], profile: Some("lab"), last: Some("/me/x*") };
+        let mut retry = RetryCommand { words: vec!["dbfs", "mv"], profile: Some("lab"), last: Some("/me/x*") };
         let options = Options { profile: Some("home".to_owned()), ..Options::default() };
         let rest = "/me/a '/me/a b' '/me/it'\\''s' '/me/x*'";
         assert_eq!(retry.command(&options, &failed), format!("dbfs mv --profile lab {rest}"));

@@ -19,8 +19,8 @@ use tokio::sync::Semaphore;
 use crate::context::Context;
 use crate::output::failure::Failure;
 use crate::transfer::batch::BatchResult;
-use crate::transfer::parallel::{self, Expected, Job};
-use crate::transfer::spool::{Spool, SpoolPlace};
+use crate::transfer::parallel::{self, Job, TransferTotals};
+use crate::transfer::spool::{Spool, SpoolStorage};
 use crate::transfer::{destination, rights};
 use client::access::Rights;
 use client::names::{Entry, ListOptions};
@@ -34,7 +34,7 @@ const STREAMED_MIB_MAX: usize = 256;
 
 /// How to treat a file that exists at a target.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Existing {
+pub(crate) enum OverwritePolicy {
     /// Replaces the existing file, unless it equals the source.
     Replace,
     /// Refuses the whole command, unless the existing file equals the source.
@@ -82,7 +82,7 @@ pub(crate) struct CopyPlan {
     shared: Spool<Record>,
     /// The files that stream between buckets, and the directories to create.
     transfers: Spool<Record>,
-    expected: Arc<Expected>,
+    expected: Arc<TransferTotals>,
     /// All source directories.
     directories: Spool<String>,
 }
@@ -91,10 +91,10 @@ impl CopyPlan {
     /// Plans the copy of each source to its target. All targets are `destination` or lie directly inside it.
     pub(crate) async fn new(
         client: &Client,
-        place: &SpoolPlace,
+        place: &SpoolStorage,
         roots: impl Iterator<Item = Result<(Entry, RemotePath), Failure>>,
         destination: &RemotePath,
-        existing: Existing,
+        existing: OverwritePolicy,
     ) -> Result<Self, Failure> {
         let (listed, mut lookups) = (Spool::new(place), None);
         for root in roots {
@@ -116,7 +116,7 @@ impl CopyPlan {
         while let Some(record) = checked.try_next().await? {
             plan.add(&record)?;
         }
-        plan.expected.complete();
+        plan.expected.mark_complete();
         Ok(plan)
     }
 
@@ -135,7 +135,7 @@ impl CopyPlan {
     }
 
     /// The files that the servers copy within a bucket.
-    pub(crate) fn shared(&self) -> impl Iterator<Item = Result<Item, Failure>> + use<> {
+    pub(crate) fn server_side_copies(&self) -> impl Iterator<Item = Result<Item, Failure>> + use<> {
         self.shared.reader().map(|record| record?.item())
     }
 
@@ -184,13 +184,13 @@ impl CopyPlan {
 
 /// Checks that the caller can write to the `first` target, and returns whether the targets need to be looked up.
 async fn check_destination(client: &Client, destination: &RemotePath, first: &RemotePath) -> Result<bool, Failure> {
-    let own = rights::at(client, first).await?;
+    let own = rights::fetch(client, first).await?;
     let may_write = own.map(|own| own.contains(Rights::WRITE));
     if may_write == Some(true) && !own.is_some_and(rights::allow_stat) {
         return Ok(false);
     }
     let at = |failure: Failure| failure.at(destination.as_str());
-    let (nearest, bucket) = (destination::nearest(client, first).await?, first.bucket().unwrap_or_default());
+    let (nearest, bucket) = (destination::find_nearest(client, first).await?, first.bucket().unwrap_or_default());
     // Use the bucket list to check that the bucket exists. Earlier checks cannot tell: the target's parents may be
     // hidden from a grantee, and an admin has all rights even in a missing bucket.
     if nearest.is_none()
@@ -245,7 +245,11 @@ async fn expand(
 }
 
 /// Looks up the target of `record`. Fails on a conflict, and otherwise records whether the target equals the source.
-async fn compare(client: &Client, record: Result<Record, Failure>, existing: Existing) -> Result<Record, Failure> {
+async fn compare(
+    client: &Client,
+    record: Result<Record, Failure>,
+    existing: OverwritePolicy,
+) -> Result<Record, Failure> {
     let record = record?;
     let Item { source, to, .. } = record.item()?;
     let there = if record.may_exist { destination::find(client, &to).await? } else { None };
@@ -253,10 +257,10 @@ async fn compare(client: &Client, record: Result<Record, Failure>, existing: Exi
     match (source.is_file(), there.is_file()) {
         (true, false) => Err(destination::is_a_directory(to.as_str())),
         (false, true) => Err(destination::not_a_directory(to.as_str())),
-        (true, true) if existing != Existing::Ignore && is_same(client, &source, &there).await? => {
+        (true, true) if existing != OverwritePolicy::Ignore && is_same(client, &source, &there).await? => {
             Ok(Record { same: there.version().map(VersionId::get), ..record })
         }
-        (true, true) if existing == Existing::Refuse => {
+        (true, true) if existing == OverwritePolicy::Refuse => {
             let failure = Failure::of(ErrorCode::Exists, format!("{to} already exists"));
             Err(failure.hint("use --replace to replace it").at(to.as_str()))
         }

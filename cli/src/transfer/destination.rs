@@ -14,7 +14,7 @@ use proto::error::ErrorCode;
 
 use crate::output::failure::Failure;
 use crate::transfer::sorter::Sorter;
-use crate::transfer::spool::SpoolPlace;
+use crate::transfer::spool::SpoolStorage;
 use client::Client;
 use client::names::Entry;
 
@@ -28,7 +28,7 @@ pub(crate) async fn find(client: &Client, path: &RemotePath) -> Result<Option<En
 }
 
 /// The nearest existing entry at or above `path`; `None` if the caller cannot even see the bucket.
-pub(crate) async fn nearest(client: &Client, path: &RemotePath) -> Result<Option<Entry>, Failure> {
+pub(crate) async fn find_nearest(client: &Client, path: &RemotePath) -> Result<Option<Entry>, Failure> {
     let mut at = Some(path.clone());
     while let Some(path) = at.filter(|path| !path.is_root()) {
         if let Some(entry) = find(client, &path).await? {
@@ -48,7 +48,7 @@ pub(crate) enum DestinationKind {
 }
 
 /// Interprets `to`. `several` means that there may be more than one source, so the destination must be a directory.
-pub(crate) fn meaning(to: &str, several: bool) -> Result<DestinationKind, Failure> {
+pub(crate) fn classify(to: &str, several: bool) -> Result<DestinationKind, Failure> {
     let last = to.rsplit('/').next().unwrap_or(to);
     if matches!(last, "" | "." | "..") {
         return Ok(DestinationKind::Into);
@@ -70,7 +70,7 @@ pub(crate) fn target(meaning: DestinationKind, to: &RemotePath, from: &RemotePat
 
 /// Fails if a file would replace a directory at `to`, or a directory would replace a file. Runs before any transfer.
 pub(crate) async fn check_remote(client: &Client, to: &RemotePath, is_file: bool) -> Result<(), Failure> {
-    match nearest(client, to).await? {
+    match find_nearest(client, to).await? {
         Some(there) if there.path == *to && there.is_file() == is_file => Ok(()),
         Some(there) if there.is_file() => Err(not_a_directory(there.path.as_str())),
         Some(there) if there.path == *to => Err(is_a_directory(to.as_str())),
@@ -111,7 +111,7 @@ pub(crate) fn check_distinct<'a>(pairs: impl IntoIterator<Item = (&'a str, &'a s
     let mut taken = BTreeMap::new();
     for (target, source) in pairs {
         if let Some(other) = taken.insert(target, source) {
-            return Err(same_target(other, source, target));
+            return Err(duplicate_target(other, source, target));
         }
     }
     Ok(())
@@ -133,7 +133,7 @@ pub(crate) struct Pair {
 pub(crate) struct Targets(Sorter<Pair>);
 
 impl Targets {
-    pub(crate) fn new(place: &SpoolPlace) -> Self {
+    pub(crate) fn new(place: &SpoolStorage) -> Self {
         Self(Sorter::new(place))
     }
 
@@ -143,12 +143,14 @@ impl Targets {
 
     /// Returns all pairs, ordered by target. If two pairs have the same target, the iteration ends with a usage error
     /// that names both sources.
-    pub(crate) fn distinct(self) -> Result<impl Iterator<Item = Result<Pair, Failure>>, Failure> {
+    pub(crate) fn into_distinct(self) -> Result<impl Iterator<Item = Result<Pair, Failure>>, Failure> {
         let mut last = None::<Pair>;
         Ok(self.0.sorted()?.map(move |pair| {
             let pair = pair?;
             match last.replace(pair.clone()) {
-                Some(last) if last.target == pair.target => Err(same_target(&last.source, &pair.source, &pair.target)),
+                Some(last) if last.target == pair.target => {
+                    Err(duplicate_target(&last.source, &pair.source, &pair.target))
+                }
                 _ => Ok(pair),
             }
         }))
@@ -156,12 +158,12 @@ impl Targets {
 
     /// Refuses two sources with the same target.
     pub(crate) fn check(self) -> Result<(), Failure> {
-        self.distinct()?.try_for_each(|pair| pair.map(drop))
+        self.into_distinct()?.try_for_each(|pair| pair.map(drop))
     }
 }
 
 /// The error for two sources with the same `target`.
-pub(crate) fn same_target(first: &str, second: &str, target: &str) -> Failure {
+pub(crate) fn duplicate_target(first: &str, second: &str, target: &str) -> Failure {
     Failure::usage(format!("{first} and {second} have the same target {target}"))
         .at(target)
         .hint("give them different names or destinations")
@@ -185,7 +187,7 @@ mod tests {
             ("back", false, Some(DestinationKind::As)),
             ("a.", false, Some(DestinationKind::As)),
         ] {
-            assert_eq!(meaning(to, several).ok(), expected, "{to}");
+            assert_eq!(classify(to, several).ok(), expected, "{to}");
         }
     }
 

@@ -14,16 +14,16 @@ use prost::Message;
 
 use crate::context::Context;
 use crate::output::failure::Failure;
-use crate::transfer::attributes::{self, LeftOut};
+use crate::transfer::attributes::{self, SkippedCounts};
 use crate::transfer::destination::{self, DestinationKind, Pair, Targets};
 use crate::transfer::glob::Selection;
-use crate::transfer::local_target::Follow;
+use crate::transfer::local_target::FollowLinks;
 use crate::transfer::name_collisions;
-use crate::transfer::parallel::{Expected, Job};
+use crate::transfer::parallel::{Job, TransferTotals};
 use crate::transfer::remote::Remote;
 use crate::transfer::resolve::{self, NestedSources, ResolvedSources};
 use crate::transfer::sorter::Sorter;
-use crate::transfer::spool::{Spool, SpoolPlace};
+use crate::transfer::spool::{Spool, SpoolStorage};
 use crate::transfer::symlink;
 use client::Client;
 use client::download::is_stdout;
@@ -42,7 +42,7 @@ pub(crate) struct Item {
 
 /// A file or directory in the spooled list.
 #[derive(Clone, PartialEq, Message)]
-struct Listed {
+struct ListedEntry {
     #[prost(string, tag = "1")]
     from: String,
     /// The number of leading path components that are not part of the target.
@@ -58,7 +58,7 @@ struct Listed {
     mode: Option<u32>,
 }
 
-impl Listed {
+impl ListedEntry {
     fn new(entry: &Entry, skipped: usize) -> Self {
         Self {
             from: entry.path.to_string(),
@@ -92,7 +92,7 @@ pub(crate) struct DownloadRequest<'a> {
     /// The connection to the installation.
     pub(crate) client: &'a Client,
     /// Where to write temporary files when a list does not fit in memory.
-    pub(crate) place: &'a SpoolPlace,
+    pub(crate) place: &'a SpoolStorage,
     /// Whether directories are downloaded with everything below them.
     pub(crate) recursive: bool,
     /// Whether stored symbolic links are downloaded.
@@ -102,20 +102,20 @@ pub(crate) struct DownloadRequest<'a> {
     /// The filter for files below the sources.
     pub(crate) selection: &'a Selection,
     /// Counts the files as they are found.
-    pub(crate) expected: &'a Arc<Expected>,
+    pub(crate) expected: &'a Arc<TransferTotals>,
 }
 
 /// The files and directories to download.
 pub(crate) struct DownloadPlan {
     /// The local destination; `None` for stdout.
     pub(crate) base: Option<PathBuf>,
-    pub(crate) follow: Follow,
-    pub(crate) left_out: LeftOut,
-    files: Spool<Listed>,
-    directories: Spool<Listed>,
+    pub(crate) follow: FollowLinks,
+    pub(crate) left_out: SkippedCounts,
+    files: Spool<ListedEntry>,
+    directories: Spool<ListedEntry>,
     /// The number of files and trees that the command names.
     sources: u64,
-    expected: Arc<Expected>,
+    expected: Arc<TransferTotals>,
 }
 
 impl DownloadPlan {
@@ -125,7 +125,7 @@ impl DownloadPlan {
     }
 
     /// The number and the total size of the files.
-    pub(crate) fn expected(&self) -> Arc<Expected> {
+    pub(crate) fn totals(&self) -> Arc<TransferTotals> {
         Arc::clone(&self.expected)
     }
 
@@ -172,7 +172,7 @@ impl DownloadPlan {
     /// Calls `visit` with the remote and the local path of each directory that has no content in the plan.
     pub(crate) fn visit_empty_directories(
         &self,
-        place: &SpoolPlace,
+        place: &SpoolStorage,
         mut visit: impl FnMut(&str, &Path),
     ) -> Result<(), Failure> {
         let base = self.base.clone().unwrap_or_default();
@@ -200,21 +200,21 @@ impl DownloadPlan {
     fn add_file(&mut self, entry: &Entry, skipped: usize) -> Result<(), Failure> {
         // Skip a stored link. Writing it as a regular file would follow an existing local link and overwrite that
         // link's target.
-        if symlink::is_link(entry) && self.follow != Follow::Never && !self.is_for_stdout() {
+        if symlink::is_link(entry) && self.follow != FollowLinks::Never && !self.is_for_stdout() {
             self.left_out.symbolic_links += 1;
             return Ok(());
         }
         self.expected.add(Some(entry.size().get()));
-        self.files.push(&Listed::new(entry, skipped))
+        self.files.push(&ListedEntry::new(entry, skipped))
     }
 
     fn add_directory(&self, entry: Entry, skipped: usize) -> Result<(), Failure> {
-        let listed = Listed::new(&entry, skipped);
-        self.directories.push(&Listed { metadata: entry.metadata.into_iter().collect(), ..listed })
+        let listed = ListedEntry::new(&entry, skipped);
+        self.directories.push(&ListedEntry { metadata: entry.metadata.into_iter().collect(), ..listed })
     }
 
     /// Refuses names that the local file system rejects or cannot distinguish.
-    fn check_names(&self, place: &SpoolPlace) -> Result<(), Failure> {
+    fn check_names(&self, place: &SpoolStorage) -> Result<(), Failure> {
         let Some(base) = &self.base else {
             return Ok(());
         };
@@ -223,7 +223,7 @@ impl DownloadPlan {
         match self.count() {
             0 | 1 => Ok(()),
             _ => {
-                if self.follow != Follow::Never {
+                if self.follow != FollowLinks::Never {
                     name_collisions::check_links(base, place, targets)?;
                 }
                 name_collisions::check(base, place, targets())
@@ -239,8 +239,8 @@ impl DownloadRequest<'_> {
         let for_stdout = to == "-" || is_stdout(Path::new(to));
         let mut plan = DownloadPlan {
             base: (!for_stdout).then(|| PathBuf::from(to)),
-            follow: Follow::Always,
-            left_out: LeftOut::default(),
+            follow: FollowLinks::Always,
+            left_out: SkippedCounts::default(),
             files: Spool::new(self.place),
             directories: Spool::new(self.place),
             sources: resolved.count,
@@ -259,25 +259,25 @@ impl DownloadRequest<'_> {
         }
         let mut meaning = DestinationKind::As;
         if let Some(base) = &plan.base {
-            let several = resolve::are_several(sources, &resolved);
-            meaning = destination::meaning(to, several)?;
+            let several = resolve::may_be_several(sources, &resolved);
+            meaning = destination::classify(to, several)?;
             if self.preserve {
-                plan.follow = Follow::Never;
+                plan.follow = FollowLinks::Never;
             } else if several || self.recursive {
-                plan.follow = Follow::WithinTree(meaning);
+                plan.follow = FollowLinks::WithinTree(meaning);
             }
             self.check_targets(base, meaning, &resolved)?;
         }
         for entry in resolved.entries() {
             let entry = entry?;
-            let skipped = skipped(meaning, &entry.path);
+            let skipped = stripped_components(meaning, &entry.path);
             if entry.is_file() {
                 plan.add_file(&entry, skipped)?;
             } else {
                 self.add_tree(&mut plan, entry, skipped).await?;
             }
         }
-        plan.expected.complete();
+        plan.expected.mark_complete();
         plan.check_names(self.place)?;
         Ok(plan)
     }
@@ -302,10 +302,10 @@ impl DownloadRequest<'_> {
         let mut targets = Targets::new(self.place);
         for entry in resolved.entries() {
             let entry = entry?;
-            let local = Listed::new(&entry, skipped(meaning, &entry.path)).local(base)?;
+            let local = ListedEntry::new(&entry, stripped_components(meaning, &entry.path)).local(base)?;
             let is_link = symlink::is_link(&entry);
             if is_link && resolved.count == 1 && (!self.preserve || meaning == DestinationKind::As) {
-                return Err(symlink::not_a_source(&entry.path));
+                return Err(symlink::link_source_error(&entry.path));
             }
             // With `-r` and several sources, this check is skipped. A conflicting file or directory then fails only the
             // affected source, just as a conflict inside a tree fails only the affected file.
@@ -331,7 +331,7 @@ impl DownloadRequest<'_> {
                 let relative = entry.path.as_str().strip_prefix(above.as_str());
                 let relative = relative.unwrap_or_default().trim_start_matches('/');
                 if entry.is_file() {
-                    if self.selection.takes(relative) {
+                    if self.selection.selects(relative) {
                         plan.add_file(&entry, skipped)?;
                     }
                 } else if !self.selection.has_includes() && !self.selection.excludes_directory(relative) {
@@ -344,7 +344,7 @@ impl DownloadRequest<'_> {
 }
 
 /// The number of components of a source's path that are not part of its target.
-fn skipped(meaning: DestinationKind, source: &RemotePath) -> usize {
+fn stripped_components(meaning: DestinationKind, source: &RemotePath) -> usize {
     let components = source.components().count();
     match meaning {
         DestinationKind::As => components,
@@ -358,14 +358,14 @@ mod tests {
 
     #[test]
     fn targets_stay_below_the_destination() {
-        let listed = |skipped| Listed { from: "/me/src/a/b".to_owned(), skipped, ..Listed::default() };
+        let listed = |skipped| ListedEntry { from: "/me/src/a/b".to_owned(), skipped, ..ListedEntry::default() };
         for (skipped, expected) in [(1, "to/src/a/b"), (2, "to/a/b"), (4, "to"), (9, "to")] {
             let local = listed(skipped).local(Path::new("to")).unwrap();
             assert_eq!(local.as_os_str(), expected);
         }
         for from in ["/me/../x", "/me//x", "x"] {
             let from = from.to_owned();
-            assert!(Listed { from, ..Listed::default() }.local(Path::new("to")).is_err());
+            assert!(ListedEntry { from, ..ListedEntry::default() }.local(Path::new("to")).is_err());
         }
     }
 }

@@ -35,7 +35,7 @@ impl Selection {
     }
 
     /// Whether the file at the relative path `path` is selected.
-    pub(crate) fn takes(&self, path: &str) -> bool {
+    pub(crate) fn selects(&self, path: &str) -> bool {
         let matches = |globs: &[Glob]| globs.iter().any(|glob| glob.matches(path));
         (self.include.is_empty() || matches(&self.include)) && !matches(&self.exclude) && !matches(&self.exclude_below)
     }
@@ -59,8 +59,8 @@ mod tests {
     #[test]
     fn excludes_win() {
         let some = selection(&["*.rs"], &["gen*"]);
-        assert!(some.takes("src/a.rs") && !some.takes("a.txt") && !some.takes("src/gen.rs"));
-        assert!(selection(&[], &[]).takes("anything"));
+        assert!(some.selects("src/a.rs") && !some.selects("a.txt") && !some.selects("src/gen.rs"));
+        assert!(selection(&[], &[]).selects("anything"));
     }
 
     /// An upload skips excluded directories, while a download filters individual files. An exclude pattern must have
@@ -70,13 +70,13 @@ mod tests {
         for exclude in ["target", "target/", "**/target/**", "**/target"] {
             let without = selection(&[], &[exclude]);
             for path in ["target/a.rs", "deep/target/b/a.rs"] {
-                assert!(!without.takes(path), "{exclude} {path}");
+                assert!(!without.selects(path), "{exclude} {path}");
             }
             assert!(without.excludes_directory("target") && without.excludes_directory("deep/target"));
-            assert!(!without.excludes_directory("src") && without.takes("src/a.rs"));
+            assert!(!without.excludes_directory("src") && without.selects("src/a.rs"));
             assert!(!without.excludes_directory("retarget"), "{exclude}");
         }
-        assert!(selection(&[], &["target/"]).takes("target"), "a directory pattern excluded a file");
+        assert!(selection(&[], &["target/"]).selects("target"), "a directory pattern excluded a file");
         assert!(!selection(&[], &["/target"]).excludes_directory("deep/target"));
     }
 }

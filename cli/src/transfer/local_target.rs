@@ -21,7 +21,7 @@ use proto::error::ErrorCode;
 use crate::output::failure::Failure;
 use crate::transfer::attributes;
 use crate::transfer::destination::DestinationKind;
-use crate::transfer::spool::{Spool, SpoolPlace};
+use crate::transfer::spool::{Spool, SpoolStorage};
 use client::download::{FileOptions, Sink};
 use client::durable;
 
@@ -32,7 +32,7 @@ const SETGID: u32 = 0o2000;
 
 /// Which symbolic links below the destination are followed. The destination itself is always followed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Follow {
+pub(crate) enum FollowLinks {
     /// Follows every link. Used when the user downloads one file by name.
     Always,
     /// Follows a link only if its target is within the same downloaded tree.
@@ -44,7 +44,7 @@ pub(crate) enum Follow {
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TargetOptions {
-    pub(crate) follow: Follow,
+    pub(crate) follow: FollowLinks,
     /// Whether stored permission bits apply.
     pub(crate) preserve: bool,
     pub(crate) fsync: bool,
@@ -55,13 +55,13 @@ pub(crate) struct TargetOptions {
 pub(crate) struct LocalTarget {
     base: PathBuf,
     options: TargetOptions,
-    place: SpoolPlace,
+    place: SpoolStorage,
     /// The read-only directories that are temporarily writable.
     read_only: Mutex<Spool<Vec<u8>>>,
 }
 
 impl LocalTarget {
-    pub(crate) fn new(base: PathBuf, options: TargetOptions, place: &SpoolPlace) -> Self {
+    pub(crate) fn new(base: PathBuf, options: TargetOptions, place: &SpoolStorage) -> Self {
         Self { base, options, place: place.clone(), read_only: Mutex::new(Spool::new(place)) }
     }
 
@@ -85,7 +85,7 @@ impl LocalTarget {
         self.prepare_parent(path)?;
         let mut file = FileOptions::default();
         file.fsync = self.options.fsync;
-        file.follow = self.options.follow != Follow::Never || path == self.base;
+        file.follow = self.options.follow != FollowLinks::Never || path == self.base;
         file.mode = mode.filter(|_| self.options.preserve).unwrap_or(file.mode);
         if file.follow {
             self.check_links(path)?;
@@ -180,14 +180,16 @@ impl LocalTarget {
         for component in relative {
             at.push(component);
             if at.is_symlink() && !self.may_follow(&at, relative) {
-                return Err(not_followed(&at));
+                return Err(link_not_followed(&at));
             }
         }
         Ok(())
     }
 
     fn may_follow(&self, link: &Path, relative: &Path) -> bool {
-        let Follow::WithinTree(meaning) = self.options.follow else { return self.options.follow == Follow::Always };
+        let FollowLinks::WithinTree(meaning) = self.options.follow else {
+            return self.options.follow == FollowLinks::Always;
+        };
         let Ok(mut tree) = self.base.canonicalize() else { return false };
         tree.extend(relative.iter().next().filter(|_| meaning == DestinationKind::Into));
         resolve(link).is_some_and(|resolved| resolved.starts_with(tree))
@@ -201,7 +203,7 @@ impl Drop for LocalTarget {
     }
 }
 
-pub(crate) fn not_followed(link: &Path) -> Failure {
+pub(crate) fn link_not_followed(link: &Path) -> Failure {
     let message = format!("{} is a symbolic link that could lead out of the destination", link.display());
     Failure::of(ErrorCode::LocalLink, message)
 }

@@ -18,7 +18,7 @@ use common::path::COMPONENT_BYTES_MAX;
 use crate::output::failure::Failure;
 use crate::transfer::destination::{Pair, Targets};
 use crate::transfer::sorter::Sorter;
-use crate::transfer::spool::SpoolPlace;
+use crate::transfer::spool::SpoolStorage;
 
 /// A test name and its variants, which differ in case or have a decomposed accent. A file system that folds case or
 /// Unicode forms treats a variant as the same name.
@@ -29,7 +29,7 @@ const FOLDED: [&str; 3] = ["DBFS-\u{e9}", "dbfs-\u{c9}", "dbfs-e\u{301}"];
 struct Scratch(PathBuf);
 
 /// The nearest existing directory at or above `target`.
-fn existing(target: &Path) -> io::Result<PathBuf> {
+fn nearest_existing_directory(target: &Path) -> io::Result<PathBuf> {
     let absolute = std::path::absolute(target)?;
     let existing = absolute.ancestors().find(|path| path.is_dir());
     Ok(existing.unwrap_or(Path::new(".")).to_owned())
@@ -37,8 +37,8 @@ fn existing(target: &Path) -> io::Result<PathBuf> {
 
 impl Scratch {
     /// Creates the scratch directory in `target` or in its nearest existing parent.
-    fn near(target: &Path) -> io::Result<Self> {
-        let above = existing(target)?;
+    fn create_near(target: &Path) -> io::Result<Self> {
+        let above = nearest_existing_directory(target)?;
         let mut number = 0;
         loop {
             let folder = above.join(format!(".dbfs-names-{}-{number}", std::process::id()));
@@ -50,13 +50,13 @@ impl Scratch {
         }
     }
 
-    fn folds(&self) -> io::Result<bool> {
-        self.take("", NAME, false)?;
+    fn folds_names(&self) -> io::Result<bool> {
+        self.claim_name("", NAME, false)?;
         Ok(FOLDED.iter().any(|name| self.0.join(name).symlink_metadata().is_ok()))
     }
 
     /// Creates an empty file or directory in `directory`. If the name is taken, returns the existing name.
-    fn take(&self, directory: &str, name: &str, is_directory: bool) -> io::Result<Option<String>> {
+    fn claim_name(&self, directory: &str, name: &str, is_directory: bool) -> io::Result<Option<String>> {
         let folder = self.0.join(directory);
         let path = folder.join(name);
         let made = if is_directory {
@@ -80,7 +80,7 @@ impl Scratch {
     }
 
     /// Deletes the content of a finished directory. Only its name is still needed.
-    fn leave(&self, directory: &str) -> io::Result<()> {
+    fn clear_directory(&self, directory: &str) -> io::Result<()> {
         let path = self.0.join(directory);
         std::fs::remove_dir_all(&path)?;
         std::fs::create_dir(&path)
@@ -103,26 +103,26 @@ struct NameProbe<'a> {
 
 impl NameProbe<'_> {
     /// Creates `path`. Returns another path that the file system treats as equal, if there is one.
-    fn go(&mut self, path: &str) -> io::Result<Option<(String, String)>> {
+    fn probe_path(&mut self, path: &str) -> io::Result<Option<(String, String)>> {
         let directories: Vec<&str> = path.match_indices('/').filter_map(|(at, _)| path.get(..at)).collect();
         let shared = self.open.iter().zip(&directories).take_while(|(open, wanted)| open == wanted).count();
         if let Some(left) = self.open.get(shared) {
-            self.scratch.leave(left)?;
+            self.scratch.clear_directory(left)?;
         }
         self.open.truncate(shared);
         for new in directories.into_iter().skip(shared) {
-            if let Some(other) = self.make(new, true)? {
+            if let Some(other) = self.create_entry(new, true)? {
                 return Ok(Some((other, new.to_owned())));
             }
             self.open.push(new.to_owned());
         }
-        let other = self.make(path, false)?;
+        let other = self.create_entry(path, false)?;
         Ok(other.map(|other| (other, path.to_owned())))
     }
 
-    fn make(&self, path: &str, is_directory: bool) -> io::Result<Option<String>> {
+    fn create_entry(&self, path: &str, is_directory: bool) -> io::Result<Option<String>> {
         let (directory, name) = path.rsplit_once('/').unwrap_or(("", path));
-        let other = self.scratch.take(directory, name, is_directory)?;
+        let other = self.scratch.claim_name(directory, name, is_directory)?;
         Ok(other.map(|other| match directory {
             "" => other,
             directory => format!("{directory}/{other}"),
@@ -133,14 +133,14 @@ impl NameProbe<'_> {
 /// Refuses targets, relative to `base`, that the local file system cannot distinguish.
 pub(crate) fn check(
     base: &Path,
-    place: &SpoolPlace,
+    place: &SpoolStorage,
     targets: impl Iterator<Item = Result<String, Failure>>,
 ) -> Result<(), Failure> {
     // If the destination is not writable, the download itself fails, with a better message.
-    let Ok(scratch) = Scratch::near(base) else {
+    let Ok(scratch) = Scratch::create_near(base) else {
         return Ok(());
     };
-    if !matches!(scratch.folds(), Ok(true)) {
+    if !matches!(scratch.folds_names(), Ok(true)) {
         return Ok(());
     }
     let mut sorter = Sorter::new(place);
@@ -151,7 +151,7 @@ pub(crate) fn check(
     }
     let mut descent = NameProbe { scratch: &scratch, open: Vec::new() };
     for target in sorter.sorted()? {
-        match descent.go(&target?) {
+        match descent.probe_path(&target?) {
             Ok(None) => {}
             Ok(Some((first, second))) => {
                 let message = format!("the file system here cannot distinguish {first} and {second}");
@@ -177,11 +177,11 @@ impl LinkResolver {
         let path = self.base.join(target);
         let directory = common::disk::parent(&path);
         if self.last.0 != directory {
-            self.last = (directory.to_owned(), without_links(directory));
+            self.last = (directory.to_owned(), resolve_links(directory));
         }
         let real = &self.last.1;
         match path.read_link() {
-            Ok(to) => Some(without_links(&real.join(to))),
+            Ok(to) => Some(resolve_links(&real.join(to))),
             Err(_) if real == directory => None,
             Err(_) => Some(real.join(path.file_name()?)),
         }
@@ -189,7 +189,7 @@ impl LinkResolver {
 }
 
 /// Resolves the links in the existing part of the absolute `path`.
-fn without_links(path: &Path) -> PathBuf {
+fn resolve_links(path: &Path) -> PathBuf {
     let found = path.ancestors().find_map(|above| {
         let rest = path.strip_prefix(above).ok()?;
         Some(above.canonicalize().ok()?.components().chain(rest.components()).collect())
@@ -200,7 +200,7 @@ fn without_links(path: &Path) -> PathBuf {
 /// Refuses targets, relative to `base`, that resolve to the same file through symbolic links.
 pub(crate) fn check_links<I: Iterator<Item = Result<String, Failure>>>(
     base: &Path,
-    place: &SpoolPlace,
+    place: &SpoolStorage,
     targets: impl Fn() -> I,
 ) -> Result<(), Failure> {
     // A directory that does not exist contains no links.
@@ -225,15 +225,18 @@ pub(crate) fn check_lengths(
     base: &Path,
     targets: impl Iterator<Item = Result<String, Failure>>,
 ) -> Result<(), Failure> {
-    let space = existing(base).and_then(|base| Ok(rustix::fs::statvfs(base)?));
+    let space = nearest_existing_directory(base).and_then(|base| Ok(rustix::fs::statvfs(base)?));
     // Some file systems report no limit.
     match space.map(|space| usize::try_from(space.f_namemax)) {
-        Ok(Ok(bytes_max)) if (1..COMPONENT_BYTES_MAX).contains(&bytes_max) => refuse_longer(bytes_max, targets),
+        Ok(Ok(bytes_max)) if (1..COMPONENT_BYTES_MAX).contains(&bytes_max) => refuse_long_names(bytes_max, targets),
         _ => Ok(()),
     }
 }
 
-fn refuse_longer(bytes_max: usize, mut targets: impl Iterator<Item = Result<String, Failure>>) -> Result<(), Failure> {
+fn refuse_long_names(
+    bytes_max: usize,
+    mut targets: impl Iterator<Item = Result<String, Failure>>,
+) -> Result<(), Failure> {
     targets.try_for_each(|target| {
         let target = target?;
         match target.split('/').find(|name| name.len() > bytes_max) {
@@ -256,22 +259,22 @@ mod tests {
     #[test]
     fn names_that_the_file_system_treats_as_equal_are_reported() {
         let place = tempfile::tempdir().unwrap();
-        let scratch = Scratch::near(&place.path().join("not/there/yet")).unwrap();
+        let scratch = Scratch::create_near(&place.path().join("not/there/yet")).unwrap();
         assert!(scratch.0.starts_with(place.path().canonicalize().unwrap()) || scratch.0.starts_with(place.path()));
         let mut descent = NameProbe { scratch: &scratch, open: Vec::new() };
         for path in ["a/b/c/1", "a/b/c/2", "a/b/d", "b/x/1", "b/x/2"] {
-            assert_eq!(descent.go(path).unwrap(), None, "{path}");
+            assert_eq!(descent.probe_path(path).unwrap(), None, "{path}");
         }
         let left = std::fs::read_dir(scratch.0.join("a")).unwrap().count();
         assert_eq!(left, 0, "a finished directory was not emptied");
-        assert!(Scratch::near(place.path()).is_ok(), "a scratch directory was left behind");
+        assert!(Scratch::create_near(place.path()).is_ok(), "a scratch directory was left behind");
         // Simulates a file system that treats both names as one file.
         std::fs::hard_link(scratch.0.join("b/x/2"), scratch.0.join("b/x/TWO")).unwrap();
-        let clash = descent.go("b/x/TWO").unwrap();
+        let clash = descent.probe_path("b/x/TWO").unwrap();
         assert_eq!(clash, Some(("b/x/2".to_owned(), "b/x/TWO".to_owned())));
         // Directory names collide too, even if the earlier directory is already finished.
         std::fs::create_dir(scratch.0.join("A")).unwrap();
-        assert!(descent.go("A/1").unwrap().is_some());
+        assert!(descent.probe_path("A/1").unwrap().is_some());
         let folder = scratch.0.clone();
         drop(scratch);
         assert!(!folder.exists());
@@ -280,10 +283,10 @@ mod tests {
     #[test]
     fn probe_file_detects_whether_the_file_system_folds_names() {
         let place = tempfile::tempdir().unwrap();
-        let scratch = Scratch::near(place.path()).unwrap();
+        let scratch = Scratch::create_near(place.path()).unwrap();
         // Simulates a file system that treats both names as one file.
         std::fs::write(scratch.0.join(FOLDED[2]), "").unwrap();
-        assert!(scratch.folds().unwrap());
+        assert!(scratch.folds_names().unwrap());
         drop(scratch);
         let targets = ["a", "A"].map(|name| Ok(name.to_owned()));
         assert!(check(place.path(), &place_in(place.path()), targets.into_iter()).is_ok());
@@ -293,7 +296,7 @@ mod tests {
     #[test]
     fn a_name_that_is_too_long_is_refused() {
         let targets = || ["d/short", "d/much-longer/x"].map(|name| Ok(name.to_owned())).into_iter();
-        assert!(refuse_longer(11, targets()).is_ok());
-        assert!(refuse_longer(10, targets()).unwrap_err().message.contains("much-longer has 11 bytes"));
+        assert!(refuse_long_names(11, targets()).is_ok());
+        assert!(refuse_long_names(10, targets()).unwrap_err().message.contains("much-longer has 11 bytes"));
     }
 }

@@ -74,7 +74,7 @@ pub(crate) struct Job<T> {
 
 /// The number and total size of the files found so far. Transfers begin before the last file is found.
 #[derive(Debug, Default)]
-pub(crate) struct Expected {
+pub(crate) struct TransferTotals {
     files: AtomicU64,
     bytes: AtomicU64,
     /// Whether a file has no known length.
@@ -82,7 +82,7 @@ pub(crate) struct Expected {
     is_complete: AtomicBool,
 }
 
-impl Expected {
+impl TransferTotals {
     /// Adds one file, with its `size` if known.
     pub(crate) fn add(&self, size: Option<u64>) {
         self.files.fetch_add(1, Ordering::Relaxed);
@@ -93,7 +93,7 @@ impl Expected {
     }
 
     /// Marks the list as complete.
-    pub(crate) fn complete(&self) {
+    pub(crate) fn mark_complete(&self) {
         self.is_complete.store(true, Ordering::Release);
     }
 
@@ -120,7 +120,7 @@ impl Expected {
 /// The progress of all transfers together.
 struct TotalProgress {
     verb: &'static str,
-    expected: Arc<Expected>,
+    expected: Arc<TransferTotals>,
     files_done: AtomicU64,
     bytes_done: AtomicU64,
     /// Whether the local disk is unwritable. The remaining jobs are then only counted.
@@ -159,15 +159,15 @@ impl TotalProgress {
 }
 
 /// A list with a single job.
-pub(crate) fn only<T>(job: Job<T>) -> (Arc<Expected>, impl Stream<Item = Result<Job<T>, Failure>>) {
-    let expected = Arc::new(Expected::default());
+pub(crate) fn single_job<T>(job: Job<T>) -> (Arc<TransferTotals>, impl Stream<Item = Result<Job<T>, Failure>>) {
+    let expected = Arc::new(TransferTotals::default());
     expected.add(job.size);
-    expected.complete();
+    expected.mark_complete();
     (expected, futures::stream::iter([Ok(job)]))
 }
 
 /// Describes finished transfers: `40 files, 2 MiB in 1.5s (27 files/s, 1.3 MiB/s)`.
-pub(crate) fn totals(context: &Context, began: Instant, files: &str, count: u64, bytes: u64) -> String {
+pub(crate) fn describe_totals(context: &Context, began: Instant, files: &str, count: u64, bytes: u64) -> String {
     let elapsed = context.seams.clock.now().since(began);
     format!(
         "{files}, {} in {} ({:.0} files/s, {})",
@@ -188,7 +188,7 @@ pub(crate) fn totals(context: &Context, began: Instant, files: &str, count: u64,
 pub(crate) async fn run<T, R, F, Fut>(
     context: &Context,
     (verb, past): (&'static str, &'static str),
-    jobs: (Arc<Expected>, impl Stream<Item = Result<Job<T>, Failure>>),
+    jobs: (Arc<TransferTotals>, impl Stream<Item = Result<Job<T>, Failure>>),
     parallel: u64,
     transfer: F,
     print: impl FnMut(R) -> Result<String, Failure>,
@@ -205,7 +205,7 @@ pub(crate) async fn run_phase<T, R, F, Fut>(
     context: &Context,
     verb: &'static str,
     mut parts: BatchResult,
-    (expected, jobs): (Arc<Expected>, impl Stream<Item = Result<Job<T>, Failure>>),
+    (expected, jobs): (Arc<TransferTotals>, impl Stream<Item = Result<Job<T>, Failure>>),
     parallel: u64,
     transfer: F,
     mut print: impl FnMut(R) -> Result<String, Failure>,
@@ -244,10 +244,10 @@ where
     let (mut interrupted, mut list_failure) = (0, None);
     while let Some(end) = ends.next().await {
         match end {
-            Ok((_, Some(Ok(result)))) => parts.done(&print(result)?),
+            Ok((_, Some(Ok(result)))) => parts.record_done(&print(result)?),
             Ok((_, Some(Err(failure)))) if failure.exit == Exit::Interrupted => interrupted += 1,
-            Ok((name, Some(Err(failure)))) => parts.failed(&name, failure),
-            Ok((name, None)) => parts.untried(&name),
+            Ok((name, Some(Err(failure)))) => parts.record_failure(&name, failure),
+            Ok((name, None)) => parts.record_untried(&name),
             Err(failure) => list_failure = Some(failure),
         }
     }
@@ -263,7 +263,7 @@ where
         });
     }
     if let Some(failure) = list_failure {
-        parts.list_failed(failure, total.expected.is_complete().then(|| earlier + total.expected.files()));
+        parts.record_list_failure(failure, total.expected.is_complete().then(|| earlier + total.expected.files()));
     }
     Ok(parts)
 }
@@ -314,16 +314,16 @@ mod tests {
     use std::sync::atomic::AtomicUsize;
 
     /// A job or result that counts its live instances.
-    struct Counted(Arc<AtomicUsize>);
+    struct InstanceCounter(Arc<AtomicUsize>);
 
-    impl Counted {
+    impl InstanceCounter {
         fn new(alive: &Arc<AtomicUsize>) -> Self {
             alive.fetch_add(1, Ordering::SeqCst);
             Self(Arc::clone(alive))
         }
     }
 
-    impl Drop for Counted {
+    impl Drop for InstanceCounter {
         fn drop(&mut self) {
             self.0.fetch_sub(1, Ordering::SeqCst);
         }
@@ -340,9 +340,9 @@ mod tests {
     /// Runs 100 jobs sequentially. Jobs with an index of at least `fails_from` fail with `kind`, and the job list fails
     /// after `listed` jobs. Returns the number of attempted jobs and the result.
     async fn run_hundred(fails_from: usize, kind: ErrorKind, listed: usize) -> (usize, BatchResult) {
-        let expected = Arc::new(Expected::default());
+        let expected = Arc::new(TransferTotals::default());
         (0..100).for_each(|_| expected.add(Some(1)));
-        expected.complete();
+        expected.mark_complete();
         let jobs = (0..listed).map(|at| Ok(Job { name: at.to_string(), size: Some(1), work: at }));
         let jobs = futures::stream::iter(jobs.chain((listed < 100).then(|| Err(Failure::usage("no list")))));
         let tried = AtomicUsize::new(0);
@@ -360,13 +360,13 @@ mod tests {
     async fn unwritable_disk_stops_the_batch_with_true_counts() {
         for kind in [ErrorKind::StorageFull, ErrorKind::QuotaExceeded, ErrorKind::ReadOnlyFilesystem] {
             let (tried, parts) = run_hundred(10, kind, 100).await;
-            let failure = parts.end(None).unwrap_err();
+            let failure = parts.finish(None).unwrap_err();
             assert_eq!((tried, failure.exit, failure.retryable), (11, Exit::Partial, false));
             assert!(failure.message.starts_with("90 of 100 were not moved; the command stopped"), "{failure}");
             assert!(!failure.hint.is_empty() && !failure.hint.contains("again"), "{failure:?}");
             assert_eq!(failure.sides.unwrap().not_done.len(), 90);
         }
-        let failure = run_hundred(0, ErrorKind::StorageFull, 100).await.1.end(None).unwrap_err();
+        let failure = run_hundred(0, ErrorKind::StorageFull, 100).await.1.finish(None).unwrap_err();
         assert!(failure.exit == Exit::Full && failure.message.starts_with("100 of 100"), "{failure}");
     }
 
@@ -375,18 +375,18 @@ mod tests {
         for (kind, helps) in [(ErrorKind::TimedOut, true), (ErrorKind::FileTooLarge, false), (ErrorKind::Other, false)]
         {
             let (tried, parts) = run_hundred(10, kind, 100).await;
-            let failure = parts.end(None).unwrap_err();
+            let failure = parts.finish(None).unwrap_err();
             assert_eq!((tried, failure.hint.contains("again"), failure.retryable), (100, helps, helps), "{kind}");
         }
     }
 
     #[tokio::test]
     async fn broken_list_is_not_counted_as_a_file() {
-        let failure = run_hundred(100, ErrorKind::Other, 30).await.1.end(None).unwrap_err();
+        let failure = run_hundred(100, ErrorKind::Other, 30).await.1.finish(None).unwrap_err();
         assert_eq!(failure.message, "70 of 100 were not moved; the command stopped early: no list");
         let (_, mut parts) = run_hundred(100, ErrorKind::Other, 100).await;
-        parts.list_failed(Failure::usage("no list"), None);
-        let failure = parts.end(None).unwrap_err();
+        parts.record_list_failure(Failure::usage("no list"), None);
+        let failure = parts.finish(None).unwrap_err();
         assert!(failure.message.starts_with("100 were moved, and an unknown number were not"), "{failure}");
     }
 
@@ -396,23 +396,23 @@ mod tests {
         let context = silent_context();
         let (waiting, alive) = (Arc::default(), Arc::default());
         let most_waiting = AtomicUsize::new(0);
-        let expected = Arc::new(Expected::default());
+        let expected = Arc::new(TransferTotals::default());
         let jobs = futures::stream::iter(0..FILES).map(|at| {
             expected.add(Some(1));
-            let work = (at, Counted::new(&waiting));
+            let work = (at, InstanceCounter::new(&waiting));
             most_waiting.fetch_max(waiting.load(Ordering::SeqCst), Ordering::SeqCst);
             Ok(Job { name: at.to_string(), size: Some(1), work })
         });
-        let transfer = |(at, job): (usize, Counted), _| {
+        let transfer = |(at, job): (usize, InstanceCounter), _| {
             let alive = Arc::clone(&alive);
             async move {
                 tokio::task::yield_now().await;
                 drop(job);
-                if at.is_multiple_of(2) { Ok(Counted::new(&alive)) } else { Err(Failure::usage("odd")) }
+                if at.is_multiple_of(2) { Ok(InstanceCounter::new(&alive)) } else { Err(Failure::usage("odd")) }
             }
         };
         let mut most = 0;
-        let print = |result: Counted| {
+        let print = |result: InstanceCounter| {
             most = most.max(result.0.load(Ordering::SeqCst));
             Ok(String::new())
         };
@@ -422,7 +422,7 @@ mod tests {
         assert!(most <= 8, "{most} results at once");
         let most_waiting = most_waiting.into_inner();
         assert!(most_waiting <= 8, "{most_waiting} jobs at once");
-        let sides = parts.end(None).unwrap_err().sides.unwrap();
+        let sides = parts.finish(None).unwrap_err().sides.unwrap();
         assert!(sides.done.len() <= 1000 && sides.not_done.len() <= 1000);
     }
 }

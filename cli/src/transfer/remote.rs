@@ -44,7 +44,7 @@ impl Remote {
     }
 }
 
-pub(crate) fn remotes(texts: &[String]) -> Result<Vec<Remote>, Failure> {
+pub(crate) fn parse_remotes(texts: &[String]) -> Result<Vec<Remote>, Failure> {
     texts.iter().map(|text| text.parse()).collect()
 }
 

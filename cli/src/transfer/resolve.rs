@@ -16,7 +16,7 @@ use crate::output::failure::Failure;
 use crate::transfer::destination::{find, not_a_directory};
 use crate::transfer::remote::Remote;
 use crate::transfer::sorter::Sorter;
-use crate::transfer::spool::{Reader, Spool, SpoolPlace};
+use crate::transfer::spool::{Reader, Spool, SpoolStorage};
 use client::Client;
 use client::names::{Entry, ListOptions};
 
@@ -43,7 +43,7 @@ pub(crate) struct ResolvedSources {
 }
 
 impl ResolvedSources {
-    pub(crate) fn one_file(place: &SpoolPlace, file: Entry) -> Result<Self, Failure> {
+    pub(crate) fn one_file(place: &SpoolStorage, file: Entry) -> Result<Self, Failure> {
         let entries = Spool::new(place);
         entries.push(&file.into())?;
         Ok(Self { entries, count: 1, left_out: 0, by_pattern: false, directory: None })
@@ -56,7 +56,7 @@ impl ResolvedSources {
 }
 
 /// Whether there may be several sources: several arguments, or a pattern.
-pub(crate) fn are_several(sources: &[Remote], resolved: &ResolvedSources) -> bool {
+pub(crate) fn may_be_several(sources: &[Remote], resolved: &ResolvedSources) -> bool {
     sources.len() > 1 || resolved.by_pattern
 }
 
@@ -98,7 +98,7 @@ struct MatchCollector {
 
 impl MatchCollector {
     fn add(&mut self, entry: Entry) -> Result<(), Failure> {
-        let key = if entry.is_file() { entry.path.to_string() } else { inside(entry.path.as_str()) };
+        let key = if entry.is_file() { entry.path.to_string() } else { directory_prefix(entry.path.as_str()) };
         self.count += 1;
         let found = Match { source: self.source, entry: Some(entry.into()) };
         self.sorter.push(key, &found)
@@ -106,7 +106,7 @@ impl MatchCollector {
 }
 
 /// The common prefix of all paths in the directory `path`.
-fn inside(path: &str) -> String {
+fn directory_prefix(path: &str) -> String {
     format!("{}/", path.trim_end_matches('/'))
 }
 
@@ -114,7 +114,7 @@ fn inside(path: &str) -> String {
 pub(crate) async fn expand(
     context: &Context,
     client: &Client,
-    place: &SpoolPlace,
+    place: &SpoolStorage,
     remotes: &[Remote],
     below: NestedSources,
 ) -> Result<ResolvedSources, Failure> {
@@ -126,7 +126,7 @@ pub(crate) async fn expand(
     }
     let mut resolved =
         ResolvedSources { entries: Spool::new(place), count: 0, left_out: 0, by_pattern, directory: None };
-    for entry in distinct(place, finds.sorter, below, &mut resolved.left_out)? {
+    for entry in deduplicate(place, finds.sorter, below, &mut resolved.left_out)? {
         let entry = entry?;
         if resolved.directory.is_none() && entry.kind() != wire::EntryKind::File {
             resolved.directory = entry.path.parse().ok();
@@ -139,8 +139,8 @@ pub(crate) async fn expand(
 
 /// Returns the entries without duplicates, ordered by source and path. An entry that several sources name belongs to
 /// the first of them.
-fn distinct(
-    place: &SpoolPlace,
+fn deduplicate(
+    place: &SpoolStorage,
     found: Sorter<Match>,
     below: NestedSources,
     left_out: &mut u64,
@@ -161,7 +161,7 @@ fn distinct(
             continue;
         }
         if below == NestedSources::LeaveOut && entry.kind() != wire::EntryKind::File {
-            above = Some(inside(&entry.path));
+            above = Some(directory_prefix(&entry.path));
         }
         let key = [&source.to_be_bytes(), entry.path.as_bytes()].concat();
         in_order.push(key, &entry)?;
@@ -173,7 +173,7 @@ fn distinct(
 async fn expand_one(
     context: &Context,
     client: &Client,
-    place: &SpoolPlace,
+    place: &SpoolStorage,
     remote: &Remote,
     finds: &mut MatchCollector,
 ) -> Result<bool, Failure> {
@@ -190,13 +190,13 @@ async fn expand_one(
         Err(error) => return Err(Failure::from(error).at(path.as_str())),
     }
     let before = finds.count;
-    matching(client, place, remote, finds).await?;
+    match_pattern(client, place, remote, finds).await?;
     if finds.count == before {
         return Err(Failure::of(ErrorCode::NotFound, format!("{path} does not exist, and nothing matches it"))
             .at(path.as_str())
             .hint("quote the pattern, so that the shell does not expand it"));
     }
-    context.note_pattern(path);
+    context.print_pattern_notice(path);
     Ok(true)
 }
 
@@ -228,9 +228,9 @@ impl Level<'_> {
 
 /// Matches the pattern component by component. At a component with `**`, matches the rest of the pattern against the
 /// whole subtree.
-async fn matching(
+async fn match_pattern(
     client: &Client,
-    place: &SpoolPlace,
+    place: &SpoolStorage,
     pattern: &Remote,
     finds: &mut MatchCollector,
 ) -> Result<(), Failure> {
@@ -249,9 +249,9 @@ async fn matching(
                 level.add(entry)?;
             } else if component.contains("**") {
                 let rest = components.get(at..).unwrap_or_default().join("/");
-                below(client, &directory, &rest, &mut level).await?;
+                match_subtree(client, &directory, &rest, &mut level).await?;
             } else {
-                children(client, &directory, component, &mut level).await?;
+                match_children(client, &directory, component, &mut level).await?;
             }
         }
         let Some(next) = level.next else { break };
@@ -261,7 +261,7 @@ async fn matching(
 }
 
 /// Adds the entries of `directory` whose names match `component`. Called only if no entry has that exact name.
-async fn children(
+async fn match_children(
     client: &Client,
     directory: &RemotePath,
     component: &str,
@@ -290,7 +290,12 @@ async fn children(
 }
 
 /// Adds all entries below `directory` whose relative path matches `pattern`.
-async fn below(client: &Client, directory: &RemotePath, pattern: &str, level: &mut Level<'_>) -> Result<(), Failure> {
+async fn match_subtree(
+    client: &Client,
+    directory: &RemotePath,
+    pattern: &str,
+    level: &mut Level<'_>,
+) -> Result<(), Failure> {
     let Ok(glob) = Glob::parse(&format!("/{pattern}")) else {
         return Ok(());
     };

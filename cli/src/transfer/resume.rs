@@ -74,7 +74,7 @@ impl ResumeStates {
     /// Returns the state file for uploading `local` to `to`. Returns `None` if there is no state directory, or if
     /// `local` is small and no earlier run left a state. A small file can have a state if it was large during an
     /// earlier run. The state is then needed to end that run's upload.
-    pub(crate) fn of(&self, local: &Path, to: &RemotePath) -> Option<ResumeFile> {
+    pub(crate) fn state_file(&self, local: &Path, to: &RemotePath) -> Option<ResumeFile> {
         let place = self.0.as_ref()?;
         // Symbolic links are not resolved, so the earlier upload is found even if a link's target has changed.
         let whole = std::path::absolute(local).ok()?;
@@ -136,7 +136,7 @@ impl ResumeFile {
 
     /// Saves the state periodically until the returned guard is dropped.
     #[must_use]
-    pub(crate) fn keep(&self, checkpoint: &Checkpoint) -> impl Drop + use<> {
+    pub(crate) fn save_periodically(&self, checkpoint: &Checkpoint) -> impl Drop + use<> {
         let (path, clock, checkpoint) = (self.path.clone(), self.place.clock.clone(), checkpoint.clone());
         let ended = Arc::new(Mutex::new(false));
         let writer = tokio::spawn({
@@ -239,7 +239,7 @@ mod tests {
             resumes: true,
         };
         let unfinished = ResumeFile { path: directory.path().join("uploads/x.json"), place: Arc::new(place) };
-        let kept = unfinished.keep(&Checkpoint::of(state()));
+        let kept = unfinished.save_periodically(&Checkpoint::of(state()));
         dbfs_tests::eventually("the state to be saved", async || unfinished.load()).await;
         drop(kept);
         assert_eq!(unfinished.load(), Some(state()));

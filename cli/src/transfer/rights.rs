@@ -10,7 +10,7 @@ use common::path::RemotePath;
 use crate::output::failure::Failure;
 
 /// The caller's rights at `path`; `None` if the servers do not report them, for example because they are too old.
-pub(crate) async fn at(client: &Client, path: &RemotePath) -> Result<Option<Rights>, Failure> {
+pub(crate) async fn fetch(client: &Client, path: &RemotePath) -> Result<Option<Rights>, Failure> {
     match client.explain_rights(path, None).await {
         Ok(explanation) => Ok(Some(explanation.rights)),
         Err(error) if error.kind().is_passing() => Err(Failure::from(error).at(path.as_str())),
@@ -23,6 +23,6 @@ pub(crate) const fn allow_stat(rights: Rights) -> bool {
 }
 
 /// Whether the caller has `right` at `path`, but may not stat the path.
-pub(crate) async fn is_blind(client: &Client, path: &RemotePath, right: Rights) -> Result<bool, Failure> {
-    Ok(at(client, path).await?.is_some_and(|rights| rights.contains(right) && !allow_stat(rights)))
+pub(crate) async fn has_right_without_stat(client: &Client, path: &RemotePath, right: Rights) -> Result<bool, Failure> {
+    Ok(fetch(client, path).await?.is_some_and(|rights| rights.contains(right) && !allow_stat(rights)))
 }

@@ -24,7 +24,7 @@ pub(crate) async fn send_one(
     let Some(local) = &item.local else {
         return Ok(client.upload_with_details(stdin.source(), &item.to, options).await?);
     };
-    let Some(unfinished) = states.of(local, &item.to) else {
+    let Some(unfinished) = states.state_file(local, &item.to) else {
         return Ok(upload(client, item, local, options).await?);
     };
     let options = UploadOptions { on_interrupt: OnInterrupt::Keep, ..options };
@@ -40,7 +40,7 @@ pub(crate) async fn send_one(
         aborted.unwrap_or(Err(Error::Interrupted))?;
         unfinished.delete();
     }
-    let kept = unfinished.keep(&options.checkpoint);
+    let kept = unfinished.save_periodically(&options.checkpoint);
     let result = upload(client, item, local, options.clone()).await;
     drop(kept);
     unfinished.save_or_delete(&options, &result);
@@ -77,7 +77,7 @@ async fn resume(
     if state.metadata != options.metadata {
         return Ok(ResumeResult::Restart("its metadata has changed".to_owned()));
     }
-    let kept = unfinished.keep(&options.checkpoint);
+    let kept = unfinished.save_periodically(&options.checkpoint);
     let result = match item.only_changes {
         true => client.resume_upload_changes(state, Source::file(local), options.clone()).await,
         false => client.resume_upload_with_details(state, Source::file(local), options.clone()).await,

@@ -12,7 +12,7 @@ use std::marker::PhantomData;
 use prost::Message;
 
 use crate::output::failure::Failure;
-use crate::transfer::spool::{Reader, Spool, SpoolPlace};
+use crate::transfer::spool::{Reader, Spool, SpoolStorage};
 
 /// The total size of the records that are sorted in memory as one run.
 const RUN_BYTES: usize = 16 << 20;
@@ -24,7 +24,7 @@ const MERGED_MAX: usize = 32;
 
 /// A record with its sort key.
 #[derive(Clone, PartialEq, Message)]
-struct Keyed {
+struct KeyedRecord {
     #[prost(bytes = "vec", tag = "1")]
     key: Vec<u8>,
     #[prost(bytes = "vec", tag = "2")]
@@ -34,29 +34,29 @@ struct Keyed {
 /// Accepts records in any order.
 #[derive(Debug)]
 pub(crate) struct Sorter<T> {
-    place: SpoolPlace,
+    place: SpoolStorage,
     run_bytes: usize,
-    new: Vec<Keyed>,
+    new: Vec<KeyedRecord>,
     new_bytes: usize,
     /// The sorted runs, by level. Runs of the first level were sorted in memory. Runs of each further level were merged
     /// from the level before. Within a level, runs are ordered from oldest to newest. All runs of a level hold newer
     /// records than the runs of the next level.
-    levels: Vec<Vec<Spool<Keyed>>>,
+    levels: Vec<Vec<Spool<KeyedRecord>>>,
     of: PhantomData<fn(T)>,
 }
 
 impl<T: Message + Default> Sorter<T> {
-    pub(crate) fn new(place: &SpoolPlace) -> Self {
-        Self::with_run(place, RUN_BYTES)
+    pub(crate) fn new(place: &SpoolStorage) -> Self {
+        Self::with_run_bytes(place, RUN_BYTES)
     }
 
-    fn with_run(place: &SpoolPlace, run_bytes: usize) -> Self {
+    fn with_run_bytes(place: &SpoolStorage, run_bytes: usize) -> Self {
         Self { place: place.clone(), run_bytes, new: Vec::new(), new_bytes: 0, levels: Vec::new(), of: PhantomData }
     }
 
     /// Adds a record, sorted by the bytes of `key`.
     pub(crate) fn push(&mut self, key: impl Into<Vec<u8>>, record: &T) -> Result<(), Failure> {
-        let keyed = Keyed { key: key.into(), record: record.encode_to_vec() };
+        let keyed = KeyedRecord { key: key.into(), record: record.encode_to_vec() };
         self.new_bytes += keyed.key.len() + keyed.record.len() + RECORD_OVERHEAD_BYTES;
         self.new.push(keyed);
         if self.new_bytes >= self.run_bytes {
@@ -70,12 +70,12 @@ impl<T: Message + Default> Sorter<T> {
         new.sort_by(|left, right| left.key.cmp(&right.key));
         let runs = self.levels.iter().rev().flatten().map(Spool::reader);
         let runs = runs.map(Run::Spooled).chain([Run::Held(new.into_iter())]);
-        Ok(Sorted { merge: Merge::of(runs.collect())?, of: PhantomData })
+        Ok(Sorted { merge: Merge::from_runs(runs.collect())?, of: PhantomData })
     }
 
     fn end_run(&mut self) -> Result<(), Failure> {
         self.new.sort_by(|left, right| left.key.cmp(&right.key));
-        let mut run = Spool::with_block(&self.place, BLOCK_BYTES);
+        let mut run = Spool::with_block_bytes(&self.place, BLOCK_BYTES);
         self.new.drain(..).try_for_each(|keyed| run.push(&keyed))?;
         self.new_bytes = 0;
         for level in 0.. {
@@ -90,9 +90,9 @@ impl<T: Message + Default> Sorter<T> {
                 break;
             }
             let full = std::mem::take(runs);
-            run = Spool::with_block(&self.place, BLOCK_BYTES);
+            run = Spool::with_block_bytes(&self.place, BLOCK_BYTES);
             let readers = full.iter().map(|run| Run::Spooled(run.reader()));
-            for keyed in Merge::of(readers.collect())? {
+            for keyed in Merge::from_runs(readers.collect())? {
                 run.push(&keyed?)?;
             }
         }
@@ -103,12 +103,12 @@ impl<T: Message + Default> Sorter<T> {
 /// A sorted run, in memory or in a spool.
 #[derive(Debug)]
 enum Run {
-    Spooled(Reader<Keyed>),
-    Held(std::vec::IntoIter<Keyed>),
+    Spooled(Reader<KeyedRecord>),
+    Held(std::vec::IntoIter<KeyedRecord>),
 }
 
 impl Run {
-    fn next(&mut self) -> Result<Option<Keyed>, Failure> {
+    fn next(&mut self) -> Result<Option<KeyedRecord>, Failure> {
         match self {
             Run::Spooled(reader) => reader.next().transpose(),
             Run::Held(records) => Ok(records.next()),
@@ -117,18 +117,18 @@ impl Run {
 }
 
 /// The next record of a run: its key, the index of the run, and the record.
-type Next = (Vec<u8>, usize, Vec<u8>);
+type RunHead = (Vec<u8>, usize, Vec<u8>);
 
 /// Merges several runs. For equal keys, records of the earlier run come first.
 #[derive(Debug)]
 struct Merge {
     runs: Vec<Run>,
     /// The next record of each run that has not ended.
-    next: BinaryHeap<Reverse<Next>>,
+    next: BinaryHeap<Reverse<RunHead>>,
 }
 
 impl Merge {
-    fn of(runs: Vec<Run>) -> Result<Self, Failure> {
+    fn from_runs(runs: Vec<Run>) -> Result<Self, Failure> {
         let mut merge = Self { next: BinaryHeap::with_capacity(runs.len()), runs };
         for number in 0..merge.runs.len() {
             merge.advance(number)?;
@@ -147,11 +147,11 @@ impl Merge {
 }
 
 impl Iterator for Merge {
-    type Item = Result<Keyed, Failure>;
+    type Item = Result<KeyedRecord, Failure>;
 
     fn next(&mut self) -> Option<Self::Item> {
         let Reverse((key, number, record)) = self.next.pop()?;
-        Some(self.advance(number).map(|()| Keyed { key, record }))
+        Some(self.advance(number).map(|()| KeyedRecord { key, record }))
     }
 }
 
@@ -165,7 +165,7 @@ impl<T: Message + Default> Iterator for Sorted<T> {
     type Item = Result<T, Failure>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        let decode = |keyed: Keyed| {
+        let decode = |keyed: KeyedRecord| {
             T::decode(keyed.record.as_slice()).map_err(|error| Failure::of(ErrorCode::LocalFile, error.to_string()))
         };
         Some(self.merge.next()?.and_then(decode))
@@ -182,7 +182,7 @@ mod tests {
         const RECORDS: u64 = 100_000;
         const RUN: usize = 4096;
         let directory = tempfile::tempdir().unwrap();
-        let mut sorter = Sorter::<u64>::with_run(&place_in(directory.path()), RUN);
+        let mut sorter = Sorter::<u64>::with_run_bytes(&place_in(directory.path()), RUN);
         let random = common::random::Random::seeded(7);
         for number in 0..RECORDS {
             // Many records share a key.

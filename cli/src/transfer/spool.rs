@@ -35,7 +35,7 @@ const HELD_BYTES_MAX: usize = 256 << 20;
 
 /// The directories for temporary files.
 #[derive(Clone, Debug)]
-pub(crate) struct SpoolPlace {
+pub(crate) struct SpoolStorage {
     /// The candidate directories. The first one in which a file can be created is used.
     directories: Arc<[PathBuf]>,
     random: Random,
@@ -68,9 +68,9 @@ impl MemoryFallback {
     }
 }
 
-impl SpoolPlace {
+impl SpoolStorage {
     /// Uses `TMPDIR` first, then the default directories. `/var/tmp` is preferred to `/tmp`, which is often in memory.
-    pub(crate) fn of(context: &Context) -> Self {
+    pub(crate) fn from_context(context: &Context) -> Self {
         let named = context.environment.get("TMPDIR").map(PathBuf::from);
         let usual = ["/var/tmp", "/tmp"].map(PathBuf::from);
         let console = Some(context.console.clone());
@@ -82,21 +82,21 @@ impl SpoolPlace {
     }
 
     /// Creates an unnamed file. Returns it with its directory.
-    fn file(&self) -> Result<(PathBuf, File), Failure> {
+    fn create_file(&self) -> Result<(PathBuf, File), Failure> {
         let mut refused = None;
         for directory in self.directories.iter() {
-            match self.file_in(directory) {
+            match self.create_file_in(directory) {
                 Ok(file) => return Ok((directory.clone(), file)),
                 Err(error) => refused = refused.or(Some((directory, error))),
             }
         }
         Err(refused.map_or_else(
             || Failure::of(ErrorCode::LocalFile, "there is no directory for temporary files"),
-            |(directory, error)| cannot_keep(directory, &error),
+            |(directory, error)| temp_file_failure(directory, &error),
         ))
     }
 
-    fn file_in(&self, directory: &Path) -> std::io::Result<File> {
+    fn create_file_in(&self, directory: &Path) -> std::io::Result<File> {
         let path = directory.join(format!(".dbfs-{:016x}.tmp", self.random.number()));
         let file = OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(&path)?;
         std::fs::remove_file(&path)?;
@@ -104,7 +104,7 @@ impl SpoolPlace {
     }
 }
 
-fn cannot_keep(place: &Path, error: &std::io::Error) -> Failure {
+fn temp_file_failure(place: &Path, error: &std::io::Error) -> Failure {
     Failure::local("cannot write a temporary file in", place, error)
         .hint("free space there, or set TMPDIR to another directory for temporary files")
 }
@@ -118,7 +118,7 @@ pub(crate) struct Spool<T> {
 
 #[derive(Debug)]
 struct Shared {
-    place: SpoolPlace,
+    place: SpoolStorage,
     block_bytes: usize,
     state: Mutex<State>,
     added: Notify,
@@ -155,12 +155,12 @@ impl<T> Drop for Spool<T> {
 }
 
 impl<T: Message + Default> Spool<T> {
-    pub(crate) fn new(place: &SpoolPlace) -> Self {
-        Self::with_block(place, BLOCK_BYTES)
+    pub(crate) fn new(place: &SpoolStorage) -> Self {
+        Self::with_block_bytes(place, BLOCK_BYTES)
     }
 
     /// Creates an empty list that keeps about `block_bytes` in memory at most.
-    pub(crate) fn with_block(place: &SpoolPlace, block_bytes: usize) -> Self {
+    pub(crate) fn with_block_bytes(place: &SpoolStorage, block_bytes: usize) -> Self {
         Self {
             shared: Arc::new(Shared {
                 place: place.clone(),
@@ -211,7 +211,7 @@ impl<T: Message + Default> Spool<T> {
 
 impl State {
     /// Moves the tail to the file, or keeps it in memory once a write has failed.
-    fn end_block(&mut self, place: &SpoolPlace) -> Result<(), Failure> {
+    fn end_block(&mut self, place: &SpoolStorage) -> Result<(), Failure> {
         if self.write_failure.is_none() {
             self.write_failure = self.write_tail(place).err();
         }
@@ -223,18 +223,18 @@ impl State {
         Ok(())
     }
 
-    fn write_tail(&mut self, place: &SpoolPlace) -> Result<(), Failure> {
+    fn write_tail(&mut self, place: &SpoolStorage) -> Result<(), Failure> {
         let (directory, file) = match &mut self.file {
             Some(file) => file,
             none => {
-                let (directory, file) = place.file()?;
+                let (directory, file) = place.create_file()?;
                 none.insert((directory, Arc::new(file)))
             }
         };
         let length = u32::try_from(self.tail.len()).unwrap_or(u32::MAX);
         file.write_all_at(&length.to_be_bytes(), self.end)
             .and_then(|()| file.write_all_at(&self.tail, self.end + HEADER_BYTES as u64))
-            .map_err(|error| cannot_keep(directory, &error))?;
+            .map_err(|error| temp_file_failure(directory, &error))?;
         self.end += HEADER_BYTES as u64 + u64::from(length);
         self.tail.clear();
         Ok(())
@@ -260,7 +260,7 @@ pub(crate) struct Reader<T> {
 
 impl<T: Message + Default> Reader<T> {
     /// Returns the next record, and waits for it while the list is being written. `None` after the last record.
-    pub(crate) async fn wait(&mut self) -> Result<Option<T>, Failure> {
+    pub(crate) async fn wait_next(&mut self) -> Result<Option<T>, Failure> {
         loop {
             // Check for completion before reading, so that no record added before the completion is missed.
             let is_complete = self.shared.state.lock().is_complete;
@@ -338,8 +338,8 @@ pub(crate) mod tests {
     use super::*;
 
     /// Creates a `SpoolStorage` that uses only `directory` and has no memory fallback.
-    pub(crate) fn place_in(directory: &Path) -> SpoolPlace {
-        SpoolPlace { directories: [directory.to_owned()].into(), random: Random::system(), fallback: Arc::default() }
+    pub(crate) fn place_in(directory: &Path) -> SpoolStorage {
+        SpoolStorage { directories: [directory.to_owned()].into(), random: Random::system(), fallback: Arc::default() }
     }
 
     impl<T> Spool<T> {
@@ -353,7 +353,7 @@ pub(crate) mod tests {
     fn a_list_of_any_length_holds_one_block() {
         const RECORDS: u64 = 200_000;
         let directory = tempfile::tempdir().unwrap();
-        let spool = Spool::<String>::with_block(&place_in(directory.path()), 4096);
+        let spool = Spool::<String>::with_block_bytes(&place_in(directory.path()), 4096);
         let mut early = spool.reader();
         let name = |number: u64| format!("a name of some length {number}");
         for number in 0..RECORDS {
@@ -379,7 +379,7 @@ pub(crate) mod tests {
     #[tokio::test]
     async fn a_reader_waits_for_the_end_of_the_list() {
         let directory = tempfile::tempdir().unwrap();
-        let spool = Spool::<u64>::with_block(&place_in(directory.path()), 64);
+        let spool = Spool::<u64>::with_block_bytes(&place_in(directory.path()), 64);
         let mut reader = spool.reader();
         assert!(reader.next().is_none());
         let writing = tokio::task::spawn_blocking(move || {
@@ -388,16 +388,16 @@ pub(crate) mod tests {
             }
         });
         for number in 1..=10_000 {
-            assert_eq!(reader.wait().await.unwrap(), Some(number));
+            assert_eq!(reader.wait_next().await.unwrap(), Some(number));
         }
-        assert_eq!(reader.wait().await.unwrap(), None);
+        assert_eq!(reader.wait_next().await.unwrap(), None);
         writing.await.unwrap();
     }
 
     #[test]
     fn a_list_that_cannot_be_read_ends_with_the_error() {
         let directory = tempfile::tempdir().unwrap();
-        let spool = Spool::<u64>::with_block(&place_in(directory.path()), 1);
+        let spool = Spool::<u64>::with_block_bytes(&place_in(directory.path()), 1);
         spool.push(&7).unwrap();
         let file = spool.shared.state.lock().file.as_ref().map(|(_, file)| Arc::clone(file)).unwrap();
         file.set_len(0).unwrap();
@@ -410,8 +410,8 @@ pub(crate) mod tests {
     fn a_list_without_a_temporary_file_uses_limited_memory() {
         let directory = tempfile::tempdir().unwrap();
         let fallback = Arc::new(MemoryFallback { bytes_max: 4096, ..MemoryFallback::default() });
-        let place = SpoolPlace { fallback, ..place_in(&directory.path().join("missing")) };
-        let spool = Spool::<u64>::with_block(&place, 64);
+        let place = SpoolStorage { fallback, ..place_in(&directory.path().join("missing")) };
+        let spool = Spool::<u64>::with_block_bytes(&place, 64);
         let mut early = spool.reader();
         for number in 1..=500 {
             spool.push(&number).unwrap();
@@ -427,7 +427,7 @@ pub(crate) mod tests {
     #[test]
     fn unusable_spool_directory_is_reported_with_a_hint() {
         let directory = tempfile::tempdir().unwrap();
-        let spool = Spool::<u64>::with_block(&place_in(&directory.path().join("missing")), 1);
+        let spool = Spool::<u64>::with_block_bytes(&place_in(&directory.path().join("missing")), 1);
         let failure = spool.push(&7).unwrap_err();
         assert!(failure.message.contains("missing") && failure.hint.contains("TMPDIR"), "{failure:?}");
     }

@@ -27,7 +27,7 @@ pub(crate) fn is_link(entry: &Entry) -> bool {
 
 /// The error returned when the only source is a stored link. The destination itself never becomes a link, because the
 /// next run of the command would follow it.
-pub(crate) fn not_a_source(path: &RemotePath) -> Failure {
+pub(crate) fn link_source_error(path: &RemotePath) -> Failure {
     Failure::usage(format!("{path} is a symbolic link"))
         .at(path.as_str())
         .hint("`dbfs download --preserve PATH DIRECTORY/` restores the link, and `dbfs cat PATH` prints its text")

@@ -10,7 +10,7 @@ use crate::output::failure::Failure;
 
 /// What the walk does after it has visited an entry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Next {
+pub(crate) enum WalkControl {
     /// Visits the content of the entry, if it is a directory.
     Descend,
     /// Skips the content of the entry.
@@ -23,7 +23,7 @@ pub(crate) enum Next {
 pub(crate) async fn walk(
     client: &Client,
     path: &RemotePath,
-    mut visit: impl FnMut(&TrashEntry) -> Result<Next, Failure>,
+    mut visit: impl FnMut(&TrashEntry) -> Result<WalkControl, Failure>,
 ) -> Result<(), Failure> {
     let mut open: Vec<(Pages<TrashEntry>, VecDeque<TrashEntry>)> = vec![(client.trash_entries(path), VecDeque::new())];
     while let Some((pages, fetched)) = open.last_mut() {
@@ -36,11 +36,11 @@ pub(crate) async fn walk(
             continue;
         };
         match visit(&entry)? {
-            Next::Descend if entry.item.version.is_none() => {
+            WalkControl::Descend if entry.item.version.is_none() => {
                 open.push((client.trash_children(&entry.item), VecDeque::new()));
             }
-            Next::Descend | Next::Skip => {}
-            Next::Stop => break,
+            WalkControl::Descend | WalkControl::Skip => {}
+            WalkControl::Stop => break,
         }
     }
     Ok(())

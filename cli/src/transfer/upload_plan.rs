@@ -16,14 +16,14 @@ use tokio::task::JoinHandle;
 
 use crate::context::Context;
 use crate::output::failure::Failure;
-use crate::transfer::attributes::LeftOut;
+use crate::transfer::attributes::SkippedCounts;
 use crate::transfer::destination::{self, DestinationKind};
 use crate::transfer::glob::Selection;
-use crate::transfer::parallel::{Expected, Job};
+use crate::transfer::parallel::{Job, TransferTotals};
 use crate::transfer::remote::Remote;
 use crate::transfer::resume;
-use crate::transfer::spool::{Reader, Spool, SpoolPlace};
-use crate::transfer::walk::{Found, Kind, Links, RENAME_HINT, Walk, own_name};
+use crate::transfer::spool::{Reader, Spool, SpoolStorage};
+use crate::transfer::walk::{Kind, Links, LocalEntry, RENAME_HINT, Walk, base_name};
 use client::{Client, Error};
 
 /// The maximum number of targets that are checked before any transfer.
@@ -68,11 +68,11 @@ pub(crate) struct UploadPlan {
     /// Whether there may be more than one file.
     pub(crate) is_several: bool,
     /// The number and size of the files found so far.
-    pub(crate) expected: Arc<Expected>,
+    pub(crate) expected: Arc<TransferTotals>,
     /// The jobs, in the order in which the walk finds them.
     pub(crate) jobs: BoxStream<'static, Result<Job<Work>, Failure>>,
     /// Ends when the walk is complete.
-    pub(crate) walking: JoinHandle<Result<LeftOut, Failure>>,
+    pub(crate) walking: JoinHandle<Result<SkippedCounts, Failure>>,
 }
 
 #[derive(Debug)]
@@ -85,14 +85,14 @@ pub(crate) struct Root {
 
 /// Checks all sources before any transfer. Files of different sources cannot collide, because their targets are
 /// distinct. With `may_stat`, also checks the existing entries at the targets.
-pub(crate) async fn roots(
+pub(crate) async fn check_sources(
     client: &Client,
     sources: &[String],
     to: &Remote,
     recursive: bool,
     may_stat: bool,
 ) -> Result<Vec<Root>, Failure> {
-    let meaning = destination::meaning(&to.as_typed(), sources.len() > 1)?;
+    let meaning = destination::classify(&to.as_typed(), sources.len() > 1)?;
     let mut roots = Vec::new();
     for source in sources {
         let is_stdin = source == "-";
@@ -108,7 +108,7 @@ pub(crate) async fn roots(
             Some((path.to_owned(), found))
         };
         let to = match meaning {
-            DestinationKind::Into => to.path.join(&own_name(path)?)?,
+            DestinationKind::Into => to.path.join(&base_name(path)?)?,
             DestinationKind::As => to.path.clone(),
         };
         let source = source.clone();
@@ -153,7 +153,7 @@ impl Root {
     }
 
     /// Creates the job for an entry that was found below this source.
-    fn job(&self, found: Found) -> Job<Work> {
+    fn job(&self, found: LocalEntry) -> Job<Work> {
         let name = match (&self.local, found.relative.as_str()) {
             (None, _) => "stdin".to_owned(),
             (Some(_), "") => self.source.clone(),
@@ -167,7 +167,7 @@ impl Root {
         Job { name, size: found.size, work }
     }
 
-    fn work(&self, found: &Found) -> Result<Work, Failure> {
+    fn work(&self, found: &LocalEntry) -> Result<Work, Failure> {
         if let Some(failure) = found.failure() {
             return Err(failure);
         }
@@ -198,12 +198,12 @@ impl UploadPlan {
         preserve: bool,
     ) -> Self {
         let reports_all = preserve && !selection.has_includes();
-        let (place, roots) = (SpoolPlace::of(context), Arc::<[Root]>::from(roots));
-        let (expected, spool) = (Arc::new(Expected::default()), Spool::new(&place));
+        let (place, roots) = (SpoolStorage::from_context(context), Arc::<[Root]>::from(roots));
+        let (expected, spool) = (Arc::new(TransferTotals::default()), Spool::new(&place));
         let is_several = roots.len() > 1 || roots.iter().any(Root::is_directory);
         let start = (Arc::clone(&roots), spool.reader());
-        let jobs = futures::stream::try_unfold(start, async |(roots, mut found): (Arc<[Root]>, Reader<Found>)| {
-            let next = found.wait().await?;
+        let jobs = futures::stream::try_unfold(start, async |(roots, mut found): (Arc<[Root]>, Reader<LocalEntry>)| {
+            let next = found.wait_next().await?;
             let job = next.and_then(|found| Some(roots.get(found.root as usize)?.job(found)));
             Ok(job.map(|job| (job, (roots, found))))
         });
@@ -211,10 +211,10 @@ impl UploadPlan {
         let walking = {
             let expected = Arc::clone(&expected);
             move || {
-                let mut left_out = LeftOut::default();
+                let mut left_out = SkippedCounts::default();
                 for (number, root) in (0..).zip(roots.iter()) {
-                    let own = root.local.as_ref().and_then(|(local, _)| below(local, states.as_deref()?));
-                    let mut see = |found: Found| {
+                    let own = root.local.as_ref().and_then(|(local, _)| relative_path(local, states.as_deref()?));
+                    let mut see = |found: LocalEntry| {
                         if !spool.has_readers() {
                             return Err(Failure::interrupted());
                         }
@@ -224,17 +224,17 @@ impl UploadPlan {
                             return Ok(());
                         }
                         expected.add(found.size.or(root.local.as_ref().map(|_| 0)));
-                        spool.push(&Found { root: number, ..found })
+                        spool.push(&LocalEntry { root: number, ..found })
                     };
                     match &root.local {
                         Some((local, found)) if found.is_dir() => {
                             let walk = Walk { root: local, selection: &selection, links, reports_all, place: &place };
                             left_out.add(walk.run(&mut see)?);
                         }
-                        local => see(Found::file(String::new(), local.as_ref().map(|(_, found)| found.len())))?,
+                        local => see(LocalEntry::file(String::new(), local.as_ref().map(|(_, found)| found.len())))?,
                     }
                 }
-                expected.complete();
+                expected.mark_complete();
                 Ok(left_out)
             }
         };
@@ -243,12 +243,12 @@ impl UploadPlan {
 }
 
 /// Returns the path of `inner` relative to `tree`, or `None` if `inner` is not below `tree`.
-pub(crate) fn below(tree: &Path, inner: &Path) -> Option<PathBuf> {
+pub(crate) fn relative_path(tree: &Path, inner: &Path) -> Option<PathBuf> {
     let relative = inner.strip_prefix(std::path::absolute(tree).ok()?).ok()?;
     (!relative.as_os_str().is_empty()).then(|| relative.to_owned())
 }
 
 /// Waits for the walk to end, and returns the counts of skipped entries.
-pub(crate) async fn left_out(walking: JoinHandle<Result<LeftOut, Failure>>) -> Result<LeftOut, Failure> {
+pub(crate) async fn join_walk(walking: JoinHandle<Result<SkippedCounts, Failure>>) -> Result<SkippedCounts, Failure> {
     walking.await.map_err(|error| Failure::from(Error::of_task(error)))?
 }

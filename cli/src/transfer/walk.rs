@@ -12,17 +12,17 @@ use std::path::Path;
 use prost::{Enumeration, Message};
 
 use crate::output::failure::Failure;
-use crate::transfer::attributes::{self, LeftOut};
+use crate::transfer::attributes::{self, SkippedCounts};
 use crate::transfer::glob::Selection;
 use crate::transfer::sorter::Sorter;
-use crate::transfer::spool::{Spool, SpoolPlace};
+use crate::transfer::spool::{Spool, SpoolStorage};
 
 /// The hint for a local path that is not valid as a remote path.
 pub(crate) const RENAME_HINT: &str = "rename the local files whose names are not valid remote names";
 
 /// An entry that the walk found.
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct Found {
+pub(crate) struct LocalEntry {
     /// The index of the tree. The caller sets it, not the walk.
     #[prost(uint32, tag = "1")]
     pub(crate) root: u32,
@@ -74,7 +74,7 @@ pub(crate) enum Links {
     Keep,
 }
 
-impl Found {
+impl LocalEntry {
     pub(crate) fn file(relative: String, size: Option<u64>) -> Self {
         Self { kind: Kind::File.into(), relative, size, ..Self::default() }
     }
@@ -155,7 +155,7 @@ pub(crate) struct Walk<'a> {
     /// Whether to report every directory instead of only the empty ones, and also the skipped entries.
     pub(crate) reports_all: bool,
     /// The place for temporary files of lists that do not fit in memory.
-    pub(crate) place: &'a SpoolPlace,
+    pub(crate) place: &'a SpoolStorage,
 }
 
 /// The state for one directory that is being read.
@@ -165,15 +165,18 @@ struct OpenDirectory<'a, F> {
     /// Directories that are still to be read.
     pending: &'a Spool<String>,
     see: &'a mut F,
-    left_out: &'a mut LeftOut,
+    left_out: &'a mut SkippedCounts,
     is_empty: bool,
 }
 
 impl Walk<'_> {
     /// Passes every entry to `see`, including entries that cannot be read. Visits one directory at a time, with its
     /// entries sorted by name. An error from `see` ends the walk.
-    pub(crate) fn run(&self, see: &mut impl FnMut(Found) -> Result<(), Failure>) -> Result<LeftOut, Failure> {
-        let mut left_out = LeftOut::default();
+    pub(crate) fn run(
+        &self,
+        see: &mut impl FnMut(LocalEntry) -> Result<(), Failure>,
+    ) -> Result<SkippedCounts, Failure> {
+        let mut left_out = SkippedCounts::default();
         let pending = Spool::new(self.place);
         pending.push(&String::new())?;
         for directory in pending.reader() {
@@ -189,7 +192,7 @@ impl Walk<'_> {
         Ok(left_out)
     }
 
-    fn read<F: FnMut(Found) -> Result<(), Failure>>(&self, mut open: OpenDirectory<'_, F>) -> Result<(), Failure> {
+    fn read<F: FnMut(LocalEntry) -> Result<(), Failure>>(&self, mut open: OpenDirectory<'_, F>) -> Result<(), Failure> {
         let path = self.root.join(open.directory);
         let mut names = Sorter::new(self.place);
         let mut refused = None;
@@ -212,24 +215,24 @@ impl Walk<'_> {
         }
         if let Some(error) = refused {
             open.is_empty = false;
-            (open.see)(Found::unreadable(open.directory, &path, &error))?;
+            (open.see)(LocalEntry::unreadable(open.directory, &path, &error))?;
         } else if self.reports_all {
-            (open.see)(Found::stat(Kind::Directory, open.directory.to_owned(), &path))?;
+            (open.see)(LocalEntry::stat(Kind::Directory, open.directory.to_owned(), &path))?;
         }
         for name in names.sorted()? {
             self.visit(&path, &name?, &mut open)?;
         }
         if open.is_empty && !self.reports_all && !self.selection.has_includes() {
-            (open.see)(Found {
+            (open.see)(LocalEntry {
                 kind: Kind::EmptyDirectory.into(),
                 relative: open.directory.to_owned(),
-                ..Found::default()
+                ..LocalEntry::default()
             })?;
         }
         Ok(())
     }
 
-    fn visit<F: FnMut(Found) -> Result<(), Failure>>(
+    fn visit<F: FnMut(LocalEntry) -> Result<(), Failure>>(
         &self,
         above: &Path,
         name: &Name,
@@ -246,7 +249,7 @@ impl Walk<'_> {
                 Ok(found) => found.file_type().into(),
                 Err(error) => {
                     open.is_empty = false;
-                    return (open.see)(Found::unreadable(&relative, &path, &error));
+                    return (open.see)(LocalEntry::unreadable(&relative, &path, &error));
                 }
             },
             kind => kind,
@@ -257,27 +260,27 @@ impl Walk<'_> {
                 open.left_out.symbolic_links += 1;
                 false
             }
-            Type::File | Type::Link => self.selection.takes(&relative),
+            Type::File | Type::Link => self.selection.selects(&relative),
             Type::Special => {
                 open.left_out.special_files += 1;
                 false
             }
         };
         if !is_selected {
-            let skipped = Found { kind: Kind::Skipped.into(), relative, ..Found::default() };
+            let skipped = LocalEntry { kind: Kind::Skipped.into(), relative, ..LocalEntry::default() };
             return if self.reports_all { (open.see)(skipped) } else { Ok(()) };
         }
         open.is_empty = false;
         (open.see)(match kind {
-            _ if std::str::from_utf8(&name.bytes).is_err() => Found {
+            _ if std::str::from_utf8(&name.bytes).is_err() => LocalEntry {
                 kind: Kind::Unnameable.into(),
                 problem: format!("the name {:?} is not UTF-8, which remote names must be", path.to_string_lossy()),
                 relative,
-                ..Found::default()
+                ..LocalEntry::default()
             },
             Type::Directory => return open.pending.push(&relative),
-            Type::Link => Found::stat(Kind::Link, relative, &path),
-            Type::File | Type::Special => Found::stat(Kind::File, relative, &path),
+            Type::Link => LocalEntry::stat(Kind::Link, relative, &path),
+            Type::File | Type::Special => LocalEntry::stat(Kind::File, relative, &path),
         })
     }
 
@@ -297,7 +300,7 @@ impl Walk<'_> {
 }
 
 /// The last component of `local`. Also works for paths such as `.` and `dir/`.
-pub(crate) fn own_name(local: &Path) -> Result<String, Failure> {
+pub(crate) fn base_name(local: &Path) -> Result<String, Failure> {
     let resolved;
     let named = match local.file_name() {
         Some(_) => local,
@@ -318,7 +321,7 @@ mod tests {
     use crate::transfer::spool::tests::place_in;
 
     /// The entries that a walk finds, with their kinds, and what it skips.
-    fn walk(root: &Path, selection: &Selection, follow: bool) -> (Vec<(Kind, String)>, LeftOut) {
+    fn walk(root: &Path, selection: &Selection, follow: bool) -> (Vec<(Kind, String)>, SkippedCounts) {
         let spools = tempfile::tempdir().unwrap();
         let links = if follow { Links::Follow } else { Links::Skip };
         let walk = Walk { root, selection, links, reports_all: false, place: &place_in(spools.path()) };
@@ -330,7 +333,7 @@ mod tests {
         (all, left_out.unwrap())
     }
 
-    fn of(kind: Kind, all: &[(Kind, String)]) -> Vec<&str> {
+    fn paths_of_kind(kind: Kind, all: &[(Kind, String)]) -> Vec<&str> {
         let wanted = all.iter().filter(|(found, _)| *found == kind);
         wanted.map(|(_, path)| path.as_str()).collect()
     }
@@ -347,15 +350,15 @@ mod tests {
         std::fs::create_dir_all(root.join("empty/er")).unwrap();
         std::os::unix::fs::symlink("notes.txt", root.join("link")).unwrap();
         let (all, left_out) = walk(root, &Selection::new(&[], &["target".to_owned()]).unwrap(), false);
-        assert_eq!(of(Kind::File, &all), ["notes.txt", "src/b.rs", "src/deep/a.rs"]);
-        assert_eq!(of(Kind::EmptyDirectory, &all), ["empty/er"]);
+        assert_eq!(paths_of_kind(Kind::File, &all), ["notes.txt", "src/b.rs", "src/deep/a.rs"]);
+        assert_eq!(paths_of_kind(Kind::EmptyDirectory, &all), ["empty/er"]);
         assert_eq!((left_out.symbolic_links, left_out.special_files), (1, 0));
         let (rust, _) = walk(root, &Selection::new(&["*.rs".to_owned()], &[]).unwrap(), false);
-        assert_eq!((of(Kind::File, &rust).len(), rust.len()), (3, 3));
+        assert_eq!((paths_of_kind(Kind::File, &rust).len(), rust.len()), (3, 3));
         let (nothing, _) = walk(&root.join("empty/er"), &Selection::default(), false);
         assert_eq!(nothing, [(Kind::EmptyDirectory, String::new())]);
         let (followed, _) = walk(root, &Selection::default(), true);
-        assert_eq!(of(Kind::File, &followed).len(), 5);
+        assert_eq!(paths_of_kind(Kind::File, &followed).len(), 5);
     }
 
     #[test]
@@ -369,8 +372,8 @@ mod tests {
             std::os::unix::fs::symlink(to, root.join(link)).unwrap();
         }
         let (all, _) = walk(root, &Selection::default(), true);
-        assert_eq!(of(Kind::File, &all), ["c/f", "a/b/aside/f"]);
-        assert_eq!(of(Kind::Unreadable, &all), ["broken", "a/b/up"]);
+        assert_eq!(paths_of_kind(Kind::File, &all), ["c/f", "a/b/aside/f"]);
+        assert_eq!(paths_of_kind(Kind::Unreadable, &all), ["broken", "a/b/up"]);
     }
 
     #[test]
@@ -379,14 +382,14 @@ mod tests {
         let name = std::ffi::OsStr::from_bytes(b"bad\xff");
         std::fs::write(directory.path().join(name), "x").unwrap();
         let (all, _) = walk(directory.path(), &Selection::default(), false);
-        assert_eq!((of(Kind::Unnameable, &all).len(), all.len()), (1, 1));
+        assert_eq!((paths_of_kind(Kind::Unnameable, &all).len(), all.len()), (1, 1));
     }
 
     #[test]
     fn directory_name_resolves_for_dot_and_trailing_slash_but_not_root() {
-        assert_eq!(own_name(Path::new("a/b/")).unwrap(), "b");
+        assert_eq!(base_name(Path::new("a/b/")).unwrap(), "b");
         let here = std::env::current_dir().unwrap();
-        assert_eq!(own_name(Path::new(".")).unwrap(), here.file_name().unwrap().to_str().unwrap());
-        assert!(own_name(Path::new("/")).is_err());
+        assert_eq!(base_name(Path::new(".")).unwrap(), here.file_name().unwrap().to_str().unwrap());
+        assert!(base_name(Path::new("/")).is_err());
     }
 }

@@ -100,7 +100,7 @@ impl Client {
             let (client, request) = (client.clone(), wire::ListGrantsRequest { path: path.clone(), page_token });
             async move {
                 let reply = client.read("list grants", request, rpc!(access.list_grants)).await?;
-                Ok((grants(reply.grants)?, reply.next_page_token))
+                Ok((parse_grants(reply.grants)?, reply.next_page_token))
             }
         })
     }
@@ -118,13 +118,13 @@ impl Client {
             admin: reply.admin,
             owner: reply.owner,
             disabled: reply.disabled,
-            grants: grants(reply.grants)?,
+            grants: parse_grants(reply.grants)?,
             key: reply.key.map(AccessKey::try_from).transpose()?,
         })
     }
 }
 
-fn grants(wire: Vec<wire::Grant>) -> Result<Vec<Grant>, Error> {
+fn parse_grants(wire: Vec<wire::Grant>) -> Result<Vec<Grant>, Error> {
     wire.into_iter().map(Grant::try_from).collect()
 }
 

@@ -16,7 +16,7 @@ use crate::routing::Router;
 const MANIFEST_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// The version whose unchanged chunks an update keeps.
-pub(crate) struct Base {
+pub(crate) struct BaseVersion {
     version: Version,
     pub(crate) cluster: ClusterId,
     pub(crate) chunk_bytes: u64,
@@ -24,7 +24,7 @@ pub(crate) struct Base {
     pub(crate) digests: Vec<Digest>,
 }
 
-impl Base {
+impl BaseVersion {
     /// Returns the current version of `path` if its chunks can be kept. Returns `None` on any error, because the update
     /// can still send the whole file.
     pub(crate) async fn find(router: &Arc<Router>, path: &RemotePath) -> Option<Arc<Self>> {
@@ -63,7 +63,7 @@ impl Base {
 
     /// Lists the unchanged chunks at `indices` for the seal request. If the read ticket cannot be renewed, the cluster
     /// asks the client to send these chunks.
-    pub(crate) async fn keep(&self, indices: Vec<u32>) -> files::KeptChunks {
+    pub(crate) async fn kept_chunks(&self, indices: Vec<u32>) -> files::KeptChunks {
         files::KeptChunks { ticket: self.version.fresh_ticket().await, version: self.version.version.get(), indices }
     }
 }

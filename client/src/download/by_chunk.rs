@@ -10,18 +10,18 @@ use super::digests::ChunkDigests;
 use super::fetch::{Fetcher, ReadFailure};
 use super::manifest::{ChunkCopy, CopyId};
 use super::options::MissingRange;
-use super::part::Part;
+use super::part::PartFile;
 use super::pieces::{Piece, Selection, pieces};
 use super::race::Frame;
 use super::range::Extent;
 use crate::buffer::IN_PLACE_BYTES_MAX;
 use crate::error::Error;
 use crate::pace::run_paced;
-use crate::task::blocking;
+use crate::task::run_blocking;
 
 /// The result of [`fetch_all`].
 #[derive(Default)]
-pub(super) struct Fetched {
+pub(super) struct FetchResult {
     /// The digests of the complete chunks.
     pub(super) digests: ChunkDigests,
     /// The number of bytes reused from the part file.
@@ -35,9 +35,9 @@ pub(super) struct Fetched {
 pub(super) async fn fetch_all(
     fetcher: &Fetcher,
     selection: &Selection,
-    part: Option<Arc<Part>>,
+    part: Option<Arc<PartFile>>,
     (reuse, skip_damaged): (bool, bool),
-) -> Result<Fetched, Error> {
+) -> Result<FetchResult, Error> {
     let settings = &fetcher.version.router.settings;
     let pieces = pieces(Arc::clone(&fetcher.version), selection, selection.chunk_bytes);
     let fetch = |piece| {
@@ -45,14 +45,14 @@ pub(super) async fn fetch_all(
         let (base, output_offset) = (selection.extent.start, selection.output_offset);
         ChunkDownload { fetcher, piece: Arc::new(piece), part, base, output_offset, reuse, skip_damaged }.run()
     };
-    let mut fetched = Fetched::default();
+    let mut fetched = FetchResult::default();
     let done = |chunk: ChunkResult| {
         if let Some(hasher) = chunk.hasher {
             fetched.digests.add(chunk.index, &hasher);
         }
         fetched.resumed += chunk.resumed;
         fetched.missing.extend(chunk.missing);
-        fetcher.progress.chunk_done();
+        fetcher.progress.record_chunk_done();
         chunk.fetched
     };
     let most = settings.limits.download_chunks_in_flight_max;
@@ -73,7 +73,7 @@ struct ChunkResult {
 struct ChunkDownload {
     fetcher: Fetcher,
     piece: Arc<Piece>,
-    part: Option<Arc<Part>>,
+    part: Option<Arc<PartFile>>,
     /// The offset in the remote file that corresponds to `output_offset` in the part file.
     base: u64,
     output_offset: u64,
@@ -85,8 +85,8 @@ impl ChunkDownload {
     async fn run(self) -> Result<ChunkResult, Error> {
         let chunk = &self.piece.chunk;
         let index = chunk.index;
-        if let Some(hasher) = self.held().await? {
-            self.fetcher.progress.found(chunk.length);
+        if let Some(hasher) = self.verify_existing().await? {
+            self.fetcher.progress.record_reused(chunk.length);
             return Ok(ChunkResult {
                 index,
                 hasher: Some(hasher),
@@ -109,7 +109,7 @@ impl ChunkDownload {
                     let missing = Box::pin(self.salvage(length, failure, distrusted)).await?;
                     return Ok(ChunkResult { missing, ..result });
                 }
-                Err(failure) => return Err(self.explain(failure.error)),
+                Err(failure) => return Err(self.add_known_bad_copies(failure.error)),
             };
             if !self.piece.is_whole() {
                 return Ok(result);
@@ -118,7 +118,7 @@ impl ChunkDownload {
                 return Ok(ChunkResult { hasher: Some(hasher), ..result });
             }
             self.fetcher.progress.subtract_bytes(fetched);
-            self.fetcher.reader.report_digest(chunk, &served);
+            self.fetcher.reader.report_digest_mismatch(chunk, &served);
             distrusted.extend(served.iter().map(ChunkCopy::id));
         }
     }
@@ -132,7 +132,7 @@ impl ChunkDownload {
         mut distrusted: Vec<CopyId>,
     ) -> Result<Vec<MissingRange>, Error> {
         let (chunk, block) = (&self.piece.chunk, BLOCK_BYTES as u64);
-        let fetcher = self.fetcher.without_retries_of_damage();
+        let fetcher = self.fetcher.without_corruption_retries();
         let mut left = Extent { start: self.piece.wanted.start + good, end: self.piece.wanted.end };
         let mut missing: Vec<MissingRange> = Vec::new();
         loop {
@@ -142,7 +142,7 @@ impl ChunkDownload {
             distrusted.extend(failure.unavailable);
             let has_source = bad.iter().any(|copy| copy.kind == Kind::Corrupt);
             let end = if has_source { left.end.min((left.start / block + 1) * block) } else { left.end };
-            let gap = self.leave_out(Extent { start: left.start, end }).await?;
+            let gap = self.zero_fill(Extent { start: left.start, end }).await?;
             match missing.last_mut() {
                 Some(previous) if previous.last + 1 == gap.first => previous.last = gap.last,
                 _ => missing.push(gap),
@@ -164,18 +164,18 @@ impl ChunkDownload {
     }
 
     /// Writes zeros in place of `gap`, which is relative to the chunk.
-    async fn leave_out(&self, gap: Extent) -> Result<MissingRange, Error> {
+    async fn zero_fill(&self, gap: Extent) -> Result<MissingRange, Error> {
         let (start, end) = (self.piece.chunk.offset + gap.start, self.piece.chunk.offset + gap.end);
         if let Some(part) = self.part.clone() {
             let at = self.position_of(start);
             // The part file may still hold data of an earlier version there.
-            blocking(move || part.write_zeros(at, end - start)).await?;
+            run_blocking(move || part.write_zeros(at, end - start)).await?;
         }
         Ok(MissingRange { first: start, last: end - 1 })
     }
 
     /// If no copy was tried because all were already known to be bad, adds those copies to the error.
-    fn explain(&self, error: Error) -> Error {
+    fn add_known_bad_copies(&self, error: Error) -> Error {
         match error {
             Error::ChunkNotReadable { path, index, bad } if bad.is_empty() => {
                 let known = self.fetcher.bad_copies().into_iter().filter(|copy| copy.chunk == index);
@@ -186,13 +186,13 @@ impl ChunkDownload {
     }
 
     /// If the part file already holds the chunk, returns a hasher that has processed the chunk's bytes.
-    async fn held(&self) -> Result<Option<ChunkHasher>, Error> {
+    async fn verify_existing(&self) -> Result<Option<ChunkHasher>, Error> {
         let Some(part) = self.part.clone().filter(|_| self.reuse && self.piece.is_whole()) else {
             return Ok(None);
         };
         let buffers = self.fetcher.version.router.buffers.clone();
         let (piece, at) = (Arc::clone(&self.piece), self.position_of(self.piece.chunk.offset));
-        blocking(move || Ok(part.holds(&piece.chunk, at, &buffers))).await
+        run_blocking(move || Ok(part.verify_chunk(&piece.chunk, at, &buffers))).await
     }
 
     const fn position_of(&self, offset: u64) -> u64 {
@@ -220,7 +220,7 @@ impl ChunkDownload {
                 }
                 Ok(hasher)
             };
-            hasher = if in_place { work()? } else { blocking(work).await? };
+            hasher = if in_place { work()? } else { run_blocking(work).await? };
         }
         Ok((hasher, length))
     }

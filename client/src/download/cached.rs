@@ -13,21 +13,21 @@ const REPORT_PERIOD: Duration = Duration::from_secs(1);
 
 /// Collects the bytes of a single-chunk file while they are delivered. Clones share the buffer.
 #[derive(Clone, Default)]
-pub(super) struct Collector(Arc<Mutex<Vec<u8>>>);
+pub(super) struct CacheCollector(Arc<Mutex<Vec<u8>>>);
 
 /// Looks up `version` in the shared cache. On a hit, sets the version's content. On a miss, returns a collector.
-pub(super) async fn look_up(version: &mut Version) -> Option<Collector> {
+pub(super) async fn look_up(version: &mut Version) -> Option<CacheCollector> {
     let is_cached = version.content.is_none() && (1..=CACHED_BYTES_MAX).contains(&version.size);
     let cache = version.router.shared_cache.as_ref().filter(|_| is_cached)?;
     let found = cache.look_up(key(version)).await;
     version.router.report_cache_use(REPORT_PERIOD);
     match found {
         Lookup::Hit(content) => {
-            version.router.throttle.pass(version.size).await;
+            version.router.throttle.acquire(version.size).await;
             version.content = Some(content);
             None
         }
-        Lookup::Miss => Some(Collector::default()),
+        Lookup::Miss => Some(CacheCollector::default()),
         Lookup::Unavailable => None,
     }
 }
@@ -36,7 +36,7 @@ fn key(version: &Version) -> CacheKey {
     CacheKey { version: version.version, size: version.size, digest: version.digest }
 }
 
-impl Collector {
+impl CacheCollector {
     /// Adds the bytes at `offset`, discarding anything that a previously tried replica sent from that offset on.
     pub(super) fn add(&self, offset: u64, bytes: &[u8]) {
         let mut content = self.0.lock();

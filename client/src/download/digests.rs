@@ -23,7 +23,7 @@ impl ChunkDigests {
     }
 
     /// The digest of the file if all of its `count` chunks were added.
-    pub(super) fn of_file(&self, count: u64) -> Option<Digest> {
+    pub(super) fn file_digest(&self, count: u64) -> Option<Digest> {
         if self.digests.len() as u64 != count {
             return None;
         }

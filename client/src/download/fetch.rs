@@ -18,7 +18,7 @@ use proto::bulk::ranking;
 use proto::error::ErrorCode;
 use tokio::sync::mpsc;
 
-use super::cached::Collector;
+use super::cached::CacheCollector;
 use super::manifest::{Chunk, ChunkCopy, CopyId, ReplicaState, Version};
 use super::race::{Frame, Race, Search};
 use super::range::{Extent, trim};
@@ -49,7 +49,7 @@ fn is_transient(error: &DataError) -> bool {
 
 /// Whether the fault lies with the copy, and not with its node or the network. If so, the copy is reported so that its
 /// node verifies it.
-fn is_of_copy(error: &DataError) -> bool {
+fn is_copy_fault(error: &DataError) -> bool {
     match error {
         DataError::Corrupt { .. } => true,
         // A dropped copy is reported as `Conflict`.
@@ -96,13 +96,13 @@ pub(crate) struct CopyReader {
     bad: Arc<Mutex<Vec<(CopyId, BadCopy)>>>,
     /// The version, which other clusters may store too. `None` for the chunks of an open upload.
     version: Option<Arc<Version>>,
-    collector: Option<Collector>,
+    collector: Option<CacheCollector>,
     /// Whether to use all [`ROUNDS`] even if a block is corrupt in every copy.
     retries_damage: bool,
 }
 
 impl Fetcher {
-    pub(super) fn new(version: Arc<Version>, progress: Progress, collector: Option<Collector>) -> Self {
+    pub(super) fn new(version: Arc<Version>, progress: Progress, collector: Option<CacheCollector>) -> Self {
         let reader = CopyReader {
             collector,
             version: Some(Arc::clone(&version)),
@@ -112,7 +112,7 @@ impl Fetcher {
     }
 
     /// Returns a fetcher that fails without retrying if a block is corrupt in every copy.
-    pub(super) fn without_retries_of_damage(&self) -> Self {
+    pub(super) fn without_corruption_retries(&self) -> Self {
         Self { reader: CopyReader { retries_damage: false, ..self.reader.clone() }, ..self.clone() }
     }
 
@@ -140,7 +140,7 @@ impl Fetcher {
             } else {
                 chunk
             };
-            reader.serve(chunk, wanted, &distrusted, &out, locate).await
+            reader.read_range(chunk, wanted, &distrusted, &out, locate).await
         };
         (frames, work)
     }
@@ -166,7 +166,7 @@ impl CopyReader {
 
     /// Sends the range `wanted` of the chunk to `out`. Calls `locate` between two rounds to refresh the locations of
     /// the copies.
-    pub(crate) async fn serve<L>(
+    pub(crate) async fn read_range<L>(
         &self,
         chunk: Arc<Chunk>,
         wanted: Extent,
@@ -183,19 +183,19 @@ impl CopyReader {
         let mut served: Vec<ChunkCopy> = Vec::new();
         let mut bad: Vec<(CopyId, BadCopy)> = Vec::new();
         let original = Arc::clone(&chunk);
-        let search = |tried| self.search(&original, tried, distrusted);
+        let search = |tried| self.search_other_clusters(&original, tried, distrusted);
         let mut rounds = ROUNDS.start();
         let mut busy = BusyBackoff::new();
         let mut renewals = 0;
         loop {
-            let copies = self.order(&chunk, distrusted, seams);
+            let copies = self.rank_copies(&chunk, distrusted, seams);
             let mut race = Race::new(&self.router, &chunk, copies, &search);
             let (mut is_stale, mut asked_to_wait) = (false, None);
             while let Some((copy, received)) = race.next(left).await {
                 let error = match received {
                     Ok(frame) => {
                         rounds.reset();
-                        busy.progress();
+                        busy.record_progress();
                         renewals = 0;
                         if served.iter().all(|known| known.id() != copy.id()) {
                             // Another cluster had to serve this chunk, so avoid the original cluster for later chunks.
@@ -205,7 +205,7 @@ impl CopyReader {
                             }
                             served.push(copy);
                         }
-                        self.pass_on(frame, &mut left, out).await?;
+                        self.forward_frame(frame, &mut left, out).await?;
                         if left.length() == 0 {
                             race.finish().await;
                             return Ok(served);
@@ -219,16 +219,16 @@ impl CopyReader {
                     renewals += 1;
                     break;
                 }
-                self.progress.retried();
+                self.progress.record_retry();
                 if is_transient(&error) {
                     asked_to_wait = asked_to_wait.max(Some(error.retry_after()));
                 }
                 bad.retain(|(known, _)| *known != copy.id());
-                bad.push((copy.id(), self.report(&chunk, &copy, &error)));
+                bad.push((copy.id(), self.report_failure(&chunk, &copy, &error)));
             }
             if !is_stale {
                 let wait = match asked_to_wait {
-                    Some(floor) => busy.next(settings, floor),
+                    Some(floor) => busy.next_delay(settings, floor),
                     None if !self.retries_damage && bad.iter().all(is_corrupt) => None,
                     None => rounds.next(&seams.random, Duration::ZERO),
                 };
@@ -240,10 +240,15 @@ impl CopyReader {
     }
 
     /// Looks for copies of `chunk` in a cluster outside `tried`.
-    fn search<'a>(&'a self, chunk: &'a Chunk, tried: Vec<ClusterId>, distrusted: &'a [CopyId]) -> Search<'a> {
+    fn search_other_clusters<'a>(
+        &'a self,
+        chunk: &'a Chunk,
+        tried: Vec<ClusterId>,
+        distrusted: &'a [CopyId],
+    ) -> Search<'a> {
         Box::pin(async move {
             let found = self.version.as_ref()?.locate_elsewhere(chunk, tried).await?;
-            Some((found.cluster.id, self.order(&found, distrusted, &self.router.settings.seams)))
+            Some((found.cluster.id, self.rank_copies(&found, distrusted, &self.router.settings.seams)))
         })
     }
 
@@ -254,19 +259,19 @@ impl CopyReader {
     }
 
     /// Sends the part of `frame` that lies within `left`, and advances `left` past it.
-    async fn pass_on(&self, frame: Frame, left: &mut Extent, out: &mpsc::Sender<Frame>) -> Result<(), Error> {
+    async fn forward_frame(&self, frame: Frame, left: &mut Extent, out: &mpsc::Sender<Frame>) -> Result<(), Error> {
         let trimmed = trim(frame.offset, frame.bytes.len(), *left);
         let Some((offset, range)) = trimmed.filter(|(offset, _)| *offset == left.start) else {
             return Ok(());
         };
         let bytes = frame.bytes.slice(range);
         let length = bytes.len() as u64;
-        self.router.throttle.pass(length).await;
+        self.router.throttle.acquire(length).await;
         if let Some(collector) = &self.collector {
             collector.add(offset, &bytes);
         }
         out.send(Frame { offset, bytes }).await.map_err(|_| Error::Interrupted)?;
-        self.progress.moved(length);
+        self.progress.record_transferred(length);
         left.start += length;
         Ok(())
     }
@@ -274,8 +279,8 @@ impl CopyReader {
     /// Orders the copies for reading: stored before suspect, reachable before unreachable, near before far, and
     /// otherwise in the same order for all clients, so that one node serves the chunk from memory. For a hot chunk (one
     /// with extra copies), ties are broken at random instead. Read caches keep the order of the home cluster's reply.
-    fn order(&self, chunk: &Chunk, distrusted: &[CopyId], seams: &Seams) -> Vec<ChunkCopy> {
-        let avoided = chunk.cluster.health.avoided(NodeProblem::Late, seams.clock.now());
+    fn rank_copies(&self, chunk: &Chunk, distrusted: &[CopyId], seams: &Seams) -> Vec<ChunkCopy> {
+        let avoided = chunk.cluster.health.avoided_nodes(NodeProblem::Late, seams.clock.now());
         let has_extra_copies = chunk.copies.len() > chunk.copies_wanted as usize;
         let position = |copy: &ChunkCopy| match has_extra_copies {
             true => seams.random.number(),
@@ -308,7 +313,7 @@ impl CopyReader {
         distance.unwrap_or(2)
     }
 
-    fn report(&self, chunk: &Chunk, copy: &ChunkCopy, error: &DataError) -> BadCopy {
+    fn report_failure(&self, chunk: &Chunk, copy: &ChunkCopy, error: &DataError) -> BadCopy {
         let bad = BadCopy {
             chunk: chunk.index,
             node: copy.target.node,
@@ -330,7 +335,7 @@ impl CopyReader {
         }
         // Only replicas are reported, not reads from a cache or an S3 tier. A node repairs its read cache by itself.
         let is_cache = copy.is_from_tier || chunk.is_routed && copy.cluster.id == chunk.cluster.id;
-        if !is_cache && !is_transient(error) && self.note(copy.id(), bad.clone()) && is_of_copy(error) {
+        if !is_cache && !is_transient(error) && self.record_bad_copy(copy.id(), bad.clone()) && is_copy_fault(error) {
             self.router.report_copy(&copy.cluster, &copy.grant);
         }
         bad
@@ -338,9 +343,9 @@ impl CopyReader {
 
     /// Records the copies in `served` as bad: their blocks had valid checksums, but the chunk's digest did not match.
     /// The caller must not read the chunk from these copies again.
-    pub(crate) fn report_digest(&self, chunk: &Chunk, served: &[ChunkCopy]) {
+    pub(crate) fn report_digest_mismatch(&self, chunk: &Chunk, served: &[ChunkCopy]) {
         for copy in served {
-            self.note(
+            self.record_bad_copy(
                 copy.id(),
                 BadCopy {
                     chunk: chunk.index,
@@ -354,7 +359,7 @@ impl CopyReader {
     }
 
     /// Records a bad copy. Returns true if it was not recorded before.
-    fn note(&self, id: CopyId, bad: BadCopy) -> bool {
+    fn record_bad_copy(&self, id: CopyId, bad: BadCopy) -> bool {
         let mut all = self.bad.lock();
         let known = all.iter().any(|(known_id, known)| known.chunk == bad.chunk && *known_id == id);
         if !known && all.len() < BAD_COPIES_MAX {

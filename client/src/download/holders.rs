@@ -62,7 +62,7 @@ impl Holders {
     }
 
     /// Whether `cluster` is the home cluster and would have to fetch the version.
-    pub(super) fn fetches(&self, cluster: ClusterId) -> bool {
+    pub(super) fn must_fetch(&self, cluster: ClusterId) -> bool {
         self.reads_through_home && self.home.as_ref().is_some_and(|home| home.id == cluster) && !self.stores(cluster)
     }
 
@@ -80,7 +80,7 @@ impl Holders {
 
     /// Returns the first successful answer to `request` from a holder outside `skipped`. Once all known holders have
     /// been asked, calls `refresh`, which should [replace](Self::replace) them.
-    pub(super) async fn ask<'a, T>(
+    pub(super) async fn hedged_request<'a, T>(
         &self,
         mut skipped: Vec<ClusterId>,
         request: impl Fn(Arc<Cluster>) -> BoxFuture<'a, Result<T, Error>>,
@@ -95,10 +95,10 @@ impl Holders {
             let is_waiting = !answers.is_empty();
             let next = async {
                 if is_waiting {
-                    let is_fetching = asked.last().is_some_and(|cluster| self.fetches(cluster.id));
+                    let is_fetching = asked.last().is_some_and(|cluster| self.must_fetch(cluster.id));
                     self.clock.sleep(if is_fetching { FETCH_PATIENCE } else { HEDGE_AFTER }).await;
                 }
-                if self.best(&skipped).is_none() && self.take_refresh() {
+                if self.best(&skipped).is_none() && self.try_start_refresh() {
                     self.clock.timeout(REFRESH_WAIT, refresh()).await;
                 }
                 self.best(&skipped)
@@ -137,7 +137,7 @@ impl Holders {
     }
 
     /// Returns whether a search for new holders is due, and if so schedules the next one.
-    fn take_refresh(&self) -> bool {
+    fn try_start_refresh(&self) -> bool {
         let (mut state, now) = (self.state.lock(), self.clock.now());
         let is_due = now.since(state.refreshed) >= state.refresh_pause;
         if is_due {

@@ -18,7 +18,7 @@ use super::pieces::{Piece, Selection, pieces};
 use super::range::Extent;
 use super::sink::Output;
 use crate::error::Error;
-use crate::task::blocking;
+use crate::task::run_blocking;
 
 /// The number of bytes per request.
 const PIECE_BYTES: u64 = 4 << 20;
@@ -46,7 +46,7 @@ pub(super) async fn write_all(
         if is_whole {
             let offset = piece.chunk.offset;
             let (mut hashing, hashed) = (hasher.unwrap_or_else(|| ChunkHasher::new(offset)), frames.clone());
-            hasher = blocking(move || {
+            hasher = run_blocking(move || {
                 hashed.iter().for_each(|frame| hashing.update(frame));
                 Ok(Some(hashing))
             })
@@ -59,7 +59,7 @@ pub(super) async fn write_all(
             if let Some(hasher) = hasher.take() {
                 digests.add(piece.chunk.index, &hasher);
             }
-            fetcher.progress.chunk_done();
+            fetcher.progress.record_chunk_done();
         }
     }
     output.flush().await.map_err(cannot_write)?;

@@ -6,18 +6,18 @@ use bytes::Bytes;
 use common::ids::Digest;
 use common::units::ByteCount;
 
-use super::by_chunk::{self, Fetched};
+use super::by_chunk::{self, FetchResult};
 use super::digests::ChunkDigests;
 use super::fetch::Fetcher;
 use super::in_order;
 use super::manifest::Version;
 use super::options::MissingRange;
-use super::part::Part;
+use super::part::PartFile;
 use super::pieces::Selection;
 use super::range::Extent;
 use super::sink::Output;
 use crate::error::{BadCopy, Error};
-use crate::task::blocking;
+use crate::task::run_blocking;
 
 pub(super) struct Job {
     pub(super) fetcher: Fetcher,
@@ -25,7 +25,7 @@ pub(super) struct Job {
 }
 
 #[derive(Default)]
-pub(super) struct Delivered {
+pub(super) struct DeliveryResult {
     /// The size and the digest of the content, if all of it was read and compared.
     pub(super) verified: Option<(u64, Digest)>,
     /// How many bytes came from an earlier part file.
@@ -45,55 +45,63 @@ impl Job {
         Extent { start: offset + start, end: offset + end }
     }
 
-    pub(super) async fn in_order(&self, output: &mut Output, window: Option<ByteCount>) -> Result<Delivered, Error> {
+    pub(super) async fn deliver_in_order(
+        &self,
+        output: &mut Output,
+        window: Option<ByteCount>,
+    ) -> Result<DeliveryResult, Error> {
         if let Some((bytes, delivered)) = self.prefetched() {
             in_order::write(output, &bytes).await?;
             return Ok(delivered);
         }
         let digests = in_order::write_all(&self.fetcher, &self.selection, output, window).await?;
-        Ok(Delivered { verified: self.verify(&digests)?, bad: self.fetcher.bad_copies(), ..Delivered::default() })
+        Ok(DeliveryResult {
+            verified: self.verify(&digests)?,
+            bad: self.fetcher.bad_copies(),
+            ..DeliveryResult::default()
+        })
     }
 
-    pub(super) async fn by_chunk(
+    pub(super) async fn deliver_by_chunk(
         &self,
-        file: Option<Arc<Part>>,
+        file: Option<Arc<PartFile>>,
         resume: bool,
         skip_damaged: bool,
-    ) -> Result<Delivered, Error> {
+    ) -> Result<DeliveryResult, Error> {
         if let Some((bytes, delivered)) = self.prefetched() {
             if let Some((file, offset)) = file.zip(Some(self.selection.output_offset)) {
-                blocking(move || file.write(offset, &bytes)).await?;
+                run_blocking(move || file.write(offset, &bytes)).await?;
             }
             return Ok(delivered);
         }
-        let Fetched { digests, resumed, missing } =
+        let FetchResult { digests, resumed, missing } =
             by_chunk::fetch_all(&self.fetcher, &self.selection, file, (resume, skip_damaged)).await?;
         let verified = if missing.is_empty() { self.verify(&digests)? } else { None };
         let offset = self.version().offset();
         let missing =
             missing.into_iter().map(|gap| MissingRange { first: offset + gap.first, last: offset + gap.last });
-        Ok(Delivered { verified, resumed, missing: missing.collect(), bad: self.fetcher.bad_copies() })
+        Ok(DeliveryResult { verified, resumed, missing: missing.collect(), bad: self.fetcher.bad_copies() })
     }
 
     /// The bytes to deliver and the result, if the names group or the shared cache already supplied the content. That
     /// content was verified on arrival.
-    fn prefetched(&self) -> Option<(Bytes, Delivered)> {
+    fn prefetched(&self) -> Option<(Bytes, DeliveryResult)> {
         let content = self.version().content.as_ref()?;
         let place = |at: u64| usize::try_from(at).unwrap_or(usize::MAX).min(content.len());
         let wanted = content.slice(place(self.selection.extent.start)..place(self.selection.extent.end));
-        self.fetcher.progress.moved(wanted.len() as u64);
-        Some((wanted, Delivered { verified: self.whole(), ..Delivered::default() }))
+        self.fetcher.progress.record_transferred(wanted.len() as u64);
+        Some((wanted, DeliveryResult { verified: self.expected_size_and_digest(), ..DeliveryResult::default() }))
     }
 
     /// The size and the digest of the content; `None` if only a range is read, because a range has no digest.
-    fn whole(&self) -> Option<(u64, Digest)> {
+    fn expected_size_and_digest(&self) -> Option<(u64, Digest)> {
         let Version { size, digest, .. } = *self.version();
         (self.selection.extent == Extent::whole(size)).then_some((size, digest))
     }
 
     fn verify(&self, digests: &ChunkDigests) -> Result<Option<(u64, Digest)>, Error> {
-        match self.whole() {
-            Some((size, digest)) if digests.of_file(size.div_ceil(self.selection.chunk_bytes)) != Some(digest) => {
+        match self.expected_size_and_digest() {
+            Some((size, digest)) if digests.file_digest(size.div_ceil(self.selection.chunk_bytes)) != Some(digest) => {
                 Err(Error::WrongDigest { path: self.version().path.clone() })
             }
             whole => Ok(whole),

@@ -53,11 +53,13 @@ pub(crate) async fn locate(
     while let Some(part) = next {
         match &home {
             _ if part.content.is_some() || part.size == 0 => {}
-            Some(home) if !part.holders.stores(home.id) => match routed(&part, home).await {
-                Err(error) if error.error_code() == ErrorCode::NoRoute => add(&mut sources, direct(&part, None).await?),
-                found => found?.into_iter().for_each(|source| add(&mut sources, source)),
+            Some(home) if !part.holders.stores(home.id) => match routed_sources(&part, home).await {
+                Err(error) if error.error_code() == ErrorCode::NoRoute => {
+                    add_source(&mut sources, direct_source(&part, None).await?)
+                }
+                found => found?.into_iter().for_each(|source| add_source(&mut sources, source)),
             },
-            home => add(&mut sources, direct(&part, home.as_deref()).await?),
+            home => add_source(&mut sources, direct_source(&part, home.as_deref()).await?),
         }
         next = Box::pin(part.next_part()).await?;
     }
@@ -65,25 +67,25 @@ pub(crate) async fn locate(
     Ok(Location { path: path.clone(), version, home: home.map(|home| home.name.clone()), sources })
 }
 
-fn add(sources: &mut Vec<Source>, new: Source) {
+fn add_source(sources: &mut Vec<Source>, new: Source) {
     match sources.iter_mut().find(|known| known.cluster == new.cluster && known.cached == new.cached) {
         Some(known) => known.chunks += new.chunks,
         None => sources.push(new),
     }
 }
 
-async fn direct(version: &Version, home: Option<&Cluster>) -> Result<Source, Error> {
+async fn direct_source(version: &Version, home: Option<&Cluster>) -> Result<Source, Error> {
     let page = version.page(0, 1).await?;
     let hops = home.is_some_and(|home| home.id == page.cluster.id).then_some(0);
     Ok(Source { cluster: page.cluster.name.clone(), hops, cached: false, chunks: page.chunk_count })
 }
 
-async fn routed(version: &Version, home: &Arc<Cluster>) -> Result<Vec<Source>, Error> {
+async fn routed_sources(version: &Version, home: &Arc<Cluster>) -> Result<Vec<Source>, Error> {
     let (mut sources, mut next) = (Vec::<Source>::new(), 0);
     loop {
         let (page, found) = version.route(home, next, PAGE_CHUNKS_MAX, true).await?;
         for found in found {
-            add(
+            add_source(
                 &mut sources,
                 Source { cluster: found.cluster, hops: Some(found.hops), cached: found.cached, chunks: 1 },
             );

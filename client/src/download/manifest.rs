@@ -138,7 +138,7 @@ pub(super) async fn find(
     path: &RemotePath,
     version: Option<VersionId>,
 ) -> Result<Version, Error> {
-    let found = Version::of(router, path, &router.resolve(resolve_request(path, version, 0)).await?)?;
+    let found = Version::from_reply(router, path, &router.resolve(resolve_request(path, version, 0)).await?)?;
     if version.is_some_and(|wanted| Some(wanted) != found.entry.version()) {
         return Err(Error::protocol("a different version than requested"));
     }
@@ -164,7 +164,11 @@ fn ticket_of(router: &Router, reply: &names::ResolveReply) -> Ticket {
 }
 
 impl Version {
-    pub(super) fn of(router: &Arc<Router>, path: &RemotePath, reply: &names::ResolveReply) -> Result<Self, Error> {
+    pub(super) fn from_reply(
+        router: &Arc<Router>,
+        path: &RemotePath,
+        reply: &names::ResolveReply,
+    ) -> Result<Self, Error> {
         let entry: Entry =
             reply.entry.clone().ok_or_else(|| Error::protocol("a resolved path without an entry"))?.try_into()?;
         let (version, size, digest) = match (&reply.part, &entry.kind) {
@@ -215,7 +219,7 @@ impl Version {
 
     /// Resolves the part of the same version that contains `offset`.
     pub(super) async fn part_at(&self, offset: u64) -> Result<Self, Error> {
-        let part = Self::of(&self.router, &self.path, &self.resolve_at(offset).await?)?;
+        let part = Self::from_reply(&self.router, &self.path, &self.resolve_at(offset).await?)?;
         if part.entry.version() != self.entry.version() || !part.contains(offset) {
             return Err(Error::protocol("a different part than requested"));
         }
@@ -240,11 +244,11 @@ impl Version {
 
     /// Returns at most `limit` chunks from index `first`, from the first cluster that answers.
     pub(super) async fn page(&self, first: u32, limit: u32) -> Result<Page, Error> {
-        self.page_within(first, limit, None).await
+        self.page_with_busy_limit(first, limit, None).await
     }
 
     /// Like [`Version::page`], but waits for busy clusters for up to `busy_give_up_after`.
-    pub(super) async fn page_within(
+    pub(super) async fn page_with_busy_limit(
         &self,
         first: u32,
         limit: u32,
@@ -274,7 +278,7 @@ impl Version {
         busy_give_up_after: Option<Duration>,
     ) -> BoxFuture<'_, Result<Page, Error>> {
         let request = move |cluster| self.page_from(cluster, first, limit, busy_give_up_after).boxed();
-        self.holders.ask(skipped, request, || self.resolve_again()).boxed()
+        self.holders.hedged_request(skipped, request, || self.resolve_again()).boxed()
     }
 
     /// Like [`Version::page_with_busy_limit`], but asks only `cluster`.
@@ -285,7 +289,7 @@ impl Version {
         limit: u32,
         busy_give_up_after: Option<Duration>,
     ) -> Result<Page, Error> {
-        if self.holders.fetches(cluster.id) {
+        if self.holders.must_fetch(cluster.id) {
             return Ok(self.route(&cluster, first, limit, false).await?.0);
         }
         let message = |ticket| files::GetManifestRequest {
@@ -316,7 +320,7 @@ impl Version {
         }
         let reply = reply?;
         self.router.record_bytes_moved();
-        self.check(&cluster, reply, first, limit, false)
+        self.check_manifest(&cluster, reply, first, limit, false)
     }
 
     /// Asks the `home` cluster to find a page of chunks in other clusters. Also returns the nearest copy of each chunk.
@@ -339,7 +343,7 @@ impl Version {
             }
             let overlay::GetRouteReply { manifest, sources } = reply?;
             self.router.record_bytes_moved();
-            Ok((self.check(home, manifest.unwrap_or_default(), first, limit, true)?, sources))
+            Ok((self.check_manifest(home, manifest.unwrap_or_default(), first, limit, true)?, sources))
         })
     }
 
@@ -372,7 +376,7 @@ impl Version {
     }
 
     /// Accepts a manifest only if it agrees with the names group on the version, size and digest (P3).
-    fn check(
+    fn check_manifest(
         &self,
         cluster: &Arc<Cluster>,
         reply: files::GetManifestReply,
@@ -404,7 +408,7 @@ impl Version {
             if wire.index != index || wire.length != length || length == 0 {
                 return Err(wrong("non-contiguous chunks"));
             }
-            Ok(Arc::new(Chunk { is_routed, ..chunk(wire, offset, cluster)? }))
+            Ok(Arc::new(Chunk { is_routed, ..parse_chunk(wire, offset, cluster)? }))
         });
         Ok(Page {
             cluster: Arc::clone(cluster),
@@ -417,7 +421,7 @@ impl Version {
 }
 
 /// Converts the location of the chunk at `offset` in the file.
-pub(crate) fn chunk(wire: files::ChunkLocation, offset: u64, cluster: &Arc<Cluster>) -> Result<Chunk, Error> {
+pub(crate) fn parse_chunk(wire: files::ChunkLocation, offset: u64, cluster: &Arc<Cluster>) -> Result<Chunk, Error> {
     let index = wire.index;
     let wrong = |what| Error::protocol(format!("chunk {index} of a manifest without {what}"));
     let attempt = AttemptId::try_from(wire.attempt.as_ref()).map_err(|_| wrong("an attempt"))?;

@@ -38,12 +38,12 @@ use proto::names::v1::ResolveReply;
 
 #[allow(deprecated, reason = "kept for existing callers")]
 pub use crate::deprecated::leftover_parts;
-pub(crate) use base::Base;
+pub(crate) use base::BaseVersion;
 pub(crate) use fetch::CopyReader;
 pub(crate) use location::locate;
 pub use location::{Location, Source};
 pub use manifest::ReplicaState;
-pub(crate) use manifest::{Chunk, chunk as located_chunk};
+pub(crate) use manifest::{Chunk, parse_chunk as located_chunk};
 pub use options::{DamagedFile, DownloadOptions, DownloadReport, MissingRange};
 pub use output_kind::is_stdout;
 pub(crate) use part::stem as part_stem;
@@ -56,11 +56,11 @@ pub use sink::{FileOptions, Sink};
 use crate::durable;
 use crate::error::Error;
 use crate::routing::Router;
-use crate::task::blocking;
-use job::{Delivered, Job};
+use crate::task::run_blocking;
+use job::{DeliveryResult, Job};
 use manifest::Version;
 use output_kind::OutputKind;
-use part::{Part, PartGuard};
+use part::{PartFile, PartGuard};
 use parts::Parts;
 use sink::{Output, Target};
 
@@ -81,7 +81,7 @@ pub(crate) async fn run(
     let shutdown = options.shutdown.clone();
     let work = Box::pin(async {
         let version = match resolved {
-            Some(reply) => Version::of(router, path, &reply)?,
+            Some(reply) => Version::from_reply(router, path, &reply)?,
             None => manifest::find(router, path, options.version).await?,
         };
         read_version(version, sink, options).await
@@ -96,12 +96,13 @@ async fn read_version(mut version: Version, sink: Sink, options: DownloadOptions
     let size = version.entry.size();
     let extent = match options.range {
         None => Extent::whole(size.get()),
-        Some(range) => range.of(size.get()).ok_or_else(|| {
+        Some(range) => range.to_extent(size.get()).ok_or_else(|| {
             Error::Invalid(format!("the range begins beyond the end of {}, which has {size}", version.path))
         })?,
     };
     let parts = Parts { known: Arc::new(version), extent, options, collector, chunks: 0.into() };
-    let (Delivered { verified, resumed, missing, bad }, stored) = deliver(&parts, parts.first().await?, sink).await?;
+    let (DeliveryResult { verified, resumed, missing, bad }, stored) =
+        deliver(&parts, parts.first_job().await?, sink).await?;
     if let Some(collector) = parts.collector {
         collector.store(&parts.known);
     }
@@ -116,18 +117,20 @@ async fn read_version(mut version: Version, sink: Sink, options: DownloadOptions
 }
 
 /// Writes the bytes to `sink`. If ranges are missing, also returns the path of the `.damaged` file.
-async fn deliver(parts: &Parts, first: Job, sink: Sink) -> Result<(Delivered, Option<PathBuf>), Error> {
+async fn deliver(parts: &Parts, first: Job, sink: Sink) -> Result<(DeliveryResult, Option<PathBuf>), Error> {
     let delivered = match sink.0 {
-        Target::Writer(output, window) => to_stream(parts, first, output, window).await?,
-        Target::Discard => parts.by_chunk(first, None).await?,
-        Target::File(path, file) if !file.follow => return to_file(parts, first, path, file).await,
-        Target::File(path, file) => match output_kind::find(path, &parts.known.router.settings.seams.clock).await? {
-            OutputKind::File(path) => return to_file(parts, first, path, file).await,
+        Target::Writer(output, window) => deliver_to_stream(parts, first, output, window).await?,
+        Target::Discard => parts.deliver_by_chunk(first, None).await?,
+        Target::File(path, file) if !file.follow => return deliver_to_file(parts, first, path, file).await,
+        Target::File(path, file) => match output_kind::open_target(path, &parts.known.router.settings.seams.clock)
+            .await?
+        {
+            OutputKind::File(path) => return deliver_to_file(parts, first, path, file).await,
             OutputKind::Direct { output, path, disk } => {
-                let delivered = to_stream(parts, first, output, None).await?;
+                let delivered = deliver_to_stream(parts, first, output, None).await?;
                 if let Some(disk) = disk.filter(|_| file.fsync) {
                     let sync = move || durable::sync(&disk, &path).map_err(|error| Error::local("write", &path, error));
-                    blocking(sync).await?;
+                    run_blocking(sync).await?;
                 }
                 delivered
             }
@@ -136,29 +139,34 @@ async fn deliver(parts: &Parts, first: Job, sink: Sink) -> Result<(Delivered, Op
     Ok((delivered, None))
 }
 
-async fn to_stream(parts: &Parts, first: Job, output: Output, window: Option<ByteCount>) -> Result<Delivered, Error> {
+async fn deliver_to_stream(
+    parts: &Parts,
+    first: Job,
+    output: Output,
+    window: Option<ByteCount>,
+) -> Result<DeliveryResult, Error> {
     if parts.options.skip_damaged {
         let message = "damaged chunks can be skipped only when the target is a regular file";
         return Err(Error::Invalid(message.to_owned()));
     }
-    parts.in_order(first, output, window).await
+    parts.deliver_in_order(first, output, window).await
 }
 
-async fn to_file(
+async fn deliver_to_file(
     parts: &Parts,
     first: Job,
     path: PathBuf,
     file: FileOptions,
-) -> Result<(Delivered, Option<PathBuf>), Error> {
+) -> Result<(DeliveryResult, Option<PathBuf>), Error> {
     let guard = open_part(parts, path, file).await?;
-    match parts.by_chunk(first, Some(guard.part())).await {
+    match parts.deliver_by_chunk(first, Some(guard.part())).await {
         Ok(delivered) if delivered.missing.is_empty() => {
-            blocking(move || guard.finish()).await?;
+            run_blocking(move || guard.finish()).await?;
             Ok((delivered, None))
         }
-        Ok(delivered) => Ok((delivered, Some(blocking(move || guard.finish_damaged()).await?))),
+        Ok(delivered) => Ok((delivered, Some(run_blocking(move || guard.finish_damaged()).await?))),
         Err(error) => {
-            guard.failed(&error);
+            guard.record_failure(&error);
             Err(error)
         }
     }
@@ -173,11 +181,11 @@ async fn open_part(
     let seams = &known.router.settings.seams;
     let tag = if keep { RESUMABLE.to_owned() } else { format!("{:08x}", u32::from_be_bytes(seams.random.bytes())) };
     let clock = seams.clock.clone();
-    blocking(move || {
+    run_blocking(move || {
         if restart {
-            Part::discard(&target, RESUMABLE);
+            PartFile::discard(&target, RESUMABLE);
         }
-        Part::open(&target, &tag, keep, length, file, &clock)
+        PartFile::open(&target, &tag, keep, length, file, &clock)
     })
     .await
 }

@@ -17,7 +17,7 @@ use tokio::net::unix::pipe;
 
 use super::sink::Output;
 use crate::error::Error;
-use crate::task::blocking;
+use crate::task::run_blocking;
 
 /// The maximum number of symbolic links to follow. The kernel has the same limit.
 const LINKS_MAX: usize = 40;
@@ -50,8 +50,8 @@ pub fn is_stdout(path: &Path) -> bool {
 }
 
 /// Determines the kind of `path` and opens it if it is written directly. Waits until a pipe has a reader.
-pub(super) async fn find(path: PathBuf, clock: &Clock) -> Result<OutputKind, Error> {
-    let kind = blocking(move || kind_of(&path)).await?;
+pub(super) async fn open_target(path: PathBuf, clock: &Clock) -> Result<OutputKind, Error> {
+    let kind = run_blocking(move || kind_of(&path)).await?;
     let (path, options) = match kind {
         Kind::File(path) => return Ok(OutputKind::File(path)),
         Kind::Pipe(path) => return open_pipe(path, clock).await,
@@ -61,7 +61,7 @@ pub(super) async fn find(path: PathBuf, clock: &Clock) -> Result<OutputKind, Err
         Kind::Descriptor(path, _) => (path, OpenOptions::new().append(true).clone()),
         Kind::Device(path) => (path, OpenOptions::new().write(true).clone()),
     };
-    blocking(move || open(path, options)).await
+    run_blocking(move || open(path, options)).await
 }
 
 fn stream(path: PathBuf, output: impl AsyncWrite + Send + 'static) -> OutputKind {

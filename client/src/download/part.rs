@@ -25,7 +25,7 @@ use super::direct::DirectWriter;
 use super::manifest::Chunk;
 use super::sink::FileOptions;
 use super::sparse;
-use crate::buffer::{Buffers, FRAME_BYTES};
+use crate::buffer::{BufferPool, FRAME_BYTES};
 use crate::durable;
 use crate::error::Error;
 
@@ -41,7 +41,7 @@ const WRITE_BACK_BYTES: u64 = 8 << 20;
 const DIRECT_FILE_BYTES_MIN: u64 = 8 << 20;
 
 /// A locked part file. All methods block on the disk.
-pub(super) struct Part {
+pub(super) struct PartFile {
     file: File,
     path: PathBuf,
     target: PathBuf,
@@ -59,11 +59,11 @@ pub(super) struct Part {
 /// Deletes the part file on drop unless it can be resumed. The download owns this guard, rather than the last writing
 /// task, because the process may exit before that task finishes.
 pub(super) struct PartGuard {
-    part: Arc<Part>,
-    verdict: Verdict,
+    part: Arc<PartFile>,
+    verdict: PartFileState,
 }
 
-enum Verdict {
+enum PartFileState {
     /// No later download can resume the part file.
     Useless,
     /// A later download can resume the part file.
@@ -93,7 +93,7 @@ pub(crate) fn stem(name: &OsStr) -> OsString {
 }
 
 /// The path of the part file of `target` with `tag`.
-fn path_of(target: &Path, tag: &str) -> Result<PathBuf, Error> {
+fn part_file_path(target: &Path, tag: &str) -> Result<PathBuf, Error> {
     let name = target.file_name().ok_or_else(|| Error::Invalid(format!("{} has no file name", target.display())))?;
     let mut part_name = stem(name);
     part_name.push(format!("{tag}.part"));
@@ -107,7 +107,7 @@ fn has_room(file: &File, length: u64) -> bool {
 
 /// Finds the write-back ranges ([`WRITE_BACK_BYTES`]) that a write of `length` bytes at `offset` completes. Returns
 /// their start offset and total length.
-const fn ended_by(offset: u64, length: u64) -> Option<(u64, NonZeroU64)> {
+const fn completed_ranges(offset: u64, length: u64) -> Option<(u64, NonZeroU64)> {
     let start = offset - offset % WRITE_BACK_BYTES;
     let end = offset + length;
     match NonZeroU64::new((end - end % WRITE_BACK_BYTES).saturating_sub(start)) {
@@ -118,7 +118,7 @@ const fn ended_by(offset: u64, length: u64) -> Option<(u64, NonZeroU64)> {
 
 /// Gives `file` the permissions of the regular file at `target`, if there is one, plus the bits in `more`. Drops setuid
 /// and setgid, because the content is new and must not run as another user.
-fn take_permissions(file: &File, target: &Path, more: u32) {
+fn copy_permissions(file: &File, target: &Path, more: u32) {
     if let Ok(found) = std::fs::symlink_metadata(target)
         && found.is_file()
     {
@@ -129,10 +129,10 @@ fn take_permissions(file: &File, target: &Path, more: u32) {
 
 /// Whether `path` still names `file`.
 fn is_at(file: &File, path: &Path) -> bool {
-    is_same(file.metadata(), std::fs::symlink_metadata(path))
+    is_same_file(file.metadata(), std::fs::symlink_metadata(path))
 }
 
-fn is_same(one: io::Result<Metadata>, other: io::Result<Metadata>) -> bool {
+fn is_same_file(one: io::Result<Metadata>, other: io::Result<Metadata>) -> bool {
     match (one, other) {
         (Ok(one), Ok(other)) => (one.dev(), one.ino()) == (other.dev(), other.ino()),
         _ => false,
@@ -145,10 +145,10 @@ fn open_direct(file: &File, path: &Path) -> Option<File> {
     // The path may have been replaced since `file` was opened, and opening a pipe would block.
     let flags = OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::DIRECT;
     let opened = OpenOptions::new().write(true).custom_flags(flags.bits().cast_signed()).open(path);
-    opened.ok().filter(|opened| is_same(opened.metadata(), file.metadata()))
+    opened.ok().filter(|opened| is_same_file(opened.metadata(), file.metadata()))
 }
 
-impl Part {
+impl PartFile {
     /// Opens or creates the part file of `target` with `tag`, and sets its length to `length`. With `resume`, existing
     /// data is kept for reuse, and the file may be kept after a failure. Otherwise the file starts as zeros.
     pub(super) fn open(
@@ -159,7 +159,7 @@ impl Part {
         options: FileOptions,
         clock: &Clock,
     ) -> Result<PartGuard, Error> {
-        let path = path_of(target, tag)?;
+        let path = part_file_path(target, tag)?;
         let file = OpenOptions::new()
             .read(true)
             .write(true)
@@ -176,7 +176,7 @@ impl Part {
             return Err(Error::local("write", path, error));
         }
         // Adds owner permissions, so that a later download can write to the part file even if the target is read-only.
-        take_permissions(&file, target, 0o600);
+        copy_permissions(&file, target, 0o600);
         let held = file.metadata().is_ok_and(|metadata| metadata.blocks() > 0);
         let direct = if options.fsync && length >= DIRECT_FILE_BYTES_MIN { open_direct(&file, &path) } else { None };
         let part = Self {
@@ -189,8 +189,10 @@ impl Part {
             holds_something: AtomicBool::new(held),
             direct: direct.map(|file| DirectWriter::new(file, clock.clone())),
         };
-        let guard =
-            PartGuard { part: Arc::new(part), verdict: if resume { Verdict::Resumable } else { Verdict::Useless } };
+        let guard = PartGuard {
+            part: Arc::new(part),
+            verdict: if resume { PartFileState::Resumable } else { PartFileState::Useless },
+        };
         if !resume {
             guard.part.set_length(0)?;
         }
@@ -206,7 +208,7 @@ impl Part {
     /// leftover part file is harmless.
     pub(super) fn discard(target: &Path, tag: &str) {
         let flags = (OFlags::NOFOLLOW | OFlags::NONBLOCK).bits().cast_signed();
-        if let Ok(path) = path_of(target, tag)
+        if let Ok(path) = part_file_path(target, tag)
             && let Ok(file) = OpenOptions::new().write(true).custom_flags(flags).open(&path)
             && durable::try_lock(&file, &path).unwrap_or(false)
             && is_at(&file, &path)
@@ -244,7 +246,7 @@ impl Part {
     fn write_cached(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         self.file.write_all_at(bytes, offset)?;
         if self.options.fsync
-            && let Some((start, whole)) = ended_by(offset, bytes.len() as u64)
+            && let Some((start, whole)) = completed_ranges(offset, bytes.len() as u64)
         {
             // On `DontNeed`, Linux starts writing the range's dirty pages without waiting, and drops only clean pages.
             // Without this call the disk would be idle until the final flush.
@@ -259,7 +261,7 @@ impl Part {
 
     /// Checks whether an earlier download left `chunk` at offset `at` in the part file, by comparing digests. If so,
     /// returns the hasher over the chunk. A hole may be valid content, so it is hashed as zeros without being read.
-    pub(super) fn holds(&self, chunk: &Chunk, at: u64, buffers: &Buffers) -> Option<ChunkHasher> {
+    pub(super) fn verify_chunk(&self, chunk: &Chunk, at: u64, buffers: &BufferPool) -> Option<ChunkHasher> {
         if !self.is_resumed {
             return None;
         }
@@ -269,14 +271,14 @@ impl Part {
         while done < chunk.length {
             let mut buffer = buffers.lease();
             let wanted = usize::try_from(chunk.length - done).unwrap_or(FRAME_BYTES).min(FRAME_BYTES);
-            let space = buffer.space().get_mut(..wanted)?;
+            let space = buffer.as_mut_slice().get_mut(..wanted)?;
             if is_hole {
                 space.fill(0);
             } else {
                 self.file.read_exact_at(space, at + done).ok()?;
                 // Free the blocks of these zeros, because the earlier download may have preallocated them.
                 for run in sparse::runs(at + done, space).filter(|run| run.is_zero) {
-                    sparse::punch(&self.file, run.offset, run.bytes.len() as u64);
+                    sparse::punch_hole(&self.file, run.offset, run.bytes.len() as u64);
                 }
             }
             hasher.update(space);
@@ -294,7 +296,7 @@ impl Part {
     }
 
     /// Flushes the part and renames it to `target`.
-    fn take_name(&self, target: &Path) -> Result<(), Error> {
+    fn rename_to(&self, target: &Path) -> Result<(), Error> {
         if self.options.fsync {
             durable::sync(&self.file, &self.path).map_err(|error| Error::local("write", &self.path, error))?;
         }
@@ -312,19 +314,19 @@ impl Part {
             let error = io::Error::new(io::ErrorKind::AlreadyExists, text);
             return Err(Error::local("replace", target, error));
         }
-        take_permissions(&self.file, target, 0);
+        copy_permissions(&self.file, target, 0);
         durable::rename_with(&self.path, target, self.options.fsync)
             .map_err(|error| Error::local("rename", &self.path, error))
     }
 }
 
 impl PartGuard {
-    pub(super) fn part(&self) -> Arc<Part> {
+    pub(super) fn part(&self) -> Arc<PartFile> {
         Arc::clone(&self.part)
     }
 
     /// Decides, after the download failed with `error`, whether a later one can resume the part.
-    pub(super) fn failed(mut self, error: &Error) {
+    pub(super) fn record_failure(mut self, error: &Error) {
         // Only the errors below make the part file useless. After any other error its verified data stays valid: an
         // unreadable chunk may be repaired, and an expired login may be renewed.
         let useless = match error {
@@ -332,26 +334,26 @@ impl PartGuard {
             other => other.kind() == Kind::NotFound,
         };
         if useless {
-            self.verdict = Verdict::Useless;
+            self.verdict = PartFileState::Useless;
         }
     }
 
     /// Flushes the part and renames it to the target.
     pub(super) fn finish(mut self) -> Result<(), Error> {
-        self.verdict = Verdict::Useless;
-        self.part.take_name(&self.part.target)?;
-        self.verdict = Verdict::Done;
+        self.verdict = PartFileState::Useless;
+        self.part.rename_to(&self.part.target)?;
+        self.verdict = PartFileState::Done;
         Ok(())
     }
 
     /// Flushes an incomplete part and renames it to `TARGET.damaged`. Returns that path.
     pub(super) fn finish_damaged(mut self) -> Result<PathBuf, Error> {
-        self.verdict = Verdict::Useless;
+        self.verdict = PartFileState::Useless;
         let mut name = self.part.target.clone().into_os_string();
         name.push(".damaged");
         let stored = PathBuf::from(name);
-        self.part.take_name(&stored)?;
-        self.verdict = Verdict::Done;
+        self.part.rename_to(&stored)?;
+        self.verdict = PartFileState::Done;
         Ok(stored)
     }
 }
@@ -359,9 +361,9 @@ impl PartGuard {
 impl Drop for PartGuard {
     fn drop(&mut self) {
         let useless = match self.verdict {
-            Verdict::Useless => true,
-            Verdict::Resumable => !self.part.holds_something.load(Ordering::Relaxed),
-            Verdict::Done => false,
+            PartFileState::Useless => true,
+            PartFileState::Resumable => !self.part.holds_something.load(Ordering::Relaxed),
+            PartFileState::Done => false,
         };
         if useless {
             // A leftover part file is harmless, because it never has the target's name.
@@ -375,7 +377,7 @@ mod tests {
     use super::*;
 
     fn open(target: &Path, resume: bool, length: u64) -> PartGuard {
-        Part::open(target, "01234567", resume, length, FileOptions::default(), &Clock::real()).unwrap()
+        PartFile::open(target, "01234567", resume, length, FileOptions::default(), &Clock::real()).unwrap()
     }
 
     #[test]
@@ -399,11 +401,11 @@ mod tests {
     #[test]
     fn each_range_is_written_back_once() {
         let frame = 1_u64 << 20;
-        let ranges: Vec<_> = (0..20).filter_map(|number| ended_by(3 + number * frame, frame)).collect();
+        let ranges: Vec<_> = (0..20).filter_map(|number| completed_ranges(3 + number * frame, frame)).collect();
         let whole = NonZeroU64::new(WRITE_BACK_BYTES).unwrap();
         assert_eq!(ranges, [(0, whole), (WRITE_BACK_BYTES, whole)]);
-        assert_eq!(ended_by(0, 100), None);
-        assert_eq!(ended_by(5, 3 * WRITE_BACK_BYTES).unwrap().1.get(), 3 * WRITE_BACK_BYTES);
+        assert_eq!(completed_ranges(0, 100), None);
+        assert_eq!(completed_ranges(5, 3 * WRITE_BACK_BYTES).unwrap().1.get(), 3 * WRITE_BACK_BYTES);
     }
 
     #[test]
@@ -431,10 +433,10 @@ mod tests {
         let guard = open(&target, true, 100);
         let path = guard.part.path.clone();
         guard.part.write(0, b"half").unwrap();
-        Part::discard(&target, "01234567");
+        PartFile::discard(&target, "01234567");
         assert!(path.exists());
         drop(guard);
-        Part::discard(&target, "01234567");
+        PartFile::discard(&target, "01234567");
         assert!(!path.exists());
     }
 
@@ -468,7 +470,7 @@ mod tests {
             }
             // The part file is deleted even if a task is still writing to it.
             let _writer = guard.part();
-            guard.failed(&error);
+            guard.record_failure(&error);
             assert_eq!(left(), usize::from(stays), "{error}");
         }
         // The download stopped without a result, so the data of the earlier download remains.

@@ -11,12 +11,12 @@ use common::units::ByteCount;
 use futures::{Stream, StreamExt, TryStreamExt, stream};
 use proto::objects::digest_of_parts;
 
-use super::cached::Collector;
+use super::cached::CacheCollector;
 use super::fetch::Fetcher;
-use super::job::{Delivered, Job};
+use super::job::{DeliveryResult, Job};
 use super::manifest::Version;
 use super::options::DownloadOptions;
-use super::part::Part;
+use super::part::PartFile;
 use super::pieces::Selection;
 use super::range::Extent;
 use super::sink::Output;
@@ -34,40 +34,44 @@ pub(super) struct Parts {
     /// The byte range of the file to read.
     pub(super) extent: Extent,
     pub(super) options: DownloadOptions,
-    pub(super) collector: Option<Collector>,
+    pub(super) collector: Option<CacheCollector>,
     /// The number of chunks in the parts that were prepared so far.
     pub(super) chunks: AtomicU64,
 }
 
 impl Parts {
     /// Resolves the part in which the range begins, and reads the first page of its manifest.
-    pub(super) async fn first(&self) -> Result<Job, Error> {
+    pub(super) async fn first_job(&self) -> Result<Job, Error> {
         self.prepare(self.extent.start).await
     }
 
     /// Writes the range to `output`, and resolves each part while the one before it is written.
-    pub(super) async fn in_order(
+    pub(super) async fn deliver_in_order(
         &self,
         first: Job,
         mut output: Output,
         window: Option<ByteCount>,
-    ) -> Result<Delivered, Error> {
+    ) -> Result<DeliveryResult, Error> {
         let (mut all, mut next) = (Vec::new(), Some(first));
         while let Some(job) = next {
             let delivered;
-            (delivered, next) = tokio::try_join!(job.in_order(&mut output, window), self.after(&job))?;
+            (delivered, next) = tokio::try_join!(job.deliver_in_order(&mut output, window), self.next_job(&job))?;
             all.push(delivered);
         }
         self.combine(all)
     }
 
     /// Writes the range to `file`, or only verifies it.
-    pub(super) async fn by_chunk(&self, first: Job, file: Option<Arc<Part>>) -> Result<Delivered, Error> {
+    pub(super) async fn deliver_by_chunk(
+        &self,
+        first: Job,
+        file: Option<Arc<PartFile>>,
+    ) -> Result<DeliveryResult, Error> {
         let resume = self.options.resume && self.options.range.is_none();
         let skip_damaged = self.options.skip_damaged && file.is_some();
         let deliver = |job: Job| {
             let file = file.clone();
-            async move { job.by_chunk(file, resume, skip_damaged).await }
+            async move { job.deliver_by_chunk(file, resume, skip_damaged).await }
         };
         self.combine(self.jobs(first).map_ok(deliver).try_buffered(PARTS_AT_ONCE).boxed().try_collect().await?)
     }
@@ -84,7 +88,7 @@ impl Parts {
         stream::iter([Ok(first)]).chain(rest)
     }
 
-    async fn after(&self, job: &Job) -> Result<Option<Job>, Error> {
+    async fn next_job(&self, job: &Job) -> Result<Option<Job>, Error> {
         match job.file_extent().end {
             offset if offset < self.extent.end => self.prepare(offset).await.map(Some),
             _ => Ok(None),
@@ -117,8 +121,8 @@ impl Parts {
         })
     }
 
-    fn combine(&self, all: Vec<Delivered>) -> Result<Delivered, Error> {
-        let mut total = Delivered::default();
+    fn combine(&self, all: Vec<DeliveryResult>) -> Result<DeliveryResult, Error> {
+        let mut total = DeliveryResult::default();
         let verified: Option<Vec<(u64, Digest)>> = all.iter().map(|one| one.verified).collect();
         for one in all {
             total.resumed += one.resumed;
@@ -130,6 +134,6 @@ impl Parts {
         if self.known.part.is_some() && Some(digest_of_parts(parts)) != digest {
             return Err(Error::WrongDigest { path: self.known.path.clone() });
         }
-        Ok(Delivered { verified: digest.map(|digest| (size, digest)), ..total })
+        Ok(DeliveryResult { verified: digest.map(|digest| (size, digest)), ..total })
     }
 }

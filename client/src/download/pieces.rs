@@ -47,7 +47,7 @@ pub(super) fn pieces(
 ) -> impl Stream<Item = Result<Piece, Error>> + Send + use<> {
     let Selection { extent, chunk_bytes, .. } = *selection;
     let first = u32::try_from(extent.start / chunk_bytes.max(1)).unwrap_or(u32::MAX);
-    let walk = Walk {
+    let walk = PieceCursor {
         version,
         extent,
         piece_bytes,
@@ -62,7 +62,7 @@ pub(super) fn pieces(
     })
 }
 
-struct Walk {
+struct PieceCursor {
     version: Arc<Version>,
     extent: Extent,
     piece_bytes: u64,
@@ -74,7 +74,7 @@ struct Walk {
     ready: std::vec::IntoIter<Piece>,
 }
 
-impl Walk {
+impl PieceCursor {
     async fn step(&mut self) -> Result<Option<Piece>, Error> {
         loop {
             if let Some(piece) = self.ready.next() {
@@ -86,8 +86,8 @@ impl Walk {
             let mut chunks = std::mem::take(&mut self.known);
             if chunks.is_empty() {
                 let (limit, patience) =
-                    ((self.end - self.next).min(PAGE_CHUNKS_MAX), self.version.router.transfer_patience());
-                chunks = self.version.page_within(self.next, limit, patience).await?.chunks;
+                    ((self.end - self.next).min(PAGE_CHUNKS_MAX), self.version.router.transfer_retry_timeout());
+                chunks = self.version.page_with_busy_limit(self.next, limit, patience).await?.chunks;
             }
             self.next = self.next.saturating_add(u32::try_from(chunks.len()).unwrap_or(u32::MAX));
             let pieces = chunks.into_iter().flat_map(|chunk| {

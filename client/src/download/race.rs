@@ -26,7 +26,7 @@ use proto::trace::TraceParent;
 use super::holders::FETCH_PATIENCE;
 use super::manifest::{Chunk, ChunkCopy};
 use super::range::Extent;
-use crate::buffer::Buffers;
+use crate::buffer::BufferPool;
 use crate::routing::{NodeProblem, Router};
 
 /// How long a completed read waits for the node's final frame, so that the connection can be reused.
@@ -48,7 +48,7 @@ pub(crate) struct Frame {
 /// The competing reads of one range of a chunk.
 pub(super) struct Race<'a> {
     chunk: Arc<Chunk>,
-    buffers: Buffers,
+    buffers: BufferPool,
     clock: Clock,
     trace: TraceParent,
     /// The copies that are not being read, best first.
@@ -57,13 +57,13 @@ pub(super) struct Race<'a> {
     damaged: Vec<ChunkCopy>,
     /// The copies being read, in the order in which they were queried.
     asked: Vec<(ChunkCopy, Arc<OnceLock<Activity>>)>,
-    reads: FuturesUnordered<BoxFuture<'static, (CopyRead, Received)>>,
+    reads: FuturesUnordered<BoxFuture<'static, (CopyRead, ReadResult)>>,
     /// The clusters whose copies take part.
     clusters: Vec<ClusterId>,
     start_search: StartSearch<'a>,
 }
 
-type Received = Result<Option<Frame>, DataError>;
+type ReadResult = Result<Option<Frame>, DataError>;
 
 impl<'a> Race<'a> {
     pub(super) fn new(
@@ -93,7 +93,7 @@ impl<'a> Race<'a> {
         let copy = read.copy.clone();
         let outcome = match received {
             Ok(Some(frame)) => {
-                self.won(read);
+                self.select_winner(read);
                 self.copies.extend(std::mem::take(&mut self.damaged));
                 Ok(frame)
             }
@@ -115,14 +115,15 @@ impl<'a> Race<'a> {
     }
 
     /// Waits for the first result of any read, and starts further reads while all are silent.
-    async fn receive(&mut self, left: Extent) -> Option<(CopyRead, Received)> {
-        while self.reads.is_empty() && self.ask_next(left).is_none() {
+    async fn receive(&mut self, left: Extent) -> Option<(CopyRead, ReadResult)> {
+        while self.reads.is_empty() && self.start_next_read(left).is_none() {
             let (cluster, copies) = (self.start_search)(self.clusters.clone()).await?;
             self.add_cluster(cluster, copies);
         }
         let (mut silent_for, mut search) = (Duration::ZERO, None::<Search<'a>>);
         loop {
-            let late_after = if self.chunk.is_routed { FETCH_PATIENCE } else { self.chunk.cluster.health.late_after() };
+            let late_after =
+                if self.chunk.is_routed { FETCH_PATIENCE } else { self.chunk.cluster.health.hedge_delay() };
             let moved = || {
                 let connections = self.asked.iter().filter_map(|(_, activity)| activity.get());
                 connections.map(Activity::read).fold(0, u64::wrapping_add)
@@ -136,7 +137,7 @@ impl<'a> Race<'a> {
                     (silent_for, search) = (Duration::ZERO, None);
                     if let Some((cluster, copies)) = found {
                         self.add_cluster(cluster, copies);
-                        self.ask_next(left);
+                        self.start_next_read(left);
                     }
                 }
                 _ = silence => {
@@ -145,7 +146,7 @@ impl<'a> Race<'a> {
                         search = Some((self.start_search)(self.clusters.clone()));
                     }
                     if self.copies.front().is_some_and(|copy| copy.cluster.health.take_hedge()) {
-                        self.ask_next(left);
+                        self.start_next_read(left);
                     }
                 }
             }
@@ -164,7 +165,7 @@ impl<'a> Race<'a> {
     }
 
     /// Asks the next copy. Returns `None` if there is none.
-    fn ask_next(&mut self, left: Extent) -> Option<()> {
+    fn start_next_read(&mut self, left: Extent) -> Option<()> {
         let copy = self.copies.pop_front()?;
         let request = GetRequest {
             grant: copy.grant.to_vec(),
@@ -182,10 +183,10 @@ impl<'a> Race<'a> {
     }
 
     /// Continues with `read` alone. The other copies go back into the queue, after those not queried yet.
-    fn won(&mut self, mut read: CopyRead) {
+    fn select_winner(&mut self, mut read: CopyRead) {
         let now = self.clock.now();
         if let Some(began) = read.began.take() {
-            read.copy.cluster.health.answered(read.copy.target.node, now.since(began));
+            read.copy.cluster.health.record_response(read.copy.target.node, now.since(began));
         }
         if !self.reads.is_empty() {
             self.reads.clear();
@@ -220,12 +221,12 @@ struct CopyRead {
 }
 
 impl CopyRead {
-    async fn next(mut self, buffers: Buffers) -> (Self, Received) {
+    async fn next(mut self, buffers: BufferPool) -> (Self, ReadResult) {
         let received = self.receive(&buffers).await;
         (self, received)
     }
 
-    async fn receive(&mut self, buffers: &Buffers) -> Received {
+    async fn receive(&mut self, buffers: &BufferPool) -> ReadResult {
         let get = match &mut self.get {
             Some(get) => get,
             None => {
@@ -236,7 +237,7 @@ impl CopyRead {
             }
         };
         let mut buffer = buffers.lease();
-        let received = get.next(buffer.space()).await?;
+        let received = get.next(buffer.as_mut_slice()).await?;
         Ok(received.map(|received| Frame { offset: received.offset, bytes: buffer.freeze(received.length) }))
     }
 }

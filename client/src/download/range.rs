@@ -76,7 +76,7 @@ impl Extent {
 
 impl ByteRange {
     /// The range within a file of `size` bytes; `None` if it begins after the end.
-    pub(crate) fn of(self, size: u64) -> Option<Extent> {
+    pub(crate) fn to_extent(self, size: u64) -> Option<Extent> {
         let (start, end) = match self {
             ByteRange::Between(first, last) => (first, last.saturating_add(1).min(size)),
             ByteRange::From(first) => (first, size),
@@ -113,13 +113,13 @@ mod tests {
     #[test]
     fn ranges_end_with_the_file() {
         let extent = |start, end| Some(Extent { start, end });
-        assert_eq!(ByteRange::Between(2, u64::MAX).of(10), extent(2, 10));
-        assert_eq!(ByteRange::Between(2, 2).of(10), extent(2, 3));
-        assert_eq!(ByteRange::Last(99).of(10), extent(0, 10));
-        assert_eq!(ByteRange::From(10).of(10), None);
-        assert_eq!(ByteRange::Last(0).of(10), None);
-        assert_eq!(ByteRange::From(0).of(0), extent(0, 0));
-        assert_eq!(ByteRange::From(1).of(0), None);
+        assert_eq!(ByteRange::Between(2, u64::MAX).to_extent(10), extent(2, 10));
+        assert_eq!(ByteRange::Between(2, 2).to_extent(10), extent(2, 3));
+        assert_eq!(ByteRange::Last(99).to_extent(10), extent(0, 10));
+        assert_eq!(ByteRange::From(10).to_extent(10), None);
+        assert_eq!(ByteRange::Last(0).to_extent(10), None);
+        assert_eq!(ByteRange::From(0).to_extent(0), extent(0, 0));
+        assert_eq!(ByteRange::From(1).to_extent(0), None);
     }
 
     fn any_range() -> impl Strategy<Value = ByteRange> {
@@ -145,7 +145,7 @@ mod tests {
             range in any_range(),
         ) {
             let file: Vec<u8> = (0..size).map(|at| (at % 251) as u8 ^ (at / 251) as u8).collect();
-            let Some(extent) = range.of(size) else {
+            let Some(extent) = range.to_extent(size) else {
                 return Ok(());
             };
             let mut got = Vec::new();

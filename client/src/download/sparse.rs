@@ -51,14 +51,14 @@ pub(super) fn is_hole(file: &File, offset: u64, length: u64) -> bool {
 }
 
 /// Frees the blocks of the range, which then reads as zeros. Returns false if the file system cannot do that.
-pub(super) fn punch(file: &File, offset: u64, length: u64) -> bool {
+pub(super) fn punch_hole(file: &File, offset: u64, length: u64) -> bool {
     rustix::fs::fallocate(file, FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE, offset, length).is_ok()
 }
 
 /// Makes the range read as zeros. Leaving the range unwritten would not be enough: it may be preallocated, or hold the
 /// bytes of an earlier version or of a corrupt copy.
 pub(super) fn clear(file: &File, offset: u64, length: u64) -> io::Result<()> {
-    if punch(file, offset, length) { Ok(()) } else { overwrite_data(file, offset, length) }
+    if punch_hole(file, offset, length) { Ok(()) } else { overwrite_data(file, offset, length) }
 }
 
 /// Writes zeros over the pages of the range that hold data, so that existing holes remain.

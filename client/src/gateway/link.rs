@@ -54,14 +54,14 @@ impl GatewayLink {
         if settings.supernodes.is_empty() {
             return Err(Error::Invalid("a gateway needs the address of at least one supernode".to_owned()));
         }
-        Ok(Self(Arc::new(Router::of_gateway(settings, tls))))
+        Ok(Self(Arc::new(Router::for_gateway(settings, tls))))
     }
 
     /// Returns a client for one request from `address`, without a network call. The client has its own login and trace
     /// id.
     /// Servers use `address` for login limits and the audit log.
     pub fn client(&self, token: Option<String>, address: IpAddr) -> Client {
-        Client(Arc::new(self.0.forwarding(token, address)))
+        Client(Arc::new(self.0.for_forwarded_request(token, address)))
     }
 
     /// Registers the gateway, learns the supernodes and their limits, and closes idle data connections. Call this every
@@ -71,7 +71,7 @@ impl GatewayLink {
     /// `Unreachable` without a leader, `Denied` without a gateway certificate, `Invalid` for a bad name or URL.
     pub async fn heartbeat(&self, report: &GatewayReport) -> Result<(), Error> {
         self.0.maintain_login_pools();
-        Box::pin(self.0.enter()).await?;
+        Box::pin(self.0.ensure_discovered()).await?;
         let GatewayReport {
             name,
             url,

@@ -71,7 +71,7 @@ impl Batch {
     /// Applies the batch only if the key has the value `expected` at this point in the batch. If `expected` is `None`,
     /// the key must not exist.
     pub fn require(self, key: impl AsRef<[u8]>, expected: Option<&[u8]>) -> Self {
-        self.with(requiring(expected, operation(key.as_ref(), None)))
+        self.with(with_condition(expected, operation(key.as_ref(), None)))
     }
 
     fn with(mut self, operation: wire::Operation) -> Self {
@@ -108,7 +108,7 @@ pub(super) fn put(key: &[u8], value: &[u8], ttl: Option<Duration>) -> wire::Oper
     operation(key, Some(Change::Put(put)))
 }
 
-pub(super) fn requiring(expected: Option<&[u8]>, operation: wire::Operation) -> wire::Operation {
+pub(super) fn with_condition(expected: Option<&[u8]>, operation: wire::Operation) -> wire::Operation {
     let condition = expected.map_or(Condition::IfExists(false), |it| Condition::IfValue(Bytes::copy_from_slice(it)));
     wire::Operation { condition: Some(condition), ..operation }
 }

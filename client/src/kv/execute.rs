@@ -68,7 +68,7 @@ impl OpenStore {
         let outcome = self.request(Route { call: "write", shard, stale: false, bytes }, message, send).await;
         self.sessions.end(id);
         match outcome {
-            Err(error) if undecided.load(Ordering::Relaxed) > 0 && !is_answer_of_shard(&error) => {
+            Err(error) if undecided.load(Ordering::Relaxed) > 0 && !is_stored_refusal(&error) => {
                 Err(self.outcome_unknown(operations, error))
             }
             outcome => outcome,
@@ -83,7 +83,7 @@ impl OpenStore {
         let message = format!("the write to store '{}' may or may not have been applied: {}", self.name, chain(&cause));
         let source =
             RpcError::new(kind, ErrorCode::OutcomeUnknown, message).hint("read the key before you write it again");
-        Error::Call { call: "write", source: self.client.0.traced(Box::new(source)) }
+        Error::Call { call: "write", source: self.client.0.attach_request_id(Box::new(source)) }
     }
 }
 
@@ -106,7 +106,7 @@ fn had_no_effect(status: &Status) -> bool {
 
 /// Whether `error` is a refusal that the shard stores under the write's id. If so, all attempts of the write have this
 /// same result, so none of them was applied.
-fn is_answer_of_shard(error: &Error) -> bool {
+fn is_stored_refusal(error: &Error) -> bool {
     use ErrorCode::{KvNotANumber, KvOverflow, Quota, TooLarge};
     matches!(error.error_code(), KvNotANumber | KvOverflow | Quota | TooLarge)
 }

@@ -31,7 +31,7 @@ fn can_merge(operation: &Operation) -> bool {
 
 impl OpenStore {
     /// Executes `operation` together with others. `None` means that the operation had no effect and must be sent alone.
-    pub(super) async fn merge(
+    pub(super) async fn execute_merged(
         self: &Arc<Self>,
         shard: u32,
         operation: &Operation,
@@ -70,7 +70,7 @@ impl OpenStore {
                         None => Err(Error::protocol("a reply without a result")),
                     },
                     Err(error) if is_merged && is_refusal(error) => Ok(None),
-                    Err(error) => Err(error.shared()),
+                    Err(error) => Err(error.clone_for_batch()),
                 };
                 // The caller may have given up.
                 let _ = waiter.send(outcome);

@@ -52,7 +52,7 @@ impl OpenStore {
             let extra = clock.now().since(begun) / 2 + Duration::from_millis(route.bytes / BYTES_PER_MILLI_MIN);
             let round = CallSpec { give_up_after: Some(ROUND), server_wait: extra.min(limits.call_timeout), ..spec };
             let target = || Target { ticket: ticket.bytes.clone(), stale: route.stale, redirect: true };
-            let error = match router.ask_each(round, |attempt| attempt.request(message(target())), &send).await {
+            let error = match router.ask_with(round, |attempt| attempt.request(message(target())), &send).await {
                 Ok(reply) => return Ok(reply),
                 Err(error) => error,
             };

@@ -100,7 +100,7 @@ impl Store {
         value: impl AsRef<[u8]>,
     ) -> Result<bool, Error> {
         let put = batch::put(key.as_ref(), value.as_ref(), None);
-        Ok(self.execute_one(batch::requiring(expected, put)).await?.changed)
+        Ok(self.execute_one(batch::with_condition(expected, put)).await?.changed)
     }
 
     /// Like [`Store::compare_and_set`], and the key expires after `ttl`.
@@ -112,7 +112,7 @@ impl Store {
         ttl: Duration,
     ) -> Result<bool, Error> {
         let put = batch::put(key.as_ref(), value.as_ref(), Some(ttl));
-        Ok(self.execute_one(batch::requiring(expected, put)).await?.changed)
+        Ok(self.execute_one(batch::with_condition(expected, put)).await?.changed)
     }
 
     /// Adds `by` to a value that is a decimal 64-bit integer, and returns the sum. A missing key counts as 0.
@@ -166,7 +166,7 @@ impl Store {
         let operations = [operation];
         let shard = self.checked_shard(&operations)?;
         if !self.stale
-            && let Some(result) = self.open.merge(shard, &operations[0]).await?
+            && let Some(result) = self.open.execute_merged(shard, &operations[0]).await?
         {
             return Ok(result);
         }

@@ -103,7 +103,7 @@ impl OpenStore {
             id: definition.id,
             sessions: WriteSessions::default(),
         };
-        store.learn(&reply.nodes);
+        store.learn_addresses(&reply.nodes);
         Ok(store)
     }
 
@@ -151,7 +151,9 @@ impl OpenStore {
             });
             outcome.map(drop)
         };
-        Box::pin(async move { old.renewal.get_or_init(replace).await.as_ref().copied().map_err(Error::shared) })
+        Box::pin(
+            async move { old.renewal.get_or_init(replace).await.as_ref().copied().map_err(Error::clone_for_batch) },
+        )
     }
 
     async fn reopen(&self) -> Result<wire::OpenStoreReply, Error> {
@@ -162,11 +164,11 @@ impl OpenStore {
                 RpcError::new(Kind::NotFound, ErrorCode::KvStoreNotFound, message).hint("open the store again");
             return Err(Error::Call { call: "open store", source: Box::new(source) });
         }
-        self.learn(&reply.nodes);
+        self.learn_addresses(&reply.nodes);
         Ok(reply)
     }
 
-    fn learn(&self, nodes: &[String]) {
+    fn learn_addresses(&self, nodes: &[String]) {
         let endpoint = |control: &String| Endpoint { control: control.clone(), ..Endpoint::default() };
         let members: Vec<Endpoint> = nodes.iter().map(endpoint).collect();
         self.shards.iter().for_each(|shard| shard.learn(&members));

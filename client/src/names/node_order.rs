@@ -29,7 +29,7 @@ pub enum NodeOrder {
 
 impl NodeOrder {
     /// The request for this command, without the target node.
-    pub(super) fn request(self) -> wire::OrderNodeRequest {
+    pub(super) fn into_request(self) -> wire::OrderNodeRequest {
         let mut request = wire::OrderNodeRequest::default();
         let verb = match self {
             NodeOrder::Drain(disk) | NodeOrder::Undrain(disk) => {

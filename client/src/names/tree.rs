@@ -40,7 +40,7 @@ impl Client {
             let client = client.clone();
             async move {
                 let reply: wire::ListReply = client.read("list", request, rpc!(names.list)).await?;
-                Ok((entries(reply.entries)?, reply.next_page_token))
+                Ok((parse_entries(reply.entries)?, reply.next_page_token))
             }
         })
     }
@@ -61,7 +61,7 @@ impl Client {
             let client = client.clone();
             async move {
                 let reply: wire::SearchReply = client.read("search", request, rpc!(names.search)).await?;
-                Ok((entries(reply.entries)?, reply.next_page_token))
+                Ok((parse_entries(reply.entries)?, reply.next_page_token))
             }
         })
     }
@@ -112,7 +112,7 @@ impl Client {
     /// # Errors
     /// `Denied`, `NotFound`, `Retry` if the cluster does not answer.
     pub async fn set_repair(&self, cluster: &str, paused: bool, accept_losses: bool) -> Result<(), Error> {
-        self.direct_repair(wire::SetRepairRequest {
+        self.send_repair_request(wire::SetRepairRequest {
             cluster: cluster.to_owned(),
             paused: Some(paused),
             accept_losses,
@@ -127,7 +127,7 @@ impl Client {
     /// # Errors
     /// The same as for [`Client::set_repair`].
     pub async fn accept_unplanned(&self, cluster: &str) -> Result<(), Error> {
-        self.direct_repair(wire::SetRepairRequest {
+        self.send_repair_request(wire::SetRepairRequest {
             cluster: cluster.to_owned(),
             accept_unplanned: true,
             ..wire::SetRepairRequest::default()
@@ -140,7 +140,7 @@ impl Client {
     /// # Errors
     /// The same as for [`Client::set_repair`].
     pub async fn set_rebalance(&self, cluster: &str, paused: bool) -> Result<(), Error> {
-        self.direct_repair(wire::SetRepairRequest {
+        self.send_repair_request(wire::SetRepairRequest {
             cluster: cluster.to_owned(),
             rebalance_paused: Some(paused),
             ..wire::SetRepairRequest::default()
@@ -153,7 +153,7 @@ impl Client {
     /// # Errors
     /// The same as for [`Client::set_repair`].
     pub async fn set_scrub(&self, cluster: &str, paused: bool) -> Result<(), Error> {
-        self.direct_repair(wire::SetRepairRequest {
+        self.send_repair_request(wire::SetRepairRequest {
             cluster: cluster.to_owned(),
             scrub_paused: Some(paused),
             scrub_now: !paused,
@@ -167,7 +167,7 @@ impl Client {
     /// # Errors
     /// The same as for [`Client::set_repair`].
     pub async fn stop_repair(&self, cluster: &str) -> Result<(), Error> {
-        self.direct_repair(wire::SetRepairRequest {
+        self.send_repair_request(wire::SetRepairRequest {
             cluster: cluster.to_owned(),
             paused: Some(true),
             cancel_copies: true,
@@ -181,7 +181,7 @@ impl Client {
     /// # Errors
     /// The same as for [`Client::set_repair`].
     pub async fn stop_rebalance(&self, cluster: &str) -> Result<(), Error> {
-        self.direct_repair(wire::SetRepairRequest {
+        self.send_repair_request(wire::SetRepairRequest {
             cluster: cluster.to_owned(),
             rebalance_paused: Some(true),
             cancel_copies: true,
@@ -195,7 +195,7 @@ impl Client {
     /// # Errors
     /// The same as for [`Client::set_repair`].
     pub async fn stop_scrub(&self, cluster: &str) -> Result<(), Error> {
-        self.direct_repair(wire::SetRepairRequest {
+        self.send_repair_request(wire::SetRepairRequest {
             cluster: cluster.to_owned(),
             scrub_cancel: true,
             ..wire::SetRepairRequest::default()
@@ -203,7 +203,7 @@ impl Client {
         .await
     }
 
-    async fn direct_repair(&self, request: wire::SetRepairRequest) -> Result<(), Error> {
+    async fn send_repair_request(&self, request: wire::SetRepairRequest) -> Result<(), Error> {
         let spec =
             CallSpec { server_wait: Duration::from_secs(10), ..CallSpec::leader("set repair", self.0.supernodes()) };
         let _: wire::SetRepairReply = self.change_with(spec, request, rpc!(names.set_repair)).await?;
@@ -223,8 +223,12 @@ impl Client {
         order: NodeOrder,
         dry_run: bool,
     ) -> Result<String, Error> {
-        let request =
-            wire::OrderNodeRequest { cluster: cluster.to_owned(), node_id: node.get(), dry_run, ..order.request() };
+        let request = wire::OrderNodeRequest {
+            cluster: cluster.to_owned(),
+            node_id: node.get(),
+            dry_run,
+            ..order.into_request()
+        };
         let spec =
             CallSpec { server_wait: Duration::from_secs(10), ..CallSpec::leader("order node", self.0.supernodes()) };
         let reply: wire::OrderNodeReply = self.change_with(spec, request, rpc!(names.order_node)).await?;
@@ -232,6 +236,6 @@ impl Client {
     }
 }
 
-fn entries(wire: Vec<wire::Entry>) -> Result<Vec<Entry>, Error> {
+fn parse_entries(wire: Vec<wire::Entry>) -> Result<Vec<Entry>, Error> {
     wire.into_iter().map(Entry::try_from).collect()
 }

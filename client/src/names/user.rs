@@ -84,7 +84,7 @@ impl Client {
         let request = wire::LoginRequest { user: user.to_owned(), password: password.to_owned() };
         // A retry is safe, because it only creates a second token. Any supernode can check a password, but only the
         // leader is certain to know the newest password.
-        let reply: wire::LoginReply = self.0.ask(self.hashing("login"), request, rpc!(names.login)).await?;
+        let reply: wire::LoginReply = self.0.ask(self.password_call_spec("login"), request, rpc!(names.login)).await?;
         let login = Login::try_from(reply)?;
         self.0.set_token(Some(login.token.clone()));
         Ok(login)
@@ -111,7 +111,7 @@ impl Client {
             quota_bytes: user.quota.map(ByteCount::get),
             password_hash: String::new(),
         };
-        self.change_with(self.hashing("create user"), request, rpc!(names.create_user)).await?.try_into()
+        self.change_with(self.password_call_spec("create user"), request, rpc!(names.create_user)).await?.try_into()
     }
 
     /// Admin: like [`Client::create_user`], but takes a password hash from another installation and sets no quota.
@@ -148,7 +148,7 @@ impl Client {
     }
 
     /// The [`CallSpec`] for calls that make the leader hash a password. Hashing is slow on a busy machine.
-    fn hashing(&self, call: &'static str) -> CallSpec<'_> {
+    fn password_call_spec(&self, call: &'static str) -> CallSpec<'_> {
         CallSpec::leader(call, self.0.supernodes()).within(PASSWORD_CHECK_MAX)
     }
 
@@ -159,7 +159,7 @@ impl Client {
     pub async fn set_password(&self, user: Option<&str>, password: &str) -> Result<User, Error> {
         let (user, password) = (user.unwrap_or_default().to_owned(), password.to_owned());
         let request = wire::SetPasswordRequest { user, password };
-        self.change_with(self.hashing("set password"), request, rpc!(names.set_password)).await?.try_into()
+        self.change_with(self.password_call_spec("set password"), request, rpc!(names.set_password)).await?.try_into()
     }
 
     /// Admin: enables or disables a user. A disabled user cannot log in, and tokens already issued are refused.

@@ -59,7 +59,7 @@ impl Router {
     }
 
     pub(crate) async fn stat(self: &Arc<Self>, request: names::StatRequest) -> Result<names::Entry, Error> {
-        match self.queues.call_alone() {
+        match self.queues.try_begin_direct_call() {
             Some(_alone) => self.ask(CallSpec::any("stat", self.supernodes()), request, rpc!(names.stat)).await,
             None => self.enqueue(request).await,
         }
@@ -69,7 +69,7 @@ impl Router {
         self: &Arc<Self>,
         request: names::ResolveRequest,
     ) -> Result<names::ResolveReply, Error> {
-        match self.queues.call_alone() {
+        match self.queues.try_begin_direct_call() {
             Some(_alone) => self.ask(CallSpec::any("resolve", self.supernodes()), request, rpc!(names.resolve)).await,
             None => self.enqueue(request).await,
         }
@@ -77,10 +77,10 @@ impl Router {
 
     pub(crate) async fn delete(self: &Arc<Self>, request: names::DeleteRequest) -> Result<names::DeleteReply, Error> {
         let change_key @ ChangeKey { key, born } = self.new_idempotency_key().await?;
-        if let Some(_alone) = self.queues.call_alone() {
+        if let Some(_alone) = self.queues.try_begin_direct_call() {
             let spec = CallSpec::leader("delete", self.supernodes());
             return self
-                .ask_each(spec, |attempt| attempt.request_with_key(request.clone(), change_key), rpc!(names.delete))
+                .ask_with(spec, |attempt| attempt.request_with_key(request.clone(), change_key), rpc!(names.delete))
                 .await;
         }
         let (idempotency_key, key_born_millis) = (key.bytes().to_vec().into(), born.as_millis());
@@ -98,7 +98,7 @@ impl Router {
     async fn send_queued<I: Item>(self: Arc<Self>) {
         let _busy = self.queues.begin_call();
         while let Some((items, waiters)) = I::queue(&self).next_request(I::OVERLAP) {
-            let all_fail = |error: Error| waiters.iter().map(|_| Err(error.shared())).collect();
+            let all_fail = |error: Error| waiters.iter().map(|_| Err(error.clone_for_batch())).collect();
             let outcomes = match I::send(&self, items).await {
                 Ok(outcomes) if outcomes.len() == waiters.len() => outcomes,
                 Ok(_) => all_fail(Error::protocol("a batch reply with the wrong number of results")),
@@ -113,14 +113,16 @@ impl Router {
         }
     }
 
-    pub(crate) fn outcome<R>(
+    pub(crate) fn to_item_result<R>(
         &self,
         call: &'static str,
         reply: Option<R>,
         refusal: Option<names::Refusal>,
     ) -> Result<R, Error> {
         match refusal {
-            Some(refusal) => Err(Error::Call { call, source: self.traced(Box::new(RpcError::from(refusal))) }),
+            Some(refusal) => {
+                Err(Error::Call { call, source: self.attach_request_id(Box::new(RpcError::from(refusal))) })
+            }
             None => reply.ok_or_else(|| Error::protocol("an item without an outcome")),
         }
     }
@@ -154,7 +156,7 @@ impl Item for names::StatRequest {
     async fn send(router: &Router, items: Vec<Self>) -> Outcomes<Self::Reply> {
         let spec = CallSpec::any("stat", router.supernodes());
         let reply = router.ask(spec, names::BatchStatRequest { items }, rpc!(names.batch_stat)).await?;
-        Ok(reply.outcomes.into_iter().map(|one| router.outcome("stat", one.reply, one.refusal)).collect())
+        Ok(reply.outcomes.into_iter().map(|one| router.to_item_result("stat", one.reply, one.refusal)).collect())
     }
 }
 
@@ -169,7 +171,7 @@ impl Item for names::ResolveRequest {
     async fn send(router: &Router, items: Vec<Self>) -> Outcomes<Self::Reply> {
         let spec = CallSpec::any("resolve", router.supernodes());
         let reply = router.ask(spec, names::BatchResolveRequest { items }, rpc!(names.batch_resolve)).await?;
-        Ok(reply.outcomes.into_iter().map(|one| router.outcome("resolve", one.reply, one.refusal)).collect())
+        Ok(reply.outcomes.into_iter().map(|one| router.to_item_result("resolve", one.reply, one.refusal)).collect())
     }
 }
 
@@ -184,6 +186,6 @@ impl Item for names::Deletion {
     async fn send(router: &Router, items: Vec<Self>) -> Outcomes<Self::Reply> {
         let spec = CallSpec::leader("delete", router.supernodes());
         let reply = router.ask(spec, names::BatchDeleteRequest { items }, rpc!(names.batch_delete)).await?;
-        Ok(reply.outcomes.into_iter().map(|one| router.outcome("delete", one.reply, one.refusal)).collect())
+        Ok(reply.outcomes.into_iter().map(|one| router.to_item_result("delete", one.reply, one.refusal)).collect())
     }
 }

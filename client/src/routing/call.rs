@@ -184,11 +184,11 @@ impl Router {
         message: M,
         send: impl Fn(Attempt, Request<M>) -> A,
     ) -> Result<T, Error> {
-        self.ask_each(ask, |attempt| attempt.request(message.clone()), send).await
+        self.ask_with(ask, |attempt| attempt.request(message.clone()), send).await
     }
 
     /// Like [`Router::ask`], but calls `request` to build the request of each attempt.
-    pub(crate) async fn ask_each<M, T, A: Future<Output = Result<Response<T>, Status>>>(
+    pub(crate) async fn ask_with<M, T, A: Future<Output = Result<Response<T>, Status>>>(
         &self,
         ask: CallSpec<'_>,
         request: impl Fn(&Attempt) -> Request<M>,
@@ -196,7 +196,7 @@ impl Router {
     ) -> Result<T, Error> {
         let mut renewal = self.renewal().filter(|_| ask.group.role == Role::Supernode);
         loop {
-            let renewing = match (self.ask_group(ask, &request, &send).await, renewal.take()) {
+            let renewing = match (self.ask_without_renewal(ask, &request, &send).await, renewal.take()) {
                 (Err(error), Some(renewal)) if error.is_token_rejected() => self.renew(renewal),
                 (answer, _) => return answer,
             };
@@ -205,7 +205,7 @@ impl Router {
     }
 
     /// Like [`Router::ask_with`], but never logs in again.
-    pub(super) async fn ask_group<M, T, A: Future<Output = Result<Response<T>, Status>>>(
+    pub(super) async fn ask_without_renewal<M, T, A: Future<Output = Result<Response<T>, Status>>>(
         &self,
         ask: CallSpec<'_>,
         request: impl Fn(&Attempt) -> Request<M>,
@@ -222,15 +222,15 @@ impl Router {
             send(attempt, request)
         };
         self.groups.ask(ask, || self.patience(), send).await.map_err(|error| match error {
-            CallError::Answered(source) => Error::Call { call: ask.call, source: self.traced(source) },
+            CallError::Answered(source) => Error::Call { call: ask.call, source: self.attach_request_id(source) },
             CallError::Unreachable { tried, last } => {
-                Error::Unreachable { whom: ask.group.whom.clone(), tried, source: self.traced(last) }
+                Error::Unreachable { whom: ask.group.whom.clone(), tried, source: self.attach_request_id(last) }
             }
         })
     }
 
     /// Sets the request id if the error has none, as is the case for local and transport errors.
-    pub(crate) fn traced(&self, mut error: Box<RpcError>) -> Box<RpcError> {
+    pub(crate) fn attach_request_id(&self, mut error: Box<RpcError>) -> Box<RpcError> {
         if error.request_id.is_empty() {
             error.request_id = self.trace.id().to_string();
         }

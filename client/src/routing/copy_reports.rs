@@ -10,10 +10,10 @@ const WAITING_MAX: usize = 1024;
 
 /// The copies of one cluster that wait to be reported.
 #[derive(Default)]
-pub(super) struct CopyReports(Mutex<Waiting>);
+pub(super) struct CopyReports(Mutex<PendingReports>);
 
 #[derive(Default)]
-struct Waiting {
+struct PendingReports {
     read_grants: Vec<Bytes>,
     /// Whether a task is sending the queued grants.
     is_sending: bool,
@@ -30,7 +30,7 @@ impl CopyReports {
     }
 
     /// Returns the next grants to send, or `None` if the sending task should exit.
-    pub(super) fn take(&self) -> Option<Vec<Bytes>> {
+    pub(super) fn next_batch(&self) -> Option<Vec<Bytes>> {
         let mut waiting = self.0.lock();
         let count = waiting.read_grants.len().min(GRANTS_MAX);
         waiting.is_sending = count > 0;

@@ -22,7 +22,7 @@ use crate::error::Error;
 impl Router {
     /// Sends `Hello` to a supernode, and finds the home cluster if a configured address belongs to a chunkserver. After
     /// one success, further calls do nothing.
-    pub(crate) async fn enter(&self) -> Result<(), Error> {
+    pub(crate) async fn ensure_discovered(&self) -> Result<(), Error> {
         if self.entry.is_complete.load(Ordering::Relaxed) {
             return Ok(());
         }
@@ -71,7 +71,7 @@ impl Router {
     }
 
     /// Updates the members of the home cluster, if `location` describes it.
-    pub(super) fn learn_home(&self, location: &names::ClusterLocation) {
+    pub(super) fn update_home_members(&self, location: &names::ClusterLocation) {
         if let Some(home) = self.entry.home.lock().as_mut().filter(|it| it.location.cluster_id == location.cluster_id) {
             home.location.clone_from(location);
         }

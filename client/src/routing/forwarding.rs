@@ -20,7 +20,7 @@ use crate::throttle::Throttle;
 
 impl Router {
     /// The router for a gateway's own calls. `tls` presents the gateway's certificate.
-    pub(crate) fn of_gateway(settings: Settings, tls: Reloadable<ClientConfig>) -> Self {
+    pub(crate) fn for_gateway(settings: Settings, tls: Reloadable<ClientConfig>) -> Self {
         let pools = LoginPools::new(tls.clone(), DescriptorBudget::of_process().idle_connections_max());
         let settings = Settings { token: None, ca_pem: String::new(), ..settings };
         let router = Self::with_tls(settings, tls, pools.data_tls.clone());
@@ -29,7 +29,7 @@ impl Router {
 
     /// A router for one request from `address`. It shares connections, buffers and knowledge about the servers, but no
     /// state that belongs to a caller.
-    pub(crate) fn forwarding(&self, token: Option<String>, address: IpAddr) -> Self {
+    pub(crate) fn for_forwarded_request(&self, token: Option<String>, address: IpAddr) -> Self {
         let (settings, queues) = (self.settings.clone(), RequestQueues::default());
         queues.small_file_bytes_max.store(self.small_file_bytes_max(), Ordering::Relaxed);
         queues.takes_batches.store(self.queues.takes_batches.load(Ordering::Relaxed), Ordering::Relaxed);

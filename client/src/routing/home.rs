@@ -7,7 +7,7 @@ use proto::names::v1 as names;
 
 /// Whether the first `Hello` has succeeded, and the home cluster, if any. A gateway's routers share this state.
 #[derive(Default)]
-pub(super) struct Entry {
+pub(super) struct DiscoveryState {
     pub(super) is_complete: AtomicBool,
     pub(super) home: Mutex<Option<Home>>,
 }

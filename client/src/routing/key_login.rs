@@ -45,7 +45,7 @@ impl Router {
                 self.replace_renewal(&renewal, Some(reply.token));
                 Ok(())
             };
-            renewal.outcome.get_or_init(log_in).await.as_ref().copied().map_err(|(error, _)| error.shared())
+            renewal.outcome.get_or_init(log_in).await.as_ref().copied().map_err(|(error, _)| error.clone_for_batch())
         })
     }
 
@@ -64,6 +64,6 @@ impl Router {
             secret_access_key: credentials.secret().to_owned(),
         };
         let spec = CallSpec::any("login with the access key", self.supernodes());
-        self.ask_group(spec, |attempt| attempt.request(request.clone()), rpc!(access.login_with_key)).await
+        self.ask_without_renewal(spec, |attempt| attempt.request(request.clone()), rpc!(access.login_with_key)).await
     }
 }

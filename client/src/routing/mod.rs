@@ -45,7 +45,7 @@ pub(crate) use proto::control::{CallSpec, RemoteGroup};
 pub(crate) use request_queue::{Overlap, RequestQueue, StoredFile};
 pub(crate) use transfer_batches::Batched;
 
-use crate::buffer::Buffers;
+use crate::buffer::BufferPool;
 use crate::descriptors::DescriptorBudget;
 use crate::error::Error;
 use crate::settings::{Seams, Settings};
@@ -65,7 +65,7 @@ pub(crate) struct Router {
     groups: GroupClient,
     data_tls: Reloadable<ClientConfig>,
     supernodes: Arc<RemoteGroup>,
-    entry: Arc<home::Entry>,
+    entry: Arc<home::DiscoveryState>,
     clusters: Mutex<BTreeMap<ClusterId, Arc<Cluster>>>,
     /// The per-login connection pools, which a gateway uses instead of `clusters`.
     login_pools: Option<Arc<LoginPools>>,
@@ -85,7 +85,7 @@ pub(crate) struct Router {
     /// Whether a transfer has moved bytes. From then on the client tolerates longer outages.
     moving: AtomicBool,
     /// The buffers of all transfers of this client except streams.
-    pub(crate) buffers: Buffers,
+    pub(crate) buffers: BufferPool,
     pub(crate) descriptors: DescriptorBudget,
 }
 
@@ -111,7 +111,7 @@ impl Router {
             throttle,
             shared_cache: shared_cache.map(Arc::new),
             moving: AtomicBool::new(false),
-            buffers: Buffers::default(),
+            buffers: BufferPool::default(),
             descriptors,
             settings,
             groups,
@@ -151,7 +151,7 @@ impl Router {
     /// How long a transfer that has moved bytes waits for a cluster that is temporarily refusing requests. A cluster
     /// refuses if it is busy, or if it cannot reach a supernode to validate tickets. The same limit applies to nodes,
     /// which refuse transfers for the same reasons.
-    pub(crate) fn transfer_patience(&self) -> Option<Duration> {
+    pub(crate) fn transfer_retry_timeout(&self) -> Option<Duration> {
         self.has_moved_bytes().then_some(self.settings.limits.busy_wait_max)
     }
 
@@ -166,7 +166,7 @@ impl Router {
     /// Returns the cluster at `location`, which is cached by id. Updates the cluster's members from `location`.
     pub(crate) fn cluster(&self, location: &names::ClusterLocation) -> Result<Arc<Cluster>, Error> {
         let id = Self::cluster_id(location)?;
-        self.learn_home(location);
+        self.update_home_members(location);
         let create =
             |pooled| Cluster::new(&self.settings, &self.data_tls, id, location, self.descriptors.pool_limits(pooled));
         if let Some(pools) = &self.login_pools {

@@ -56,7 +56,7 @@ impl NodeHealth {
     }
 
     /// Returns the avoided nodes whose problem is at least as severe as the given one.
-    pub(crate) fn avoided(&self, problem: NodeProblem, now: Instant) -> Vec<NodeId> {
+    pub(crate) fn avoided_nodes(&self, problem: NodeProblem, now: Instant) -> Vec<NodeId> {
         let mut state = self.0.lock();
         state.avoided.retain(|_, (_, until)| now < *until);
         let found = state.avoided.iter().filter(|(_, (known, _))| *known >= problem);
@@ -64,15 +64,15 @@ impl NodeHealth {
     }
 
     /// Records that a node has stored a chunk.
-    pub(crate) fn stored(&self) {
-        self.0.lock().earn();
+    pub(crate) fn record_chunk_stored(&self) {
+        self.0.lock().add_hedge_budget();
     }
 
     /// Records that `node` answered a request after `waited`.
-    pub(crate) fn answered(&self, node: NodeId, waited: Duration) {
+    pub(crate) fn record_response(&self, node: NodeId, waited: Duration) {
         let mut state = self.0.lock();
         state.avoided.remove(&node);
-        state.earn();
+        state.add_hedge_budget();
         state.answers.push_back(waited);
         if state.answers.len() > ANSWERS {
             state.answers.pop_front();
@@ -80,7 +80,7 @@ impl NodeHealth {
     }
 
     /// How long a node may be silent before a hedged request is sent: the p95 of recent latencies.
-    pub(crate) fn late_after(&self) -> Duration {
+    pub(crate) fn hedge_delay(&self) -> Duration {
         let mut answers: Vec<Duration> = self.0.lock().answers.iter().copied().collect();
         answers.sort_unstable();
         answers.get(answers.len() * 19 / 20).copied().unwrap_or_default().max(LATE_AFTER_MIN)
@@ -96,7 +96,7 @@ impl NodeHealth {
 }
 
 impl State {
-    fn earn(&mut self) {
+    fn add_hedge_budget(&mut self) {
         self.budget = (self.budget + 1).min(HEDGES_AT_ONCE_MAX * REQUESTS_PER_HEDGE);
     }
 }
@@ -108,26 +108,26 @@ mod tests {
     const NODE: NodeId = NodeId::new(1);
 
     #[test]
-    fn few_requests_are_sent_twice() {
+    fn budget_limits_hedged_requests() {
         let health = NodeHealth::new();
         let hedges = || (0..1_000).filter(|_| health.take_hedge()).count();
         assert_eq!(hedges(), HEDGES_AT_ONCE_MAX as usize);
-        (0..100).for_each(|_| health.answered(NODE, Duration::ZERO));
+        (0..100).for_each(|_| health.record_response(NODE, Duration::ZERO));
         assert_eq!(hedges(), 10);
-        (0..10_000).for_each(|_| health.answered(NODE, Duration::ZERO));
+        (0..10_000).for_each(|_| health.record_response(NODE, Duration::ZERO));
         assert_eq!(hedges(), HEDGES_AT_ONCE_MAX as usize);
     }
 
     #[test]
     fn late_threshold_follows_typical_latency() {
         let health = NodeHealth::new();
-        assert_eq!(health.late_after(), LATE_AFTER_MIN);
-        (0..ANSWERS).for_each(|_| health.answered(NODE, Duration::from_millis(700)));
-        assert_eq!(health.late_after(), Duration::from_millis(700));
-        (0..6).for_each(|_| health.answered(NODE, Duration::from_secs(9)));
-        assert_eq!(health.late_after(), Duration::from_millis(700), "outliers must not change the p95");
-        (0..ANSWERS).for_each(|_| health.answered(NODE, Duration::from_millis(1)));
-        assert_eq!(health.late_after(), LATE_AFTER_MIN);
+        assert_eq!(health.hedge_delay(), LATE_AFTER_MIN);
+        (0..ANSWERS).for_each(|_| health.record_response(NODE, Duration::from_millis(700)));
+        assert_eq!(health.hedge_delay(), Duration::from_millis(700));
+        (0..6).for_each(|_| health.record_response(NODE, Duration::from_secs(9)));
+        assert_eq!(health.hedge_delay(), Duration::from_millis(700), "outliers must not change the p95");
+        (0..ANSWERS).for_each(|_| health.record_response(NODE, Duration::from_millis(1)));
+        assert_eq!(health.hedge_delay(), LATE_AFTER_MIN);
     }
 
     #[test]
@@ -135,12 +135,16 @@ mod tests {
         let (health, now) = (NodeHealth::new(), Instant::default());
         health.avoid(NODE, NodeProblem::Down, now);
         health.avoid(NODE, NodeProblem::Late, now);
-        assert_eq!(health.avoided(NodeProblem::Down, now), [NODE], "a milder problem does not replace a worse one");
-        health.answered(NODE, Duration::ZERO);
-        assert_eq!(health.avoided(NodeProblem::Late, now), []);
+        assert_eq!(
+            health.avoided_nodes(NodeProblem::Down, now),
+            [NODE],
+            "a milder problem does not replace a worse one"
+        );
+        health.record_response(NODE, Duration::ZERO);
+        assert_eq!(health.avoided_nodes(NodeProblem::Late, now), []);
         health.avoid(NODE, NodeProblem::Late, now);
-        assert_eq!(health.avoided(NodeProblem::Late, now), [NODE]);
-        assert_eq!(health.avoided(NodeProblem::Down, now), []);
-        assert_eq!(health.avoided(NodeProblem::Late, now + AVOIDED_FOR), []);
+        assert_eq!(health.avoided_nodes(NodeProblem::Late, now), [NODE]);
+        assert_eq!(health.avoided_nodes(NodeProblem::Down, now), []);
+        assert_eq!(health.avoided_nodes(NodeProblem::Late, now + AVOIDED_FOR), []);
     }
 }

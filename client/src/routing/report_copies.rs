@@ -26,7 +26,7 @@ impl Router {
     }
 
     async fn send_reports(&self, cluster: &Cluster) {
-        while let Some(read_grants) = cluster.copy_reports.take() {
+        while let Some(read_grants) = cluster.copy_reports.next_batch() {
             let copies = read_grants.len();
             let spec =
                 CallSpec { give_up_after: Some(GIVE_UP_AFTER), ..CallSpec::leader("report copies", &cluster.group) };

@@ -65,7 +65,7 @@ impl RequestQueues {
 
     /// Like [`RequestQueues::begin_call`], but only if the call can bypass the queues: no other call is in progress, or
     /// the supernodes do not support batches.
-    pub(super) fn call_alone(&self) -> Option<Arc<()>> {
+    pub(super) fn try_begin_direct_call(&self) -> Option<Arc<()>> {
         (Arc::strong_count(&self.calls) == 1 || !self.takes_batches.load(Ordering::Relaxed)).then(|| self.begin_call())
     }
 }
@@ -81,9 +81,9 @@ pub(crate) struct Batcher<Q, R> {
 type Waiter<R> = oneshot::Sender<Result<R, Error>>;
 
 /// A queue of items of type `Q`, each of which gets a reply of type `R`.
-pub(crate) struct RequestQueue<Q, R>(Mutex<Waiting<Q, R>>);
+pub(crate) struct RequestQueue<Q, R>(Mutex<QueueState<Q, R>>);
 
-struct Waiting<Q, R> {
+struct QueueState<Q, R> {
     items: VecDeque<(Q, Waiter<R>)>,
     /// The encoded length of all `items`.
     bytes: usize,
@@ -93,11 +93,11 @@ struct Waiting<Q, R> {
 
 impl<Q, R> Default for RequestQueue<Q, R> {
     fn default() -> Self {
-        Self(Mutex::new(Waiting { items: VecDeque::new(), bytes: 0, senders: 0 }))
+        Self(Mutex::new(QueueState { items: VecDeque::new(), bytes: 0, senders: 0 }))
     }
 }
 
-impl<Q, R> Waiting<Q, R> {
+impl<Q, R> QueueState<Q, R> {
     /// Whether a request may start while `others` requests are in flight.
     fn may_send(&self, others: usize, overlap: Overlap) -> bool {
         others == 0

@@ -45,10 +45,10 @@ pub struct ResumeState {
 
 /// A cloneable handle to the latest [`ResumeState`] of one upload, which the upload keeps up to date.
 #[derive(Clone, Default)]
-pub struct Checkpoint(Arc<Latest>);
+pub struct Checkpoint(Arc<SharedState>);
 
 #[derive(Default)]
-struct Latest {
+struct SharedState {
     state: Mutex<Option<ResumeState>>,
     started: Notify,
 }

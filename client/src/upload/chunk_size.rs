@@ -15,7 +15,7 @@ pub(super) fn for_new_file(size: u64, smallest: u64) -> u64 {
 
 /// Whether an update to `size` bytes should use the chunk size of its base, the version that it replaces. A base with
 /// only one chunk is ignored, because any change replaces that chunk.
-pub(super) const fn follows_base(size: u64, base_chunk_bytes: u64, base_chunks: usize) -> bool {
+pub(super) const fn keeps_base_chunk_size(size: u64, base_chunk_bytes: u64, base_chunks: usize) -> bool {
     base_chunks > 1 && size.div_ceil(base_chunk_bytes) <= KEPT_CHUNKS_MAX
 }
 
@@ -34,8 +34,8 @@ mod tests {
 
     #[test]
     fn update_changes_the_chunk_size_before_the_file_has_too_many_chunks() {
-        assert!(follows_base(16 << 30, MIB, 2));
-        assert!(!follows_base((16 << 30) + 1, MIB, 2));
-        assert!(!follows_base(40 * MIB, 64 * MIB, 1));
+        assert!(keeps_base_chunk_size(16 << 30, MIB, 2));
+        assert!(!keeps_base_chunk_size((16 << 30) + 1, MIB, 2));
+        assert!(!keeps_base_chunk_size(40 * MIB, 64 * MIB, 1));
     }
 }

@@ -15,12 +15,12 @@ use proto::error::ErrorCode;
 
 use super::checkpoint::ResumeState;
 use super::receipt::UploadReceipt;
-use super::seal::{self, Publication, Sealed};
+use super::seal::{self, Publication, SealOutcome};
 use super::send::StoredChunks;
-use super::session::{self, Expected, Opened, OpenedUpload, UploadOutcome};
+use super::session::{self, OpenOutcome, OpenedUpload, UploadHints, UploadOutcome};
 use super::source::content::Content;
 use super::source::input::Input;
-use super::source::repeatable::Repeatable;
+use super::source::repeatable::SeekableSource;
 use super::{OnInterrupt, UploadKey, UploadOptions};
 use crate::error::Error;
 use crate::names::Entry;
@@ -30,15 +30,15 @@ use crate::routing::Router;
 const DETAILS_WAIT: Duration = Duration::from_secs(5);
 
 /// The error of an upload that this call never opened.
-pub(super) fn not_begun(path: &RemotePath, error: Error) -> Error {
+pub(super) fn not_started_error(path: &RemotePath, error: Error) -> Error {
     Error::UploadFailed { path: path.clone(), upload: None, source: Box::new(error) }
 }
 
 /// The error for a failed attempt to open an upload. If the key is new, nothing can have been published. If the caller
 /// supplied the key, an earlier call may have published the upload, unless the server's answer rules that out.
-pub(super) fn not_opened(error: Error, key: UploadKey, path: &RemotePath, options: &UploadOptions) -> Error {
-    if options.key.is_none() || (proves_absence(&error) && !is_of_login(&error)) {
-        return not_begun(path, error);
+pub(super) fn open_error(error: Error, key: UploadKey, path: &RemotePath, options: &UploadOptions) -> Error {
+    if options.key.is_none() || (proves_absence(&error) && !is_login_error(&error)) {
+        return not_started_error(path, error);
     }
     Error::OutcomeUnknown { path: path.clone(), upload: None, key: key.key, source: Box::new(error) }
 }
@@ -50,7 +50,7 @@ pub(super) fn proves_absence(error: &Error) -> bool {
 
 /// Whether the servers refused the login. Servers check the login before they look up the key, so this error says
 /// nothing about the upload.
-pub(super) fn is_of_login(error: &Error) -> bool {
+pub(super) fn is_login_error(error: &Error) -> bool {
     error.is_token_rejected() || error.error_code() == ErrorCode::Login
 }
 
@@ -65,7 +65,7 @@ pub(super) struct FailedUpload<'a> {
     pub(super) key: UploadKey,
     pub(super) options: &'a UploadOptions,
     /// The source, if it can be read again.
-    pub(super) source: Option<Arc<Repeatable>>,
+    pub(super) source: Option<Arc<SeekableSource>>,
     /// The content that was to be sealed, if the upload got that far.
     pub(super) sealed: Option<Content>,
 }
@@ -83,7 +83,7 @@ impl FailedUpload<'_> {
         let unknown =
             |cause| Error::OutcomeUnknown { path: path.clone(), upload, key: self.key.key, source: Box::new(cause) };
         let source = match outcome {
-            Ok(UploadOutcome::Published(entry)) => match self.compare(&entry).await {
+            Ok(UploadOutcome::Published(entry)) => match self.verify_published_content(&entry).await {
                 Ok(()) => return Ok(session.receipt_of_entry(entry, false).await),
                 Err(error) => error,
             },
@@ -110,7 +110,7 @@ impl FailedUpload<'_> {
     }
 
     /// Fails if the published version differs from the bytes of this upload.
-    async fn compare(&self, entry: &Entry) -> Result<(), Error> {
+    async fn verify_published_content(&self, entry: &Entry) -> Result<(), Error> {
         if self.options.key.is_none() {
             // No other process knows the key, so only this call can have sealed the version.
             return Ok(());
@@ -119,24 +119,24 @@ impl FailedUpload<'_> {
             (Some(content), _) => content,
             (None, Some(source)) => {
                 let input = Input::Repeatable(Arc::clone(source));
-                Content::of_input(self.session, input).await?
+                Content::from_input(self.session, input).await?
             }
             // The stream was partly consumed, so the digest of its whole content cannot be computed.
-            (None, None) => return Err(other_bytes()),
+            (None, None) => return Err(content_mismatch_error()),
         };
-        if content.is_of(entry) { Ok(()) } else { Err(other_bytes()) }
+        if content.matches_entry(entry) { Ok(()) } else { Err(content_mismatch_error()) }
     }
 }
 
-pub(super) fn other_bytes() -> Error {
+pub(super) fn content_mismatch_error() -> Error {
     Error::NotResumable("an earlier run published it with content that differs from the current source".to_owned())
 }
 
 /// Fails if the published content differs from `content`.
 pub(super) async fn check_published(session: &OpenedUpload, content: Content) -> Result<(), Error> {
-    match session.outcome().await? {
-        UploadOutcome::Published(entry) if content.is_of(&entry) => Ok(()),
-        _ => Err(other_bytes()),
+    match session.fetch_outcome().await? {
+        UploadOutcome::Published(entry) if content.matches_entry(&entry) => Ok(()),
+        _ => Err(content_mismatch_error()),
     }
 }
 
@@ -149,13 +149,13 @@ pub(super) async fn abort_by_key(
     options: &UploadOptions,
     wait: Duration,
 ) -> Result<UploadOutcome, Error> {
-    match session::open(router, key, path, Expected::default(), options).await {
-        Ok(Opened::InCluster(session, UploadOutcome::Open)) => session::abort(router, session.upload, wait).await,
-        Ok(Opened::InCluster(_, ended)) => Ok(ended),
-        Ok(Opened::Inline(entry)) => Ok(UploadOutcome::Published(entry)),
+    match session::open(router, key, path, UploadHints::default(), options).await {
+        Ok(OpenOutcome::InCluster(session, UploadOutcome::Open)) => session::abort(router, session.upload, wait).await,
+        Ok(OpenOutcome::InCluster(_, ended)) => Ok(ended),
+        Ok(OpenOutcome::Inline(entry)) => Ok(UploadOutcome::Published(entry)),
         // The servers refused the login without looking up the key. An earlier call may have used that key, so the
         // outcome remains unknown.
-        Err(error) if options.key.is_some() && is_of_login(&error) => Err(error),
+        Err(error) if options.key.is_some() && is_login_error(&error) => Err(error),
         // No upload has this key, and none can be opened with it.
         Err(error) if proves_absence(&error) => Ok(UploadOutcome::Aborted),
         Err(error) => Err(error),
@@ -163,7 +163,7 @@ pub(super) async fn abort_by_key(
 }
 
 /// Returns the result of an upload whose key belongs to a session that has already ended.
-pub(super) async fn already_ended(
+pub(super) async fn resolve_ended_session(
     session: &OpenedUpload,
     outcome: UploadOutcome,
     input: Input,
@@ -172,13 +172,13 @@ pub(super) async fn already_ended(
 ) -> Result<UploadReceipt, Error> {
     let source = match outcome {
         UploadOutcome::Published(entry) => {
-            let reading = Content::of_input(session, input);
+            let reading = Content::from_input(session, input);
             let content = options.shutdown.guard(reading).await;
             match content.unwrap_or(Err(Error::Interrupted)) {
-                Ok(content) if content.is_of(&entry) => {
+                Ok(content) if content.matches_entry(&entry) => {
                     return Ok(session.receipt_of_entry(entry, true).await);
                 }
-                Ok(_) => other_bytes(),
+                Ok(_) => content_mismatch_error(),
                 // The version is published. A later run can repeat the comparison with the source.
                 Err(Error::Interrupted) if options.on_interrupt == OnInterrupt::Keep => {
                     return Err(Error::UploadInterrupted { path: session.path.clone(), upload: session.upload });
@@ -200,7 +200,7 @@ pub(super) async fn already_ended(
 }
 
 /// Aborts the upload that `state` describes, so that it cannot be published later.
-pub(crate) async fn forget(router: &Arc<Router>, state: &ResumeState) -> Result<(), Error> {
+pub(crate) async fn abort_saved_upload(router: &Arc<Router>, state: &ResumeState) -> Result<(), Error> {
     let (path, _, options) = match state.restore(UploadOptions::default()) {
         Ok(restored) => restored,
         // Another build wrote the state, or it is damaged: the upload cannot be resumed.
@@ -240,8 +240,8 @@ impl OpenedUpload {
             places: publication.places,
             cluster: Some(self.cluster_name.clone()),
             chunks: content.chunks,
-            chunks_sent: u32::try_from(chunks.sent().count()).unwrap_or(u32::MAX),
-            sent: ByteCount::new(chunks.sent().sum()),
+            chunks_sent: u32::try_from(chunks.sent_lengths().count()).unwrap_or(u32::MAX),
+            sent: ByteCount::new(chunks.sent_lengths().sum()),
             already_published: false,
         }
     }
@@ -252,7 +252,7 @@ impl OpenedUpload {
         let clock = &self.router.settings.seams.clock;
         let asking = Box::pin(seal::ask_outcome(self, Duration::ZERO));
         let publication = match clock.timeout(DETAILS_WAIT, asking).await {
-            Some(Ok(Some(Sealed::Published(publication)))) => Some(publication),
+            Some(Ok(Some(SealOutcome::Published(publication)))) => Some(publication),
             _ => None,
         };
         UploadReceipt {

@@ -7,9 +7,9 @@
 
 use std::sync::Arc;
 
-use super::send::{Sending, StoredChunks};
-use super::source::queue::{self, chunks_of};
-use super::source::repeatable::Repeatable;
+use super::send::{ChunkSender, StoredChunks};
+use super::source::queue::{self, chunk_count};
+use super::source::repeatable::SeekableSource;
 use super::source::stamp::Change;
 use crate::error::Error;
 
@@ -18,10 +18,10 @@ use crate::error::Error;
 const ROUNDS_MAX: u32 = 4;
 
 /// Sends the data that was appended since the file was opened.
-pub(super) async fn follow(
-    sending: &Sending,
+pub(super) async fn send_appended(
+    sending: &ChunkSender,
     chunks: &mut StoredChunks,
-    source: &Arc<Repeatable>,
+    source: &Arc<SeekableSource>,
 ) -> Result<(), Error> {
     for _ in 0..ROUNDS_MAX {
         match source.detect_change().await? {
@@ -36,14 +36,14 @@ pub(super) async fn follow(
 
 /// Sends the chunks from the old end of the file up to `size`.
 async fn extend(
-    sending: &Sending,
+    sending: &ChunkSender,
     chunks: &mut StoredChunks,
-    source: &Arc<Repeatable>,
+    source: &Arc<SeekableSource>,
     size: u64,
 ) -> Result<(), Error> {
     let session = &sending.session;
     let chunk_bytes = session.chunk_bytes;
-    let count = chunks_of(size, chunk_bytes)?;
+    let count = chunk_count(size, chunk_bytes)?;
     let first = u32::try_from(source.size() / chunk_bytes).unwrap_or(u32::MAX);
     tracing::info!(
         upload = %session.upload,
@@ -53,21 +53,25 @@ async fn extend(
     source.grow_to(size);
     // The last chunk was not full. It is sent again together with the appended bytes.
     if let Some(end) = chunks.remove(first) {
-        sending.progress.chunk_undone(end.length);
+        sending.progress.roll_back_chunk(end.length);
     }
     sending.progress.set_total(size, u64::from(count));
-    let more = sending.again(size, (0..first).collect());
-    more.send_all(queue::parts(source, session, first..count), chunks).await.map(drop)
+    let more = sending.with_new_plans(size, (0..first).collect());
+    more.send_all(queue::from_indices(source, session, first..count), chunks).await.map(drop)
 }
 
 /// Fails unless all bytes that were sent were in the file at the same time.
-pub(super) async fn check(sending: &Sending, chunks: &StoredChunks, source: &Arc<Repeatable>) -> Result<(), Error> {
+pub(super) async fn verify_source(
+    sending: &ChunkSender,
+    chunks: &StoredChunks,
+    source: &Arc<SeekableSource>,
+) -> Result<(), Error> {
     let Some((change, now)) = source.detect_change().await? else {
         return Ok(());
     };
     match change {
         Change::None => return Ok(()),
-        Change::Content => return Err(source.changed()),
+        Change::Content => return Err(source.changed_error()),
         Change::Touched | Change::Grown => {}
     }
     tracing::info!(
@@ -77,13 +81,13 @@ pub(super) async fn check(sending: &Sending, chunks: &StoredChunks, source: &Arc
     );
     let session = &sending.session;
     let sent = chunks.ends();
-    let mut jobs = queue::parts(source, session, sent.keys().copied());
+    let mut jobs = queue::from_indices(source, session, sent.keys().copied());
     while let Some(job) = jobs.next().await {
         let job = job?;
-        if sent.get(&job.index) != Some(&job.source.examine().await?) {
-            return Err(source.changed());
+        if sent.get(&job.index) != Some(&job.source.compute_digests().await?) {
+            return Err(source.changed_error());
         }
     }
-    source.accept(now);
+    source.set_baseline(now);
     Ok(())
 }

@@ -13,22 +13,22 @@ use common::units::ByteCount;
 use proto::error::{ErrorCode, RpcError};
 use proto::names::v1 as names;
 
-use super::failed_upload::{abort_by_key, is_of_login, not_begun, other_bytes, proves_absence};
+use super::failed_upload::{abort_by_key, content_mismatch_error, is_login_error, not_started_error, proves_absence};
 use super::receipt::{CopyPlace, UploadReceipt};
 use super::session::UploadOutcome;
 use super::source::content::Content;
-use super::source::repeatable::Repeatable;
+use super::source::repeatable::SeekableSource;
 use super::source::stamp::Change;
 use super::{UploadKey, UploadOptions};
 use crate::error::Error;
 use crate::names::Entry;
 use crate::routing::{Router, StoredFile};
-use crate::task::blocking;
+use crate::task::run_blocking;
 
 /// Stores the file that `source` supplies, if it is small enough. Returns `None` if it needs an ordinary upload.
 pub(super) async fn store(
     router: &Arc<Router>,
-    source: Arc<Repeatable>,
+    source: Arc<SeekableSource>,
     key: UploadKey,
     path: &RemotePath,
     options: &UploadOptions,
@@ -37,7 +37,7 @@ pub(super) async fn store(
     if bytes_max == 0 || source.size() > bytes_max {
         return Ok(None);
     }
-    let Some(bytes) = read(router, &source).await.map_err(|error| not_begun(path, error))? else {
+    let Some(bytes) = read(router, &source).await.map_err(|error| not_started_error(path, error))? else {
         return Ok(None);
     };
     let content = content_of(&bytes);
@@ -55,33 +55,33 @@ pub(super) async fn store(
     }
     options.progress.set_total(content.size, 0);
     let sending = async {
-        router.throttle.pass(content.size).await;
+        router.throttle.acquire(content.size).await;
         router.put_file(file).await
     };
     let stored = options.shutdown.guard(sending).await.unwrap_or(Err(Error::Interrupted));
     let put = Put { router, key, path, options, content };
     match stored {
         Ok(stored) => put.receipt(stored),
-        Err(error) => put.settle(error).await.map(Some),
+        Err(error) => put.abort_or_recover(error).await.map(Some),
     }
 }
 
 /// Returns the receipt for the small file `entry`, which is already stored under this upload's key. The file was stored
 /// either by a request that was presumed lost or by an earlier run.
-pub(super) async fn known(
+pub(super) async fn recover_receipt(
     router: &Arc<Router>,
-    source: Option<Arc<Repeatable>>,
+    source: Option<Arc<SeekableSource>>,
     key: UploadKey,
     entry: Entry,
     options: &UploadOptions,
 ) -> Result<UploadReceipt, Error> {
     let path = &entry.path;
     let bytes = match source.filter(|source| source.size() == entry.size().get()) {
-        Some(source) => read(router, &source).await.map_err(|error| not_begun(path, error))?,
+        Some(source) => read(router, &source).await.map_err(|error| not_started_error(path, error))?,
         None => None,
     };
-    let content = bytes.map(|bytes| content_of(&bytes)).filter(|content| content.is_of(&entry));
-    let content = content.ok_or_else(|| not_begun(path, other_bytes()))?;
+    let content = bytes.map(|bytes| content_of(&bytes)).filter(|content| content.matches_entry(&entry));
+    let content = content.ok_or_else(|| not_started_error(path, content_mismatch_error()))?;
     let version = entry.version().ok_or_else(|| Error::protocol("a file without a version"))?;
     let put = Put { router, key, path, options, content };
     let already_published = options.key.is_some();
@@ -93,11 +93,11 @@ fn content_of(bytes: &[u8]) -> Content {
 }
 
 /// Reads the whole file. Returns `None` if it changed meanwhile: only an ordinary upload can handle changes.
-async fn read(router: &Arc<Router>, source: &Arc<Repeatable>) -> Result<Option<Bytes>, Error> {
+async fn read(router: &Arc<Router>, source: &Arc<SeekableSource>) -> Result<Option<Bytes>, Error> {
     let (reader, length) = (Arc::clone(source), usize::try_from(source.size()).unwrap_or(usize::MAX));
     let buffers = router.buffers.clone();
-    let read = move || reader.frame(0, length, &buffers).map(|frame| Bytes::copy_from_slice(&frame));
-    let bytes = if source.is_on_disk() { blocking(read).await? } else { read()? };
+    let read = move || reader.read_frame(0, length, &buffers).map(|frame| Bytes::copy_from_slice(&frame));
+    let bytes = if source.is_on_disk() { run_blocking(read).await? } else { read()? };
     let is_same = source.detect_change().await?.is_none_or(|(change, _)| change == Change::None);
     Ok(is_same.then_some(bytes))
 }
@@ -123,7 +123,7 @@ impl Put<'_> {
                 self.router.set_small_file_bytes_max(0);
                 return Ok(None);
             }
-            return Err(not_begun(self.path, Error::Call { call: "upload", source: Box::new(refusal) }));
+            return Err(not_started_error(self.path, Error::Call { call: "upload", source: Box::new(refusal) }));
         };
         if status.state() != names::UploadState::Published {
             // An earlier call with this key has opened an ordinary upload.
@@ -132,8 +132,8 @@ impl Put<'_> {
         let upload = UploadId::new(status.upload_id);
         // The reply includes the entry only if the key had been used before.
         let known = status.entry.map(Entry::try_from).transpose()?;
-        if known.as_ref().is_some_and(|entry| !self.content.is_of(entry)) {
-            let (path, source) = (self.path.clone(), Box::new(other_bytes()));
+        if known.as_ref().is_some_and(|entry| !self.content.matches_entry(entry)) {
+            let (path, source) = (self.path.clone(), Box::new(content_mismatch_error()));
             return Err(Error::UploadFailed { path, upload: Some(upload), source });
         }
         let receipt = self.receipt_of(upload);
@@ -143,7 +143,7 @@ impl Put<'_> {
     }
 
     fn receipt_of(&self, upload: UploadId) -> UploadReceipt {
-        self.options.progress.moved(self.content.size);
+        self.options.progress.record_transferred(self.content.size);
         UploadReceipt {
             path: self.path.clone(),
             version: upload.version(),
@@ -161,9 +161,9 @@ impl Put<'_> {
     }
 
     /// Determines the outcome of an interrupted or unanswered request, and prevents it from being applied later.
-    async fn settle(&self, cause: Error) -> Result<UploadReceipt, Error> {
-        if proves_absence(&cause) && !is_of_login(&cause) {
-            return Err(not_begun(self.path, cause));
+    async fn abort_or_recover(&self, cause: Error) -> Result<UploadReceipt, Error> {
+        if proves_absence(&cause) && !is_login_error(&cause) {
+            return Err(not_started_error(self.path, cause));
         }
         let wait = self.router.settings.limits.outcome_wait_max;
         let unknown = |source: Error| Error::OutcomeUnknown {
@@ -173,12 +173,12 @@ impl Put<'_> {
             source: Box::new(source),
         };
         match abort_by_key(self.router, self.key, self.path, self.options, wait).await {
-            Ok(UploadOutcome::Published(entry)) if self.content.is_of(&entry) => {
+            Ok(UploadOutcome::Published(entry)) if self.content.matches_entry(&entry) => {
                 let version = entry.version().ok_or_else(|| Error::protocol("a file without a version"))?;
                 Ok(self.receipt_of(UploadId::new(version.get())))
             }
-            Ok(UploadOutcome::Published(_)) => Err(not_begun(self.path, other_bytes())),
-            Ok(UploadOutcome::Aborted | UploadOutcome::Refused { .. }) => Err(not_begun(self.path, cause)),
+            Ok(UploadOutcome::Published(_)) => Err(not_started_error(self.path, content_mismatch_error())),
+            Ok(UploadOutcome::Aborted | UploadOutcome::Refused { .. }) => Err(not_started_error(self.path, cause)),
             Ok(UploadOutcome::Open) => Err(unknown(cause)),
             Err(error) => {
                 tracing::warn!(path = %self.path, %error, "cannot determine whether the file was stored");

@@ -43,7 +43,7 @@ pub use checkpoint::{Checkpoint, ResumeState};
 pub use chunked::{ChunkBuffer, ChunkWriter, ChunkedOptions, ChunkedUpload, RESUMABLE_CHUNKS_MAX, StoredChunk};
 pub use condition::Condition;
 pub use details::UploadDetails;
-pub(crate) use failed_upload::{abort, forget};
+pub(crate) use failed_upload::{abort, abort_saved_upload};
 pub use key::UploadKey;
 pub use options::{OnInterrupt, UploadOptions};
 pub use receipt::{CopyPlace, UploadReceipt};
@@ -51,16 +51,16 @@ pub(crate) use resume::ResumedUpload;
 pub use source::input::Source;
 pub use source::stamp::SourceStamp;
 
-use crate::download::Base;
+use crate::download::BaseVersion;
 use crate::error::Error;
 use crate::routing::Router;
 use failed_upload::FailedUpload;
 use plan_cache::PlanCache;
-use send::{Sending, StoredChunks};
-use session::{Expected, Opened, OpenedUpload, UploadOutcome};
+use send::{ChunkSender, StoredChunks};
+use session::{OpenOutcome, OpenedUpload, UploadHints, UploadOutcome};
 use source::content::Content;
 use source::input::Input;
-use source::queue::chunks_of;
+use source::queue::chunk_count;
 
 /// The maximum number of restarts after the supernodes lose an upload's session. They lose a session only if they lose
 /// their leader.
@@ -76,7 +76,7 @@ pub(crate) async fn new_key(router: &Router) -> Result<UploadKey, Error> {
 
 /// Which chunks an upload sends.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Scope {
+pub(crate) enum SendScope {
     WholeFile,
     /// Only the chunks that differ from the file's current version.
     Changes,
@@ -88,7 +88,7 @@ pub(crate) async fn run(
     source: Source,
     path: &RemotePath,
     options: UploadOptions,
-    scope: Scope,
+    scope: SendScope,
     resumed: Option<ResumedUpload>,
 ) -> Result<UploadDetails, Error> {
     let _transfer = router.begin_transfer();
@@ -101,7 +101,7 @@ pub(crate) async fn run(
         Ok((input, key))
     };
     let begin = options.shutdown.guard(beginning).await.unwrap_or(Err(Error::Interrupted));
-    let (input, key) = begin.map_err(|error| failed_upload::not_begun(path, error))?;
+    let (input, key) = begin.map_err(|error| failed_upload::not_started_error(path, error))?;
     if let Some(resumed) = &resumed {
         resumed.check_source(input.stamp())?;
     }
@@ -113,31 +113,38 @@ pub(crate) async fn run(
     }
     // An upload from a stream reuses no chunks of the previous version, because the stream cannot be reread if the
     // cluster later asks for a skipped chunk.
-    let base = match scope == Scope::Changes && input.repeatable().is_some() {
-        true => options.shutdown.guard(Box::pin(Base::find(router, path))).await.flatten(),
+    let base = match scope == SendScope::Changes && input.repeatable().is_some() {
+        true => options.shutdown.guard(Box::pin(BaseVersion::find(router, path))).await.flatten(),
         false => None,
     };
     Box::pin(store_in_cluster(router, (input, base), key, path, options, resumed)).await
 }
 
 /// Describes `input` for the request that opens the upload, including the preferred chunk size and cluster.
-fn expected(router: &Router, input: &Input, base: Option<&Base>, resumed: Option<&ResumedUpload>) -> Expected {
-    let expected = input.expected();
+fn describe_input(
+    router: &Router,
+    input: &Input,
+    base: Option<&BaseVersion>,
+    resumed: Option<&ResumedUpload>,
+) -> UploadHints {
+    let expected = input.upload_hints();
     let chunk_bytes = match (resumed, base, expected.size) {
         (Some(resumed), ..) => Some(resumed.chunk_bytes),
-        (_, Some(base), Some(size)) if chunk_size::follows_base(size, base.chunk_bytes, base.digests.len()) => {
+        (_, Some(base), Some(size))
+            if chunk_size::keeps_base_chunk_size(size, base.chunk_bytes, base.digests.len()) =>
+        {
             Some(base.chunk_bytes)
         }
         (_, _, size) => size.zip(router.chunk_bytes_min()).map(|(size, min)| chunk_size::for_new_file(size, min)),
     };
     let chunk_bytes_max = chunk_bytes.map(|bytes| bytes.max(ASKED_CHUNK_BYTES_MIN));
-    Expected { chunk_bytes_max, cluster: base.map(|base| base.cluster), ..expected }
+    UploadHints { chunk_bytes_max, cluster: base.map(|base| base.cluster), ..expected }
 }
 
 /// Opens the upload, and sends and seals `input`. Starts again if the supernodes lose the session.
 async fn store_in_cluster(
     router: &Arc<Router>,
-    (mut input, base): (Input, Option<Arc<Base>>),
+    (mut input, base): (Input, Option<Arc<BaseVersion>>),
     key: UploadKey,
     path: &RemotePath,
     options: UploadOptions,
@@ -145,14 +152,14 @@ async fn store_in_cluster(
 ) -> Result<UploadDetails, Error> {
     let mut lost = 0;
     let (receipt, session) = loop {
-        let expected = expected(router, &input, base.as_deref(), resumed.as_ref());
+        let expected = describe_input(router, &input, base.as_deref(), resumed.as_ref());
         let opening = Box::pin(session::open(router, key, path, expected, &options));
         let opened = options.shutdown.guard(opening).await.unwrap_or(Err(Error::Interrupted));
-        let opened = opened.map_err(|error| failed_upload::not_opened(error, key, path, &options))?;
+        let opened = opened.map_err(|error| failed_upload::open_error(error, key, path, &options))?;
         let (session, outcome) = match opened {
-            Opened::InCluster(session, outcome) => (session, outcome),
-            Opened::Inline(entry) => {
-                return inline::known(router, input.repeatable(), key, entry, &options)
+            OpenOutcome::InCluster(session, outcome) => (session, outcome),
+            OpenOutcome::Inline(entry) => {
+                return inline::recover_receipt(router, input.repeatable(), key, entry, &options)
                     .await
                     .map(UploadDetails::unreplicated);
             }
@@ -162,12 +169,13 @@ async fn store_in_cluster(
         match outcome {
             UploadOutcome::Open => {}
             ended => {
-                let compared = failed_upload::already_ended(&session, ended, input, &options, resumed.is_some());
+                let compared =
+                    failed_upload::resolve_ended_session(&session, ended, input, &options, resumed.is_some());
                 let receipt = Box::pin(compared).await?;
                 break (receipt, session);
             }
         }
-        let again = input.again().filter(|_| lost < SESSIONS_LOST_MAX);
+        let again = input.clone_for_restart().filter(|_| lost < SESSIONS_LOST_MAX);
         let (source, sealed) = (input.repeatable(), OnceLock::new());
         let work = Box::pin(send_and_seal(&session, (input, base.clone()), &options, known, &sealed));
         let cause = match (options.shutdown.guard(work).await, again) {
@@ -177,7 +185,7 @@ async fn store_in_cluster(
                     upload = %session.upload,
                     "the supernodes lost the session; restarting the upload"
                 );
-                options.progress.restarted();
+                options.progress.record_restart();
                 (input, lost) = (again, lost + 1);
                 continue;
             }
@@ -200,7 +208,7 @@ fn is_session_lost(error: &Error) -> bool {
 
 async fn send_and_seal(
     session: &Arc<OpenedUpload>,
-    (input, base): (Input, Option<Arc<Base>>),
+    (input, base): (Input, Option<Arc<BaseVersion>>),
     options: &UploadOptions,
     known: BTreeMap<u32, Receipt>,
     sealed: &OnceLock<Content>,
@@ -211,7 +219,7 @@ async fn send_and_seal(
         Input::Stream(_) => (None, STREAM_PLANS_AHEAD_MAX),
     };
     if let Some(size) = size {
-        let chunks = chunks_of(size, session.chunk_bytes)?;
+        let chunks = chunk_count(size, session.chunk_bytes)?;
         options.progress.set_total(size, u64::from(chunks));
     }
     if size == Some(0) {
@@ -221,7 +229,7 @@ async fn send_and_seal(
     // Chunks that exist in the previous version are planned only if they turn out to differ.
     let of_base = (0..).take(base.as_ref().map_or(0, |base| base.digests.len()));
     let skipped: BTreeSet<u32> = known.keys().copied().chain(of_base).collect();
-    let sending = Sending {
+    let sending = ChunkSender {
         session: Arc::clone(session),
         plans: plans::start(session, PlanCache::new(session.chunk_bytes, size, ahead, skipped)),
         progress: options.progress.clone(),
@@ -233,7 +241,7 @@ async fn send_and_seal(
     let source = input.repeatable();
     sending.send_all(input.chunks(session, limits.stream_chunks_held_max)?, &mut chunks).await?;
     if let Some(source) = &source {
-        growth::follow(&sending, &mut chunks, source).await?;
+        growth::send_appended(&sending, &mut chunks, source).await?;
     }
     let content = chunks.content().ok_or_else(|| Error::protocol("chunks with a gap between them"))?;
     let content = *sealed.get_or_init(|| content);

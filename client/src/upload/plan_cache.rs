@@ -58,7 +58,7 @@ impl Plan {
         std::iter::once(&self.primary).chain(&self.delegate).map(|target| target.node)
     }
 
-    fn names(&self, node: NodeId) -> bool {
+    fn uses_node(&self, node: NodeId) -> bool {
         self.nodes().any(|one| one == node)
     }
 }
@@ -93,7 +93,7 @@ impl PlanCache {
     /// Removes the plan for `index`. Returns it if it is still valid and uses no node in `avoid`.
     pub(super) fn take(&mut self, index: u32, avoid: &[NodeId], now: Instant) -> Option<Plan> {
         let plan = self.stored.remove(&index)?;
-        let fit = now + GRANT_LIFE_MIN < plan.expires && !avoid.iter().any(|node| plan.names(*node));
+        let fit = now + GRANT_LIFE_MIN < plan.expires && !avoid.iter().any(|node| plan.uses_node(*node));
         fit.then_some(plan)
     }
 
@@ -103,14 +103,14 @@ impl PlanCache {
     }
 
     /// Discards the plans that use `node`, and avoids the node for a while.
-    pub(super) fn failed(&mut self, node: NodeId, now: Instant) {
-        self.stored.retain(|_, plan| !plan.names(node));
+    pub(super) fn record_node_failure(&mut self, node: NodeId, now: Instant) {
+        self.stored.retain(|_, plan| !plan.uses_node(node));
         self.failed.insert(node, now + AVOID_FOR);
     }
 
     /// Whether to prefetch more plans.
-    pub(super) fn is_low(&self) -> bool {
-        self.stored.len() < self.ahead_max.div_ceil(2) && self.following().next().is_some()
+    pub(super) fn needs_prefetch(&self) -> bool {
+        self.stored.len() < self.ahead_max.div_ceil(2) && self.upcoming_chunks().next().is_some()
     }
 
     /// Builds the next request. It contains the chunks in `wanted`, each with the nodes that it must avoid. With
@@ -130,7 +130,7 @@ impl PlanCache {
             }
         }
         let room = self.ahead_max.saturating_sub(self.stored.len());
-        let following: Vec<u32> = self.following().take(if ahead { room } else { 0 }).collect();
+        let following: Vec<u32> = self.upcoming_chunks().take(if ahead { room } else { 0 }).collect();
         for index in following {
             chunks.insert(index, Vec::new());
             self.next = index + 1;
@@ -153,7 +153,7 @@ impl PlanCache {
         }
     }
 
-    fn following(&self) -> impl Iterator<Item = u32> + '_ {
+    fn upcoming_chunks(&self) -> impl Iterator<Item = u32> + '_ {
         let count = self.size.map_or(u64::from(u32::MAX), |size| size.div_ceil(self.chunk_bytes));
         let count = u32::try_from(count).unwrap_or(u32::MAX);
         (self.next..count).filter(|index| !self.skipped.contains(index))
@@ -183,13 +183,13 @@ mod tests {
     }
 
     #[test]
-    fn plans_are_asked_for_ahead_up_to_the_end() {
+    fn prefetch_stops_at_the_last_chunk() {
         let now = Instant::default();
         let mut cache = PlanCache::new(CHUNK, Some(5 * CHUNK + 7), 4, BTreeSet::from([2]));
         let asked = cache.request([(0, &[][..])].into_iter(), true, now);
         assert_eq!(indices(&asked), [0, 1, 3, 4, 5]);
         assert_eq!(asked.last().unwrap().length_hint, Some(7));
-        assert!(!cache.is_low());
+        assert!(!cache.needs_prefetch());
         cache.put([0, 1, 3].map(|index| plan(index, 1, 2, 60)).into_iter());
         assert!(cache.take(0, &[], now).is_some());
         assert!(cache.take(0, &[], now).is_none());
@@ -200,7 +200,7 @@ mod tests {
         let now = Instant::default();
         let mut cache = PlanCache::new(CHUNK, None, 2, BTreeSet::new());
         cache.put([plan(0, 1, 2, 60), plan(1, 2, 3, 60), plan(2, 3, 4, 60)].into_iter());
-        cache.failed(NodeId::new(2), now);
+        cache.record_node_failure(NodeId::new(2), now);
         assert!(cache.take(0, &[], now).is_none() && cache.take(1, &[], now).is_none());
         assert!(cache.take(2, &[NodeId::new(4)], now).is_none());
         let asked = cache.request([(0, &[NodeId::new(9)][..])].into_iter(), true, now);

@@ -32,7 +32,7 @@ const AVOIDING_MAX: Duration = Duration::from_secs(1);
 
 /// A cloneable handle to the planner task.
 #[derive(Clone)]
-pub(super) struct Plans {
+pub(super) struct PlannerHandle {
     messages: mpsc::Sender<PlannerMessage>,
     planner: TaskHandle,
 }
@@ -48,32 +48,32 @@ struct PlanRequest {
     reply: oneshot::Sender<Result<Plan, RpcError>>,
 }
 
-impl Plans {
+impl PlannerHandle {
     /// Returns a plan for chunk `index`, if possible without the nodes in `avoid`.
     pub(super) async fn plan(&self, index: u32, avoid: Vec<NodeId>) -> Result<Plan, Error> {
         let (reply, answer) = oneshot::channel();
         let want = PlanRequest { index, avoid, reply };
         if self.messages.send(PlannerMessage::PlanRequest(want)).await.is_err() {
-            return Err(self.planner.reason().await);
+            return Err(self.planner.exit_reason().await);
         }
         let Ok(answer) = answer.await else {
-            return Err(self.planner.reason().await);
+            return Err(self.planner.exit_reason().await);
         };
         answer.map_err(|source| Error::Call { call: "plan chunks", source: Box::new(source) })
     }
 
     /// Reports that `node` failed. The planner discards its plans that use the node.
-    pub(super) async fn failed(&self, node: NodeId) {
+    pub(super) async fn report_node_failure(&self, node: NodeId) {
         // If the task has ended, there are no plans to discard.
         let _ = self.messages.send(PlannerMessage::Failed(node)).await;
     }
 }
 
 /// Starts the planner task. It ends when the last handle is dropped.
-pub(super) fn start(session: &Arc<OpenedUpload>, mut cache: PlanCache) -> Plans {
+pub(super) fn start(session: &Arc<OpenedUpload>, mut cache: PlanCache) -> PlannerHandle {
     let now = session.router.settings.seams.clock.now();
-    for node in session.cluster.health.avoided(NodeProblem::Down, now) {
-        cache.failed(node, now);
+    for node in session.cluster.health.avoided_nodes(NodeProblem::Down, now) {
+        cache.record_node_failure(node, now);
     }
     let (messages, inbox) = mpsc::channel(PLAN_REQUESTS_MAX);
     let planner = Planner {
@@ -84,7 +84,7 @@ pub(super) fn start(session: &Arc<OpenedUpload>, mut cache: PlanCache) -> Plans 
         may_plan_ahead: true,
         keep_alive_interval: KEEP_ALIVE_INTERVAL_MAX,
     };
-    Plans { messages, planner: TaskHandle::new(tokio::spawn(planner.run())) }
+    PlannerHandle { messages, planner: TaskHandle::new(tokio::spawn(planner.run())) }
 }
 
 struct Planner {
@@ -108,19 +108,19 @@ impl Planner {
         let mut call: Option<Call> = None;
         loop {
             self.serve(clock.now());
-            let due = !self.wants.is_empty() || (self.may_plan_ahead && self.cache.is_low());
+            let due = !self.wants.is_empty() || (self.may_plan_ahead && self.cache.needs_prefetch());
             if call.is_none() && due {
-                call = Some(self.call(clock.now()));
+                call = Some(self.start_request(clock.now()));
             }
             tokio::select! {
                 order = self.inbox.recv() => match order {
                     Some(PlannerMessage::PlanRequest(want)) => self.wants.push(want),
-                    Some(PlannerMessage::Failed(node)) => self.cache.failed(node, clock.now()),
+                    Some(PlannerMessage::Failed(node)) => self.cache.record_node_failure(node, clock.now()),
                     None => return,
                 },
-                (asked, answer) = answer_of(&mut call) => {
+                (asked, answer) = wait_for_reply(&mut call) => {
                     call = None;
-                    self.take(&asked, answer, clock.now());
+                    self.handle_reply(&asked, answer, clock.now());
                 }
                 () = clock.sleep(self.keep_alive_interval), if call.is_none() => {
                     call = Some(Box::pin(request_plans(Arc::clone(&self.session), Vec::new())));
@@ -129,7 +129,7 @@ impl Planner {
         }
     }
 
-    fn call(&mut self, now: Instant) -> Call {
+    fn start_request(&mut self, now: Instant) -> Call {
         let wanted = self.wants.iter().map(|want| (want.index, want.avoid.as_slice()));
         let chunks = self.cache.request(wanted, self.may_plan_ahead, now);
         Box::pin(request_plans(Arc::clone(&self.session), chunks))
@@ -146,7 +146,7 @@ impl Planner {
         }
     }
 
-    fn take(&mut self, asked: &[u32], answer: Result<Vec<Plan>, Error>, now: Instant) {
+    fn handle_reply(&mut self, asked: &[u32], answer: Result<Vec<Plan>, Error>, now: Instant) {
         let before = std::mem::take(&mut self.wants);
         let (refusal, planned) = match answer {
             Ok(plans) => {
@@ -179,7 +179,7 @@ impl Planner {
     }
 }
 
-async fn answer_of(call: &mut Option<Call>) -> (Vec<u32>, Result<Vec<Plan>, Error>) {
+async fn wait_for_reply(call: &mut Option<Call>) -> (Vec<u32>, Result<Vec<Plan>, Error>) {
     match call {
         Some(call) => call.await,
         None => std::future::pending().await,

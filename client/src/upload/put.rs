@@ -76,14 +76,14 @@ pub(super) async fn put(
     tokio::select! {
         biased;
         outcome = sending => outcome,
-        node = hung_node(session, plan, &connected) => Err(PutError::Hung(node)),
+        node = watch_for_hung_node(session, plan, &connected) => Err(PutError::Hung(node)),
     }
 }
 
 /// Returns once a node of the plan hangs. Probes the nodes whenever no bytes have moved for a while, and doubles that
 /// interval after each probe. A probe's timeout is the time that the attempt has run so far, because restarting the
 /// attempt would cost about that much time.
-async fn hung_node(session: &OpenedUpload, plan: &Plan, connected: &OnceLock<Activity>) -> NodeId {
+async fn watch_for_hung_node(session: &OpenedUpload, plan: &Plan, connected: &OnceLock<Activity>) -> NodeId {
     let Some(delegate) = &plan.delegate else {
         return std::future::pending().await;
     };
@@ -113,10 +113,10 @@ async fn put_large(
 ) -> Result<(Receipt, ChunkEnd), PutError> {
     let length_hint = source.length_hint();
     let reader = &mut source.open();
-    let mut counted = Counted { progress, bytes: 0 };
+    let mut counted = ProgressGuard { progress, bytes: 0 };
     let mut connection = session.cluster.pool.connection(&plan.primary).await?;
     connected.get_or_init(|| connection.activity().clone());
-    let mut put = connection.put(&begin(session, plan, length_hint))?;
+    let mut put = connection.put(&begin_message(session, plan, length_hint))?;
     if let Err(error) = send_all(session, plan, &mut put, reader, &mut counted).await {
         if !matches!(error, PutError::Data(_)) {
             // An orderly abort lets the nodes drop the attempt and keeps the connection usable. If the abort fails, the
@@ -127,7 +127,7 @@ async fn put_large(
     }
     let end = reader.end().map_err(PutError::Source)?;
     let receipt = put.finish(end.digest).await?;
-    check(plan, &receipt).map_err(|what| PutError::Receipt(plan.primary.node, what))?;
+    check_receipt(plan, &receipt).map_err(|what| PutError::Receipt(plan.primary.node, what))?;
     counted.bytes = 0;
     Ok((receipt, end))
 }
@@ -142,21 +142,21 @@ async fn put_small(
 ) -> Result<(Receipt, ChunkEnd), PutError> {
     let (frame, end) = source.read_small().await.map_err(PutError::Source)?;
     let small = SmallPut {
-        begin: begin(session, plan, Some(end.length)),
+        begin: begin_message(session, plan, Some(end.length)),
         checksums: blocks::checksums(plan.attempt, 0, &frame),
         data: frame,
         digest: end.digest,
     };
-    session.router.throttle.pass(end.length).await;
+    session.router.throttle.acquire(end.length).await;
     let pipeline = session.cluster.pool.pipeline(&plan.primary).await?;
     connected.get_or_init(|| pipeline.activity().clone());
     let receipt = pipeline.put(small).await?;
-    check(plan, &receipt).map_err(|what| PutError::Receipt(plan.primary.node, what))?;
-    progress.moved(end.length);
+    check_receipt(plan, &receipt).map_err(|what| PutError::Receipt(plan.primary.node, what))?;
+    progress.record_transferred(end.length);
     Ok((receipt, end))
 }
 
-fn begin(session: &OpenedUpload, plan: &Plan, length_hint: Option<u64>) -> PutBegin {
+fn begin_message(session: &OpenedUpload, plan: &Plan, length_hint: Option<u64>) -> PutBegin {
     PutBegin {
         grant: plan.grant.to_vec(),
         delegate_grant: plan.delegate_grant.to_vec(),
@@ -172,7 +172,7 @@ async fn send_all(
     plan: &Plan,
     put: &mut Put<'_>,
     reader: &mut ChunkReader,
-    counted: &mut Counted<'_>,
+    counted: &mut ProgressGuard<'_>,
 ) -> Result<(), PutError> {
     let clock = &session.router.settings.seams.clock;
     let mut block = 0;
@@ -182,7 +182,7 @@ async fn send_all(
             return Ok(());
         };
         let sums = blocks::checksums(plan.attempt, block, &frame);
-        session.router.throttle.pass(frame.len() as u64).await;
+        session.router.throttle.acquire(frame.len() as u64).await;
         put.send(&frame, &sums).await?;
         block += u32::try_from(sums.len()).unwrap_or(u32::MAX);
         counted.add(frame.len() as u64);
@@ -190,7 +190,7 @@ async fn send_all(
 }
 
 /// Checks that the receipt names the planned attempt and chunk index, and a copy on every planned node.
-fn check(plan: &Plan, receipt: &Receipt) -> Result<(), &'static str> {
+fn check_receipt(plan: &Plan, receipt: &Receipt) -> Result<(), &'static str> {
     let has = |node: NodeId| receipt.copies.iter().any(|copy| copy.node == node);
     if receipt.statement.attempt != plan.attempt || receipt.statement.index != plan.index {
         Err("a receipt for another chunk")
@@ -202,19 +202,19 @@ fn check(plan: &Plan, receipt: &Receipt) -> Result<(), &'static str> {
 }
 
 /// Counts the bytes of an attempt as progress, and subtracts them on drop unless the attempt succeeded.
-struct Counted<'p> {
+struct ProgressGuard<'p> {
     progress: &'p Progress,
     bytes: u64,
 }
 
-impl Counted<'_> {
+impl ProgressGuard<'_> {
     fn add(&mut self, bytes: u64) {
-        self.progress.moved(bytes);
+        self.progress.record_transferred(bytes);
         self.bytes += bytes;
     }
 }
 
-impl Drop for Counted<'_> {
+impl Drop for ProgressGuard<'_> {
     fn drop(&mut self) {
         if self.bytes > 0 {
             self.progress.subtract_bytes(self.bytes);

@@ -21,12 +21,12 @@ use tokio::io::AsyncRead;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio_util::io::StreamReader;
 
-use super::send::Stored;
+use super::send::AckedChunk;
 use super::session::OpenedUpload;
-use super::source::chunk::{BufferedChunk, ChunkSource, Failure, Held};
+use super::source::chunk::{BufferedChunk, BufferedFrames, ChunkSource, ErrorSlot};
 use super::source::queue::{ChunkJob, ChunkQueue};
 use super::source::stream;
-use crate::buffer::Buffers;
+use crate::buffer::BufferPool;
 use crate::download::{Chunk, CopyReader, Extent, located_chunk};
 use crate::error::Error;
 use crate::progress::Progress;
@@ -36,15 +36,15 @@ use crate::routing::{CallSpec, NodeProblem, rpc};
 const FRAMES_AHEAD_MAX: usize = 2;
 
 /// The chunks in `missing` that can be read back from their copies.
-pub(super) fn read_back(session: &Arc<OpenedUpload>, missing: Vec<Stored>, progress: &Progress) -> ChunkQueue {
+pub(super) fn read_back(session: &Arc<OpenedUpload>, missing: Vec<AckedChunk>, progress: &Progress) -> ChunkQueue {
     let (session, progress) = (Arc::clone(session), progress.clone());
-    ChunkQueue::announced(move |announce| announce_chunks(session, missing, progress, announce))
+    ChunkQueue::from_producer(move |announce| queue_readable_chunks(session, missing, progress, announce))
 }
 
 /// Queues the chunks in `missing` that can be read, and subtracts their bytes from `progress`.
-async fn announce_chunks(
+async fn queue_readable_chunks(
     session: Arc<OpenedUpload>,
-    missing: Vec<Stored>,
+    missing: Vec<AckedChunk>,
     progress: Progress,
     announce: mpsc::Sender<Result<ChunkJob, Error>>,
 ) {
@@ -53,7 +53,8 @@ async fn announce_chunks(
     // Bytes that are read back do not count as progress of the upload.
     let reader = CopyReader::new(&session.router, &session.path, Progress::new());
     for stored in missing {
-        let avoided = session.cluster.health.avoided(NodeProblem::Down, session.router.settings.seams.clock.now());
+        let avoided =
+            session.cluster.health.avoided_nodes(NodeProblem::Down, session.router.settings.seams.clock.now());
         if stored.receipt.copies.iter().all(|copy| avoided.contains(&copy.node)) {
             continue;
         }
@@ -74,8 +75,8 @@ async fn announce_chunks(
                 continue;
             }
         };
-        progress.chunk_undone(stored.end.length);
-        let chunk = BufferedChunk::new(state, Failure::default(), permit);
+        progress.roll_back_chunk(stored.end.length);
+        let chunk = BufferedChunk::new(state, ErrorSlot::default(), permit);
         let source = ChunkSource::Held(Arc::new(chunk));
         if announce.send(Ok(ChunkJob { index, source })).await.is_err() {
             return;
@@ -87,9 +88,9 @@ async fn announce_chunks(
 pub(super) async fn read(
     session: &OpenedUpload,
     reader: &CopyReader,
-    stored: &Stored,
-    buffers: &Buffers,
-) -> Result<watch::Receiver<Held>, Error> {
+    stored: &AckedChunk,
+    buffers: &BufferPool,
+) -> Result<watch::Receiver<BufferedFrames>, Error> {
     let chunk = locate(session, stored).await?;
     if chunk.copies.is_empty() {
         return Err(Error::ChunkNotReadable { path: session.path.clone(), index: chunk.index, bad: Vec::new() });
@@ -97,32 +98,32 @@ pub(super) async fn read(
     let mut distrusted = Vec::new();
     loop {
         let (out, frames) = mpsc::channel(FRAMES_AHEAD_MAX);
-        let (held, state) = watch::channel(Held::default());
+        let (held, state) = watch::channel(BufferedFrames::default());
         let (from, except) = (Arc::clone(&chunk), &distrusted);
         let serving = async move {
             let whole = Extent::whole(from.length);
             let locate = |_| locate(session, stored);
-            reader.serve(from, whole, except, &out, locate).await
+            reader.read_range(from, whole, except, &out, locate).await
         };
         let bytes = futures::stream::unfold(frames, |mut frames| async {
             let frame = frames.recv().await?;
             Some((Ok::<Bytes, io::Error>(frame.bytes), frames))
         });
         let mut input: Pin<Box<dyn AsyncRead + Send>> = Box::pin(StreamReader::new(bytes));
-        let holding = stream::hold(&mut input, buffers, chunk.offset, chunk.length, &held);
+        let holding = stream::buffer_chunk(&mut input, buffers, chunk.offset, chunk.length, &held);
         let (served, whole) = tokio::join!(serving, holding);
         let served = served.map_err(|failure| failure.error)?;
         whole?;
         if held.borrow().end == Some(stored.end) {
             return Ok(state);
         }
-        reader.report_digest(&chunk, &served);
+        reader.report_digest_mismatch(&chunk, &served);
         distrusted.extend(served.iter().map(|copy| copy.id()));
     }
 }
 
 /// Asks the cluster where the chunk can be read now.
-async fn locate(session: &OpenedUpload, stored: &Stored) -> Result<Arc<Chunk>, Error> {
+async fn locate(session: &OpenedUpload, stored: &AckedChunk) -> Result<Arc<Chunk>, Error> {
     let message = |ticket| files::LocateChunkRequest {
         ticket,
         upload_id: session.upload.get(),

@@ -9,11 +9,11 @@ use std::time::Duration;
 use common::error::Kind;
 use proto::error::{ErrorCode, RpcError};
 
-use super::seal::{self, Publication, Sealed};
-use super::send::{Sending, Stored, StoredChunks};
+use super::seal::{self, Publication, SealOutcome};
+use super::send::{AckedChunk, ChunkSender, StoredChunks};
 use super::source::content::Content;
 use super::source::queue;
-use super::source::repeatable::Repeatable;
+use super::source::repeatable::SeekableSource;
 use super::{growth, read_back};
 use crate::error::Error;
 
@@ -25,10 +25,10 @@ const COPIES_AGAIN_AFTER: Duration = Duration::from_secs(1);
 /// Seals `chunks`, and repeats that until the version is published or refused. `source` is `None` for a
 /// stream, which cannot be read again.
 pub(super) async fn seal_until_done(
-    sending: &Sending,
+    sending: &ChunkSender,
     chunks: &mut StoredChunks,
     content: Content,
-    source: Option<&Arc<Repeatable>>,
+    source: Option<&Arc<SeekableSource>>,
 ) -> Result<Publication, Error> {
     let session = &sending.session;
     let settings = &session.router.settings;
@@ -37,23 +37,25 @@ pub(super) async fn seal_until_done(
     let mut waiting_since = clock.now();
     loop {
         if let Some(source) = source {
-            growth::check(sending, chunks, source).await?;
+            growth::verify_source(sending, chunks, source).await?;
         }
         let need = match seal::seal(sending, chunks, content).await? {
-            Sealed::Published(publication) => return Ok(publication),
-            Sealed::Refused { code, message } => return Err(Error::Refused { code, message }),
-            Sealed::Abandoned => return Err(abandoned()),
-            Sealed::Need(need) => need,
+            SealOutcome::Published(publication) => return Ok(publication),
+            SealOutcome::Refused { code, message } => return Err(Error::Refused { code, message }),
+            SealOutcome::Abandoned => return Err(abandoned_error()),
+            SealOutcome::Need(need) => need,
         };
         if rounds == ROUNDS_MAX {
-            return Err(copies_lost("the cluster loses copies of chunks faster than they are sent again".to_owned()));
+            return Err(copies_lost_error(
+                "the cluster loses copies of chunks faster than they are sent again".to_owned(),
+            ));
         }
         tracing::info!(
             upload = %session.upload,
             chunks = need.len(),
             "the seal needs copies that the cluster lost; sending the chunks again"
         );
-        if send_again(sending, chunks, &need, source).await? > 0 {
+        if resend_chunks(sending, chunks, &need, source).await? > 0 {
             rounds += 1;
             waiting_since = clock.now();
             if chunks.content() == Some(content) {
@@ -61,13 +63,13 @@ pub(super) async fn seal_until_done(
             }
             if let Some(source) = source {
                 // If a change of the source file caused the failure, report that change instead.
-                growth::check(sending, chunks, source).await?;
+                growth::verify_source(sending, chunks, source).await?;
             }
             return Err(Error::protocol("resent chunks that differ from the originals"));
         }
         // The nodes with the copies may become reachable again.
         if clock.now().since(waiting_since) >= settings.limits.outcome_wait_max {
-            return Err(copies_lost(format!(
+            return Err(copies_lost_error(format!(
                 "{} of the chunks that were sent cannot be read from any node, and a stream cannot be read again",
                 need.len()
             )));
@@ -77,33 +79,33 @@ pub(super) async fn seal_until_done(
 }
 
 /// Resends those chunks in `need` whose bytes can still be read. Returns how many were stored.
-async fn send_again(
-    sending: &Sending,
+async fn resend_chunks(
+    sending: &ChunkSender,
     chunks: &mut StoredChunks,
     need: &[u32],
-    source: Option<&Arc<Repeatable>>,
+    source: Option<&Arc<SeekableSource>>,
 ) -> Result<usize, Error> {
     let session = &sending.session;
     let unknown = || Error::protocol("a request for chunks that the upload does not have");
     let (jobs, resend) = match source {
         Some(source) => {
             for index in need {
-                sending.progress.chunk_undone(chunks.remove(*index).ok_or_else(unknown)?.length);
+                sending.progress.roll_back_chunk(chunks.remove(*index).ok_or_else(unknown)?.length);
             }
             let kept = chunks.ends().into_keys().collect();
             // The file may have grown since the first plans were requested, so its last chunk may be longer.
-            (queue::parts(source, session, need.iter().copied()), sending.again(source.size(), kept))
+            (queue::from_indices(source, session, need.iter().copied()), sending.with_new_plans(source.size(), kept))
         }
         None => {
-            let missing: Option<Vec<Stored>> = need.iter().map(|index| chunks.stored.get(index).cloned()).collect();
+            let missing: Option<Vec<AckedChunk>> = need.iter().map(|index| chunks.stored.get(index).cloned()).collect();
             let jobs = read_back::read_back(session, missing.ok_or_else(unknown)?, &sending.progress);
-            (jobs, Sending { known: Arc::default(), ..sending.clone() })
+            (jobs, ChunkSender { known: Arc::default(), ..sending.clone() })
         }
     };
     resend.send_all(jobs, chunks).await
 }
 
-fn copies_lost(message: String) -> Error {
+fn copies_lost_error(message: String) -> Error {
     let error = RpcError::new(Kind::Retry, ErrorCode::CopiesLost, message);
     Error::Call {
         call: "seal",
@@ -111,7 +113,7 @@ fn copies_lost(message: String) -> Error {
     }
 }
 
-fn abandoned() -> Error {
+fn abandoned_error() -> Error {
     Error::Refused {
         code: ErrorCode::Abandoned.into(),
         message: "the cluster abandoned the upload because it was idle for too long".to_owned(),

@@ -12,7 +12,7 @@ use proto::files::v1 as files;
 use proto::files::v1::seal_reply::Outcome;
 
 use super::receipt::CopyPlace;
-use super::send::{Sending, StoredChunks};
+use super::send::{ChunkSender, StoredChunks};
 use super::session::OpenedUpload;
 use super::source::content::Content;
 use crate::error::Error;
@@ -23,7 +23,7 @@ use crate::routing::{CallSpec, rpc};
 /// How long a leader may wait for the names group within one call.
 const SERVER_WAIT: Duration = Duration::from_secs(5);
 
-pub(super) enum Sealed {
+pub(super) enum SealOutcome {
     Published(Publication),
     /// The cluster needs these chunks again.
     Need(Vec<u32>),
@@ -42,10 +42,10 @@ pub(super) struct Publication {
 }
 
 /// Seals `chunks`, and waits up to [`crate::Limits::outcome_wait_max`] for the outcome.
-pub(super) async fn seal(sending: &Sending, chunks: &StoredChunks, content: Content) -> Result<Sealed, Error> {
+pub(super) async fn seal(sending: &ChunkSender, chunks: &StoredChunks, content: Content) -> Result<SealOutcome, Error> {
     let session = &sending.session;
     let kept = match sending.base.as_ref().filter(|_| !chunks.kept.is_empty()) {
-        Some(base) => Some(base.keep(chunks.kept.keys().copied().collect()).await),
+        Some(base) => Some(base.kept_chunks(chunks.kept.keys().copied().collect()).await),
         None => None,
     };
     let message = |ticket| files::SealRequest {
@@ -67,13 +67,13 @@ pub(super) async fn seal(sending: &Sending, chunks: &StoredChunks, content: Cont
     };
     match from_reply(reply)? {
         Some(sealed) => Ok(sealed),
-        None => outcome(session).await,
+        None => wait_for_outcome(session).await,
     }
 }
 
 /// Asks for the outcome of the sealed upload until it is known or the time is up. There is no time limit while
 /// other clusters copy the upload, because the wait ends anyway: if copying fails, the supernodes refuse the upload.
-async fn outcome(session: &OpenedUpload) -> Result<Sealed, Error> {
+async fn wait_for_outcome(session: &OpenedUpload) -> Result<SealOutcome, Error> {
     let clock = &session.router.settings.seams.clock;
     let mut begun = clock.now();
     loop {
@@ -98,7 +98,7 @@ async fn outcome(session: &OpenedUpload) -> Result<Sealed, Error> {
 }
 
 /// Asks the cluster how the upload ended; `None` if it does not know yet.
-pub(super) async fn ask_outcome(session: &OpenedUpload, wait: Duration) -> Result<Option<Sealed>, Error> {
+pub(super) async fn ask_outcome(session: &OpenedUpload, wait: Duration) -> Result<Option<SealOutcome>, Error> {
     let spec = CallSpec { server_wait: wait, ..CallSpec::leader("get outcome", &session.cluster.group) };
     let (upload_id, wait_millis) = (session.upload.get(), wait.as_millis() as u32);
     let message = |ticket| files::GetOutcomeRequest { ticket, upload_id, wait_millis };
@@ -106,14 +106,14 @@ pub(super) async fn ask_outcome(session: &OpenedUpload, wait: Duration) -> Resul
 }
 
 /// The outcome in a reply; `None` while the names group has not decided.
-fn from_reply(reply: files::SealReply) -> Result<Option<Sealed>, Error> {
+fn from_reply(reply: files::SealReply) -> Result<Option<SealOutcome>, Error> {
     let outcome = reply.outcome.ok_or_else(|| Error::protocol("a seal without an outcome"))?;
     Ok(match outcome {
         Outcome::Pending(_) => None,
-        Outcome::Need(need) => Some(Sealed::Need(need.indices)),
-        Outcome::Abandoned(_) => Some(Sealed::Abandoned),
-        Outcome::Refused(refused) => Some(Sealed::Refused { code: refused.code, message: refused.message }),
-        Outcome::Published(published) => Some(Sealed::Published(Publication {
+        Outcome::Need(need) => Some(SealOutcome::Need(need.indices)),
+        Outcome::Abandoned(_) => Some(SealOutcome::Abandoned),
+        Outcome::Refused(refused) => Some(SealOutcome::Refused { code: refused.code, message: refused.message }),
+        Outcome::Published(published) => Some(SealOutcome::Published(Publication {
             durability: published.durability.unwrap_or_default().into(),
             places: published.places.into_iter().map(CopyPlace::from).collect(),
         })),

@@ -19,14 +19,14 @@ use proto::error::{ErrorCode, RpcError};
 
 use super::checkpoint::Checkpoint;
 use super::plan_cache::{Plan, PlanCache};
-use super::plans::{self, Plans};
+use super::plans::{self, PlannerHandle};
 use super::put::{PutError, put};
 use super::session::OpenedUpload;
 use super::source::chunk::ChunkEnd;
 use super::source::content::Content;
 use super::source::queue::{ChunkJob, ChunkQueue};
 use crate::busy_backoff::BusyBackoff;
-use crate::download::Base;
+use crate::download::BaseVersion;
 use crate::error::Error;
 use crate::pace::run_paced;
 use crate::progress::Progress;
@@ -38,7 +38,7 @@ const CHUNK_RETRY: Schedule =
 
 /// A stored chunk.
 #[derive(Clone)]
-pub(super) struct Stored {
+pub(super) struct AckedChunk {
     pub(super) receipt: Receipt,
     pub(super) end: ChunkEnd,
     /// True if this call sent the chunk, false if an earlier call did.
@@ -46,35 +46,35 @@ pub(super) struct Stored {
 }
 
 /// How a chunk became part of the upload.
-enum Added {
-    Stored(Stored),
+enum ChunkOutcome {
+    Stored(AckedChunk),
     Kept(ChunkEnd),
 }
 
 /// The context for sending chunks, shared by the tasks of one upload.
 #[derive(Clone)]
-pub(super) struct Sending {
+pub(super) struct ChunkSender {
     pub(super) session: Arc<OpenedUpload>,
-    pub(super) plans: Plans,
+    pub(super) plans: PlannerHandle,
     pub(super) progress: Progress,
     pub(super) checkpoint: Checkpoint,
     /// Receipts of an earlier process, by chunk index. Chunks with the same content are not sent again.
     pub(super) known: Arc<BTreeMap<u32, Receipt>>,
     /// The version that an update replaces. Chunks with the same digest are reused instead of sent.
-    pub(super) base: Option<Arc<Base>>,
+    pub(super) base: Option<Arc<BaseVersion>>,
 }
 
 /// The chunks stored so far, by index.
 #[derive(Default)]
 pub(super) struct StoredChunks {
-    pub(super) stored: BTreeMap<u32, Stored>,
+    pub(super) stored: BTreeMap<u32, AckedChunk>,
     /// The chunks that are reused from the previous version. No index is in both `stored` and `kept`.
     pub(super) kept: BTreeMap<u32, ChunkEnd>,
 }
 
 impl StoredChunks {
     /// The lengths of the chunks that this call sent. A chunk that was sent several times counts once.
-    pub(super) fn sent(&self) -> impl Iterator<Item = u64> + '_ {
+    pub(super) fn sent_lengths(&self) -> impl Iterator<Item = u64> + '_ {
         let sent = self.stored.values().filter(|stored| stored.is_sent);
         sent.map(|stored| stored.end.length)
     }
@@ -96,14 +96,14 @@ impl StoredChunks {
         if !ends.keys().copied().eq(0..count) {
             return None;
         }
-        Content::of_chunks(&ends.into_values().collect::<Vec<_>>())
+        Content::from_chunks(&ends.into_values().collect::<Vec<_>>())
     }
 }
 
-impl Sending {
+impl ChunkSender {
     /// A copy of this context for a file that now has `size` bytes, with new plans for all chunks except those in
     /// `stored`.
-    pub(super) fn again(&self, size: u64, stored: BTreeSet<u32>) -> Self {
+    pub(super) fn with_new_plans(&self, size: u64, stored: BTreeSet<u32>) -> Self {
         let ahead = self.session.router.settings.limits.plans_ahead_max;
         let cache = PlanCache::new(self.session.chunk_bytes, Some(size), ahead, stored);
         let plans = plans::start(&self.session, cache);
@@ -120,17 +120,17 @@ impl Sending {
             async move { sending.store(job).await }
         };
         let mut count = 0;
-        let done = |(index, added): (u32, Added)| {
-            self.progress.chunk_done();
+        let done = |(index, added): (u32, ChunkOutcome)| {
+            self.progress.record_chunk_done();
             count += 1;
             match added {
-                Added::Stored(stored) => {
+                ChunkOutcome::Stored(stored) => {
                     self.checkpoint.add(index, &stored.receipt);
                     let sent = if stored.is_sent { stored.end.length } else { 0 };
                     chunks.stored.insert(index, stored);
                     sent
                 }
-                Added::Kept(end) => {
+                ChunkOutcome::Kept(end) => {
                     chunks.kept.insert(index, end);
                     0
                 }
@@ -141,28 +141,28 @@ impl Sending {
         Ok(count)
     }
 
-    async fn store(&self, job: ChunkJob) -> Result<(u32, Added), Error> {
+    async fn store(&self, job: ChunkJob) -> Result<(u32, ChunkOutcome), Error> {
         if let Some(receipt) = self.known.get(&job.index) {
-            let end = job.source.examine().await?;
+            let end = job.source.compute_digests().await?;
             let statement = &receipt.statement;
             if statement.digest == end.digest && statement.length == end.length {
-                self.progress.found(end.length);
-                let stored = Stored { receipt: receipt.clone(), end, is_sent: false };
-                return Ok((job.index, Added::Stored(stored)));
+                self.progress.record_reused(end.length);
+                let stored = AckedChunk { receipt: receipt.clone(), end, is_sent: false };
+                return Ok((job.index, ChunkOutcome::Stored(stored)));
             }
         } else if let Some(digest) = self.base.as_ref().and_then(|base| base.digests.get(job.index as usize)) {
-            let end = job.source.examine().await?;
+            let end = job.source.compute_digests().await?;
             if end.digest == *digest {
-                self.progress.found(end.length);
-                return Ok((job.index, Added::Kept(end)));
+                self.progress.record_reused(end.length);
+                return Ok((job.index, ChunkOutcome::Kept(end)));
             }
         }
         let stored = self.send(&job).await?;
-        Ok((job.index, Added::Stored(stored)))
+        Ok((job.index, ChunkOutcome::Stored(stored)))
     }
 
     /// Sends one chunk, with retries, until it is stored.
-    pub(super) async fn send(&self, job: &ChunkJob) -> Result<Stored, Error> {
+    pub(super) async fn send(&self, job: &ChunkJob) -> Result<AckedChunk, Error> {
         let settings = &self.session.router.settings;
         let mut backoff = CHUNK_RETRY.start();
         let mut busy_backoff = BusyBackoff::new();
@@ -175,12 +175,12 @@ impl Sending {
             let plan = self.plans.plan(job.index, unwanted).await?;
             let error = match put(&self.session, &plan, &job.source, &self.progress).await {
                 Ok((receipt, end)) => {
-                    self.session.cluster.health.stored();
-                    return Ok(Stored { receipt, end, is_sent: true });
+                    self.session.cluster.health.record_chunk_stored();
+                    return Ok(AckedChunk { receipt, end, is_sent: true });
                 }
                 Err(PutError::Source(error)) => return Err(error),
                 Err(PutError::SourceStalled) => {
-                    job.source.examine().await?;
+                    job.source.compute_digests().await?;
                     continue;
                 }
                 Err(PutError::Data(DataError::Failed(failure))) if failure.code == ErrorCode::OverReservation => {
@@ -197,18 +197,21 @@ impl Sending {
                     %node,
                     "node is busy; retrying the chunk after a backoff"
                 );
-                let Some(wait) = busy_backoff.next(settings, data.retry_after()) else {
+                let Some(wait) = busy_backoff.next_delay(settings, data.retry_after()) else {
                     return Err(Error::ChunkNotStored {
                         index: job.index,
                         tries: tries + 1,
-                        source: self.session.router.traced(Box::new(FailureAttribution::of(&error, &plan).error)),
+                        source: self
+                            .session
+                            .router
+                            .attach_request_id(Box::new(FailureAttribution::of(&error, &plan).error)),
                     });
                 };
                 busy = Some(node).filter(|node| !avoid.contains(node));
                 settings.seams.clock.sleep(wait).await;
                 continue;
             }
-            busy_backoff.progress();
+            busy_backoff.record_progress();
             tries += 1;
             let blame = FailureAttribution::of(&error, &plan);
             if let PutError::Hung(node) = error {
@@ -221,14 +224,14 @@ impl Sending {
                 "chunk attempt failed"
             );
             if tries >= settings.limits.chunk_tries_max {
-                let source = self.session.router.traced(Box::new(blame.error));
+                let source = self.session.router.attach_request_id(Box::new(blame.error));
                 return Err(Error::ChunkNotStored { index: job.index, tries, source });
             }
             for node in blame.nodes {
                 avoid.retain(|known| *known != node);
                 avoid.push(node);
                 if blame.for_all_chunks {
-                    self.plans.failed(node).await;
+                    self.plans.report_node_failure(node).await;
                 }
             }
             let wait = backoff.next(&settings.seams.random, blame.error.retry_after);
@@ -249,7 +252,7 @@ struct FailureAttribution {
 impl FailureAttribution {
     fn of(error: &PutError, plan: &Plan) -> Self {
         match error {
-            PutError::Data(error) => Self::of_data(error, plan),
+            PutError::Data(error) => Self::from_data_error(error, plan),
             PutError::Hung(node) => Self {
                 nodes: vec![*node],
                 for_all_chunks: true,
@@ -268,7 +271,7 @@ impl FailureAttribution {
         }
     }
 
-    fn of_data(error: &DataError, plan: &Plan) -> Self {
+    fn from_data_error(error: &DataError, plan: &Plan) -> Self {
         let code = match error {
             DataError::Failed(failure) => failure.code.clone(),
             DataError::Refused { goodbye, .. } => goodbye.code.clone(),

@@ -17,7 +17,7 @@ use proto::names::v1 as names;
 use tonic::{Request, Response, Status};
 
 use super::{Condition, UploadKey, UploadOptions};
-use crate::buffer::Buffers;
+use crate::buffer::BufferPool;
 use crate::error::Error;
 use crate::names::Entry;
 use crate::replication::ClusterPolicy;
@@ -40,7 +40,7 @@ pub(super) struct OpenedUpload {
     pub(super) cluster_policy: ClusterPolicy,
     /// The buffer pool for the chunks that a stream holds in memory. Chunks that are read back from nodes use it too,
     /// so they need no extra memory.
-    pub(super) buffers: Buffers,
+    pub(super) buffers: BufferPool,
     request: names::OpenUploadRequest,
     ticket: TicketCache,
 }
@@ -71,7 +71,7 @@ impl UploadOutcome {
 }
 
 /// The result of opening an upload with a key.
-pub(super) enum Opened {
+pub(super) enum OpenOutcome {
     InCluster(Arc<OpenedUpload>, UploadOutcome),
     /// An earlier request with this key stored a small file inline.
     Inline(Entry),
@@ -79,7 +79,7 @@ pub(super) enum Opened {
 
 /// What the client knows about the content before it opens the upload.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Expected {
+pub(super) struct UploadHints {
     /// In bytes; `None` if unknown.
     pub(super) size: Option<u64>,
     /// The client can and will send the whole content again if the supernodes lose the session.
@@ -95,9 +95,9 @@ pub(super) async fn open(
     router: &Arc<Router>,
     key: UploadKey,
     path: &RemotePath,
-    expected: Expected,
+    expected: UploadHints,
     options: &UploadOptions,
-) -> Result<Opened, Error> {
+) -> Result<OpenOutcome, Error> {
     let request = names::OpenUploadRequest {
         idempotency_key: key.key.bytes().to_vec().into(),
         key_born_millis: key.born.as_millis(),
@@ -110,7 +110,7 @@ pub(super) async fn open(
         home_cluster_id: expected.cluster.map_or_else(|| router.home_id(), |id| id.bytes().to_vec().into()),
     };
     let batched = if request.repeatable { router.try_batch(router, request.clone()).await } else { None };
-    let wire = match batched.map(|outcome| router.outcome("open upload", outcome.reply, outcome.refusal)) {
+    let wire = match batched.map(|outcome| router.to_item_result("open upload", outcome.reply, outcome.refusal)) {
         // If the token was rejected, fall back to an unbatched call, which logs in again if it can.
         Some(result) if !result.as_ref().is_err_and(Error::is_token_rejected) => result?,
         _ => send_open(router, &request).await?,
@@ -118,7 +118,7 @@ pub(super) async fn open(
     let outcome = UploadOutcome::of(wire.status.clone().unwrap_or_default())?;
     let (location, outcome) = match (wire.cluster.clone(), outcome) {
         (Some(location), outcome) => (location, outcome),
-        (None, UploadOutcome::Published(entry)) => return Ok(Opened::Inline(entry)),
+        (None, UploadOutcome::Published(entry)) => return Ok(OpenOutcome::Inline(entry)),
         (None, _) => return Err(Error::protocol("an upload without a cluster")),
     };
     let is_valid =
@@ -130,7 +130,7 @@ pub(super) async fn open(
         cluster: router.cluster(&location)?,
         cluster_id: Router::cluster_id(&location)?,
         cluster_policy: wire.cluster_policy.map(ClusterPolicy::from).unwrap_or_default(),
-        buffers: Buffers::default(),
+        buffers: BufferPool::default(),
         router: Arc::clone(router),
         upload: UploadId::new(wire.upload_id),
         path: path.clone(),
@@ -139,7 +139,7 @@ pub(super) async fn open(
         request,
         ticket: TicketCache::new(ticket_of(router, &wire)),
     };
-    Ok(Opened::InCluster(Arc::new(session), outcome))
+    Ok(OpenOutcome::InCluster(Arc::new(session), outcome))
 }
 
 async fn send_open(router: &Router, request: &names::OpenUploadRequest) -> Result<names::UploadSession, Error> {
@@ -177,7 +177,7 @@ impl OpenedUpload {
         message: impl Fn(Bytes) -> M,
         send: impl Fn(Attempt, Request<M>) -> A,
     ) -> Result<T, Error> {
-        let spec = CallSpec { busy_give_up_after: self.router.transfer_patience(), ..spec };
+        let spec = CallSpec { busy_give_up_after: self.router.transfer_retry_timeout(), ..spec };
         self.ticket.ask(&self.router, spec, || self.request_ticket(), message, send).await
     }
 
@@ -191,7 +191,7 @@ impl OpenedUpload {
     }
 
     /// Asks the supernodes for the current state of the upload.
-    pub(super) async fn outcome(&self) -> Result<UploadOutcome, Error> {
+    pub(super) async fn fetch_outcome(&self) -> Result<UploadOutcome, Error> {
         UploadOutcome::of(send_open(&self.router, &self.request).await?.status.unwrap_or_default())
     }
 

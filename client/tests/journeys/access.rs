@@ -16,7 +16,7 @@ use crate::path;
 use crate::user::User;
 
 fn deny(fake: &Fake, call: &'static str, code: &str) {
-    fake.world.script(call, Fault::Refuse(RpcError::new(Kind::Denied, code, "as the test asked")));
+    fake.world.inject(call, Fault::Refuse(RpcError::new(Kind::Denied, code, "as the test asked")));
 }
 
 async fn key_client(fake: &Fake) -> Client {
@@ -68,7 +68,7 @@ async fn key_in_the_environment_overrides_the_profile_and_needs_none() {
     let settings = user.fake.settings();
     let ca = user.write("ca.pem", settings.ca_pem.as_bytes());
     let whoami = ["whoami", "--endpoints", &settings.supernodes[0], "--ca", &ca];
-    assert_eq!(user.dbfs_in(Environment::of([id, secret]), &whoami).await.done(), "me  access key id\n");
+    assert_eq!(user.dbfs_in(Environment::of([id, secret]), &whoami).await.succeeds(), "me  access key id\n");
 }
 
 #[tokio::test]
@@ -76,10 +76,10 @@ async fn commands_look_nothing_up_without_the_list_or_read_right() {
     let user = User::new().await;
     let file = user.write("f", b"x");
     user.fake.world.state().rights = Some(Rights::WRITE.union(Rights::DELETE));
-    user.dbfs(&["upload", &file, "/team/in/"]).await.done();
-    user.dbfs(&["mkdir", "/team/in/d"]).await.done();
+    user.dbfs(&["upload", &file, "/team/in/"]).await.succeeds();
+    user.dbfs(&["mkdir", "/team/in/d"]).await.succeeds();
     user.dbfs(&["delete", "-r", "/team/in/d"]).await.fails(2, "E_USAGE");
-    assert_eq!(user.dbfs(&["delete", "/team/in/f"]).await.done(), "/team/in/f  deleted\n");
+    assert_eq!(user.dbfs(&["delete", "/team/in/f"]).await.succeeds(), "/team/in/f  deleted\n");
     assert_eq!(user.fake.world.count("stat"), 0);
 }
 
@@ -87,7 +87,7 @@ async fn commands_look_nothing_up_without_the_list_or_read_right() {
 async fn trash_empty_without_a_path_skips_buckets_of_other_owners() {
     let user = User::new().await;
     user.fake.world.state().create_user(CreateUserRequest { name: "ada".to_owned(), ..Default::default() }).unwrap();
-    let emptied = user.dbfs(&["trash", "empty", "--yes", "--json"]).await.objects();
+    let emptied = user.dbfs(&["trash", "empty", "--yes", "--json"]).await.json_objects();
     assert!(emptied.len() == 1 && emptied[0]["path"] == "/me", "{emptied:?}");
 }
 
@@ -95,7 +95,7 @@ async fn trash_empty_without_a_path_skips_buckets_of_other_owners() {
 async fn old_supernodes_refuse_shared_access_before_anything_changes() {
     let user = User::new().await;
     let file = user.write("i.yaml", b"users: [{name: me, quota: 5}]\ngroups: [{name: team}]\n");
-    user.dbfs(&["upload", &file, "/me/"]).await.done();
+    user.dbfs(&["upload", &file, "/me/"]).await.succeeds();
     user.dbfs(&["apply", "-f", &file]).await.fails(2, "E_FEATURE_LEVEL");
     user.dbfs(&["bucket", "delete", "me", "--force", "--yes"]).await.fails(2, "E_FEATURE_LEVEL");
     assert_eq!(user.fake.world.count("set quota") + user.fake.world.count("delete"), 0);
@@ -104,7 +104,7 @@ async fn old_supernodes_refuse_shared_access_before_anything_changes() {
 #[tokio::test]
 async fn audit_continues_after_an_empty_page_and_a_lost_answer() {
     let user = User::new().await;
-    user.fake.world.script("read audit", Fault::LoseAnswer);
-    let records = user.dbfs(&["audit", "--json"]).await.objects();
+    user.fake.world.inject("read audit", Fault::LoseAnswer);
+    let records = user.dbfs(&["audit", "--json"]).await.json_objects();
     assert_eq!(records.iter().map(|record| record["sequence"].clone()).collect::<Vec<_>>(), [1, 3]);
 }

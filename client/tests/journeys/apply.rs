@@ -24,7 +24,7 @@ buckets:
 ";
 
 /// Counts the calls that changed users or buckets.
-fn changes(user: &User) -> usize {
+fn count_changes(user: &User) -> usize {
     let world = &user.fake.world;
     ["create user", "enable user", "set role", "set quota", "set bucket"].iter().map(|call| world.count(call)).sum()
 }
@@ -40,7 +40,7 @@ async fn apply_converges_to_the_file_and_is_idempotent() {
     let user = User::new().await;
     let file = user.write("installation.yaml", FILE.as_bytes());
     secret(&user, "ada.password", b"good enough\n");
-    let plan = user.dbfs(&["apply", "-n", "-f", &file]).await.done();
+    let plan = user.dbfs(&["apply", "-n", "-f", &file]).await.succeeds();
     let expected = "\
 create     user ada: quota 1 GiB, enabled false
 create     user root: role admin
@@ -50,8 +50,8 @@ unchanged  bucket me
 ";
     assert_eq!(plan, expected);
     let generated = std::path::PathBuf::from(user.local("new.password"));
-    assert!(changes(&user) == 0 && !generated.exists());
-    assert_eq!(user.dbfs(&["apply", "-f", &file]).await.done(), expected);
+    assert!(count_changes(&user) == 0 && !generated.exists());
+    assert_eq!(user.dbfs(&["apply", "-f", &file]).await.succeeds(), expected);
     {
         let mut state = user.fake.world.state();
         let ada = state.account("ada").unwrap();
@@ -66,19 +66,19 @@ unchanged  bucket me
     // The second time nothing changes, and passwords are not needed any more.
     std::fs::remove_file(&generated).unwrap();
     std::fs::remove_file(user.local("ada.password")).unwrap();
-    let before = changes(&user);
-    let again = user.dbfs(&["apply", "--json", "-f", &file]).await.objects();
+    let before = count_changes(&user);
+    let again = user.dbfs(&["apply", "--json", "-f", &file]).await.json_objects();
     assert!(again.len() == 5 && again.iter().all(|step| step["action"] == "unchanged"), "{again:?}");
-    assert!(changes(&user) == before && !generated.exists());
+    assert!(count_changes(&user) == before && !generated.exists());
     user.write("installation.yaml", FILE.replace("1GiB", "none").replace("role: admin", "role: user").as_bytes());
-    let changed = user.dbfs(&["apply", "--json", "-f", &file]).await.objects();
+    let changed = user.dbfs(&["apply", "--json", "-f", &file]).await.json_objects();
     let quota = json!([{ "field": "quota_bytes", "from": 1 << 30, "to": null }]);
     assert_eq!((&changed[0]["action"], &changed[0]["changes"]), (&json!("change"), &quota));
     let role = json!([{ "field": "role", "from": "admin", "to": "user" }]);
     assert_eq!((&changed[1]["action"], &changed[1]["changes"]), (&json!("change"), &role));
     assert_eq!(user.fake.world.state().account("root").unwrap().user.role(), UserRole::User);
-    assert_eq!(changes(&user), before + 2);
-    let promoted = user.dbfs(&["user", "set", "root", "--role", "admin", "--quota", "1GiB"]).await.done();
+    assert_eq!(count_changes(&user), before + 2);
+    let promoted = user.dbfs(&["user", "set", "root", "--role", "admin", "--quota", "1GiB"]).await.succeeds();
     assert!(promoted.contains("admin") && promoted.contains("quota 1 GiB"), "{promoted}");
     user.dbfs(&["user", "set", "root"]).await.fails(2, "E_USAGE");
 }
@@ -128,7 +128,7 @@ async fn invalid_file_is_refused_before_any_change() {
     user.fake.world.state().account("").unwrap().user.role = UserRole::User.into();
     let file = user.write("installation.yaml", add.as_bytes());
     user.dbfs(&["apply", "-f", &file]).await.fails(4, "E_DENIED");
-    assert_eq!(changes(&user), 0);
+    assert_eq!(count_changes(&user), 0);
 }
 
 #[tokio::test]
@@ -137,11 +137,11 @@ async fn apply_after_a_partial_failure_makes_the_remaining_changes() {
     secret(&user, "ada.password", b"good enough\n");
     let file = user.write("installation.yaml", FILE.as_bytes());
     // Fails the run after it has created the user, but before it has disabled the user.
-    user.fake.world.script("enable user", Fault::Refuse(RpcError::new(Kind::Full, "E_NO_SPACE", "no space")));
+    user.fake.world.inject("enable user", Fault::Refuse(RpcError::new(Kind::Full, "E_NO_SPACE", "no space")));
     let ended = user.dbfs(&["apply", "-f", &file]).await;
     ended.fails(9, "E_PARTIAL");
     assert_eq!(ended.result.unwrap_err().sides.unwrap().not_done, ["user ada"]);
-    let rest = user.dbfs(&["apply", "-f", &file]).await.done();
+    let rest = user.dbfs(&["apply", "-f", &file]).await.succeeds();
     assert!(rest.starts_with("change     user ada: enabled true -> false\nunchanged  user root\n"), "{rest}");
     assert_eq!(user.fake.world.count("create user"), 2);
 }

@@ -24,7 +24,7 @@ fn broken() -> Fault {
 }
 
 /// Interrupts an upload after some chunks were acknowledged, and returns its resume state.
-async fn interrupted(fake: &Fake, client: &Client, bytes: &[u8]) -> ResumeState {
+async fn interrupt_upload(fake: &Fake, client: &Client, bytes: &[u8]) -> ResumeState {
     let options = UploadOptions { on_interrupt: OnInterrupt::Keep, ..UploadOptions::default() };
     let (stop, checkpoint) = (options.shutdown.clone(), options.checkpoint.clone());
     let slow = |span| {
@@ -67,7 +67,7 @@ async fn abort_that_leaves_the_upload_open_is_outcome_unknown() {
     let fake = Fake::start(1, 3).await;
     let client = fake.client().await;
     fake.world.state().aborts_in_vain = true;
-    fake.world.script("seal", broken());
+    fake.world.inject("seal", broken());
     let error = put(&client, b"x", UploadOptions::default()).await.unwrap_err();
     assert!(matches!(error, Error::OutcomeUnknown { .. }), "{error:?}");
 }
@@ -85,7 +85,7 @@ async fn timeout_with_caller_key_is_outcome_unknown() {
     // Simulates a new process, which gives up sooner because it has not transferred any data yet.
     let client = fake.client_with(settings).await;
     for _ in 0..100 {
-        fake.world.script("open upload", Fault::LoseAnswer);
+        fake.world.inject("open upload", Fault::LoseAnswer);
     }
     let error = put(&client, b"x", options).await.unwrap_err();
     assert!(matches!(error, Error::OutcomeUnknown { .. }), "{error:?}");
@@ -100,7 +100,7 @@ async fn ended_login_with_caller_key_is_outcome_unknown() {
     for (code, is_certain) in [("E_TOKEN_REVOKED", false), ("E_UNAUTHENTICATED", false), ("E_DENIED", true)] {
         let options = UploadOptions { key: Some(client.upload_key().await.unwrap()), ..UploadOptions::default() };
         let refusal = RpcError::new(Kind::Denied, code, "as the test asked");
-        fake.world.script("open upload", Fault::Refuse(refusal));
+        fake.world.inject("open upload", Fault::Refuse(refusal));
         let error = put(&client, b"x", options).await.unwrap_err();
         assert_eq!(matches!(error, Error::UploadFailed { .. }), is_certain, "{error:?}");
         assert_eq!(matches!(error, Error::OutcomeUnknown { .. }), !is_certain, "{error:?}");
@@ -112,9 +112,9 @@ async fn ended_login_with_caller_key_is_outcome_unknown() {
 async fn forget_upload_fails_with_a_revoked_token() {
     let fake = Fake::start(1, 3).await;
     let client = fake.client().await;
-    let state = interrupted(&fake, &client, &content(12 * CHUNK, 13)).await;
+    let state = interrupt_upload(&fake, &client, &content(12 * CHUNK, 13)).await;
     let refusal = RpcError::new(Kind::Denied, "E_TOKEN_REVOKED", "as the test asked");
-    fake.world.script("open upload", Fault::Refuse(refusal));
+    fake.world.inject("open upload", Fault::Refuse(refusal));
     let error = client.forget_upload(&state).await.unwrap_err();
     assert_eq!(error.code(), "E_TOKEN_REVOKED", "{error:?}");
     client.forget_upload(&state).await.unwrap();
@@ -157,8 +157,8 @@ async fn key_published_with_other_content_is_not_resumable() {
     });
     ended.unwrap_err();
     fake.world.state().publish_after_asked = 0;
-    fake.world.script("seal", Fault::LoseAnswer);
-    fake.world.script("seal", broken());
+    fake.world.inject("seal", Fault::LoseAnswer);
+    fake.world.inject("seal", broken());
     let second = UploadOptions { key: Some(checkpoint.current().unwrap().key), ..options() };
     let error = put(&client, b"two", second).await.unwrap_err();
     assert_eq!(error.code(), "E_NOT_RESUMABLE", "{error:?}");
@@ -171,7 +171,7 @@ async fn receipts_of_another_session_are_not_used() {
     let fake = Fake::start(1, 3).await;
     let client = fake.client().await;
     let bytes = content(12 * CHUNK, 13);
-    let mut state = interrupted(&fake, &client, &bytes).await;
+    let mut state = interrupt_upload(&fake, &client, &bytes).await;
     // Simulates servers that were reinstalled and do not know the key.
     state.key = client.upload_key().await.unwrap();
     let source = Source::bytes(bytes.clone());
@@ -185,7 +185,7 @@ async fn chunks_of_an_earlier_run_that_are_lost_are_sent_again() {
     let fake = Fake::start(1, 3).await;
     let client = fake.client().await;
     let bytes = content(12 * CHUNK, 13);
-    let state = interrupted(&fake, &client, &bytes).await;
+    let state = interrupt_upload(&fake, &client, &bytes).await;
     fake.world.state().wipe_before_seal.push_back(vec![0]);
     let source = Source::bytes(bytes.clone());
     let receipt = client.resume_upload(&state, source, UploadOptions::default()).await.unwrap();

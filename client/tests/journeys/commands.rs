@@ -19,30 +19,30 @@ use crate::user::User;
 #[tokio::test]
 async fn login_that_cannot_be_saved_applies_to_the_current_command() {
     let user = User::new().await;
-    user.know(None, Some("secret"));
+    user.save_profile(None, Some("secret"));
     // A directory in place of the lock file prevents locking, even for root.
     let lock = user.store().path().with_file_name("profiles.lock");
     std::fs::remove_file(&lock).unwrap();
     std::fs::create_dir(&lock).unwrap();
     let ended = user.dbfs(&["whoami", "--json"]).await;
     assert!(ended.err.contains("applies only to this command"), "{ended:?}");
-    let said = ended.done();
+    let said = ended.succeeds();
     let said: Value = serde_json::from_str(&said).unwrap();
     assert_eq!(said["name"], "me");
     // If the profile has no password, the command reads it from the environment.
     std::fs::remove_dir(&lock).unwrap();
-    user.know(None, None);
+    user.save_profile(None, None);
     let mut pairs: Vec<(String, String)> = user.environment().pairs().collect();
     pairs.push(("DBFS_PASSWORD".to_owned(), "secret".to_owned()));
     let pairs = pairs.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-    user.dbfs_in(Environment::of(pairs), &["whoami"]).await.done();
+    user.dbfs_in(Environment::of(pairs), &["whoami"]).await.succeeds();
 }
 
 /// The fake installation reports no cluster, so its status is `unavailable`.
 #[tokio::test]
 async fn status_fails_for_an_unavailable_installation_only_with_check() {
     let user = User::new().await;
-    assert!(user.dbfs(&["status"]).await.done().starts_with("unavailable"));
+    assert!(user.dbfs(&["status"]).await.succeeds().starts_with("unavailable"));
     let checked = user.dbfs(&["status", "--check"]).await;
     assert!(checked.out.starts_with("unavailable"), "{checked:?}");
     checked.fails(5, "E_PROBLEMS");
@@ -53,20 +53,20 @@ async fn file_round_trips_through_upload_and_download() {
     let user = User::new().await;
     let bytes = content(5_000_000, 1);
     let source = user.write("film.mov", &bytes);
-    let said = user.dbfs(&["upload", &source, "/me/film.mov"]).await.done();
+    let said = user.dbfs(&["upload", &source, "/me/film.mov"]).await.succeeds();
     let digest = blake3::hash(&bytes).to_string();
     assert!(said.contains("/me/film.mov") && said.contains(&digest), "{said}");
-    let receipt = user.dbfs(&["upload", "--json", &source, "lab:/me/"]).await.objects();
+    let receipt = user.dbfs(&["upload", "--json", &source, "lab:/me/"]).await.json_objects();
     let [receipt] = receipt.as_slice() else { panic!("{receipt:?}") };
     assert_eq!((receipt["path"].as_str(), receipt["size"].as_u64()), (Some("/me/film.mov"), Some(5_000_000)));
     assert_eq!((receipt["chunks"].as_u64(), receipt["digest"].as_str()), (Some(3), Some(digest.as_str())));
     let to = user.local("back.mov");
-    let said = user.dbfs(&["download", "/me/film.mov", &to]).await.done();
+    let said = user.dbfs(&["download", "/me/film.mov", &to]).await.succeeds();
     assert!(said.contains("digest verified"), "{said}");
     assert_eq!(std::fs::read(&to).unwrap(), bytes);
-    user.dbfs(&["download", "--range", "10-19", "/me/film.mov", &to]).await.done();
+    user.dbfs(&["download", "--range", "10-19", "/me/film.mov", &to]).await.succeeds();
     assert_eq!(std::fs::read(&to).unwrap(), bytes[10..20]);
-    let place = user.dbfs(&["placement", "--json", "/me/film.mov"]).await.done();
+    let place = user.dbfs(&["placement", "--json", "/me/film.mov"]).await.succeeds();
     let place: Value = serde_json::from_str(&place).unwrap();
     assert_eq!(place["chunks"][2]["copies"].as_array().unwrap().len(), 2);
 }
@@ -75,7 +75,7 @@ async fn file_round_trips_through_upload_and_download() {
 async fn download_and_cat_warn_about_a_damaged_copy() {
     let user = User::new().await;
     let source = user.write("a", b"text\n");
-    user.dbfs(&["upload", &source, "/me/a"]).await.done();
+    user.dbfs(&["upload", &source, "/me/a"]).await.succeeds();
     let to = user.local("b");
     for command in [&["download", "/me/a", &to][..], &["cat", "/me/a"]] {
         let mut is_told = false;
@@ -83,7 +83,7 @@ async fn download_and_cat_warn_about_a_damaged_copy() {
             *node.get_fault.lock() = Some(GetFault::FlipByte);
             let ended = user.dbfs(command).await;
             is_told |= ended.err.contains("another copy was read instead");
-            ended.done();
+            ended.succeeds();
             *node.get_fault.lock() = None;
         }
         assert!(is_told, "{command:?}");
@@ -94,9 +94,9 @@ async fn download_and_cat_warn_about_a_damaged_copy() {
 async fn skip_damaged_reports_the_missing_ranges() {
     let user = User::new().await;
     let source = user.write("a", &content(5 << 20, 1));
-    user.dbfs(&["upload", &source, "/me/a"]).await.done();
+    user.dbfs(&["upload", &source, "/me/a"]).await.succeeds();
     let lost = user.fake.world.state().files["/me/a"].receipts[1].statement.attempt;
-    user.fake.nodes.iter().for_each(|node| drop(node.take(lost)));
+    user.fake.nodes.iter().for_each(|node| drop(node.take_chunk(lost)));
     let to = user.local("b");
     user.dbfs(&["download", "/me/a", &to]).await.fails(5, "E_CHUNK_NOT_READABLE");
     let ended = user.dbfs(&["download", "--skip-damaged", "/me/a", &to]).await;
@@ -113,8 +113,8 @@ async fn skip_damaged_reports_the_missing_ranges() {
 async fn a_file_is_printed_as_often_as_it_is_named() {
     let user = User::new().await;
     let source = user.write("a", b"text\n");
-    user.dbfs(&["upload", &source, "/me/a"]).await.done();
-    user.dbfs(&["cat", "/me/a", "/me/a"]).await.done();
+    user.dbfs(&["upload", &source, "/me/a"]).await.succeeds();
+    user.dbfs(&["cat", "/me/a", "/me/a"]).await.succeeds();
     assert_eq!(user.fake.world.count("resolve"), 2);
 }
 
@@ -131,20 +131,20 @@ async fn tree_round_trips_through_upload_and_download() {
     user.write("src/target/junk.o", b"x");
     let source = user.local("src");
     user.dbfs(&["upload", &source, "/me/src"]).await.fails(2, "E_USAGE");
-    let plan = user.dbfs(&["upload", "-r", "-n", "--exclude", "target", &source, "/me/src"]).await.done();
+    let plan = user.dbfs(&["upload", "-r", "-n", "--exclude", "target", &source, "/me/src"]).await.succeeds();
     assert_eq!(plan.lines().count(), 40);
     assert_eq!(user.fake.world.count("open upload"), 0);
-    let said = user.dbfs(&["upload", "-r", "--exclude", "target", &source, "/me/src"]).await.done();
+    let said = user.dbfs(&["upload", "-r", "--exclude", "target", &source, "/me/src"]).await.succeeds();
     assert!(said.starts_with("40 files"), "{said}");
     assert!(!user.fake.world.state().files.contains_key("/me/src/target/junk.o"));
     let to = user.local("back");
-    let said = user.dbfs(&["download", "-r", "-j", "4", "/me/src", &to]).await.done();
+    let said = user.dbfs(&["download", "-r", "-j", "4", "/me/src", &to]).await.succeeds();
     assert!(said.starts_with("40 files") && said.contains("every byte verified"), "{said}");
     for (name, bytes) in &expected {
         let local = Path::new(&to).join(name.strip_prefix("src/").unwrap());
         assert_eq!(std::fs::read(local).unwrap(), *bytes, "{name}");
     }
-    let said = user.dbfs(&["download", "-r", "--include", "*7.txt", "/me/src", &user.local("some/")]).await.done();
+    let said = user.dbfs(&["download", "-r", "--include", "*7.txt", "/me/src", &user.local("some/")]).await.succeeds();
     assert!(said.starts_with("4 files"), "{said}");
     assert!(Path::new(&user.local("some/src/d1/f7.txt")).exists());
 }
@@ -156,11 +156,11 @@ async fn failed_file_is_reported_and_the_others_are_uploaded() {
         user.write(&format!("in/f{at}"), &[at; 10]);
     }
     let refusal = RpcError::new(Kind::Full, "E_QUOTA", "the quota of me is used up");
-    user.fake.world.script("open upload", Fault::Refuse(refusal.clone()));
+    user.fake.world.inject("open upload", Fault::Refuse(refusal.clone()));
     let ended = user.dbfs(&["upload", "-r", &user.local("in"), "/me/in"]).await;
     ended.fails(9, "E_PARTIAL");
     assert!(ended.err.contains("quota of me") && ended.out.starts_with("4 files"), "{ended:?}");
-    user.fake.world.script("open upload", Fault::Refuse(refusal));
+    user.fake.world.inject("open upload", Fault::Refuse(refusal));
     let ended = user.dbfs(&["upload", &user.local("in/f1"), "/me/f1"]).await;
     ended.fails(7, "E_QUOTA");
     assert_eq!(ended.out, "");
@@ -172,15 +172,15 @@ async fn upload_and_update_enforce_their_conditions() {
     let user = User::new().await;
     let (old, new) = (user.write("old", b"old"), user.write("new", b"newer"));
     user.dbfs(&["update", &old, "/me/f"]).await.fails(3, "E_NOT_FOUND");
-    user.dbfs(&["upload", "--if-none-match", &old, "/me/f"]).await.done();
+    user.dbfs(&["upload", "--if-none-match", &old, "/me/f"]).await.succeeds();
     user.dbfs(&["upload", "--if-none-match", &new, "/me/f"]).await.fails(6, "E_CONFLICT");
-    let stat = user.dbfs(&["stat", "--json", "/me/f"]).await.done();
+    let stat = user.dbfs(&["stat", "--json", "/me/f"]).await.succeeds();
     let stat: Value = serde_json::from_str(&stat).unwrap();
     let version = stat["version"].as_u64().unwrap();
     user.dbfs(&["update", "--if-match", "7", &new, "/me/f"]).await.fails(6, "E_VERSION");
-    let said = user.dbfs(&["update", "--if-match", &version.to_string(), &new, "/me/f"]).await.done();
+    let said = user.dbfs(&["update", "--if-match", &version.to_string(), &new, "/me/f"]).await.succeeds();
     assert!(said.contains("1 of 1 chunks, 5 B"), "{said}");
-    let said = user.dbfs(&["update", &user.write("empty", b""), "/me/f"]).await.done();
+    let said = user.dbfs(&["update", &user.write("empty", b""), "/me/f"]).await.succeeds();
     assert!(!said.contains("0 of 0 chunks"), "{said}");
     user.dbfs(&["stat", "/me/missing"]).await.fails(3, "E_NOT_FOUND");
 }
@@ -190,27 +190,27 @@ async fn names_are_listed_searched_moved_and_deleted() {
     let user = User::new().await;
     let file = user.write("f", b"12345");
     for name in ["/me/a.txt", "/me/b.txt", "/me/c.log"] {
-        user.dbfs(&["upload", &file, name]).await.done();
+        user.dbfs(&["upload", &file, name]).await.succeeds();
     }
-    assert_eq!(user.dbfs(&["list", "/me"]).await.done(), "a.txt\nb.txt\nc.log\n");
-    assert_eq!(user.dbfs(&["list"]).await.done(), "/me/a.txt\n/me/b.txt\n/me/c.log\n");
-    let long = user.dbfs(&["list", "-l", "/me"]).await.done();
+    assert_eq!(user.dbfs(&["list", "/me"]).await.succeeds(), "a.txt\nb.txt\nc.log\n");
+    assert_eq!(user.dbfs(&["list"]).await.succeeds(), "/me/a.txt\n/me/b.txt\n/me/c.log\n");
+    let long = user.dbfs(&["list", "-l", "/me"]).await.succeeds();
     assert!(long.contains("5 B  1970-01-01 00:00:01") && long.contains("me  a.txt"), "{long}");
-    let entries = user.dbfs(&["list", "--json", "/me/*.txt"]).await.objects();
+    let entries = user.dbfs(&["list", "--json", "/me/*.txt"]).await.json_objects();
     let paths: Vec<_> = entries.iter().map(|entry| entry["path"].as_str().unwrap()).collect();
     assert_eq!(paths, ["/me/a.txt", "/me/b.txt"]);
-    assert_eq!(user.dbfs(&["search", "-0", ".txt"]).await.done(), "/me/a.txt\0/me/b.txt\0");
-    assert_eq!(user.dbfs(&["search", "--limit", "1", "/me", ".txt"]).await.done(), "/me/a.txt\n");
-    assert_eq!(user.dbfs(&["mv", "/me/c.log", "/me/d.log"]).await.done(), "/me/c.log -> /me/d.log\n");
-    user.dbfs(&["mkdir", "/me/logs"]).await.done();
-    assert_eq!(user.dbfs(&["mv", "/me/d.log", "/me/logs/"]).await.done(), "/me/d.log -> /me/logs/d.log\n");
+    assert_eq!(user.dbfs(&["search", "-0", ".txt"]).await.succeeds(), "/me/a.txt\0/me/b.txt\0");
+    assert_eq!(user.dbfs(&["search", "--limit", "1", "/me", ".txt"]).await.succeeds(), "/me/a.txt\n");
+    assert_eq!(user.dbfs(&["mv", "/me/c.log", "/me/d.log"]).await.succeeds(), "/me/c.log -> /me/d.log\n");
+    user.dbfs(&["mkdir", "/me/logs"]).await.succeeds();
+    assert_eq!(user.dbfs(&["mv", "/me/d.log", "/me/logs/"]).await.succeeds(), "/me/d.log -> /me/logs/d.log\n");
     // The renames do not allow replacement, so a file that appears after the command's check is safe.
     assert_eq!(user.fake.world.state().renames, [false, false]);
     user.dbfs(&["delete", "--if-match", "7", "/me/a.txt"]).await.fails(6, "E_CONFLICT");
     user.dbfs(&["delete", "/me/logs"]).await.fails(2, "E_USAGE");
     user.dbfs(&["delete", "/me/*.txt"]).await.fails(2, "E_USAGE");
-    assert_eq!(user.dbfs(&["delete", "-n", "/me/*.txt"]).await.done(), "/me/a.txt\n/me/b.txt\n");
-    let said = user.dbfs(&["delete", "--yes", "/me/*.txt"]).await.done();
+    assert_eq!(user.dbfs(&["delete", "-n", "/me/*.txt"]).await.succeeds(), "/me/a.txt\n/me/b.txt\n");
+    let said = user.dbfs(&["delete", "--yes", "/me/*.txt"]).await.succeeds();
     assert!(said.starts_with("/me/a.txt  deleted (1 file, 5 B)\n"), "{said}");
     user.dbfs(&["delete", "/me/a.txt"]).await.fails(3, "E_NOT_FOUND");
     user.dbfs(&["mv", "/me/x", "other:/me/y"]).await.fails(3, "E_NO_PROFILE");
@@ -218,7 +218,7 @@ async fn names_are_listed_searched_moved_and_deleted() {
 
 /// Unicode direction marks are escaped only on a terminal. A pipe receives the exact path.
 #[tokio::test]
-async fn names_go_into_a_pipe_as_they_are() {
+async fn piped_names_are_not_escaped() {
     const NAME: &str = "\u{202e}gpj.exe ";
     let user = User::new().await;
     let file = user.write(NAME, b"12345");
@@ -243,14 +243,14 @@ async fn names_go_into_a_pipe_as_they_are() {
         (vec!["trash", "restore", "-n", &moved], format!("{moved}\n")),
         (vec!["trash", "restore", &moved], format!("{moved}  restored\n")),
     ] {
-        let said = user.dbfs(&arguments).await.done();
+        let said = user.dbfs(&arguments).await.succeeds();
         assert!(said.contains(&printed), "{arguments:?}: {said:?}");
     }
 }
 
 #[tokio::test]
 async fn first_login_pins_the_verified_fingerprint() {
-    let user = User::unknown(Fake::start(1, 1).await);
+    let user = User::without_profile(Fake::start(1, 1).await);
     let settings = user.fake.settings();
     let address = settings.supernodes[0].clone();
     let fingerprint = common::tls::fingerprint(&settings.ca_pem).unwrap();
@@ -268,53 +268,53 @@ async fn first_login_pins_the_verified_fingerprint() {
     let right = [&login[..], &["--ca-fingerprint", &fingerprint]].concat();
     user.dbfs_in(environment("guess"), &right).await.fails(4, "E_LOGIN");
     assert!(user.store().load().unwrap().profiles.is_empty());
-    user.dbfs_in(environment("secret"), &right).await.done();
-    let whoami = user.dbfs(&["whoami", "--json"]).await.done();
+    user.dbfs_in(environment("secret"), &right).await.succeeds();
+    let whoami = user.dbfs(&["whoami", "--json"]).await.succeeds();
     assert_eq!(serde_json::from_str::<Value>(&whoami).unwrap()["name"], "me");
     // The CA certificate is pinned now, so the next login does not ask.
-    user.dbfs_in(environment("secret"), &["login"]).await.done();
+    user.dbfs_in(environment("secret"), &["login"]).await.succeeds();
     let other = ["login", "--ca-fingerprint", "abcd"];
     user.dbfs_in(environment("secret"), &other).await.fails(4, "E_FINGERPRINT");
     // Another installation has taken over the address.
     let foreign = Fake::start(1, 1).await;
     let address = foreign.settings().supernodes[0].clone();
     user.dbfs(&["whoami", "--endpoints", &address]).await.fails(4, "E_UNTRUSTED");
-    user.dbfs(&["logout"]).await.done();
+    user.dbfs(&["logout"]).await.succeeds();
     assert_eq!(user.fake.world.count("logout"), 1, "the servers end the login");
     user.dbfs(&["whoami"]).await.fails(4, "E_NOT_LOGGED_IN");
-    user.dbfs(&["logout"]).await.done();
+    user.dbfs(&["logout"]).await.succeeds();
     // If the server does not confirm the logout, the token is deleted locally but may remain valid on the server.
-    user.know(Some("sesame"), None);
-    user.fake.world.script("logout", Fault::Refuse(RpcError::new(Kind::Conflict, "E_TEST", "not now")));
+    user.save_profile(Some("sesame"), None);
+    user.fake.world.inject("logout", Fault::Refuse(RpcError::new(Kind::Conflict, "E_TEST", "not now")));
     user.dbfs(&["logout"]).await.fails(9, "E_TEST");
     user.dbfs(&["whoami"]).await.fails(4, "E_NOT_LOGGED_IN");
 }
 
 #[tokio::test]
 async fn a_new_password_keeps_the_profile_that_set_it_logged_in() {
-    let user = User::unknown(Fake::start(1, 1).await);
-    user.know(Some("sesame"), Some("old"));
+    let user = User::without_profile(Fake::start(1, 1).await);
+    user.save_profile(Some("sesame"), Some("old"));
     let home = user.home.path().to_str().unwrap().to_owned();
     let new = Environment::of([("HOME", home.as_str()), ("DBFS_NEW_PASSWORD", "secret")]);
-    user.dbfs_in(new, &["user", "passwd"]).await.done();
+    user.dbfs_in(new, &["user", "passwd"]).await.succeeds();
     assert_eq!(user.fake.world.count("login"), 1);
     assert_eq!(user.store().load().unwrap().profiles["lab"].password.as_deref(), Some("secret"));
 }
 
 #[tokio::test]
 async fn only_a_local_profile_logs_in_again_by_itself() {
-    let user = User::unknown(Fake::start(1, 1).await);
-    user.know(Some("old"), None);
+    let user = User::without_profile(Fake::start(1, 1).await);
+    user.save_profile(Some("old"), None);
     user.dbfs(&["whoami"]).await.fails(4, "E_NOT_LOGGED_IN");
-    user.know(Some("old"), Some("secret"));
-    user.dbfs(&["whoami"]).await.done();
+    user.save_profile(Some("old"), Some("secret"));
+    user.dbfs(&["whoami"]).await.succeeds();
     assert_eq!(user.store().load().unwrap().profiles["lab"].token.as_deref(), Some("sesame"));
     let home = user.home.path().to_str().unwrap().to_owned();
-    user.know(None, None);
+    user.save_profile(None, None);
     let by_environment = Environment::of([("HOME", home.as_str()), ("DBFS_USER", "me"), ("DBFS_PASSWORD", "secret")]);
-    user.dbfs_in(by_environment, &["whoami"]).await.done();
+    user.dbfs_in(by_environment, &["whoami"]).await.succeeds();
     let by_token = Environment::of([("HOME", home.as_str()), ("DBFS_TOKEN", "sesame")]);
-    user.dbfs_in(by_token, &["whoami"]).await.done();
+    user.dbfs_in(by_token, &["whoami"]).await.succeeds();
 }
 
 #[tokio::test]
@@ -332,7 +332,7 @@ async fn interrupted_large_upload_resumes() {
     ended.fails(130, "E_INTERRUPTED");
     assert!(!user.fake.world.state().files.contains_key("/me/large"));
     user.shutdown = Shutdown::new();
-    let receipt = user.dbfs(&["upload", "--json", &source, "/me/large"]).await.objects();
+    let receipt = user.dbfs(&["upload", "--json", &source, "/me/large"]).await.json_objects();
     assert_eq!(receipt[0]["chunks"], 17);
     assert_eq!(receipt[0]["digest"].as_str(), Some(blake3::hash(&bytes).to_string().as_str()));
     assert_eq!(user.fake.world.state().uploads.len(), 1, "the same upload was continued");

@@ -14,7 +14,7 @@ async fn with_tree() -> User {
         user.write(&format!("tree/{name}"), b"remote");
     }
     std::fs::create_dir(user.local("tree/empty")).unwrap();
-    user.dbfs(&["upload", "-r", &user.local("tree"), "/me/t"]).await.done();
+    user.dbfs(&["upload", "-r", &user.local("tree"), "/me/t"]).await.succeeds();
     user
 }
 
@@ -50,7 +50,7 @@ async fn one_blocked_source_does_not_stop_a_recursive_upload() {
     let (blocked, free) = (user.write("other/d", b"1"), user.write("other/new", b"2"));
     // The fake does not distinguish files from directories, so the test scripts the refusal to replace the directory.
     let refusal = RpcError::new(Kind::Conflict, "E_IS_A_DIRECTORY", "a directory");
-    user.fake.world.script("open upload", Fault::Refuse(refusal));
+    user.fake.world.inject("open upload", Fault::Refuse(refusal));
     let ended = user.dbfs(&["upload", "-r", "-j", "1", &blocked, &free, "/me/t/"]).await;
     ended.fails(9, "E_PARTIAL");
     assert!(ended.result.unwrap_err().hint.starts_with("move or delete"));

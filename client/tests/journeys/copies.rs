@@ -17,9 +17,9 @@ const LARGE: usize = 5 << 20;
 async fn user_with_files(small: &[&str]) -> User {
     let user = User::new().await;
     user.fake.world.state().directories.push("/you".to_owned());
-    user.dbfs(&["upload", &user.write("large", &content(LARGE, 1)), "/me/d/large"]).await.done();
+    user.dbfs(&["upload", &user.write("large", &content(LARGE, 1)), "/me/d/large"]).await.succeeds();
     for path in small {
-        user.dbfs(&["upload", &user.write("small", path.as_bytes()), path]).await.done();
+        user.dbfs(&["upload", &user.write("small", path.as_bytes()), path]).await.succeeds();
     }
     user
 }
@@ -47,17 +47,17 @@ async fn source_that_fails_after_its_first_chunks_is_not_published_or_deleted() 
 async fn repeated_move_completes_without_copying_again() {
     let user = user_with_files(&["/me/d/e/f", "/me/g"]).await;
     let command = ["mv", "/me/d", "/me/g", "/you/"];
-    user.fake.world.script("delete", Fault::Refuse(RpcError::new(Kind::Denied, "E_DENIED", "not now")));
+    user.fake.world.inject("delete", Fault::Refuse(RpcError::new(Kind::Denied, "E_DENIED", "not now")));
     let ended = user.dbfs(&command).await;
     ended.fails(9, "E_PARTIAL");
     assert!(ended.err.contains("but not deleted: not now"), "{ended:?}");
     assert_eq!(files(&user).len(), 4, "one file is in both buckets");
     let uploads = user.fake.world.state().uploads.len();
     // One of the two sources is gone.
-    user.dbfs(&command).await.done();
+    user.dbfs(&command).await.succeeds();
     assert_eq!(files(&user), ["/you/d/e/f", "/you/d/large", "/you/g"]);
     assert_eq!(user.fake.world.state().uploads.len(), uploads);
-    user.dbfs(&["download", "/you/d/large", &user.local("back")]).await.done();
+    user.dbfs(&["download", "/you/d/large", &user.local("back")]).await.succeeds();
     assert!(std::fs::read(user.local("back")).unwrap() == content(LARGE, 1));
 }
 
@@ -65,7 +65,7 @@ async fn repeated_move_completes_without_copying_again() {
 async fn source_that_changes_during_its_move_is_kept() {
     let user = user_with_files(&[]).await;
     // The deletion is delayed and then retried. The source changes in between.
-    user.fake.world.script("delete", Fault::Silence(Duration::from_millis(500)));
+    user.fake.world.inject("delete", Fault::Silence(Duration::from_millis(500)));
     let change = dbfs_tests::eventually("the deletion", async || {
         let mut state = user.fake.world.state();
         state.calls.contains(&"delete").then(|| state.files.get_mut("/me/d/large").unwrap().version += 1000)
@@ -80,6 +80,6 @@ async fn move_onto_a_different_file_changes_nothing_without_replace() {
     let user = user_with_files(&["/me/d/f", "/you/d/f"]).await;
     user.dbfs(&["mv", "/me/d", "/you/"]).await.fails(6, "E_EXISTS");
     assert_eq!(files(&user), ["/me/d/f", "/me/d/large", "/you/d/f"]);
-    user.dbfs(&["mv", "--replace", "/me/d", "/you/"]).await.done();
+    user.dbfs(&["mv", "--replace", "/me/d", "/you/"]).await.succeeds();
     assert_eq!(files(&user), ["/you/d/f", "/you/d/large"]);
 }

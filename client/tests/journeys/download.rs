@@ -21,9 +21,9 @@ const CHUNK: usize = 2 << 20;
 
 /// A writer that stores the bytes in memory.
 #[derive(Clone, Default)]
-struct Memory(Arc<Mutex<Vec<u8>>>);
+struct MemoryWriter(Arc<Mutex<Vec<u8>>>);
 
-impl tokio::io::AsyncWrite for Memory {
+impl tokio::io::AsyncWrite for MemoryWriter {
     fn poll_write(self: Pin<&mut Self>, _: &mut Context<'_>, bytes: &[u8]) -> Poll<std::io::Result<usize>> {
         self.0.lock().unwrap().extend_from_slice(bytes);
         Poll::Ready(Ok(bytes.len()))
@@ -38,7 +38,7 @@ impl tokio::io::AsyncWrite for Memory {
     }
 }
 
-impl Memory {
+impl MemoryWriter {
     fn sink(&self) -> Sink {
         Sink::writer(self.clone())
     }
@@ -63,11 +63,11 @@ fn names_in(fake: &Fake) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn every_kind_of_sink_and_length() {
+async fn download_works_for_every_sink_and_length() {
     for length in [0, 1, CHUNK, CHUNK + 1, 7 * CHUNK + 5] {
         let (fake, client, bytes) = with_file(3, length).await;
         let target = fake.directory.path().join("got");
-        let memory = Memory::default();
+        let memory = MemoryWriter::default();
         for sink in [Sink::file(&target), memory.sink(), Sink::discard()] {
             let options = DownloadOptions::default();
             let progress = options.progress.clone();
@@ -97,7 +97,7 @@ async fn ranges_cross_chunks_and_end_with_the_file() {
     ];
     let target = fake.directory.path().join("got");
     for (range, expected) in cases {
-        let memory = Memory::default();
+        let memory = MemoryWriter::default();
         for sink in [memory.sink(), Sink::file(&target)] {
             let options = DownloadOptions { range: Some(range), ..DownloadOptions::default() };
             let report = client.download(&path("/me/f"), sink, options).await.unwrap();
@@ -138,7 +138,7 @@ async fn copies_that_cannot_be_read_are_reported_to_their_cluster() {
             _ => fake.nodes[0].down.store(true, Ordering::SeqCst),
         }
         let bad = dbfs_tests::eventually("a read from the faulty node", async || {
-            let memory = Memory::default();
+            let memory = MemoryWriter::default();
             let report = client.download(&path("/me/f"), memory.sink(), Default::default()).await.unwrap();
             assert!(memory.take() == bytes);
             Some(report.bad.len()).filter(|bad| *bad > 0)
@@ -159,7 +159,7 @@ async fn a_part_of_a_chunk_is_verified_by_its_blocks() {
     for damaged in 0..2 {
         *fake.nodes[damaged].get_fault.lock() = Some(GetFault::FlipByte);
         *fake.nodes[1 - damaged].get_fault.lock() = None;
-        let memory = Memory::default();
+        let memory = MemoryWriter::default();
         for sink in [memory.sink(), Sink::file(&target)] {
             let options = DownloadOptions {
                 range: Some(ByteRange::Between(wanted.start as u64, wanted.end as u64 - 1)),
@@ -178,7 +178,7 @@ async fn a_file_of_good_chunks_in_another_order_is_refused() {
     let (fake, client, _) = with_file(3, 3 * CHUNK).await;
     fake.world.state().files.get_mut("/me/f").unwrap().digest = digest(b"another file");
     let target = fake.directory.path().join("got");
-    for sink in [Sink::file(&target), Sink::writer(Memory::default()), Sink::discard()] {
+    for sink in [Sink::file(&target), Sink::writer(MemoryWriter::default()), Sink::discard()] {
         let outcome = client.download(&path("/me/f"), sink, DownloadOptions::default()).await;
         assert!(matches!(outcome.unwrap_err(), Error::WrongDigest { .. }));
     }
@@ -189,7 +189,7 @@ async fn a_file_of_good_chunks_in_another_order_is_refused() {
 async fn a_copy_that_breaks_in_the_middle_is_continued_elsewhere() {
     let (fake, client, bytes) = with_file(3, 6 * CHUNK).await;
     *fake.nodes[0].get_fault.lock() = Some(GetFault::BreakAfterFirst);
-    let memory = Memory::default();
+    let memory = MemoryWriter::default();
     let report = client.download(&path("/me/f"), memory.sink(), DownloadOptions::default()).await.unwrap();
     assert_eq!(digest(&memory.take()), digest(&bytes));
     assert!(report.bad.iter().all(|bad| bad.node.get() == 1 && bad.kind == Kind::Retry));
@@ -199,7 +199,7 @@ async fn a_copy_that_breaks_in_the_middle_is_continued_elsewhere() {
 async fn a_node_that_is_gone_is_asked_last() {
     let (fake, client, bytes) = with_file(3, 12 * CHUNK).await;
     fake.nodes[2].down.store(true, Ordering::SeqCst);
-    let memory = Memory::default();
+    let memory = MemoryWriter::default();
     let report = client.download(&path("/me/f"), memory.sink(), DownloadOptions::default()).await.unwrap();
     assert!(memory.take() == bytes);
     assert!(report.bad.iter().all(|bad| bad.node.get() == 3));
@@ -207,7 +207,7 @@ async fn a_node_that_is_gone_is_asked_last() {
 
 /// A hung node neither closes nor refuses connections. The client reads the other copies long before the timeout.
 #[tokio::test]
-async fn a_node_that_hangs_holds_up_no_read() {
+async fn hung_node_does_not_block_reads() {
     let fake = Fake::start(1, 3).await;
     let mut settings = fake.settings();
     settings.limits.data_stall_timeout = Duration::from_secs(3600);
@@ -215,7 +215,7 @@ async fn a_node_that_hangs_holds_up_no_read() {
     let bytes = content(12 * CHUNK, 23);
     client.upload(Source::bytes(bytes.clone()), &path("/me/f"), Default::default()).await.unwrap();
     let read = async || {
-        let memory = Memory::default();
+        let memory = MemoryWriter::default();
         let file = path("/me/f");
         let download = client.download(&file, memory.sink(), DownloadOptions::default());
         let report = Clock::real().timeout(Duration::from_secs(60), download).await;
@@ -240,7 +240,7 @@ async fn a_node_that_hangs_holds_up_no_read() {
 }
 
 #[tokio::test]
-async fn a_cluster_that_has_other_addresses_by_now_is_found_again() {
+async fn cluster_is_found_after_its_addresses_change() {
     let (fake, _, bytes) = with_file(3, CHUNK).await;
     let mut settings = fake.settings();
     settings.limits.give_up_after = Duration::from_millis(300);
@@ -250,7 +250,7 @@ async fn a_cluster_that_has_other_addresses_by_now_is_found_again() {
         if upload {
             client.upload(Source::bytes(bytes.clone()), &path("/me/g"), Default::default()).await.unwrap();
         } else {
-            let memory = Memory::default();
+            let memory = MemoryWriter::default();
             client.download(&path("/me/f"), memory.sink(), DownloadOptions::default()).await.unwrap();
             assert!(memory.take() == bytes);
         }
@@ -258,7 +258,7 @@ async fn a_cluster_that_has_other_addresses_by_now_is_found_again() {
 }
 
 #[tokio::test]
-async fn expired_grants_are_asked_for_anew() {
+async fn expired_grants_are_renewed() {
     let (fake, client, bytes) = with_file(3, 4 * CHUNK).await;
     let world = Arc::clone(&fake.world);
     let expire = tokio::spawn(async move {
@@ -268,7 +268,7 @@ async fn expired_grants_are_asked_for_anew() {
         let mut state = world.state();
         state.grants_valid_from = state.grant_number + 1;
     });
-    let memory = Memory::default();
+    let memory = MemoryWriter::default();
     let report = client.download(&path("/me/f"), memory.sink(), DownloadOptions::default()).await.unwrap();
     expire.await.unwrap();
     assert!(memory.take() == bytes);
@@ -284,7 +284,7 @@ async fn nodes_that_do_not_know_the_leaders_key_yet_are_waited_for() {
         }
     };
     set(Some(GetFault::KeyUnknown));
-    let memory = Memory::default();
+    let memory = MemoryWriter::default();
     let file = path("/me/f");
     let download = client.download(&file, memory.sink(), DownloadOptions::default());
     let heard = async {
@@ -329,7 +329,7 @@ async fn intact_parts_of_a_damaged_file_are_stored_beside_the_target() {
     std::fs::write(&target, b"before").unwrap();
     for index in [1, 5] {
         let lost = fake.world.state().files["/me/f"].receipts[index].statement.attempt;
-        fake.nodes.iter().for_each(|node| drop(node.take(lost)));
+        fake.nodes.iter().for_each(|node| drop(node.take_chunk(lost)));
     }
     let report = client.download(&path("/me/f"), Sink::file(&target), skip()).await.unwrap();
     let damaged = report.damaged.unwrap();
@@ -351,7 +351,7 @@ async fn intact_parts_of_a_damaged_file_are_stored_beside_the_target() {
     let report = client.download(&path("/me/f"), Sink::file(&target), options).await.unwrap();
     assert_eq!(report.damaged.unwrap().missing.len(), 1);
     assert!(std::fs::read(&damaged.stored).unwrap() == vec![0; CHUNK]);
-    let to_writer = client.download(&path("/me/f"), Memory::default().sink(), skip()).await;
+    let to_writer = client.download(&path("/me/f"), MemoryWriter::default().sink(), skip()).await;
     assert_eq!(to_writer.unwrap_err().kind(), Kind::Invalid);
 }
 
@@ -365,7 +365,7 @@ async fn the_intact_blocks_of_damaged_copies_are_combined() {
     }
     let target = fake.directory.path().join("got");
     for (range, expected) in [(None, &bytes[..]), (Some(ByteRange::From(70_000)), &bytes[70_000..])] {
-        let memory = Memory::default();
+        let memory = MemoryWriter::default();
         for sink in [memory.sink(), Sink::file(&target)] {
             let options = DownloadOptions { range, ..DownloadOptions::default() };
             let report = client.download(&path("/me/f"), sink, options).await.unwrap();
@@ -406,13 +406,13 @@ async fn wrong_content_on_every_copy_fails_the_download() {
     let target = fake.directory.path().join("got");
     let to_file = client.download(&path("/me/f"), Sink::file(&target), DownloadOptions::default()).await;
     assert_eq!(to_file.unwrap_err().kind(), Kind::Corrupt);
-    let to_writer = client.download(&path("/me/f"), Memory::default().sink(), DownloadOptions::default()).await;
+    let to_writer = client.download(&path("/me/f"), MemoryWriter::default().sink(), DownloadOptions::default()).await;
     assert!(matches!(to_writer.unwrap_err(), Error::WrongDigest { .. }));
 }
 
-struct Stuck;
+struct StuckWriter;
 
-impl tokio::io::AsyncWrite for Stuck {
+impl tokio::io::AsyncWrite for StuckWriter {
     fn poll_write(self: Pin<&mut Self>, _: &mut Context<'_>, _: &[u8]) -> Poll<std::io::Result<usize>> {
         Poll::Pending
     }
@@ -436,7 +436,7 @@ async fn prefetch_for_a_slow_reader_stays_within_the_window() {
     client.upload(source, &path("/me/f"), Default::default()).await.unwrap();
     let options = DownloadOptions::default();
     let (progress, stop) = (options.progress.clone(), options.shutdown.clone());
-    let task = tokio::spawn(async move { client.download(&path("/me/f"), Sink::writer(Stuck), options).await });
+    let task = tokio::spawn(async move { client.download(&path("/me/f"), Sink::writer(StuckWriter), options).await });
     eventually("the download to begin", async || progress.now().bytes_moved > 0).await;
     Clock::real().sleep(Duration::from_millis(300)).await;
     let fetched = progress.now().bytes_moved;
@@ -453,13 +453,13 @@ async fn interrupted_download_resumes_from_its_part_file() {
     let resume = || DownloadOptions { resume: true, ..DownloadOptions::default() };
     // At first, no copy of chunk 8 can be read.
     let hidden = fake.world.state().files["/me/f"].receipts[8].statement.attempt;
-    let taken: Vec<_> = fake.nodes.iter().map(|node| node.take(hidden)).collect();
+    let taken: Vec<_> = fake.nodes.iter().map(|node| node.take_chunk(hidden)).collect();
     let error = client.download(&path("/me/f"), Sink::file(&target), resume()).await.unwrap_err();
     assert!(matches!(error, Error::ChunkNotReadable { index: 8, .. }), "{error:?}");
     assert_eq!(names_in(&fake).len(), 1);
     assert!(!target.exists());
     for (node, content) in fake.nodes.iter().zip(taken) {
-        node.give(hidden, content);
+        node.restore_chunk(hidden, content);
     }
     let moved = AtomicUsize::new(0);
     let options = resume();
@@ -475,13 +475,13 @@ async fn interrupted_download_resumes_from_its_part_file() {
 /// A target has only one part file (its incomplete download), so an interrupted download may have left data of an older
 /// version or of another file in the part file.
 #[tokio::test]
-async fn a_part_of_another_version_or_file_is_not_taken_for_this_one() {
+async fn stale_data_in_a_part_file_is_not_reused() {
     let (fake, client, mut bytes) = with_file(3, 4 * CHUNK).await;
     let target = fake.directory.path().join("got");
     let resume = || DownloadOptions { resume: true, ..DownloadOptions::default() };
     let hidden = fake.world.state().files["/me/f"].receipts[3].statement.attempt;
     for node in &fake.nodes {
-        node.take(hidden);
+        node.take_chunk(hidden);
     }
     client.download(&path("/me/f"), Sink::file(&target), resume()).await.unwrap_err();
     assert_eq!(names_in(&fake).len(), 1);

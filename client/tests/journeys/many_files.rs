@@ -5,7 +5,7 @@ use std::io::Write;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use crate::memory::{in_a_process_of_its_own, resident_peak};
+use crate::memory::{resident_peak, run_in_subprocess};
 use crate::user::User;
 
 /// The number of remote files. Each takes about 700 bytes in the servers' replies.
@@ -16,9 +16,9 @@ const LOCAL_FILES: usize = 100_000;
 const GROWTH_BYTES_MAX: u64 = 48 << 20;
 
 #[derive(Clone, Default)]
-struct Lines(Arc<AtomicUsize>);
+struct LineCounter(Arc<AtomicUsize>);
 
-impl Write for Lines {
+impl Write for LineCounter {
     fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
         let lines = bytes.iter().filter(|byte| **byte == b'\n').count();
         self.0.fetch_add(lines, Ordering::Relaxed);
@@ -30,8 +30,8 @@ impl Write for Lines {
 }
 
 /// Runs a command and returns how many lines it printed.
-async fn lines(user: &User, arguments: &[&str]) -> usize {
-    let out = Lines::default();
+async fn count_output_lines(user: &User, arguments: &[&str]) -> usize {
+    let out = LineCounter::default();
     let to: [Box<dyn Write + Send>; 2] = [Box::new(out.clone()), Box::new(std::io::sink())];
     user.dbfs_to(to, user.environment(), arguments).await.unwrap();
     out.0.load(Ordering::Relaxed)
@@ -39,7 +39,7 @@ async fn lines(user: &User, arguments: &[&str]) -> usize {
 
 #[test]
 fn any_number_of_files_in_little_memory() {
-    in_a_process_of_its_own("many_files::any_number_of_files");
+    run_in_subprocess("many_files::any_number_of_files");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -63,9 +63,9 @@ async fn any_number_of_files() {
     user.fake.world.state().many = 2000;
     std::fs::write(user.local("from/first"), "").unwrap();
     for arguments in remote {
-        assert_eq!(lines(&user, arguments).await, 2000, "{arguments:?}");
+        assert_eq!(count_output_lines(&user, arguments).await, 2000, "{arguments:?}");
     }
-    assert_eq!(lines(&user, &upload).await, 1);
+    assert_eq!(count_output_lines(&user, &upload).await, 1);
     let before = resident_peak();
     user.fake.world.state().many = REMOTE_FILES;
     let check = |arguments: &[&str]| {
@@ -75,13 +75,13 @@ async fn any_number_of_files() {
         assert!(growth < GROWTH_BYTES_MAX, "{arguments:?}: {growth} bytes more");
     };
     for arguments in remote {
-        assert_eq!(lines(&user, arguments).await as u64, REMOTE_FILES, "{arguments:?}");
+        assert_eq!(count_output_lines(&user, arguments).await as u64, REMOTE_FILES, "{arguments:?}");
         check(arguments);
     }
     for number in 1..LOCAL_FILES {
         let name = format!("from/{number:09}-{}", "n".repeat(200));
         std::fs::File::create(user.local(&name)).unwrap();
     }
-    assert_eq!(lines(&user, &upload).await, LOCAL_FILES);
+    assert_eq!(count_output_lines(&user, &upload).await, LOCAL_FILES);
     check(&upload);
 }

@@ -41,12 +41,12 @@ pub(crate) fn resident_peak() -> u64 {
 
 #[test]
 fn large_transfers_in_little_memory() {
-    in_a_process_of_its_own("memory::large_transfers");
+    run_in_subprocess("memory::large_transfers");
 }
 
 /// Runs an ignored test of this binary in a separate process, because the test measures the memory of the whole
 /// process.
-pub(crate) fn in_a_process_of_its_own(test: &str) {
+pub(crate) fn run_in_subprocess(test: &str) {
     let mut command = std::process::Command::new(std::env::current_exe().unwrap());
     let output = command.args(["--ignored", "--exact", "--nocapture", test]).output().unwrap();
     let text = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap()).concat();
@@ -60,7 +60,7 @@ async fn large_transfers() {
     let fake = Fake::start(1, 3).await;
     fake.world.state().chunk_bytes = 64 << 20;
     for node in &fake.nodes {
-        node.keep_nothing();
+        node.store_lengths_only();
     }
     let client = fake.client().await;
     let path: RemotePath = "/me/f".parse().unwrap();
@@ -73,14 +73,14 @@ async fn large_transfers() {
     upload(Source::generated(ByteCount::new(SIZE), 1)).await;
     // The nodes store no content and return zeros, so only a file of zeros can be read back.
     upload(Source::file(&file)).await;
-    check("uploads of what can be read again", 100 << 20);
+    assert_peak_memory("uploads of what can be read again", 100 << 20);
     let output = Sink::writer(tokio::io::sink());
     let report = client.download(&path, output, DownloadOptions::default()).await.unwrap();
     assert!(report.digest_verified);
-    check("a download", 130 << 20);
+    assert_peak_memory("a download", 130 << 20);
     upload(Source::stream(Zeros(SIZE))).await;
     // The limit allows for the memory used so far plus two chunks of 64 MiB. A third chunk would exceed it.
-    check("an upload of a stream", 224 << 20);
+    assert_peak_memory("an upload of a stream", 224 << 20);
     // Simulates a lost node: two thirds of the chunks are read back and sent again.
     fake.world.state().wipe_before_seal.push_back(vec![0]);
     for node in &fake.nodes {
@@ -90,11 +90,11 @@ async fn large_transfers() {
     upload(Source::stream(Zeros(SIZE))).await;
     assert!(fake.world.count("locate chunk") >= 3);
     // The limit allows for two chunks plus the frames being read back from the copies. A third chunk would exceed it.
-    check("an upload of a stream that lost copies", 264 << 20);
+    assert_peak_memory("an upload of a stream that lost copies", 264 << 20);
 }
 
 /// Checks the peak memory of the process, which includes the fake servers.
-fn check(what: &str, resident_bytes_max: u64) {
+fn assert_peak_memory(what: &str, resident_bytes_max: u64) {
     let peak = resident_peak();
     eprintln!("{what}: {} MiB resident at most", peak >> 20);
     assert!(peak < resident_bytes_max, "{what}: {peak} bytes resident");

@@ -15,7 +15,7 @@ use crate::fake::Fake;
 use crate::fake::world::Fault;
 use crate::{content, path};
 
-async fn with_files(fake: &Fake, client: &Client, names: &[&str]) {
+async fn upload_files(fake: &Fake, client: &Client, names: &[&str]) {
     for name in names {
         let source = client::upload::Source::bytes(content(10, 1));
         client.upload(source, &path(name), Default::default()).await.unwrap();
@@ -59,11 +59,11 @@ async fn client_on_manual_time(fake: &Fake) -> (Client, ManualTime) {
 
 /// Runs `call` while `time` stands still. Fails if the call waits for that clock.
 async fn without_delay<T>(time: &ManualTime, call: impl Future<Output = T>) -> T {
-    Box::pin(advancing(time, Duration::ZERO, call)).await
+    Box::pin(with_advancing_clock(time, Duration::ZERO, call)).await
 }
 
 /// Runs `call`, and advances `time` by `step` at every poll interval.
-async fn advancing<T>(time: &ManualTime, step: Duration, call: impl Future<Output = T>) -> T {
+async fn with_advancing_clock<T>(time: &ManualTime, step: Duration, call: impl Future<Output = T>) -> T {
     let wake_due_sleepers = eventually("the call to end", async || {
         time.advance(step);
         false
@@ -89,7 +89,7 @@ async fn client_fails_over_immediately_from_a_stopped_supernode() {
 async fn a_silent_supernode_costs_less_than_two_seconds() {
     let fake = Fake::start(3, 3).await;
     let (client, time) = client_on_manual_time(&fake).await;
-    fake.world.script("whoami", Fault::Silence(Duration::from_secs(3600)));
+    fake.world.inject("whoami", Fault::Silence(Duration::from_secs(3600)));
     let advance = async {
         eventually("the first attempt", async || fake.world.count("whoami") > 0).await;
         time.advance(Duration::from_millis(1_999));
@@ -128,17 +128,17 @@ async fn calls_to_a_group_without_a_quorum_share_one_deadline() {
         let client = without_delay(&time, fake.client_with(settings)).await;
         for call in ["whoami", "stat", "list users"] {
             for _ in 0..40 {
-                fake.world.script(call, fault.clone());
+                fake.world.inject(call, fault.clone());
             }
         }
         let step = Duration::from_millis(100);
-        assert!(advancing(&time, step, client.whoami()).await.unwrap_err().kind().is_passing());
+        assert!(with_advancing_clock(&time, step, client.whoami()).await.unwrap_err().kind().is_passing());
         // A call gives up early if its next wait would end after the deadline.
         time.advance(limit);
         // The clock must advance only in the case where attempts get no answer.
         let step = if matches!(fault, Fault::Silence(_)) { step } else { Duration::ZERO };
-        assert!(advancing(&time, step, client.stat(&path("/me/x"))).await.unwrap_err().kind().is_passing());
-        assert!(advancing(&time, step, client.list_users()).await.unwrap_err().kind().is_passing());
+        assert!(with_advancing_clock(&time, step, client.stat(&path("/me/x"))).await.unwrap_err().kind().is_passing());
+        assert!(with_advancing_clock(&time, step, client.list_users()).await.unwrap_err().kind().is_passing());
         // The calls share one deadline, so the later ones do not retry.
         assert!(fake.world.count("stat") <= 1 && fake.world.count("list users") <= 1);
         // Calls that a single member can answer still succeed.
@@ -152,7 +152,7 @@ async fn refusals_keep_code_hint_and_request() {
     let client = fake.client().await;
     let mut refusal = RpcError::new(Kind::Denied, "E_DENIED", "not for you").hint("ask somebody");
     refusal.request_id = "r-1".to_owned();
-    fake.world.script("stat", Fault::Refuse(refusal));
+    fake.world.inject("stat", Fault::Refuse(refusal));
     let error = client.stat(&path("/me/x")).await.unwrap_err();
     assert_eq!((error.kind(), error.code(), error.hint()), (Kind::Denied, "E_DENIED", "ask somebody"));
     assert_eq!(error.request_id(), Some("r-1"));
@@ -166,7 +166,7 @@ async fn busy_server_is_retried_after_its_requested_delay() {
     let client = fake.client().await;
     let wait = Duration::from_millis(300);
     let busy = RpcError::new(Kind::Busy, "E_BUSY", "later").retry_after(wait);
-    fake.world.script("whoami", Fault::Refuse(busy));
+    fake.world.inject("whoami", Fault::Refuse(busy));
     let clock = Clock::real();
     let begun = clock.now();
     client.whoami().await.unwrap();
@@ -177,7 +177,7 @@ async fn busy_server_is_retried_after_its_requested_delay() {
 async fn listings_come_page_by_page() {
     let fake = Fake::start(1, 3).await;
     let client = fake.client().await;
-    with_files(&fake, &client, &["/me/a", "/me/b", "/me/c", "/me/d", "/me/e"]).await;
+    upload_files(&fake, &client, &["/me/a", "/me/b", "/me/c", "/me/d", "/me/e"]).await;
     let mut pages = client.list(&path("/me"), ListOptions::default());
     assert_eq!(pages.next_page().await.unwrap().unwrap().len(), 2);
     assert_eq!(fake.world.count("list"), 1);
@@ -192,8 +192,8 @@ async fn listings_come_page_by_page() {
 async fn a_delete_whose_answer_was_lost_is_done_once() {
     let fake = Fake::start(1, 3).await;
     let client = fake.client().await;
-    with_files(&fake, &client, &["/me/a"]).await;
-    fake.world.script("delete", Fault::LoseAnswer);
+    upload_files(&fake, &client, &["/me/a"]).await;
+    fake.world.inject("delete", Fault::LoseAnswer);
     let deleted = client.delete(&path("/me/a"), DeleteOptions::default()).await.unwrap();
     assert_eq!((deleted.files, deleted.size.get()), (1, 10));
     let error = client.delete(&path("/me/a"), DeleteOptions::default()).await.unwrap_err();
@@ -204,10 +204,10 @@ async fn a_delete_whose_answer_was_lost_is_done_once() {
 async fn retried_delete_spares_a_newer_version() {
     let fake = Fake::start(1, 3).await;
     let client = fake.client().await;
-    with_files(&fake, &client, &["/me/a"]).await;
-    fake.world.script("delete", Fault::LoseAnswer);
+    upload_files(&fake, &client, &["/me/a"]).await;
+    fake.world.inject("delete", Fault::LoseAnswer);
     // Another client stores a new file between the lost attempt and the retry.
-    fake.world.script("delete", Fault::Silence(Duration::from_secs(60)));
+    fake.world.inject("delete", Fault::Silence(Duration::from_secs(60)));
     let other = client.clone();
     let world = std::sync::Arc::clone(&fake.world);
     let writer = tokio::spawn(async move {
@@ -227,8 +227,8 @@ async fn retried_delete_spares_a_newer_version() {
 async fn a_rename_whose_answer_was_lost_succeeds() {
     let fake = Fake::start(1, 3).await;
     let client = fake.client().await;
-    with_files(&fake, &client, &["/me/a"]).await;
-    fake.world.script("rename", Fault::LoseAnswer);
+    upload_files(&fake, &client, &["/me/a"]).await;
+    fake.world.inject("rename", Fault::LoseAnswer);
     let entry = client.rename(&path("/me/a"), &path("/me/b"), false).await.unwrap();
     assert_eq!(entry.path.as_str(), "/me/b");
     let error = client.rename(&path("/me/a"), &path("/me/b"), false).await.unwrap_err();
@@ -240,7 +240,7 @@ async fn a_rename_whose_answer_was_lost_succeeds() {
 async fn delete_and_rename_pass_their_conditions_to_the_server() {
     let fake = Fake::start(1, 3).await;
     let client = fake.client().await;
-    with_files(&fake, &client, &["/me/a", "/me/b"]).await;
+    upload_files(&fake, &client, &["/me/a", "/me/b"]).await;
     let options = DeleteOptions { if_version: Some(common::ids::VersionId::new(7)), ..DeleteOptions::default() };
     let stale = client.delete(&path("/me/a"), options).await.unwrap_err();
     assert_eq!(stale.kind(), Kind::Conflict);
@@ -256,7 +256,7 @@ async fn delete_and_rename_pass_their_conditions_to_the_server() {
 async fn every_change_whose_answer_was_lost_is_done_once() {
     let fake = Fake::start(1, 3).await;
     let client = fake.client().await;
-    with_files(&fake, &client, &["/me/a"]).await;
+    upload_files(&fake, &client, &["/me/a"]).await;
     let calls = [
         "make directory",
         "create user",
@@ -270,7 +270,7 @@ async fn every_change_whose_answer_was_lost_is_done_once() {
         "order node",
     ];
     for call in calls {
-        fake.world.script(call, Fault::LoseAnswer);
+        fake.world.inject(call, Fault::LoseAnswer);
     }
     client.make_directory(&path("/me/d"), Default::default()).await.unwrap();
     let user = NewUser { name: "ann".to_owned(), password: "good enough".to_owned(), role: Role::User, quota: None };

@@ -90,14 +90,14 @@ fn kill(fake: &Fake) {
 
 fn hang(fake: &Fake) {
     fake.nodes.iter().for_each(|node| node.hangs.store(true, Ordering::SeqCst));
-    (0..100).for_each(|_| fake.world.script("get manifest", Fault::Silence(NEVER)));
+    (0..100).for_each(|_| fake.world.inject("get manifest", Fault::Silence(NEVER)));
 }
 
 /// Removes the file from the cluster, as a drain does.
 fn release(fake: &Fake) {
     fake.nodes.iter().for_each(|node| node.wipe());
     let unknown = RpcError::new(Kind::NotFound, ErrorCode::VersionUnknown, "released");
-    (0..100).for_each(|_| fake.world.script("get manifest", Fault::Refuse(unknown.clone())));
+    (0..100).for_each(|_| fake.world.inject("get manifest", Fault::Refuse(unknown.clone())));
 }
 
 fn damage(fake: &Fake, block: u64) {
@@ -170,7 +170,7 @@ async fn wrong_content_does_not_discredit_nodes_with_the_same_ids_in_another_clu
 }
 
 #[tokio::test]
-async fn sync_upload_outwaits_its_limit_and_claims_only_confirmed_clusters() {
+async fn sync_upload_waits_past_the_timeout_and_reports_only_confirmed_clusters() {
     let fake = Fake::start(1, 2).await;
     let mut settings = fake.settings();
     settings.limits.outcome_wait_max = Duration::ZERO;

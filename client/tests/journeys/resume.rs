@@ -48,23 +48,23 @@ impl ResumedUpload {
     }
 
     /// Runs the command again, as if a crash had left the state file behind.
-    async fn again(&self) -> (serde_json::Value, String) {
+    async fn rerun(&self) -> (serde_json::Value, String) {
         std::fs::write(&self.state, &self.kept).unwrap();
         let ended = self.user.dbfs(&["upload", "--json", &self.source, "/me/large"]).await;
         let err = ended.err.clone();
-        let receipt = ended.objects().remove(0);
+        let receipt = ended.json_objects().remove(0);
         assert!(!self.state.exists(), "the resume state was not deleted");
         (receipt, err)
     }
 
     /// The id and digest of the path's current version.
-    fn shown(&self) -> (u64, common::ids::Digest) {
+    fn current_version(&self) -> (u64, common::ids::Digest) {
         let version = self.user.fake.world.state().files["/me/large"].clone();
         (version.version, version.digest)
     }
 
     /// Changes one byte of the local file without changing its metadata.
-    fn change_in_silence(&mut self) {
+    fn modify_keeping_metadata(&mut self) {
         self.bytes[5] ^= 1;
         let modified = std::fs::metadata(&self.source).unwrap().modified().unwrap();
         let file = std::fs::File::options().write(true).open(&self.source).unwrap();
@@ -76,25 +76,25 @@ impl ResumedUpload {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn earlier_upload_is_reused_only_if_remote_and_local_content_match() {
     let mut story = ResumedUpload::begin().await;
-    let (receipt, err) = story.again().await;
-    let (version, shown) = story.shown();
+    let (receipt, err) = story.rerun().await;
+    let (version, shown) = story.current_version();
     assert_eq!((receipt["version"].as_u64(), err.as_str()), (Some(version), ""));
     assert_eq!(shown, digest(&story.bytes));
     // A repeated run finds that the file is already stored.
-    let (receipt, err) = story.again().await;
+    let (receipt, err) = story.rerun().await;
     assert_eq!((receipt["version"].as_u64(), err.as_str()), (Some(version), ""));
     // Another file has replaced the remote file, so the local file is uploaded again.
     let other = story.user.write("other", b"other");
-    story.user.dbfs(&["upload", &other, "/me/large"]).await.done();
-    let (_, err) = story.again().await;
+    story.user.dbfs(&["upload", &other, "/me/large"]).await.succeeds();
+    let (_, err) = story.rerun().await;
     assert!(err.contains("has changed since"), "{err}");
-    assert_eq!(story.shown().1, digest(&story.bytes));
+    assert_eq!(story.current_version().1, digest(&story.bytes));
     // The local file has other bytes, but the same length and times.
-    story.change_in_silence();
-    let (receipt, err) = story.again().await;
+    story.modify_keeping_metadata();
+    let (receipt, err) = story.rerun().await;
     assert!(err.contains("uploaded from the beginning"), "{err}");
     let now = digest(&story.bytes);
-    assert_eq!(story.shown().1, now);
+    assert_eq!(story.current_version().1, now);
     assert_eq!(receipt["digest"].as_str(), Some(now.to_string().as_str()));
 }
 
@@ -109,9 +109,9 @@ async fn upload_starts_over_if_its_saved_session_is_unusable() {
     };
     for (state, why) in [(UploadState::Aborted, "was aborted"), (UploadState::Refused, "E_QUOTA")] {
         first(&story, state);
-        let (_, err) = story.again().await;
+        let (_, err) = story.rerun().await;
         assert!(err.contains("uploaded from the beginning") && err.contains(why), "{err}");
-        assert_eq!(story.shown().1, digest(&story.bytes));
+        assert_eq!(story.current_version().1, digest(&story.bytes));
         story.user.fake.world.state().files.clear();
     }
     // The local file has changed. The open session is aborted, so that the old content never replaces the new content.
@@ -119,9 +119,9 @@ async fn upload_starts_over_if_its_saved_session_is_unusable() {
     story.bytes[7] ^= 1;
     story.bytes.push(1);
     std::fs::write(&story.source, &story.bytes).unwrap();
-    let (_, err) = story.again().await;
+    let (_, err) = story.rerun().await;
     assert!(err.contains("replaced or modified after the upload began"), "{err}");
-    assert_eq!(story.shown().1, digest(&story.bytes));
+    assert_eq!(story.current_version().1, digest(&story.bytes));
     let is_aborted = |story: &ResumedUpload| story.user.fake.world.state().uploads[&101].state == UploadState::Aborted;
     assert!(is_aborted(&story));
     // The session is also aborted if the file is now small, or if its name has become a link to another file.
@@ -133,8 +133,8 @@ async fn upload_starts_over_if_its_saved_session_is_unusable() {
     for change in changes {
         first(&story, UploadState::Open);
         change(&story.source);
-        story.again().await;
-        assert_eq!(story.shown().1, digest(&std::fs::read(&story.source).unwrap()));
+        story.rerun().await;
+        assert_eq!(story.current_version().1, digest(&std::fs::read(&story.source).unwrap()));
         assert!(is_aborted(&story));
     }
 }

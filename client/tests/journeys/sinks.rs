@@ -15,7 +15,7 @@ use crate::fake::data::GetFault;
 use crate::user::User;
 use crate::{content, path};
 
-fn pipe(at: &str) {
+fn create_fifo(at: &str) {
     let made = std::process::Command::new("mkfifo").arg(at).status().unwrap();
     assert!(made.success());
 }
@@ -24,7 +24,7 @@ fn pipe(at: &str) {
 async fn user(bytes: &[u8]) -> User {
     let user = User::new().await;
     let source = user.write("source", bytes);
-    user.dbfs(&["upload", &source, "/me/f"]).await.done();
+    user.dbfs(&["upload", &source, "/me/f"]).await.succeeds();
     user
 }
 
@@ -33,14 +33,14 @@ async fn special_file_is_written_to_and_never_replaced() {
     let bytes = content(5_000_000, 1);
     let user = user(&bytes).await;
     let (fifo, link) = (user.local("fifo"), user.local("link"));
-    pipe(&fifo);
+    create_fifo(&fifo);
     symlink(&fifo, &link).unwrap();
     for target in [&fifo, &link] {
         let reader = std::thread::spawn({
             let fifo = fifo.clone();
             move || std::fs::read(fifo).unwrap()
         });
-        let said = user.dbfs(&["download", "/me/f", target]).await.done();
+        let said = user.dbfs(&["download", "/me/f", target]).await.succeeds();
         assert!(said.contains("digest verified"), "{said}");
         assert!(reader.join().unwrap() == bytes);
     }
@@ -51,7 +51,7 @@ async fn special_file_is_written_to_and_never_replaced() {
         symlink(device, &link).unwrap();
         let ended = user.dbfs(&["download", "/me/f", &link]).await;
         match exit {
-            None => drop(ended.done()),
+            None => drop(ended.succeeds()),
             Some((exit, code)) => ended.fails(exit, code),
         }
         assert!(Path::new(&link).symlink_metadata().unwrap().is_symlink(), "{device}");
@@ -69,7 +69,7 @@ async fn symlink_is_kept_and_its_target_is_replaced() {
     symlink("deep/file", &link).unwrap();
     symlink("deep/new", user.local("dangling")).unwrap();
     for target in [&link, &user.local("dangling")] {
-        user.dbfs(&["download", "/me/f", target]).await.done();
+        user.dbfs(&["download", "/me/f", target]).await.succeeds();
         assert!(Path::new(target).symlink_metadata().unwrap().is_symlink());
         assert_eq!(std::fs::read(target).unwrap(), bytes);
     }
@@ -86,7 +86,7 @@ async fn a_file_that_is_replaced_keeps_its_permissions() {
     let target = user.write("secret", b"old");
     for (mode, kept) in [(0o600, 0o600), (0o755, 0o755), (0o4755, 0o755), (0o400, 0o400)] {
         std::fs::set_permissions(&target, PermissionsExt::from_mode(mode)).unwrap();
-        user.dbfs(&["download", "/me/f", &target]).await.done();
+        user.dbfs(&["download", "/me/f", &target]).await.succeeds();
         let now = std::fs::metadata(&target).unwrap().permissions().mode() & 0o7777;
         assert_eq!((now, std::fs::read(&target).unwrap()), (kept, bytes.clone()), "{mode:o}");
     }
@@ -96,7 +96,7 @@ async fn a_file_that_is_replaced_keeps_its_permissions() {
 async fn download_to_an_unread_pipe_is_interruptible() {
     let user = user(b"x").await;
     let fifo = user.local("fifo");
-    pipe(&fifo);
+    create_fifo(&fifo);
     let stop = async {
         eventually("the download to begin", async || user.fake.world.count("resolve") > 0).await;
         Clock::real().sleep(Duration::from_millis(50)).await;
@@ -114,11 +114,11 @@ async fn names_of_maximum_length_round_trip() {
         let bytes = content(1000, name.len() as u64);
         let source = user.write(&name, &bytes);
         let remote = format!("/me/{name}");
-        user.dbfs(&["upload", &source, &remote]).await.done();
+        user.dbfs(&["upload", &source, &remote]).await.succeeds();
         let back = user.local("back/");
         std::fs::create_dir_all(&back).unwrap();
         let into = format!("{back}/");
-        user.dbfs(&["download", &remote, &into]).await.done();
+        user.dbfs(&["download", &remote, &into]).await.succeeds();
         assert_eq!(std::fs::read(Path::new(&back).join(&name)).unwrap(), bytes);
     }
     let names = std::fs::read_dir(user.local("back")).unwrap();

@@ -68,7 +68,7 @@ async fn concurrent_small_files_share_requests() {
 #[tokio::test]
 async fn a_lost_answer_stores_nothing_twice() {
     let (fake, client) = start().await;
-    fake.world.script("put files", Fault::LoseAnswer);
+    fake.world.inject("put files", Fault::LoseAnswer);
     let receipt = put(&client, "/me/f", b"once", UploadOptions::default()).await.unwrap();
     assert!(!receipt.already_published);
     assert_eq!(fake.world.state().uploads.len(), 1);
@@ -87,7 +87,7 @@ async fn outcome_after_a_timeout_is_resolved_by_the_key() {
         settings.limits.patient_give_up_after = Duration::from_millis(300);
         let client = fake.client_with(settings).await;
         for _ in 0..100 {
-            fake.world.script("put files", fault.clone());
+            fake.world.inject("put files", fault.clone());
         }
         let outcome = put(&client, "/me/f", b"x", UploadOptions::default()).await;
         match outcome {
@@ -101,7 +101,7 @@ async fn outcome_after_a_timeout_is_resolved_by_the_key() {
 #[tokio::test]
 async fn interrupted_small_upload_is_aborted() {
     let (fake, client) = start().await;
-    fake.world.script("put files", Fault::Silence(Duration::from_secs(60)));
+    fake.world.inject("put files", Fault::Silence(Duration::from_secs(60)));
     let shutdown = Shutdown::new();
     let options = UploadOptions { shutdown: shutdown.clone(), ..UploadOptions::default() };
     let (outcome, ()) = tokio::join!(put(&client, "/me/f", b"x", options), async {

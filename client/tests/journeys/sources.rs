@@ -20,11 +20,14 @@ const CHUNK: usize = 2 << 20;
 
 /// Uploads a file of several chunks. Calls `harm` on the file once the first node has stored a chunk and other chunks
 /// are in flight.
-async fn while_uploaded(harm: impl FnOnce(&Path)) -> (Result<UploadReceipt, Error>, PathBuf, Fake) {
-    while_uploaded_to(Fake::start(1, 3).await, harm).await
+async fn modify_during_upload(harm: impl FnOnce(&Path)) -> (Result<UploadReceipt, Error>, PathBuf, Fake) {
+    modify_during_upload_to(Fake::start(1, 3).await, harm).await
 }
 
-async fn while_uploaded_to(fake: Fake, harm: impl FnOnce(&Path)) -> (Result<UploadReceipt, Error>, PathBuf, Fake) {
+async fn modify_during_upload_to(
+    fake: Fake,
+    harm: impl FnOnce(&Path),
+) -> (Result<UploadReceipt, Error>, PathBuf, Fake) {
     let client: Client = fake.client().await;
     let file = fake.directory.path().join("source");
     std::fs::write(&file, content(4 * CHUNK + 5, 11)).unwrap();
@@ -63,7 +66,7 @@ async fn metadata_change_does_not_fail_the_upload() {
         },
     ];
     for harm in harmless {
-        let (result, _, _fake) = while_uploaded(harm).await;
+        let (result, _, _fake) = modify_during_upload(harm).await;
         assert_eq!(result.unwrap().digest, digest(&content(4 * CHUNK + 5, 11)));
     }
 }
@@ -81,7 +84,7 @@ async fn content_change_is_detected_even_if_mtime_is_restored() {
         }
     };
     for set_back in [false, true] {
-        let (result, _, _fake) = while_uploaded(|file| change(file, set_back)).await;
+        let (result, _, _fake) = modify_during_upload(|file| change(file, set_back)).await;
         let error = result.unwrap_err();
         assert_eq!(error.code(), "E_SOURCE_CHANGED", "{set_back}: {error:?}");
     }
@@ -97,7 +100,7 @@ async fn a_file_that_grows_is_read_to_its_end() {
     for lost in [vec![], vec![1]] {
         let fake = Fake::start(1, 3).await;
         fake.world.state().wipe_before_seal.push_back(lost);
-        let (result, file, _fake) = while_uploaded_to(fake, grow).await;
+        let (result, file, _fake) = modify_during_upload_to(fake, grow).await;
         let (receipt, now) = (result.unwrap(), std::fs::read(file).unwrap());
         assert_eq!(receipt.size.get(), now.len() as u64);
         assert_eq!((receipt.digest, receipt.chunks), (digest(&now), 6));
@@ -114,7 +117,7 @@ async fn files_without_a_true_length_are_read_to_their_end() {
     for source in sources {
         let text = std::fs::read(source).unwrap();
         for command in ["upload", "update"] {
-            let receipt = user.dbfs(&[command, "--json", source, "/me/f"]).await.objects();
+            let receipt = user.dbfs(&[command, "--json", source, "/me/f"]).await.json_objects();
             assert_eq!(receipt[0]["size"].as_u64(), Some(text.len() as u64), "{source}");
         }
     }
@@ -126,7 +129,7 @@ async fn a_pipe_is_refused_by_every_command_that_takes_a_file() {
     let (pipe, file) = (user.local("pipe"), user.write("file", b"x"));
     let made = std::process::Command::new("mkfifo").arg(&pipe).status().unwrap();
     assert!(made.success());
-    user.dbfs(&["upload", &file, "/me/f"]).await.done();
+    user.dbfs(&["upload", &file, "/me/f"]).await.succeeds();
     for arguments in [["upload", &pipe, "/me/f"], ["update", &pipe, "/me/f"], ["update", &user.local(""), "/me/f"]] {
         let ended = user.dbfs(&arguments).await;
         assert_eq!(ended.result.unwrap_err().exit.number(), 2, "{arguments:?}");
@@ -137,9 +140,9 @@ async fn a_pipe_is_refused_by_every_command_that_takes_a_file() {
 }
 
 /// A reader that returns some bytes and then panics.
-struct Panics(usize);
+struct PanickingReader(usize);
 
-impl tokio::io::AsyncRead for Panics {
+impl tokio::io::AsyncRead for PanickingReader {
     fn poll_read(
         mut self: std::pin::Pin<&mut Self>,
         _: &mut std::task::Context<'_>,
@@ -158,8 +161,10 @@ async fn panic_in_the_source_aborts_the_upload_with_a_fatal_error() {
     for length in [0, 10, CHUNK, 3 * CHUNK + 9] {
         let fake = Fake::start(1, 3).await;
         let client = fake.client().await;
-        let error =
-            client.upload(Source::stream(Panics(length)), &path("/me/f"), Default::default()).await.unwrap_err();
+        let error = client
+            .upload(Source::stream(PanickingReader(length)), &path("/me/f"), Default::default())
+            .await
+            .unwrap_err();
         assert_eq!((error.code(), error.kind()), ("E_PANIC", Kind::Fatal), "{length}: {error:?}");
         let ended = cli::output::failure::Failure::from(error);
         assert_eq!(ended.exit.number(), 1);

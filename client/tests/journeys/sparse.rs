@@ -14,7 +14,7 @@ async fn upload_sparse(user: &User) -> Vec<u8> {
     for at in [0, 5 * MIB + 77] {
         bytes[at..at + (300 << 10)].copy_from_slice(&content(300 << 10, 1));
     }
-    user.dbfs(&["upload", &user.write("source", &bytes), "/me/f"]).await.done();
+    user.dbfs(&["upload", &user.write("source", &bytes), "/me/f"]).await.succeeds();
     bytes
 }
 
@@ -29,7 +29,7 @@ async fn zeros_become_holes_in_new_and_resumed_downloads() {
         if let Some(part) = part {
             user.write(PART, part);
         }
-        let report = user.dbfs(&["download", "--json", "/me/f", &to]).await.objects();
+        let report = user.dbfs(&["download", "--json", "/me/f", &to]).await.json_objects();
         assert_eq!(report[0]["resumed_bytes"].as_u64(), Some(resumed as u64));
         assert!(std::fs::read(&to).unwrap() == bytes);
         let allocated = std::fs::metadata(&to).unwrap().blocks() * 512;
@@ -40,9 +40,9 @@ async fn zeros_become_holes_in_new_and_resumed_downloads() {
 #[tokio::test]
 async fn no_resume_deletes_the_old_part() {
     let user = User::new().await;
-    user.dbfs(&["upload", &user.write("source", b"new"), "/me/f"]).await.done();
+    user.dbfs(&["upload", &user.write("source", b"new"), "/me/f"]).await.succeeds();
     user.write(PART, b"old");
-    user.dbfs(&["download", "--no-resume", "/me/f", &user.local("to/f")]).await.done();
+    user.dbfs(&["download", "--no-resume", "/me/f", &user.local("to/f")]).await.succeeds();
     assert_eq!(std::fs::read(user.local("to/f")).unwrap(), b"new");
     assert_eq!(std::fs::read_dir(user.local("to")).unwrap().count(), 1);
 }

@@ -14,7 +14,7 @@ use tokio::task::JoinHandle;
 
 use crate::fake::Fake;
 use crate::fake::data::{GetFault, PutFault};
-use crate::upload::stored;
+use crate::upload::stored_content;
 use crate::{content, digest, path};
 
 const CHUNK: usize = 2 << 20;
@@ -25,7 +25,7 @@ async fn send(client: &Client, bytes: &[u8]) -> Result<UploadReceipt, Error> {
 }
 
 /// Waits until `upload` is sealed a second time or has ended.
-async fn sealed_again<T>(fake: &Fake, upload: &JoinHandle<T>) {
+async fn wait_for_second_seal<T>(fake: &Fake, upload: &JoinHandle<T>) {
     while fake.world.count("seal") < 2 && !upload.is_finished() {
         tokio::task::yield_now().await;
     }
@@ -55,7 +55,7 @@ async fn stream_upload_survives_a_node_failure() {
     drop(pipe);
     let receipt = upload.await.unwrap().unwrap();
     assert_eq!(receipt.digest, digest(&bytes));
-    assert_eq!(stored(&fake, "/me/f").unwrap(), bytes);
+    assert_eq!(stored_content(&fake, "/me/f").unwrap(), bytes);
     // The chunks of the lost node were sent again, but the receipt and the progress count them once.
     assert!(fake.world.count("locate chunk") > 0);
     assert_eq!((receipt.chunks_sent, receipt.sent), (10, receipt.size));
@@ -78,7 +78,7 @@ async fn stream_upload_of_any_length_survives_successive_node_losses() {
         let bytes = content(length, length as u64);
         let receipt = send(&client, &bytes).await.unwrap();
         assert_eq!(receipt.digest, digest(&bytes), "{length}");
-        assert!(stored(&fake, "/me/f").unwrap() == bytes, "{length}");
+        assert!(stored_content(&fake, "/me/f").unwrap() == bytes, "{length}");
         assert!(fake.world.count("locate chunk") > 0, "{length}");
     }
 }
@@ -139,13 +139,13 @@ async fn corrupt_copy_is_never_resent() {
         let bytes = content(CHUNK + 5, 3);
         let sent = bytes.clone();
         let upload = tokio::spawn(async move { send(&client, &sent).await });
-        sealed_again(&fake, &upload).await;
+        wait_for_second_seal(&fake, &upload).await;
         assert!(fake.world.state().files.is_empty());
         for node in &fake.nodes {
             *node.get_fault.lock() = None;
         }
         assert_eq!(upload.await.unwrap().unwrap().digest, digest(&bytes));
-        assert!(stored(&fake, "/me/f").unwrap() == bytes);
+        assert!(stored_content(&fake, "/me/f").unwrap() == bytes);
     }
 }
 
@@ -157,7 +157,7 @@ async fn stream_waits_for_lost_copies_to_return() {
     fake.world.state().wipe_before_seal.push_back(vec![0, 1, 2]);
     let sent = bytes.clone();
     let upload = tokio::spawn(async move { send(&client, &sent).await });
-    sealed_again(&fake, &upload).await;
+    wait_for_second_seal(&fake, &upload).await;
     fake.nodes.iter().for_each(|node| node.unwipe());
     assert_eq!(upload.await.unwrap().unwrap().digest, digest(&bytes));
 }

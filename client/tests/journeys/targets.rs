@@ -12,11 +12,11 @@ use crate::user::User;
 
 impl User {
     /// Creates a user with files at these remote paths.
-    async fn with(paths: &[&str]) -> Self {
+    async fn with_remote_files(paths: &[&str]) -> Self {
         let user = Self::new().await;
         let file = user.write("seed", b"12345");
         for path in paths {
-            user.dbfs(&["upload", &file, path]).await.done();
+            user.dbfs(&["upload", &file, path]).await.succeeds();
         }
         user
     }
@@ -28,20 +28,20 @@ impl User {
 
 #[tokio::test]
 async fn a_path_that_exists_is_never_a_pattern() {
-    let user = User::with(&["/me/a[1].txt", "/me/a1.txt", "/me/*", "/me/d[x]/f", "/me/dx/f"]).await;
+    let user = User::with_remote_files(&["/me/a[1].txt", "/me/a1.txt", "/me/*", "/me/d[x]/f", "/me/dx/f"]).await;
     for (path, shown) in [
         ("/me/a[1].txt", "/me/a[1].txt"),
         ("/me/*", "/me/*"),
         ("/me/d[x]/*", "/me/d[x]/f"),
         ("/me/a\\[1].tx?", "/me/a[1].txt"),
     ] {
-        let said = user.dbfs(&["stat", path]).await.done();
+        let said = user.dbfs(&["stat", path]).await.succeeds();
         let paths: Vec<&str> = said.lines().filter(|line| line.starts_with('/')).collect();
         assert_eq!(paths, [shown], "{path}");
     }
     // Neither command asks for confirmation, because each argument is the literal name of an existing file.
-    user.dbfs(&["delete", "/me/*"]).await.done();
-    user.dbfs(&["delete", "/me/a[1].txt"]).await.done();
+    user.dbfs(&["delete", "/me/*"]).await.succeeds();
+    user.dbfs(&["delete", "/me/a[1].txt"]).await.succeeds();
     assert_eq!(user.remote_files(), ["/me/a1.txt", "/me/d[x]/f", "/me/dx/f"]);
     // The file is gone, so its name now counts as a pattern, which requires confirmation. A missing path without a
     // wildcard is an error, and so is a pattern without matches.
@@ -55,7 +55,7 @@ async fn a_path_that_exists_is_never_a_pattern() {
 #[tokio::test]
 async fn patterns_are_reported_and_no_glob_disables_them() {
     const NOTE: &str = "was treated as a pattern";
-    let user = User::with(&["/me/a[1]", "/me/a1", "/me/b1"]).await;
+    let user = User::with_remote_files(&["/me/a[1]", "/me/a1", "/me/b1"]).await;
     let deleted = user.dbfs(&["delete", "--no-glob", "/me/a[1]", "/me/b1"]).await;
     assert!(deleted.result.is_ok() && !deleted.err.contains(NOTE), "{deleted:?}");
     let (home, to) = (user.home.path().to_str().unwrap(), user.local("to/"));
@@ -74,25 +74,25 @@ async fn patterns_are_reported_and_no_glob_disables_them() {
         let ended = user.dbfs_in(variable("0"), command).await;
         assert!(ended.result.is_ok() && ended.err.contains(NOTE), "{command:?}: {ended:?}");
     }
-    assert_eq!(user.dbfs(&["trash", "empty", "-n", "/me/b[1]"]).await.done(), "/me/b1\n");
-    assert_eq!(user.dbfs(&["trash", "empty", "-n", "--no-glob", "/me/b[1]"]).await.done(), "");
+    assert_eq!(user.dbfs(&["trash", "empty", "-n", "/me/b[1]"]).await.succeeds(), "/me/b1\n");
+    assert_eq!(user.dbfs(&["trash", "empty", "-n", "--no-glob", "/me/b[1]"]).await.succeeds(), "");
     user.dbfs(&["--yes", "--no-glob", "delete", "/me/a[1]"]).await.fails(3, "E_NOT_FOUND");
     assert_eq!(user.remote_files(), ["/me/a1"]);
 }
 
 #[tokio::test]
 async fn a_pattern_means_the_same_to_every_command() {
-    let user = User::with(&["/me/top.rs", "/me/src/a.rs", "/me/src/deep/b.rs", "/me/src/c.txt"]).await;
+    let user = User::with_remote_files(&["/me/top.rs", "/me/src/a.rs", "/me/src/deep/b.rs", "/me/src/c.txt"]).await;
     let all = ["/me/src/a.rs", "/me/src/deep/b.rs", "/me/top.rs"];
-    let listed = user.dbfs(&["list", "/me/**/*.rs"]).await.done();
+    let listed = user.dbfs(&["list", "/me/**/*.rs"]).await.succeeds();
     assert_eq!(listed.lines().collect::<Vec<_>>(), all);
-    let plan = user.dbfs(&["download", "-n", "/me/**/*.rs", &user.local("to/")]).await.done();
+    let plan = user.dbfs(&["download", "-n", "/me/**/*.rs", &user.local("to/")]).await.succeeds();
     assert_eq!(plan.lines().count(), 3, "{plan}");
-    let deleting = user.dbfs(&["delete", "-n", "/me/**/*.rs"]).await.done();
+    let deleting = user.dbfs(&["delete", "-n", "/me/**/*.rs"]).await.succeeds();
     assert_eq!(deleting.lines().collect::<Vec<_>>(), all);
-    assert_eq!(user.dbfs(&["list", "/me/*/*.rs"]).await.done(), "/me/src/a.rs\n");
+    assert_eq!(user.dbfs(&["list", "/me/*/*.rs"]).await.succeeds(), "/me/src/a.rs\n");
     let included = ["download", "-r", "-n", "--include", "**/*.rs", "--exclude", "deep", "/me", &user.local("x")];
-    assert_eq!(user.dbfs(&included).await.done().lines().count(), 2);
+    assert_eq!(user.dbfs(&included).await.succeeds().lines().count(), 2);
     user.dbfs(&["download", "-r", "--include", "[a", "/me", &user.local("x")]).await.fails(2, "E_PATTERN");
     // The command shows the matches, but cannot ask for confirmation without a terminal.
     let asked = user.dbfs(&["delete", "/me/src/**"]).await;
@@ -100,7 +100,7 @@ async fn a_pattern_means_the_same_to_every_command() {
     let asked = user.dbfs(&["delete", "-r", "/me/src/**"]).await;
     asked.fails(2, "E_USAGE");
     assert!(asked.err.contains("  /me/src/deep/\n") && asked.err.contains("  /me/src/a.rs\n"), "{asked:?}");
-    user.dbfs(&["delete", "-r", "--yes", "/me/src/**"]).await.done();
+    user.dbfs(&["delete", "-r", "--yes", "/me/src/**"]).await.succeeds();
     assert_eq!(user.remote_files(), ["/me/top.rs"]);
 }
 
@@ -111,8 +111,8 @@ async fn the_same_command_twice_makes_the_same_tree() {
     user.write("d/e/g", b"2");
     let d = user.local("d");
     for _ in 0..2 {
-        user.dbfs(&["upload", "-r", &d, "/me/x"]).await.done();
-        user.dbfs(&["upload", "-r", &d, "/me/y/"]).await.done();
+        user.dbfs(&["upload", "-r", &d, "/me/x"]).await.succeeds();
+        user.dbfs(&["upload", "-r", &d, "/me/y/"]).await.succeeds();
         assert_eq!(user.remote_files(), ["/me/x/e/g", "/me/x/f", "/me/y/d/e/g", "/me/y/d/f"]);
     }
     let names = |below: &str| {
@@ -123,8 +123,8 @@ async fn the_same_command_twice_makes_the_same_tree() {
             .collect::<Vec<_>>()
     };
     for _ in 0..2 {
-        user.dbfs(&["download", "-r", "/me/x", &user.local("as")]).await.done();
-        user.dbfs(&["download", "-r", "/me/x", &user.local("into/")]).await.done();
+        user.dbfs(&["download", "-r", "/me/x", &user.local("as")]).await.succeeds();
+        user.dbfs(&["download", "-r", "/me/x", &user.local("into/")]).await.succeeds();
         assert_eq!(names("as"), ["e/g", "f"]);
         assert_eq!(names("into"), ["x/e/g", "x/f"]);
     }
@@ -136,12 +136,12 @@ async fn the_same_command_twice_makes_the_same_tree() {
     user.dbfs(&["download", "/me/x/f", &user.local("as")]).await.fails(6, "E_IS_A_DIRECTORY");
     user.dbfs(&["download", "/me/x/f", &user.local("as/f/")]).await.fails(6, "E_NOT_A_DIRECTORY");
     user.dbfs(&["mv", "/me/x/f", "/me/y"]).await.fails(6, "E_EXISTS");
-    user.dbfs(&["mv", "/me/x/f", "/me/y/"]).await.done();
-    user.dbfs(&["update", &f, "/me/y/"]).await.done();
+    user.dbfs(&["mv", "/me/x/f", "/me/y/"]).await.succeeds();
+    user.dbfs(&["update", &f, "/me/y/"]).await.succeeds();
     // Several sources cannot be stored under one target name.
     let g = user.local("d/e/g");
     user.dbfs(&["upload", &f, &g, "/me/z"]).await.fails(2, "E_USAGE");
-    user.dbfs(&["upload", &f, &g, "/me/z/"]).await.done();
+    user.dbfs(&["upload", &f, &g, "/me/z/"]).await.succeeds();
     user.dbfs(&["download", "/me/z/*", &user.local("z")]).await.fails(2, "E_USAGE");
     user.dbfs(&["mv", "/me/z/f", "/me/z/g", "/me/y"]).await.fails(2, "E_USAGE");
     assert!(!Path::new(&user.local("z")).exists());
@@ -149,7 +149,7 @@ async fn the_same_command_twice_makes_the_same_tree() {
 
 #[tokio::test]
 async fn two_sources_with_one_target_are_refused() {
-    let user = User::with(&["/me/1/a", "/me/2/a", "/me/3/b"]).await;
+    let user = User::with_remote_files(&["/me/1/a", "/me/2/a", "/me/3/b"]).await;
     let (one, two) = (user.write("1/a", b"1"), user.write("2/a", b"2"));
     let opened = user.fake.world.count("open upload");
     for ended in [
@@ -177,7 +177,7 @@ async fn two_sources_with_one_target_are_refused() {
 #[tokio::test]
 async fn links_that_lead_to_one_file_are_refused() {
     use std::os::unix::fs::symlink;
-    let user = User::with(&["/me/t/a", "/me/t/b", "/me/t/d/new/x", "/me/t/e/new/x"]).await;
+    let user = User::with_remote_files(&["/me/t/a", "/me/t/b", "/me/t/d/new/x", "/me/t/e/new/x"]).await;
     user.write("to/b", b"old");
     std::fs::create_dir_all(user.local("to/e")).unwrap();
     let download = async || user.dbfs(&["download", "-r", "/me/t", &user.local("to")]).await;
@@ -193,13 +193,13 @@ async fn links_that_lead_to_one_file_are_refused() {
     assert_eq!(std::fs::read(user.local("to/b")).unwrap(), b"old");
     // A link is allowed if no other download writes to its target.
     symlink("elsewhere", user.local("to/a")).unwrap();
-    download().await.done();
+    download().await.succeeds();
     assert!(Path::new(&user.local("to/elsewhere")).exists());
 }
 
 #[tokio::test]
 async fn everything_is_checked_before_anything_is_done() {
-    let user = User::with(&["/me/a", "/me/b", "/me/d/b", "/me/f"]).await;
+    let user = User::with_remote_files(&["/me/a", "/me/b", "/me/d/b", "/me/f"]).await;
     let before = user.remote_files();
     for (arguments, exit, code) in [
         (&["mv", "/me/a", "/me/b", "/me/d/"][..], 6, "E_EXISTS"),
@@ -250,7 +250,7 @@ async fn everything_is_checked_before_anything_is_done() {
 #[tokio::test]
 async fn bulk_commands_need_few_stat_requests() {
     const FILES: usize = 100;
-    let user = User::with(&["/me/seed"]).await;
+    let user = User::with_remote_files(&["/me/seed"]).await;
     let put = |path: String| {
         let mut state = user.fake.world.state();
         let seed = state.files["/me/seed"].clone();
@@ -265,13 +265,13 @@ async fn bulk_commands_need_few_stat_requests() {
     ended.fails(6, "E_EXISTS");
     assert!(ended.result.unwrap_err().message.contains("/me/to/070"));
     assert_eq!(user.fake.world.count("rename"), 0);
-    user.dbfs(&["mv", "/me/from/*", "/me/new/"]).await.done();
+    user.dbfs(&["mv", "/me/from/*", "/me/new/"]).await.succeeds();
     // An entry that matches several sources is listed only once, with the first of them.
     let sources = ["/me/new/070", "/me/new/*", "/me/new/00?"];
-    let planned = user.dbfs(&[&["delete", "-n"], &sources[..]].concat()).await.done();
+    let planned = user.dbfs(&[&["delete", "-n"], &sources[..]].concat()).await.succeeds();
     let planned: Vec<&str> = planned.lines().collect();
     assert_eq!((planned.len(), planned[0], planned[1]), (FILES, sources[0], "/me/new/000"));
-    let deleted = user.dbfs(&["delete", "--yes", "/me/new/*"]).await.done();
+    let deleted = user.dbfs(&["delete", "--yes", "/me/new/*"]).await.succeeds();
     assert_eq!(deleted.lines().count(), FILES);
     assert!(asked() - before < 40, "{} questions", asked() - before);
     assert_eq!(user.remote_files(), ["/me/seed", "/me/to/070"]);
@@ -279,9 +279,9 @@ async fn bulk_commands_need_few_stat_requests() {
 
 #[tokio::test]
 async fn partial_failure_lists_done_and_failed_paths() {
-    let user = User::with(&["/me/a", "/me/b b", "/me/c"]).await;
+    let user = User::with_remote_files(&["/me/a", "/me/b b", "/me/c"]).await;
     let refusal = || Fault::Refuse(RpcError::new(Kind::Denied, "E_DENIED", "not any more"));
-    user.fake.world.script("rename", refusal());
+    user.fake.world.inject("rename", refusal());
     let ended = user.dbfs(&["mv", "/me/b b", "/me/a", "/me/c", "/me/x/"]).await;
     ended.fails(9, "E_PARTIAL");
     assert!(ended.err.contains("not moved: /me/b b: not any more [E_DENIED]"), "{ended:?}");
@@ -294,7 +294,7 @@ async fn partial_failure_lists_done_and_failed_paths() {
         ("delete", &["delete", "/me/x/a", "/me/x/c"][..], "/me/x/a"),
         ("make directory", &["mkdir", "/me/m", "/me/n"], "/me/m"),
     ] {
-        user.fake.world.script(call, refusal());
+        user.fake.world.inject(call, refusal());
         let ended = user.dbfs(&[&["--json"], arguments].concat()).await;
         ended.fails(9, "E_PARTIAL");
         let told: serde_json::Value = serde_json::from_str(ended.err.trim()).unwrap();
@@ -305,41 +305,41 @@ async fn partial_failure_lists_done_and_failed_paths() {
 
 #[tokio::test]
 async fn the_trash_is_listed_restored_and_emptied() {
-    let user = User::with(&["/me/a", "/me/logs/1", "/me/logs/2", "/me/b"]).await;
+    let user = User::with_remote_files(&["/me/a", "/me/logs/1", "/me/logs/2", "/me/b"]).await;
     for path in ["/me/a", "/me/logs/1", "/me/logs/2", "/me/b"] {
-        user.dbfs(&["delete", path]).await.done();
+        user.dbfs(&["delete", path]).await.succeeds();
     }
-    let listed = user.dbfs(&["trash", "list", "--json"]).await.objects();
+    let listed = user.dbfs(&["trash", "list", "--json"]).await.json_objects();
     let paths: Vec<_> = listed.iter().map(|item| item["path"].as_str().unwrap()).collect();
     assert_eq!(paths, ["/me/b", "/me/logs/2", "/me/logs/1", "/me/a"]);
-    assert_eq!(user.dbfs(&["trash", "list", "/me/logs"]).await.done().lines().count(), 2);
-    user.dbfs(&["trash", "restore", "/me/logs/*"]).await.done();
+    assert_eq!(user.dbfs(&["trash", "list", "/me/logs"]).await.succeeds().lines().count(), 2);
+    user.dbfs(&["trash", "restore", "/me/logs/*"]).await.succeeds();
     let id = listed[3]["id"].as_u64().unwrap().to_string();
-    user.dbfs(&["trash", "restore", &id, "--to", "/me/old/"]).await.done();
+    user.dbfs(&["trash", "restore", &id, "--to", "/me/old/"]).await.succeeds();
     assert_eq!(user.remote_files(), ["/me/logs/1", "/me/logs/2", "/me/old/a"]);
     user.dbfs(&["trash", "restore", "/me/a"]).await.fails(3, "E_NOT_FOUND");
     user.dbfs(&["trash", "empty", "/me/b"]).await.fails(2, "E_USAGE");
     // A path that exists only in the trash can still be deleted permanently.
     user.dbfs(&["delete", "/me/b"]).await.fails(3, "E_NOT_FOUND");
     user.dbfs(&["delete", "--permanent", "/me/b"]).await.fails(2, "E_USAGE");
-    user.dbfs(&["delete", "--permanent", "--yes", "/me/b"]).await.done();
-    assert_eq!(user.dbfs(&["trash", "list"]).await.done(), "");
-    user.dbfs(&["delete", "/me/old/a"]).await.done();
-    assert_eq!(user.dbfs(&["trash", "empty", "-n"]).await.done(), "/me/old/a\n");
-    user.dbfs(&["trash", "empty", "--yes"]).await.done();
+    user.dbfs(&["delete", "--permanent", "--yes", "/me/b"]).await.succeeds();
+    assert_eq!(user.dbfs(&["trash", "list"]).await.succeeds(), "");
+    user.dbfs(&["delete", "/me/old/a"]).await.succeeds();
+    assert_eq!(user.dbfs(&["trash", "empty", "-n"]).await.succeeds(), "/me/old/a\n");
+    user.dbfs(&["trash", "empty", "--yes"]).await.succeeds();
     assert!(user.fake.world.state().trash.is_empty());
 }
 
 #[tokio::test]
 async fn the_trash_is_checked_before_anything_is_restored() {
-    let user = User::with(&["/me/a", "/me/b", "/me/c", "/me/d"]).await;
+    let user = User::with_remote_files(&["/me/a", "/me/b", "/me/c", "/me/d"]).await;
     let file = user.write("seed", b"newer");
     for path in ["/me/a", "/me/b", "/me/a", "/me/c", "/me/d"] {
-        user.dbfs(&["upload", &file, path]).await.done();
-        user.dbfs(&["delete", path]).await.done();
+        user.dbfs(&["upload", &file, path]).await.succeeds();
+        user.dbfs(&["delete", path]).await.succeeds();
     }
-    user.dbfs(&["upload", &file, "/me/c"]).await.done();
-    let listed = user.dbfs(&["trash", "list", "--json", "/me/a"]).await.objects();
+    user.dbfs(&["upload", &file, "/me/c"]).await.succeeds();
+    let listed = user.dbfs(&["trash", "list", "--json", "/me/a"]).await.json_objects();
     let ids: Vec<String> = listed.iter().map(|item| item["id"].to_string()).collect();
     for (arguments, exit, code) in [
         (&["/me/b", "/me/missing"][..], 3, "E_NOT_FOUND"),
@@ -354,7 +354,7 @@ async fn the_trash_is_checked_before_anything_is_restored() {
     assert_eq!((user.fake.world.count("restore"), user.remote_files()), (0, vec!["/me/c".to_owned()]));
     // The suggested command names only the files that failed, because the restored files are no longer in the trash.
     let refusal = RpcError::new(Kind::Denied, "E_DENIED", "not any more");
-    user.fake.world.script("restore", Fault::Refuse(refusal));
+    user.fake.world.inject("restore", Fault::Refuse(refusal));
     let ended = user.dbfs(&["trash", "restore", "lab:/me/b", "/me/d", &ids[0]]).await;
     ended.fails(9, "E_PARTIAL");
     let hint = ended.result.unwrap_err().hint;
@@ -364,12 +364,12 @@ async fn the_trash_is_checked_before_anything_is_restored() {
 /// A file that cannot be restored does not prevent the others from being restored.
 #[tokio::test]
 async fn pattern_restores_all_items_without_a_conflict() {
-    let user = User::with(&["/me/a", "/me/b", "/me/c"]).await;
+    let user = User::with_remote_files(&["/me/a", "/me/b", "/me/c"]).await;
     let file = user.write("seed", b"newer");
     for path in ["/me/a", "/me/b", "/me/c"] {
-        user.dbfs(&["delete", path]).await.done();
+        user.dbfs(&["delete", path]).await.succeeds();
     }
-    user.dbfs(&["upload", &file, "/me/b"]).await.done();
+    user.dbfs(&["upload", &file, "/me/b"]).await.succeeds();
     let planned = user.dbfs(&["trash", "restore", "-n", "/me/*"]).await;
     planned.fails(9, "E_PARTIAL");
     assert_eq!((planned.out.as_str(), user.fake.world.count("restore")), ("/me/a\n/me/c\n", 0));
@@ -383,11 +383,11 @@ async fn pattern_restores_all_items_without_a_conflict() {
 /// Items outside the requested path come first, so the first pages of the listing are empty.
 #[tokio::test]
 async fn patterns_match_nested_items_in_the_trash() {
-    let user = User::with(&["/me/a1", "/me/a[1]", "/me/b/1", "/me/b/2", "/me/c", "/me/d", "/me/e"]).await;
+    let user = User::with_remote_files(&["/me/a1", "/me/a[1]", "/me/b/1", "/me/b/2", "/me/c", "/me/d", "/me/e"]).await;
     for path in ["/me/a1", "/me/a[1]", "/me/b/1", "/me/b/2", "/me/c", "/me/d", "/me/e"] {
-        user.dbfs(&["delete", path]).await.done();
+        user.dbfs(&["delete", path]).await.succeeds();
     }
-    user.dbfs(&["delete", "--permanent", "--yes", "/me/a[1]"]).await.done();
+    user.dbfs(&["delete", "--permanent", "--yes", "/me/a[1]"]).await.succeeds();
     let left = |user: &User| {
         let state = user.fake.world.state();
         state.trash.iter().map(|(_, path, _)| path.clone()).collect::<Vec<_>>()
@@ -398,7 +398,7 @@ async fn patterns_match_nested_items_in_the_trash() {
     let asked = user.dbfs(&["trash", "empty", "/me/b/*"]).await;
     asked.fails(2, "E_USAGE");
     assert!(asked.result.unwrap_err().message.contains("/me/b/1, /me/b/2"));
-    user.dbfs(&["trash", "empty", "--yes", "/me/b/*", "/me/[c-d]"]).await.done();
+    user.dbfs(&["trash", "empty", "--yes", "/me/b/*", "/me/[c-d]"]).await.succeeds();
     assert_eq!(left(&user), ["/me/a1", "/me/e"]);
     user.dbfs(&["trash", "empty", "--yes", "/me/z*"]).await.fails(3, "E_NOT_FOUND");
 }
@@ -422,10 +422,10 @@ async fn recursive_transfer_keeps_empty_directories_mtime_and_execute_bit() {
     }
     let ended = user.dbfs(&["upload", "-r", &user.local("tree"), "/me/tree"]).await;
     assert!(ended.err.contains("left out 1 symbolic link and 1 special file"), "{ended:?}");
-    user.dbfs(&["upload", "-r", &user.local("nothing"), "/me/nothing"]).await.done();
-    let told = user.dbfs(&["upload", "--json", "-r", &user.local("tree"), "/me/tree"]).await.objects();
+    user.dbfs(&["upload", "-r", &user.local("nothing"), "/me/nothing"]).await.succeeds();
+    let told = user.dbfs(&["upload", "--json", "-r", &user.local("tree"), "/me/tree"]).await.json_objects();
     assert_eq!(told[2]["left_out"], serde_json::json!({ "symbolic_links": 1, "special_files": 1 }));
-    user.dbfs(&["download", "-r", "/me/tree", "/me/nothing", &user.local("back/")]).await.done();
+    user.dbfs(&["download", "-r", "/me/tree", "/me/nothing", &user.local("back/")]).await.succeeds();
     for (name, mode) in [("run", 0o111), ("deep/note", 0), ("empty", 0o111)] {
         let found = std::fs::metadata(user.local(&format!("back/tree/{name}"))).unwrap();
         assert_eq!((found.mtime(), found.mtime_nsec()), (1_234_567_890, 123_456_789), "{name}");
@@ -438,29 +438,29 @@ async fn recursive_transfer_keeps_empty_directories_mtime_and_execute_bit() {
     let later = then + std::time::Duration::from_secs(1);
     let file = std::fs::File::open(&newer).unwrap();
     file.set_times(std::fs::FileTimes::new().set_modified(later)).unwrap();
-    user.dbfs(&["update", &newer, "/me/tree/run"]).await.done();
-    let seen = user.dbfs(&["stat", "--json", "/me/tree/run"]).await.done();
+    user.dbfs(&["update", &newer, "/me/tree/run"]).await.succeeds();
+    let seen = user.dbfs(&["stat", "--json", "/me/tree/run"]).await.succeeds();
     let seen: serde_json::Value = serde_json::from_str(&seen).unwrap();
     assert_eq!(
         seen["metadata"],
         serde_json::json!({ "dbfs.executable": "true", "dbfs.modified-nanos": "1234567891123456789" })
     );
     // Without -r the download restores only the content, not the file mode.
-    user.dbfs(&["download", "/me/tree/run", &user.local("run")]).await.done();
+    user.dbfs(&["download", "/me/tree/run", &user.local("run")]).await.succeeds();
     assert_eq!(std::fs::metadata(user.local("run")).unwrap().mode() & 0o111, 0);
 }
 
 /// The resume state files of uploads are skipped because they change during the upload and contain keys.
 #[tokio::test]
 async fn a_home_directory_is_uploaded_without_the_state_files_of_uploads() {
-    let user = User::with(&[]).await;
+    let user = User::with_remote_files(&[]).await;
     user.write("f", b"x");
     user.write(".local/state/dbfs/uploads/x.json", b"{}");
-    user.dbfs(&["upload", "-r", &user.local(""), "/me/home"]).await.done();
+    user.dbfs(&["upload", "-r", &user.local(""), "/me/home"]).await.succeeds();
     let files = user.remote_files();
     assert!(files.contains(&"/me/home/f".to_owned()), "{files:?}");
     assert!(!files.iter().any(|path| path.contains("uploads")), "{files:?}");
     // A source that is named explicitly is uploaded, wherever it is.
-    user.dbfs(&["upload", &user.local(".local/state/dbfs/uploads/x.json"), "/me/state"]).await.done();
+    user.dbfs(&["upload", &user.local(".local/state/dbfs/uploads/x.json"), "/me/state"]).await.succeeds();
     assert!(user.remote_files().contains(&"/me/state".to_owned()));
 }

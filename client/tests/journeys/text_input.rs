@@ -27,7 +27,7 @@ async fn files_saved_on_windows_are_read() {
     let file = user.write("installation.yaml", &utf16(users));
     let ended = user.dbfs(&["apply", "--ca", &ca, "-f", &file]).await;
     assert_eq!(ended.err.matches("ends with a space").count(), 1, "{ended:?}");
-    ended.done();
+    ended.succeeds();
     let mut state = user.fake.world.state();
     assert_eq!(state.account("ada").unwrap().password, "good enough");
     assert_eq!(state.account("bob").unwrap().password, "good enough ");
@@ -40,11 +40,11 @@ async fn secrets_copied_from_windows_files_log_in() {
     let login = |name: &str, password: &str| {
         Environment::of([("HOME", home), ("DBFS_USER", name), ("DBFS_PASSWORD", password)])
     };
-    user.dbfs_in(login("me", &windows("secret\n")), &["whoami"]).await.done();
-    user.dbfs_in(login("marked", &windows("secret\n")), &["whoami"]).await.done();
+    user.dbfs_in(login("me", &windows("secret\n")), &["whoami"]).await.succeeds();
+    user.dbfs_in(login("marked", &windows("secret\n")), &["whoami"]).await.succeeds();
     let before = user.fake.world.count("login");
     user.dbfs_in(login("me", "wrong"), &["whoami"]).await.fails(4, "E_LOGIN");
     assert_eq!(user.fake.world.count("login"), before + 1, "only a byte order mark causes a second attempt");
     let token = windows("sesame \n");
-    user.dbfs_in(Environment::of([("HOME", home), ("DBFS_TOKEN", token.as_str())]), &["whoami"]).await.done();
+    user.dbfs_in(Environment::of([("HOME", home), ("DBFS_TOKEN", token.as_str())]), &["whoami"]).await.succeeds();
 }

@@ -21,7 +21,7 @@ use crate::{content, digest, path};
 const CHUNK: usize = 2 << 20;
 
 /// Reads the file's content directly from its copies on the fake nodes.
-pub(crate) fn stored(fake: &Fake, name: &str) -> Option<Vec<u8>> {
+pub(crate) fn stored_content(fake: &Fake, name: &str) -> Option<Vec<u8>> {
     let version = fake.world.state().files.get(name).cloned()?;
     let mut bytes = Vec::new();
     for receipt in &version.receipts {
@@ -36,7 +36,7 @@ async fn put(client: &Client, bytes: &[u8], options: UploadOptions) -> Result<cl
 }
 
 #[tokio::test]
-async fn every_kind_of_source_and_length() {
+async fn upload_works_for_every_source_and_length() {
     let fake = Fake::start(1, 3).await;
     let client = fake.client().await;
     for length in [0, 1, CHUNK - 1, CHUNK, CHUNK + 1, 3 * CHUNK, 5 * CHUNK + 77] {
@@ -55,7 +55,7 @@ async fn every_kind_of_source_and_length() {
             assert_eq!(receipt.chunks as usize, length.div_ceil(CHUNK));
             assert_eq!(receipt.chunks_sent, receipt.chunks);
             assert_eq!(receipt.durability.unwrap().copies, 2);
-            assert_eq!(stored(&fake, "/me/f").unwrap(), bytes, "{name} of {length}");
+            assert_eq!(stored_content(&fake, "/me/f").unwrap(), bytes, "{name} of {length}");
             let now = progress.now();
             assert_eq!((now.bytes_done, now.bytes_total), (length as u64, Some(length as u64)), "{name}");
             assert_eq!(Some(now.chunks_done), now.chunks_total);
@@ -63,7 +63,7 @@ async fn every_kind_of_source_and_length() {
     }
     let source = Source::generated(ByteCount::new(700_000), 5);
     let receipt = client.upload(source, &path("/me/g"), Default::default()).await.unwrap();
-    assert_eq!(receipt.digest, digest(&stored(&fake, "/me/g").unwrap()));
+    assert_eq!(receipt.digest, digest(&stored_content(&fake, "/me/g").unwrap()));
 }
 
 #[tokio::test]
@@ -84,7 +84,7 @@ async fn a_primary_that_dies_within_a_chunk_is_avoided() {
     let progress = options.progress.clone();
     let receipt = put(&client, &bytes, options).await.unwrap();
     assert_eq!(receipt.digest, digest(&bytes));
-    assert_eq!(stored(&fake, "/me/f").unwrap(), bytes);
+    assert_eq!(stored_content(&fake, "/me/f").unwrap(), bytes);
     let avoided =
         |request: &proto::files::v1::PlanChunksRequest| request.chunks.iter().any(|chunk| chunk.avoid_nodes == [1]);
     assert!(fake.world.state().plan_requests.iter().any(avoided));
@@ -106,7 +106,7 @@ async fn nodes_that_are_busy_are_waited_for() {
     }
     let bytes = content(2 * CHUNK, 2);
     put(&client, &bytes, UploadOptions::default()).await.unwrap();
-    assert_eq!(stored(&fake, "/me/f").unwrap(), bytes);
+    assert_eq!(stored_content(&fake, "/me/f").unwrap(), bytes);
 }
 
 /// The wait for busy nodes has a limit of its own, and the error names the reason.
@@ -139,13 +139,13 @@ async fn a_cluster_that_cannot_answer_now_is_waited_for() {
     for _ in 0..4 {
         for (kind, code) in [(Kind::Busy, "E_BUSY"), (Kind::Retry, "E_TICKET_KEY")] {
             let refusal = RpcError::new(kind, code, "as the test asked");
-            fake.world.script("plan chunks", Fault::Refuse(refusal.clone()));
-            fake.world.script("seal", Fault::Refuse(refusal));
+            fake.world.inject("plan chunks", Fault::Refuse(refusal.clone()));
+            fake.world.inject("seal", Fault::Refuse(refusal));
         }
     }
     let bytes = content(CHUNK, 2);
     put(&client, &bytes, UploadOptions::default()).await.unwrap();
-    assert_eq!(stored(&fake, "/me/f").unwrap(), bytes);
+    assert_eq!(stored_content(&fake, "/me/f").unwrap(), bytes);
 }
 
 #[tokio::test]
@@ -179,7 +179,7 @@ async fn failed_nodes_are_retried_if_no_others_exist() {
     }
     let bytes = content(6 * CHUNK, 2);
     put(&client, &bytes, UploadOptions::default()).await.unwrap();
-    assert_eq!(stored(&fake, "/me/f").unwrap(), bytes);
+    assert_eq!(stored_content(&fake, "/me/f").unwrap(), bytes);
 }
 
 #[tokio::test]
@@ -215,7 +215,7 @@ async fn upload_continues_after_a_node_stalls() {
     fake.nodes[0].put_faults.lock().push_back(PutFault::Silence);
     let bytes = content(2 * CHUNK, 4);
     put(&client, &bytes, UploadOptions::default()).await.unwrap();
-    assert_eq!(stored(&fake, "/me/f").unwrap(), bytes);
+    assert_eq!(stored_content(&fake, "/me/f").unwrap(), bytes);
 }
 
 #[tokio::test]
@@ -247,7 +247,7 @@ async fn every_lost_answer_leads_to_one_version() {
     for call in ["hello", "open upload", "plan chunks", "seal"] {
         let fake = Fake::start(3, 3).await;
         let client = fake.client().await;
-        fake.world.script(call, Fault::LoseAnswer);
+        fake.world.inject(call, Fault::LoseAnswer);
         let bytes = content(2 * CHUNK + 5, 6);
         let receipt = put(&client, &bytes, UploadOptions::default()).await.unwrap();
         let state = fake.world.state();
@@ -296,7 +296,7 @@ async fn chunks_lost_before_the_seal_are_sent_again() {
     let options = UploadOptions::default();
     let progress = options.progress.clone();
     let receipt = put(&client, &bytes, options).await.unwrap();
-    assert_eq!(stored(&fake, "/me/f").unwrap(), bytes);
+    assert_eq!(stored_content(&fake, "/me/f").unwrap(), bytes);
     assert_eq!(receipt.chunks, 5);
     // The receipt and the progress count a resent chunk only once.
     assert_eq!((receipt.chunks_sent, receipt.sent), (5, receipt.size));
@@ -331,7 +331,7 @@ async fn unmet_condition_fails_the_upload_with_a_conflict() {
     assert!(second.version > first.version);
     let stale = update("four", Some(first.version)).await.unwrap_err();
     assert_eq!(stale.code(), "E_CONFLICT");
-    assert_eq!(stored(&fake, "/me/f").unwrap(), b"three");
+    assert_eq!(stored_content(&fake, "/me/f").unwrap(), b"three");
     let missing = client.update(Source::bytes("x"), &path("/me/none"), None, UploadOptions::default()).await;
     assert_eq!(missing.unwrap_err().code(), "E_CONFLICT");
 }
@@ -346,7 +346,7 @@ async fn a_small_upload_whose_session_is_lost_begins_again_under_its_key() {
     let text = content(100_000, 10);
     let receipt = put(&client, &text, options).await.unwrap();
     assert!(!receipt.already_published);
-    assert_eq!(stored(&fake, "/me/f").unwrap(), text);
+    assert_eq!(stored_content(&fake, "/me/f").unwrap(), text);
     assert_eq!(fake.world.state().uploads.len(), 3);
     assert_eq!(progress.now().bytes_done, 100_000);
     // If the session is lost every time, the upload eventually fails and its version never appears.
@@ -354,7 +354,7 @@ async fn a_small_upload_whose_session_is_lost_begins_again_under_its_key() {
     let error = put(&client, b"x", UploadOptions::default()).await.unwrap_err();
     assert!(matches!(&error, Error::UploadFailed { .. }), "{error:?}");
     assert_eq!((error.kind(), error.code()), (Kind::Retry, "E_SESSION_LOST"));
-    assert_eq!(stored(&fake, "/me/f").unwrap(), text);
+    assert_eq!(stored_content(&fake, "/me/f").unwrap(), text);
 }
 
 #[tokio::test]
@@ -375,21 +375,21 @@ async fn outcome_of_an_unknown_session_is_resolved_by_its_key() {
     let client = fake.client().await;
     let unknown = || Fault::Refuse(RpcError::new(Kind::NotFound, "E_UPLOAD_NOT_FOUND", "unknown"));
     // The key belongs to an open session, which is aborted.
-    fake.world.script("seal", never("seal"));
-    fake.world.script("abort upload", unknown());
+    fake.world.inject("seal", fatal_refusal("seal"));
+    fake.world.inject("abort upload", unknown());
     let error = put(&client, b"x", UploadOptions::default()).await.unwrap_err();
     assert!(matches!(&error, Error::UploadFailed { .. }), "{error:?}");
     assert_eq!(error.code(), "E_BROKEN");
     assert_eq!(fake.world.count("abort upload"), 2);
     // The key belongs to a published session, so the upload succeeds.
-    fake.world.script("seal", Fault::LoseAnswer);
-    fake.world.script("seal", never("seal"));
-    fake.world.script("abort upload", unknown());
+    fake.world.inject("seal", Fault::LoseAnswer);
+    fake.world.inject("seal", fatal_refusal("seal"));
+    fake.world.inject("abort upload", unknown());
     let receipt = put(&client, b"y", UploadOptions::default()).await.unwrap();
     assert_eq!(fake.world.state().files["/me/f"].version, receipt.version.get());
 }
 
-fn never(call: &'static str) -> Fault {
+fn fatal_refusal(call: &'static str) -> Fault {
     Fault::Refuse(RpcError::new(Kind::Fatal, "E_BROKEN", format!("{call} is broken")))
 }
 
@@ -397,7 +397,7 @@ fn never(call: &'static str) -> Fault {
 async fn failure_is_claimed_only_after_an_abort() {
     let fake = Fake::start(1, 3).await;
     let client = fake.client().await;
-    fake.world.script("seal", never("seal"));
+    fake.world.inject("seal", fatal_refusal("seal"));
     let error = put(&client, b"x", UploadOptions::default()).await.unwrap_err();
     assert!(matches!(&error, Error::UploadFailed { .. }), "{error:?}");
     assert_eq!(error.code(), "E_BROKEN");
@@ -411,8 +411,8 @@ async fn upload_published_despite_a_lost_answer_succeeds() {
     let fake = Fake::start(1, 3).await;
     let client = fake.client().await;
     // The seal is applied, but its answer is lost. Every retry is refused.
-    fake.world.script("seal", Fault::LoseAnswer);
-    fake.world.script("seal", never("seal"));
+    fake.world.inject("seal", Fault::LoseAnswer);
+    fake.world.inject("seal", fatal_refusal("seal"));
     let receipt = put(&client, b"x", UploadOptions::default()).await.unwrap();
     assert_eq!(receipt.digest, digest(b"x"));
     assert_eq!(fake.world.state().files["/me/f"].version, receipt.version.get());
@@ -422,9 +422,9 @@ async fn upload_published_despite_a_lost_answer_succeeds() {
 async fn when_nothing_can_be_learned_the_outcome_is_unknown() {
     let fake = Fake::start(1, 3).await;
     let client = fake.client().await;
-    fake.world.script("seal", Fault::LoseAnswer);
-    fake.world.script("seal", never("seal"));
-    fake.world.script("abort upload", never("abort upload"));
+    fake.world.inject("seal", Fault::LoseAnswer);
+    fake.world.inject("seal", fatal_refusal("seal"));
+    fake.world.inject("abort upload", fatal_refusal("abort upload"));
     let options = UploadOptions { key: Some(client.upload_key().await.unwrap()), ..UploadOptions::default() };
     let error = put(&client, b"x", options.clone()).await.unwrap_err();
     let Error::OutcomeUnknown { upload: Some(upload), key, .. } = &error else {
@@ -458,7 +458,7 @@ async fn file_modified_during_upload_is_refused() {
     vandal.await.unwrap();
     assert_eq!(error.code(), "E_SOURCE_CHANGED", "{error:?}");
     assert!(matches!(error, Error::UploadFailed { .. }));
-    assert!(stored(&fake, "/me/f").is_none());
+    assert!(stored_content(&fake, "/me/f").is_none());
 }
 
 #[tokio::test]
@@ -506,9 +506,9 @@ async fn a_stream_that_fails_aborts_with_its_error() {
 }
 
 /// An endless input that counts the bytes read.
-struct Endless(std::sync::Arc<std::sync::atomic::AtomicUsize>);
+struct EndlessReader(std::sync::Arc<std::sync::atomic::AtomicUsize>);
 
-impl tokio::io::AsyncRead for Endless {
+impl tokio::io::AsyncRead for EndlessReader {
     fn poll_read(
         self: std::pin::Pin<&mut Self>,
         _: &mut std::task::Context<'_>,
@@ -530,7 +530,7 @@ async fn a_stream_is_read_no_further_than_its_window() {
         node.put_faults.lock().extend(std::iter::repeat_with(|| PutFault::Silence).take(9));
     }
     let read = std::sync::Arc::new(std::sync::atomic::AtomicUsize::new(0));
-    let source = Source::stream(Endless(std::sync::Arc::clone(&read)));
+    let source = Source::stream(EndlessReader(std::sync::Arc::clone(&read)));
     let stop = Shutdown::new();
     let options = UploadOptions { shutdown: stop.clone(), ..UploadOptions::default() };
     let upload = tokio::spawn(async move { client.upload(source, &path("/me/f"), options).await });
@@ -570,7 +570,7 @@ async fn interrupted_upload_resumes_with_the_missing_chunks() {
     let receipt = client.resume_upload(&state, Source::bytes(bytes.clone()), UploadOptions::default()).await.unwrap();
     assert_eq!(receipt.chunks_sent, 12 - known);
     assert_eq!(receipt.digest, digest(&bytes));
-    assert_eq!(stored(&fake, "/me/f").unwrap(), bytes);
+    assert_eq!(stored_content(&fake, "/me/f").unwrap(), bytes);
     let again = client.resume_upload(&state, Source::bytes(bytes), UploadOptions::default()).await.unwrap();
     assert!(again.already_published);
 }
@@ -583,7 +583,7 @@ async fn resumed_upload_sends_only_changed_chunks() {
     let options = UploadOptions { on_interrupt: OnInterrupt::Keep, ..UploadOptions::default() };
     let (stop, checkpoint) = (options.shutdown.clone(), options.checkpoint.clone());
     // All chunks arrive, but the seal gets no answer.
-    fake.world.script("seal", Fault::Silence(Duration::from_secs(60)));
+    fake.world.inject("seal", Fault::Silence(Duration::from_secs(60)));
     let task = tokio::spawn({
         let (client, bytes) = (client.clone(), bytes.clone());
         async move { put(&client, &bytes, options).await }
@@ -598,7 +598,7 @@ async fn resumed_upload_sends_only_changed_chunks() {
     let source = Source::stream(std::io::Cursor::new(bytes.clone()));
     let receipt = client.resume_upload(&state, source, UploadOptions::default()).await.unwrap();
     assert_eq!(receipt.chunks_sent, 1);
-    assert_eq!(stored(&fake, "/me/f").unwrap(), bytes);
+    assert_eq!(stored_content(&fake, "/me/f").unwrap(), bytes);
 }
 
 #[tokio::test]
@@ -607,7 +607,7 @@ async fn an_aborted_upload_cannot_be_resumed() {
     let client = fake.client().await;
     let options = UploadOptions::default();
     let checkpoint = options.checkpoint.clone();
-    fake.world.script("seal", never("seal"));
+    fake.world.inject("seal", fatal_refusal("seal"));
     put(&client, b"x", options).await.unwrap_err();
     let state = checkpoint.current().unwrap();
     let error = client.resume_upload(&state, Source::bytes("x"), UploadOptions::default()).await.unwrap_err();
@@ -625,7 +625,7 @@ async fn aborting_a_published_upload_is_refused() {
 
 /// The client finds out which node hangs, and sends the chunks elsewhere long before a timeout.
 #[tokio::test]
-async fn a_node_that_hangs_holds_up_no_write() {
+async fn hung_node_does_not_block_writes() {
     let fake = Fake::start(1, 3).await;
     let mut settings = fake.settings();
     settings.limits.data_stall_timeout = Duration::from_secs(3600);
@@ -640,7 +640,7 @@ async fn a_node_that_hangs_holds_up_no_write() {
     fake.nodes[1].hangs.store(true, Ordering::SeqCst);
     write("/me/g").await;
     // Later uploads by this client avoid the hung node.
-    let puts = || fake.world.state().plan_requests.iter().filter(|asked| asks_for(asked)).count();
+    let puts = || fake.world.state().plan_requests.iter().filter(|asked| allows_hung_node(asked)).count();
     for _ in 0..5 {
         let before = puts();
         write("/me/h").await;
@@ -653,6 +653,6 @@ async fn a_node_that_hangs_holds_up_no_write() {
 }
 
 /// Whether the request plans a chunk for which node 2 may be chosen.
-fn asks_for(request: &proto::files::v1::PlanChunksRequest) -> bool {
+fn allows_hung_node(request: &proto::files::v1::PlanChunksRequest) -> bool {
     request.chunks.iter().any(|chunk| !chunk.avoid_nodes.contains(&2))
 }

@@ -18,7 +18,7 @@ use serde_json::Value;
 use crate::fake::Fake;
 
 #[derive(Parser)]
-struct Line {
+struct CommandLine {
     #[command(flatten)]
     options: Options,
     #[command(subcommand)]
@@ -46,15 +46,15 @@ impl CapturedOutput {
 
 /// The output and the result of a command.
 #[derive(Debug)]
-pub(crate) struct Ended {
+pub(crate) struct CommandResult {
     pub(crate) out: String,
     pub(crate) err: String,
     pub(crate) result: Result<(), Failure>,
 }
 
-impl Ended {
+impl CommandResult {
     #[track_caller]
-    pub(crate) fn done(self) -> String {
+    pub(crate) fn succeeds(self) -> String {
         assert!(self.result.is_ok(), "{self:?}");
         self.out
     }
@@ -66,8 +66,8 @@ impl Ended {
     }
 
     #[track_caller]
-    pub(crate) fn objects(self) -> Vec<Value> {
-        let text = self.done();
+    pub(crate) fn json_objects(self) -> Vec<Value> {
+        let text = self.succeeds();
         text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
     }
 }
@@ -83,12 +83,12 @@ impl User {
     /// Creates a user with a profile, as `dbfs login` would write it.
     pub(crate) async fn new() -> Self {
         let fake = Fake::start(1, 3).await;
-        let user = Self::unknown(fake);
-        user.know(Some("sesame"), None);
+        let user = Self::without_profile(fake);
+        user.save_profile(Some("sesame"), None);
         user
     }
 
-    pub(crate) fn unknown(fake: Fake) -> Self {
+    pub(crate) fn without_profile(fake: Fake) -> Self {
         Self { fake, home: tempfile::tempdir().unwrap(), shutdown: Shutdown::new() }
     }
 
@@ -100,7 +100,7 @@ impl User {
         self.environment().profiles().unwrap()
     }
 
-    pub(crate) fn know(&self, token: Option<&str>, password: Option<&str>) {
+    pub(crate) fn save_profile(&self, token: Option<&str>, password: Option<&str>) {
         let settings = self.fake.settings();
         let hour = WallTime::from_millis(Clock::real().wall().as_millis() + 3_600_000);
         let mut profile = Profile::new(settings.supernodes, settings.ca_pem, "me".to_owned());
@@ -125,23 +125,28 @@ impl User {
         path.display().to_string()
     }
 
-    pub(crate) async fn dbfs(&self, arguments: &[&str]) -> Ended {
+    pub(crate) async fn dbfs(&self, arguments: &[&str]) -> CommandResult {
         self.dbfs_in(self.environment(), arguments).await
     }
 
-    pub(crate) async fn dbfs_in(&self, environment: Environment, arguments: &[&str]) -> Ended {
+    pub(crate) async fn dbfs_in(&self, environment: Environment, arguments: &[&str]) -> CommandResult {
         let (out, err) = (CapturedOutput::default(), CapturedOutput::default());
         let to = [&out, &err].map(|heard| Box::new(heard.clone()) as Box<dyn Write + Send>);
         let result = self.dbfs_to(to, environment, arguments).await;
-        Ended { out: out.text(), err: err.text(), result }
+        CommandResult { out: out.text(), err: err.text(), result }
     }
 
     /// Runs a command that writes its stdout to `out` and treats the standard streams in `closed` as closed.
-    pub(crate) async fn dbfs_without(&self, closed: Closed, out: Box<dyn Write + Send>, arguments: &[&str]) -> Ended {
+    pub(crate) async fn dbfs_with_closed(
+        &self,
+        closed: Closed,
+        out: Box<dyn Write + Send>,
+        arguments: &[&str],
+    ) -> CommandResult {
         let err = CapturedOutput::default();
         let to = [out, Box::new(err.clone())];
         let result = self.run(closed, to, self.environment(), arguments).await;
-        Ended { out: String::new(), err: err.text(), result }
+        CommandResult { out: String::new(), err: err.text(), result }
     }
 
     /// Runs a command that writes its stdout and stderr to the two writers in `to`.
@@ -161,7 +166,7 @@ impl User {
         environment: Environment,
         arguments: &[&str],
     ) -> Result<(), Failure> {
-        let line = Line::parse_from([&["dbfs"], arguments].concat());
+        let line = CommandLine::parse_from([&["dbfs"], arguments].concat());
         let context = Context {
             console: Console::to_writers(&line.options, out, err).without(closed),
             options: line.options,

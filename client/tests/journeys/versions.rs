@@ -90,12 +90,12 @@ async fn inconsistent_manifest_is_a_protocol_error() {
 async fn download_of_a_version_never_returns_another_version() {
     let user = User::new().await;
     let (old, new) = (user.write("old", b"old"), user.write("new", b"newer"));
-    user.dbfs(&["upload", &old, "/me/f"]).await.done();
+    user.dbfs(&["upload", &old, "/me/f"]).await.succeeds();
     let version = user.fake.world.state().files["/me/f"].version.to_string();
-    user.dbfs(&["upload", &new, "/me/f"]).await.done();
+    user.dbfs(&["upload", &new, "/me/f"]).await.succeeds();
     let to = user.local("got");
     let download = ["download", "--version", &version, "/me/f", &to];
-    user.dbfs(&download).await.done();
+    user.dbfs(&download).await.succeeds();
     assert_eq!(std::fs::read(&to).unwrap(), b"old");
     user.fake.world.state().forgets_versions = true;
     user.dbfs(&download).await.fails(2, "E_PROTOCOL");
@@ -163,13 +163,13 @@ async fn range_download_ignores_the_part_file_of_an_interrupted_download() {
     let target = fake.directory.path().join("got");
     let resume = |options| DownloadOptions { resume: true, ..options };
     let hidden = fake.world.state().files["/me/f"].receipts[5].statement.attempt;
-    let taken: Vec<_> = fake.nodes.iter().map(|node| node.take(hidden)).collect();
+    let taken: Vec<_> = fake.nodes.iter().map(|node| node.take_chunk(hidden)).collect();
     let whole = resume(DownloadOptions::default());
     let file = path("/me/f");
     let error = client.download(&file, Sink::file(&target), whole).await.unwrap_err();
     assert!(matches!(error, Error::ChunkNotReadable { index: 5, .. }), "{error:?}");
     for (node, content) in fake.nodes.iter().zip(taken) {
-        node.give(hidden, content);
+        node.restore_chunk(hidden, content);
     }
     let options = resume(range(CHUNK, 6 * CHUNK - 1));
     let report = client.download(&file, Sink::file(&target), options).await.unwrap();

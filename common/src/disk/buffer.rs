@@ -182,7 +182,7 @@ impl std::fmt::Debug for AlignedBuf {
 impl Drop for AlignedBuf {
     fn drop(&mut self) {
         if let (Some(pages), Some(home)) = (self.pages.take(), self.home.take()) {
-            home.pool.keep(home.size, pages);
+            home.pool.recycle(home.size, pages);
         }
     }
 }
@@ -197,11 +197,11 @@ pub struct BufferPool(Arc<Shared>);
 struct Shared {
     room: Arc<Semaphore>,
     bytes_max: usize,
-    idle: Mutex<Idle>,
+    idle: Mutex<FreeLists>,
 }
 
 #[derive(Default)]
-struct Idle {
+struct FreeLists {
     bytes: usize,
     pages: [Vec<Pages>; 4],
 }
@@ -224,14 +224,14 @@ impl BufferPool {
     pub async fn take(&self, size: BufferSize) -> AlignedBuf {
         let room = Arc::clone(&self.0.room);
         let permit = room.acquire_many_owned(size.permits()).await.expect("the semaphore of a pool is never closed");
-        self.fetch(size, permit)
+        self.reuse_or_allocate(size, permit)
     }
 
     /// Takes an empty buffer; `None` if the limit does not allow it now.
     pub fn try_take(&self, size: BufferSize) -> Option<AlignedBuf> {
         let room = Arc::clone(&self.0.room);
         let permit = room.try_acquire_many_owned(size.permits()).ok()?;
-        Some(self.fetch(size, permit))
+        Some(self.reuse_or_allocate(size, permit))
     }
 
     /// Takes an empty buffer with room for `bytes`, or allocates one outside the pool. The caller bounds the memory.
@@ -245,8 +245,8 @@ impl BufferPool {
         ByteCount::new(self.0.bytes_max.saturating_sub(free) as u64)
     }
 
-    fn fetch(&self, size: BufferSize, permit: OwnedSemaphorePermit) -> AlignedBuf {
-        let kept = self.0.idle.lock().fetch(size);
+    fn reuse_or_allocate(&self, size: BufferSize, permit: OwnedSemaphorePermit) -> AlignedBuf {
+        let kept = self.0.idle.lock().pop(size);
         AlignedBuf {
             pages: Some(kept.unwrap_or_else(|| Pages::new(size.bytes()))),
             length: 0,
@@ -262,7 +262,7 @@ impl std::fmt::Debug for BufferPool {
 }
 
 impl Shared {
-    fn keep(&self, size: BufferSize, pages: Pages) {
+    fn recycle(&self, size: BufferSize, pages: Pages) {
         let mut idle = self.idle.lock();
         if idle.bytes + size.bytes() <= self.bytes_max
             && let Some(slot) = idle.pages.get_mut(size.slot())
@@ -273,8 +273,8 @@ impl Shared {
     }
 }
 
-impl Idle {
-    fn fetch(&mut self, size: BufferSize) -> Option<Pages> {
+impl FreeLists {
+    fn pop(&mut self, size: BufferSize) -> Option<Pages> {
         let pages = self.pages.get_mut(size.slot())?.pop()?;
         self.bytes = self.bytes.saturating_sub(size.bytes());
         Some(pages)

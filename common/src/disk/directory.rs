@@ -78,7 +78,7 @@ struct Directory {
 }
 
 impl Directory {
-    fn at(&self, name: &str) -> io::Result<PathBuf> {
+    fn file_path(&self, name: &str) -> io::Result<PathBuf> {
         if name.is_empty() || name.contains('/') || name == "." || name == ".." {
             return Err(io::ErrorKind::InvalidInput.into());
         }
@@ -92,16 +92,16 @@ impl Driver for Directory {
     }
 
     fn open(&self, name: &str, mode: OpenMode) -> Pending<io::Result<Arc<dyn DriverFile>>> {
-        let path = self.at(name);
+        let path = self.file_path(name);
         let directory = self.path.clone();
         let direct_io = self.direct_io;
         let lock = self.lock.lock().clone();
         let workers = Arc::clone(&self.workers);
         self.workers.run(Operation::Other, move || {
-            let lock = lock.ok_or_else(closed)?;
+            let lock = lock.ok_or_else(closed_error)?;
             check_mount(&lock, &directory)?;
             let (file, direct) = open_file(&path?, mode, direct_io)?;
-            let opened = Opened { file, direct, _lock: lock };
+            let opened = OpenFile { file, direct, _lock: lock };
             Ok(Arc::new(DirectoryFile { opened: Arc::new(opened), workers }) as Arc<dyn DriverFile>)
         })
     }
@@ -121,22 +121,22 @@ impl Driver for Directory {
     }
 
     fn remove(&self, name: &str) -> Pending<io::Result<()>> {
-        let path = self.at(name);
+        let path = self.file_path(name);
         let directory = self.path.clone();
         let lock = self.lock.lock().clone();
         self.workers.run(Operation::Other, move || {
-            check_mount(&*lock.ok_or_else(closed)?, &directory)?;
+            check_mount(&*lock.ok_or_else(closed_error)?, &directory)?;
             std::fs::remove_file(path?)
         })
     }
 
     #[allow(clippy::disallowed_methods, reason = "the fsync follows in `Disk::rename`")]
     fn rename(&self, from: &str, to: &str) -> Pending<io::Result<()>> {
-        let paths = self.at(from).and_then(|from| Ok((from, self.at(to)?)));
+        let paths = self.file_path(from).and_then(|from| Ok((from, self.file_path(to)?)));
         let directory = self.path.clone();
         let lock = self.lock.lock().clone();
         self.workers.run(Operation::Other, move || {
-            check_mount(&*lock.ok_or_else(closed)?, &directory)?;
+            check_mount(&*lock.ok_or_else(closed_error)?, &directory)?;
             let (from, to) = paths?;
             std::fs::rename(from, to)
         })
@@ -168,7 +168,7 @@ impl Driver for Directory {
     }
 }
 
-fn closed() -> io::Error {
+fn closed_error() -> io::Error {
     io::Error::other("the disk was closed")
 }
 
@@ -211,7 +211,7 @@ fn open_file(path: &Path, mode: OpenMode, direct_io: bool) -> io::Result<(File, 
     }
 }
 
-struct Opened {
+struct OpenFile {
     file: File,
     direct: bool,
     /// Keeps the directory locked while an operation is still running.
@@ -219,7 +219,7 @@ struct Opened {
 }
 
 struct DirectoryFile {
-    opened: Arc<Opened>,
+    opened: Arc<OpenFile>,
     workers: Arc<Workers>,
 }
 
@@ -227,7 +227,7 @@ impl DirectoryFile {
     fn run<T: Send + 'static>(
         &self,
         kind: Operation,
-        work: impl FnOnce(&Opened) -> io::Result<T> + Send + 'static,
+        work: impl FnOnce(&OpenFile) -> io::Result<T> + Send + 'static,
     ) -> Pending<io::Result<T>> {
         let opened = Arc::clone(&self.opened);
         self.workers.run(kind, move || work(&opened))
@@ -314,7 +314,7 @@ pub fn copied_parts() -> u64 {
 
 static COPIED_PARTS: AtomicU64 = AtomicU64::new(0);
 
-fn write_fully(opened: &Opened, parts: &[Bytes], offset: u64) -> io::Result<()> {
+fn write_fully(opened: &OpenFile, parts: &[Bytes], offset: u64) -> io::Result<()> {
     let mut copies = Vec::new();
     if opened.direct {
         if parts.iter().any(|part| !part.len().is_multiple_of(PAGE_BYTES)) {
@@ -369,7 +369,7 @@ type Job = Box<dyn FnOnce(bool) + Send>;
 struct Workers(Arc<Queue>);
 
 struct Queue {
-    waiting: Mutex<Waiting>,
+    waiting: Mutex<QueueState>,
     wake: Condvar,
     operations: Arc<Operations>,
     threads: usize,
@@ -377,7 +377,7 @@ struct Queue {
 }
 
 #[derive(Default)]
-struct Waiting {
+struct QueueState {
     jobs: VecDeque<Job>,
     closed: bool,
 }
@@ -439,7 +439,7 @@ impl Queue {
     /// Queues the job, or rejects it if the queue is full. If every thread is hung, rejects this job and all queued
     /// jobs.
     fn push(&self, job: Job) {
-        let hangs = self.operations.running_for(self.hang_after) >= self.threads;
+        let hangs = self.operations.count_older_than(self.hang_after) >= self.threads;
         let mut waiting = self.waiting.lock();
         let mut refused = if hangs { std::mem::take(&mut waiting.jobs) } else { VecDeque::new() };
         if hangs || waiting.jobs.len() >= OPERATIONS_WAITING_MAX {
@@ -502,7 +502,7 @@ mod tests {
 
     /// Operations queued for a hung disk would hold memory that other disks need.
     #[tokio::test]
-    async fn nothing_waits_while_every_thread_hangs() {
+    async fn operations_are_rejected_while_every_thread_hangs() {
         let workers = Workers::start(2, Duration::from_millis(20)).unwrap();
         let hang = || {
             let (go_on, hanging) = tokio::sync::oneshot::channel::<()>();
@@ -514,13 +514,13 @@ mod tests {
             (go_on, pending)
         };
         let (first, _) = hang();
-        while workers.0.operations.longest() < Duration::from_millis(20) {
+        while workers.0.operations.oldest_age() < Duration::from_millis(20) {
             tokio::task::yield_now().await;
         }
         workers.run(Operation::Other, || Ok(())).await.unwrap();
         let (second, ended) = hang();
         let waiting = workers.run(Operation::Write, || Ok(()));
-        while workers.0.operations.running_for(Duration::from_millis(20)) < 2 {
+        while workers.0.operations.count_older_than(Duration::from_millis(20)) < 2 {
             tokio::task::yield_now().await;
         }
         let late = workers.run(Operation::Sync, || Ok(())).await;

@@ -31,28 +31,29 @@ impl Disk {
     /// Returns a view of this disk that encrypts its files. The view shares the lock and the health state of `self`.
     #[must_use]
     pub fn encrypted(&self, cipher: Cipher) -> Self {
-        let driver = Encrypted { below: Arc::clone(&self.driver), cipher, buffers: BufferPool::new(POOLED_BYTES_MAX) };
+        let driver =
+            EncryptedDriver { below: Arc::clone(&self.driver), cipher, buffers: BufferPool::new(POOLED_BYTES_MAX) };
         Self { driver: Arc::new(driver), health: Arc::clone(&self.health) }
     }
 }
 
-struct Encrypted {
+struct EncryptedDriver {
     below: Arc<dyn Driver>,
     cipher: Cipher,
     buffers: BufferPool,
 }
 
-fn stored(name: &str) -> String {
+fn stored_name(name: &str) -> String {
     format!("{name}{SUFFIX}")
 }
 
-impl Driver for Encrypted {
+impl Driver for EncryptedDriver {
     fn describe(&self) -> String {
         self.below.describe()
     }
 
     fn open(&self, name: &str, mode: OpenMode) -> Pending<io::Result<Arc<dyn DriverFile>>> {
-        let opening = self.below.open(&stored(name), mode);
+        let opening = self.below.open(&stored_name(name), mode);
         let (cipher, domain, buffers) = (self.cipher.clone(), domain_of(name), self.buffers.clone());
         Box::pin(async move {
             Ok(Arc::new(EncryptedFile { below: opening.await?, cipher, domain, buffers }) as Arc<dyn DriverFile>)
@@ -67,14 +68,14 @@ impl Driver for Encrypted {
     }
 
     fn remove(&self, name: &str) -> Pending<io::Result<()>> {
-        self.below.remove(&stored(name))
+        self.below.remove(&stored_name(name))
     }
 
     fn rename(&self, from: &str, to: &str) -> Pending<io::Result<()>> {
         if domain_of(from) != domain_of(to) {
             return Box::pin(async { Err(io::ErrorKind::InvalidInput.into()) });
         }
-        self.below.rename(&stored(from), &stored(to))
+        self.below.rename(&stored_name(from), &stored_name(to))
     }
 
     fn sync_directory(&self) -> Pending<io::Result<()>> {

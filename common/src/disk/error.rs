@@ -91,7 +91,7 @@ impl Error {
     /// permission.
     pub fn is_of_medium(&self) -> bool {
         match self {
-            Error::Io { source, .. } => is_of_medium(source),
+            Error::Io { source, .. } => is_media_error(source),
             _ => false,
         }
     }
@@ -103,7 +103,7 @@ pub(super) fn is_unsupported(error: &io::Error) -> bool {
 
 /// Whether a read failed because of a bad sector. False for a lack of memory or permission, and if the whole device is
 /// gone.
-fn is_of_medium(error: &io::Error) -> bool {
+fn is_media_error(error: &io::Error) -> bool {
     matches!(
         error.raw_os_error(),
         Some(libc::EIO | libc::EUCLEAN | libc::EBADMSG | libc::EILSEQ | libc::ENODATA | libc::EREMOTEIO)
@@ -116,7 +116,7 @@ mod tests {
 
     #[test]
     fn media_errors_are_distinguished_from_other_io_errors() {
-        assert!(is_of_medium(&io::Error::from_raw_os_error(libc::EIO)));
+        assert!(is_media_error(&io::Error::from_raw_os_error(libc::EIO)));
         for code in [
             libc::EMFILE,
             libc::ENOMEM,
@@ -127,7 +127,7 @@ mod tests {
             libc::ENODEV,
             libc::ENXIO,
         ] {
-            assert!(!is_of_medium(&io::Error::from_raw_os_error(code)), "{code}");
+            assert!(!is_media_error(&io::Error::from_raw_os_error(code)), "{code}");
         }
     }
 }

@@ -58,7 +58,7 @@ enum Fault {
     Other,
 }
 
-fn fault(error: &io::Error) -> Fault {
+fn classify(error: &io::Error) -> Fault {
     match error.raw_os_error() {
         Some(libc::ENOSPC | libc::EDQUOT) => return Fault::Full,
         Some(libc::EMFILE | libc::ENFILE | libc::ENOMEM | libc::ENOBUFS | libc::EINTR | libc::EAGAIN) => {
@@ -105,7 +105,7 @@ struct State {
 
 /// A running probe. Holds the failure count at the start of the probe.
 #[derive(Clone, Copy)]
-pub(super) struct Probing(u64);
+pub(super) struct ProbeToken(u64);
 
 impl Health {
     pub(super) fn new(disk: String) -> Self {
@@ -132,7 +132,7 @@ impl Health {
 
     /// Moves the disk to state `to` if that is worse than the current one. Keeps and logs only the first reason for
     /// each state.
-    pub(super) fn worsen(&self, to: DiskState) {
+    pub(super) fn degrade(&self, to: DiskState) {
         let mut state = self.state.lock();
         state.failures += 1;
         if to.rank() <= state.current.rank() {
@@ -153,13 +153,13 @@ impl Health {
         state.current = to;
     }
 
-    pub(super) fn begin_probe(&self) -> Probing {
-        Probing(self.state.lock().failures)
+    pub(super) fn begin_probe(&self) -> ProbeToken {
+        ProbeToken(self.state.lock().failures)
     }
 
     /// Makes a strained or stopped disk usable after a successful probe, unless another failure happened since the
     /// probe began.
-    pub(super) fn lift(&self, probing: Probing) {
+    pub(super) fn record_probe_success(&self, probing: ProbeToken) {
         let mut state = self.state.lock();
         let lifts = matches!(state.current, DiskState::Strained(_) | DiskState::Stopped(_));
         if lifts && state.failures == probing.0 {
@@ -170,35 +170,35 @@ impl Health {
     }
 
     /// Returns the error of a failed fsync and poisons the disk.
-    pub(super) fn unsynced(&self, name: &str, source: io::Error) -> Error {
+    pub(super) fn record_sync_failure(&self, name: &str, source: io::Error) -> Error {
         // If our own queue is full, the fsync never began.
-        if fault(&source) != Fault::Busy {
-            self.worsen(DiskState::Poisoned(format!("it could not fsync {name}: {source}")));
+        if classify(&source) != Fault::Busy {
+            self.degrade(DiskState::Poisoned(format!("it could not fsync {name}: {source}")));
         }
         self.wrap("fsync", name, source)
     }
 
     /// Returns the error of a failed write. Stops the disk unless the cause was a lack of space or resources.
-    pub(super) fn unwritten(&self, name: &str, source: io::Error) -> Error {
-        if matches!(fault(&source), Fault::Medium | Fault::Other | Fault::Missing) {
-            self.worsen(DiskState::Stopped(format!("it could not write {name}: {source}")));
+    pub(super) fn record_write_failure(&self, name: &str, source: io::Error) -> Error {
+        if matches!(classify(&source), Fault::Medium | Fault::Other | Fault::Missing) {
+            self.degrade(DiskState::Stopped(format!("it could not write {name}: {source}")));
         }
         self.wrap("write", name, source)
     }
 
     /// Returns the error of a failed change other than a write or fsync. Stops the disk only if the medium failed.
-    pub(super) fn refused(&self, operation: &'static str, name: &str, source: io::Error) -> Error {
-        if fault(&source) == Fault::Medium {
-            self.worsen(DiskState::Stopped(format!("it could not {operation} {name}: {source}")));
+    pub(super) fn record_change_failure(&self, operation: &'static str, name: &str, source: io::Error) -> Error {
+        if classify(&source) == Fault::Medium {
+            self.degrade(DiskState::Stopped(format!("it could not {operation} {name}: {source}")));
         }
         self.wrap(operation, name, source)
     }
 
     pub(super) fn wrap(&self, operation: &'static str, name: &str, source: io::Error) -> Error {
         let disk = self.disk.clone();
-        let fault = fault(&source);
+        let fault = classify(&source);
         if matches!(fault, Fault::Full | Fault::Exhausted) {
-            self.worsen(DiskState::Strained(format!("it could not {operation} {name}: {source}")));
+            self.degrade(DiskState::Strained(format!("it could not {operation} {name}: {source}")));
         }
         if fault == Fault::Full {
             self.state.lock().shortage = Some(source.kind());
@@ -226,25 +226,25 @@ mod tests {
     fn probe_clears_transient_errors_but_not_a_failed_fsync() {
         for code in [libc::EMFILE, libc::ENFILE, libc::ENOMEM, libc::ENOSPC, libc::EDQUOT] {
             let health = Health::new("d".to_owned());
-            health.unwritten("a", os(code));
+            health.record_write_failure("a", os(code));
             assert!(matches!(health.state(), DiskState::Strained(_)), "{code}");
             assert!(health.check().is_ok());
-            health.lift(health.begin_probe());
+            health.record_probe_success(health.begin_probe());
             assert_eq!(health.state(), DiskState::Working);
         }
         let health = Health::new("d".to_owned());
-        health.unwritten("a", os(libc::EIO));
+        health.record_write_failure("a", os(libc::EIO));
         assert!(matches!(health.check(), Err(Error::Stopped { .. })));
         let probing = health.begin_probe();
-        health.refused("truncate", "a", os(libc::EROFS));
-        health.lift(probing);
+        health.record_change_failure("truncate", "a", os(libc::EROFS));
+        health.record_probe_success(probing);
         assert!(health.check().is_err(), "a failure during the probe keeps the disk stopped");
-        health.lift(health.begin_probe());
+        health.record_probe_success(health.begin_probe());
         assert!(health.check().is_ok());
         for code in [libc::EIO, libc::ENOSPC, libc::ENOMEM, libc::EMFILE] {
             let health = Health::new("d".to_owned());
-            health.unsynced("a", os(code));
-            health.lift(health.begin_probe());
+            health.record_sync_failure("a", os(code));
+            health.record_probe_success(health.begin_probe());
             assert!(matches!(health.check(), Err(Error::Poisoned { .. })), "{code}");
         }
     }

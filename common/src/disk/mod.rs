@@ -183,12 +183,12 @@ impl Disk {
 
     /// Makes the disk read-only until a probe succeeds. Used when the medium no longer returns any data.
     pub fn stop(&self, reason: String) {
-        self.health.worsen(DiskState::Stopped(reason));
+        self.health.degrade(DiskState::Stopped(reason));
     }
 
     /// How long the oldest operation has been running, or zero if none is. Used to detect a hung disk.
     pub fn longest_operation(&self) -> Duration {
-        self.driver.operations().longest()
+        self.driver.operations().oldest_age()
     }
 
     /// The average latency of recent operations.
@@ -209,23 +209,23 @@ impl Disk {
         let (driver, health) = (&self.driver, &self.health);
         match driver.remove(PROBE).await {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                return Err(health.refused("remove", PROBE, error));
+                return Err(health.record_change_failure("remove", PROBE, error));
             }
             _ => {}
         }
         let file = driver.open(PROBE, OpenMode::Create).await;
-        let file = file.map_err(|error| health.refused("create", PROBE, error))?;
+        let file = file.map_err(|error| health.record_change_failure("create", PROBE, error))?;
         if health.shortage() == Some(io::ErrorKind::QuotaExceeded) {
             let allocated = file.allocate(0, QUOTA_PROBE_BYTES).await;
             // A failed allocation may leave part of the space allocated.
             let freed = file.truncate(0).await;
-            allocated.and(freed).map_err(|error| health.refused("allocate space for", PROBE, error))?;
+            allocated.and(freed).map_err(|error| health.record_change_failure("allocate space for", PROBE, error))?;
         }
         let page = AlignedBuf::copied_from(&[0x5a; PAGE_BYTES]);
         let written = file.write(0, vec![page.freeze()]).await;
-        written.map_err(|error| health.unwritten(PROBE, error))?;
+        written.map_err(|error| health.record_write_failure(PROBE, error))?;
         let synced = file.sync().await;
-        synced.map_err(|error| health.unsynced(PROBE, error))?;
+        synced.map_err(|error| health.record_sync_failure(PROBE, error))?;
         drop(file);
         let file = driver.open(PROBE, OpenMode::ReadDirect).await;
         let file = file.map_err(|error| health.wrap("open", PROBE, error))?;
@@ -233,13 +233,13 @@ impl Disk {
         let read = read.map_err(|error| health.wrap("read", PROBE, error))?;
         if read.as_slice() != [0x5a; PAGE_BYTES] {
             let error = io::Error::from_raw_os_error(libc::EIO);
-            return Err(health.refused("read back", PROBE, error));
+            return Err(health.record_change_failure("read back", PROBE, error));
         }
         let removed = driver.remove(PROBE).await;
-        removed.map_err(|error| health.refused("remove", PROBE, error))?;
+        removed.map_err(|error| health.record_change_failure("remove", PROBE, error))?;
         let synced = driver.sync_directory().await;
-        synced.map_err(|error| health.unsynced("the directory", error))?;
-        health.lift(probing);
+        synced.map_err(|error| health.record_sync_failure("the directory", error))?;
+        health.record_probe_success(probing);
         Ok(())
     }
 
@@ -261,8 +261,8 @@ impl Disk {
         }
         let file = self.driver.open(name, mode).await;
         let file = file.map_err(|error| match mode {
-            OpenMode::Create => self.health.refused("create", name, error),
-            OpenMode::Update => self.health.refused("open", name, error),
+            OpenMode::Create => self.health.record_change_failure("create", name, error),
+            OpenMode::Update => self.health.record_change_failure("open", name, error),
             OpenMode::Read | OpenMode::ReadDirect => self.health.wrap("open", name, error),
         });
         Ok(DiskFile { file: file?, name: name.into(), health: Arc::clone(&self.health) })
@@ -283,7 +283,7 @@ impl Disk {
     pub async fn remove(&self, name: &str) -> Result<(), Error> {
         self.health.check()?;
         let outcome = self.driver.remove(name).await;
-        outcome.map_err(|error| self.health.refused("remove", name, error))?;
+        outcome.map_err(|error| self.health.record_change_failure("remove", name, error))?;
         self.sync_directory().await
     }
 
@@ -295,7 +295,7 @@ impl Disk {
     pub async fn rename(&self, from: &str, to: &str) -> Result<(), Error> {
         self.health.check()?;
         let outcome = self.driver.rename(from, to).await;
-        outcome.map_err(|error| self.health.refused("rename", from, error))?;
+        outcome.map_err(|error| self.health.record_change_failure("rename", from, error))?;
         self.sync_directory().await
     }
 
@@ -306,7 +306,7 @@ impl Disk {
     pub async fn sync_directory(&self) -> Result<(), Error> {
         self.health.check()?;
         let outcome = self.driver.sync_directory().await;
-        outcome.map_err(|error| self.health.unsynced("the directory", error))
+        outcome.map_err(|error| self.health.record_sync_failure("the directory", error))
     }
 
     /// Measures the space on the file system.
@@ -365,7 +365,7 @@ impl DiskFile {
         }
         let this = self.clone();
         let pending = self.file.write(offset, parts);
-        Box::pin(async move { pending.await.map_err(|error| this.health.unwritten(&this.name, error)) })
+        Box::pin(async move { pending.await.map_err(|error| this.health.record_write_failure(&this.name, error)) })
     }
 
     /// Chooses whether later writes should stay in the page cache. Call it only while no write is in progress, and only
@@ -385,7 +385,7 @@ impl DiskFile {
         let this = self.clone();
         let pending = self.file.sync();
         Box::pin(async move {
-            let outcome = pending.await.map_err(|error| this.health.unsynced(&this.name, error));
+            let outcome = pending.await.map_err(|error| this.health.record_sync_failure(&this.name, error));
             // If the disk was stopped or poisoned in the meantime, this successful sync cannot be trusted either.
             outcome.and_then(|()| this.health.check())
         })
@@ -398,7 +398,7 @@ impl DiskFile {
     pub async fn allocate(&self, offset: u64, length: u64) -> Result<(), Error> {
         self.health.check()?;
         let outcome = self.file.allocate(offset, length).await;
-        outcome.map_err(|error| self.health.refused("allocate space for", &self.name, error))
+        outcome.map_err(|error| self.health.record_change_failure("allocate space for", &self.name, error))
     }
 
     /// Frees the space of `length` bytes at `offset`; the range reads as zeros.
@@ -408,7 +408,7 @@ impl DiskFile {
     pub async fn punch(&self, offset: u64, length: u64) -> Result<(), Error> {
         self.health.check()?;
         let outcome = self.file.punch(offset, length).await;
-        outcome.map_err(|error| self.health.refused("punch a hole into", &self.name, error))
+        outcome.map_err(|error| self.health.record_change_failure("punch a hole into", &self.name, error))
     }
 
     /// Truncates the file to `length` (never extends it) and frees any space preallocated past that point.
@@ -418,7 +418,7 @@ impl DiskFile {
     pub async fn truncate(&self, length: u64) -> Result<(), Error> {
         self.health.check()?;
         let outcome = self.file.truncate(length).await;
-        outcome.map_err(|error| self.health.refused("truncate", &self.name, error))
+        outcome.map_err(|error| self.health.record_change_failure("truncate", &self.name, error))
     }
 
     /// The file's length in bytes.
@@ -540,7 +540,7 @@ pub fn write_with(
     // fails.
     let _ = std::fs::remove_file(&aside);
     let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&aside)?;
-    let written = ownership::prepare(&file, path, parent(path), mode)
+    let written = ownership::set_owner_and_mode(&file, path, parent(path), mode)
         .and_then(|()| file.write_all(content))
         .and_then(|()| sync(&file))
         .and_then(|()| rename(&aside, path));

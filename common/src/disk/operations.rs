@@ -74,13 +74,13 @@ impl Operations {
     }
 
     /// How long the oldest operation has been running. Zero if none runs.
-    pub(super) fn longest(&self) -> Duration {
+    pub(super) fn oldest_age(&self) -> Duration {
         let oldest = self.state.lock().running.first_key_value().map(|(_, begun)| *begun);
         oldest.map_or(Duration::ZERO, |begun| self.clock.now().since(begun))
     }
 
     /// How many operations have been running for at least `limit`.
-    pub(super) fn running_for(&self, limit: Duration) -> usize {
+    pub(super) fn count_older_than(&self, limit: Duration) -> usize {
         let now = self.clock.now();
         self.state.lock().running.values().take_while(|begun| now.since(**begun) >= limit).count()
     }
@@ -131,9 +131,12 @@ mod tests {
             assert_eq!(all.latency().read, millis(average));
         }
         let _young = all.begin(Operation::Write);
-        assert_eq!((all.longest(), all.running_for(millis(65)), all.running_for(Duration::ZERO)), (millis(65), 1, 2));
+        assert_eq!(
+            (all.oldest_age(), all.count_older_than(millis(65)), all.count_older_than(Duration::ZERO)),
+            (millis(65), 1, 2)
+        );
         drop(hanging);
-        assert_eq!(all.longest(), Duration::ZERO);
+        assert_eq!(all.oldest_age(), Duration::ZERO);
         assert_eq!(all.latency(), Latency { read: millis(17), ..Latency::default() });
     }
 

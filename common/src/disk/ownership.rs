@@ -18,7 +18,7 @@ const PUBLIC: u32 = 0o1002;
 
 /// Sets the owner, group and mode of the empty `file`, which will be renamed to `path` in `directory`. `mode` is the
 /// mode for a new file.
-pub(super) fn prepare(file: &File, path: &Path, directory: &Path, mode: u32) -> io::Result<()> {
+pub(super) fn set_owner_and_mode(file: &File, path: &Path, directory: &Path, mode: u32) -> io::Result<()> {
     let directory = directory.metadata()?;
     if directory.mode() & PUBLIC == PUBLIC {
         return Ok(());
@@ -57,7 +57,7 @@ pub fn create_inheriting(directory: &Path, create: impl FnOnce() -> io::Result<(
     for path in missing.into_iter().rev().filter(|path| path.file_name().is_some()) {
         let created = File::from(open(path, flags, Mode::empty())?);
         let parent = File::from(openat(&created, "..", flags, Mode::empty())?).metadata()?;
-        if is_of_other_user(&parent) {
+        if belongs_to_other_user(&parent) {
             warn_if_refused(copy_owner(&created, &parent), path)?;
         }
     }
@@ -71,7 +71,7 @@ pub fn create_inheriting(directory: &Path, create: impl FnOnce() -> io::Result<(
 /// The operating system's error.
 pub fn inherit(file: &File, directory: &Path) -> io::Result<()> {
     let found = directory.metadata()?;
-    if geteuid().is_root() && is_of_other_user(&found) {
+    if geteuid().is_root() && belongs_to_other_user(&found) {
         return warn_if_refused(copy_owner(file, &found), directory);
     }
     Ok(())
@@ -86,7 +86,7 @@ pub fn is_shared_by_root(directory: &Path) -> bool {
 /// A warning if this process runs as root and `directory` belongs to another user. That user could not read the
 /// databases, chunks and logs that the server creates, because root would own them.
 pub fn root_warning(directory: &Path) -> Option<String> {
-    let found = directory.metadata().ok().filter(|found| geteuid().is_root() && is_of_other_user(found))?;
+    let found = directory.metadata().ok().filter(|found| geteuid().is_root() && belongs_to_other_user(found))?;
     let (user, group, path) = (found.uid(), found.gid(), directory.display());
     Some(format!(
         "{path} belongs to user {user}, who cannot read the files that a server run by root creates; before that user \
@@ -94,7 +94,7 @@ pub fn root_warning(directory: &Path) -> Option<String> {
     ))
 }
 
-fn is_of_other_user(directory: &Metadata) -> bool {
+fn belongs_to_other_user(directory: &Metadata) -> bool {
     directory.uid() != 0 && directory.mode() & PUBLIC != PUBLIC
 }
 
@@ -146,7 +146,7 @@ mod tests {
 
     const SERVER: u32 = 999;
 
-    fn set(path: &Path, (user, group, mode): (u32, u32, u32)) {
+    fn set_access(path: &Path, (user, group, mode): (u32, u32, u32)) {
         chown(path, Some(user), Some(group)).unwrap();
         std::fs::set_permissions(path, Permissions::from_mode(mode)).unwrap();
     }
@@ -157,7 +157,7 @@ mod tests {
     }
 
     /// Creates a temporary directory. Returns `None` and skips the test unless the process runs as root.
-    fn directory_of_root() -> Option<tempfile::TempDir> {
+    fn tempdir_if_root() -> Option<tempfile::TempDir> {
         if !geteuid().is_root() {
             dbfs_tests::skip("changing the owner of a file needs root");
             return None;
@@ -183,19 +183,19 @@ mod tests {
 
     #[test]
     fn identity_that_root_issues_and_renews_belongs_to_the_server() {
-        let Some(place) = directory_of_root() else { return };
+        let Some(place) = tempdir_if_root() else { return };
         let authority = Authority::open_or_create(place.path()).unwrap();
         let content = CertificateContent::new(Role::Supernode, &[]);
         let (home, shared) = (place.path().join("home"), place.path().join("shared"));
         for (directory, wanted) in [(&home, (SERVER, SERVER, 0o700)), (&shared, (0, SERVER, 0o750))] {
             std::fs::create_dir(directory).unwrap();
-            set(directory, wanted);
+            set_access(directory, wanted);
         }
         let own = home.join("s1/identity");
         for (identity, key) in [(&own, (SERVER, SERVER, 0o600)), (&shared, (0, SERVER, 0o640))] {
             authority.issue_with(&content, false, identity).unwrap();
             assert_eq!(access(&identity.join("node.key")), key);
-            set(&identity.join("node.pem"), (7, 8, 0o444));
+            set_access(&identity.join("node.pem"), (7, 8, 0o444));
             authority.issue_with(&content, true, identity).unwrap();
             assert_eq!(access(&identity.join("node.key")), key);
             assert_eq!(access(&identity.join("node.pem")), (7, 8, 0o444));
@@ -207,11 +207,11 @@ mod tests {
 
     #[test]
     fn file_prepared_in_a_public_directory_gets_no_secret() {
-        let Some(place) = directory_of_root() else { return };
-        set(place.path(), (0, 0, 0o1777));
+        let Some(place) = tempdir_if_root() else { return };
+        set_access(place.path(), (0, 0, 0o1777));
         let file = place.path().join("password");
         std::fs::write(&file, "").unwrap();
-        set(&file, (SERVER, SERVER, 0o600));
+        set_access(&file, (SERVER, SERVER, 0o600));
         write_durably(&file, b"secret", 0o600).unwrap();
         assert_eq!(access(&file).0, 0);
     }

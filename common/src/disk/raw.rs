@@ -69,7 +69,7 @@ pub(super) fn write_vectored_at(file: &File, parts: &[&[u8]], offset: u64) -> io
         .collect();
     let count = libc::c_int::try_from(vectors.len()).unwrap_or(libc::c_int::MAX);
     // SAFETY: every vector describes a live slice, which the kernel only reads; the descriptor is open.
-    let written = unsafe { libc::pwritev(file.as_raw_fd(), vectors.as_ptr(), count, signed(offset)?) };
+    let written = unsafe { libc::pwritev(file.as_raw_fd(), vectors.as_ptr(), count, to_off_t(offset)?) };
     usize::try_from(written).map_err(|_| io::Error::last_os_error())
 }
 
@@ -86,7 +86,7 @@ pub(super) fn punch(file: &File, offset: u64, length: u64) -> io::Result<()> {
 fn fallocate(file: &File, mode: libc::c_int, offset: u64, length: u64) -> io::Result<()> {
     loop {
         // SAFETY: the descriptor is open; no memory is passed.
-        let outcome = unsafe { libc::fallocate(file.as_raw_fd(), mode, signed(offset)?, signed(length)?) };
+        let outcome = unsafe { libc::fallocate(file.as_raw_fd(), mode, to_off_t(offset)?, to_off_t(length)?) };
         if outcome == 0 {
             return Ok(());
         }
@@ -112,6 +112,6 @@ pub(super) fn space(path: &Path) -> io::Result<(u64, u64)> {
     Ok((unit.saturating_mul(answer.f_blocks), unit.saturating_mul(answer.f_bavail)))
 }
 
-fn signed(offset: u64) -> io::Result<libc::off_t> {
+fn to_off_t(offset: u64) -> io::Result<libc::off_t> {
     libc::off_t::try_from(offset).map_err(|_| io::ErrorKind::InvalidInput.into())
 }

@@ -28,7 +28,7 @@ use crate::random::Random;
 use crate::time::Clock;
 use crate::units::ByteCount;
 pub use faults::{Call, Faults};
-use medium::{Medium, Node};
+use medium::{Inode, Medium};
 
 /// A disk in memory; clones share it.
 #[derive(Clone)]
@@ -205,7 +205,7 @@ impl SimulatedDisk {
         let id = state.medium.create(name);
         if let Some(node) = state.medium.node_mut(id) {
             node.write(0, content);
-            node.settle();
+            node.persist();
         }
         state.medium.persist_entries();
     }
@@ -240,7 +240,7 @@ impl State {
     /// The delay for the last call, which was made by process number `life`.
     fn delay(&mut self, life: u64, operations: &Arc<Operations>) -> Delay {
         let called = self.faults.calls_hanging.contains(&(self.calls.len() as u64));
-        let hangs = called && self.alive(life).is_ok();
+        let hangs = called && self.check_alive(life).is_ok();
         if hangs {
             self.hanging.push(operations.begin(Operation::Other));
         }
@@ -252,12 +252,12 @@ impl State {
         self.medium.discard_unsynced(random);
     }
 
-    fn alive(&self, life: u64) -> io::Result<()> {
+    fn check_alive(&self, life: u64) -> io::Result<()> {
         if self.powered && self.life == life { Ok(()) } else { Err(io::Error::other("the power is off")) }
     }
 
     /// Counts a call; returns an error if a fault is set for it.
-    fn call(&mut self, call: Call) -> io::Result<()> {
+    fn record_call(&mut self, call: Call) -> io::Result<()> {
         self.calls.push(call);
         let number = self.calls.len() as u64;
         let faults = &self.faults;
@@ -270,11 +270,11 @@ impl State {
     }
 
     /// Counts a step; returns the faults that are set for it.
-    fn step(&mut self) -> Step {
+    fn record_step(&mut self) -> StepFaults {
         self.steps += 1;
         let step = self.steps;
         let faults = &self.faults;
-        Step {
+        StepFaults {
             cut: faults.power_cut_at == Some(step),
             error: faults.errors_at.contains(&step),
             full: faults.full_at.contains(&step),
@@ -284,7 +284,7 @@ impl State {
     }
 }
 
-struct Step {
+struct StepFaults {
     cut: bool,
     error: bool,
     full: bool,
@@ -294,7 +294,7 @@ struct Step {
 
 impl Shared {
     /// Runs one operation now; its result may be delayed.
-    fn answer<T: Send + 'static>(
+    fn run_operation<T: Send + 'static>(
         self: &Arc<Self>,
         life: u64,
         call: Call,
@@ -302,14 +302,18 @@ impl Shared {
     ) -> Pending<io::Result<T>> {
         let (outcome, delay) = {
             let mut state = self.state.lock();
-            let outcome = state.alive(life).and_then(|()| state.call(call));
+            let outcome = state.check_alive(life).and_then(|()| state.record_call(call));
             let outcome = outcome.and_then(|()| work(&mut state));
             (outcome, state.delay(life, &self.operations))
         };
-        self.delayed(outcome, delay)
+        self.delay_result(outcome, delay)
     }
 
-    fn delayed<T: Send + 'static>(self: &Arc<Self>, outcome: io::Result<T>, delay: Delay) -> Pending<io::Result<T>> {
+    fn delay_result<T: Send + 'static>(
+        self: &Arc<Self>,
+        outcome: io::Result<T>,
+        delay: Delay,
+    ) -> Pending<io::Result<T>> {
         let this = Arc::clone(self);
         Box::pin(async move {
             if !delay.longest.is_zero() {
@@ -325,17 +329,17 @@ impl Shared {
 
     /// Runs one operation that changes the disk. Calls `work` if the step succeeds and `failed` if a fault makes it
     /// fail. If the power is cut at this step, a random choice decides whether `work` takes effect.
-    fn change<T: Send + 'static>(
+    fn run_mutation<T: Send + 'static>(
         self: &Arc<Self>,
         life: u64,
         call: Call,
-        work: impl FnOnce(&mut State, &Step) -> io::Result<T>,
+        work: impl FnOnce(&mut State, &StepFaults) -> io::Result<T>,
         failed: impl FnOnce(&mut State),
     ) -> Pending<io::Result<T>> {
         let mut state = self.state.lock();
-        let outcome = state.alive(life).and_then(|()| {
-            let called = state.call(call);
-            let step = state.step();
+        let outcome = state.check_alive(life).and_then(|()| {
+            let called = state.record_call(call);
+            let step = state.record_step();
             let called = match called {
                 Ok(()) if step.error => Err(io::Error::from_raw_os_error(libc::EIO)),
                 called => called,
@@ -356,7 +360,7 @@ impl Shared {
         });
         let delay = state.delay(life, &self.operations);
         drop(state);
-        self.delayed(outcome, delay)
+        self.delay_result(outcome, delay)
     }
 }
 
@@ -381,13 +385,13 @@ impl Driver for SimulatedDriver {
             }) as Arc<dyn DriverFile>
         };
         let existing = |call| {
-            self.shared.answer(self.life, call, |state| {
+            self.shared.run_operation(self.life, call, |state| {
                 let id = state.medium.id(name).ok_or(io::ErrorKind::NotFound)?;
                 Ok(file(id))
             })
         };
         match mode {
-            OpenMode::Create => self.shared.change(
+            OpenMode::Create => self.shared.run_mutation(
                 self.life,
                 Call::Create,
                 |state, _| {
@@ -404,41 +408,41 @@ impl Driver for SimulatedDriver {
     }
 
     fn list(&self) -> Pending<io::Result<Vec<String>>> {
-        self.shared.answer(self.life, Call::List, |state| Ok(state.medium.names()))
+        self.shared.run_operation(self.life, Call::List, |state| Ok(state.medium.names()))
     }
 
     fn remove(&self, name: &str) -> Pending<io::Result<()>> {
-        let remove = |state: &mut State, _: &Step| match state.medium.remove(name) {
+        let remove = |state: &mut State, _: &StepFaults| match state.medium.remove(name) {
             true => Ok(()),
             false => Err(io::ErrorKind::NotFound.into()),
         };
-        self.shared.change(self.life, Call::Remove, remove, |_| {})
+        self.shared.run_mutation(self.life, Call::Remove, remove, |_| {})
     }
 
     fn rename(&self, from: &str, to: &str) -> Pending<io::Result<()>> {
-        let rename = |state: &mut State, _: &Step| match state.medium.rename(from, to) {
+        let rename = |state: &mut State, _: &StepFaults| match state.medium.rename(from, to) {
             true => Ok(()),
             false => Err(io::ErrorKind::NotFound.into()),
         };
-        self.shared.change(self.life, Call::Rename, rename, |_| {})
+        self.shared.run_mutation(self.life, Call::Rename, rename, |_| {})
     }
 
     fn sync_directory(&self) -> Pending<io::Result<()>> {
-        let settle = |state: &mut State, step: &Step| {
+        let settle = |state: &mut State, step: &StepFaults| {
             if !step.lying {
                 state.medium.persist_entries();
             }
             Ok(())
         };
-        let lose = |state: &mut State| state.medium.lose_entries();
-        self.shared.change(self.life, Call::SyncDirectory, settle, lose)
+        let lose = |state: &mut State| state.medium.fail_directory_sync();
+        self.shared.run_mutation(self.life, Call::SyncDirectory, settle, lose)
     }
 
     fn space(&self) -> Pending<io::Result<Space>> {
-        self.shared.answer(self.life, Call::Space, |state| {
+        self.shared.run_operation(self.life, Call::Space, |state| {
             Ok(Space {
                 total: ByteCount::new(state.capacity),
-                available: ByteCount::new(state.capacity.saturating_sub(state.medium.allocated())),
+                available: ByteCount::new(state.capacity.saturating_sub(state.medium.allocated_bytes())),
                 file_system: None,
             })
         })
@@ -460,14 +464,14 @@ struct SimulatedFile {
 }
 
 impl SimulatedFile {
-    fn with_node<T>(state: &mut State, id: u64, work: impl FnOnce(&mut Node) -> T) -> io::Result<T> {
+    fn with_node<T>(state: &mut State, id: u64, work: impl FnOnce(&mut Inode) -> T) -> io::Result<T> {
         state.medium.node_mut(id).map(work).ok_or_else(|| io::Error::other("the file was lost with the power"))
     }
 }
 
 impl DriverFile for SimulatedFile {
     fn read(&self, offset: u64, length: usize, mut buffer: AlignedBuf) -> Pending<io::Result<AlignedBuf>> {
-        self.shared.answer(self.life, Call::Read, |state| {
+        self.shared.run_operation(self.life, Call::Read, |state| {
             let room = buffer.spare_mut().get_mut(..length).ok_or(io::ErrorKind::InvalidInput)?;
             let range = offset..offset + length as u64;
             let bad = |(name, at): &(String, u64)| {
@@ -490,15 +494,15 @@ impl DriverFile for SimulatedFile {
         if !aligned(offset) || parts.iter().any(|part| !aligned(part.len() as u64)) {
             return Box::pin(async { Err(io::ErrorKind::InvalidInput.into()) });
         }
-        let write = |state: &mut State, step: &Step| {
+        let write = |state: &mut State, step: &StepFaults| {
             if step.full {
                 return Err(io::ErrorKind::StorageFull.into());
             }
             let capacity = state.capacity;
             let mut at = offset + step.misdirection;
             for part in &parts {
-                let missing = Self::with_node(state, self.id, |node| node.missing(at, part.len() as u64))?;
-                if state.medium.allocated() + missing > capacity {
+                let missing = Self::with_node(state, self.id, |node| node.unallocated_bytes(at, part.len() as u64))?;
+                if state.medium.allocated_bytes() + missing > capacity {
                     return Err(io::ErrorKind::StorageFull.into());
                 }
                 Self::with_node(state, self.id, |node| node.write(at, part))?;
@@ -506,51 +510,53 @@ impl DriverFile for SimulatedFile {
             }
             Ok(())
         };
-        self.shared.change(self.life, Call::Write, write, |_| {})
+        self.shared.run_mutation(self.life, Call::Write, write, |_| {})
     }
 
     fn sync(&self) -> Pending<io::Result<()>> {
-        let settle = |state: &mut State, step: &Step| {
+        let settle = |state: &mut State, step: &StepFaults| {
             if step.lying {
                 return Ok(());
             }
-            Self::with_node(state, self.id, Node::settle)
+            Self::with_node(state, self.id, Inode::persist)
         };
         let lose = |state: &mut State| {
             // A file that no longer exists has nothing to lose.
-            let _ = Self::with_node(state, self.id, Node::lose);
+            let _ = Self::with_node(state, self.id, Inode::fail_sync);
         };
-        self.shared.change(self.life, Call::Sync, settle, lose)
+        self.shared.run_mutation(self.life, Call::Sync, settle, lose)
     }
 
     fn allocate(&self, offset: u64, length: u64) -> Pending<io::Result<()>> {
-        let allocate = |state: &mut State, step: &Step| {
-            let missing = Self::with_node(state, self.id, |node| node.missing(offset, length))?;
-            if step.full || state.medium.allocated() + missing > state.capacity {
+        let allocate = |state: &mut State, step: &StepFaults| {
+            let missing = Self::with_node(state, self.id, |node| node.unallocated_bytes(offset, length))?;
+            if step.full || state.medium.allocated_bytes() + missing > state.capacity {
                 return Err(io::ErrorKind::StorageFull.into());
             }
             Self::with_node(state, self.id, |node| node.allocate(offset, length))
         };
-        self.shared.change(self.life, Call::Allocate, allocate, |_| {})
+        self.shared.run_mutation(self.life, Call::Allocate, allocate, |_| {})
     }
 
     fn punch(&self, offset: u64, length: u64) -> Pending<io::Result<()>> {
-        let punch = |state: &mut State, _: &Step| {
+        let punch = |state: &mut State, _: &StepFaults| {
             if state.faults.no_holes {
                 return Err(io::Error::from_raw_os_error(libc::EOPNOTSUPP));
             }
             Self::with_node(state, self.id, |node| node.punch(offset, length))
         };
-        self.shared.change(self.life, Call::Punch, punch, |_| {})
+        self.shared.run_mutation(self.life, Call::Punch, punch, |_| {})
     }
 
     fn truncate(&self, length: u64) -> Pending<io::Result<()>> {
-        let truncate = |state: &mut State, _: &Step| Self::with_node(state, self.id, |node| node.truncate(length));
-        self.shared.change(self.life, Call::Truncate, truncate, |_| {})
+        let truncate =
+            |state: &mut State, _: &StepFaults| Self::with_node(state, self.id, |node| node.truncate(length));
+        self.shared.run_mutation(self.life, Call::Truncate, truncate, |_| {})
     }
 
     fn length(&self) -> Pending<io::Result<u64>> {
-        self.shared.answer(self.life, Call::Length, |state| Self::with_node(state, self.id, |node| node.length()))
+        self.shared
+            .run_operation(self.life, Call::Length, |state| Self::with_node(state, self.id, |node| node.length()))
     }
 
     fn reads_medium(&self) -> bool {

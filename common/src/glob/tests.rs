@@ -67,7 +67,7 @@ fn glob_examples_match_as_expected() {
 }
 
 #[test]
-fn a_word_is_looked_for_in_the_name_and_with_a_slash_in_the_path() {
+fn substring_matches_the_path_only_if_it_has_a_slash() {
     let word = |pattern: &str, path: &str| Pattern::parse(pattern).unwrap().matches(path);
     assert!(word("port", "docs/report.pdf") && !word("docs", "docs/report.pdf"));
     assert!(!word("Report", "docs/report.pdf"));
@@ -102,20 +102,20 @@ fn pathological_patterns_cause_no_exponential_backtracking() {
 }
 
 /// Backtracks through every possible match, directly on the pattern's text.
-fn reference(pattern: &[char], text: &[char], begins: bool) -> bool {
+fn reference_match(pattern: &[char], text: &[char], begins: bool) -> bool {
     match pattern {
         [] => text.is_empty(),
         ['*', '*', '/', rest @ ..] if begins => {
             let after_slashes = text.iter().enumerate().filter(|(_, c)| **c == '/');
-            reference(rest, text, true)
-                || after_slashes.map(|(at, _)| at + 1).any(|at| reference(rest, &text[at..], true))
+            reference_match(rest, text, true)
+                || after_slashes.map(|(at, _)| at + 1).any(|at| reference_match(rest, &text[at..], true))
         }
-        ['*', '*', rest @ ..] => (0..=text.len()).any(|at| reference(rest, &text[at..], false)),
-        ['*', rest @ ..] => {
-            (0..=text.len()).take_while(|at| !text[..*at].contains(&'/')).any(|at| reference(rest, &text[at..], false))
-        }
+        ['*', '*', rest @ ..] => (0..=text.len()).any(|at| reference_match(rest, &text[at..], false)),
+        ['*', rest @ ..] => (0..=text.len())
+            .take_while(|at| !text[..*at].contains(&'/'))
+            .any(|at| reference_match(rest, &text[at..], false)),
         ['?', rest @ ..] => {
-            matches!(text, [c, more @ ..] if *c != '/' && reference(rest, more, false))
+            matches!(text, [c, more @ ..] if *c != '/' && reference_match(rest, more, false))
         }
         ['[', inside @ ..] => {
             let (negated, inside) = match inside {
@@ -125,18 +125,18 @@ fn reference(pattern: &[char], text: &[char], begins: bool) -> bool {
             let end = 1 + inside[1..].iter().position(|c| *c == ']').unwrap();
             let (members, rest) = (&inside[..end], &inside[end + 1..]);
             matches!(text, [c, more @ ..]
-                if *c != '/' && members.contains(c) != negated && reference(rest, more, false))
+                if *c != '/' && members.contains(c) != negated && reference_match(rest, more, false))
         }
         ['\\', literal, rest @ ..] => {
-            matches!(text, [c, more @ ..] if c == literal && reference(rest, more, *literal == '/'))
+            matches!(text, [c, more @ ..] if c == literal && reference_match(rest, more, *literal == '/'))
         }
         [literal, rest @ ..] => {
-            matches!(text, [c, more @ ..] if c == literal && reference(rest, more, *literal == '/'))
+            matches!(text, [c, more @ ..] if c == literal && reference_match(rest, more, *literal == '/'))
         }
     }
 }
 
-fn pieces() -> impl Strategy<Value = String> {
+fn patterns() -> impl Strategy<Value = String> {
     let piece = prop::sample::select(vec![
         "a", "b", "\u{e9}", "/", "*", "*", "**", "**/", "/**/", "?", "[ab]", "[!a]", "\\*", "\\a",
     ]);
@@ -152,7 +152,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(4096))]
 
     #[test]
-    fn the_automaton_agrees_with_the_reference(pattern in pieces(), path in paths(), pad in 0_usize..3) {
+    fn the_automaton_agrees_with_the_reference(pattern in patterns(), path in paths(), pad in 0_usize..3) {
         // Literals at the front shift the positions across the bounds of machine words.
         let pad = "a".repeat(pad * 62);
         // Leading and trailing slashes are covered by the example tests.
@@ -162,7 +162,7 @@ proptest! {
         prop_assume!(!pattern.is_empty());
         let chars = |text: &str| text.chars().collect::<Vec<char>>();
         let subject = if pattern.contains('/') { path.as_str() } else { name_of(&path) };
-        let expected = reference(&chars(&pattern), &chars(subject), true);
+        let expected = reference_match(&chars(&pattern), &chars(subject), true);
         prop_assert_eq!(Glob::parse(&pattern).unwrap().matches(&path), expected, "{} {}", pattern, path);
     }
 }

@@ -31,8 +31,8 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 
 use super::certificate::{
-    CertificateContent, Error, ROLES_DOMAIN, Role, certificates, digest_of_key, is_cluster_name, is_issued_by, key_of,
-    read_text, subject_of, to_pem, write_file,
+    CertificateContent, Error, ROLES_DOMAIN, Role, digest_of_key, is_cluster_name, is_issued_by, key_of,
+    parse_certificates, read_text, subject_of, to_pem, write_file,
 };
 use super::trust::own_authorities;
 use crate::disk::ownership::{create_inheriting, is_shared_by_root};
@@ -79,7 +79,7 @@ impl Authority {
             // If the key exists without a certificate, an earlier run was interrupted between the two writes.
             let keys = read_keys(&key_path)?;
             let key = keys.first().ok_or_else(|| Error::Pem { path: key_path, what: "private key" })?;
-            write_file(&certificate_path, to_pem(&own_certificate(key)?).as_bytes(), 0o644)?;
+            write_file(&certificate_path, to_pem(&self_sign(key)?).as_bytes(), 0o644)?;
         }
         Self::open(directory)
     }
@@ -92,7 +92,7 @@ impl Authority {
         let (certificate_path, key_path) = (directory.join("ca.pem"), directory.join("ca.key"));
         check_private(&key_path)?;
         let text = read_text(&certificate_path)?;
-        let all = certificates(&certificate_path, &text)?;
+        let all = parse_certificates(&certificate_path, &text)?;
         let trusted = own_authorities(&all);
         let certificate_pem: String = if trusted == all { text } else { trusted.iter().map(to_pem).collect() };
         let own = Self { directory: directory.to_owned(), trusted, certificate_pem, keys: read_keys(&key_path)? };
@@ -107,17 +107,17 @@ impl Authority {
 
     /// Only the certificate of the signing key.
     pub fn own_certificate_pem(&self) -> String {
-        self.own().map(to_pem).unwrap_or_default()
+        self.signing_certificate().map(to_pem).unwrap_or_default()
     }
 
-    fn own(&self) -> Option<&CertificateDer<'static>> {
+    fn signing_certificate(&self) -> Option<&CertificateDer<'static>> {
         self.trusted.first()
     }
 
     /// The key of the first certificate.
     fn signing_key(&self) -> Result<&KeyPair, Error> {
-        let wanted = self.own().and_then(key_of);
-        let found = self.keys.iter().find(|key| Some(digest_of(key)) == wanted);
+        let wanted = self.signing_certificate().and_then(key_of);
+        let found = self.keys.iter().find(|key| Some(key_pair_digest(key)) == wanted);
         let (key, certificate) = (self.directory.join("ca.key"), self.directory.join("ca.pem"));
         found.ok_or(Error::OtherKey { key, certificate })
     }
@@ -138,7 +138,7 @@ impl Authority {
     /// # Errors
     /// The same as for [`Authority::issue`].
     pub fn issue_with(&self, content: &CertificateContent, new_key: bool, directory: &Path) -> Result<(), Error> {
-        let params = params_of(content)?;
+        let params = certificate_params(content)?;
         let key_path = directory.join("node.key");
         let mut keys = if key_path.exists() { read_keys(&key_path)? } else { Vec::new() };
         create_inheriting(directory, || create_directories(directory, 0o700))
@@ -150,12 +150,12 @@ impl Authority {
         }
         let key = keys.last().ok_or_else(|| Error::Pem { path: key_path.clone(), what: "private key" })?;
         let certificate = params.signed_by(key, &self.issuer()?)?;
-        if !self.own().is_some_and(|own| is_issued_by(certificate.der(), own)) {
+        if !self.signing_certificate().is_some_and(|own| is_issued_by(certificate.der(), own)) {
             return Err(Error::Subject(self.directory.clone()));
         }
         self.trust(directory)?;
         let chain: String =
-            std::iter::once(certificate.der()).chain(self.issuers()).map(|shown| to_pem(shown)).collect();
+            std::iter::once(certificate.der()).chain(self.issuer_chain()).map(|shown| to_pem(shown)).collect();
         write_file(&directory.join("node.pem"), chain.as_bytes(), 0o644)?;
         write_keys(&key_path, std::slice::from_ref(key))
     }
@@ -163,7 +163,7 @@ impl Authority {
     /// The signing key and its subject name. The name is read from the CA certificate, because another program may have
     /// created that certificate.
     fn issuer(&self) -> Result<Issuer<'static, &KeyPair>, Error> {
-        let subject = self.own().and_then(subject_of);
+        let subject = self.signing_certificate().and_then(subject_of);
         let mut params = authority_params();
         params.distinguished_name = subject.ok_or_else(|| Error::Subject(self.directory.clone()))?;
         Ok(Issuer::new(params, self.signing_key()?))
@@ -171,10 +171,10 @@ impl Authority {
 
     /// The certificates of the signing key. The self-signed one comes last, so that on first contact a client can pin
     /// that certificate and show its fingerprint to the user.
-    fn issuers(&self) -> impl Iterator<Item = &CertificateDer<'static>> {
-        let signing = self.own().and_then(key_of);
+    fn issuer_chain(&self) -> impl Iterator<Item = &CertificateDer<'static>> {
+        let signing = self.signing_certificate().and_then(key_of);
         let others = self.trusted.iter().skip(1).filter(move |other| key_of(other) == signing);
-        others.chain(self.own())
+        others.chain(self.signing_certificate())
     }
 
     /// Makes the identity in `directory` trust exactly the certificates that this authority trusts.
@@ -195,7 +195,7 @@ impl Authority {
     /// `ca.pem` cannot be read, or holds no certificate.
     pub fn is_trusted_in(&self, directory: &Path) -> Result<bool, Error> {
         let path = directory.join("ca.pem");
-        let there: Vec<_> = certificates(&path, &read_text(&path)?)?.iter().map(key_of).collect();
+        let there: Vec<_> = parse_certificates(&path, &read_text(&path)?)?.iter().map(key_of).collect();
         Ok(self.trusted.iter().all(|own| there.contains(&key_of(own))))
     }
 
@@ -205,14 +205,16 @@ impl Authority {
     /// `node.pem` cannot be read, or holds no certificate.
     pub fn has_issued(&self, directory: &Path) -> Result<bool, Error> {
         let certificate = certificate_in(directory)?;
-        Ok(self.own().is_some_and(|own| is_issued_by(&certificate, own)))
+        Ok(self.signing_certificate().is_some_and(|own| is_issued_by(&certificate, own)))
     }
 
     /// The progress of this authority's rotation.
     pub fn replacement(&self) -> Replacement {
         match self.keys.as_slice() {
             [] | [_] => Replacement::None,
-            [.., newest] if self.own().and_then(key_of) == Some(digest_of(newest)) => Replacement::Switched,
+            [.., newest] if self.signing_certificate().and_then(key_of) == Some(key_pair_digest(newest)) => {
+                Replacement::Switched
+            }
             _ => Replacement::Prepared,
         }
     }
@@ -229,9 +231,9 @@ impl Authority {
             trusted.truncate(1);
         }
         if let Some(successor) = keys.last()
-            && trusted.iter().all(|known| key_of(known) != Some(digest_of(successor)))
+            && trusted.iter().all(|known| key_of(known) != Some(key_pair_digest(successor)))
         {
-            trusted.push(own_certificate(successor)?);
+            trusted.push(self_sign(successor)?);
         }
         Self::write(&directory, &trusted)
     }
@@ -244,7 +246,7 @@ impl Authority {
         let (Replacement::Prepared, [_, new]) = (self.replacement(), self.keys.as_slice()) else {
             return Ok(self);
         };
-        let of_new = |known: &&CertificateDer<'_>| key_of(known) == Some(digest_of(new));
+        let of_new = |known: &&CertificateDer<'_>| key_of(known) == Some(key_pair_digest(new));
         let (own, others): (Vec<_>, Vec<_>) = self.trusted.iter().partition(of_new);
         let crossed = authority_params().signed_by(new, &self.issuer()?)?;
         let trusted: Vec<_> = own.into_iter().chain([crossed.der()]).chain(others).cloned().collect();
@@ -256,7 +258,7 @@ impl Authority {
     /// # Errors
     /// The files cannot be written.
     pub fn drop_predecessor(self) -> Result<Self, Error> {
-        let signing = self.own().and_then(key_of);
+        let signing = self.signing_certificate().and_then(key_of);
         let trusted: Vec<_> = self.trusted.iter().filter(|known| key_of(known) == signing).cloned().collect();
         Self::write(&self.directory, &trusted)
     }
@@ -283,11 +285,11 @@ impl Authority {
 /// `node.pem` cannot be read, or holds no certificate.
 pub fn certificate_in(directory: &Path) -> Result<CertificateDer<'static>, Error> {
     let path = directory.join("node.pem");
-    let chain = certificates(&path, &read_text(&path)?)?;
+    let chain = parse_certificates(&path, &read_text(&path)?)?;
     chain.into_iter().next().ok_or(Error::Pem { path, what: "certificate" })
 }
 
-fn params_of(content: &CertificateContent) -> Result<CertificateParams, Error> {
+fn certificate_params(content: &CertificateContent) -> Result<CertificateParams, Error> {
     let CertificateContent { role, hosts, valid_from, valid_until } = content;
     if let Role::Chunkserver(cluster) = role
         && !is_cluster_name(cluster)
@@ -315,7 +317,7 @@ fn check_host(host: &str) -> Result<(), Error> {
     ServerName::try_from(name).map(drop).map_err(|_| Error::Name(host.to_owned()))
 }
 
-fn own_certificate(key: &KeyPair) -> Result<CertificateDer<'static>, Error> {
+fn self_sign(key: &KeyPair) -> Result<CertificateDer<'static>, Error> {
     Ok(authority_params().self_signed(key)?.der().clone())
 }
 
@@ -342,7 +344,7 @@ fn set_validity(params: &mut CertificateParams, from: WallTime, until: WallTime)
 }
 
 /// The digest of the public key of `key`, equal to [`key_of`] for a matching certificate.
-fn digest_of(key: &KeyPair) -> Digest {
+fn key_pair_digest(key: &KeyPair) -> Digest {
     digest_of_key(&key.subject_public_key_info())
 }
 
@@ -369,9 +371,9 @@ mod tests {
     use super::*;
 
     /// The certificate chain that the identity in `directory` presents.
-    fn shown_in(directory: &Path) -> Vec<CertificateDer<'static>> {
+    fn presented_chain(directory: &Path) -> Vec<CertificateDer<'static>> {
         let path = directory.join("node.pem");
-        certificates(&path, &read_text(&path).unwrap()).unwrap()
+        parse_certificates(&path, &read_text(&path).unwrap()).unwrap()
     }
 
     #[test]
@@ -404,7 +406,7 @@ mod tests {
         let longest = Role::Chunkserver("a".repeat(63));
         let hosts = ["notdbfs.internal", "n1.example.org", "10.0.0.1", "::1"].map(str::to_owned);
         authority.issue(&longest, &hosts, &own).unwrap();
-        let shown = shown_in(&own);
+        let shown = presented_chain(&own);
         assert!(peer_has_role(Some(&shown), &longest));
         let stated = CertificateContent::read(&shown[0]).unwrap();
         assert_eq!(stated, CertificateContent::new(longest, &hosts));
@@ -430,12 +432,12 @@ mod tests {
         let first = Identity::load(&own).unwrap();
         assert_eq!(first.expires(), Some(WallTime::from_millis(1_800_000_000_000 + 90 * 86_400_000)));
         let later = WallTime::from_millis(now.as_millis() + 80 * 86_400_000);
-        let stated = CertificateContent::read(&shown_in(&own)[0]).unwrap();
+        let stated = CertificateContent::read(&presented_chain(&own)[0]).unwrap();
         assert_eq!(stated, content);
         authority.issue_with(&stated.renewed(later), true, &own).unwrap();
         let second = Identity::load(&own).unwrap();
         assert_ne!(second.public_key(), first.public_key());
-        assert_eq!(CertificateContent::read(&shown_in(&own)[0]), Some(content.valid_for(90 * day, later)));
+        assert_eq!(CertificateContent::read(&presented_chain(&own)[0]), Some(content.valid_for(90 * day, later)));
         let eternal = CertificateContent::new(Role::Supernode, &hosts);
         assert_eq!(eternal.clone().renewed(now), eternal);
     }
@@ -463,8 +465,8 @@ mod tests {
     /// Whether the identity in `from` trusts the identity in `to`.
     fn trusts(from: &Path, to: &Path) -> bool {
         use rustls::pki_types::UnixTime;
-        let (path, shown) = (from.join("ca.pem"), shown_in(to));
-        let trusted = certificates(&path, &read_text(&path).unwrap()).unwrap();
+        let (path, shown) = (from.join("ca.pem"), presented_chain(to));
+        let trusted = parse_certificates(&path, &read_text(&path).unwrap()).unwrap();
         let anchors: Vec<_> = trusted.iter().map(|known| webpki::anchor_from_trusted_cert(known).unwrap()).collect();
         let now = UnixTime::since_unix_epoch(Duration::from_secs(1_800_000_000));
         let (usage, algorithms) = (webpki::KeyUsage::client_auth(), webpki::ALL_VERIFICATION_ALGS);
@@ -473,7 +475,7 @@ mod tests {
     }
 
     #[test]
-    fn an_authority_is_replaced_by_overlap() {
+    fn ca_rotation_preserves_trust_at_every_step() {
         let directory = tempfile::tempdir().unwrap();
         let open = || Authority::open(directory.path()).unwrap();
         let [first, second, client] = ["first", "second", "client"].map(|name| directory.path().join(name));
@@ -510,6 +512,6 @@ mod tests {
         assert_eq!(open().replacement(), Replacement::None);
         // Servers present the new authority's certificate for pinning.
         let shown = super::super::fingerprint(open().certificate_pem()).unwrap();
-        assert_eq!(super::super::fingerprint(&to_pem(shown_in(&first).last().unwrap())).unwrap(), shown);
+        assert_eq!(super::super::fingerprint(&to_pem(presented_chain(&first).last().unwrap())).unwrap(), shown);
     }
 }

@@ -49,7 +49,7 @@ impl Role {
     }
 
     /// The role with this DNS name.
-    pub(super) fn of_name(name: &str) -> Option<Self> {
+    pub(super) fn from_server_name(name: &str) -> Option<Self> {
         match name.strip_suffix(ROLES_DOMAIN)?.strip_suffix('.')?.split_once('.') {
             None => [Role::Supernode, Role::Gateway].into_iter().find(|role| role.server_name() == name),
             Some((cluster, "chunkserver")) if is_cluster_name(cluster) => Some(Role::Chunkserver(cluster.to_owned())),
@@ -114,7 +114,7 @@ pub enum Error {
 /// # Errors
 /// `ca_pem` holds no certificate.
 pub fn fingerprint(ca_pem: &str) -> Result<String, Error> {
-    let all = certificates(Path::new("the CA certificate"), ca_pem)?;
+    let all = parse_certificates(Path::new("the CA certificate"), ca_pem)?;
     let digest = all.first().map(|certificate| blake3::hash(certificate)).unwrap_or_else(|| blake3::hash(b""));
     let hex = digest.to_hex().to_string();
     let groups: Vec<&str> = (0..hex.len()).step_by(4).filter_map(|at| hex.get(at..at + 4)).collect();
@@ -145,7 +145,7 @@ pub fn expected_name(role: &Role) -> Result<ServerName<'static>, Error> {
     ServerName::try_from(role.server_name()).map_err(|_| Error::Name(role.server_name()))
 }
 
-pub(super) fn certificates(path: &Path, pem: &str) -> Result<Vec<CertificateDer<'static>>, Error> {
+pub(super) fn parse_certificates(path: &Path, pem: &str) -> Result<Vec<CertificateDer<'static>>, Error> {
     let pem = crate::text::normalize(pem);
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
     found.ok().filter(|all| !all.is_empty()).ok_or_else(|| Error::Pem { path: path.to_owned(), what: "certificate" })
@@ -211,7 +211,10 @@ impl CertificateContent {
     pub fn read(certificate: &CertificateDer<'_>) -> Option<Self> {
         let certificate = parse(certificate)?;
         let names = alternative_names(&certificate)?;
-        let role = names.iter().find_map(|name| Role::of_name(name)).filter(|role| role.is_subject_of(&certificate))?;
+        let role = names
+            .iter()
+            .find_map(|name| Role::from_server_name(name))
+            .filter(|role| role.is_subject_of(&certificate))?;
         let validity = certificate.validity();
         let (valid_from, valid_until) = (wall_time(validity.not_before), wall_time(validity.not_after));
         let own = role.server_name();

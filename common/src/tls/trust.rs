@@ -51,7 +51,7 @@ mod tests {
 
     use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 
-    use super::super::certificate::{certificates, read_text, write_file};
+    use super::super::certificate::{parse_certificates, read_text, write_file};
     use super::super::{Authority, Identity, Role, to_pem};
     use super::*;
 
@@ -113,7 +113,7 @@ mod tests {
         assert_eq!(Identity::load(&own).unwrap().roots.len(), 1);
 
         let trusted = |authority: &Authority| {
-            own_authorities(&certificates(Path::new("ca.pem"), authority.certificate_pem()).unwrap())
+            own_authorities(&parse_certificates(Path::new("ca.pem"), authority.certificate_pem()).unwrap())
         };
         let prepared = authority.add_successor().unwrap();
         assert_eq!(trusted(&prepared).len(), 2);

@@ -20,15 +20,17 @@ pub(crate) async fn run(settings: Settings, view: Arc<MemberView>, peers: Arc<Pe
         settings.clock.tick(PERIOD).await;
         let members = view.state.members.borrow().clone();
         let addresses = if view.sees_quorum() {
-            let absent = view.reach().into_iter().filter(|(_, reach)| reach.condition != Condition::UpToDate);
-            absent.filter_map(|(node, _)| peers.recorded(node.get())).collect()
+            let absent = view.reachability().into_iter().filter(|(_, reach)| reach.condition != Condition::UpToDate);
+            absent.filter_map(|(node, _)| peers.recorded_address(node.get())).collect()
         } else {
             fence::addresses(&settings, &members)
         };
         let found = fence::describe_all(&settings, peers.seed(), addresses, PERIOD).await;
         let latest = fence::latest_timeline(&found, peers.identity.cluster.bytes(), &members);
         if latest > peers.identity.timeline {
-            if let Err(error) = data_dir::update_identity(&settings.directory, |own| fence::fenced(own, latest)) {
+            if let Err(error) =
+                data_dir::update_identity(&settings.directory, |own| fence::fenced_identity(own, latest))
+            {
                 tracing::error!(%error, "cannot record that this member is fenced");
             }
             return view.health.fail(format!("{}: start this server again to rejoin", fence::REASON));

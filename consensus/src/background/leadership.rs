@@ -25,12 +25,12 @@ pub(crate) async fn run(proposer: LogProposer) {
         };
         let timekeeper = &proposer.member_view.timekeeper;
         let term = vote.leader_id.term;
-        let begun = timekeeper.leading().is_some_and(|leading| leading.term == term);
+        let begun = timekeeper.leadership().is_some_and(|leading| leading.term == term);
         if state != ServerState::Leader {
-            timekeeper.end();
+            timekeeper.end_leadership();
         } else if !begun {
-            timekeeper.end();
-            if let Err(error) = begin(&proposer, term).await {
+            timekeeper.end_leadership();
+            if let Err(error) = start_leadership(&proposer, term).await {
                 tracing::debug!(term, %error, "could not take over as leader; retrying");
                 proposer.clock.sleep(BEGIN_AGAIN).await;
                 if proposer.member_view.health.reason().is_some() || matches!(error, Error::Closed) {
@@ -44,13 +44,13 @@ pub(crate) async fn run(proposer: LogProposer) {
             () = proposer.member_view.renewed.notified() => false,
         };
         if ended {
-            timekeeper.end();
+            timekeeper.end_leadership();
             return;
         }
     }
 }
 
-async fn begin(proposer: &LogProposer, term: u64) -> Result<(), Error> {
+async fn start_leadership(proposer: &LogProposer, term: u64) -> Result<(), Error> {
     // Wait until this member has applied all earlier commits, because its first timestamp must be later than the
     // timestamps of those commits.
     let barrier = proposer.raft.ensure_linearizable(ReadPolicy::ReadIndex);
@@ -66,7 +66,7 @@ async fn begin(proposer: &LogProposer, term: u64) -> Result<(), Error> {
     let leadership = proposer.member_view.state.position.borrow().leadership;
     match leadership {
         Some(found) if found.term == term && found.node == node => {
-            proposer.member_view.timekeeper.begin(term, Epoch::new(found.epoch));
+            proposer.member_view.timekeeper.begin_leadership(term, Epoch::new(found.epoch));
             proposer.member_view.state.events.leaderships.add(1);
             tracing::info!(term, epoch = found.epoch, "this member is now the leader");
             Ok(())
@@ -82,11 +82,11 @@ pub(crate) async fn tick(proposer: LogProposer, tick: Duration) {
     loop {
         proposer.clock.tick(tick / 4).await;
         let timekeeper = &proposer.member_view.timekeeper;
-        let Some(leading) = timekeeper.leading() else {
+        let Some(leading) = timekeeper.leadership() else {
             continue;
         };
         let due_after = if proposer.member_view.is_idle() { tick * 3 / 2 } else { tick };
-        if timekeeper.idle(leading) >= due_after {
+        if timekeeper.idle_time(leading) >= due_after {
             // The commit fails without a quorum, and cluster time then stands still.
             let _ = proposer.commit(Kind::Tick(Tick {})).await;
         }

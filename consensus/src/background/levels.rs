@@ -7,7 +7,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use crate::machine::FeatureLevel;
 use crate::propose::log_proposer::LogProposer;
 use crate::schema::{Kind, RaiseLevel};
-use crate::state::all_know;
+use crate::state::all_support;
 
 const PERIOD: Duration = Duration::from_secs(1);
 
@@ -16,10 +16,10 @@ pub(crate) async fn run(proposer: LogProposer, known: FeatureLevel) {
     loop {
         proposer.clock.tick(PERIOD).await;
         let level = proposer.member_view.state.position.borrow().level;
-        if proposer.member_view.timekeeper.leading().is_none() || level >= known {
+        if proposer.member_view.timekeeper.leadership().is_none() || level >= known {
             continue;
         }
-        let Some(level) = due(&proposer, level, known) else {
+        let Some(level) = next_level(&proposer, level, known) else {
             continue;
         };
         let raise = Kind::RaiseLevel(RaiseLevel { level: level.get() });
@@ -30,7 +30,7 @@ pub(crate) async fn run(proposer: LogProposer, known: FeatureLevel) {
 }
 
 /// The highest level above `current` that all members support.
-fn due(proposer: &LogProposer, current: FeatureLevel, known: FeatureLevel) -> Option<FeatureLevel> {
+fn next_level(proposer: &LogProposer, current: FeatureLevel, known: FeatureLevel) -> Option<FeatureLevel> {
     let members = proposer.member_view.state.members.borrow().clone();
     let nodes: Vec<u64> = {
         let metrics = proposer.raft.server_metrics();
@@ -40,5 +40,5 @@ fn due(proposer: &LogProposer, current: FeatureLevel, known: FeatureLevel) -> Op
     (current.get() + 1..=known.get())
         .rev()
         .map(FeatureLevel::new)
-        .find(|level| all_know(*level, nodes.iter().copied(), &members))
+        .find(|level| all_support(*level, nodes.iter().copied(), &members))
 }

@@ -97,18 +97,18 @@ impl Maintenance {
             (index(metrics.snapshot), index(metrics.purged))
         };
         let mut upto = covered.saturating_sub(self.limits.log_keep_entries);
-        if by_bytes && let Ok(Some(surplus)) = self.log.surplus(keep_bytes).await {
+        if by_bytes && let Ok(Some(surplus)) = self.log.purge_index_for(keep_bytes).await {
             upto = upto.max(surplus.min(covered));
         }
         let transfers = &self.state.shared.transfers;
-        if let Some(held) = transfers.held()
+        if let Some(held) = transfers.retained_index()
             && held < upto
         {
             let bytes_max = self.limits.log_keep_bytes.saturating_mul(HOLD_FACTOR);
-            let too_many = by_bytes && matches!(self.log.surplus(bytes_max).await, Ok(Some(at)) if at > held);
-            if too_many || self.space.here().is_some_and(Space::is_short) {
+            let too_many = by_bytes && matches!(self.log.purge_index_for(bytes_max).await, Ok(Some(at)) if at > held);
+            if too_many || self.space.local().is_some_and(Space::is_below_reserve) {
                 tracing::warn!(held, "purging log entries that a snapshot transfer still needs");
-                transfers.give_up();
+                transfers.abandon();
             } else {
                 upto = held;
             }

@@ -13,7 +13,7 @@ use crate::member::own_key::OwnKey;
 use crate::propose::log_proposer::LogProposer;
 use crate::schema::{Announce, Kind, Record};
 use crate::status::MemberRecord;
-use crate::transport::{Described, Peers, record_out, retirement};
+use crate::transport::{PeerDescription, Peers, encode_record, retirement};
 
 const PERIOD: Duration = Duration::from_secs(1);
 /// After this time without a message from a leader, this member searches for one.
@@ -48,7 +48,7 @@ impl Presence {
             if self.proposer.member_view.epoch().is_some() {
                 announced = self.commit_own_record().await;
                 if periods.is_multiple_of(OLDER_GROUP_CHECK_PERIODS) {
-                    self.end_if_older_group_exists().await;
+                    self.fail_if_older_group_exists().await;
                 }
             } else {
                 if self.peers.take_unknown_callers() {
@@ -71,7 +71,7 @@ impl Presence {
     /// Commits this leader's own record, unless it is committed already.
     async fn commit_own_record(&self) -> bool {
         let node = self.peers.identity.node.get();
-        let record = self.own_key.sign(&self.record);
+        let record = self.own_key.with_public_keys(&self.record);
         if is_current(&self.proposer, node, &record) {
             return true;
         }
@@ -82,12 +82,12 @@ impl Presence {
 
     /// Marks this member as failed if it founded a group although another one already existed. This happens if no
     /// member of the existing group was reachable when this member started.
-    async fn end_if_older_group_exists(&self) {
+    async fn fail_if_older_group_exists(&self) {
         if self.proposer.member_view.state.members.borrow().len() > 1 {
             return;
         }
         for address in self.join.iter().filter(|address| **address != self.record.control) {
-            let Ok(Described { reply, .. }) = self.peers.seed().describe(address).await else {
+            let Ok(PeerDescription { reply, .. }) = self.peers.seed().describe(address).await else {
                 continue;
             };
             if reply.cluster_id.as_ref() != self.peers.identity.cluster.bytes() && reply.members.len() > 1 {
@@ -138,7 +138,7 @@ impl Presence {
         let mut client = client.map_err(|error| Status::unavailable(error.to_string()))?;
         let mut request = Request::new(pb::AnnounceRequest {
             envelope: self.peers.identity.envelope(0),
-            member: Some(record_out(self.peers.identity.node.get(), &self.own_key.sign(&self.record))),
+            member: Some(encode_record(self.peers.identity.node.get(), &self.own_key.with_public_keys(&self.record))),
             nonce: self.nonce.clone(),
             incarnation: self.peers.identity.incarnation.to_vec().into(),
         });
@@ -163,12 +163,12 @@ impl Presence {
             (is_ours && said.reply.node != own.node.get()).then_some((address, said))
         });
         let found: Vec<_> = futures::future::join_all(asked).await.into_iter().flatten().collect();
-        let said: Vec<&Described> = found.iter().map(|(_, said)| said).collect();
+        let said: Vec<&PeerDescription> = found.iter().map(|(_, said)| said).collect();
         self.peers.keys.learn_members(&said);
-        let members = found.into_iter().filter(|(_, said)| self.peers.keys.has(said.reply.node, said.public_key));
+        let members = found.into_iter().filter(|(_, said)| self.peers.keys.has_key(said.reply.node, said.public_key));
         let mut leader = None;
-        for (address, Described { reply, .. }) in members {
-            self.peers.hint(reply.node, address);
+        for (address, PeerDescription { reply, .. }) in members {
+            self.peers.record_hint(reply.node, address);
             let leads = |found: &pb::Member| found.node == reply.node;
             if reply.leader.as_ref().is_some_and(leads) {
                 leader = Some(address.clone());

@@ -37,7 +37,7 @@ pub(crate) async fn run(
             changed = metrics.changed() => {
                 if changed.is_err() {
                     if !ending.is_triggered() {
-                        member_view.health.fail(why_ended(&member_view));
+                        member_view.health.fail(stop_reason(&member_view));
                     }
                     status.send_replace(member_view.status());
                     return;
@@ -53,7 +53,7 @@ pub(crate) async fn run(
 }
 
 /// The reason why Raft stopped. Without a shutdown, it stops only after a fatal error.
-fn why_ended(member_view: &MemberView) -> String {
+fn stop_reason(member_view: &MemberView) -> String {
     match &member_view.raft.metrics().borrow_watched().running_state {
         Err(fatal) => format!("Raft stopped: {fatal}"),
         Ok(()) => "Raft stopped for an unknown reason".to_owned(),

@@ -63,24 +63,24 @@ impl Scrubber {
         let files = &self.state.files;
         let (current, cipher, steps) = (files.current(), files.cipher().clone(), self.steps);
         let databases = [files.directory().join("log.db"), current.clone()];
-        match blocking(move || read(&databases, &cipher, next, steps)).await {
-            Ok(Read::Sound(next)) => self.next = next,
+        match blocking(move || scrub_pages(&databases, &cipher, next, steps)).await {
+            Ok(ScrubOutcome::Sound(next)) => self.next = next,
             // A snapshot has replaced and deleted the file that was read.
-            Ok(Read::Damaged(_)) if files.current() != current => {}
-            Ok(Read::Damaged(damage)) => self.state.health.fail(format!("damaged data was found: {damage}")),
+            Ok(ScrubOutcome::Damaged(_)) if files.current() != current => {}
+            Ok(ScrubOutcome::Damaged(damage)) => self.state.health.fail(format!("damaged data was found: {damage}")),
             Err(error) => tracing::debug!(%error, "could not read the group's databases; retrying"),
         }
     }
 }
 
-enum Read {
+enum ScrubOutcome {
     /// The next page to read; `None` if the pass is complete.
     Sound(Option<NextPage>),
     Damaged(String),
 }
 
 /// Reads one step's share of pages, starting at `next`. The share is sized to cover all `databases` in `steps` steps.
-fn read(databases: &[PathBuf], cipher: &Cipher, mut next: NextPage, steps: u64) -> io::Result<Read> {
+fn scrub_pages(databases: &[PathBuf], cipher: &Cipher, mut next: NextPage, steps: u64) -> io::Result<ScrubOutcome> {
     let pages_of = |path: &PathBuf| -> io::Result<u64> { Ok(std::fs::metadata(path)?.len() / PAGE_BYTES as u64) };
     let pages: Vec<u64> = databases.iter().map(pages_of).collect::<io::Result<_>>()?;
     let mut left = pages.iter().sum::<u64>().div_ceil(steps).max(STEP_PAGES_MIN);
@@ -89,16 +89,16 @@ fn read(databases: &[PathBuf], cipher: &Cipher, mut next: NextPage, steps: u64) 
         if !are_intact(path, cipher, next.page..upto)?
             && let Some(damage) = integrity::find_damaged_page(path, cipher)?
         {
-            return Ok(Read::Damaged(damage));
+            return Ok(ScrubOutcome::Damaged(damage));
         }
         left -= upto.saturating_sub(next.page);
         next.page = upto;
         if left == 0 {
-            return Ok(Read::Sound(Some(next)));
+            return Ok(ScrubOutcome::Sound(Some(next)));
         }
         next = NextPage { files_done: next.files_done + 1, page: 0 };
     }
-    Ok(Read::Sound(None))
+    Ok(ScrubOutcome::Sound(None))
 }
 
 fn are_intact(path: &Path, cipher: &Cipher, pages: std::ops::Range<u64>) -> io::Result<bool> {
@@ -133,9 +133,9 @@ mod tests {
         let pass = || {
             let (mut next, mut steps) = (Some(NextPage::default()), 0);
             while let Some(page) = next {
-                match read(&databases, &Cipher::NONE, page, 1000).unwrap() {
-                    Read::Sound(page) => next = page,
-                    Read::Damaged(damage) => return Err(damage),
+                match scrub_pages(&databases, &Cipher::NONE, page, 1000).unwrap() {
+                    ScrubOutcome::Sound(page) => next = page,
+                    ScrubOutcome::Damaged(damage) => return Err(damage),
                 }
                 steps += 1;
             }

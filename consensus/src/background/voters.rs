@@ -24,7 +24,7 @@ pub(crate) async fn run(proposer: LogProposer) {
     let mut pause = PERIOD;
     loop {
         proposer.clock.tick(std::mem::replace(&mut pause, PERIOD)).await;
-        let Some(leading) = proposer.member_view.timekeeper.leading() else {
+        let Some(leading) = proposer.member_view.timekeeper.leadership() else {
             leading_since = None;
             continue;
         };
@@ -86,7 +86,7 @@ pub(crate) fn collect_view(proposer: &LogProposer, leading_for: Duration, change
         preferred: BTreeSet::new(),
     };
     let recorded = rows.iter().map(|row| (row.node, row.vote_policy));
-    view.apply(recorded.filter(|(node, _)| changed.is_none_or(|(one, _)| one != *node)).chain(changed));
+    view.apply_policies(recorded.filter(|(node, _)| changed.is_none_or(|(one, _)| one != *node)).chain(changed));
     view
 }
 

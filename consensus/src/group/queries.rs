@@ -62,7 +62,7 @@ impl<M: Machine> Group<M> {
         let limit = self.inner.settings.timings.read_timeout;
         match self.inner.settings.clock.timeout(limit, applied).await {
             Some(Ok(_)) => Ok(()),
-            Some(Err(_)) => Err(self.gone()),
+            Some(Err(_)) => Err(self.stopped_error()),
             None => Err(Error::retry("this member lags behind")),
         }
     }
@@ -115,7 +115,7 @@ impl<M: Machine> Group<M> {
                 self.barrier().await?;
             }
             if freshness != Freshness::Lagging {
-                self.inner.state.shared.flush_applied().await.map_err(|_| self.gone())?;
+                self.inner.state.shared.flush_applied().await.map_err(|_| self.stopped_error())?;
             }
             self.inner.proposer.member_view.health.check()?;
             self.inner.state.shared.readers.run(kind, query).await

@@ -50,13 +50,13 @@ pub(super) struct View {
 }
 
 impl Shared {
-    pub(super) fn gone(&self) -> io::Error {
+    pub(super) fn stopped_error(&self) -> io::Error {
         let reason = self.health.reason();
         io::Error::other(reason.unwrap_or_else(|| "the log is closed".to_owned()))
     }
 
     /// The writer calls this when entries up to `index` are in the file.
-    pub(super) fn flushed(&self, index: u64) {
+    pub(super) fn mark_flushed(&self, index: u64) {
         let mut view = self.view.lock();
         view.flushed = view.flushed.max(index);
         view.evict(self.cache_bytes_max);
@@ -81,11 +81,11 @@ impl Shared {
                     if from >= end {
                         return Ok(entries);
                     }
-                    if from >= view.cached_from() {
+                    if from >= view.first_cached_index() {
                         entries.extend(view.cached(from, end, bytes_left));
                         return Ok(entries);
                     }
-                    from..end.min(view.cached_from())
+                    from..end.min(view.first_cached_index())
                 };
                 let (shared, wanted) = (Arc::clone(self), range.clone());
                 let read = blocking(move || shared.rows.read(wanted, bytes_left)).await;
@@ -115,13 +115,13 @@ impl View {
         (start.max(self.first), end.min(after))
     }
 
-    pub(super) fn cached_from(&self) -> u64 {
+    pub(super) fn first_cached_index(&self) -> u64 {
         let after = self.last.map_or(0, |last| last.index() + 1);
         after - self.cache.len() as u64
     }
 
     pub(super) fn cached(&self, start: u64, end: u64, bytes_max: usize) -> Vec<Entry> {
-        let skip = usize::try_from(start - self.cached_from()).unwrap_or(usize::MAX);
+        let skip = usize::try_from(start - self.first_cached_index()).unwrap_or(usize::MAX);
         let count = usize::try_from(end - start).unwrap_or(usize::MAX);
         let mut bytes = 0;
         let mut entries = Vec::new();

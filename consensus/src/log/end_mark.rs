@@ -76,12 +76,12 @@ impl EndMark {
         let file = File::options().write(true).create(true).truncate(false).open(path_of(log))?;
         file.set_len(end.encode().len() as u64)?;
         let mut mark = Self { file, end };
-        mark.raise(end);
+        mark.advance(end);
         Ok(mark)
     }
 
     /// Advances the mark after a commit. If the write fails, for example on a full disk, the mark lags behind.
-    pub(super) fn raise(&mut self, to: LogEnd) {
+    pub(super) fn advance(&mut self, to: LogEnd) {
         let has_voted = to.vote_term > self.end.vote_term;
         self.end = LogEnd { vote_term: self.end.vote_term.max(to.vote_term), last: self.end.last.max(to.last) };
         if let Err(error) = self.write(has_voted) {
@@ -94,7 +94,7 @@ impl EndMark {
     }
 
     /// Durably clears the mark's last entry. Call it before removing entries from the end of the log.
-    pub(super) fn forget_entries(&mut self) -> io::Result<()> {
+    pub(super) fn clear_last_entry(&mut self) -> io::Result<()> {
         self.end.last = (0, 0);
         // If the write fails, truncate the file instead, which needs no space.
         self.write(true).or_else(|_| self.file.set_len(0).and_then(|()| sync_file(&self.file)))

@@ -44,7 +44,7 @@ use crate::figures::Count;
 use crate::free_pages::FreePages;
 use crate::log::content::{Shared, View};
 use crate::log::end_mark::EndMark;
-use crate::log::rows::{Opened, Row, Rows};
+use crate::log::rows::{OpenedLog, Row, Rows};
 use crate::log::writer::Write;
 use crate::member::health::Health;
 use crate::schema;
@@ -76,7 +76,7 @@ impl LogStore {
     ) -> io::Result<Self> {
         let (rows, opened, connection) = Rows::open(path, cipher, &owner, create)?;
         let mark = EndMark::create(path, rows::end(&connection)?)?;
-        let Opened { first, last, purged, vote, committed } = opened;
+        let OpenedLog { first, last, purged, vote, committed } = opened;
         let shared = Arc::new(Shared {
             view: Mutex::new(View {
                 first,
@@ -140,9 +140,9 @@ impl LogStore {
     }
 
     /// If the log has more than `bytes` of payload, returns the index up to which it must be purged to fit.
-    pub(crate) async fn surplus(&self, bytes: u64) -> io::Result<Option<u64>> {
+    pub(crate) async fn purge_index_for(&self, bytes: u64) -> io::Result<Option<u64>> {
         let shared = Arc::clone(&self.shared);
-        blocking(move || shared.rows.surplus(bytes)).await
+        blocking(move || shared.rows.purge_index_for(bytes)).await
     }
 
     pub(crate) fn free_pages(&self) -> &FreePages {
@@ -165,8 +165,8 @@ impl LogStore {
 
     async fn write<T>(&self, make: impl FnOnce(oneshot::Sender<io::Result<T>>) -> Write) -> io::Result<T> {
         let (done, outcome) = oneshot::channel();
-        self.writes.send(make(done)).await.map_err(|_| self.shared.gone())?;
-        outcome.await.map_err(|_| self.shared.gone())?
+        self.writes.send(make(done)).await.map_err(|_| self.shared.stopped_error())?;
+        outcome.await.map_err(|_| self.shared.stopped_error())?
     }
 }
 
@@ -235,7 +235,7 @@ impl RaftLogStorage<Types> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
-        let stored = engine::vote_out(vote);
+        let stored = engine::vote_to_schema(vote);
         self.write(|done| Write::Vote { vote: stored, done }).await?;
         self.shared.view.lock().vote = Some(*vote);
         Ok(())
@@ -248,8 +248,8 @@ impl RaftLogStorage<Types> for LogStore {
         self.shared.view.lock().committed = Some(committed);
         // The commit index is written with a later batch, and the write is not awaited. It is stored only so that a
         // restarted member does not answer queries from an older state than before.
-        let write = Write::Committed { committed: engine::log_id_out(&committed) };
-        self.writes.send(write).await.map_err(|_| self.shared.gone())
+        let write = Write::Committed { committed: engine::log_id_to_schema(&committed) };
+        self.writes.send(write).await.map_err(|_| self.shared.stopped_error())
     }
 
     async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
@@ -262,7 +262,7 @@ impl RaftLogStorage<Types> for LogStore {
         I::IntoIter: OptionalSend,
     {
         let entries: Vec<Entry> = entries.into_iter().collect();
-        let rows: Vec<Row> = entries.iter().map(Row::of).collect();
+        let rows: Vec<Row> = entries.iter().map(Row::from_entry).collect();
         let bytes: usize = rows.iter().map(|row| row.payload.len()).sum();
         self.shared.appended_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
         {
@@ -270,7 +270,7 @@ impl RaftLogStorage<Types> for LogStore {
             entries.into_iter().for_each(|entry| view.push(entry));
         }
         let write = Write::Append { rows, done: callback };
-        self.writes.send(write).await.map_err(|_| self.shared.gone())
+        self.writes.send(write).await.map_err(|_| self.shared.stopped_error())
     }
 
     async fn truncate_after(&mut self, after: Option<LogId>) -> io::Result<()> {
@@ -293,7 +293,7 @@ impl RaftLogStorage<Types> for LogStore {
             self.shared.health.fail(&reason);
             return Err(io::Error::other(reason));
         }
-        let stored = engine::log_id_out(&upto);
+        let stored = engine::log_id_to_schema(&upto);
         // Removes the entries from `view` first, then from the file, because a reader that finds a row missing checks
         // `view` again.
         self.shared.view.lock().purge(upto);

@@ -27,14 +27,14 @@ pub(crate) struct Row {
 }
 
 impl Row {
-    pub(crate) fn of(entry: &Entry) -> Self {
+    pub(crate) fn from_entry(entry: &Entry) -> Self {
         let (leader, index) = entry.log_id_parts();
-        Self { index, term: leader.term, payload: engine::payload_out(&entry.payload) }
+        Self { index, term: leader.term, payload: engine::encode_payload(&entry.payload) }
     }
 }
 
 /// The content of a log when it was opened.
-pub(crate) struct Opened {
+pub(crate) struct OpenedLog {
     pub(crate) first: u64,
     pub(crate) last: Option<LogId>,
     pub(crate) purged: Option<LogId>,
@@ -56,7 +56,7 @@ impl Rows {
         cipher: &Cipher,
         owner: &schema::Owner,
         create: bool,
-    ) -> io::Result<(Self, Opened, Connection)> {
+    ) -> io::Result<(Self, OpenedLog, Connection)> {
         if !create && !path.exists() {
             return Err(io::Error::new(
                 io::ErrorKind::NotFound,
@@ -86,9 +86,9 @@ impl Rows {
         let first = purged.map_or(0, |purged| purged.index + 1);
         let found: Option<i64> = tx.query_row("SELECT min(idx) FROM log", [], |row| row.get(0)).map_err(failure)?;
         if found.is_some_and(|found| found.cast_unsigned() != first) {
-            return Err(missing(first));
+            return Err(missing_entry_error(first));
         }
-        let opened = Opened {
+        let opened = OpenedLog {
             first,
             last: last.or(purged).map(engine::log_id),
             purged: purged.map(engine::log_id),
@@ -125,22 +125,22 @@ impl Rows {
                 }
                 bytes += payload.len();
                 let number = |at| row.get::<_, i64>(at).map(i64::cast_unsigned).map_err(failure);
-                let entry = checked(number(0)?, number(1)?, payload, number(3)?)?;
+                let entry = decode_row(number(0)?, number(1)?, payload, number(3)?)?;
                 if entry.index() != expected {
-                    return Err(missing(expected));
+                    return Err(missing_entry_error(expected));
                 }
                 expected += 1;
                 entries.push(entry);
             }
             if expected != range.end {
-                return Err(missing(expected));
+                return Err(missing_entry_error(expected));
             }
             Ok((entries, bytes))
         })
     }
 
     /// If the log has more than `bytes` of payload, returns the index up to which it must be purged to fit.
-    pub(crate) fn surplus(&self, bytes: u64) -> io::Result<Option<u64>> {
+    pub(crate) fn purge_index_for(&self, bytes: u64) -> io::Result<Option<u64>> {
         self.with_reader(|connection| {
             let mut statement =
                 connection.prepare_cached("SELECT idx, length(payload) FROM log ORDER BY idx DESC").map_err(failure)?;
@@ -177,11 +177,11 @@ impl Rows {
     }
 }
 
-pub(crate) fn checked(index: u64, term: u64, payload: Vec<u8>, checksum: u64) -> io::Result<Entry> {
+pub(crate) fn decode_row(index: u64, term: u64, payload: Vec<u8>, checksum: u64) -> io::Result<Entry> {
     if schema::row_checksum(index, term, &payload) != checksum {
         return Err(schema::invalid(format!("log entry {index} fails its checksum: the disk may be faulty")));
     }
-    let payload = engine::payload(Bytes::from(payload))?;
+    let payload = engine::decode_payload(Bytes::from(payload))?;
     Ok(Entry::new(LogId::new(engine::leader(term), index), payload))
 }
 
@@ -199,7 +199,7 @@ pub(crate) fn find_damaged(connection: &Connection) -> rusqlite::Result<Option<u
     Ok(None)
 }
 
-fn missing(index: u64) -> io::Error {
+fn missing_entry_error(index: u64) -> io::Error {
     schema::invalid(format!("log entry {index} is missing"))
 }
 
@@ -222,7 +222,7 @@ fn meta<T: Message + Default>(connection: &Connection, key: &str) -> io::Result<
         .prepare_cached("SELECT value FROM meta WHERE key = ?1")
         .and_then(|mut statement| statement.query_row([key], |row| row.get(0)).optional())
         .map_err(failure)?;
-    value.map(|value| schema::open(key, &value)).transpose()
+    value.map(|value| schema::unseal(key, &value)).transpose()
 }
 
 pub(crate) fn put_meta(tx: &Transaction<'_>, key: &str, value: &impl Message) -> io::Result<()> {

@@ -24,12 +24,12 @@ use crate::member::health::Health;
 use crate::schema::{LOG_FORMAT, Owner};
 use crate::state::StateMachine;
 
-struct Nothing;
+struct NoopMachine;
 
 #[derive(Clone, PartialEq, prost::Message)]
 struct Empty {}
 
-impl Machine for Nothing {
+impl Machine for NoopMachine {
     type Command = Empty;
     type Reply = Empty;
     fn create(&self, _: &Transaction<'_>) -> rusqlite::Result<()> {
@@ -52,7 +52,7 @@ fn open(directory: &Path, create: bool, cache_bytes: usize) -> io::Result<Stores
     let state = StateMachine::open(
         (directory, &Cipher::NONE),
         ClusterId::new([1; 16]),
-        Nothing,
+        NoopMachine,
         create,
         &settings(directory),
         Arc::clone(&durable),
@@ -259,7 +259,7 @@ async fn stores_of_another_owner_are_refused() {
     let refused = StateMachine::open(
         (directory.path(), &Cipher::NONE),
         ClusterId::new([2; 16]),
-        Nothing,
+        NoopMachine,
         false,
         &settings(directory.path()),
         Arc::default(),

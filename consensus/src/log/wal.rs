@@ -38,7 +38,7 @@ impl Checksum {
 }
 
 /// The big-endian number at `at`, or 0 if `at` is out of bounds.
-fn number(bytes: &[u8], at: usize) -> u32 {
+fn read_u32(bytes: &[u8], at: usize) -> u32 {
     let found = bytes.get(at..).and_then(<[u8]>::first_chunk);
     found.map_or(0, |found| u32::from_be_bytes(*found))
 }
@@ -59,11 +59,12 @@ pub(crate) fn lost_commits(wal: &[u8]) -> bool {
     let Some((header, frames)) = wal.split_at_checked(HEADER) else {
         return false;
     };
-    let (is_big_endian, page) = (number(header, 0) & 1 == 1, number(header, 8) as usize);
-    let salts = |bytes: &[u8], at| (number(bytes, at), number(bytes, at + 4));
+    let (is_big_endian, page) = (read_u32(header, 0) & 1 == 1, read_u32(header, 8) as usize);
+    let salts = |bytes: &[u8], at| (read_u32(bytes, at), read_u32(bytes, at + 4));
     let current = salts(header, 16);
     let mut checksum = Checksum::default().add(header.get(..24).unwrap_or_default(), is_big_endian);
-    let is_sound = number(header, 0) & !1 == MAGIC && checksum == Checksum(number(header, 24), number(header, 28));
+    let is_sound =
+        read_u32(header, 0) & !1 == MAGIC && checksum == Checksum(read_u32(header, 24), read_u32(header, 28));
     // SQLite writes the header once, before the first frame, and syncs it.
     if !is_sound {
         return salts(frames, 8) == current && current != (0, 0);
@@ -71,14 +72,14 @@ pub(crate) fn lost_commits(wal: &[u8]) -> bool {
     let mut frames = frames.chunks_exact(FRAME_HEADER + page).map(|frame| frame.split_at(FRAME_HEADER));
     let mut is_intact = |(frame, page): &(&[u8], &[u8])| {
         checksum = checksum.add(frame.get(..8).unwrap_or_default(), is_big_endian).add(page, is_big_endian);
-        salts(frame, 8) == current && checksum == Checksum(number(frame, 16), number(frame, 20))
+        salts(frame, 8) == current && checksum == Checksum(read_u32(frame, 16), read_u32(frame, 20))
     };
     let Some(damaged) = frames.find(|frame| !is_intact(frame)) else {
         return false;
     };
     // Frames from an earlier use of the file have other salts. Only the last frame of a transaction has a nonzero
     // database size.
-    let is_commit = |(frame, _): &(&[u8], &[u8])| salts(frame, 8) == current && number(frame, 4) != 0;
+    let is_commit = |(frame, _): &(&[u8], &[u8])| salts(frame, 8) == current && read_u32(frame, 4) != 0;
     std::iter::once(damaged).chain(frames).filter(is_commit).count() > 1
 }
 
@@ -88,7 +89,7 @@ mod tests {
     use crate::sqlite::{Sync, open_writer};
 
     /// Returns a write-ahead log with several multi-page transactions, and the offset of each.
-    fn written() -> (Vec<u8>, Vec<usize>) {
+    fn sample_wal() -> (Vec<u8>, Vec<usize>) {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("log.db");
         let wal = path.with_extension("db-wal");
@@ -104,7 +105,7 @@ mod tests {
 
     #[test]
     fn a_torn_end_is_a_crash_and_a_damaged_middle_is_not() {
-        let (wal, begins) = written();
+        let (wal, begins) = sample_wal();
         assert!(!lost_commits(&wal) && !lost_commits(&[]));
         for end in (0..wal.len()).step_by(777) {
             assert!(!lost_commits(&wal[..end]), "cut at {end} of {}", wal.len());
@@ -122,15 +123,15 @@ mod tests {
 
     #[test]
     fn a_damaged_header_hides_every_commit() {
-        let (mut wal, _) = written();
+        let (mut wal, _) = sample_wal();
         wal[24] ^= 1;
         assert!(lost_commits(&wal));
     }
 
     #[test]
     fn stale_frames_of_an_earlier_log_are_not_lost_commits() {
-        let (mut wal, begins) = written();
-        let (earlier, _) = written();
+        let (mut wal, begins) = sample_wal();
+        let (earlier, _) = sample_wal();
         wal.truncate(begins[3]);
         wal.extend_from_slice(&earlier[begins[3]..]);
         assert!(!lost_commits(&wal));

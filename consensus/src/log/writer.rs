@@ -95,10 +95,10 @@ impl Writer {
     fn run(mut self, mut waiting: mpsc::Receiver<Write>) {
         while let Some(first) = waiting.blocking_recv() {
             let mut batch = Batch::default();
-            batch.take(first);
+            batch.push(first);
             while batch.has_room() {
                 match waiting.try_recv() {
-                    Ok(next) => batch.take(next),
+                    Ok(next) => batch.push(next),
                     Err(_) => break,
                 }
             }
@@ -106,7 +106,7 @@ impl Writer {
             if let Err(error) = &outcome {
                 self.health.fail(format!("the Raft log cannot be written: {error}"));
             } else if let Some(index) = batch.last_index() {
-                self.shared.flushed(index);
+                self.shared.mark_flushed(index);
             }
             let tidies = batch.is_idle && outcome.is_ok();
             if let Some(closed) = batch.complete(&outcome) {
@@ -115,7 +115,7 @@ impl Writer {
                 let _ = closed.send(());
                 return;
             }
-            if tidies && let Err(error) = self.tidy() {
+            if tidies && let Err(error) = self.checkpoint_and_shrink() {
                 self.health.fail(format!("the Raft log cannot be written: {error}"));
             }
         }
@@ -123,7 +123,7 @@ impl Writer {
 
     /// Empties the write-ahead log and shrinks the database. If a reader blocks the checkpoint, it is retried at the
     /// next idle notification.
-    fn tidy(&mut self) -> io::Result<()> {
+    fn checkpoint_and_shrink(&mut self) -> io::Result<()> {
         if self.needs_checkpoint {
             self.needs_checkpoint = !sqlite::checkpoint(&self.connection)?;
         }
@@ -159,7 +159,7 @@ impl Writer {
                     end.vote_term = vote.term;
                 }
                 Write::Truncate { after, .. } => {
-                    self.mark.forget_entries()?;
+                    self.mark.clear_last_entry()?;
                     rows::truncate(&tx, *after)?;
                     end.last = (0, 0);
                 }
@@ -167,7 +167,7 @@ impl Writer {
                     // Clear the end mark if the purge removes the whole log. The log is then replaced by a snapshot,
                     // whose term may be lower than the term in the mark.
                     if upto.index >= end.last.1.max(self.mark.last_index()) {
-                        self.mark.forget_entries()?;
+                        self.mark.clear_last_entry()?;
                         end.last = (0, 0);
                     }
                     rows::purge(&tx, upto)?;
@@ -187,7 +187,7 @@ impl Writer {
         self.shared.fsyncs.add(1);
         self.shared.fsync_micros.add(u64::try_from(took.as_micros()).unwrap_or(u64::MAX));
         common::fail::point("raft.log:after");
-        self.mark.raise(end);
+        self.mark.advance(end);
         if let Some(committed) = due {
             self.committed = None;
             self.committed_written = committed.index;
@@ -212,7 +212,7 @@ impl Batch {
         self.closing.is_none() && self.bytes < BATCH_BYTES_MAX && self.writes.len() < BATCH_WRITES_MAX
     }
 
-    fn take(&mut self, write: Write) {
+    fn push(&mut self, write: Write) {
         match write {
             Write::Committed { committed } => self.committed = Some(committed),
             Write::Idle => self.is_idle = true,

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use common::disk::{rename_durably, sync_file};
 use common::encryption::Cipher;
 
-use crate::state::{TemporaryFile, remove_if_there};
+use crate::state::{TemporaryFile, remove_if_exists};
 use crate::vfs::layout::Layout;
 
 /// The copy that is being written.
@@ -40,7 +40,7 @@ fn unencrypted_layout(file: &File) -> io::Result<Option<Layout>> {
     let mut start = [0; 8];
     match file.read_exact_at(&mut start, 0) {
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(None),
-        read => read.map(|()| Layout::of_unencrypted(&start)),
+        read => read.map(|()| Layout::detect_unencrypted(&start)),
     }
 }
 
@@ -51,7 +51,7 @@ pub(super) fn encrypt_files(directory: &Path, cipher: &Cipher) -> io::Result<()>
         if unencrypted_layout(&source)?.is_some() {
             tracing::info!(file = %path.display(), "encrypting a file");
             let partial = TemporaryFile::at(directory.join(PARTIAL));
-            remove_if_there(partial.path())?;
+            remove_if_exists(partial.path())?;
             let mut target = File::create_new(partial.path())?;
             copy_encrypting(&source, &mut target, cipher)?;
             // Preserve the modification time, because a rebuild derives the age of the tables from it.

@@ -16,7 +16,7 @@ use common::net::Greeting;
 use crate::error::Error;
 use crate::member::conversion::{database_files, encrypt_files};
 use crate::schema::{self, ENCRYPTED_IDENTITY_FORMAT, IDENTITY_FORMAT, Identity, Stage};
-use crate::state::remove_if_there;
+use crate::state::remove_if_exists;
 
 const LOCK: &str = "lock";
 const IDENTITY: &str = "identity";
@@ -78,7 +78,7 @@ impl DataDir {
     }
 
     /// Encrypts the directory if it has no data key yet, and wraps its data key with the current master key.
-    pub(crate) fn protect(&mut self, keys: &MasterKeys) -> Result<(), Error> {
+    pub(crate) fn ensure_encrypted(&mut self, keys: &MasterKeys) -> Result<(), Error> {
         room::check(&self.path).map_err(|error| refusal(&self.path, error.to_string()))?;
         let found = key_file::read(&self.path, Some(keys))?;
         let Unlocked { key, is_current } =
@@ -123,7 +123,7 @@ impl DataDir {
         let sealed = match std::fs::read(self.path.join(IDENTITY)) {
             Ok(sealed) => sealed,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                return match self.first_file()? {
+                return match self.find_unexpected_file()? {
                     None => Ok(None),
                     Some(name) => Err(refuse(format!(
                         "it holds '{name}' but no identity: it is not a group's directory, or a damaged one; empty \
@@ -133,14 +133,14 @@ impl DataDir {
             }
             Err(error) => return Err(refuse(format!("its identity cannot be read: {error}"))),
         };
-        let identity = schema::open("its identity", &sealed).map_err(|error| refuse(error.to_string()))?;
+        let identity = schema::unseal("its identity", &sealed).map_err(|error| refuse(error.to_string()))?;
         self.check(identity, label).map(Some)
     }
 
     /// Like [`DataDir::identity`], but also returns `None` if the file is damaged or missing.
     pub(crate) fn readable_identity(&self, label: &str) -> Result<Option<Identity>, Error> {
         let sealed = std::fs::read(self.path.join(IDENTITY)).ok();
-        let identity = sealed.and_then(|sealed| schema::open("its identity", &sealed).ok());
+        let identity = sealed.and_then(|sealed| schema::unseal("its identity", &sealed).ok());
         identity.map(|identity| self.check(identity, label)).transpose()
     }
 
@@ -165,19 +165,19 @@ impl DataDir {
     }
 
     /// Leaves a marker that makes the next start verify every page of the log and the state machine.
-    pub(crate) fn leave_mark(&self) {
+    pub(crate) fn write_failure_marker(&self) {
         // If this write fails, the member's next failure writes the marker.
         if let Err(error) = std::fs::write(self.path.join(MARK), "") {
             tracing::warn!(%error, "the next start will not check all data of this member");
         }
     }
 
-    pub(crate) fn is_marked(&self) -> bool {
+    pub(crate) fn has_failure_marker(&self) -> bool {
         self.path.join(MARK).exists()
     }
 
-    pub(crate) fn clear_mark(&self) -> io::Result<()> {
-        remove_if_there(&self.path.join(MARK))
+    pub(crate) fn clear_failure_marker(&self) -> io::Result<()> {
+        remove_if_exists(&self.path.join(MARK))
     }
 
     /// Removes the log and the state machine.
@@ -189,7 +189,7 @@ impl DataDir {
             }
         }
         sync_directory(&self.path)?;
-        self.clear_mark()
+        self.clear_failure_marker()
     }
 
     /// Moves the log and the state machine, if any, to a subdirectory. The subdirectory is named after the new
@@ -250,7 +250,7 @@ impl DataDir {
 
     /// Returns the name of an unexpected file, if any. Ignores files that a crash can leave behind before the first
     /// identity is written.
-    fn first_file(&self) -> Result<Option<String>, Error> {
+    fn find_unexpected_file(&self) -> Result<Option<String>, Error> {
         let unreadable = |error: io::Error| refusal(&self.path, format!("cannot be read: {error}"));
         for entry in std::fs::read_dir(&self.path).map_err(unreadable)? {
             let name = entry.map_err(unreadable)?.file_name();
@@ -264,7 +264,7 @@ impl DataDir {
 }
 
 fn read_identity(path: &Path) -> io::Result<Identity> {
-    schema::open("its identity", &std::fs::read(path.join(IDENTITY))?)
+    schema::unseal("its identity", &std::fs::read(path.join(IDENTITY))?)
 }
 
 /// Changes the identity in the directory at `path`, which this process has locked.
@@ -279,7 +279,7 @@ pub(crate) fn greeting(path: &Path) -> Greeting {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Greeting::WithoutGroup,
         Err(_) => return Greeting::Starting,
     };
-    match schema::open::<Identity>("its identity", &sealed) {
+    match schema::unseal::<Identity>("its identity", &sealed) {
         Ok(identity) if identity.stage() == Stage::Joining => Greeting::WithoutGroup,
         _ => Greeting::Starting,
     }

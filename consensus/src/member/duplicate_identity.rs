@@ -27,7 +27,7 @@ use tonic::Status;
 use crate::engine::{self, LogId};
 use crate::error::Error;
 use crate::settings::Settings;
-use crate::transport::{Claim, Described, Peers};
+use crate::transport::{Claim, PeerDescription, Peers};
 
 /// The timeout for one address. A process that does not respond is not participating in the group either.
 const ASK_MAX: Duration = Duration::from_secs(2);
@@ -51,48 +51,48 @@ pub(crate) async fn check_startup(
         known.iter().chain(&settings.join).filter(|address| **address != settings.record.control).collect();
     let found = ask_all(settings, peers, claim, &addresses).await;
     peers.keys.learn_members(&found.iter().map(|(_, said)| said).collect::<Vec<_>>());
-    check_for_rival(peers, own, last, &found)?;
+    check_for_duplicate(peers, own, last, &found)?;
     let members = found.into_iter().flat_map(|(_, said)| said.reply.members);
     let ours = members.filter(|member| member.node == claim.identity.node.get());
     // The addresses that other members have recorded for this member.
     let mut moved: BTreeSet<String> = ours.map(|member| member.control_address).collect();
     moved.retain(|address| !addresses.contains(address) && *address != settings.record.control);
     let found = ask_all(settings, peers, claim, &moved.iter().collect()).await;
-    check_for_rival(peers, own, last, &found)
+    check_for_duplicate(peers, own, last, &found)
 }
 
 /// Decides from the replies in `found` whether this process may take part in the group.
-fn check_for_rival(
+fn check_for_duplicate(
     peers: &Peers,
     own: Digest,
     last: Option<LogId>,
-    found: &[(String, Described)],
+    found: &[(String, PeerDescription)],
 ) -> Result<(), Error> {
     let node = peers.identity.node.get();
-    let is_rival = |said: &Described| {
-        (said.public_key == own || peers.keys.has(node, said.public_key))
+    let is_rival = |said: &PeerDescription| {
+        (said.public_key == own || peers.keys.has_key(node, said.public_key))
             && said.reply.node == node
             && said.reply.incarnation.as_ref() != peers.identity.incarnation
     };
     if let Some((address, _)) = found.iter().find(|(_, said)| is_rival(said)) {
-        return Err(Error::Refused { reason: refusal(node, address) });
+        return Err(Error::Refused { reason: duplicate_message(node, address) });
     }
-    let lacks = |said: &Described| {
+    let lacks = |said: &PeerDescription| {
         let is_old = said.reply.superseded || said.reply.stored.map(engine::log_id) > last;
-        is_old && peers.keys.has(said.reply.node, said.public_key)
+        is_old && peers.keys.has_key(said.reply.node, said.public_key)
     };
     match found.iter().any(|(_, said)| lacks(said)) {
-        true => Err(Error::Refused { reason: old_copy(node) }),
+        true => Err(Error::Refused { reason: old_copy_message(node) }),
         false => Ok(()),
     }
 }
 
 /// The error for a process whose member has since rejoined from another directory.
-pub(crate) fn superseded(node: u64) -> Status {
-    RpcError::new(Kind::Conflict, ErrorCode::SecondIncarnation, old_copy(node)).into()
+pub(crate) fn superseded_error(node: u64) -> Status {
+    RpcError::new(Kind::Conflict, ErrorCode::SecondIncarnation, old_copy_message(node)).into()
 }
 
-fn old_copy(node: u64) -> String {
+fn old_copy_message(node: u64) -> String {
     format!(
         "this data directory is an old copy or a backup: it lacks entries that node {node} has stored. Start the node from its original directory. If the original is lost, delete log.db in this directory, and the node fetches the missing data from the other members"
     )
@@ -104,7 +104,7 @@ async fn ask_all(
     peers: &Peers,
     claim: Claim<'_>,
     addresses: &BTreeSet<&String>,
-) -> Vec<(String, Described)> {
+) -> Vec<(String, PeerDescription)> {
     let asked = addresses.iter().map(|address| async move {
         let asking = peers.seed().describe_as(address, claim);
         let said = settings.clock.timeout(ASK_MAX, asking).await?.ok()?;
@@ -116,7 +116,7 @@ async fn ask_all(
 /// Checks the claim of process `incarnation` that member `node` has moved to the address `control`. Returns a conflict
 /// error if another process with that identity answers at the recorded address.
 pub(crate) async fn check_move(peers: &Peers, node: u64, incarnation: &[u8], control: &str) -> Result<(), Status> {
-    let Some(address) = peers.recorded(node).filter(|address| address != control) else {
+    let Some(address) = peers.recorded_address(node).filter(|address| address != control) else {
         return Ok(());
     };
     let claim = Claim { identity: &peers.identity, nonce: &[], control };
@@ -125,16 +125,18 @@ pub(crate) async fn check_move(peers: &Peers, node: u64, incarnation: &[u8], con
     };
     let reply = said.reply;
     let lives = reply.node == node
-        && peers.keys.has(node, said.public_key)
+        && peers.keys.has_key(node, said.public_key)
         && reply.cluster_id.as_ref() == peers.identity.cluster.bytes()
         && reply.incarnation.as_ref() != incarnation;
     if lives {
-        return Err(RpcError::new(Kind::Conflict, ErrorCode::SecondIncarnation, refusal(node, &address)).into());
+        return Err(
+            RpcError::new(Kind::Conflict, ErrorCode::SecondIncarnation, duplicate_message(node, &address)).into()
+        );
     }
     Ok(())
 }
 
-fn refusal(node: u64, address: &str) -> String {
+fn duplicate_message(node: u64, address: &str) -> String {
     format!(
         "node {node} of this group is already running at {address}, so this data directory is a copy of that node's; stop one of the two permanently. To add a node, start it with an empty data directory"
     )

@@ -16,7 +16,7 @@ use crate::schema::Identity;
 use crate::settings::Settings;
 use crate::state::{MemberRow, stored_members};
 use crate::timeline::Timeline;
-use crate::transport::{Described, Seed};
+use crate::transport::{PeerDescription, SeedClient};
 
 pub(crate) const REASON: &str = "its group was rebuilt from another member or from a backup";
 
@@ -28,14 +28,14 @@ const STARTUP_WAIT_MAX: Duration = Duration::from_millis(500);
 ///
 /// The nonce is cleared for the sake of older builds. They ignore `superseded`, but take an empty nonce to mean that
 /// the member has lost its data. They therefore also rejoin before they take part in the group.
-pub(crate) fn fenced(identity: Identity, timeline: Timeline) -> Identity {
+pub(crate) fn fenced_identity(identity: Identity, timeline: Timeline) -> Identity {
     Identity { timeline: timeline.get(), superseded: true, nonce: Bytes::new(), ..identity }
 }
 
 /// Fences a starting member if its group has a later timeline, and returns its new identity in that case.
 pub(crate) async fn check_startup(
     settings: &Settings,
-    seed: &Seed,
+    seed: &SeedClient,
     directory: &DataDir,
     identity: &Identity,
 ) -> Result<Option<Identity>, Error> {
@@ -46,7 +46,7 @@ pub(crate) async fn check_startup(
     if latest.get() <= identity.timeline {
         return Ok(None);
     }
-    let identity = fenced(identity.clone(), latest);
+    let identity = fenced_identity(identity.clone(), latest);
     directory.save(&identity)?;
     Ok(Some(identity))
 }
@@ -60,10 +60,10 @@ pub(crate) fn addresses(settings: &Settings, members: &[MemberRow]) -> BTreeSet<
 /// The replies that arrive within `wait_max`, each with its address.
 pub(crate) async fn describe_all(
     settings: &Settings,
-    seed: &Seed,
+    seed: &SeedClient,
     addresses: BTreeSet<String>,
     wait_max: Duration,
-) -> Vec<(String, Described)> {
+) -> Vec<(String, PeerDescription)> {
     let asked = addresses.into_iter().map(|address| async move {
         let said = settings.clock.timeout(wait_max, seed.describe(&address)).await?.ok()?;
         Some((address, said))
@@ -72,8 +72,8 @@ pub(crate) async fn describe_all(
 }
 
 /// The latest timeline of `group` that one of `members` has reported.
-pub(crate) fn latest_timeline(found: &[(String, Described)], group: &[u8], members: &[MemberRow]) -> Timeline {
-    let is_member = |said: &&Described| {
+pub(crate) fn latest_timeline(found: &[(String, PeerDescription)], group: &[u8], members: &[MemberRow]) -> Timeline {
+    let is_member = |said: &&PeerDescription| {
         said.reply.cluster_id == group && members.iter().any(|row| row.record.public_keys.contains(&said.public_key))
     };
     let trusted = found.iter().map(|(_, said)| said).filter(is_member);

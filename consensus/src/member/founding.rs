@@ -14,7 +14,7 @@ use tokio::io::AsyncReadExt;
 
 use crate::error::Error;
 use crate::settings::Settings;
-use crate::transport::Seed;
+use crate::transport::SeedClient;
 
 const ASK_AGAIN: Duration = Duration::from_millis(100);
 /// How long to wait for the greeting of a starting process.
@@ -35,21 +35,22 @@ enum ProbeResult {
 }
 
 /// The addresses in `join`, without this process's own.
-pub(crate) fn others(settings: &Settings) -> impl Iterator<Item = &String> {
+pub(crate) fn peer_addresses(settings: &Settings) -> impl Iterator<Item = &String> {
     settings.join.iter().filter(|address| **address != settings.record.control)
 }
 
 /// Returns the address of a member of an existing group, or `None` once it is safe to found one.
 /// Errors: [`Error::Closed`] if the process shuts down first.
-pub(crate) async fn find_group(settings: &Settings, seed: &Seed) -> Result<Option<String>, Error> {
+pub(crate) async fn find_group(settings: &Settings, seed: &SeedClient) -> Result<Option<String>, Error> {
     settings.shutdown.guard(probe_addresses(settings, seed)).await.ok_or(Error::Closed)
 }
 
-async fn probe_addresses(settings: &Settings, seed: &Seed) -> Option<String> {
+async fn probe_addresses(settings: &Settings, seed: &SeedClient) -> Option<String> {
     let clock = &settings.clock;
     let mut told = clock.now();
     loop {
-        let asked = others(settings).map(|address| async move { (address, probe(settings, seed, address).await) });
+        let asked =
+            peer_addresses(settings).map(|address| async move { (address, probe(settings, seed, address).await) });
         let seen = futures::future::join_all(asked).await;
         let first = |wanted: ProbeResult| seen.iter().find(|(_, seen)| *seen == wanted).map(|(address, _)| *address);
         if let Some(address) = first(ProbeResult::Group) {
@@ -71,7 +72,7 @@ async fn probe_addresses(settings: &Settings, seed: &Seed) -> Option<String> {
     }
 }
 
-async fn probe(settings: &Settings, seed: &Seed, address: &str) -> ProbeResult {
+async fn probe(settings: &Settings, seed: &SeedClient, address: &str) -> ProbeResult {
     if seed.describe(address).await.is_ok() {
         return ProbeResult::Group;
     }

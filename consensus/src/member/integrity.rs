@@ -26,7 +26,7 @@ const OF_A_STATE: &str = "SELECT position FROM consensus_state WHERE id = 1";
 /// Describes the damaged or missing data in a member's directory, if there is any.
 /// Errors: the files could not be checked.
 pub(crate) fn find_damage(directory: &DataDir) -> io::Result<Option<String>> {
-    let (is_thorough, cipher) = (directory.is_marked(), directory.cipher());
+    let (is_thorough, cipher) = (directory.has_failure_marker(), directory.cipher());
     let state = match Files::open(directory.path(), cipher, false) {
         Ok(files) => files.current(),
         Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::InvalidData) => {
@@ -36,7 +36,7 @@ pub(crate) fn find_damage(directory: &DataDir) -> io::Result<Option<String>> {
     };
     let of_the_log = |log: &Connection| {
         log.query_row(OF_A_LOG, [], |_| Ok(()))?;
-        if let Some(lost) = lost_end(log, &directory.log_path()) {
+        if let Some(lost) = find_lost_tail(log, &directory.log_path()) {
             return Ok(Some(lost));
         }
         if !is_thorough {
@@ -59,14 +59,14 @@ pub(crate) fn find_damage(directory: &DataDir) -> io::Result<Option<String>> {
         None => check(&state, cipher, of_the_state)?,
     };
     if found.is_none() {
-        directory.clear_mark()?;
+        directory.clear_failure_marker()?;
     }
     Ok(found)
 }
 
 /// Describes the loss if the log at `path` ends before its end mark. An unreadable log is ignored here, because opening
 /// it fails later.
-fn lost_end(log: &Connection, path: &Path) -> Option<String> {
+fn find_lost_tail(log: &Connection, path: &Path) -> Option<String> {
     let (had, has) = (end_mark::read(path)?, rows::end(log).ok()?);
     has.is_behind(had).then(|| {
         format!(
@@ -101,7 +101,7 @@ fn check(
     let found = if path.exists() { read() } else { Ok(Some("it is missing".to_owned())) };
     match found {
         Ok(found) => Ok(found),
-        Err(error) if is_damage(&error) || lacks_row(&error) => Ok(Some(error.to_string())),
+        Err(error) if is_damage(&error) || is_missing_row(&error) => Ok(Some(error.to_string())),
         Err(error) => Err(failure(error)),
     }
     .map(|found| found.map(|damage| format!("{}: {damage}", path.display())))
@@ -113,7 +113,7 @@ fn damaged_page(connection: &Connection) -> rusqlite::Result<Option<String>> {
     Ok((found != "ok").then_some(found))
 }
 
-fn lacks_row(error: &rusqlite::Error) -> bool {
+fn is_missing_row(error: &rusqlite::Error) -> bool {
     // SQLite reports a missing table with its generic error code.
     let no_table = error.sqlite_error().is_some_and(|error| error.extended_code == ffi::SQLITE_ERROR);
     no_table || matches!(error, rusqlite::Error::QueryReturnedNoRows)
@@ -158,21 +158,21 @@ mod tests {
         // A normal start does not read this page. Only the full check after a failure finds the damage.
         flip(&state, 25_000);
         assert_eq!(find_damage(&directory).unwrap(), None);
-        directory.leave_mark();
+        directory.write_failure_marker();
         assert!(find_damage(&directory).unwrap().unwrap().contains("state-1.db"));
 
         begin();
         let log = open_writer(&directory.log_path(), &Cipher::NONE, Sync::Full).unwrap();
         log.execute_batch("INSERT INTO log VALUES (7, 1, x'01', 5)").unwrap();
         assert_eq!(find_damage(&directory).unwrap(), None);
-        directory.leave_mark();
+        directory.write_failure_marker();
         assert!(find_damage(&directory).unwrap().unwrap().contains("entry 7"));
         drop(log);
 
         begin();
-        directory.leave_mark();
+        directory.write_failure_marker();
         assert_eq!(find_damage(&directory).unwrap(), None);
-        assert!(!directory.is_marked(), "a clean check clears the marker");
+        assert!(!directory.has_failure_marker(), "a clean check clears the marker");
 
         let losses: [(&str, &dyn Fn()); 5] = [
             ("log.db", &|| std::fs::remove_file(directory.log_path()).unwrap()),

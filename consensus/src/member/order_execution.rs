@@ -10,7 +10,7 @@ use proto::names::v1::VotePolicy;
 use tokio::sync::watch;
 
 use crate::background::voters;
-use crate::engine::{Announced, Answer};
+use crate::engine::{AnnounceOutcome, ApplyResult};
 use crate::error::Error;
 use crate::membership::order_validation::{MemberOrder, Refusal, validate};
 use crate::membership::{Step, order_validation};
@@ -33,7 +33,7 @@ pub(crate) fn execute<'a>(
     dry_run: bool,
 ) -> BoxFuture<'a, Result<String, Error>> {
     Box::pin(async move {
-        proposer.leading()?;
+        proposer.leadership()?;
         let members = proposer.member_view.members();
         let name = |node: u64| {
             let member = members.iter().find(|member| member.node_id.get() == node);
@@ -64,7 +64,7 @@ pub(crate) fn execute<'a>(
             }
         }
         if let MemberOrder::AcceptKey(key) = order {
-            let condition = proposer.member_view.reach().get(&node).map(|reach| reach.condition);
+            let condition = proposer.member_view.reachability().get(&node).map(|reach| reach.condition);
             if matches!(condition, Some(Condition::UpToDate | Condition::CatchingUp)) {
                 return Err(refuse(order_validation::HAS_ITS_KEY));
             }
@@ -110,7 +110,7 @@ async fn accept_key(proposer: &LogProposer, member: &Member, key: Digest) -> Res
     let (nonce, public_key) = (Bytes::new(), Bytes::new());
     let announce = Announce { node: member.node_id.get(), record: Some(Record::from(&record)), nonce, public_key };
     match proposer.commit(Kind::Announce(announce)).await? {
-        Answer::Announced(Announced::Recorded) => Ok(()),
+        ApplyResult::Announced(AnnounceOutcome::Recorded) => Ok(()),
         _ => Err(Error::retry("the member has just left the group")),
     }
 }
@@ -131,9 +131,9 @@ fn leading_for(proposer: &LogProposer) -> Duration {
 
 /// For a `node` that is giving up its vote, returns why its machine must stay on, or `None` if the machine may be
 /// switched off. Only the leader knows this.
-pub(crate) fn needed_because(proposer: &LogProposer, node: NodeId) -> Option<&'static str> {
+pub(crate) fn shutdown_blocker(proposer: &LogProposer, node: NodeId) -> Option<&'static str> {
     let view = voters::collect_view(proposer, leading_for(proposer), None);
-    order_validation::needed_because(&view, &proposer.member_view.targets, node.get())
+    order_validation::shutdown_blocker(&view, &proposer.member_view.targets, node.get())
 }
 
 /// If this member is the leader, transfers leadership to the voter `to`, or by default to the best candidate. Returns

@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::error::Error;
-use crate::state::{MemberRow, remove_if_there};
+use crate::state::{MemberRow, remove_if_exists};
 use crate::status::MemberRecord;
 
 const FILE: &str = "key.pem";
@@ -67,14 +67,14 @@ impl OwnKey {
 
     /// Saves the key of a new member, or the renewed certificate of an existing member. A renewed certificate must be
     /// saved because the old certificate becomes useless once its CA is replaced.
-    pub(crate) fn keep(&self) -> Result<(), Error> {
+    pub(crate) fn save_if_needed(&self) -> Result<(), Error> {
         if self.is_kept {
             return Ok(());
         }
         save(&self.identity(), &self.path)
     }
 
-    pub(crate) fn sign(&self, record: &MemberRecord) -> MemberRecord {
+    pub(crate) fn with_public_keys(&self, record: &MemberRecord) -> MemberRecord {
         let (kept, next) = (*self.kept.lock(), *self.next.borrow());
         let mut public_keys = vec![self.first];
         for key in [self.identity().public_key(), kept].into_iter().chain(next) {
@@ -132,13 +132,13 @@ impl OwnKey {
 }
 
 /// The key saved in `directory`, if it is readable. `current` is the identity on disk.
-pub(crate) fn saved(directory: &Path, current: &Identity) -> Option<Digest> {
+pub(crate) fn saved_key(directory: &Path, current: &Identity) -> Option<Digest> {
     current.load_saved(&directory.join(FILE)).ok().map(|saved| saved.public_key())
 }
 
 /// Removes the key in `directory`, so that the next start uses the configured identity.
-pub(crate) fn forget(directory: &Path) -> io::Result<()> {
-    remove_if_there(&directory.join(FILE))
+pub(crate) fn remove_saved_key(directory: &Path) -> io::Result<()> {
+    remove_if_exists(&directory.join(FILE))
 }
 
 fn save(identity: &Identity, path: &Path) -> Result<(), Error> {

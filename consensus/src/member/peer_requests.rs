@@ -8,7 +8,7 @@ use prost::bytes::Bytes;
 
 use crate::background::presence::is_current;
 use crate::background::voters;
-use crate::engine::{Announced, Answer, JoinRefusal, LogId};
+use crate::engine::{AnnounceOutcome, ApplyResult, JoinRefusal, LogId};
 use crate::error::Error;
 use crate::propose::log_proposer::LogProposer;
 use crate::propose::read_index::ReadIndexBatcher;
@@ -26,9 +26,9 @@ pub(crate) struct MemberRequests {
 
 impl MemberRequests {
     /// Logs a warning if another running member has the joiner's name.
-    fn warn_of_twin(&self, joiner: &MemberRecord) {
+    fn warn_of_duplicate_name(&self, joiner: &MemberRecord) {
         let view = &self.proposer.member_view;
-        let reach = view.reach();
+        let reach = view.reachability();
         let is_twin = |member: &&Member| {
             let condition = reach.get(&member.node_id).map(|reach| reach.condition);
             member.record.name == joiner.name
@@ -55,14 +55,14 @@ impl PeerRequestHandler for MemberRequests {
         record: MemberRecord,
         public_key: Digest,
     ) -> Result<u64, Error> {
-        self.proposer.leading()?;
+        self.proposer.leadership()?;
         let view = &self.proposer.member_view;
         if !view.state.members.borrow().iter().any(|row| row.node == view.identity.node.get()) {
             // Joins wait until the founder's record is committed. If another member became the leader before that, the
             // founder could never announce itself, because no member would know the founder's key.
             return Err(Error::retry("the founder's own record is not committed yet"));
         }
-        self.warn_of_twin(&record);
+        self.warn_of_duplicate_name(&record);
         let join = Kind::Join(Join {
             nonce: nonce.bytes().to_vec().into(),
             record: Some(Record::from(&record)),
@@ -79,24 +79,24 @@ impl PeerRequestHandler for MemberRequests {
             proposer.commit(join).await
         });
         match committed.await.map_err(|_| Error::OutcomeUnknown)?? {
-            Answer::Joined(Ok(node)) => Ok(node.get()),
-            Answer::Joined(Err(JoinRefusal::Other(reason))) => Err(Error::Refused { reason }),
-            Answer::Joined(Err(JoinRefusal::Retired(node))) => {
+            ApplyResult::Joined(Ok(node)) => Ok(node.get()),
+            ApplyResult::Joined(Err(JoinRefusal::Other(reason))) => Err(Error::Refused { reason }),
+            ApplyResult::Joined(Err(JoinRefusal::Retired(node))) => {
                 let reason = format!("node {} {WAS_RETIRED}", node.get());
                 Err(Error::Retired { node, refusal: Box::new(Error::Refused { reason }) })
             }
-            Answer::Applied | Answer::Commands(_) | Answer::Announced(_) => Err(Error::OutcomeUnknown),
+            ApplyResult::Applied | ApplyResult::Commands(_) | ApplyResult::Announced(_) => Err(Error::OutcomeUnknown),
         }
     }
 
     fn leading(&self) -> Result<(), Error> {
-        self.proposer.leading().map(drop)
+        self.proposer.leadership().map(drop)
     }
 
-    async fn announce(&self, node: u64, record: MemberRecord, public_key: Digest) -> Result<Announced, Error> {
-        self.proposer.leading()?;
+    async fn announce(&self, node: u64, record: MemberRecord, public_key: Digest) -> Result<AnnounceOutcome, Error> {
+        self.proposer.leadership()?;
         if is_current(&self.proposer, node, &record) {
-            return Ok(Announced::Recorded);
+            return Ok(AnnounceOutcome::Recorded);
         }
         let announce = Kind::Announce(Announce {
             node,
@@ -109,8 +109,8 @@ impl PeerRequestHandler for MemberRequests {
             .await
             .map_err(|_| Error::OutcomeUnknown)??
         {
-            Answer::Announced(announced) => Ok(announced),
-            Answer::Applied | Answer::Commands(_) | Answer::Joined(_) => Err(Error::OutcomeUnknown),
+            ApplyResult::Announced(announced) => Ok(announced),
+            ApplyResult::Applied | ApplyResult::Commands(_) | ApplyResult::Joined(_) => Err(Error::OutcomeUnknown),
         }
     }
 

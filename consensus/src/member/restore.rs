@@ -16,11 +16,11 @@ use proto::raft::v1 as pb;
 
 use crate::error::Error;
 use crate::member::data_dir::{DataDir, refusal};
-use crate::member::founding::others;
+use crate::member::founding::peer_addresses;
 use crate::member::own_key;
 use crate::schema::{IDENTITY_FORMAT, Identity, Stage, public_keys};
 use crate::settings::Settings;
-use crate::transport::Seed;
+use crate::transport::SeedClient;
 
 /// The result of [`restore_member`].
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -54,7 +54,7 @@ pub async fn restore_member(
     let described = ask_group(settings, cluster).await?;
     let known = described.members.iter().find(|member| member.node == node.get());
     let own = settings.identity.public_key();
-    let saved = own_key::saved(&settings.directory, &settings.identity);
+    let saved = own_key::saved_key(&settings.directory, &settings.identity);
     if let Some(known) = known {
         check_stopped(settings, known).await?;
         let keys = public_keys(&known.public_keys);
@@ -74,7 +74,7 @@ pub async fn restore_member(
     if let Some(directory) = directory.filter(|_| !dry_run) {
         if known.is_some_and(|known| public_keys(&known.public_keys).contains(&own)) {
             // The group knows the configured key. Remove the saved key, which may differ and would take precedence.
-            own_key::forget(directory.path()).map_err(|error| refusal(directory.path(), error))?;
+            own_key::remove_saved_key(directory.path()).map_err(|error| refusal(directory.path(), error))?;
         }
         directory.save(&Identity {
             format: IDENTITY_FORMAT,
@@ -91,8 +91,8 @@ pub async fn restore_member(
 
 /// Asks the other members for the state of the group. Returns the most recent reply that names a leader.
 async fn ask_group(settings: &Settings, cluster: ClusterId) -> Result<pb::DescribeReply, Error> {
-    let addresses: Vec<&String> = others(settings).collect();
-    let seed = Seed::new(settings, &settings.identity)?;
+    let addresses: Vec<&String> = peer_addresses(settings).collect();
+    let seed = SeedClient::new(settings, &settings.identity)?;
     let replies = join_all(addresses.iter().map(|address| seed.describe(address))).await;
     let replies: Vec<_> = replies.into_iter().flatten().map(|said| said.reply).collect();
     let is_ours = |reply: &pb::DescribeReply| reply.cluster_id.as_ref() == cluster.bytes();
@@ -118,7 +118,7 @@ async fn ask_group(settings: &Settings, cluster: ClusterId) -> Result<pb::Descri
 
 /// Fails if a process answers as this member.
 async fn check_stopped(settings: &Settings, member: &pb::Member) -> Result<(), Error> {
-    let seed = Seed::new(settings, &settings.identity)?;
+    let seed = SeedClient::new(settings, &settings.identity)?;
     match seed.describe(&member.control_address).await {
         Ok(said) if said.reply.node == member.node => Err(Error::Refused {
             reason: format!("node {} is running at {}: stop it first", member.node, member.control_address),

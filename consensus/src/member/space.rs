@@ -34,7 +34,7 @@ impl Space {
     }
 
     /// Whether the free space is below the reserve.
-    pub(crate) fn is_short(self) -> bool {
+    pub(crate) fn is_below_reserve(self) -> bool {
         !self.allows(SpaceUse::Adds)
     }
 
@@ -64,7 +64,7 @@ impl MemberSpace {
     }
 
     /// This member's last measurement.
-    pub(crate) fn here(&self) -> Option<Space> {
+    pub(crate) fn local(&self) -> Option<Space> {
         *self.here.lock()
     }
 
@@ -123,9 +123,9 @@ mod tests {
 
     #[test]
     fn free_pages_count_while_half_of_the_reserve_is_available() {
-        assert!(Space::measured(60, 39, 100).is_short());
-        assert!(!Space::measured(60, 40, 100).is_short());
-        assert!(Space::measured(49, 1000, 100).is_short());
+        assert!(Space::measured(60, 39, 100).is_below_reserve());
+        assert!(!Space::measured(60, 40, 100).is_below_reserve());
+        assert!(Space::measured(49, 1000, 100).is_below_reserve());
     }
 
     #[test]
@@ -136,7 +136,7 @@ mod tests {
         let space = |free_bytes| Space { free_bytes, reserve_bytes: 100 };
         let way = |need| board.voter_short_of_space(need, now(), || [1, 2, 3]);
         board.record_own(1, space(100), now());
-        assert_eq!((board.here(), way(SpaceUse::Adds)), (Some(space(100)), None));
+        assert_eq!((board.local(), way(SpaceUse::Adds)), (Some(space(100)), None));
         board.record(3, space(99), now());
         assert_eq!(way(SpaceUse::Adds), Some(3));
         board.record(3, space(50), now());

@@ -39,7 +39,7 @@ use crate::machine::Machine;
 use crate::member::data_dir::{DataDir, refusal};
 use crate::member::duplicate_identity;
 use crate::member::fence;
-use crate::member::founding::{find_group, others};
+use crate::member::founding::{find_group, peer_addresses};
 use crate::member::health::Health;
 use crate::member::integrity;
 use crate::member::own_key::OwnKey;
@@ -52,7 +52,7 @@ use crate::status::MemberRecord;
 use crate::timeline::Timeline;
 use crate::transport::{
     self, AnnouncedTransfer, Elections, EntryCheck, KnownFormats, MemberKeys, MessageFilter, PeerNetwork, Peers,
-    PlausibleProgress, Probation, RefusalLog, Seed, record_out,
+    PlausibleProgress, Probation, RefusalLog, SeedClient, encode_record,
 };
 
 const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -62,7 +62,7 @@ const ASK_AGAIN_LONGEST: Duration = Duration::from_millis(500);
 const ENTRIES_PER_MESSAGE_MAX: u64 = 512;
 
 /// A started member: its open stores and its running Raft.
-pub(crate) struct Started {
+pub(crate) struct StartedMember {
     pub(crate) directory: DataDir,
     pub(crate) raft: Raft,
     pub(crate) log: LogStore,
@@ -77,47 +77,47 @@ pub(crate) struct Started {
     pub(crate) space: Arc<MemberSpace>,
 }
 
-pub(crate) async fn start<M: Machine>(settings: &Settings, machine: M) -> Result<Started, Error> {
+pub(crate) async fn start<M: Machine>(settings: &Settings, machine: M) -> Result<StartedMember, Error> {
     let identified = identify(settings).await?;
     let health = Health::new();
     let known = KnownFormats {
         read_command: |body| schema::decode_command::<M::Command>(body).map(drop),
         level: machine.level(),
     };
-    let (state, log) =
-        open_stores(settings, machine, &identified, &health).inspect_err(|_| identified.directory.leave_mark())?;
+    let (state, log) = open_stores(settings, machine, &identified, &health)
+        .inspect_err(|_| identified.directory.write_failure_marker())?;
     run(settings, identified, health, state, log, known).await
 }
 
 /// A member before its stores are open.
-struct Identified {
+struct IdentifiedMember {
     directory: DataDir,
     identity: Identity,
     own_key: OwnKey,
-    seed: Seed,
+    seed: SeedClient,
 }
 
 /// Locks the directory and returns this member's identity. If there is no identity yet, first founds or joins the
 /// group. The future is boxed for the same reason as in [`run`].
-fn identify(settings: &Settings) -> BoxFuture<'_, Result<Identified, Error>> {
+fn identify(settings: &Settings) -> BoxFuture<'_, Result<IdentifiedMember, Error>> {
     Box::pin(async move {
         let mut directory = DataDir::lock(&settings.directory, settings.keys.as_ref())?;
         let known = directory.identity(&settings.label)?;
         if let Some(keys) = &settings.keys {
-            directory.protect(keys)?;
+            directory.ensure_encrypted(keys)?;
         }
         let own_key = OwnKey::open(directory.path(), &settings.identity)?;
-        let seed = Seed::new(settings, &own_key.identity())?;
+        let seed = SeedClient::new(settings, &own_key.identity())?;
         let identity = match known {
             Some(identity) => identity,
             None => {
-                let identity = begin(settings, &seed).await?;
+                let identity = create_identity(settings, &seed).await?;
                 directory.save(&identity)?;
                 identity
             }
         };
-        own_key.keep()?;
-        let record = own_key.sign(&settings.record);
+        own_key.save_if_needed()?;
+        let record = own_key.with_public_keys(&settings.record);
         let begun = identity.clone();
         let identity = match identity.stage() {
             Stage::Joining => join(settings, &seed, &identity, &record).await?,
@@ -128,10 +128,10 @@ fn identify(settings: &Settings) -> BoxFuture<'_, Result<Identified, Error>> {
             }
             Stage::Member => match find_loss(&directory, &identity) {
                 Ok(None) => match fence::check_startup(settings, &seed, &directory, &identity).await? {
-                    Some(fenced) => join_again(settings, &seed, &directory, fenced, &record, fence::REASON).await?,
+                    Some(fenced) => rejoin(settings, &seed, &directory, fenced, &record, fence::REASON).await?,
                     None => identity,
                 },
-                Ok(Some(damage)) => join_again(settings, &seed, &directory, identity, &record, &damage).await?,
+                Ok(Some(damage)) => rejoin(settings, &seed, &directory, identity, &record, &damage).await?,
                 Err(error) => return Err(refusal(directory.path(), error)),
             },
             _ => identity,
@@ -139,7 +139,7 @@ fn identify(settings: &Settings) -> BoxFuture<'_, Result<Identified, Error>> {
         if identity != begun {
             directory.save(&identity)?;
         }
-        Ok(Identified { directory, identity, own_key, seed })
+        Ok(IdentifiedMember { directory, identity, own_key, seed })
     })
 }
 
@@ -158,15 +158,15 @@ fn find_loss(directory: &DataDir, identity: &Identity) -> io::Result<Option<Stri
 /// Rejoins the group as the same member, and removes the log and the tables once the group no longer relies on them. If
 /// the process crashes between the two steps, the next start still finds the log and the tables damaged or missing, and
 /// rejoins again.
-async fn join_again(
+async fn rejoin(
     settings: &Settings,
-    seed: &Seed,
+    seed: &SeedClient,
     directory: &DataDir,
     identity: Identity,
     record: &MemberRecord,
     damage: &str,
 ) -> Result<Identity, Error> {
-    if others(settings).next().is_none() {
+    if peer_addresses(settings).next().is_none() {
         return Err(refusal(
             directory.path(),
             format!(
@@ -191,7 +191,7 @@ async fn join_again(
 }
 
 /// Creates the identity for an empty directory: a founder's or a joiner's.
-async fn begin(settings: &Settings, seed: &Seed) -> Result<Identity, Error> {
+async fn create_identity(settings: &Settings, seed: &SeedClient) -> Result<Identity, Error> {
     let nonce = JoinNonce::new(settings.random.bytes());
     let joiner = Identity {
         format: IDENTITY_FORMAT,
@@ -217,15 +217,20 @@ async fn begin(settings: &Settings, seed: &Seed) -> Result<Identity, Error> {
 }
 
 /// Asks the addresses in `join` in turn until a leader accepts this process as a member.
-async fn join(settings: &Settings, seed: &Seed, identity: &Identity, record: &MemberRecord) -> Result<Identity, Error> {
-    if others(settings).next().is_none() {
+async fn join(
+    settings: &Settings,
+    seed: &SeedClient,
+    identity: &Identity,
+    record: &MemberRecord,
+) -> Result<Identity, Error> {
+    if peer_addresses(settings).next().is_none() {
         return Err(Error::Settings {
             reason: "there is no address to join: give the address of a member, or found a group".to_owned(),
         });
     }
     let mut pause = ASK_AGAIN_FIRST;
     loop {
-        for address in others(settings) {
+        for address in peer_addresses(settings) {
             match settings.shutdown.guard(request_join(seed, identity, record, address)).await {
                 None => return Err(Error::Closed),
                 Some(Ok(joined)) => return Ok(joined),
@@ -242,7 +247,7 @@ async fn join(settings: &Settings, seed: &Seed, identity: &Identity, record: &Me
 }
 
 async fn request_join(
-    seed: &Seed,
+    seed: &SeedClient,
     identity: &Identity,
     record: &MemberRecord,
     address: &str,
@@ -279,8 +284,11 @@ async fn request_join(
         timeline,
         ..envelope
     });
-    let mut request =
-        Request::new(pb::JoinRequest { envelope, nonce: identity.nonce.clone(), member: Some(record_out(0, record)) });
+    let mut request = Request::new(pb::JoinRequest {
+        envelope,
+        nonce: identity.nonce.clone(),
+        member: Some(encode_record(0, record)),
+    });
     request.set_timeout(JOIN_TIMEOUT);
     let reply = client.join(request).await.map_err(failed)?.into_inner();
     let cluster = ClusterId::try_from(reply.cluster_id.as_ref()).map_err(Error::fatal)?;
@@ -300,14 +308,14 @@ async fn request_join(
 /// crate that opens a group.
 fn run(
     settings: &Settings,
-    identified: Identified,
+    identified: IdentifiedMember,
     health: Health,
     state: StateMachine,
     log: LogStore,
     known: KnownFormats,
-) -> BoxFuture<'_, Result<Started, Error>> {
+) -> BoxFuture<'_, Result<StartedMember, Error>> {
     Box::pin(async move {
-        let Identified { directory, identity, own_key, seed } = identified;
+        let IdentifiedMember { directory, identity, own_key, seed } = identified;
         let (cluster, timeline) = (cluster_of(&directory, &identity)?, Timeline::new(identity.timeline));
         let timekeeper =
             Arc::new(Timekeeper::new(settings.clock.clone(), state.shared.position.subscribe(), settings.timings.tick));
@@ -351,14 +359,14 @@ fn run(
         // makes the next start check all data.
         let raft = Raft::new(identity.node, config, links, log.clone(), state.clone())
             .await
-            .inspect_err(|_| directory.leave_mark())
+            .inspect_err(|_| directory.write_failure_marker())
             .map_err(|fatal| refusal(directory.path(), fatal))?;
         if last < elects_after {
             tokio::spawn(elect_once_caught_up(raft.clone(), elects_after));
         }
         // By now Raft has applied all entries that this member knows to be committed.
         let reading = peers.keys.read_log(log.clone()).await;
-        reading.inspect_err(|_| directory.leave_mark()).map_err(|error| refusal(directory.path(), error))?;
+        reading.inspect_err(|_| directory.write_failure_marker()).map_err(|error| refusal(directory.path(), error))?;
         if identity.stage() == Stage::Founding && log.is_pristine() {
             let alone = BTreeMap::from([(identity.node, EmptyNode {})]);
             common::fail::point("raft.founded:before");
@@ -383,7 +391,7 @@ fn run(
             entries: Arc::new(EntryCheck::new(known, Arc::clone(&timekeeper))),
             health: health.clone(),
         };
-        Ok(Started { directory, raft, log, state, peers, gate, own_key, timekeeper, health, nonce, space })
+        Ok(StartedMember { directory, raft, log, state, peers, gate, own_key, timekeeper, health, nonce, space })
     })
 }
 
@@ -404,10 +412,10 @@ fn cluster_of(directory: &DataDir, identity: &Identity) -> Result<ClusterId, Err
 fn open_stores<M: Machine>(
     settings: &Settings,
     machine: M,
-    identified: &Identified,
+    identified: &IdentifiedMember,
     health: &Health,
 ) -> Result<(StateMachine, LogStore), Error> {
-    let Identified { directory, identity, .. } = identified;
+    let IdentifiedMember { directory, identity, .. } = identified;
     let refuse = |error: std::io::Error| refusal(directory.path(), error);
     let cluster = cluster_of(directory, identity)?;
     let create = identity.stage() != Stage::Member;
@@ -484,10 +492,10 @@ mod tests {
         };
         directory.save(&joined).unwrap();
         std::fs::write(directory.log_path(), [0xa5; 8192]).unwrap();
-        directory.leave_mark();
+        directory.write_failure_marker();
         drop(directory);
         let identified = identify(&settings).await.unwrap();
         assert_eq!(identified.identity, joined);
-        assert!(!identified.directory.log_path().exists() && !identified.directory.is_marked());
+        assert!(!identified.directory.log_path().exists() && !identified.directory.has_failure_marker());
     }
 }

@@ -91,7 +91,7 @@ impl MemberView {
 
     /// This member's epoch, if it is the established leader and a quorum answered recently.
     pub(crate) fn epoch(&self) -> Option<Epoch> {
-        let leading = self.timekeeper.leading()?;
+        let leading = self.timekeeper.leadership()?;
         let in_force = {
             let metrics = self.raft.server_metrics();
             let metrics = metrics.borrow_watched();
@@ -106,14 +106,15 @@ impl MemberView {
         let is_recent = |age: Duration| age <= self.silence_max();
         self.health.check().is_ok()
             && (self.epoch().is_some()
-                || (self.timekeeper.leading().is_none() && self.timekeeper.time_since_advance().is_some_and(is_recent)))
+                || (self.timekeeper.leadership().is_none()
+                    && self.timekeeper.time_since_advance().is_some_and(is_recent)))
     }
 
     /// Whether this member knows that the group has no quorum. On the leader, this means that no quorum answered
     /// recently. On other members, it means that the cluster time sent by leaders has not advanced for longer than an
     /// election takes. Returns false on a member that has just started.
     pub(crate) fn lost_quorum(&self) -> bool {
-        match self.timekeeper.leading() {
+        match self.timekeeper.leadership() {
             Some(_) => self.epoch().is_none(),
             None => self.timekeeper.time_since_advance().is_some_and(|age| age > self.silence_max()),
         }
@@ -131,7 +132,7 @@ impl MemberView {
     }
 
     /// The reachability of each member, including this one; empty if this member is not the leader.
-    pub(crate) fn reach(&self) -> BTreeMap<NodeId, Reachability> {
+    pub(crate) fn reachability(&self) -> BTreeMap<NodeId, Reachability> {
         let Some(leading_for) = self.timekeeper.leading_for() else {
             return BTreeMap::new();
         };
@@ -177,7 +178,7 @@ impl MemberView {
     }
 
     /// The number of members that are guaranteed to store a committed entry.
-    pub(crate) fn copies(&self) -> usize {
+    pub(crate) fn quorum_size(&self) -> usize {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
         let membership = metrics.membership_config.membership();
@@ -224,7 +225,7 @@ impl MemberView {
             applied,
             level,
             wal_bytes: self.state.wal_bytes.load(std::sync::atomic::Ordering::Relaxed),
-            reads_held: self.state.readers.holds(),
+            reads_held: self.state.readers.hold_count(),
             now: self.timekeeper.now(),
             members,
             fatal,

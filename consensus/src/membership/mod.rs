@@ -63,7 +63,7 @@ impl View {
     }
 
     /// Merges the administrators' vote policies into the departures from [`crate::Group::set_departures`].
-    pub(crate) fn apply(&mut self, policies: impl IntoIterator<Item = (u64, VotePolicy)>) {
+    pub(crate) fn apply_policies(&mut self, policies: impl IntoIterator<Item = (u64, VotePolicy)>) {
         for (node, policy) in policies {
             let Departures { leaving, retired } = &mut self.departures;
             match policy {
@@ -121,7 +121,7 @@ pub(crate) struct MembershipTargets {
 }
 
 impl MembershipTargets {
-    pub(crate) fn of(settings: &Settings) -> Self {
+    pub(crate) fn from_settings(settings: &Settings) -> Self {
         let timings = &settings.timings;
         Self {
             voters: settings.voters,
@@ -179,12 +179,12 @@ pub(crate) fn next_step(view: &View, wanted: &MembershipTargets) -> Option<Step>
     if let Some(node) = active.find(|node| !taking_part(node)) {
         return Some(Step::AddLearner(node));
     }
-    change_of_voters(view, wanted, &voters)
-        .or_else(|| change_of_learners(view, wanted))
-        .or_else(|| forgettable(view, wanted, &voters).map(Step::Forget))
+    next_voter_step(view, wanted, &voters)
+        .or_else(|| next_learner_step(view, wanted))
+        .or_else(|| find_forgettable(view, wanted, &voters).map(Step::Forget))
 }
 
-fn change_of_voters(view: &View, wanted: &MembershipTargets, voters: &BTreeSet<u64>) -> Option<Step> {
+fn next_voter_step(view: &View, wanted: &MembershipTargets, voters: &BTreeSet<u64>) -> Option<Step> {
     let alive = |node: &u64| view.is_alive(wanted, *node);
     let is_preferred = |node: &u64| view.preferred.contains(node);
     let away = voters.iter().copied().find(|node| is_away(view, wanted, *node));
@@ -224,7 +224,7 @@ pub(crate) fn next_leader(view: &View) -> Option<u64> {
     })
 }
 
-fn change_of_learners(view: &View, wanted: &MembershipTargets) -> Option<Step> {
+fn next_learner_step(view: &View, wanted: &MembershipTargets) -> Option<Step> {
     for node in &view.learners {
         if !view.active.get(node).copied().unwrap_or(false) {
             return Some(Step::RemoveLearner(*node));
@@ -237,7 +237,7 @@ fn change_of_learners(view: &View, wanted: &MembershipTargets) -> Option<Step> {
 }
 
 /// Returns a member whose record can be removed: it was set aside and is no longer in Raft's configuration.
-fn forgettable(view: &View, wanted: &MembershipTargets, voters: &BTreeSet<u64>) -> Option<u64> {
+fn find_forgettable(view: &View, wanted: &MembershipTargets, voters: &BTreeSet<u64>) -> Option<u64> {
     let (node, since) = view
         .aside
         .iter()

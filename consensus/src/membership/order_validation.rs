@@ -69,19 +69,22 @@ pub(crate) const UNKNOWN: Refusal = Refusal {
     reason: "it is not a member of the group",
     hint: "`dbfs node ls` shows all nodes",
 };
-pub(crate) const SHARED_KEY: Refusal =
-    needed("another node has the same key and would be refused too", "give that node an identity of its own first");
-pub(crate) const HAS_ITS_KEY: Refusal = unfit(
+pub(crate) const SHARED_KEY: Refusal = needed_refusal(
+    "another node has the same key and would be refused too",
+    "give that node an identity of its own first",
+);
+pub(crate) const HAS_ITS_KEY: Refusal = unfit_refusal(
     "it is responding, so it still has its key",
     "a running node loads a new key from its identity_dir on SIGHUP",
 );
-pub(crate) const NOT_TAKEN: Refusal = unfit("it did not take over the leadership in time", "try again in a moment");
+pub(crate) const NOT_TAKEN: Refusal =
+    unfit_refusal("it did not take over the leadership in time", "try again in a moment");
 
-const fn needed(reason: &'static str, hint: &'static str) -> Refusal {
+const fn needed_refusal(reason: &'static str, hint: &'static str) -> Refusal {
     Refusal { code: ErrorCode::NodeNeeded, reason, hint }
 }
 
-const fn unfit(reason: &'static str, hint: &'static str) -> Refusal {
+const fn unfit_refusal(reason: &'static str, hint: &'static str) -> Refusal {
     Refusal { code: ErrorCode::NodeUnfit, reason, hint }
 }
 
@@ -100,21 +103,20 @@ pub(crate) fn validate(
     let (steps, end) = simulate(then.clone(), wanted);
     let (votes, voted) = (end.voters().contains(&node), now.voters().contains(&node));
     let refusal = match order {
-        MemberOrder::AddVoter if !votes => Some(why_no_vote(then, wanted, node)),
-        MemberOrder::RemoveVoter if votes => Some(needed(
+        MemberOrder::AddVoter if !votes => Some(promotion_refusal(then, wanted, node)),
+        MemberOrder::RemoveVoter if votes => Some(needed_refusal(
             "no other member can take its vote",
             "add a member, or wait until a non-voting member responds",
         )),
-        MemberOrder::Drain => {
-            why_needed(&end, wanted, node).map(|reason| needed(reason, "`dbfs status` shows the state of the others"))
-        }
+        MemberOrder::Drain => why_needed(&end, wanted, node)
+            .map(|reason| needed_refusal(reason, "`dbfs status` shows the state of the others")),
         MemberOrder::Retire { .. } if votes => {
-            Some(needed("the group has no quorum without it", "`dbfs status` shows their state"))
+            Some(needed_refusal("the group has no quorum without it", "`dbfs status` shows their state"))
         }
         MemberOrder::Retire { accept_loss: false, .. }
             if voted && end.voters().len() < now.voters().len().min(wanted.voters) =>
         {
-            Some(needed("no other member can take its vote", "add a member first; --force skips this check"))
+            Some(needed_refusal("no other member can take its vote", "add a member first; --force skips this check"))
         }
         _ => None,
     };
@@ -126,23 +128,23 @@ fn validate_lead(now: &View, wanted: &MembershipTargets, node: u64) -> Result<Ve
         return Ok(Vec::new());
     }
     if !now.voters().contains(&node) {
-        return Err(unfit("it has no vote", "`dbfs cluster add-voter` gives it one"));
+        return Err(unfit_refusal("it has no vote", "`dbfs cluster add-voter` gives it one"));
     }
     if !now.can_vote(wanted, node) {
-        return Err(why_no_vote(now, wanted, node));
+        return Err(promotion_refusal(now, wanted, node));
     }
     Ok(vec![Step::HandOver(node)])
 }
 
-fn why_no_vote(view: &View, wanted: &MembershipTargets, node: u64) -> Refusal {
+fn promotion_refusal(view: &View, wanted: &MembershipTargets, node: u64) -> Refusal {
     if view.departures.leaving.contains(&node) {
-        unfit("it is excluded from voting", "undo that first: `dbfs node undrain`")
+        unfit_refusal("it is excluded from voting", "undo that first: `dbfs node undrain`")
     } else if !view.active.get(&node).copied().unwrap_or(false) || !view.is_alive(wanted, node) {
-        unfit("it is not responding", "start it first")
+        unfit_refusal("it is not responding", "start it first")
     } else if !view.caught_up.contains(&node) && node != view.us {
-        unfit("it is still catching up with the log", "try again in a moment")
+        unfit_refusal("it is still catching up with the log", "try again in a moment")
     } else {
-        unfit(
+        unfit_refusal(
             "it cannot replace any voter: an administrator has chosen them all, or there is only one",
             "`dbfs cluster remove-voter` frees a vote",
         )
@@ -150,7 +152,7 @@ fn why_no_vote(view: &View, wanted: &MembershipTargets, node: u64) -> Refusal {
 }
 
 /// Returns the reason, if any, why the machine of a member that is giving up its vote must not be switched off yet.
-pub(crate) fn needed_because(view: &View, wanted: &MembershipTargets, node: u64) -> Option<&'static str> {
+pub(crate) fn shutdown_blocker(view: &View, wanted: &MembershipTargets, node: u64) -> Option<&'static str> {
     why_needed(view, wanted, node).or_else(|| {
         let keeps_vote = || simulate(view.clone(), wanted).1.voters().contains(&node);
         (view.voters().contains(&node) && !keeps_vote()).then_some("another member is still taking over its vote")
@@ -218,9 +220,9 @@ mod tests {
     use super::*;
     use crate::membership::tests::{WANTED, view};
 
-    fn validated(now: &View, node: u64, order: MemberOrder) -> Result<Vec<Step>, &'static str> {
+    fn validate_order(now: &View, node: u64, order: MemberOrder) -> Result<Vec<Step>, &'static str> {
         let mut then = now.clone();
-        then.apply(order.policy().map(|policy| (node, policy)));
+        then.apply_policies(order.policy().map(|policy| (node, policy)));
         validate(now, &then, &WANTED, node, order).map_err(|refusal| refusal.reason)
     }
 
@@ -230,34 +232,34 @@ mod tests {
         let three = view(&[1, 2, 3], &[]);
         let retire = |accept_loss| MemberOrder::Retire { accept_loss, revoke: false };
         let replace = |old, new| Step::Replace { old, new };
-        assert_eq!(validated(&four, 4, MemberOrder::AddVoter), Ok(vec![replace(3, 4)]));
-        assert_eq!(validated(&four, 2, MemberOrder::RemoveVoter), Ok(vec![replace(2, 4)]));
-        assert_eq!(validated(&four, 4, MemberOrder::RemoveVoter), Ok(Vec::new()));
-        let leader = validated(&four, 1, MemberOrder::RemoveVoter).unwrap();
+        assert_eq!(validate_order(&four, 4, MemberOrder::AddVoter), Ok(vec![replace(3, 4)]));
+        assert_eq!(validate_order(&four, 2, MemberOrder::RemoveVoter), Ok(vec![replace(2, 4)]));
+        assert_eq!(validate_order(&four, 4, MemberOrder::RemoveVoter), Ok(Vec::new()));
+        let leader = validate_order(&four, 1, MemberOrder::RemoveVoter).unwrap();
         assert_eq!(leader, [Step::HandOver(2), replace(1, 4)]);
-        assert_eq!(validated(&four, 2, retire(false)), Ok(vec![replace(2, 4)]));
-        assert_eq!(validated(&four, 3, MemberOrder::Lead), Ok(vec![Step::HandOver(3)]));
-        assert_eq!(validated(&four, 1, MemberOrder::Lead), Ok(Vec::new()));
-        assert!(validated(&four, 4, MemberOrder::Lead).unwrap_err().contains("no vote"));
+        assert_eq!(validate_order(&four, 2, retire(false)), Ok(vec![replace(2, 4)]));
+        assert_eq!(validate_order(&four, 3, MemberOrder::Lead), Ok(vec![Step::HandOver(3)]));
+        assert_eq!(validate_order(&four, 1, MemberOrder::Lead), Ok(Vec::new()));
+        assert!(validate_order(&four, 4, MemberOrder::Lead).unwrap_err().contains("no vote"));
 
-        assert!(validated(&three, 2, MemberOrder::RemoveVoter).unwrap_err().contains("no other member"));
-        assert!(validated(&three, 2, retire(false)).unwrap_err().contains("no other member"));
-        assert_eq!(validated(&three, 2, retire(true)), Ok(vec![Step::Demote(2)]));
-        assert_eq!(validated(&three, 2, MemberOrder::Drain), Ok(Vec::new()), "two of three are a quorum");
-        assert_eq!(validated(&three, 1, MemberOrder::Drain), Ok(vec![Step::HandOver(2)]));
+        assert!(validate_order(&three, 2, MemberOrder::RemoveVoter).unwrap_err().contains("no other member"));
+        assert!(validate_order(&three, 2, retire(false)).unwrap_err().contains("no other member"));
+        assert_eq!(validate_order(&three, 2, retire(true)), Ok(vec![Step::Demote(2)]));
+        assert_eq!(validate_order(&three, 2, MemberOrder::Drain), Ok(Vec::new()), "two of three are a quorum");
+        assert_eq!(validate_order(&three, 1, MemberOrder::Drain), Ok(vec![Step::HandOver(2)]));
 
         let mut one_is_away = three;
         one_is_away.silent.insert(3, Duration::from_secs(60));
         for order in [MemberOrder::Drain, retire(true)] {
-            assert!(validated(&one_is_away, 2, order).unwrap_err().contains("no quorum"), "{order:?}");
+            assert!(validate_order(&one_is_away, 2, order).unwrap_err().contains("no quorum"), "{order:?}");
         }
-        assert!(validated(&one_is_away, 3, MemberOrder::Lead).unwrap_err().contains("is not responding"));
-        assert_eq!(validated(&one_is_away, 3, MemberOrder::Drain), Ok(Vec::new()), "node 3 is already down");
+        assert!(validate_order(&one_is_away, 3, MemberOrder::Lead).unwrap_err().contains("is not responding"));
+        assert_eq!(validate_order(&one_is_away, 3, MemberOrder::Drain), Ok(Vec::new()), "node 3 is already down");
 
         let alone = view(&[1], &[2]);
         let single = MembershipTargets { voters: 1, ..WANTED };
         let mut then = alone.clone();
-        then.apply(Some((2, VotePolicy::Preferred)));
+        then.apply_policies(Some((2, VotePolicy::Preferred)));
         assert!(validate(&alone, &then, &single, 2, MemberOrder::AddVoter).is_err());
     }
 
@@ -266,19 +268,19 @@ mod tests {
         let mut now = view(&[1, 2, 3], &[4, 5]);
         now.preferred = BTreeSet::from([2, 3]);
         // The leader is the only voter that node 4 can replace.
-        let steps = validated(&now, 4, MemberOrder::AddVoter).unwrap();
+        let steps = validate_order(&now, 4, MemberOrder::AddVoter).unwrap();
         assert_eq!(steps, [Step::HandOver(2), Step::Replace { old: 1, new: 4 }]);
         now.preferred.insert(1);
-        assert!(validated(&now, 4, MemberOrder::AddVoter).unwrap_err().contains("chosen them all"));
+        assert!(validate_order(&now, 4, MemberOrder::AddVoter).unwrap_err().contains("chosen them all"));
         now.silent.insert(4, Duration::from_secs(60));
-        assert!(validated(&now, 4, MemberOrder::AddVoter).unwrap_err().contains("is not responding"));
+        assert!(validate_order(&now, 4, MemberOrder::AddVoter).unwrap_err().contains("is not responding"));
     }
 
     #[test]
     fn drained_member_is_needed_only_for_leadership_handover_or_quorum() {
-        let reason = |view: &View, node| needed_because(view, &WANTED, node).unwrap_or_default();
+        let reason = |view: &View, node| shutdown_blocker(view, &WANTED, node).unwrap_or_default();
         let drained = |mut view: View, node| {
-            view.apply(Some((node, VotePolicy::Excluded)));
+            view.apply_policies(Some((node, VotePolicy::Excluded)));
             view
         };
         assert_eq!(reason(&drained(view(&[1, 2, 3], &[]), 3), 3), "");

@@ -187,15 +187,15 @@ impl Group {
         let mut next = self.clone();
         match step {
             // Like `background/voters.rs`, settle on the voters that the view names.
-            Step::Settle => return self.towards(self.view(0, &BTreeSet::new()).voters()),
+            Step::Settle => return self.change_voters(self.view(0, &BTreeSet::new()).voters()),
             Step::AddLearner(node) => drop(next.nodes.insert(node)),
             Step::RemoveLearner(node) => drop(next.nodes.remove(&node)),
             Step::Deactivate(node) => drop(next.active.insert(node, false)),
-            Step::Promote(new) => return self.towards(&target | &BTreeSet::from([new])),
-            Step::Demote(old) => return self.towards(&target - &BTreeSet::from([old])),
+            Step::Promote(new) => return self.change_voters(&target | &BTreeSet::from([new])),
+            Step::Demote(old) => return self.change_voters(&target - &BTreeSet::from([old])),
             Step::Replace { old, new } => {
                 let without = &target - &BTreeSet::from([old]);
-                return self.towards(&without | &BTreeSet::from([new]));
+                return self.change_voters(&without | &BTreeSet::from([new]));
             }
             Step::Forget(_) => unreachable!("nobody is set aside for long here"),
             Step::Retire(node) => drop(next.active.remove(&node)),
@@ -207,7 +207,7 @@ impl Group {
 
     /// Changes voters as openraft does: directly if the last configuration is the target already, otherwise through
     /// joint consensus.
-    fn towards(&self, target: BTreeSet<u64>) -> Vec<Self> {
+    fn change_voters(&self, target: BTreeSet<u64>) -> Vec<Self> {
         let ended = Self { configs: vec![target.clone()], ..self.clone() };
         let last = self.configs.last().cloned().unwrap();
         if last == target {
@@ -217,7 +217,7 @@ impl Group {
         vec![joint, ended]
     }
 
-    fn settled(&self, alive: &BTreeSet<u64>) -> Result<(), &'static str> {
+    fn check_settled(&self, alive: &BTreeSet<u64>) -> Result<(), &'static str> {
         let voters = self.configs.last().cloned().unwrap_or_default();
         let stays = |node: &u64| alive.contains(node) && !self.departures.leaving.contains(node);
         let spare = self.nodes.difference(&voters).any(stays);
@@ -250,7 +250,7 @@ fn walk(group: &Group, alive: &BTreeSet<u64>, path: &mut Vec<Group>, done: &mut 
     path.push(group.clone());
     for us in group.voting().intersection(alive) {
         let Some(step) = next_step(&group.view(*us, alive), &WANTED) else {
-            let settled = group.settled(alive);
+            let settled = group.check_settled(alive);
             settled.map_err(|what| format!("{what}: {group:?}, alive {alive:?}, leader {us}"))?;
             continue;
         };

@@ -11,9 +11,9 @@ use common::ids::Epoch;
 use prost::bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, RwLock, Semaphore, mpsc, oneshot};
 
-use crate::engine::{Answer, Outcome};
+use crate::engine::{ApplyResult, Outcome};
 use crate::error::Error;
-use crate::propose::log_proposer::{LogProposer, Pending};
+use crate::propose::log_proposer::{LogProposer, PendingEntry};
 use crate::schema::{self, Command, Commands, Kind};
 use crate::settings::Limits;
 
@@ -31,7 +31,7 @@ pub(crate) struct Plug(Arc<RwLock<()>>);
 
 impl Plug {
     /// Runs the future `proposing`, and holds the plug until that future first yields.
-    pub(crate) async fn during<F: Future>(&self, proposing: F) -> F::Output {
+    pub(crate) async fn hold_during<F: Future>(&self, proposing: F) -> F::Output {
         let mut proposing = pin!(proposing);
         // `try_read` fails if an entry is already waiting for the plug, so a stream of callers cannot delay that entry
         // forever.
@@ -44,7 +44,7 @@ impl Plug {
         }
     }
 
-    async fn pulled(&self) {
+    async fn wait_released(&self) {
         drop(self.0.write().await);
     }
 }
@@ -64,7 +64,7 @@ pub(crate) async fn run<R: Send + 'static>(
         let Ok(slot) = Arc::clone(&slots).acquire_owned().await else {
             return;
         };
-        plug.pulled().await;
+        plug.wait_released().await;
         submit(gather(first, &mut waiting, &limits), slot, &proposer).await;
     }
 }
@@ -90,33 +90,35 @@ async fn submit<R: Send + 'static>(batch: Vec<Proposal<R>>, slot: OwnedSemaphore
             ((proposal.epoch, proposal.reply), command)
         })
         .unzip();
-    match hand_over(proposer, commands).await {
+    match append_commands(proposer, commands).await {
         Ok(pending) => {
             let proposer = proposer.clone();
             tokio::spawn(async move {
                 let outcome = proposer.outcome(pending).await;
                 drop(slot);
-                distribute(replies, outcome);
+                send_replies(replies, outcome);
             });
         }
-        Err(error) => distribute(replies, Err(error)),
+        Err(error) => send_replies(replies, Err(error)),
     }
 }
 
-async fn hand_over(proposer: &LogProposer, commands: Vec<Command>) -> Result<Pending, Error> {
-    let leading = proposer.leading()?;
+async fn append_commands(proposer: &LogProposer, commands: Vec<Command>) -> Result<PendingEntry, Error> {
+    let leading = proposer.leadership()?;
     let stamp = proposer.member_view.timekeeper.stamp(leading);
     let payload = schema::encode_entry(stamp, Kind::Commands(Commands { commands }));
-    proposer.hand_over(leading.term, payload).await
+    proposer.append(leading.term, payload).await
 }
 
 type Replies<R> = Vec<(Option<Epoch>, oneshot::Sender<Result<R, Error>>)>;
 
 /// Sends each caller its outcome. Callers that dropped their future are ignored.
-fn distribute<R: Send + 'static>(replies: Replies<R>, outcome: Result<Answer, Error>) {
+fn send_replies<R: Send + 'static>(replies: Replies<R>, outcome: Result<ApplyResult, Error>) {
     let outcomes = match outcome {
-        Ok(Answer::Commands(outcomes)) => outcomes.downcast::<Vec<Outcome<R>>>().map_err(|_| Error::OutcomeUnknown),
-        Ok(Answer::Applied | Answer::Joined(_) | Answer::Announced(_)) => Err(Error::OutcomeUnknown),
+        Ok(ApplyResult::Commands(outcomes)) => {
+            outcomes.downcast::<Vec<Outcome<R>>>().map_err(|_| Error::OutcomeUnknown)
+        }
+        Ok(ApplyResult::Applied | ApplyResult::Joined(_) | ApplyResult::Announced(_)) => Err(Error::OutcomeUnknown),
         Err(error) => Err(error),
     };
     match outcomes {

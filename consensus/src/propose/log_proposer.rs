@@ -9,8 +9,8 @@ use openraft::impls::ProgressResponder;
 use prost::bytes::Bytes;
 use tokio::sync::oneshot;
 
-use crate::cluster_time::Leading;
-use crate::engine::{self, Answer, Fatal, Payload, Types, WriteError};
+use crate::cluster_time::OwnLeadership;
+use crate::engine::{self, ApplyResult, Fatal, Payload, Types, WriteError};
 use crate::error::Error;
 use crate::membership::member_view::MemberView;
 use crate::raft::Raft;
@@ -27,13 +27,13 @@ pub(crate) struct LogProposer {
 type Outcome = Result<openraft::raft::ClientWriteResponse<Types>, WriteError>;
 
 /// An entry that is appended but not yet applied.
-pub(crate) struct Pending(oneshot::Receiver<Outcome>);
+pub(crate) struct PendingEntry(oneshot::Receiver<Outcome>);
 
 impl LogProposer {
     /// This member's leadership, or an error that names the leader.
-    pub(crate) fn leading(&self) -> Result<Leading, Error> {
+    pub(crate) fn leadership(&self) -> Result<OwnLeadership, Error> {
         self.member_view.health.check()?;
-        if let Some(leading) = self.member_view.timekeeper.leading() {
+        if let Some(leading) = self.member_view.timekeeper.leadership() {
             return Ok(leading);
         }
         match self.member_view.leader_id() {
@@ -46,7 +46,7 @@ impl LogProposer {
 
     /// Appends `payload` if this member is the leader in `term`. Entries are appended in the order of the calls. Like
     /// [`LogProposer::outcome`], this function returns a boxed future so that openraft is compiled only in this crate.
-    pub(crate) fn hand_over(&self, term: u64, payload: Bytes) -> BoxFuture<'_, Result<Pending, Error>> {
+    pub(crate) fn append(&self, term: u64, payload: Bytes) -> BoxFuture<'_, Result<PendingEntry, Error>> {
         Box::pin(async move {
             let (responder, outcome) = ProgressResponder::complete_only();
             self.raft
@@ -55,12 +55,12 @@ impl LogProposer {
                 .responder(responder)
                 .await
                 .map_err(|fatal| self.fatal(&fatal))?;
-            Ok(Pending(outcome))
+            Ok(PendingEntry(outcome))
         })
     }
 
     /// Waits until this member has applied the entry, and returns its result.
-    pub(crate) fn outcome(&self, pending: Pending) -> BoxFuture<'_, Result<Answer, Error>> {
+    pub(crate) fn outcome(&self, pending: PendingEntry) -> BoxFuture<'_, Result<ApplyResult, Error>> {
         Box::pin(async move {
             match self.clock.timeout(self.timeout, pending.0).await {
                 Some(Ok(Ok(written))) => Ok(written.data),
@@ -81,15 +81,15 @@ impl LogProposer {
     }
 
     /// Appends one of this crate's internal entries and waits until it is applied.
-    pub(crate) async fn commit(&self, kind: Kind) -> Result<Answer, Error> {
-        let leading = self.leading()?;
+    pub(crate) async fn commit(&self, kind: Kind) -> Result<ApplyResult, Error> {
+        let leading = self.leadership()?;
         let stamp = self.member_view.timekeeper.stamp(leading);
         self.commit_at(leading.term, stamp, kind).await
     }
 
-    pub(crate) async fn commit_at(&self, term: u64, stamp: ClusterTime, kind: Kind) -> Result<Answer, Error> {
+    pub(crate) async fn commit_at(&self, term: u64, stamp: ClusterTime, kind: Kind) -> Result<ApplyResult, Error> {
         let payload = schema::encode_entry(stamp, kind);
-        let pending = self.hand_over(term, payload).await?;
+        let pending = self.append(term, payload).await?;
         self.outcome(pending).await
     }
 

@@ -24,11 +24,11 @@ const NO_QUORUM_WAIT: Duration = Duration::from_millis(500);
 /// Pause between two attempts during an election.
 const ASK_AGAIN: Duration = Duration::from_millis(50);
 
-type Ask = oneshot::Sender<Result<u64, Error>>;
+type IndexWaiter = oneshot::Sender<Result<u64, Error>>;
 
 /// A handle to a task that batches requests for a read index. Cloning it is cheap.
 #[derive(Clone)]
-pub(crate) struct ReadIndexBatcher(mpsc::Sender<Ask>);
+pub(crate) struct ReadIndexBatcher(mpsc::Sender<IndexWaiter>);
 
 impl ReadIndexBatcher {
     /// Starts the task. `confirm` runs one round. A request that arrives during a round is answered by the next one.
@@ -37,7 +37,7 @@ impl ReadIndexBatcher {
         F: Fn() -> Fut + Send + 'static,
         Fut: Future<Output = Result<u64, Error>> + Send,
     {
-        let (asks, mut waiting) = mpsc::channel::<Ask>(waiting_max.max(1));
+        let (asks, mut waiting) = mpsc::channel::<IndexWaiter>(waiting_max.max(1));
         tokio::spawn(async move {
             while let Some(first) = waiting.recv().await {
                 let mut round = vec![first];

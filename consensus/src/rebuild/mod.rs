@@ -23,14 +23,14 @@ use crate::member::{fence, integrity};
 use crate::schema::{IDENTITY_FORMAT, Identity, Stage};
 use crate::settings::Settings;
 use crate::timeline::Timeline;
-use crate::transport::Seed;
-use staging::{Source, Staged};
+use crate::transport::SeedClient;
+use staging::{Source, StagedTimeline};
 
 /// The timeout for checking whether other members are still running.
 const ANSWER_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// [`staging::stage`], instantiated for the layer's state machine.
-type Stager = fn(&Settings, &DataDir, &Source) -> io::Result<Staged>;
+type Stager = fn(&Settings, &DataDir, &Source) -> io::Result<StagedTimeline>;
 
 /// A member that is not running. Its directory stays locked.
 pub struct StoppedMember {
@@ -127,16 +127,16 @@ impl StoppedMember {
         // Turn on encryption here only if the directory has no databases, because existing files must stay unchanged
         // until the rebuild is committed. Otherwise the next start encrypts both the old and the new databases.
         if let Some(keys) = self.settings.keys.as_ref().filter(|_| !self.directory.has_databases()) {
-            self.directory.protect(keys)?;
+            self.directory.ensure_encrypted(keys)?;
         }
         let staged = (self.stage)(&self.settings, &self.directory, &source).map_err(|error| self.refuse(error))?;
         self.check_others_stopped(&staged).await?;
         Ok(Rebuild { member: self, staged })
     }
 
-    async fn check_others_stopped(&self, staged: &Staged) -> Result<(), Error> {
+    async fn check_others_stopped(&self, staged: &StagedTimeline) -> Result<(), Error> {
         let settings = &self.settings;
-        let seed = Seed::new(settings, &settings.identity)?;
+        let seed = SeedClient::new(settings, &settings.identity)?;
         let mut addresses = fence::addresses(settings, &staged.members);
         // Probe this member's own address too: if its directory was deleted, the member may be running without holding
         // the lock.
@@ -170,7 +170,7 @@ impl StoppedMember {
             node: node.get(),
             ..Identity::default()
         };
-        self.directory.save(&fence::fenced(identity, Timeline::new(rebuild.staged.identity.timeline)))
+        self.directory.save(&fence::fenced_identity(identity, Timeline::new(rebuild.staged.identity.timeline)))
     }
 
     fn refuse(&self, reason: impl std::fmt::Display) -> Error {
@@ -188,7 +188,7 @@ impl Drop for StoppedMember {
 /// A prepared rebuild. Dropping it leaves the member's data unchanged.
 pub struct Rebuild {
     member: StoppedMember,
-    staged: Staged,
+    staged: StagedTimeline,
 }
 
 impl Rebuild {

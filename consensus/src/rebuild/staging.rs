@@ -39,7 +39,7 @@ pub(super) enum Source {
     },
 }
 
-pub(super) struct Staged {
+pub(super) struct StagedTimeline {
     pub(super) identity: Identity,
     /// The last entry and the members of the old timeline.
     pub(super) last: LogId,
@@ -50,7 +50,7 @@ pub(super) fn stage<M: Machine + Default>(
     settings: &Settings,
     directory: &DataDir,
     source: &Source,
-) -> io::Result<Staged> {
+) -> io::Result<StagedTimeline> {
     let (staging, cipher) = (directory.staging_path(), directory.cipher());
     create_directories(&staging, 0o700)?;
     let path = Files::open(&staging, cipher, true)?.current();
@@ -77,7 +77,8 @@ pub(super) fn stage<M: Machine + Default>(
         return Err(invalid("the clock of this machine is behind the time of the metadata: correct the clock"));
     };
     let members = state.members()?;
-    let record = OwnKey::open(directory.path(), &settings.identity).map_err(invalid)?.sign(&settings.record);
+    let record =
+        OwnKey::open(directory.path(), &settings.identity).map_err(invalid)?.with_public_keys(&settings.record);
     let namesake = members.iter().find(|member| member.record.name == record.name).map(|member| member.node);
     let identity = Identity {
         format: IDENTITY_FORMAT,
@@ -94,7 +95,7 @@ pub(super) fn stage<M: Machine + Default>(
     let at = RebuildContext { timeline, now, from_backup: matches!(source, Source::Backup { .. }) };
     state.start_timeline(&at, first, &identity, &Record::from(&record))?;
     create_log(&staging, cipher, &identity, first)?;
-    Ok(Staged { identity, last, members })
+    Ok(StagedTimeline { identity, last, members })
 }
 
 /// Copies the source's database to `target`. Returns the time of the source's last write, counted from 1970.

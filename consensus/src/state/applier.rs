@@ -21,14 +21,14 @@ use openraft::entry::RaftEntry;
 use rusqlite::{Connection, Transaction};
 use tokio::sync::mpsc;
 
-use crate::engine::{self, Answer, Entry, JoinRefusal, Outcome, Payload, SnapshotMeta};
+use crate::engine::{self, ApplyResult, Entry, JoinRefusal, Outcome, Payload, SnapshotMeta};
 use crate::machine::{CommandContext, FeatureLevel, Machine};
 use crate::schema::{self, Kind, Leadership, Position, STATE_FORMAT};
 use crate::sqlite::{self, Sync, failure};
 use crate::state::files::with_suffix;
 use crate::state::job::{Done, Entries, Job};
-use crate::state::member_row::{MemberRow, all_know};
-use crate::state::shared::{Applied, Shared};
+use crate::state::member_row::{MemberRow, all_support};
+use crate::state::shared::{AppliedPosition, Shared};
 use crate::state::snapshot_file::SnapshotFile;
 use crate::state::tables;
 
@@ -84,12 +84,12 @@ impl<M: Machine> Applier<M> {
     }
 
     /// The position of the state machine, and the members.
-    pub(crate) fn position_and_members(&self) -> io::Result<(Applied, Arc<[MemberRow]>)> {
+    pub(crate) fn position_and_members(&self) -> io::Result<(AppliedPosition, Arc<[MemberRow]>)> {
         Ok((self.applied()?, tables::members(&self.connection)?))
     }
 
-    fn applied(&self) -> io::Result<Applied> {
-        Ok(Applied {
+    fn applied(&self) -> io::Result<AppliedPosition> {
+        Ok(AppliedPosition {
             log_id: self.position.applied.map(engine::log_id),
             time: ClusterTime::from_millis(self.position.cluster_time),
             leadership: self.position.leadership,
@@ -115,7 +115,7 @@ impl<M: Machine> Applier<M> {
                 // No transaction is open here: any open transaction was committed when this job arrived.
                 Job::FlushApplied => shared.asked.store(false, Ordering::SeqCst),
                 Job::Idle if shared.health.reason().is_none() => {
-                    if let Err(error) = self.tidy(shared) {
+                    if let Err(error) = self.checkpoint_and_shrink(shared) {
                         shared.health.fail(format!("the state machine could not be shrunk: {error}"));
                     }
                 }
@@ -184,14 +184,14 @@ impl<M: Machine> Applier<M> {
             }
             Err(error) => shared.health.fail(format!("the state machine could not be committed: {error}")),
         }
-        self.bound_wal(shared);
+        self.enforce_wal_limit(shared);
         next
     }
 
     /// Keeps the WAL below its size limit. SQLite can reset the WAL only while no reader is active, so when the WAL
     /// exceeds the limit, new queries wait until the running ones have ended. This thread does not wait for the
     /// queries.
-    fn bound_wal(&mut self, shared: &Shared) {
+    fn enforce_wal_limit(&mut self, shared: &Shared) {
         let path = with_suffix(&shared.files.current(), "-wal");
         let bytes = std::fs::metadata(path).map_or(0, |metadata| metadata.len());
         shared.wal_bytes.store(bytes, Ordering::Relaxed);
@@ -205,7 +205,7 @@ impl<M: Machine> Applier<M> {
 
     /// Empties the WAL and shrinks the database. If a reader blocks the checkpoint, this function only counts the free
     /// pages.
-    fn tidy(&mut self, shared: &Shared) -> io::Result<()> {
+    fn checkpoint_and_shrink(&mut self, shared: &Shared) -> io::Result<()> {
         if self.needs_checkpoint {
             self.empty_wal(shared);
         }
@@ -225,7 +225,7 @@ impl<M: Machine> Applier<M> {
             }
             io::Result::Ok(complete)
         };
-        match shared.readers.during(checkpoint) {
+        match shared.readers.run_checkpoint(checkpoint) {
             Ok(true) => self.needs_checkpoint = false,
             // The checkpoint is retried when the last query ends, after the next commit, or when the member is idle.
             Ok(false) => {}
@@ -262,7 +262,7 @@ impl<M: Machine> Applier<M> {
         shared.position.send_replace(applied);
         // Cancel outgoing snapshots of the old state. Their files are removed below, and this member no longer has the
         // log entries that a receiver would need next.
-        shared.transfers.give_up();
+        shared.transfers.abandon();
         shared.files.remove_leftovers()
     }
 }
@@ -332,7 +332,7 @@ pub(super) fn apply_offline<M: Machine>(
 ) -> io::Result<()> {
     let changes = Changes::default();
     let mut batch = Batch { machine, tx, position, membership, changes, membership_changed: false, entries: 0 };
-    entries.into_iter().try_for_each(|entry| batch.entry(entry, false).map(drop))
+    entries.into_iter().try_for_each(|entry| batch.apply_entry(entry, false).map(drop))
 }
 
 /// An open transaction.
@@ -360,7 +360,7 @@ impl<M: Machine> Batch<'_, M> {
         self.changes = Changes::default();
         let mut answers = Vec::new();
         for (entry, responder) in entries {
-            let answer = self.entry(entry, responder.is_some())?;
+            let answer = self.apply_entry(entry, responder.is_some())?;
             if let Some(responder) = responder {
                 answers.push((responder, answer));
             }
@@ -377,7 +377,7 @@ impl<M: Machine> Batch<'_, M> {
             true => shared.position.borrow().changed,
             false => last_entry(self.position),
         };
-        shared.position.send_replace(Applied {
+        shared.position.send_replace(AppliedPosition {
             log_id: self.position.applied.map(engine::log_id),
             time: ClusterTime::from_millis(self.position.cluster_time),
             leadership: self.position.leadership,
@@ -391,32 +391,32 @@ impl<M: Machine> Batch<'_, M> {
         Ok(())
     }
 
-    fn entry(&mut self, entry: Entry, awaited: bool) -> io::Result<Answer> {
+    fn apply_entry(&mut self, entry: Entry, awaited: bool) -> io::Result<ApplyResult> {
         let log_id = entry.log_id();
         let index = log_id.index();
         let within = |error: io::Error| io::Error::new(error.kind(), format!("log entry {index}: {error}"));
         let answer = match entry.payload {
-            EntryPayload::Blank => Answer::Applied,
+            EntryPayload::Blank => ApplyResult::Applied,
             EntryPayload::Membership(membership) => {
-                *self.membership = engine::membership_out(Some(&log_id), &membership);
+                *self.membership = engine::membership_to_schema(Some(&log_id), &membership);
                 self.changes.membership = true;
-                Answer::Applied
+                ApplyResult::Applied
             }
             EntryPayload::Normal(Payload(payload)) => {
                 let entry = schema::decode_entry(&payload).map_err(within)?;
                 self.position.cluster_time = self.position.cluster_time.max(entry.cluster_time);
                 let kind =
                     entry.kind.ok_or_else(|| schema::invalid("a log entry of an unknown kind: upgrade this member"))?;
-                self.kind(kind, engine::log_id_out(&log_id), awaited).map_err(within)?
+                self.apply_kind(kind, engine::log_id_to_schema(&log_id), awaited).map_err(within)?
             }
         };
-        self.position.applied = Some(engine::log_id_out(&log_id));
+        self.position.applied = Some(engine::log_id_to_schema(&log_id));
         Ok(answer)
     }
 
-    fn kind(&mut self, kind: Kind, at: schema::LogId, awaited: bool) -> io::Result<Answer> {
+    fn apply_kind(&mut self, kind: Kind, at: schema::LogId, awaited: bool) -> io::Result<ApplyResult> {
         match kind {
-            Kind::Commands(commands) => return self.commands(commands, at, awaited),
+            Kind::Commands(commands) => return self.apply_commands(commands, at, awaited),
             Kind::LeaderStarted(started) => {
                 if started.term == at.term {
                     self.position.leadership = Some(Leadership { epoch: at.index, term: at.term, node: started.node });
@@ -424,20 +424,20 @@ impl<M: Machine> Batch<'_, M> {
             }
             Kind::Join(join) => {
                 if let Err(reason) = self.check_member_level(&join) {
-                    return Ok(Answer::Joined(Err(JoinRefusal::Other(reason))));
+                    return Ok(ApplyResult::Joined(Err(JoinRefusal::Other(reason))));
                 }
                 self.changes.members = true;
                 let joined = tables::join(self.tx, at.index, self.position.timeline, join).map_err(failure)?;
-                return Ok(Answer::Joined(joined.map(NodeId::new)));
+                return Ok(ApplyResult::Joined(joined.map(NodeId::new)));
             }
             Kind::Announce(announce) => {
                 self.changes.members = true;
                 let announced = tables::announce(self.tx, announce).map_err(failure)?;
-                return Ok(Answer::Announced(announced));
+                return Ok(ApplyResult::Announced(announced));
             }
             Kind::Deactivate(aside) => {
                 self.changes.members = true;
-                tables::set_aside(self.tx, aside.node, self.position.cluster_time).map_err(failure)?;
+                tables::deactivate(self.tx, aside.node, self.position.cluster_time).map_err(failure)?;
             }
             Kind::Forget(forget) => {
                 self.changes.members = true;
@@ -456,7 +456,7 @@ impl<M: Machine> Batch<'_, M> {
             Kind::RaiseLevel(raise) => self.raise_level(FeatureLevel::new(raise.level))?,
             Kind::Tick(_) => self.changes.ticks += 1,
         }
-        Ok(Answer::Applied)
+        Ok(ApplyResult::Applied)
     }
 
     /// Checks that the joiner's build knows the group's feature level; otherwise returns the reason for the refusal.
@@ -474,7 +474,7 @@ impl<M: Machine> Batch<'_, M> {
     fn raise_level(&mut self, to: FeatureLevel) -> io::Result<()> {
         let members = tables::members(self.tx)?;
         let nodes = self.membership.nodes.iter().copied();
-        if FeatureLevel::new(self.position.level) >= to || !all_know(to, nodes, &members) {
+        if FeatureLevel::new(self.position.level) >= to || !all_support(to, nodes, &members) {
             return Ok(());
         }
         check_level(self.machine, to.get())?;
@@ -487,7 +487,12 @@ impl<M: Machine> Batch<'_, M> {
         Ok(())
     }
 
-    fn commands(&mut self, commands: schema::Commands, at: schema::LogId, awaited: bool) -> io::Result<Answer> {
+    fn apply_commands(
+        &mut self,
+        commands: schema::Commands,
+        at: schema::LogId,
+        awaited: bool,
+    ) -> io::Result<ApplyResult> {
         let epoch = self.position.leadership.map_or(0, |leadership| leadership.epoch);
         let mut outcomes = Vec::new();
         for command in commands.commands {
@@ -513,6 +518,6 @@ impl<M: Machine> Batch<'_, M> {
             }
         }
         let outcomes: Box<dyn Any + Send + std::marker::Sync> = Box::new(outcomes);
-        Ok(Answer::Commands(outcomes))
+        Ok(ApplyResult::Commands(outcomes))
     }
 }

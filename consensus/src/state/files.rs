@@ -84,10 +84,10 @@ impl Files {
 
     /// Fsyncs the current file and its WAL, so that every committed transaction is durable.
     pub(crate) fn sync_current(&self) -> io::Result<()> {
-        self.sync_both(|| common::fail::point("raft.sync:between"))
+        self.sync_database_and_wal(|| common::fail::point("raft.sync:between"))
     }
 
-    fn sync_both(&self, between: impl FnOnce()) -> io::Result<()> {
+    fn sync_database_and_wal(&self, between: impl FnOnce()) -> io::Result<()> {
         let _held = self.hold();
         let current = self.current();
         let wal = with_suffix(&current, "-wal");
@@ -108,7 +108,7 @@ impl Files {
         let next = *self.current.lock() + 1;
         let path = self.path(next);
         for suffix in ["-wal", "-shm"] {
-            remove_if_there(&with_suffix(&path, suffix))?;
+            remove_if_exists(&with_suffix(&path, suffix))?;
         }
         rename_durably(complete, &path)?;
         Ok((next, path))
@@ -134,7 +134,7 @@ impl Files {
             let unfinished = name.starts_with("incoming-") || name.starts_with("outgoing-");
             let other = name.starts_with("state-") && !name.starts_with(&current);
             if unfinished || other {
-                remove_if_there(&entry.path())?;
+                remove_if_exists(&entry.path())?;
             }
         }
         Ok(())
@@ -151,7 +151,7 @@ pub(crate) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     PathBuf::from(name)
 }
 
-pub(crate) fn remove_if_there(path: &Path) -> io::Result<()> {
+pub(crate) fn remove_if_exists(path: &Path) -> io::Result<()> {
     match std::fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),
@@ -176,7 +176,7 @@ mod tests {
         let (replaced, waiting) = mpsc::sync_channel(1);
         let replacing = Arc::clone(&files);
         files
-            .sync_both(|| {
+            .sync_database_and_wal(|| {
                 std::thread::spawn(move || {
                     let (generation, _) = replacing.stage_next(&staged).unwrap();
                     let _held = replacing.hold();

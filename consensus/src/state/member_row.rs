@@ -20,7 +20,7 @@ pub(crate) struct MemberRow {
 
 /// Whether all active members support `level` and every node that receives the log has a member record. A deactivated
 /// member must be upgraded before it comes back.
-pub(crate) fn all_know(level: FeatureLevel, nodes: impl IntoIterator<Item = u64>, members: &[MemberRow]) -> bool {
+pub(crate) fn all_support(level: FeatureLevel, nodes: impl IntoIterator<Item = u64>, members: &[MemberRow]) -> bool {
     let knows = |member: &MemberRow| !member.active || member.record.level >= level;
     let is_known = |node: u64| members.iter().any(|member| member.node == node);
     members.iter().all(knows) && nodes.into_iter().all(is_known)

@@ -52,13 +52,13 @@ use crate::schema;
 use crate::settings::Settings;
 use crate::sqlite::failure;
 use crate::state::applier::Applier;
-pub(crate) use crate::state::files::{Files, remove_if_there, with_suffix};
+pub(crate) use crate::state::files::{Files, remove_if_exists, with_suffix};
 use crate::state::job::Job;
-pub(crate) use crate::state::member_row::{MemberRow, all_know};
+pub(crate) use crate::state::member_row::{MemberRow, all_support};
 pub(crate) use crate::state::new_timeline::{StagedState, stored_members};
-pub(crate) use crate::state::outgoing::{Outgoing, Transfers};
+pub(crate) use crate::state::outgoing::{OutgoingSnapshot, Transfers};
 pub(crate) use crate::state::readers::{AnyQuery, AnyResult, QueryKind, Readers};
-pub(crate) use crate::state::shared::{Applied, Shared};
+pub(crate) use crate::state::shared::{AppliedPosition, Shared};
 pub(crate) use crate::state::snapshot::{TemporaryFile, check_space, digest_of};
 pub(crate) use crate::state::snapshot_file::SnapshotFile;
 pub use crate::state::tables::level_of_tables;
@@ -125,7 +125,7 @@ impl StateMachine {
             reserve_bytes: settings.limits.disk_reserve_bytes,
         });
         applier.spawn(waiting, Arc::clone(&shared))?;
-        tokio::spawn(commit_in_time(shared.opened.subscribe(), jobs.downgrade(), settings.clock.clone()));
+        tokio::spawn(run_commit_timer(shared.opened.subscribe(), jobs.downgrade(), settings.clock.clone()));
         Ok(Self { jobs, shared })
     }
 
@@ -148,7 +148,7 @@ impl StateMachine {
     ///
     /// Fsyncs the state after pinning it, because openraft purges the log up to the snapshot. openraft purges both
     /// after it builds a snapshot and after it obtains one at startup.
-    async fn pin(&self) -> io::Result<Option<Arc<Outgoing>>> {
+    async fn pin(&self) -> io::Result<Option<Arc<OutgoingSnapshot>>> {
         self.shared.flush_applied().await?;
         let shared = Arc::clone(&self.shared);
         let pinned = blocking(move || {
@@ -157,7 +157,7 @@ impl StateMachine {
         });
         let pinned = pinned.await?;
         self.shared.make_durable().await?;
-        Ok(pinned.map(|(meta, pinned)| Outgoing::new(meta, pinned)))
+        Ok(pinned.map(|(meta, pinned)| OutgoingSnapshot::new(meta, pinned)))
     }
 
     /// Copies the current state to an unlinked file. Also returns the file's length and digest.
@@ -169,13 +169,13 @@ impl StateMachine {
 
     async fn run<T>(&self, make: impl FnOnce(oneshot::Sender<io::Result<T>>) -> Job) -> io::Result<T> {
         let (done, outcome) = oneshot::channel();
-        self.jobs.send(make(done)).await.map_err(|_| self.shared.gone())?;
-        outcome.await.map_err(|_| self.shared.gone())?
+        self.jobs.send(make(done)).await.map_err(|_| self.shared.stopped_error())?;
+        outcome.await.map_err(|_| self.shared.stopped_error())?
     }
 }
 
 /// Commits each transaction once it has been open for [`GATHER`], even if no query waits for it.
-async fn commit_in_time(mut opened: watch::Receiver<u64>, jobs: mpsc::WeakSender<Job>, clock: Clock) {
+async fn run_commit_timer(mut opened: watch::Receiver<u64>, jobs: mpsc::WeakSender<Job>, clock: Clock) {
     while opened.changed().await.is_ok() {
         clock.sleep(GATHER).await;
         let Some(jobs) = jobs.upgrade() else {
@@ -257,11 +257,11 @@ impl RaftSnapshotBuilder<Types> for StateMachine {
 }
 
 /// Converts the metadata of a snapshot to its stored form.
-pub(crate) fn meta_out(meta: &SnapshotMeta) -> schema::SnapshotMeta {
+pub(crate) fn meta_to_schema(meta: &SnapshotMeta) -> schema::SnapshotMeta {
     schema::SnapshotMeta {
         format: schema::STATE_FORMAT,
-        applied: meta.last_log_id.as_ref().map(engine::log_id_out),
-        membership: Some(engine::membership_out(
+        applied: meta.last_log_id.as_ref().map(engine::log_id_to_schema),
+        membership: Some(engine::membership_to_schema(
             meta.last_membership.log_id().as_ref(),
             meta.last_membership.membership(),
         )),

@@ -18,20 +18,20 @@ use tokio::sync::OnceCell;
 use crate::blocking::blocking;
 use crate::engine::SnapshotMeta;
 use crate::sqlite::failure;
-use crate::state::snapshot::{Copy, Pinned};
+use crate::state::snapshot::{PinnedState, SnapshotCopy};
 
 /// How long a copy is kept after its last transfer, for a member whose transfer broke off.
 const KEEP: Duration = Duration::from_secs(15);
 
 /// The state machine at one position: pinned by a read transaction, and copied when it is first sent.
-pub(crate) struct Outgoing {
+pub(crate) struct OutgoingSnapshot {
     pub(crate) meta: SnapshotMeta,
-    pinned: Mutex<Option<Pinned>>,
-    copied: OnceCell<Copy>,
+    pinned: Mutex<Option<PinnedState>>,
+    copied: OnceCell<SnapshotCopy>,
 }
 
-impl Outgoing {
-    pub(crate) fn new(meta: SnapshotMeta, pinned: Pinned) -> Arc<Self> {
+impl OutgoingSnapshot {
+    pub(crate) fn new(meta: SnapshotMeta, pinned: PinnedState) -> Arc<Self> {
         Arc::new(Self { meta, pinned: Mutex::new(Some(pinned)), copied: OnceCell::new() })
     }
 
@@ -40,13 +40,13 @@ impl Outgoing {
     }
 
     /// Takes the read transaction, for a caller that makes its own copy. Afterwards [`OutgoingSnapshot::copy`] fails.
-    pub(crate) fn take_pinned(&self) -> io::Result<Pinned> {
+    pub(crate) fn take_pinned(&self) -> io::Result<PinnedState> {
         let pinned = self.pinned.lock().take();
         pinned.ok_or_else(|| failure("this snapshot was already copied, or copying it failed"))
     }
 
     /// Returns the copy. The first call makes it.
-    pub(crate) async fn copy(&self) -> io::Result<&Copy> {
+    pub(crate) async fn copy(&self) -> io::Result<&SnapshotCopy> {
         let making = || async {
             let pinned = self.take_pinned()?;
             blocking(move || pinned.copy()).await
@@ -58,23 +58,23 @@ impl Outgoing {
 /// The snapshots that this member is sending.
 #[derive(Default)]
 pub(crate) struct Transfers {
-    latest: Mutex<Weak<Outgoing>>,
-    kept: Mutex<Option<(Arc<Outgoing>, Instant)>>,
+    latest: Mutex<Weak<OutgoingSnapshot>>,
+    kept: Mutex<Option<(Arc<OutgoingSnapshot>, Instant)>>,
 }
 
 impl Transfers {
     /// The snapshot that is being sent, if there is one.
-    pub(crate) fn in_progress(&self) -> Option<Arc<Outgoing>> {
+    pub(crate) fn in_progress(&self) -> Option<Arc<OutgoingSnapshot>> {
         self.latest.lock().upgrade()
     }
 
     /// Makes `outgoing` the snapshot that members receive from now on.
-    pub(crate) fn begin(&self, outgoing: &Arc<Outgoing>) {
+    pub(crate) fn begin(&self, outgoing: &Arc<OutgoingSnapshot>) {
         *self.latest.lock() = Arc::downgrade(outgoing);
     }
 
     /// Keeps `outgoing` for a further transfer.
-    pub(crate) fn keep(&self, outgoing: Arc<Outgoing>, now: Instant) {
+    pub(crate) fn keep(&self, outgoing: Arc<OutgoingSnapshot>, now: Instant) {
         *self.kept.lock() = Some((outgoing, now));
     }
 
@@ -89,13 +89,13 @@ impl Transfers {
     }
 
     /// The position of the snapshot that is being sent. The receiver needs the log entries after this position.
-    pub(crate) fn held(&self) -> Option<u64> {
+    pub(crate) fn retained_index(&self) -> Option<u64> {
         self.in_progress().map(|outgoing| outgoing.index())
     }
 
     /// Drops the snapshot, because the log entries that follow it cannot be kept any longer. The next transfer sends
     /// the current state.
-    pub(crate) fn give_up(&self) {
+    pub(crate) fn abandon(&self) {
         *self.latest.lock() = Weak::new();
         *self.kept.lock() = None;
     }

@@ -58,7 +58,7 @@ impl ReaderGate {
     }
 
     /// Lets a query begin: at once, or when the hold ends.
-    pub(super) async fn pass(self: &Arc<Self>) -> RunningQuery {
+    pub(super) async fn enter(self: &Arc<Self>) -> RunningQuery {
         if self.try_begin() {
             return RunningQuery(Arc::clone(self));
         }
@@ -107,7 +107,7 @@ impl ReaderGate {
 
     /// Whether new queries are waiting and no query is running. If a checkpoint is incomplete in this state, it was
     /// blocked by a reader that the gate does not count.
-    pub(super) fn is_clear(&self) -> bool {
+    pub(super) fn is_drained(&self) -> bool {
         let state = self.state.lock();
         state.since.is_some() && state.running == 0
     }
@@ -122,19 +122,19 @@ impl ReaderGate {
     }
 
     /// Ends the hold. The gate is not held again for [`REST`].
-    pub(super) fn give_up(&self) {
-        self.rest(&mut self.state.lock());
+    pub(super) fn abandon_hold(&self) {
+        self.start_cooldown(&mut self.state.lock());
     }
 
     fn end_long_hold(&self) {
         let now = self.clock.now();
         let mut state = self.state.lock();
         if state.since.is_some_and(|since| now.since(since) >= HOLD_MAX) {
-            self.rest(&mut state);
+            self.start_cooldown(&mut state);
         }
     }
 
-    fn rest(&self, state: &mut HoldState) {
+    fn start_cooldown(&self, state: &mut HoldState) {
         if state.since.take().is_some() {
             state.rest_until = Some(self.clock.now() + REST);
             self.held.send_replace(false);
@@ -142,7 +142,7 @@ impl ReaderGate {
     }
 
     /// How often the gate was held.
-    pub(super) fn holds(&self) -> u64 {
+    pub(super) fn hold_count(&self) -> u64 {
         self.holds.load(Ordering::Relaxed)
     }
 }
@@ -179,21 +179,21 @@ mod tests {
     #[tokio::test]
     async fn last_query_to_finish_triggers_the_pending_checkpoint() {
         let (_time, gate, asked) = gate();
-        drop(gate.pass().await);
+        drop(gate.enter().await);
         assert_eq!(asked.load(Ordering::SeqCst), 0, "nobody waits");
-        let (one, other) = (gate.pass().await, gate.pass().await);
+        let (one, other) = (gate.enter().await, gate.enter().await);
         assert!(gate.hold());
-        assert!(!gate.is_clear());
+        assert!(!gate.is_drained());
         let waiting = tokio::spawn({
             let gate = Arc::clone(&gate);
-            async move { gate.pass().await }
+            async move { gate.enter().await }
         });
         drop(one);
         tokio::task::yield_now().await;
         assert_eq!(asked.load(Ordering::SeqCst), 0, "one query is still running");
         drop(other);
         assert_eq!(asked.load(Ordering::SeqCst), 1);
-        assert!(gate.is_clear() && !waiting.is_finished());
+        assert!(gate.is_drained() && !waiting.is_finished());
         gate.release();
         drop(waiting.await.unwrap());
         assert!(gate.hold(), "no pause after a successful hold");
@@ -202,11 +202,11 @@ mod tests {
     #[tokio::test]
     async fn endless_query_blocks_others_only_until_the_hold_expires() {
         let (time, gate, _asked) = gate();
-        let endless = gate.pass().await;
+        let endless = gate.enter().await;
         assert!(gate.hold());
         let waiting = tokio::spawn({
             let gate = Arc::clone(&gate);
-            async move { gate.pass().await }
+            async move { gate.enter().await }
         });
         while gate.held.receiver_count() == 0 {
             tokio::task::yield_now().await;
@@ -223,9 +223,9 @@ mod tests {
     async fn uncounted_reader_does_not_block_queries() {
         let (_time, gate, _asked) = gate();
         assert!(gate.hold());
-        assert!(gate.is_clear());
-        gate.give_up();
-        drop(gate.pass().await);
+        assert!(gate.is_drained());
+        gate.abandon_hold();
+        drop(gate.enter().await);
         assert!(!gate.hold(), "the gate pauses after an unsuccessful hold");
     }
 }

@@ -104,12 +104,12 @@ impl Readers {
 
     /// Runs `checkpoint`, which returns whether it completed. Afterwards new queries may begin, unless the checkpoint
     /// was incomplete and a running query may have blocked it.
-    pub(crate) fn during<E>(&self, checkpoint: impl FnOnce() -> Result<bool, E>) -> Result<bool, E> {
-        let clear = self.gate.is_clear();
+    pub(crate) fn run_checkpoint<E>(&self, checkpoint: impl FnOnce() -> Result<bool, E>) -> Result<bool, E> {
+        let clear = self.gate.is_drained();
         let complete = checkpoint()?;
         match complete {
             true => self.gate.release(),
-            false if clear => self.gate.give_up(),
+            false if clear => self.gate.abandon_hold(),
             false => {}
         }
         Ok(complete)
@@ -120,8 +120,8 @@ impl Readers {
     }
 
     /// How often new queries had to wait.
-    pub(crate) fn holds(&self) -> u64 {
-        self.gate.holds()
+    pub(crate) fn hold_count(&self) -> u64 {
+        self.gate.hold_count()
     }
 
     /// Queues `query` in its lane and returns its result.
@@ -143,7 +143,7 @@ impl Readers {
                 return;
             }
             // The gate counts running queries only.
-            let running = Handle::current().block_on(gate.pass());
+            let running = Handle::current().block_on(gate.enter());
             let outcome = run_query(&pool, &health, &clock, limit, query);
             drop(running);
             // The caller may have given up.

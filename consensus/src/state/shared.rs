@@ -26,7 +26,7 @@ pub(crate) struct Shared {
     pub(crate) files: Files,
     pub(crate) readers: Readers,
     /// The position of the last applied entry, even if SQLite has not committed it yet.
-    pub(crate) position: watch::Sender<Applied>,
+    pub(crate) position: watch::Sender<AppliedPosition>,
     /// The index up to which SQLite has committed, and up to which queries see entries; `None` before the first entry.
     pub(super) visible: watch::Sender<Option<u64>>,
     /// Whether a commit has been requested but has not begun yet.
@@ -51,7 +51,7 @@ pub(crate) struct Shared {
 
 /// The position of the state machine.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Applied {
+pub(crate) struct AppliedPosition {
     pub(crate) log_id: Option<LogId>,
     pub(crate) time: ClusterTime,
     pub(crate) leadership: Option<Leadership>,
@@ -61,7 +61,7 @@ pub(crate) struct Applied {
     pub(crate) changed: (LogIndex, ClusterTime),
 }
 
-impl Applied {
+impl AppliedPosition {
     pub(crate) fn index(&self) -> LogIndex {
         LogIndex::new(self.log_id.map_or(0, |id| id.index()))
     }
@@ -86,10 +86,10 @@ impl Shared {
             shown = visible.wait_for(|shown| *shown >= wanted) => shown.map(|shown| *shown).ok(),
             () = self.health.failed() => None,
         };
-        shown.ok_or_else(|| self.gone())
+        shown.ok_or_else(|| self.stopped_error())
     }
 
-    pub(super) fn gone(&self) -> io::Error {
+    pub(super) fn stopped_error(&self) -> io::Error {
         let reason = self.health.reason();
         io::Error::other(reason.unwrap_or_else(|| "the state machine is closed".to_owned()))
     }

@@ -15,7 +15,7 @@ use rusqlite::backup::{Backup, StepResult};
 
 use crate::engine::{self, SnapshotMeta};
 use crate::sqlite::{self, failure};
-use crate::state::files::{Files, remove_if_there, with_suffix};
+use crate::state::files::{Files, remove_if_exists, with_suffix};
 use crate::state::tables;
 use crate::vfs::layout::PAGES;
 
@@ -24,7 +24,7 @@ const BACKUP_PAGES: i32 = 4096;
 /// Bytes hashed per read.
 const HASHED_BYTES: u64 = 256 << 10;
 
-pub(crate) struct Pinned {
+pub(crate) struct PinnedState {
     connection: Connection,
     directory: PathBuf,
     cipher: Cipher,
@@ -54,13 +54,13 @@ impl Drop for TemporaryFile {
     fn drop(&mut self) {
         for path in [self.0.clone(), with_suffix(&self.0, "-wal"), with_suffix(&self.0, "-shm")] {
             // If this fails, the next start removes the file.
-            let _ = remove_if_there(&path);
+            let _ = remove_if_exists(&path);
         }
     }
 }
 
 /// Pins the current state of the state machine; `None` if nothing was applied yet.
-pub(crate) fn pin(files: &Files, reserve_bytes: u64) -> io::Result<Option<(SnapshotMeta, Pinned)>> {
+pub(crate) fn pin(files: &Files, reserve_bytes: u64) -> io::Result<Option<(SnapshotMeta, PinnedState)>> {
     let connection = sqlite::open_reader(&files.current(), files.cipher())?;
     // The read transaction lives as long as the connection, so the position does not change during the copy.
     connection.execute_batch("BEGIN").map_err(failure)?;
@@ -74,21 +74,25 @@ pub(crate) fn pin(files: &Files, reserve_bytes: u64) -> io::Result<Option<(Snaps
         last_log_id: position.applied.map(engine::log_id),
         last_membership: engine::stored_membership(&membership)?,
     };
-    let pinned =
-        Pinned { connection, directory: files.directory().to_owned(), cipher: files.cipher().clone(), reserve_bytes };
+    let pinned = PinnedState {
+        connection,
+        directory: files.directory().to_owned(),
+        cipher: files.cipher().clone(),
+        reserve_bytes,
+    };
     Ok(Some((meta, pinned)))
 }
 
 /// A copy of a pinned state machine, with its length and digest.
-pub(crate) struct Copy {
+pub(crate) struct SnapshotCopy {
     pub(crate) file: TemporaryFile,
     pub(crate) length: u64,
     pub(crate) digest: Digest,
 }
 
-impl Pinned {
+impl PinnedState {
     /// Copies the file and computes its digest. Blocks the thread while it reads and writes the whole file.
-    pub(crate) fn copy(self) -> io::Result<Copy> {
+    pub(crate) fn copy(self) -> io::Result<SnapshotCopy> {
         let pages: u64 = self
             .connection
             .query_row("SELECT page_count * page_size FROM pragma_page_count(), pragma_page_size()", [], |row| {
@@ -98,7 +102,7 @@ impl Pinned {
         check_space(&self.directory, pages, self.reserve_bytes)?;
         let file = self.copy_to(&self.directory)?;
         let (length, digest) = digest_of(file.path(), &self.cipher)?;
-        Ok(Copy { file, length, digest })
+        Ok(SnapshotCopy { file, length, digest })
     }
 
     pub(super) fn copy_to(&self, directory: &Path) -> io::Result<TemporaryFile> {

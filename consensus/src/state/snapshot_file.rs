@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::sqlite::failure;
-use crate::state::outgoing::Outgoing;
+use crate::state::outgoing::OutgoingSnapshot;
 use crate::state::snapshot::TemporaryFile;
 
 /// The data of a snapshot.
@@ -14,7 +14,7 @@ pub(crate) enum SnapshotFile {
     Nothing,
     /// To be sent: a read transaction pins the state machine at the snapshot's position. The database is copied when
     /// the first transfer starts.
-    Outgoing(Arc<Outgoing>),
+    Outgoing(Arc<OutgoingSnapshot>),
     /// Received: complete, verified and synced, ready to be installed.
     Received(TemporaryFile),
 }

@@ -10,7 +10,7 @@ use proto::names::v1::VotePolicy;
 use rusqlite::types::Type;
 use rusqlite::{Connection, OptionalExtension, Transaction, params};
 
-use crate::engine::{Announced, JoinRefusal};
+use crate::engine::{AnnounceOutcome, JoinRefusal};
 use crate::machine::FeatureLevel;
 use crate::schema::{self, Join, Position, Record};
 use crate::sqlite::failure;
@@ -35,7 +35,7 @@ pub(crate) fn load(connection: &Connection) -> io::Result<Option<(Position, sche
     let Some((position, membership)) = row else {
         return Ok(None);
     };
-    let position: Position = schema::open("the state machine's position", &position)?;
+    let position: Position = schema::unseal("the state machine's position", &position)?;
     let (found, known) = (position.format, schema::STATE_FORMAT);
     if found > known {
         return Err(schema::invalid(format!(
@@ -47,7 +47,7 @@ pub(crate) fn load(connection: &Connection) -> io::Result<Option<(Position, sche
             "the state machine has the pre-release format {found}, but this build needs {known}: start with an empty directory, and migrate the data with `dbfs salvage`"
         )));
     }
-    Ok(Some((position, schema::open("the state machine's membership", &membership)?)))
+    Ok(Some((position, schema::unseal("the state machine's membership", &membership)?)))
 }
 
 /// The feature level of the tables that a query sees. Before a query reads a table that a later level added, it must
@@ -59,7 +59,7 @@ pub(crate) fn load(connection: &Connection) -> io::Result<Option<(Position, sche
 pub fn level_of_tables(tables: &Connection) -> rusqlite::Result<FeatureLevel> {
     let mut statement = tables.prepare_cached("SELECT position FROM consensus_state WHERE id = 1")?;
     let sealed: Vec<u8> = statement.query_row([], |row| row.get(0))?;
-    let position: Position = schema::open("the state machine's position", &sealed)
+    let position: Position = schema::unseal("the state machine's position", &sealed)
         .map_err(|error| rusqlite::Error::FromSqlConversionFailure(0, Type::Blob, Box::new(error)))?;
     Ok(FeatureLevel::new(position.level))
 }
@@ -201,7 +201,7 @@ pub(crate) fn join(
 
 /// Replaces a member's record and reactivates the member. For the founder, creates the row. Changes nothing if the
 /// record was sent with a key that the member does not have, or if the member was retired.
-pub(crate) fn announce(tx: &Transaction<'_>, announce: schema::Announce) -> rusqlite::Result<Announced> {
+pub(crate) fn announce(tx: &Transaction<'_>, announce: schema::Announce) -> rusqlite::Result<AnnounceOutcome> {
     let record = announce.record.unwrap_or_default().encode_to_vec();
     let (node, public_key) = (announce.node.cast_signed(), announce.public_key);
     let is_leader = public_key.is_empty();
@@ -211,7 +211,7 @@ pub(crate) fn announce(tx: &Transaction<'_>, announce: schema::Announce) -> rusq
         })
         .optional()?;
     if known.as_ref().is_some_and(|(_, active)| *active == RETIRED) {
-        return Ok(Announced::Retired);
+        return Ok(AnnounceOutcome::Retired);
     }
     let known = known.map(|(record, _)| record);
     let is_own = match &known {
@@ -219,7 +219,7 @@ pub(crate) fn announce(tx: &Transaction<'_>, announce: schema::Announce) -> rusq
         Some(_) | None => is_leader,
     };
     if !is_own {
-        return Ok(Announced::NotTheMember);
+        return Ok(AnnounceOutcome::NotTheMember);
     }
     match known {
         Some(_) => tx.execute(
@@ -231,10 +231,10 @@ pub(crate) fn announce(tx: &Transaction<'_>, announce: schema::Announce) -> rusq
             params![node, announce.nonce.to_vec(), record],
         )?,
     };
-    Ok(Announced::Recorded)
+    Ok(AnnounceOutcome::Recorded)
 }
 
-pub(crate) fn set_aside(tx: &Transaction<'_>, node: u64, now_millis: u64) -> rusqlite::Result<()> {
+pub(crate) fn deactivate(tx: &Transaction<'_>, node: u64, now_millis: u64) -> rusqlite::Result<()> {
     tx.execute(
         "UPDATE consensus_members SET active = 0, aside_since = ?2 WHERE node = ?1 AND active = 1",
         [node.cast_signed(), now_millis.cast_signed()],
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn a_revoked_key_joins_no_more_and_a_retired_one_does() {
+    fn retired_key_can_join_again_unless_revoked() {
         let mut connection = Connection::open_in_memory().unwrap();
         connection.execute_batch(schema::STATE_TABLES).unwrap();
         let tx = connection.transaction().unwrap();

@@ -14,7 +14,7 @@ use rusqlite::Transaction;
 
 use super::snapshot::TemporaryFile;
 use super::snapshot_file::SnapshotFile;
-use super::{StateMachine, meta, meta_out, snapshot, tables};
+use super::{StateMachine, meta, meta_to_schema, snapshot, tables};
 use crate::engine::{Entry, SnapshotMeta};
 use crate::fixture::{entry, id, settings, tick};
 use crate::machine::{CommandContext, FeatureLevel, Machine};
@@ -276,18 +276,18 @@ async fn members_that_lag_together_are_sent_one_copy_if_there_is_space_for_it() 
         bench.apply([tick(1, index)]).await;
     }
     assert_eq!(copies(&bench), 1);
-    assert_eq!(bench.state.shared.transfers.held(), Some(3), "the log after the snapshot is kept");
+    assert_eq!(bench.state.shared.transfers.retained_index(), Some(3), "the log after the snapshot is kept");
     drop(sent);
-    assert_eq!((copies(&bench), bench.state.shared.transfers.held()), (0, None));
+    assert_eq!((copies(&bench), bench.state.shared.transfers.retained_index()), (0, None));
     let (_, pinned) = snapshot::pin(&bench.state.shared.files, u64::MAX).unwrap().unwrap();
     assert_eq!(pinned.copy().err().unwrap().kind(), io::ErrorKind::StorageFull);
     assert_eq!(copies(&bench), 0);
 }
 
 #[test]
-fn a_description_of_a_newer_build_is_refused() {
+fn snapshot_meta_from_a_newer_build_is_refused() {
     let known = SnapshotMeta::default();
-    let mut stored = meta_out(&known);
+    let mut stored = meta_to_schema(&known);
     assert!(meta(&stored).is_ok());
     stored.format += 1;
     assert!(meta(&stored).unwrap_err().to_string().contains("this build reads up to"));

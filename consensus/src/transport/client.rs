@@ -94,7 +94,7 @@ impl PeerConnection {
         self.links.peers.client(self.target).map_err(unreachable)
     }
 
-    async fn limited<T>(
+    async fn call_with_timeout<T>(
         &self,
         action: RPCTypes,
         option: &RPCOption,
@@ -109,7 +109,7 @@ impl PeerConnection {
             }
             Some(Err(status)) => {
                 peers.record_contact(self.target, Some(status.message()));
-                Err(failed(&status))
+                Err(to_rpc_error(&status))
             }
             None => {
                 peers.record_contact(self.target, Some("the call timed out"));
@@ -133,9 +133,9 @@ impl PeerConnection {
             return Err(unreachable("another voter has a longer log"));
         }
         let mut client = self.client()?;
-        let request = wire::vote_request_out(&self.links.peers.identity, self.target, request, rehearsal);
-        let reply = self.limited(RPCTypes::Vote, option, client.vote(request)).await?;
-        let reply = wire::vote_reply(&reply).map_err(|status| failed(&status))?;
+        let request = wire::encode_vote_request(&self.links.peers.identity, self.target, request, rehearsal);
+        let reply = self.call_with_timeout(RPCTypes::Vote, option, client.vote(request)).await?;
+        let reply = wire::decode_vote_reply(&reply).map_err(|status| to_rpc_error(&status))?;
         self.links.check_reply(self.target, &reply.vote)?;
         Ok(reply)
     }
@@ -164,17 +164,17 @@ impl PeerConnection {
             let replied = links.clone();
             let requests = delay_commit_only_requests(input, links.clock.clone()).map(move |request| {
                 let time = links.timekeeper.now().as_millis();
-                wire::append_out(&links.peers.identity, target, time, request)
+                wire::encode_append(&links.peers.identity, target, time, request)
             });
             let requests: BoxStream<'static, pb::AppendRequest> = Box::pin(requests);
             let calling: BoxFuture<'_, _> = Box::pin(client.append(requests));
-            let replies = link.limited(RPCTypes::AppendEntries, &option, calling).await?;
+            let replies = link.call_with_timeout(RPCTypes::AppendEntries, &option, calling).await?;
             let results = replies.map(move |reply| -> RpcResult<_> {
-                let reply = reply.map_err(|status| failed(&status))?;
+                let reply = reply.map_err(|status| to_rpc_error(&status))?;
                 if let Some(space) = wire::space(&reply) {
                     replied.space.record(target, space, replied.clock.now());
                 }
-                let result = wire::append_reply(&reply).map_err(|status| failed(&status))?;
+                let result = wire::decode_append_reply(&reply).map_err(|status| to_rpc_error(&status))?;
                 if let Err(AppendError::HigherVote(vote)) = &result {
                     replied.check_reply(target, vote)?;
                 }
@@ -191,9 +191,9 @@ impl PeerConnection {
         snapshot: SnapshotOf<Types, SnapshotFile>,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
         let SnapshotFile::Outgoing(outgoing) = snapshot.snapshot else {
-            return Err(broken(&io::Error::other("this is not an outgoing snapshot")));
+            return Err(to_streaming_error(&io::Error::other("this is not an outgoing snapshot")));
         };
-        let copy = outgoing.copy().await.map_err(|error| broken(&error))?;
+        let copy = outgoing.copy().await.map_err(|error| to_streaming_error(&error))?;
         // Keeps the copy for other members, and for a retry if this transfer breaks off.
         let transfers = &self.links.state.transfers;
         transfers.keep(Arc::clone(&outgoing), self.links.clock.now());
@@ -204,28 +204,28 @@ impl PeerConnection {
             length: copy.length,
             digest: copy.digest.bytes().to_vec().into(),
         });
-        let held = asked.await.map_err(|status| failed(&status))?.into_inner().bytes;
+        let held = asked.await.map_err(|status| to_rpc_error(&status))?.into_inner().bytes;
         let header = pb::SnapshotHeader {
             envelope,
-            vote: Some(engine::vote_out(vote)),
-            meta: state::meta_out(&snapshot.meta).encode_to_vec().into(),
+            vote: Some(engine::vote_to_schema(vote)),
+            meta: state::meta_to_schema(&snapshot.meta).encode_to_vec().into(),
             length: copy.length,
             digest: copy.digest.bytes().to_vec().into(),
             offset: held,
         };
         tracing::info!(target_node = self.target, bytes = copy.length, held, "sending a snapshot");
         let opening = tokio::fs::File::open(copy.file.path()).await;
-        let file = opening.map_err(|error| broken(&error))?;
+        let file = opening.map_err(|error| to_streaming_error(&error))?;
         let first = pb::SnapshotPart { part: Some(pb::snapshot_part::Part::Header(header)) };
         let (parts, receiver) = tokio::sync::mpsc::channel(SNAPSHOT_PARTS_AHEAD);
-        let feeding = feed(file, self.links.state.files.cipher(), held, first, parts);
+        let feeding = send_parts(file, self.links.state.files.cipher(), held, first, parts);
         let parts = futures::stream::unfold(receiver, |mut receiver| async move {
             receiver.recv().await.map(|part| (part, receiver))
         });
         let (fed, reply) = tokio::join!(feeding, client.install_snapshot(parts));
-        let reply = reply.map_err(|status| failed(&status))?.into_inner();
-        fed.map_err(|error| broken(&error))?;
-        let vote = wire::vote(reply.vote.as_ref()).map_err(|status| failed(&status))?;
+        let reply = reply.map_err(|status| to_rpc_error(&status))?.into_inner();
+        fed.map_err(|error| to_streaming_error(&error))?;
+        let vote = wire::decode_vote(reply.vote.as_ref()).map_err(|status| to_rpc_error(&status))?;
         self.links.check_reply(self.target, &vote)?;
         self.links.state.events.snapshots_sent.add(1);
         Ok(SnapshotResponse::new(vote))
@@ -233,7 +233,7 @@ impl PeerConnection {
 }
 
 /// Sends `first`, then the decrypted file from `offset`, through `parts`. Stops early if the receiver is dropped.
-async fn feed(
+async fn send_parts(
     mut file: tokio::fs::File,
     cipher: &Cipher,
     mut offset: u64,
@@ -367,8 +367,8 @@ impl RaftNetworkV2<Types> for PeerConnection {
     ) -> RpcResult<TransferLeaderResponse<Types>> {
         self.links.transfer.record(request.from_leader(), *request.to_node_id());
         let mut client = self.client()?;
-        let message = wire::transfer_out(&self.links.peers.identity, self.target, &request);
-        let reply = self.limited(RPCTypes::TransferLeader, &option, client.transfer_lead(message)).await?;
+        let message = wire::encode_transfer(&self.links.peers.identity, self.target, &request);
+        let reply = self.call_with_timeout(RPCTypes::TransferLeader, &option, client.transfer_lead(message)).await?;
         match reply.accepted {
             true => Ok(Ok(())),
             false => Err(unreachable("the member declined the leadership transfer")),
@@ -381,7 +381,7 @@ fn unreachable(reason: impl ToString) -> RPCError<Types> {
 }
 
 /// Converts a failed call into openraft's error: back off, unless the failure was momentary.
-fn failed(status: &Status) -> RPCError<Types> {
+fn to_rpc_error(status: &Status) -> RPCError<Types> {
     let text = format!("{}: {}", status.code(), status.message());
     match status.code() {
         Code::Cancelled | Code::Aborted => RPCError::Network(NetworkError::from_string(text)),
@@ -389,7 +389,7 @@ fn failed(status: &Status) -> RPCError<Types> {
     }
 }
 
-fn broken(error: &io::Error) -> StreamingError<Types> {
+fn to_streaming_error(error: &io::Error) -> StreamingError<Types> {
     tracing::warn!(%error, "could not prepare a snapshot to send");
     unreachable(error).into()
 }
@@ -418,7 +418,7 @@ mod tests {
         }
     }
 
-    async fn held(requests: Vec<AppendEntriesRequest<Types>>) -> Vec<u64> {
+    async fn sent_commit_indexes(requests: Vec<AppendEntriesRequest<Types>>) -> Vec<u64> {
         let input = futures::stream::iter(requests).boxed();
         let out: Vec<_> = delay_commit_only_requests(input, Clock::real()).collect().await;
         let commits = out.iter().filter_map(|request| request.leader_commit);
@@ -436,7 +436,7 @@ mod tests {
             request(5, Some(6)),
             request(6, None),
         ];
-        assert_eq!(held(requests).await, [1, 2, 5, 6]);
-        assert!(held(Vec::new()).await.is_empty());
+        assert_eq!(sent_commit_indexes(requests).await, [1, 2, 5, 6]);
+        assert!(sent_commit_indexes(Vec::new()).await.is_empty());
     }
 }

@@ -48,7 +48,7 @@ impl Elections {
 
     /// Whether the leader of `vote` needs no check. That is the case if this member voted for that leader, already
     /// follows it, or has a higher term (Raft then rejects the leader).
-    pub(crate) fn knows(&self, vote: &Vote) -> bool {
+    pub(crate) fn can_skip_check(&self, vote: &Vote) -> bool {
         let is_it = |known: &Vote| known.leader_id == vote.leader_id;
         let own = self.log.vote();
         own.is_some_and(|own| is_it(&own) || own.leader_id.term > vote.leader_id.term)
@@ -63,7 +63,7 @@ impl Elections {
         if self.refused.lock().as_ref().is_some_and(is_known) {
             return false;
         }
-        let may_lead = self.ask(vote, configs).await;
+        let may_lead = self.query_voters(vote, configs).await;
         if may_lead {
             *self.elected.lock() = Some(*vote);
         } else {
@@ -72,7 +72,7 @@ impl Elections {
         may_lead
     }
 
-    async fn ask(&self, vote: &Vote, configs: &[BTreeSet<u64>]) -> bool {
+    async fn query_voters(&self, vote: &Vote, configs: &[BTreeSet<u64>]) -> bool {
         let (us, leader) = (self.peers.identity.node.get(), vote.leader_id.voted_for);
         let (mut yes, mut no) = (BTreeSet::from([leader]), BTreeSet::from([us]));
         let others: BTreeSet<u64> = configs.iter().flatten().copied().collect();

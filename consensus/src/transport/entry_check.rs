@@ -15,7 +15,7 @@ use prost::bytes::Bytes;
 use crate::cluster_time::Timekeeper;
 use crate::engine::{Entry, LogId, Membership, Payload, StoredMembership};
 use crate::machine::FeatureLevel;
-use crate::schema::{self, Kind, invalid, newer};
+use crate::schema::{self, Kind, invalid, newer_build_error};
 
 /// The commands and feature levels that this build can apply.
 #[derive(Clone, Copy)]
@@ -29,12 +29,12 @@ pub(crate) struct KnownFormats {
 pub(crate) struct EntryCheck {
     known: KnownFormats,
     timekeeper: Arc<Timekeeper>,
-    passed: Mutex<Passed>,
+    passed: Mutex<CheckedEntries>,
 }
 
 /// The entries that have passed the check. openraft may not have stored them yet.
 #[derive(Default)]
-struct Passed {
+struct CheckedEntries {
     /// The last Raft configuration.
     configuration: Option<Membership>,
     /// The index of the last entry.
@@ -48,7 +48,7 @@ impl EntryCheck {
 
     /// Whether the entries after `previous` can be appended without leaving a gap. `last` is the end of the log.
     /// After a gap, the preceding Raft configuration would be unknown.
-    pub(crate) fn may_follow(&self, previous: Option<LogId>, last: Option<LogId>) -> bool {
+    pub(crate) fn is_contiguous(&self, previous: Option<LogId>, last: Option<LogId>) -> bool {
         let end = self.passed.lock().end.max(last.map_or(0, |last| last.index()));
         previous.is_none_or(|previous| previous.index() <= end)
     }
@@ -70,7 +70,7 @@ impl EntryCheck {
             (Ok(()), None) => {}
             // Forget the entries that passed earlier, because they may never have been stored. The leader restarts from
             // the last stored entry.
-            (Err(_), _) => *passed = Passed::default(),
+            (Err(_), _) => *passed = CheckedEntries::default(),
         }
         checked
     }
@@ -88,7 +88,11 @@ impl EntryCheck {
                 EntryPayload::Membership(next) => {
                     let mut passed = self.passed.lock();
                     let known = [committed, last].map(StoredMembership::membership);
-                    if !known.into_iter().chain(passed.configuration.as_ref()).any(|last| follows(last, next)) {
+                    if !known
+                        .into_iter()
+                        .chain(passed.configuration.as_ref())
+                        .any(|last| is_valid_transition(last, next))
+                    {
                         return Err(within(invalid("invalid change of voters")));
                     }
                     passed.configuration = Some(next.clone());
@@ -111,9 +115,10 @@ impl EntryCheck {
             Some(Kind::Commands(commands)) => {
                 commands.commands.into_iter().try_for_each(|command| (self.known.read_command)(command.body))
             }
-            Some(Kind::RaiseLevel(raise)) if raise.level > self.known.level.get() => {
-                Err(newer(format!("this build does not know feature level {}: upgrade this member", raise.level)))
-            }
+            Some(Kind::RaiseLevel(raise)) if raise.level > self.known.level.get() => Err(newer_build_error(format!(
+                "this build does not know feature level {}: upgrade this member",
+                raise.level
+            ))),
             _ => Ok(()),
         }
     }
@@ -121,7 +126,7 @@ impl EntryCheck {
 
 /// Whether a leader may change the Raft configuration `last` to `next`. Consecutive configurations share a voter set
 /// (joint consensus), and each change removes at most one voter.
-fn follows(last: &Membership, next: &Membership) -> bool {
+fn is_valid_transition(last: &Membership, next: &Membership) -> bool {
     let (old, new) = (last.get_joint_config(), next.get_joint_config());
     match (old.last(), new.last()) {
         (None, _) => true,
@@ -141,7 +146,7 @@ mod tests {
     use super::*;
     use crate::fixture::{entry, id, tick};
     use crate::schema::{Command, Commands, RaiseLevel, SetVotePolicy};
-    use crate::state::Applied;
+    use crate::state::AppliedPosition;
 
     fn membership(configs: &[&[u64]]) -> Membership {
         let configs: Vec<BTreeSet<u64>> = configs.iter().map(|voters| voters.iter().copied().collect()).collect();
@@ -152,7 +157,7 @@ mod tests {
     #[test]
     fn entries_that_would_stop_the_group_are_refused_before_append() {
         let time = ClusterTime::from_millis(1_000_000);
-        let applied = Applied { time, log_id: Some(id(1, 4)), ..Applied::default() };
+        let applied = AppliedPosition { time, log_id: Some(id(1, 4)), ..AppliedPosition::default() };
         let timekeeper =
             Arc::new(Timekeeper::new(Clock::real(), watch::channel(applied).1, std::time::Duration::from_secs(2)));
         timekeeper.record_leader_time(time.as_millis());
@@ -190,8 +195,8 @@ mod tests {
 
         // Entries after a gap are not accepted. Entries that passed the check count as part of the log, but only until
         // the next refusal.
-        let may_follow = |index| check.may_follow(Some(id(1, index)), Some(id(1, 4)));
-        assert!(check.may_follow(None, None) && may_follow(4) && may_follow(6) && !may_follow(7));
+        let may_follow = |index| check.is_contiguous(Some(id(1, index)), Some(id(1, 4)));
+        assert!(check.is_contiguous(None, None) && may_follow(4) && may_follow(6) && !may_follow(7));
         assert_eq!(passes(members(7, &[&[3]])), refused);
         assert!(may_follow(4) && !may_follow(5));
     }

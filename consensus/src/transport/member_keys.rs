@@ -23,18 +23,18 @@ use tokio::sync::watch;
 use crate::engine::{Entry, Payload};
 use crate::log::LogStore;
 use crate::schema::{self, Kind};
-use crate::state::{Applied, MemberRow};
+use crate::state::{AppliedPosition, MemberRow};
 use crate::status::MemberRecord;
 
 /// A process's description of its group, and the public key that it proved to own.
-pub(crate) struct Described {
+pub(crate) struct PeerDescription {
     pub(crate) reply: pb::DescribeReply,
     pub(crate) public_key: Digest,
 }
 
 pub(crate) struct MemberKeys {
     members: watch::Receiver<Arc<[MemberRow]>>,
-    position: watch::Receiver<Applied>,
+    position: watch::Receiver<AppliedPosition>,
     /// The latest report from other members.
     reported: Mutex<ReportedMembers>,
     /// The members in the part of the log that was not yet applied at startup.
@@ -75,7 +75,7 @@ impl ReportedMembers {
 }
 
 impl MemberKeys {
-    pub(crate) fn new(members: watch::Receiver<Arc<[MemberRow]>>, position: watch::Receiver<Applied>) -> Self {
+    pub(crate) fn new(members: watch::Receiver<Arc<[MemberRow]>>, position: watch::Receiver<AppliedPosition>) -> Self {
         Self { members, position, reported: Mutex::default(), logged: Mutex::default() }
     }
 
@@ -98,13 +98,14 @@ impl MemberKeys {
         Ok(())
     }
 
-    pub(crate) fn has(&self, node: u64, public_key: Digest) -> bool {
-        self.is_committed(node, public_key) || self.reported(node, |member| member.public_keys.contains(&public_key))
+    pub(crate) fn has_key(&self, node: u64, public_key: Digest) -> bool {
+        self.is_committed(node, public_key)
+            || self.any_report_matches(node, |member| member.public_keys.contains(&public_key))
     }
 
     /// Whether `node` is a voter, according to the applied membership or the reports of others.
-    pub(crate) fn votes(&self, node: u64) -> bool {
-        self.votes_as_applied(node) || self.reported(node, |member| member.votes)
+    pub(crate) fn is_voter(&self, node: u64) -> bool {
+        self.is_applied_voter(node) || self.any_report_matches(node, |member| member.votes)
     }
 
     /// Whether member `node` has a committed record that lacks `public_key`.
@@ -118,12 +119,12 @@ impl MemberKeys {
         members.iter().any(|row| row.node == node && row.record.public_keys.contains(&public_key))
     }
 
-    fn votes_as_applied(&self, node: u64) -> bool {
+    fn is_applied_voter(&self, node: u64) -> bool {
         let membership = Arc::clone(&self.position.borrow().membership);
         membership.voter_ids().any(|voter| voter == node)
     }
 
-    fn reported(&self, node: u64, holds: impl Fn(&ReportedMember) -> bool) -> bool {
+    fn any_report_matches(&self, node: u64, holds: impl Fn(&ReportedMember) -> bool) -> bool {
         let applied = self.position.borrow().index().get();
         [&self.reported, &self.logged].into_iter().any(|source| {
             let source = source.lock();
@@ -135,9 +136,9 @@ impl MemberKeys {
     /// with this member, only their replies are trusted. If they are a minority, all replies are trusted. Trusting only
     /// a minority would not work, because all its members may have missed the leader's key change. They would then
     /// reject that leader, and be too few to elect another.
-    fn trusted_replies<'a>(&self, found: &[&'a Described]) -> Vec<&'a Described> {
-        let is_known = |said: &Described| {
-            self.is_committed(said.reply.node, said.public_key) && self.votes_as_applied(said.reply.node)
+    fn trusted_replies<'a>(&self, found: &[&'a PeerDescription]) -> Vec<&'a PeerDescription> {
+        let is_known = |said: &PeerDescription| {
+            self.is_committed(said.reply.node, said.public_key) && self.is_applied_voter(said.reply.node)
         };
         let known: Vec<_> = found.iter().copied().filter(|said| is_known(said)).collect();
         let answered: BTreeSet<u64> = known.iter().map(|said| said.reply.node).collect();
@@ -147,7 +148,7 @@ impl MemberKeys {
     }
 
     /// Learns the members from the replies of processes in this group.
-    pub(crate) fn learn_members(&self, found: &[&Described]) {
+    pub(crate) fn learn_members(&self, found: &[&PeerDescription]) {
         let trusted_replies = self.trusted_replies(found);
         let Some(latest) = trusted_replies.into_iter().max_by_key(|said| said.reply.applied) else {
             return;
@@ -172,7 +173,7 @@ mod tests {
         Digest::new([number; 32])
     }
 
-    fn said(by: u64, public_key: Digest, applied: u64, members: &[(u64, u8, bool)]) -> Described {
+    fn description(by: u64, public_key: Digest, applied: u64, members: &[(u64, u8, bool)]) -> PeerDescription {
         let members = members.iter().map(|(node, number, voter)| pb::Member {
             node: *node,
             voter: *voter,
@@ -180,11 +181,11 @@ mod tests {
             ..pb::Member::default()
         });
         let reply = pb::DescribeReply { node: by, applied, members: members.collect(), ..pb::DescribeReply::default() };
-        Described { reply, public_key }
+        PeerDescription { reply, public_key }
     }
 
     /// Node 1 votes and node 2 does not, as of log index 10.
-    fn keys() -> (MemberKeys, watch::Sender<Applied>, watch::Sender<Arc<[MemberRow]>>) {
+    fn keys() -> (MemberKeys, watch::Sender<AppliedPosition>, watch::Sender<Arc<[MemberRow]>>) {
         let row = |node: u64| MemberRow {
             node,
             nonce: prost::bytes::Bytes::new(),
@@ -197,7 +198,7 @@ mod tests {
         let nodes = BTreeMap::from([1, 2].map(|node| (node, openraft::EmptyNode {})));
         let membership = Membership::new(vec![[1].into()], nodes);
         let membership = Arc::new(StoredMembership::new(None, membership.unwrap()));
-        let applied = Applied { log_id: Some(id(1, 10)), membership, ..Applied::default() };
+        let applied = AppliedPosition { log_id: Some(id(1, 10)), membership, ..AppliedPosition::default() };
         let (position, applied) = watch::channel(applied);
         (MemberKeys::new(rows, applied), position, members)
     }
@@ -205,20 +206,20 @@ mod tests {
     #[test]
     fn lagging_member_trusts_keys_from_known_voters() {
         let (keys, position, _members) = keys();
-        assert!(keys.has(1, key(1)) && keys.votes(1) && !keys.votes(2));
-        assert!(!keys.has(1, key(2)) && !keys.has(3, key(3)));
+        assert!(keys.has_key(1, key(1)) && keys.is_voter(1) && !keys.is_voter(2));
+        assert!(!keys.has_key(1, key(2)) && !keys.has_key(3, key(3)));
         let rogue = [(4, 4, true), (1, 4, true)];
-        let (of_a_learner, of_a_non_member) = (said(2, key(2), 99, &rogue), said(1, key(4), 99, &rogue));
-        let of_a_voter = said(1, key(1), 20, &[(3, 3, true)]);
+        let (of_a_learner, of_a_non_member) = (description(2, key(2), 99, &rogue), description(1, key(4), 99, &rogue));
+        let of_a_voter = description(1, key(1), 20, &[(3, 3, true)]);
         keys.learn_members(&[&of_a_learner, &of_a_voter, &of_a_non_member]);
-        assert!(keys.has(3, key(3)) && keys.votes(3));
-        assert!(!keys.has(4, key(4)) && !keys.has(1, key(4)) && !keys.votes(4));
+        assert!(keys.has_key(3, key(3)) && keys.is_voter(3));
+        assert!(!keys.has_key(4, key(4)) && !keys.has_key(1, key(4)) && !keys.is_voter(4));
         // From this index on, the member's own tables take precedence.
         position.send_modify(|applied| applied.log_id = Some(id(1, 20)));
-        assert!(!keys.has(3, key(3)) && !keys.votes(3));
+        assert!(!keys.has_key(3, key(3)) && !keys.is_voter(3));
         // No known voter responds.
-        keys.learn_members(&[&said(5, key(5), 30, &[(5, 5, true)])]);
-        assert!(keys.has(5, key(5)) && keys.votes(5) && keys.has(1, key(1)));
+        keys.learn_members(&[&description(5, key(5), 30, &[(5, 5, true)])]);
+        assert!(keys.has_key(5, key(5)) && keys.is_voter(5) && keys.has_key(1, key(1)));
     }
 
     #[test]
@@ -236,12 +237,15 @@ mod tests {
         position.send_modify(|applied| applied.membership = membership);
         // Node 1 has a new key. This member and node 2 have applied the log up to index 10, and node 3 up to index 20.
         let all = [(1, 9, true), (2, 2, true), (3, 3, true)];
-        let (changed, lagging, current) =
-            (said(1, key(9), 30, &all), said(2, key(2), 10, &[(1, 1, true)]), said(3, key(3), 20, &all[1..]));
+        let (changed, lagging, current) = (
+            description(1, key(9), 30, &all),
+            description(2, key(2), 10, &[(1, 1, true)]),
+            description(3, key(3), 20, &all[1..]),
+        );
         keys.learn_members(&[&changed, &lagging, &current]);
-        assert!(!keys.has(1, key(9)));
+        assert!(!keys.has_key(1, key(9)));
         keys.learn_members(&[&changed, &lagging]);
-        assert!(keys.has(1, key(9)));
+        assert!(keys.has_key(1, key(9)));
     }
 
     #[test]
@@ -257,9 +261,9 @@ mod tests {
         logged.add(&entry(id(1, 11), 0, Kind::Join(join)));
         logged.add(&entry(id(1, 12), 0, Kind::Announce(announce)));
         *keys.logged.lock() = logged;
-        assert!(keys.has(11, key(11)) && keys.has(1, key(3)) && keys.has(1, key(1)));
-        assert!(!keys.has(11, key(3)) && !keys.votes(11));
+        assert!(keys.has_key(11, key(11)) && keys.has_key(1, key(3)) && keys.has_key(1, key(1)));
+        assert!(!keys.has_key(11, key(3)) && !keys.is_voter(11));
         position.send_modify(|applied| applied.log_id = Some(id(1, 12)));
-        assert!(!keys.has(11, key(11)) && !keys.has(1, key(3)));
+        assert!(!keys.has_key(11, key(11)) && !keys.has_key(1, key(3)));
     }
 }

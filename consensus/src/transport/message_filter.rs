@@ -53,7 +53,7 @@ pub(crate) struct Caller {
 }
 
 impl Caller {
-    pub(crate) fn of(peer: &Peer) -> Option<Self> {
+    pub(crate) fn from_peer(peer: &Peer) -> Option<Self> {
         Some(Self { public_key: peer.public_key()?, address: peer.address().to_owned() })
     }
 }
@@ -74,36 +74,36 @@ pub(crate) struct MessageFilter {
 
 impl MessageFilter {
     /// Checks that a message is for this member and comes from the member that it names. Returns that member's id.
-    pub(crate) fn member(&self, caller: &Caller, envelope: Option<&pb::Envelope>) -> Result<u64, Status> {
+    pub(crate) fn check_sender(&self, caller: &Caller, envelope: Option<&pb::Envelope>) -> Result<u64, Status> {
         self.peers.identity.check(envelope)?;
         let node = envelope.map_or(0, |envelope| envelope.from_node);
         match self.is_member(node, Some(caller.public_key), &caller.address) {
             true => Ok(node),
-            false => Err(not_the_member(node)),
+            false => Err(wrong_key_error(node)),
         }
     }
 
     /// Whether `public_key` is a key of member `node`. If not, logs a refusal of the process at `from`.
     pub(crate) fn is_member(&self, node: u64, public_key: Option<Digest>, from: &str) -> bool {
-        let is_member = public_key.is_some_and(|key| self.peers.keys.has(node, key));
+        let is_member = public_key.is_some_and(|key| self.peers.keys.has_key(node, key));
         if !is_member {
             self.peers.record_unknown_caller();
             let reason = "it does not have the key of that member";
-            self.refusal_log.raise(node, from, reason, self.progress.is_current());
+            self.refusal_log.record(node, from, reason, self.progress.is_current());
         }
         is_member
     }
 
     /// Checks a message of a leader, and returns its vote.
-    pub(crate) async fn leader(
+    pub(crate) async fn check_leader(
         &self,
         caller: &Caller,
         envelope: Option<&pb::Envelope>,
         vote: Option<&pb::Vote>,
     ) -> Result<Vote, Status> {
-        let vote = self.voter(caller, envelope, vote, true)?;
+        let vote = self.check_voter(caller, envelope, vote, true)?;
         // Without a live leader the check is skipped, because this member's list of voters may be outdated.
-        if !self.elections.knows(&vote) && self.progress.is_current() {
+        if !self.elections.can_skip_check(&vote) && self.progress.is_current() {
             self.check_elected(&vote, caller).await?;
         }
         Ok(vote)
@@ -131,26 +131,26 @@ impl MessageFilter {
     }
 
     /// Checks a message of a candidate, or of a leader if `leads`, and returns its vote.
-    pub(crate) fn voter(
+    pub(crate) fn check_voter(
         &self,
         caller: &Caller,
         envelope: Option<&pb::Envelope>,
         vote: Option<&pb::Vote>,
         leads: bool,
     ) -> Result<Vote, Status> {
-        let node = self.member(caller, envelope)?;
-        let vote = wire::vote(vote)?;
+        let node = self.check_sender(caller, envelope)?;
+        let vote = wire::decode_vote(vote)?;
         let refuse = |reason: &str| self.refuse(node, caller, reason);
         if vote.leader_id.voted_for != node || vote.committed != leads {
             return refuse("its message names another member as the sender");
         }
-        if !self.votes(node) {
+        if !self.is_voter(node) {
             self.peers.record_unknown_caller();
             let reason = "it has no vote";
             // This can be harmless: a voter that was replaced while it was down keeps standing for election until it
             // learns that it is no longer a voter.
-            self.refusal_log.raise(node, &caller.address, reason, leads && self.progress.is_current());
-            return Err(implausible(node, reason));
+            self.refusal_log.record(node, &caller.address, reason, leads && self.progress.is_current());
+            return Err(implausible_error(node, reason));
         }
         match self.progress.check_vote(&vote) {
             Ok(()) => Ok(vote),
@@ -159,22 +159,26 @@ impl MessageFilter {
     }
 
     /// Checks a leader's append request, and records the cluster time that the request carries.
-    pub(crate) async fn append(
+    pub(crate) async fn check_append(
         &self,
         caller: &Caller,
         request: pb::AppendRequest,
     ) -> Result<AppendEntriesRequest<Types>, Status> {
-        let vote = self.leader(caller, request.envelope.as_ref(), request.vote.as_ref()).await?;
+        let vote = self.check_leader(caller, request.envelope.as_ref(), request.vote.as_ref()).await?;
         let cluster_time = request.cluster_time;
-        let mut request = wire::append(request)?;
+        let mut request = wire::decode_append(request)?;
         if self.is_stale(&vote) {
             return Ok(AppendEntriesRequest { entries: Vec::new(), ..request });
         }
         let entries = request.entries.iter().map(RaftEntry::log_id);
         let progress = &self.progress;
         let checked = progress.check_entries(&vote, request.prev_log_id.into_iter().chain(entries));
-        self.pass(&vote, caller, checked.and_then(|()| progress.check_position(&vote, request.leader_commit)))?;
-        if self.entries.may_follow(request.prev_log_id, progress.log.last()) {
+        self.refuse_if_implausible(
+            &vote,
+            caller,
+            checked.and_then(|()| progress.check_position(&vote, request.leader_commit)),
+        )?;
+        if self.entries.is_contiguous(request.prev_log_id, progress.log.last()) {
             self.check_entries(&vote, caller, &request.entries).await?;
         } else {
             // The leader is searching for the last common entry. Raft will reply that the previous entry is missing
@@ -203,35 +207,40 @@ impl MessageFilter {
                 self.health.fail(&error);
                 Err(Status::failed_precondition(error.to_string()))
             }
-            checked => self.pass(vote, caller, checked.map_err(|error| error.to_string())),
+            checked => self.refuse_if_implausible(vote, caller, checked.map_err(|error| error.to_string())),
         }
     }
 
     /// Refuses a message if the check of its log positions failed. `checked` is the result of that check, and
     /// `vote` is the vote in the message.
-    pub(crate) fn pass(&self, vote: &Vote, caller: &Caller, checked: Result<(), String>) -> Result<(), Status> {
+    pub(crate) fn refuse_if_implausible(
+        &self,
+        vote: &Vote,
+        caller: &Caller,
+        checked: Result<(), String>,
+    ) -> Result<(), Status> {
         checked.or_else(|reason| self.refuse(vote.leader_id.voted_for, caller, &reason))
     }
 
     fn refuse<T>(&self, node: u64, caller: &Caller, reason: &str) -> Result<T, Status> {
-        self.refusal_log.raise(node, &caller.address, reason, true);
-        Err(implausible(node, reason))
+        self.refusal_log.record(node, &caller.address, reason, true);
+        Err(implausible_error(node, reason))
     }
 
     /// Whether `node` is a voter, according to this member's log (committed or not) or the reports of others.
-    pub(crate) fn votes(&self, node: u64) -> bool {
+    pub(crate) fn is_voter(&self, node: u64) -> bool {
         let by_log = {
             let metrics = self.raft.server_metrics();
             let metrics = metrics.borrow_watched();
             let both = [&metrics.membership_config, &metrics.committed_membership_config];
             both.iter().any(|membership| membership.voter_ids().any(|voter| voter == node))
         };
-        by_log || self.peers.keys.votes(node)
+        by_log || self.peers.keys.is_voter(node)
     }
 }
 
 /// The refusal of a process that does not have the key of member `node`.
-pub(crate) fn not_the_member(node: u64) -> Status {
+pub(crate) fn wrong_key_error(node: u64) -> Status {
     let message = format!("the caller does not have the key that the group has committed for node {node}");
     RpcError::new(Kind::Denied, ErrorCode::MemberKey, message)
         .hint("start the node with its previous identity, or with an empty data directory")
@@ -239,13 +248,13 @@ pub(crate) fn not_the_member(node: u64) -> Status {
 }
 
 /// The error for a retired member. Like [`wrong_key_error`], it makes the receiving member fail.
-pub(crate) fn retired(node: u64) -> Status {
+pub(crate) fn retired_error(node: u64) -> Status {
     let message =
         format!("node {node} {WAS_RETIRED}: to use its machine again, start a new node with empty directories");
     retirement::mark(RpcError::new(Kind::Denied, ErrorCode::MemberKey, message).into(), NodeId::new(node))
 }
 
-fn implausible(node: u64, reason: &str) -> Status {
+fn implausible_error(node: u64, reason: &str) -> Status {
     RpcError::new(Kind::Denied, ErrorCode::Implausible, format!("node {node} is refused: {reason}")).into()
 }
 
@@ -264,7 +273,7 @@ impl RefusalLog {
 
     /// Logs the refusal of a message from the process at `from`, which claims to be member `node`. `is_certain` is
     /// false if a lagging member could explain the refusal.
-    pub(crate) fn raise(&self, node: u64, from: &str, reason: &str, is_certain: bool) {
+    pub(crate) fn record(&self, node: u64, from: &str, reason: &str, is_certain: bool) {
         let now = self.clock.now();
         let mut told = self.told.lock();
         told.retain(|_, at| now.since(*at) < LOG_INTERVAL);

@@ -31,13 +31,13 @@ pub(crate) use client::PeerNetwork;
 pub(crate) use elections::{AnnouncedTransfer, Elections};
 pub(crate) use entry_check::{EntryCheck, KnownFormats};
 pub(crate) use label::LABEL_HEADER;
-pub(crate) use member_keys::{Described, MemberKeys};
+pub(crate) use member_keys::{MemberKeys, PeerDescription};
 pub(crate) use message_filter::{MessageFilter, RefusalLog};
-pub(crate) use peers::{Claim, Peers, Seed};
+pub(crate) use peers::{Claim, Peers, SeedClient};
 pub(crate) use plausible_progress::PlausibleProgress;
 pub(crate) use probation::Probation;
 pub(crate) use service::{PeerRequestHandler, RaftService};
-pub(crate) use wire::{Identity, record_out};
+pub(crate) use wire::{Identity, encode_record};
 
 /// Largest message between members, in both directions: an entry with the largest command fits.
 pub(crate) const MESSAGE_BYTES_MAX: usize = proto::CONTROL_MESSAGE_BYTES_MAX;

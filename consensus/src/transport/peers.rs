@@ -26,7 +26,7 @@ use crate::settings::Settings;
 use crate::state::MemberRow;
 use crate::transport::MESSAGE_BYTES_MAX;
 use crate::transport::label::LabelHeader;
-use crate::transport::member_keys::{Described, MemberKeys};
+use crate::transport::member_keys::{MemberKeys, PeerDescription};
 use crate::transport::wire::Identity;
 
 /// How long to wait for a peer's reply to `describe`.
@@ -38,7 +38,7 @@ pub(crate) type Client = RaftClient<InterceptedService<Channel, LabelHeader>>;
 
 /// Calls processes by address. Needs no membership, so it works before this process has joined.
 #[derive(Clone)]
-pub(crate) struct Seed {
+pub(crate) struct SeedClient {
     network: Network,
     /// The TLS configuration for outgoing calls.
     pub(crate) tls: Reloadable<ClientConfig>,
@@ -48,17 +48,17 @@ pub(crate) struct Seed {
 
 /// Calls members by id.
 pub(crate) struct Peers {
-    seed: Seed,
+    seed: SeedClient,
     pub(crate) identity: Identity,
     pub(crate) keys: Arc<MemberKeys>,
     members: watch::Receiver<Arc<[MemberRow]>>,
-    known: Mutex<Known>,
+    known: Mutex<PeerCache>,
     /// Whether an unknown process has called, which is a sign that this member may lag behind the group.
     has_unknown_callers: AtomicBool,
 }
 
 #[derive(Default)]
-struct Known {
+struct PeerCache {
     /// The client of each member, with the address that it calls.
     clients: BTreeMap<u64, (String, Client)>,
     /// Addresses at which members answered, where these differ from the recorded addresses.
@@ -82,7 +82,7 @@ pub(crate) struct Claim<'a> {
     pub(crate) control: &'a str,
 }
 
-impl Seed {
+impl SeedClient {
     /// Creates a `SeedClient` that authenticates with `identity`.
     pub(crate) fn new(settings: &Settings, identity: &TlsIdentity) -> Result<Self, Error> {
         let tls = identity.client_config(ALPN_CONTROL).map_err(settings_error)?;
@@ -96,7 +96,7 @@ impl Seed {
 
     /// Returns a client for the process at `address`, whose key must pass `check`. The connection closes when the
     /// client is dropped.
-    fn client_if(&self, address: &str, check: ServerCheck) -> Result<Client, Error> {
+    fn client_with_check(&self, address: &str, check: ServerCheck) -> Result<Client, Error> {
         let tls = self.tls.clone();
         let channel = connect_to_key(&self.network, address, &self.role, tls, check).map_err(settings_error)?;
         Ok(RaftClient::with_interceptor(channel, LabelHeader::of(&self.label))
@@ -106,7 +106,7 @@ impl Seed {
 
     /// Like [`SeedClient::client_with_check`], but accepts any key.
     pub(crate) fn client(&self, address: &str) -> Result<Client, Error> {
-        self.client_if(address, Arc::new(|_| true))
+        self.client_with_check(address, Arc::new(|_| true))
     }
 
     /// The envelope of a process that is not a member yet.
@@ -119,14 +119,14 @@ impl Seed {
     }
 
     /// Asks the process at `address` which group it belongs to.
-    pub(crate) async fn describe(&self, address: &str) -> Result<Described, Status> {
+    pub(crate) async fn describe(&self, address: &str) -> Result<PeerDescription, Status> {
         let envelope = self.envelope();
         self.ask(address, pb::DescribeRequest { envelope, ..pb::DescribeRequest::default() }).await
     }
 
     /// Like [`SeedClient::describe`], but identifies the caller. If the called process has the same identity, it logs
     /// the conflict.
-    pub(crate) async fn describe_as(&self, address: &str, claim: Claim<'_>) -> Result<Described, Status> {
+    pub(crate) async fn describe_as(&self, address: &str, claim: Claim<'_>) -> Result<PeerDescription, Status> {
         let identity = claim.identity;
         self.describe_for(address, claim, identity.node.get(), &identity.incarnation).await
     }
@@ -139,7 +139,7 @@ impl Seed {
         claim: Claim<'_>,
         node: u64,
         incarnation: &[u8],
-    ) -> Result<Described, Status> {
+    ) -> Result<PeerDescription, Status> {
         let envelope = claim.identity.envelope(0);
         let request = pb::DescribeRequest {
             envelope: envelope.map(|envelope| pb::Envelope { from_node: node, ..envelope }),
@@ -150,36 +150,36 @@ impl Seed {
         self.ask(address, request).await
     }
 
-    async fn ask(&self, address: &str, request: pb::DescribeRequest) -> Result<Described, Status> {
+    async fn ask(&self, address: &str, request: pb::DescribeRequest) -> Result<PeerDescription, Status> {
         let shown = Arc::new(Mutex::new(None));
         let noted = Arc::clone(&shown);
         let note = move |public_key: Digest| {
             *noted.lock() = Some(public_key);
             true
         };
-        let client = self.client_if(address, Arc::new(note));
+        let client = self.client_with_check(address, Arc::new(note));
         let mut client = client.map_err(|error| Status::invalid_argument(error.to_string()))?;
         let mut request = Request::new(request);
         request.set_timeout(DESCRIBE_TIMEOUT);
         let reply = client.describe(request).await?.into_inner();
         let public_key = *shown.lock();
         let public_key = public_key.ok_or_else(|| Status::internal("a reply came without a connection"))?;
-        Ok(Described { reply, public_key })
+        Ok(PeerDescription { reply, public_key })
     }
 }
 
 impl Peers {
     pub(crate) fn new(
-        seed: Seed,
+        seed: SeedClient,
         identity: Identity,
         keys: MemberKeys,
         members: watch::Receiver<Arc<[MemberRow]>>,
     ) -> Self {
-        let (keys, known) = (Arc::new(keys), Mutex::new(Known::default()));
+        let (keys, known) = (Arc::new(keys), Mutex::new(PeerCache::default()));
         Self { seed, identity, keys, members, known, has_unknown_callers: AtomicBool::new(false) }
     }
 
-    pub(crate) fn seed(&self) -> &Seed {
+    pub(crate) fn seed(&self) -> &SeedClient {
         &self.seed
     }
 
@@ -199,7 +199,7 @@ impl Peers {
         {
             return Ok(client.clone());
         }
-        let client = self.seed.client_if(&address, self.check(node))?;
+        let client = self.seed.client_with_check(&address, self.key_check(node))?;
         if clients.len() >= CLIENTS_MAX {
             clients.pop_first();
         }
@@ -208,14 +208,14 @@ impl Peers {
     }
 
     /// A check that accepts only the keys of member `node`.
-    fn check(&self, node: u64) -> ServerCheck {
+    fn key_check(&self, node: u64) -> ServerCheck {
         let keys = Arc::clone(&self.keys);
-        Arc::new(move |public_key| keys.has(node, public_key))
+        Arc::new(move |public_key| keys.has_key(node, public_key))
     }
 
     /// Like [`Peers::client`], but over a dedicated connection, so that a snapshot does not delay the log.
     pub(crate) fn snapshot_client(&self, node: u64) -> Result<Client, Error> {
-        self.seed.client_if(&self.address(node)?, self.check(node))
+        self.seed.client_with_check(&self.address(node)?, self.key_check(node))
     }
 
     /// Records that an unknown process has called.
@@ -230,7 +230,7 @@ impl Peers {
 
     /// The address of member `node`: its recorded address, unless a hint overrides it.
     fn address(&self, node: u64) -> Result<String, Error> {
-        let recorded = self.recorded(node);
+        let recorded = self.recorded_address(node);
         let known = self.known.lock();
         let hint = known.hints.get(&node).filter(|hint| hint.instead_of == recorded);
         let address = hint.map(|hint| hint.address.clone()).or(recorded);
@@ -252,15 +252,15 @@ impl Peers {
     }
 
     /// The committed control address of `node`.
-    pub(crate) fn recorded(&self, node: u64) -> Option<String> {
+    pub(crate) fn recorded_address(&self, node: u64) -> Option<String> {
         let members = self.members.borrow();
         let member = members.iter().find(|member| member.node == node);
         member.map(|member| member.record.control.clone())
     }
 
     /// Records that member `node` answered at `address`. The hint is valid until the member's record changes.
-    pub(crate) fn hint(&self, node: u64, address: &str) {
-        let recorded = self.recorded(node);
+    pub(crate) fn record_hint(&self, node: u64, address: &str) {
+        let recorded = self.recorded_address(node);
         let mut known = self.known.lock();
         if recorded.as_deref() == Some(address) {
             known.hints.remove(&node);

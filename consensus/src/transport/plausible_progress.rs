@@ -38,7 +38,7 @@ impl PlausibleProgress {
     /// Whether this member is the leader or has recently heard from one.
     pub(crate) fn is_current(&self) -> bool {
         let heard = self.timekeeper.since_leader_contact();
-        self.timekeeper.leading().is_some() || heard.is_some_and(|silence| silence < SILENCE_MAX)
+        self.timekeeper.leadership().is_some() || heard.is_some_and(|silence| silence < SILENCE_MAX)
     }
 
     /// Time since this member last heard from a leader. On a leader, this is the time since its election, because the

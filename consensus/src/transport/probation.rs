@@ -20,7 +20,7 @@ use tokio::sync::watch;
 use crate::cluster_time::Timekeeper;
 use crate::engine::{self, LogId};
 use crate::settings::Settings;
-use crate::state::Applied;
+use crate::state::AppliedPosition;
 use crate::transport::peers::Peers;
 
 /// How long probation lasts, in multiples of `election_max`.
@@ -30,7 +30,7 @@ const ANSWERED_WITHIN: Duration = Duration::from_millis(300);
 
 pub(crate) struct Probation {
     peers: Arc<Peers>,
-    position: watch::Receiver<Applied>,
+    position: watch::Receiver<AppliedPosition>,
     timekeeper: Arc<Timekeeper>,
     clock: Clock,
     ends: Instant,
@@ -40,7 +40,7 @@ impl Probation {
     pub(crate) fn begin(
         settings: &Settings,
         peers: Arc<Peers>,
-        position: watch::Receiver<Applied>,
+        position: watch::Receiver<AppliedPosition>,
         timekeeper: Arc<Timekeeper>,
     ) -> Self {
         let clock = settings.clock.clone();

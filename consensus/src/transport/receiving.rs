@@ -23,13 +23,13 @@ fn name(digest: Digest) -> String {
 }
 
 /// The number of bytes already received for the snapshot with this digest and length.
-pub(crate) fn held(files: &Files, digest: Digest, length: u64) -> u64 {
+pub(crate) fn received_bytes(files: &Files, digest: Digest, length: u64) -> u64 {
     let found = std::fs::metadata(files.directory().join(name(digest)));
-    writable(files.cipher(), found.map_or(0, |found| found.len())).min(length)
+    align_down(files.cipher(), found.map_or(0, |found| found.len())).min(length)
 }
 
 /// Rounds `bytes` down to the unit in which snapshots are written.
-const fn writable(cipher: &Cipher, bytes: u64) -> u64 {
+const fn align_down(cipher: &Cipher, bytes: u64) -> u64 {
     if cipher.is_active() { bytes - bytes % PAGE_BYTES as u64 } else { bytes }
 }
 
@@ -55,7 +55,7 @@ pub(crate) async fn receive(
         }
         unwritten.extend_from_slice(&bytes);
         let offset = received - unwritten.len() as u64;
-        let rest = unwritten.split_off(writable(&cipher, unwritten.len() as u64) as usize);
+        let rest = unwritten.split_off(align_down(&cipher, unwritten.len() as u64) as usize);
         cipher.encrypt(PAGES, offset, &mut unwritten);
         file.write_all(&std::mem::replace(&mut unwritten, rest)).await?;
         // Flushed after each part, so that the bytes count as received even if the next part never comes.
@@ -91,7 +91,7 @@ async fn begin(
         }
         check_space(&directory, length.saturating_sub(offset), reserve_bytes)?;
         let file = std::fs::File::options().create(true).append(true).open(path)?;
-        if writable(&cipher, file.metadata()?.len()) != offset {
+        if align_down(&cipher, file.metadata()?.len()) != offset {
             return Err(schema::invalid("the partial snapshot's length differs from the sender's offset"));
         }
         file.set_len(offset)?;

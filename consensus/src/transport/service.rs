@@ -16,14 +16,14 @@ use server::control::Peer;
 use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::engine::{self, Announced, LogId};
+use crate::engine::{self, AnnounceOutcome, LogId};
 use crate::error::Error;
 use crate::member::duplicate_identity;
 use crate::member::space::MemberSpace;
 use crate::schema;
 use crate::state::{self, SnapshotFile};
 use crate::status::{Member, MemberRecord};
-use crate::transport::message_filter::{Caller, MessageFilter, not_the_member, retired};
+use crate::transport::message_filter::{Caller, MessageFilter, retired_error, wrong_key_error};
 use crate::transport::receiving;
 use crate::transport::retirement;
 use crate::transport::wire;
@@ -47,7 +47,7 @@ pub(crate) trait PeerRequestHandler: Send + Sync + 'static {
     /// Fails if this member is not the leader.
     fn leading(&self) -> Result<(), Error>;
     /// Commits a member's own record if it has changed; leader only.
-    async fn announce(&self, node: u64, record: MemberRecord, public_key: Digest) -> Result<Announced, Error>;
+    async fn announce(&self, node: u64, record: MemberRecord, public_key: Digest) -> Result<AnnounceOutcome, Error>;
     /// The last log entry that `node` is known to have stored; `None` if this member is not the leader.
     fn stored_by(&self, node: u64) -> Option<LogId>;
     /// The leader, if known, and all members.
@@ -67,7 +67,7 @@ pub(crate) struct RaftService {
 
 impl RaftService {
     /// The id of the member of this group that the caller claims to be.
-    fn claimed(&self, request: &pb::DescribeRequest) -> Option<u64> {
+    fn claimed_node(&self, request: &pb::DescribeRequest) -> Option<u64> {
         let envelope = request.envelope.as_ref()?;
         let is_ours = envelope.cluster_id.as_ref() == self.gate.peers.identity.cluster.bytes();
         (is_ours && !request.incarnation.is_empty()).then_some(envelope.from_node)
@@ -80,9 +80,9 @@ impl RaftService {
     }
 
     /// Logs an error if another process claims this member's identity.
-    fn log_rival(&self, request: &pb::DescribeRequest) {
+    fn log_duplicate(&self, request: &pb::DescribeRequest) {
         let own = &self.gate.peers.identity;
-        if self.claimed(request) == Some(own.node.get()) && request.incarnation.as_ref() != own.incarnation {
+        if self.claimed_node(request) == Some(own.node.get()) && request.incarnation.as_ref() != own.incarnation {
             tracing::error!(node = %own.node, rival = request.control_address,
                 "another process was started from a copy of this node's data directory and is refused; stop one of the two");
         }
@@ -91,7 +91,7 @@ impl RaftService {
     /// Checks the role in the caller's certificate.
     fn admit<T>(&self, request: &Request<T>) -> Result<Caller, Status> {
         let peer = Peer::of(request).filter(|peer| peer.has_role(&self.role));
-        peer.and_then(Caller::of).ok_or_else(|| {
+        peer.and_then(Caller::from_peer).ok_or_else(|| {
             Status::permission_denied(format!("only members of the group ({}) may ask this", self.role.server_name()))
         })
     }
@@ -99,7 +99,7 @@ impl RaftService {
 
 /// The record that a process sends about itself.
 fn own_record(caller: &Caller, member: Option<pb::Member>) -> Result<MemberRecord, Status> {
-    let record = wire::record(member)?;
+    let record = wire::decode_record(member)?;
     match record.public_keys.contains(&caller.public_key) {
         true => Ok(record),
         false => Err(Status::permission_denied("a member's record must contain the sender's key")),
@@ -126,29 +126,29 @@ impl RaftRpc for RaftService {
     async fn vote(&self, request: Request<pb::VoteRequest>) -> Reply<pb::VoteReply> {
         let caller = self.admit(&request)?;
         let request = request.into_inner();
-        let vote = self.gate.voter(&caller, request.envelope.as_ref(), request.vote.as_ref(), false)?;
-        let mut asked = wire::vote_request(&request)?;
+        let vote = self.gate.check_voter(&caller, request.envelope.as_ref(), request.vote.as_ref(), false)?;
+        let mut asked = wire::decode_vote_request(&request)?;
         if request.lead_transferred {
             asked.leadership_transfer_from = self.gate.transfer.announcer(&vote).await;
         }
         let checked = self.gate.progress.check_position(&vote, asked.last_log_id);
-        self.gate.pass(&vote, &caller, checked)?;
+        self.gate.refuse_if_implausible(&vote, &caller, checked)?;
         if !self.gate.probation.may_elect(vote.leader_id.voted_for, asked.last_log_id).await {
             return Err(Status::unavailable("another voter has a longer log"));
         }
         let reply =
             if request.rehearsal { self.gate.raft.pre_vote(asked).await } else { self.gate.raft.vote(asked).await };
-        Ok(Response::new(wire::vote_reply_out(&reply.map_err(fatal)?)))
+        Ok(Response::new(wire::encode_vote_reply(&reply.map_err(fatal)?)))
     }
 
     async fn transfer_lead(&self, request: Request<pb::TransferLeadRequest>) -> Reply<pb::TransferLeadReply> {
         let caller = self.admit(&request)?;
         let request = request.into_inner();
         let (envelope, vote) = (request.envelope.as_ref(), request.from_leader.as_ref());
-        let vote = self.gate.leader(&caller, envelope, vote).await?;
-        let asked = wire::transfer(&request)?;
+        let vote = self.gate.check_leader(&caller, envelope, vote).await?;
+        let asked = wire::decode_transfer(&request)?;
         let checked = self.gate.progress.check_position(&vote, asked.last_log_id().copied());
-        self.gate.pass(&vote, &caller, checked)?;
+        self.gate.refuse_if_implausible(&vote, &caller, checked)?;
         if self.gate.progress.log.vote().is_some_and(|own| own.leader_id == vote.leader_id) {
             self.gate.transfer.record(&vote, request.to_node);
         }
@@ -174,7 +174,7 @@ impl RaftRpc for RaftService {
         let requests = requests
             .then(move |request: Result<pb::AppendRequest, Status>| {
                 let (gate, caller) = (gate.clone(), caller.clone());
-                async move { gate.append(&caller, request?).await }
+                async move { gate.check_append(&caller, request?).await }
             })
             .scan((), move |(), request| {
                 let next = request.map_err(|status| *refused.lock() = Some(status)).ok();
@@ -183,7 +183,7 @@ impl RaftRpc for RaftService {
         let space = Arc::clone(&self.space);
         let replies = self.gate.raft.stream_append(requests).map(move |result| {
             let result = result.map_err(fatal)?;
-            Ok(wire::append_reply_out(&result, space.here()))
+            Ok(wire::encode_append_reply(&result, space.local()))
         });
         let last = stream::once(async move { refusal.lock().take() });
         let last = last.filter_map(|status| async move { status.map(Err) });
@@ -193,10 +193,10 @@ impl RaftRpc for RaftService {
     async fn snapshot_held(&self, request: Request<pb::SnapshotHeldRequest>) -> Reply<pb::SnapshotHeldReply> {
         let caller = self.admit(&request)?;
         let request = request.into_inner();
-        self.gate.member(&caller, request.envelope.as_ref())?;
+        self.gate.check_sender(&caller, request.envelope.as_ref())?;
         let digest =
             Digest::try_from(request.digest.as_ref()).map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let bytes = receiving::held(&self.state.files, digest, request.length);
+        let bytes = receiving::received_bytes(&self.state.files, digest, request.length);
         Ok(Response::new(pb::SnapshotHeldReply { bytes }))
     }
 
@@ -207,16 +207,16 @@ impl RaftRpc for RaftService {
         let Some(pb::snapshot_part::Part::Header(header)) = first else {
             return Err(Status::invalid_argument("a snapshot must begin with its header"));
         };
-        let vote = self.gate.leader(&caller, header.envelope.as_ref(), header.vote.as_ref()).await?;
+        let vote = self.gate.check_leader(&caller, header.envelope.as_ref(), header.vote.as_ref()).await?;
         if self.gate.is_stale(&vote) {
             let own = self.gate.progress.log.vote();
-            return Ok(Response::new(pb::SnapshotReply { vote: own.as_ref().map(engine::vote_out) }));
+            return Ok(Response::new(pb::SnapshotReply { vote: own.as_ref().map(engine::vote_to_schema) }));
         }
         let stored = schema::SnapshotMeta::decode(header.meta.clone());
         let stored = stored.map_err(|error| Status::invalid_argument(error.to_string()))?;
         let meta = state::meta(&stored).map_err(|error| Status::invalid_argument(error.to_string()))?;
         let checked = self.gate.progress.check_entries(&vote, meta.last_log_id.into_iter());
-        self.gate.pass(&vote, &caller, checked)?;
+        self.gate.refuse_if_implausible(&vote, &caller, checked)?;
         let Ok(_receiving) = self.receiving.try_acquire() else {
             return Err(Status::unavailable("another snapshot is being received"));
         };
@@ -232,12 +232,12 @@ impl RaftRpc for RaftService {
             .await
             .map_err(fatal)?
             .map_err(fatal)?;
-        Ok(Response::new(pb::SnapshotReply { vote: Some(engine::vote_out(&installed.vote)) }))
+        Ok(Response::new(pb::SnapshotReply { vote: Some(engine::vote_to_schema(&installed.vote)) }))
     }
 
     async fn read_index(&self, request: Request<pb::ReadIndexRequest>) -> Reply<pb::ReadIndexReply> {
         let caller = self.admit(&request)?;
-        self.gate.member(&caller, request.into_inner().envelope.as_ref())?;
+        self.gate.check_sender(&caller, request.into_inner().envelope.as_ref())?;
         let index = self.peer_requests.read_index().await.map_err(status)?;
         Ok(Response::new(pb::ReadIndexReply { index }))
     }
@@ -246,13 +246,15 @@ impl RaftRpc for RaftService {
         self.admit(&request)?;
         let request = request.into_inner();
         wire::check_kind(&self.gate.peers.identity.label, request.envelope.as_ref())?;
-        self.log_rival(&request);
+        self.log_duplicate(&request);
         let (leader, members) = self.peer_requests.describe();
-        let claimed = self.claimed(&request);
+        let claimed = self.claimed_node(&request);
         let stored = claimed.and_then(|node| self.peer_requests.stored_by(node));
         // A lagging member must learn every possible leader, so report both voter sets during a change of voters.
-        let shown =
-            |member: &Member| pb::Member { voter: self.gate.votes(member.node_id.get()), ..wire::member_out(member) };
+        let shown = |member: &Member| pb::Member {
+            voter: self.gate.is_voter(member.node_id.get()),
+            ..wire::encode_member(member)
+        };
         Ok(Response::new(pb::DescribeReply {
             protocol_version: proto::PROTOCOL_VERSION,
             group: self.gate.peers.identity.label.clone(),
@@ -260,13 +262,13 @@ impl RaftRpc for RaftService {
             node: self.gate.peers.identity.node.get(),
             incarnation: self.gate.peers.identity.incarnation.to_vec().into(),
             timeline: self.gate.peers.identity.timeline.get(),
-            leader: leader.as_ref().map(wire::member_out),
+            leader: leader.as_ref().map(wire::encode_member),
             members: members.iter().map(shown).collect(),
-            stored: stored.as_ref().map(engine::log_id_out),
+            stored: stored.as_ref().map(engine::log_id_to_schema),
             applied: self.state.position.borrow().index().get(),
             superseded: claimed.is_some_and(|node| self.is_superseded(node, &request.nonce)),
-            vote: self.gate.progress.log.vote().as_ref().map(engine::vote_out),
-            last_log: self.gate.progress.log.last().as_ref().map(engine::log_id_out),
+            vote: self.gate.progress.log.vote().as_ref().map(engine::vote_to_schema),
+            last_log: self.gate.progress.log.last().as_ref().map(engine::log_id_to_schema),
         }))
     }
 
@@ -288,8 +290,8 @@ impl RaftRpc for RaftService {
             let keys = &self.gate.peers.keys;
             // This check skips forgotten members, because their keys are stored only in the tables. Their keys are
             // checked when the entry is applied.
-            if keys.contradicts_committed_keys(node, caller.public_key) && !keys.has(node, caller.public_key) {
-                return Err(not_the_member(node));
+            if keys.contradicts_committed_keys(node, caller.public_key) && !keys.has_key(node, caller.public_key) {
+                return Err(wrong_key_error(node));
             }
             duplicate_identity::check_move(&self.gate.peers, node, &[], &record.control).await?;
         }
@@ -299,7 +301,7 @@ impl RaftRpc for RaftService {
         Ok(Response::new(pb::JoinReply {
             cluster_id: self.gate.peers.identity.cluster.bytes().to_vec().into(),
             node,
-            members: members.iter().map(wire::member_out).collect(),
+            members: members.iter().map(wire::encode_member).collect(),
             applied: self.state.position.borrow().index().get(),
         }))
     }
@@ -322,21 +324,21 @@ impl RaftRpc for RaftService {
         }
         if !is_another {
             if self.is_superseded(node, &request.nonce) {
-                return Err(duplicate_identity::superseded(node));
+                return Err(duplicate_identity::superseded_error(node));
             }
             duplicate_identity::check_move(&self.gate.peers, node, &request.incarnation, &record.control).await?;
         }
         let announced = match is_another {
-            true => Announced::NotTheMember,
+            true => AnnounceOutcome::NotTheMember,
             false => self.peer_requests.announce(node, record, caller.public_key).await.map_err(status)?,
         };
         match announced {
-            Announced::Recorded => Ok(Response::new(pb::AnnounceReply {})),
-            Announced::Retired => Err(retired(node)),
-            Announced::NotTheMember => {
+            AnnounceOutcome::Recorded => Ok(Response::new(pb::AnnounceReply {})),
+            AnnounceOutcome::Retired => Err(retired_error(node)),
+            AnnounceOutcome::NotTheMember => {
                 let reason = "it announces itself without the key of that member";
-                self.gate.refusal_log.raise(node, &caller.address, reason, true);
-                Err(not_the_member(node))
+                self.gate.refusal_log.record(node, &caller.address, reason, true);
+                Err(wrong_key_error(node))
             }
         }
     }

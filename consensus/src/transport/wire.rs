@@ -11,7 +11,7 @@ use tonic::Status;
 use crate::engine::{self, Entry, Types, Vote};
 use crate::machine::FeatureLevel;
 use crate::member::space::Space;
-use crate::schema::{public_keys, public_keys_out};
+use crate::schema::{encode_public_keys, public_keys};
 use crate::status::{Member, MemberRecord};
 use crate::timeline::Timeline;
 
@@ -91,12 +91,12 @@ pub(crate) fn check_kind<'a>(label: &str, envelope: Option<&'a pb::Envelope>) ->
     Ok(envelope)
 }
 
-pub(crate) fn vote(vote: Option<&pb::Vote>) -> Result<Vote, Status> {
+pub(crate) fn decode_vote(vote: Option<&pb::Vote>) -> Result<Vote, Status> {
     let vote = vote.ok_or_else(|| Status::invalid_argument("the message has no vote"))?;
     Ok(engine::vote(*vote))
 }
 
-pub(crate) fn vote_request_out(
+pub(crate) fn encode_vote_request(
     identity: &Identity,
     target: u64,
     request: &VoteRequest<Types>,
@@ -104,73 +104,73 @@ pub(crate) fn vote_request_out(
 ) -> pb::VoteRequest {
     pb::VoteRequest {
         envelope: identity.envelope(target),
-        vote: Some(engine::vote_out(&request.vote)),
-        last_log: request.last_log_id.as_ref().map(engine::log_id_out),
+        vote: Some(engine::vote_to_schema(&request.vote)),
+        last_log: request.last_log_id.as_ref().map(engine::log_id_to_schema),
         rehearsal,
         lead_transferred: request.leadership_transfer_from.is_some(),
     }
 }
 
-pub(crate) fn vote_request(request: &pb::VoteRequest) -> Result<VoteRequest<Types>, Status> {
+pub(crate) fn decode_vote_request(request: &pb::VoteRequest) -> Result<VoteRequest<Types>, Status> {
     let last_log = request.last_log.map(engine::log_id);
-    Ok(VoteRequest::new(vote(request.vote.as_ref())?, last_log))
+    Ok(VoteRequest::new(decode_vote(request.vote.as_ref())?, last_log))
 }
 
-pub(crate) fn vote_reply_out(reply: &VoteResponse<Types>) -> pb::VoteReply {
+pub(crate) fn encode_vote_reply(reply: &VoteResponse<Types>) -> pb::VoteReply {
     pb::VoteReply {
-        vote: Some(engine::vote_out(&reply.vote)),
+        vote: Some(engine::vote_to_schema(&reply.vote)),
         granted: reply.vote_granted,
-        last_log: reply.last_log_id.as_ref().map(engine::log_id_out),
+        last_log: reply.last_log_id.as_ref().map(engine::log_id_to_schema),
     }
 }
 
-pub(crate) fn vote_reply(reply: &pb::VoteReply) -> Result<VoteResponse<Types>, Status> {
+pub(crate) fn decode_vote_reply(reply: &pb::VoteReply) -> Result<VoteResponse<Types>, Status> {
     let last_log = reply.last_log.map(engine::log_id);
-    Ok(VoteResponse::new(vote(reply.vote.as_ref())?, last_log, reply.granted))
+    Ok(VoteResponse::new(decode_vote(reply.vote.as_ref())?, last_log, reply.granted))
 }
 
-pub(crate) fn transfer_out(
+pub(crate) fn encode_transfer(
     identity: &Identity,
     target: u64,
     request: &TransferLeaderRequest<Types>,
 ) -> pb::TransferLeadRequest {
     pb::TransferLeadRequest {
         envelope: identity.envelope(target),
-        from_leader: Some(engine::vote_out(request.from_leader())),
+        from_leader: Some(engine::vote_to_schema(request.from_leader())),
         to_node: *request.to_node_id(),
-        last_log: request.last_log_id().map(engine::log_id_out),
+        last_log: request.last_log_id().map(engine::log_id_to_schema),
     }
 }
 
-pub(crate) fn transfer(request: &pb::TransferLeadRequest) -> Result<TransferLeaderRequest<Types>, Status> {
+pub(crate) fn decode_transfer(request: &pb::TransferLeadRequest) -> Result<TransferLeaderRequest<Types>, Status> {
     Ok(TransferLeaderRequest::new(
-        vote(request.from_leader.as_ref())?,
+        decode_vote(request.from_leader.as_ref())?,
         request.to_node,
         request.last_log.map(engine::log_id),
     ))
 }
 
-pub(crate) fn append_out(
+pub(crate) fn encode_append(
     identity: &Identity,
     target: u64,
     cluster_time: u64,
     request: AppendEntriesRequest<Types>,
 ) -> pb::AppendRequest {
     let entries = request.entries.iter().map(|entry| pb::Entry {
-        log_id: Some(engine::log_id_out(&entry.log_id())),
-        payload: engine::payload_out(&entry.payload),
+        log_id: Some(engine::log_id_to_schema(&entry.log_id())),
+        payload: engine::encode_payload(&entry.payload),
     });
     pb::AppendRequest {
         envelope: identity.envelope(target),
-        vote: Some(engine::vote_out(&request.vote)),
-        previous: request.prev_log_id.as_ref().map(engine::log_id_out),
+        vote: Some(engine::vote_to_schema(&request.vote)),
+        previous: request.prev_log_id.as_ref().map(engine::log_id_to_schema),
         entries: entries.collect(),
-        committed: request.leader_commit.as_ref().map(engine::log_id_out),
+        committed: request.leader_commit.as_ref().map(engine::log_id_to_schema),
         cluster_time,
     }
 }
 
-pub(crate) fn append(request: pb::AppendRequest) -> Result<AppendEntriesRequest<Types>, Status> {
+pub(crate) fn decode_append(request: pb::AppendRequest) -> Result<AppendEntriesRequest<Types>, Status> {
     let previous = request.previous.map(engine::log_id);
     let mut last = previous;
     let mut entries = Vec::with_capacity(request.entries.len());
@@ -182,24 +182,24 @@ pub(crate) fn append(request: pb::AppendRequest) -> Result<AppendEntriesRequest<
             return Err(Status::invalid_argument("the entries have a gap or decreasing terms"));
         }
         last = Some(id);
-        let payload = engine::payload(entry.payload)
+        let payload = engine::decode_payload(entry.payload)
             .map_err(|error| Status::invalid_argument(format!("an entry cannot be read: {error}")))?;
         entries.push(Entry::new(id, payload));
     }
     Ok(AppendEntriesRequest {
-        vote: vote(request.vote.as_ref())?,
+        vote: decode_vote(request.vote.as_ref())?,
         prev_log_id: previous,
         entries,
         leader_commit: request.committed.map(engine::log_id),
     })
 }
 
-pub(crate) fn append_reply_out(result: &AppendResult<Types>, space: Option<Space>) -> pb::AppendReply {
+pub(crate) fn encode_append_reply(result: &AppendResult<Types>, space: Option<Space>) -> pb::AppendReply {
     use pb::append_reply::Outcome;
     let outcome = match result {
-        Ok(stored) => Outcome::Stored(pb::Stored { up_to: stored.as_ref().map(engine::log_id_out) }),
-        Err(AppendError::Conflict { log_id: at, hint: _ }) => Outcome::Conflict(engine::log_id_out(at)),
-        Err(AppendError::HigherVote(higher)) => Outcome::HigherVote(engine::vote_out(higher)),
+        Ok(stored) => Outcome::Stored(pb::Stored { up_to: stored.as_ref().map(engine::log_id_to_schema) }),
+        Err(AppendError::Conflict { log_id: at, hint: _ }) => Outcome::Conflict(engine::log_id_to_schema(at)),
+        Err(AppendError::HigherVote(higher)) => Outcome::HigherVote(engine::vote_to_schema(higher)),
     };
     pb::AppendReply {
         outcome: Some(outcome),
@@ -212,22 +212,22 @@ pub(crate) fn space(reply: &pb::AppendReply) -> Option<Space> {
     reply.space.as_ref().map(|space| Space { free_bytes: space.free_bytes, reserve_bytes: space.reserve_bytes })
 }
 
-pub(crate) fn append_reply(reply: &pb::AppendReply) -> Result<AppendResult<Types>, Status> {
+pub(crate) fn decode_append_reply(reply: &pb::AppendReply) -> Result<AppendResult<Types>, Status> {
     use pb::append_reply::Outcome;
     match &reply.outcome {
         Some(Outcome::Stored(stored)) => Ok(Ok(stored.up_to.map(engine::log_id))),
         Some(Outcome::Conflict(at)) => Ok(Err(AppendError::Conflict { log_id: engine::log_id(*at), hint: None })),
-        Some(Outcome::HigherVote(higher)) => Ok(Err(AppendError::HigherVote(vote(Some(higher))?))),
+        Some(Outcome::HigherVote(higher)) => Ok(Err(AppendError::HigherVote(decode_vote(Some(higher))?))),
         None => Err(Status::invalid_argument("the reply has no outcome")),
     }
 }
 
-pub(crate) fn member_out(member: &Member) -> pb::Member {
+pub(crate) fn encode_member(member: &Member) -> pb::Member {
     let (voter, active) = (member.voter, member.active);
-    pb::Member { voter, active, level: 0, ..record_out(member.node_id.get(), &member.record) }
+    pb::Member { voter, active, level: 0, ..encode_record(member.node_id.get(), &member.record) }
 }
 
-pub(crate) fn record_out(node: u64, record: &MemberRecord) -> pb::Member {
+pub(crate) fn encode_record(node: u64, record: &MemberRecord) -> pb::Member {
     pb::Member {
         node,
         control_address: record.control.clone(),
@@ -238,7 +238,7 @@ pub(crate) fn record_out(node: u64, record: &MemberRecord) -> pb::Member {
         voter: false,
         active: true,
         level: record.level.get(),
-        public_keys: public_keys_out(&record.public_keys),
+        public_keys: encode_public_keys(&record.public_keys),
     }
 }
 
@@ -248,7 +248,7 @@ const RECORD_TEXT_BYTES_MAX: usize = 1024;
 /// being adopted.
 const PUBLIC_KEYS_MAX: usize = 3;
 
-pub(crate) fn record(member: Option<pb::Member>) -> Result<MemberRecord, Status> {
+pub(crate) fn decode_record(member: Option<pb::Member>) -> Result<MemberRecord, Status> {
     let member = member.ok_or_else(|| Status::invalid_argument("the message has no member"))?;
     let record = MemberRecord {
         control: member.control_address,
@@ -285,20 +285,20 @@ mod tests {
                 .iter()
                 .map(|index| pb::Entry {
                     log_id: Some(pb::LogId { term: 1, index: *index }),
-                    payload: engine::payload_out(&tick(1, *index).payload),
+                    payload: engine::encode_payload(&tick(1, *index).payload),
                 })
                 .collect(),
             ..pb::AppendRequest::default()
         };
-        assert_eq!(append(sent(&[5, 6])).unwrap().entries, [tick(1, 5), tick(1, 6)]);
+        assert_eq!(decode_append(sent(&[5, 6])).unwrap().entries, [tick(1, 5), tick(1, 6)]);
         for holes in [&[6][..], &[5, 7], &[5, 5], &[4]] {
-            assert!(append(sent(holes)).is_err(), "{holes:?}");
+            assert!(decode_append(sent(holes)).is_err(), "{holes:?}");
         }
         let mut falling = sent(&[5, 6]);
         falling.entries[1].log_id = Some(pb::LogId { term: 0, index: 6 });
-        assert!(append(falling).is_err());
+        assert!(decode_append(falling).is_err());
         let mut highest = sent(&[0]);
         highest.previous = Some(pb::LogId { term: 1, index: u64::MAX });
-        assert!(append(highest).is_err());
+        assert!(decode_append(highest).is_err());
     }
 }

@@ -58,7 +58,7 @@ fn restore_with(
     preallocate: impl FnOnce(&File, u64) -> io::Result<()>,
 ) -> io::Result<()> {
     let path = directory.join(NAME);
-    let held = match held_bytes(&path) {
+    let held = match allocated_bytes(&path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
         held => held?,
     };
@@ -66,7 +66,7 @@ fn restore_with(
         return Ok(());
     }
     let file = File::options().create(true).truncate(false).write(true).open(&path)?;
-    if preallocate(&file, wanted).is_ok() && held_bytes(&path)? >= wanted {
+    if preallocate(&file, wanted).is_ok() && allocated_bytes(&path)? >= wanted {
         return Ok(());
     }
     file.set_len(held)?;
@@ -80,7 +80,7 @@ fn restore_with(
 }
 
 /// The length of the ballast at `path`, or 0 if it is a sparse file.
-fn held_bytes(path: &Path) -> io::Result<u64> {
+fn allocated_bytes(path: &Path) -> io::Result<u64> {
     let found = std::fs::metadata(path)?;
     if found.blocks().saturating_mul(512) >= found.len() {
         return Ok(found.len());

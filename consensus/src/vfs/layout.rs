@@ -29,7 +29,7 @@ pub(crate) enum Layout {
 impl Layout {
     /// Recognizes an unencrypted file by its first eight bytes: the start of SQLite's signature, or the magic number
     /// and version of a write-ahead log.
-    pub(crate) const fn of_unencrypted(start: &[u8; 8]) -> Option<Self> {
+    pub(crate) const fn detect_unencrypted(start: &[u8; 8]) -> Option<Self> {
         match start {
             b"SQLite f" => Some(Layout::Main),
             [0x37, 0x7f, 0x06, 0x82 | 0x83, 0x00, 0x2d, 0xe2, 0x18] => Some(Layout::Wal),
@@ -51,7 +51,7 @@ impl Layout {
     }
 
     /// The smallest range of whole units that contains `length` bytes at `offset`.
-    pub(crate) fn covering(self, offset: u64, length: usize) -> Range<u64> {
+    pub(crate) fn covering_range(self, offset: u64, length: usize) -> Range<u64> {
         self.unit_at(offset).start..self.unit_at(offset + length.saturating_sub(1) as u64).end
     }
 

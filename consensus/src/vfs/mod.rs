@@ -78,7 +78,7 @@ fn page_checksum(content: &[u8], offset: u64) -> [u8; CHECKSUM_BYTES] {
 }
 
 /// Writes the checksum to the end of a whole page.
-pub(crate) fn stamp(page: &mut [u8], offset: u64) {
+pub(crate) fn write_checksum(page: &mut [u8], offset: u64) {
     let at = page.len().saturating_sub(CHECKSUM_BYTES);
     let (content, checksum) = page.split_at_mut(at);
     checksum.copy_from_slice(&page_checksum(content, offset));

@@ -23,7 +23,7 @@ use rusqlite::Connection;
 use rusqlite::ffi;
 
 use super::layout::Layout;
-use super::{CHECKSUM_BYTES, PAGE_BYTES, ballast, is_intact, stamp};
+use super::{CHECKSUM_BYTES, PAGE_BYTES, ballast, is_intact, write_checksum};
 
 /// The name under which the VFS is registered.
 pub(super) const NAME: &CStr = c"dbfs-checksum";
@@ -110,7 +110,7 @@ enum Step {
 }
 
 impl BufferedFrames {
-    fn take(&mut self, bytes: &[u8], offset: i64) -> Step {
+    fn buffer_write(&mut self, bytes: &[u8], offset: i64) -> Step {
         let follows = offset == self.end;
         self.end = offset.saturating_add_unsigned(bytes.len() as u64);
         let is_head = bytes.len() == FRAME_HEAD_BYTES;
@@ -322,7 +322,7 @@ fn flush_before(file: *mut ffi::sqlite3_file, space: SpaceSource, gathered: &mut
 }
 
 /// Handles a write to the write-ahead log.
-fn gather(
+fn write_wal(
     file: *mut ffi::sqlite3_file,
     space: SpaceSource,
     gathered: &mut BufferedFrames,
@@ -331,10 +331,10 @@ fn gather(
 ) -> c_int {
     let before = gathered.end;
     let range = offset as u64..offset as u64 + bytes.len() as u64;
-    if gathered.cipher.is_active() && Layout::Wal.covering(range.start, bytes.len()) != range {
+    if gathered.cipher.is_active() && Layout::Wal.covering_range(range.start, bytes.len()) != range {
         return ffi::SQLITE_IOERR_WRITE;
     }
-    match gathered.take(bytes, offset) {
+    match gathered.buffer_write(bytes, offset) {
         Step::Held => ffi::SQLITE_OK,
         Step::Flush => flush_before(file, space, gathered, gathered.end),
         Step::FlushAndPass => match flush_before(file, space, gathered, before) {
@@ -396,7 +396,7 @@ unsafe extern "C" fn read(
         // Fail a read beyond the end of the file, which SQLite would otherwise treat as zeros. An intact database never
         // causes such a read, because the pages that a transaction adds stay in the cache or in the log until they are
         // written to this file.
-        ffi::SQLITE_IOERR_SHORT_READ if is_main && !is_head(bytes, offset as u64) => ffi::SQLITE_IOERR_DATA,
+        ffi::SQLITE_IOERR_SHORT_READ if is_main && !is_header_read(bytes, offset as u64) => ffi::SQLITE_IOERR_DATA,
         code => code,
     }
 }
@@ -410,7 +410,7 @@ fn read_decrypted(
     offset: u64,
     length: usize,
 ) -> (c_int, Vec<u8>) {
-    let units = layout.covering(offset, length);
+    let units = layout.covering_range(offset, length);
     let mut bytes = vec![0; (units.end - units.start) as usize];
     let code = pass!(file, xRead, bytes.as_mut_ptr().cast(), bytes.len() as c_int, units.start as i64);
     layout.decrypt(cipher, units.start, &mut bytes);
@@ -421,7 +421,7 @@ fn read_decrypted(
 
 /// Whether a read of `bytes` at `offset` covers only the database header. SQLite reads the whole first page again
 /// before it relies on the header.
-fn is_head(bytes: &[u8], offset: u64) -> bool {
+fn is_header_read(bytes: &[u8], offset: u64) -> bool {
     bytes.len() < PAGE_BYTES && offset.saturating_add(bytes.len() as u64) < PAGE_BYTES as u64
 }
 
@@ -431,7 +431,7 @@ fn verify_read(bytes: &[u8], offset: u64) -> c_int {
     if offset == 0 && bytes.get(RESERVED_AT).is_some_and(|reserved| *reserved as usize != CHECKSUM_BYTES) {
         return ffi::SQLITE_NOTADB;
     }
-    if is_head(bytes, offset) || (bytes.len() == PAGE_BYTES && is_intact(bytes, offset)) {
+    if is_header_read(bytes, offset) || (bytes.len() == PAGE_BYTES && is_intact(bytes, offset)) {
         ffi::SQLITE_OK
     } else {
         ffi::SQLITE_IOERR_DATA
@@ -451,7 +451,7 @@ unsafe extern "C" fn write(
         return ffi::SQLITE_IOERR_WRITE;
     }
     if let Some(gathered) = &mut shim.gathered {
-        return gather(file, shim.space, gathered, bytes, offset);
+        return write_wal(file, shim.space, gathered, bytes, offset);
     }
     if !shim.is_main {
         // Refuse to write pages to a rollback journal, because it is not encrypted. SQLite uses the journal only while
@@ -465,7 +465,7 @@ unsafe extern "C" fn write(
     let Ok(mut page) = <[u8; PAGE_BYTES]>::try_from(bytes) else {
         return ffi::SQLITE_IOERR_WRITE;
     };
-    stamp(&mut page, offset as u64);
+    write_checksum(&mut page, offset as u64);
     Layout::Main.encrypt(&shim.cipher, offset as u64, &mut page);
     write_real(file, shim.space, page.as_ptr().cast(), amount, offset)
 }

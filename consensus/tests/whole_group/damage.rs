@@ -16,7 +16,7 @@ use dbfs_tests::partition::Cuts;
 use proto::raft_log::v1::Membership;
 
 /// Gives each member the addresses of all others, as an installation's configuration does.
-fn introduce(nodes: &mut [Node]) {
+fn set_join_addresses(nodes: &mut [Node]) {
     let addresses: Vec<String> = nodes.iter().map(|node| node.address.clone()).collect();
     for node in nodes {
         node.settings.join = addresses.clone();
@@ -58,7 +58,7 @@ fn was_removed(node: &Node, id: u64, after: u64) -> bool {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_with_damaged_data_fetches_it_from_the_others() {
     let (_installation, mut nodes) = cluster(3, |_| {}).await;
-    introduce(&mut nodes);
+    set_join_addresses(&mut nodes);
     let losses: [Loss; 3] = [
         ("a log without its first page", |directory| {
             let mut log = File::options().write(true).open(directory.join("log.db")).unwrap();
@@ -102,7 +102,7 @@ async fn a_member_with_damaged_data_fetches_it_from_the_others() {
 /// query finds the damage; otherwise the scrubber does.
 async fn damage_pages_and_heal(scrub_period: Duration, reads: bool) {
     let (_installation, mut nodes) = cluster(3, |settings| settings.timings.scrub_period = scrub_period).await;
-    introduce(&mut nodes);
+    set_join_addresses(&mut nodes);
     let at = leader(&nodes).await;
     let lost = (at + 1) % 3;
     for number in 0..50 {
@@ -142,7 +142,7 @@ async fn background_check_finds_unread_damaged_pages_and_the_member_recovers() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_meets_damage_while_raft_starts_heals_at_its_next_start() {
     let (_installation, mut nodes) = cluster(3, |_| {}).await;
-    introduce(&mut nodes);
+    set_join_addresses(&mut nodes);
     let lost = (leader(&nodes).await + 1) % 3;
     let directory = nodes[lost].directory();
     nodes[lost].stop().await;
@@ -190,7 +190,7 @@ async fn a_founder_that_fetches_its_log_does_not_elect_itself() {
         nodes.iter().all(|node| voters(node) == 3)
     })
     .await;
-    introduce(&mut nodes);
+    set_join_addresses(&mut nodes);
     nodes[0].stop().await;
     std::fs::remove_file(nodes[0].directory().join("log.db")).unwrap();
     propose_somewhere(&running(&nodes), set("k")).await;
@@ -214,7 +214,7 @@ async fn a_founder_that_fetches_its_log_does_not_elect_itself() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn member_that_lost_its_log_tail_does_not_vote() {
     let (_installation, mut nodes) = cluster(3, |_| {}).await;
-    introduce(&mut nodes);
+    set_join_addresses(&mut nodes);
     let at = leader(&nodes).await;
     let (cut, behind) = ((at + 1) % 3, (at + 2) % 3);
     nodes[behind].stop().await;
@@ -241,7 +241,7 @@ async fn member_that_lost_its_log_tail_does_not_vote() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn member_restored_from_a_backup_does_not_elect_a_stale_leader() {
     let (_installation, mut nodes) = cluster(3, |_| {}).await;
-    introduce(&mut nodes);
+    set_join_addresses(&mut nodes);
     let at = leader(&nodes).await;
     let (restored, behind) = ((at + 1) % 3, (at + 2) % 3);
     nodes[behind].stop().await;
@@ -270,7 +270,7 @@ async fn damaged_member_keeps_its_files_until_a_quorum_is_available() {
         settings.timings.propose_timeout = Duration::from_secs(2);
     })
     .await;
-    introduce(&mut nodes);
+    set_join_addresses(&mut nodes);
     let at = leader(&nodes).await;
     nodes[at].group().propose(set("k")).await.unwrap();
     let (lost, away) = ((at + 1) % 3, (at + 2) % 3);
@@ -292,7 +292,7 @@ async fn damaged_member_keeps_its_files_until_a_quorum_is_available() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn member_without_its_directory_is_restored_under_its_id() {
     let (installation, mut nodes) = cluster(3, |_| {}).await;
-    introduce(&mut nodes);
+    set_join_addresses(&mut nodes);
     let at = leader(&nodes).await;
     let lost = (at + 1) % 3;
     let GroupStatus { cluster_id, node_id: id, .. } = nodes[lost].group().status();
@@ -347,7 +347,7 @@ async fn member_without_its_directory_is_restored_under_its_id() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_member_is_restored_without_its_group() {
     let (_installation, mut nodes) = cluster(3, |_| {}).await;
-    introduce(&mut nodes);
+    set_join_addresses(&mut nodes);
     leader(&nodes).await;
     let GroupStatus { cluster_id, node_id, .. } = nodes[0].group().status();
     for node in &mut nodes {

@@ -201,7 +201,7 @@ async fn founder_joins_an_existing_group_instead_of_founding() {
 }
 
 /// A process that is starting and does not serve yet: it answers connections with `greeting`.
-fn starting(mut listener: Box<dyn Listen>, greeting: Greeting) -> tokio::task::JoinHandle<()> {
+fn spawn_starting_process(mut listener: Box<dyn Listen>, greeting: Greeting) -> tokio::task::JoinHandle<()> {
     tokio::spawn(async move { reject_connections_until(listener.as_mut(), greeting, std::future::pending()).await })
 }
 
@@ -214,7 +214,7 @@ async fn founder_waits_only_for_seeds_that_may_have_a_group() {
     founder.settings.join = vec![listener.address(), founder.address.clone()];
     // A member that is recovering, or one that hangs.
     let address = listener.address();
-    let seed = starting(listener, Greeting::Starting);
+    let seed = spawn_starting_process(listener, Greeting::Starting);
     let waiting = tokio::time::timeout(Duration::from_secs(2), founder.try_start());
     assert!(waiting.await.is_err(), "founded a group although a starting peer may have one");
     seed.abort();
@@ -224,7 +224,7 @@ async fn founder_waits_only_for_seeds_that_may_have_a_group() {
     let waiting = tokio::time::timeout(Duration::from_secs(4), founder.try_start());
     assert!(waiting.await.is_err(), "founded a group although a peer was silent");
     // All processes start for the first time, at the same moment.
-    let seed = starting(silent, Greeting::WithoutGroup);
+    let seed = spawn_starting_process(silent, Greeting::WithoutGroup);
     founder.start().await;
     seed.abort();
     eventually("the group is founded", async || founder.group().status().members.len() == 1).await;

@@ -13,9 +13,9 @@ use rusqlite::{Connection, Transaction, params};
 const SECOND: FeatureLevel = FeatureLevel::new(2);
 
 /// The old build. It supports only the first feature level, and its only command sets a key.
-struct Old;
+struct OldBuild;
 
-impl Machine for Old {
+impl Machine for OldBuild {
     type Command = Set;
     type Reply = Done;
 
@@ -44,9 +44,9 @@ struct Labelled {
 
 /// The next build. Its second level gives every key a label. With `HASTY` it wrongly treats labels as a part of the
 /// first level.
-struct New<const HASTY: bool>;
+struct NewBuild<const HASTY: bool>;
 
-impl<const HASTY: bool> Machine for New<HASTY> {
+impl<const HASTY: bool> Machine for NewBuild<HASTY> {
     type Command = Labelled;
     type Reply = Done;
 
@@ -59,7 +59,7 @@ impl<const HASTY: bool> Machine for New<HASTY> {
     }
 
     fn create(&self, tx: &Transaction<'_>) -> rusqlite::Result<()> {
-        Old.create(tx)
+        OldBuild.create(tx)
     }
 
     fn migrate(&self, tx: &Transaction<'_>, to: FeatureLevel) -> rusqlite::Result<()> {
@@ -81,13 +81,13 @@ impl<const HASTY: bool> Machine for New<HASTY> {
 }
 
 /// A running member.
-struct Running<M: Machine> {
+struct RunningMember<M: Machine> {
     group: Group<M>,
     shutdown: Shutdown,
     server: tokio::task::JoinHandle<()>,
 }
 
-impl<M: Machine> Running<M> {
+impl<M: Machine> RunningMember<M> {
     async fn start(node: &mut Node, machine: M) -> Result<Self, Error> {
         let (group, shutdown, server) = node.serve(machine).await?;
         Ok(Self { group, shutdown, server })
@@ -105,7 +105,7 @@ impl<M: Machine> Running<M> {
 }
 
 /// Proposes to all members in turn until one accepts the command.
-async fn propose<M: Machine>(members: &[&Running<M>], command: &M::Command) {
+async fn propose<M: Machine>(members: &[&RunningMember<M>], command: &M::Command) {
     let groups: Vec<_> = members.iter().map(|member| &member.group).collect();
     propose_somewhere(&groups, command.clone()).await;
 }
@@ -126,7 +126,7 @@ async fn nodes(installation: &Arc<Installation>) -> Vec<Node> {
     nodes
 }
 
-async fn all_vote<M: Machine>(group: &Group<M>) {
+async fn wait_until_all_vote<M: Machine>(group: &Group<M>) {
     eventually("all members vote", async || {
         let members = group.status().members;
         members.iter().filter(|member| member.voter).count() == 3
@@ -152,10 +152,10 @@ async fn members_are_upgraded_one_by_one() {
     let [one, two, three] = nodes.as_mut_slice() else {
         panic!("three nodes");
     };
-    let founder = Running::start(one, Old).await.unwrap();
-    let second = Running::start(two, Old).await.unwrap();
-    let third = Running::start(three, Old).await.unwrap();
-    all_vote(&founder.group).await;
+    let founder = RunningMember::start(one, OldBuild).await.unwrap();
+    let second = RunningMember::start(two, OldBuild).await.unwrap();
+    let third = RunningMember::start(three, OldBuild).await.unwrap();
+    wait_until_all_vote(&founder.group).await;
     propose(&[&founder, &second, &third], &set("a")).await;
     third.stop().await;
     second.stop().await;
@@ -163,8 +163,8 @@ async fn members_are_upgraded_one_by_one() {
 
     // Two of three members are upgraded, and one of them leads. The level must not rise: the third could not apply
     // new commands.
-    let founder = Running::start(one, New::<false>).await.unwrap();
-    let second = Running::start(two, New::<false>).await.unwrap();
+    let founder = RunningMember::start(one, NewBuild::<false>).await.unwrap();
+    let second = RunningMember::start(two, NewBuild::<false>).await.unwrap();
     propose(&[&founder, &second], &labelled("b", "")).await;
     eventually("both know of each other's build", async || {
         let leads = [&founder, &second].into_iter().any(|one| one.status().epoch.is_some());
@@ -176,7 +176,7 @@ async fn members_are_upgraded_one_by_one() {
     let leader = [&founder, &second].into_iter().find(|one| one.status().epoch.is_some());
     let refused = leader.unwrap().group.propose(labelled("c", "new")).await;
     assert!(matches!(refused, Err(Error::Level { .. })), "{refused:?}");
-    let third = Running::start(three, Old).await.unwrap();
+    let third = RunningMember::start(three, OldBuild).await.unwrap();
     let applied = founder.status().applied;
     eventually("the old build follows", async || third.status().applied >= applied).await;
     assert_eq!((third.status().fatal, third.status().level), (None, FeatureLevel::FIRST));
@@ -185,7 +185,7 @@ async fn members_are_upgraded_one_by_one() {
 
     // Once the third member is upgraded, the level rises without an operator, and every member migrates at the same
     // log index.
-    let third = Running::start(three, New::<false>).await.unwrap();
+    let third = RunningMember::start(three, NewBuild::<false>).await.unwrap();
     let all = [&founder, &second, &third];
     eventually("all work at the second level", async || all.iter().all(|member| member.status().level == SECOND)).await;
     propose(&all, &labelled("c", "new")).await;
@@ -198,17 +198,17 @@ async fn members_are_upgraded_one_by_one() {
     third.stop().await;
 
     // A member cannot be downgraded, and an old build cannot join.
-    let refused = Running::start(three, Old).await.map(drop).unwrap_err();
+    let refused = RunningMember::start(three, OldBuild).await.map(drop).unwrap_err();
     assert!(refused.to_string().contains("upgrade this member"), "{refused}");
     let mut late = Node::new(&installation, "n4").await;
     late.settings.join = vec![founder_address(&founder)];
-    let refused = Running::start(&mut late, Old).await.map(drop).unwrap_err();
+    let refused = RunningMember::start(&mut late, OldBuild).await.map(drop).unwrap_err();
     assert!(refused.to_string().contains("upgrade it first"), "{refused}");
     founder.stop().await;
     second.stop().await;
 }
 
-fn founder_address<M: Machine>(founder: &Running<M>) -> String {
+fn founder_address<M: Machine>(founder: &RunningMember<M>) -> String {
     founder.status().members[0].control.clone()
 }
 
@@ -220,10 +220,10 @@ async fn old_member_stops_on_an_unknown_command() {
         panic!("three nodes");
     };
     one.settings.timings.propose_timeout = Duration::from_secs(3);
-    let founder = Running::start(one, New::<true>).await.unwrap();
-    let second = Running::start(two, Old).await.unwrap();
-    let third = Running::start(three, Old).await.unwrap();
-    all_vote(&founder.group).await;
+    let founder = RunningMember::start(one, NewBuild::<true>).await.unwrap();
+    let second = RunningMember::start(two, OldBuild).await.unwrap();
+    let third = RunningMember::start(three, OldBuild).await.unwrap();
+    wait_until_all_vote(&founder.group).await;
     eventually("the founder leads", async || founder.status().epoch.is_some()).await;
     let proposed = founder.group.propose(labelled("x", "new")).await;
     assert!(matches!(proposed, Err(Error::OutcomeUnknown)), "no majority stores the command: {proposed:?}");

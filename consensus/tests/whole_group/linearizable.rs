@@ -40,21 +40,21 @@ impl Histories {
         self.moment
     }
 
-    fn call(&mut self, key: u64, adds: bool) -> usize {
+    fn record_call(&mut self, key: u64, adds: bool) -> usize {
         let called = self.tick();
         let history = &mut self.by_key[key as usize];
         history.push(Operation { adds, called, answer: None });
         history.len() - 1
     }
 
-    fn answer(&mut self, key: u64, at: usize, value: u64) {
+    fn record_reply(&mut self, key: u64, at: usize, value: u64) {
         let moment = self.tick();
         self.by_key[key as usize][at].answer = Some((moment, value));
     }
 }
 
 /// Returns why `history` is not linearizable; `None` if it is.
-fn contradiction(history: &[Operation]) -> Option<String> {
+fn find_violation(history: &[Operation]) -> Option<String> {
     let answered = || history.iter().filter_map(|it| it.answer.map(|(moment, value)| (it, moment, value)));
     let mut adds = std::collections::BTreeMap::new();
     for (it, _, value) in answered().filter(|(it, _, _)| it.adds) {
@@ -88,7 +88,7 @@ async fn client(groups: Vec<Group<Counters>>, histories: Arc<Mutex<Histories>>, 
             tokio::time::sleep(Duration::from_millis(5)).await;
             continue;
         }
-        let at = histories.lock().call(key, adds);
+        let at = histories.lock().record_call(key, adds);
         let text = format!("key-{key}");
         let answer = if adds {
             group.propose(set(text)).await.map(|done| done.times)
@@ -96,7 +96,7 @@ async fn client(groups: Vec<Group<Counters>>, histories: Arc<Mutex<Histories>>, 
             group.read(move |tables| count(tables, &text)).await
         };
         if let Ok(value) = answer {
-            histories.lock().answer(key, at, value);
+            histories.lock().record_reply(key, at, value);
         }
         tokio::time::sleep(Duration::from_millis(random.below(20))).await;
     }
@@ -139,7 +139,7 @@ async fn histories_under_partitions_are_linearizable() {
     }
     let histories = histories.lock();
     for (key, history) in histories.by_key.iter().enumerate() {
-        let wrong = contradiction(history);
+        let wrong = find_violation(history);
         assert!(wrong.is_none(), "key {key}, seed {seed}: {wrong:?}\n{history:?}");
     }
 }
@@ -150,20 +150,20 @@ struct Recorder(Mutex<Histories>);
 
 impl Recorder {
     async fn add(&self, group: &Group<Counters>) -> Result<u64, Error> {
-        let at = self.0.lock().call(0, true);
+        let at = self.0.lock().record_call(0, true);
         let answer = group.propose(set("k")).await.map(|done| done.times);
-        self.note(at, answer)
+        self.record_result(at, answer)
     }
 
     async fn read(&self, group: &Group<Counters>) -> Result<u64, Error> {
-        let at = self.0.lock().call(0, false);
+        let at = self.0.lock().record_call(0, false);
         let answer = group.read(|tables| count(tables, "k")).await;
-        self.note(at, answer)
+        self.record_result(at, answer)
     }
 
-    fn note(&self, at: usize, answer: Result<u64, Error>) -> Result<u64, Error> {
+    fn record_result(&self, at: usize, answer: Result<u64, Error>) -> Result<u64, Error> {
         if let Ok(value) = answer {
-            self.0.lock().answer(0, at, value);
+            self.0.lock().record_reply(0, at, value);
         }
         answer
     }
@@ -171,15 +171,15 @@ impl Recorder {
     fn check(&self) {
         let histories = self.0.lock();
         let history = &histories.by_key[0];
-        let wrong = contradiction(history);
+        let wrong = find_violation(history);
         assert!(wrong.is_none(), "{wrong:?}\n{history:?}");
     }
 }
 
 /// The runtime of one member, which a test can pause as a whole.
-struct Pausable(Option<tokio::runtime::Runtime>);
+struct PausableRuntime(Option<tokio::runtime::Runtime>);
 
-impl Pausable {
+impl PausableRuntime {
     fn new() -> Self {
         let threads = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
         Self(Some(threads.unwrap()))
@@ -197,7 +197,7 @@ impl Pausable {
     }
 }
 
-impl Drop for Pausable {
+impl Drop for PausableRuntime {
     fn drop(&mut self) {
         if let Some(threads) = self.0.take() {
             threads.shutdown_background();
@@ -210,7 +210,7 @@ impl Drop for Pausable {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn deposed_leader_serves_no_stale_read() {
     let cuts = Cuts::default();
-    let threads = Pausable::new();
+    let threads = PausableRuntime::new();
     let (_installation, nodes) = cluster_on(Some(threads.handle()), 3, |settings| {
         settings.network = cuts.network(&settings.record.control);
         if settings.found {
@@ -267,11 +267,11 @@ async fn a_read_waits_until_its_position_is_applied() {
 fn checker_detects_non_linearizable_histories() {
     let operation = |adds, called, answered, value| Operation { adds, called, answer: Some((answered, value)) };
     let add = operation(true, 1, 3, 1);
-    assert_eq!(contradiction(&[add, operation(false, 2, 4, 0)]), None, "at once");
-    assert!(contradiction(&[add, operation(false, 4, 5, 0)]).is_some(), "a stale read");
-    assert!(contradiction(&[add, operation(true, 4, 5, 1)]).is_some(), "a lost add");
-    assert!(contradiction(&[add, operation(false, 4, 5, 2)]).is_some(), "more adds than were called");
+    assert_eq!(find_violation(&[add, operation(false, 2, 4, 0)]), None, "at once");
+    assert!(find_violation(&[add, operation(false, 4, 5, 0)]).is_some(), "a stale read");
+    assert!(find_violation(&[add, operation(true, 4, 5, 1)]).is_some(), "a lost add");
+    assert!(find_violation(&[add, operation(false, 4, 5, 2)]).is_some(), "more adds than were called");
     let unknown = Operation { adds: true, called: 2, answer: None };
-    assert_eq!(contradiction(&[add, unknown, operation(false, 4, 5, 2)]), None);
-    assert_eq!(contradiction(&[add, unknown, operation(false, 4, 5, 1)]), None);
+    assert_eq!(find_violation(&[add, unknown, operation(false, 4, 5, 2)]), None);
+    assert_eq!(find_violation(&[add, unknown, operation(false, 4, 5, 1)]), None);
 }

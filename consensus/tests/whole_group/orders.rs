@@ -7,10 +7,10 @@ use dbfs_tests::eventually;
 
 /// Sends an order to the current leader and retries until it is accepted, because a new member must catch up first.
 pub(crate) async fn order(nodes: &[Node], node: NodeId, order: MemberOrder) -> String {
-    until_taken(nodes, node, order, false).await
+    retry_order(nodes, node, order, false).await
 }
 
-async fn until_taken(nodes: &[Node], node: NodeId, order: MemberOrder, dry_run: bool) -> String {
+async fn retry_order(nodes: &[Node], node: NodeId, order: MemberOrder, dry_run: bool) -> String {
     eventually(&format!("{order:?} of {node}"), async || {
         nodes[leader(nodes).await].group().order_member(node, order, dry_run).await
     })
@@ -33,7 +33,7 @@ async fn votes_and_leadership_move_by_order() {
     let old = voters(&before);
     let learner = nodes.iter().map(id).find(|node| !old.contains(node)).unwrap();
 
-    let plan = until_taken(&nodes, learner, MemberOrder::AddVoter, true).await;
+    let plan = retry_order(&nodes, learner, MemberOrder::AddVoter, true).await;
     assert!(plan.contains(&format!("{} votes in place of", before.member(learner).unwrap().name)), "{plan}");
     assert_eq!(nodes[at].group().status().member(learner).unwrap().vote_policy, VotePolicy::Automatic);
     let lead = MemberOrder::Lead;

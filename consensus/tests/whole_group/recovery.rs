@@ -489,7 +489,7 @@ fn caller(node: &Node, role: &Role) -> RaftClient<tonic::transport::Channel> {
 }
 
 /// Sends every kind of request to a member and returns the status codes.
-async fn ask_everything(
+async fn send_all_requests(
     mut client: RaftClient<tonic::transport::Channel>,
     envelope: &pb::Envelope,
 ) -> Vec<tonic::Code> {
@@ -555,17 +555,17 @@ async fn requests_with_the_wrong_role_group_version_or_target_are_refused() {
     let before = nodes[0].group().status();
     let envelope = envelope_to(&nodes[0]);
     let non_member = caller(&nodes[0], &Role::Chunkserver("alpha".to_owned()));
-    assert_eq!(ask_everything(non_member, &envelope).await, [tonic::Code::PermissionDenied; 8]);
+    assert_eq!(send_all_requests(non_member, &envelope).await, [tonic::Code::PermissionDenied; 8]);
     let member = caller(&nodes[0], &Role::Supernode);
     let of_another_group = pb::Envelope { cluster_id: vec![7; 16].into(), ..envelope.clone() };
     let refused = [tonic::Code::FailedPrecondition; 8];
-    assert_eq!(ask_everything(member.clone(), &of_another_group).await, refused);
+    assert_eq!(send_all_requests(member.clone(), &of_another_group).await, refused);
     let of_an_old_build = pb::Envelope { protocol_version: proto::PROTOCOL_VERSION_MIN - 1, ..envelope.clone() };
-    assert_eq!(ask_everything(member.clone(), &of_an_old_build).await, refused);
+    assert_eq!(send_all_requests(member.clone(), &of_an_old_build).await, refused);
     assert_eq!(nodes[0].group().status().members.len(), 1);
     // Any node answers a join, whatever target it names, so the last request is not compared.
     let to_another_node = pb::Envelope { to_node: 77, ..envelope };
-    assert_eq!(ask_everything(member, &to_another_node).await[..7], refused[..7]);
+    assert_eq!(send_all_requests(member, &to_another_node).await[..7], refused[..7]);
     let after = nodes[0].group().status();
     assert_eq!((after.term, after.epoch), (before.term, before.epoch));
 }

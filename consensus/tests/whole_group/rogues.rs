@@ -41,7 +41,7 @@ async fn send_append(to: &Node, identity: &Identity, append: pb::AppendRequest) 
 }
 
 /// Sends each kind of state-changing message. Returns the refusal of each, or `None` if it was accepted.
-async fn say(to: &Node, identity: &Identity, claim: Claim) -> Vec<Option<Status>> {
+async fn send_all_messages(to: &Node, identity: &Identity, claim: Claim) -> Vec<Option<Status>> {
     let mut client = to.caller(identity);
     let status = to.group().status();
     let envelope = envelope(to, claim.from);
@@ -144,7 +144,7 @@ async fn rogue_peer_with_a_valid_certificate_cannot_stop_the_group() {
     ];
     for (who, identity, claim) in rogues {
         for node in &nodes {
-            for refusal in say(node, identity, claim).await {
+            for refusal in send_all_messages(node, identity, claim).await {
                 assert_eq!(refusal.map(|status| status.code()), Some(Code::PermissionDenied), "{who}");
             }
         }
@@ -153,7 +153,8 @@ async fn rogue_peer_with_a_valid_certificate_cannot_stop_the_group() {
     let follower = nodes.iter().find(|node| id(node) == voter).unwrap();
     for ahead in [1 << 32, u64::MAX - near.index] {
         let last = pb::LogId { index: near.index + ahead, ..near };
-        for refusal in say(follower, &of(leads).0, Claim { last, ..claim(lead, before.term, lead) }).await {
+        for refusal in send_all_messages(follower, &of(leads).0, Claim { last, ..claim(lead, before.term, lead) }).await
+        {
             assert!(refusal.as_ref().is_some_and(|status| status.message().contains("far beyond")), "{refusal:?}");
         }
     }
@@ -188,7 +189,7 @@ async fn no_voter_leads_without_an_election() {
     let last = pb::LogId { term: before.term, index: before.applied.get() };
     let claim = Claim { from: node, term: before.term + 1, node, last };
     for to in [leads, (leads + 2) % 3] {
-        let refusals = say(&nodes[to], &own, claim).await;
+        let refusals = send_all_messages(&nodes[to], &own, claim).await;
         let codes = refusals.iter().map(|refusal| refusal.as_ref().map(Status::code));
         let refused = Some(Code::PermissionDenied);
         // A candidate gets an answer, but no vote.

@@ -11,7 +11,7 @@ use serde_json::json;
 use service::backup::stored::MissingStore;
 use service::backup::writer::{WriteError, Writer};
 
-use super::failure::explain;
+use super::failure::to_failure;
 use super::keys;
 use crate::config::host;
 
@@ -53,11 +53,11 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         console
             .message(&format!("Restoring this backup needs master key {}. Keep a copy of that key.", keys.current()));
     }
-    let writer = Writer::open(&directory, keys, seams.clock.clone(), seams.random.clone()).await.map_err(explain)?;
+    let writer = Writer::open(&directory, keys, seams.clock.clone(), seams.random.clone()).await.map_err(to_failure)?;
     let backup = match writer.write(clusters, stores, false, |request| client.read_snapshot(request)).await {
         Ok(backup) => backup,
         Err(WriteError::Fetch(error)) => return Err(error.into()),
-        Err(WriteError::Store(error)) => return Err(explain(error)),
+        Err(WriteError::Store(error)) => return Err(to_failure(error)),
     };
     let record = backup.record(&host());
     if let Err(error) = client.record_backup(RecordBackupRequest { backup: Some(record.clone()) }).await {

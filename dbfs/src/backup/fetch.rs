@@ -26,15 +26,15 @@ pub(super) struct Args {
 }
 
 pub(super) async fn run(context: &Context, Args { directory, location, count }: Args) -> Result<(), Failure> {
-    let bucket = Buckets::open(&location.load()?, &context.seams.clock, TIMEOUT).map_err(explain)?.primary;
-    let fetched = Box::pin(tier::backups::fetch(&bucket, &directory, count as usize)).await.map_err(explain)?;
+    let bucket = Buckets::open(&location.load()?, &context.seams.clock, TIMEOUT).map_err(to_failure)?.primary;
+    let fetched = Box::pin(tier::backups::fetch(&bucket, &directory, count as usize)).await.map_err(to_failure)?;
     if fetched.is_empty() {
         return Err(Failure::of(ErrorCode::NotFound, "the S3 bucket has no backup").hint("check --bucket and --prefix"));
     }
     list::run(context, Some(directory)).await
 }
 
-fn explain(error: tier::Error) -> Failure {
+fn to_failure(error: tier::Error) -> Failure {
     match error {
         tier::Error::Invalid(reason) => Failure::usage(reason),
         error => {

@@ -11,10 +11,10 @@ use proto::backup::v1::{BackupRecord, ListBackupsRequest};
 use serde_json::{Value, json};
 use service::backup::stored::{self, Backup, Manifest};
 
-use super::failure::explain;
+use super::failure::to_failure;
 use crate::config::host;
 
-struct Listed {
+struct ListedBackup {
     record: BackupRecord,
     /// `None` if the entry comes from the supernodes' history, or if the manifest is damaged.
     manifest: Option<Manifest>,
@@ -24,17 +24,17 @@ struct Listed {
 
 pub(super) async fn run(context: &Context, directory: Option<PathBuf>) -> Result<(), Failure> {
     let console = &context.console;
-    let all: Vec<Listed> = match directory {
-        Some(directory) => stored::find(&directory).map_err(explain)?.iter().map(|path| verify(path)).collect(),
+    let all: Vec<ListedBackup> = match directory {
+        Some(directory) => stored::find(&directory).map_err(to_failure)?.iter().map(|path| verify(path)).collect(),
         None => {
             let history = context.connection(None).await?.client.list_backups(ListBackupsRequest {}).await?;
-            history.backups.into_iter().map(|record| Listed { record, manifest: None, damage: None }).collect()
+            history.backups.into_iter().map(|record| ListedBackup { record, manifest: None, damage: None }).collect()
         }
     };
     if console.is_json() {
         console.document(&json!({ "backups": all.iter().map(to_json).collect::<Vec<_>>() }))?;
     } else {
-        let row = |Listed { record, damage, .. }: &Listed| {
+        let row = |ListedBackup { record, damage, .. }: &ListedBackup| {
             let kind = if record.scheduled { "scheduled" } else { "manual" };
             vec![
                 human::date(WallTime::from_millis(record.created_wall_millis)),
@@ -51,7 +51,7 @@ pub(super) async fn run(context: &Context, directory: Option<PathBuf>) -> Result
             &[false, true, false, false, false],
         )?;
     }
-    for Listed { record, manifest, .. } in &all {
+    for ListedBackup { record, manifest, .. } in &all {
         for store in manifest.iter().flat_map(|manifest| &manifest.missing_stores) {
             console.warn(&console.name(&format!("{} lacks store {}: {}", record.path, store.name, store.reason)));
         }
@@ -59,21 +59,25 @@ pub(super) async fn run(context: &Context, directory: Option<PathBuf>) -> Result
     all.into_iter().find_map(|listed| listed.damage).map_or(Ok(()), Err)
 }
 
-fn verify(path: &Path) -> Listed {
+fn verify(path: &Path) -> ListedBackup {
     match Backup::open(path) {
         Ok(backup) => {
             let damage = backup.manifest.databases().find_map(|group| backup.verify(group).err());
-            Listed { record: backup.record(&host()), manifest: Some(backup.manifest), damage: damage.map(explain) }
+            ListedBackup {
+                record: backup.record(&host()),
+                manifest: Some(backup.manifest),
+                damage: damage.map(to_failure),
+            }
         }
-        Err(error) => Listed {
+        Err(error) => ListedBackup {
             record: BackupRecord { host: host(), path: path.display().to_string(), ..BackupRecord::default() },
             manifest: None,
-            damage: Some(explain(error)),
+            damage: Some(to_failure(error)),
         },
     }
 }
 
-fn to_json(Listed { record, manifest, damage }: &Listed) -> Value {
+fn to_json(ListedBackup { record, manifest, damage }: &ListedBackup) -> Value {
     let stores = manifest.as_ref().map(|it| Vec::from_iter(it.stores.iter().map(|store| &store.name)));
     let missing = manifest.as_ref().map(|it| Vec::from_iter(it.missing_stores.iter().map(|store| &store.name)));
     let key_id = manifest.as_ref().and_then(|it| Some(it.data_key.as_ref()?.master().to_string()));

@@ -16,7 +16,7 @@ use proto::error::ErrorCode;
 use serde_json::json;
 use service::backup::stored::{self, Backup, Verified};
 
-use super::failure::explain;
+use super::failure::to_failure;
 use super::restore_store::{self, Request};
 use crate::local::layout::{Kind, installation_dir};
 use crate::stopped::{Server, group_failure};
@@ -69,7 +69,7 @@ pub(crate) struct Args {
     dry_run: bool,
 }
 
-struct Planned {
+struct GroupRestore {
     group: String,
     rebuild: Rebuild,
     followers: Vec<StoppedMember>,
@@ -83,11 +83,11 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         return restore_store::run(context, &request).await;
     }
     let console = &context.console;
-    let latest = stored::find(&args.directory).map_err(explain)?.pop().ok_or_else(|| {
+    let latest = stored::find(&args.directory).map_err(to_failure)?.pop().ok_or_else(|| {
         Failure::of(ErrorCode::NotFound, format!("{} holds no backup", args.directory.display()))
             .hint("name a directory that `dbfs backup create` or the supernodes wrote to")
     })?;
-    let backup = Backup::open(&latest).map_err(explain)?;
+    let backup = Backup::open(&latest).map_err(to_failure)?;
     let plan = plan(context, &args, &backup).await?;
     let names =
         plan.iter().map(|one| format!("{} on {}", one.group, one.rebuild.name())).collect::<Vec<_>>().join(", ");
@@ -98,7 +98,7 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     }
     if !args.dry_run {
         context.confirm(format!("Restore {names} from {}?", latest.display())).await?;
-        for Planned { rebuild, followers, .. } in plan {
+        for GroupRestore { rebuild, followers, .. } in plan {
             followers.iter().try_for_each(|member| member.follow(&rebuild)).map_err(group_failure)?;
             rebuild.commit().map_err(group_failure)?;
         }
@@ -111,11 +111,11 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     console.answer(&json, || format!("{} {names}", if args.dry_run { "would restore" } else { "restored" }))
 }
 
-async fn plan(context: &Context, args: &Args, backup: &Backup) -> Result<Vec<Planned>, Failure> {
+async fn plan(context: &Context, args: &Args, backup: &Backup) -> Result<Vec<GroupRestore>, Failure> {
     let mut files: BTreeMap<&str, Verified> = BTreeMap::new();
     for group in backup.manifest.groups.iter().filter(|group| args.group.is_empty() || args.group.contains(&group.name))
     {
-        files.insert(&group.name, backup.verify(group).map_err(explain)?);
+        files.insert(&group.name, backup.verify(group).map_err(to_failure)?);
     }
     let keys = args.key_file.as_deref().map(MasterKeys::read_file).transpose()?;
     let (mut plan, mut skipped) = (Vec::new(), Vec::new());
@@ -142,7 +142,7 @@ async fn plan(context: &Context, args: &Args, backup: &Backup) -> Result<Vec<Pla
         }
         followers.iter().try_for_each(|member| member.check_group(file.group)).map_err(group_failure)?;
         let rebuild = followers.remove(0).prepare(Some(file)).await.map_err(group_failure)?;
-        plan.push(Planned { group, rebuild, followers });
+        plan.push(GroupRestore { group, rebuild, followers });
     }
     if plan.is_empty() {
         return Err(Failure::of(ErrorCode::Exists, format!("no group is lost ({})", skipped.join("; "))).hint(

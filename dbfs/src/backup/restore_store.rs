@@ -21,7 +21,7 @@ use proto::error::ErrorCode;
 use serde_json::json;
 use service::backup::stored::{self, Backup, GroupCopy, StoreCopy};
 
-use super::failure::explain;
+use super::failure::to_failure;
 use super::keys;
 use super::shard_file::{self, Entry};
 
@@ -43,7 +43,7 @@ pub(super) async fn run(context: &Context, request: &Request<'_>) -> Result<(), 
     let (backup, copy) = find_latest(context, request)?;
     let (path, created, shards) = (backup.path.display().to_string(), backup.created(), copy.shards.len());
     let keys = if backup.manifest.data_key.is_some() { keys::load(context, request.key_file).await? } else { None };
-    let unlock = move |shard: &GroupCopy| Ok(backup.verify(shard).map_err(explain)?.unlock(keys.as_ref())?);
+    let unlock = move |shard: &GroupCopy| Ok(backup.verify(shard).map_err(to_failure)?.unlock(keys.as_ref())?);
     let verify = move || copy.shards.iter().map(unlock).collect();
     let files: Result<Vec<BackupFile>, Failure> =
         tokio::task::spawn_blocking(verify).await.map_err(client::Error::of_task)?;
@@ -69,8 +69,8 @@ pub(super) async fn run(context: &Context, request: &Request<'_>) -> Result<(), 
 /// The latest backup that has the store.
 fn find_latest(context: &Context, request: &Request<'_>) -> Result<(Backup, StoreCopy), Failure> {
     let (console, name) = (&context.console, request.store);
-    for path in stored::find(request.directory).map_err(explain)?.iter().rev() {
-        let backup = Backup::open(path).map_err(explain)?;
+    for path in stored::find(request.directory).map_err(to_failure)?.iter().rev() {
+        let backup = Backup::open(path).map_err(to_failure)?;
         if let Some(copy) = backup.manifest.store(name).cloned() {
             return Ok((backup, copy));
         }

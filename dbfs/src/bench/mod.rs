@@ -105,7 +105,7 @@ async fn measure(
     if args.baseline {
         let bytes = ByteCount::new(workload.size.get().saturating_mul(workload.files));
         let directory = disk_directory(context, args)?;
-        let baselines = baselines(context, &directory, bytes);
+        let baselines = measure_baselines(context, &directory, bytes);
         let measured = context.shutdown.guard(baselines).await;
         let (disk, wire) = measured.unwrap_or_else(|| Err(Failure::interrupted()))?;
         report.compare(disk, wire);
@@ -114,7 +114,7 @@ async fn measure(
 }
 
 /// Measures raw disk and network throughput, in bytes per second.
-async fn baselines(context: &Context, directory: &Path, bytes: ByteCount) -> Result<(f64, f64), Failure> {
+async fn measure_baselines(context: &Context, directory: &Path, bytes: ByteCount) -> Result<(f64, f64), Failure> {
     let Seams { clock, network, .. } = &context.seams;
     let bytes = ByteCount::new(bytes.get().clamp(BASELINE_BYTES_MIN, BASELINE_BYTES_MAX));
     context.console.note("measuring the disk baseline");

@@ -151,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_ratio_is_to_the_lower_baseline() {
+    fn ratio_uses_the_lower_baseline() {
         let workload = Workload { size: ByteCount::mib(100), files: 1, parallel: 1 };
         let mut report = Report::new(workload, &[], Some("cubic"));
         let sample = Sample { elapsed: Duration::from_secs(1), ..Sample::default() };

@@ -19,13 +19,13 @@ pub(super) async fn run(
     place: &RemotePath,
     workload: Workload,
 ) -> Result<Vec<Phase>, Failure> {
-    let upload = phase(context, "upload", place, workload, |path, seed, shutdown| async move {
+    let upload = run_phase(context, "upload", place, workload, |path, seed, shutdown| async move {
         let source = Source::generated(workload.size, seed);
         let options = UploadOptions { shutdown, ..UploadOptions::default() };
         client.upload(source, &path, options).await.map(drop)
     })
     .await?;
-    let download = phase(context, "download", place, workload, |path, _, shutdown| async move {
+    let download = run_phase(context, "download", place, workload, |path, _, shutdown| async move {
         let options = DownloadOptions { shutdown, ..DownloadOptions::default() };
         client.download(&path, Sink::discard(), options).await.map(drop)
     })
@@ -34,7 +34,7 @@ pub(super) async fn run(
 }
 
 /// Runs `operation` for every file of `workload`, at most `workload.parallel` at once.
-async fn phase<F, Fut>(
+async fn run_phase<F, Fut>(
     context: &Context,
     name: &'static str,
     place: &RemotePath,

@@ -92,11 +92,11 @@ fn start(authority: Authority, identities: &[PathBuf]) -> Result<Authority, Fail
 
 fn renew(context: &Context, authority: Authority, identities: &[PathBuf]) -> Result<Authority, Failure> {
     if authority.replacement() == Replacement::None {
-        return Err(missing("there is no new CA yet", "start"));
+        return Err(step_order_error("there is no new CA yet", "start"));
     }
     for directory in identities {
         if !authority.is_trusted_in(directory)? {
-            return Err(missing(&format!("{} does not trust both CAs yet", directory.display()), "start"));
+            return Err(step_order_error(&format!("{} does not trust both CAs yet", directory.display()), "start"));
         }
     }
     let new = authority.switch_to_successor()?;
@@ -111,11 +111,14 @@ fn renew(context: &Context, authority: Authority, identities: &[PathBuf]) -> Res
 
 fn check_issued(authority: &Authority, identities: &[PathBuf]) -> Result<(), Failure> {
     if authority.replacement() == Replacement::Prepared {
-        return Err(missing("the old CA still issues the certificates", "renew"));
+        return Err(step_order_error("the old CA still issues the certificates", "renew"));
     }
     for directory in identities {
         if !authority.has_issued(directory)? {
-            return Err(missing(&format!("{} has no certificate from the new CA yet", directory.display()), "renew"));
+            return Err(step_order_error(
+                &format!("{} has no certificate from the new CA yet", directory.display()),
+                "renew",
+            ));
         }
     }
     Ok(())
@@ -152,6 +155,6 @@ fn finish(authority: Authority, identities: &[PathBuf]) -> Result<Authority, Fai
 }
 
 /// The error for a step that was run before the earlier `step` was complete.
-fn missing(what: &str, step: &str) -> Failure {
+fn step_order_error(what: &str, step: &str) -> Failure {
     Failure::of(ErrorCode::Rotation, what).hint(format!("run `dbfs cert rotate {step}` first, with the same arguments"))
 }

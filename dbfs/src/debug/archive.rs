@@ -20,18 +20,18 @@ pub(super) struct Archive {
 
 #[derive(Debug, Default, Serialize)]
 pub(super) struct Contents {
-    pub(super) included: Vec<Included>,
-    pub(super) missing: Vec<Missing>,
+    pub(super) included: Vec<IncludedFile>,
+    pub(super) missing: Vec<MissingFile>,
 }
 
 #[derive(Debug, Serialize)]
-pub(super) struct Included {
+pub(super) struct IncludedFile {
     pub(super) name: String,
     pub(super) bytes: usize,
 }
 
 #[derive(Debug, Serialize)]
-pub(super) struct Missing {
+pub(super) struct MissingFile {
     pub(super) name: String,
     /// Why the file is missing, in one sentence.
     pub(super) reason: String,
@@ -51,9 +51,9 @@ impl Archive {
         match text {
             Ok(text) => {
                 self.append(name, text.as_bytes())?;
-                self.contents.included.push(Included { name: name.to_owned(), bytes: text.len() });
+                self.contents.included.push(IncludedFile { name: name.to_owned(), bytes: text.len() });
             }
-            Err(reason) => self.contents.missing.push(Missing { name: name.to_owned(), reason }),
+            Err(reason) => self.contents.missing.push(MissingFile { name: name.to_owned(), reason }),
         }
         Ok(())
     }

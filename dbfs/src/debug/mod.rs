@@ -21,7 +21,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use crate::config::{self, Config};
 use crate::doctor;
 use crate::local::layout::{Plan, installation_dir};
-use archive::{Archive, Contents, Included, Missing};
+use archive::{Archive, Contents, IncludedFile, MissingFile};
 use redact::Redactor;
 
 /// How long a process may take to answer with its metrics.
@@ -70,15 +70,15 @@ struct BundleArgs {
 }
 
 /// A local file and its name in the archive.
-struct Named {
+struct NamedFile {
     name: String,
     path: PathBuf,
 }
 
 /// The local files to include.
 struct Files {
-    configs: Vec<Named>,
-    logs: Vec<Named>,
+    configs: Vec<NamedFile>,
+    logs: Vec<NamedFile>,
 }
 
 pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
@@ -90,7 +90,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     });
     let files = find_local_files(context, &args)?;
     let archive = Archive::create(&file, now)?;
-    let contents = match fill(context, archive, &files, args.names).await {
+    let contents = match add_diagnostics(context, archive, &files, args.names).await {
         Ok(contents) => contents,
         Err(failure) => {
             // An incomplete archive is useless, so remove it.
@@ -101,53 +101,59 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let path = file.display().to_string();
     context.console.answer(&json!({ "file": path, "contents": contents }), || {
         let included = contents.included.iter();
-        let included = included.map(|Included { name, bytes }| format!("  {name}  {}", ByteCount::new(*bytes as u64)));
+        let included =
+            included.map(|IncludedFile { name, bytes }| format!("  {name}  {}", ByteCount::new(*bytes as u64)));
         let missing = contents.missing.iter();
-        let missing = missing.map(|Missing { name, reason }| format!("  {name}  missing: {reason}"));
+        let missing = missing.map(|MissingFile { name, reason }| format!("  {name}  missing: {reason}"));
         std::iter::once(path.clone()).chain(included).chain(missing).collect::<Vec<_>>().join("\n")
     })
 }
 
 /// Adds all available diagnostics to the archive.
-async fn fill(context: &Context, mut archive: Archive, files: &Files, names: bool) -> Result<Contents, Failure> {
+async fn add_diagnostics(
+    context: &Context,
+    mut archive: Archive,
+    files: &Files,
+    names: bool,
+) -> Result<Contents, Failure> {
     let configs: Vec<Result<Config, Failure>> =
         files.configs.iter().map(|file| config::load(&file.path, &context.environment, &[])).collect();
     let mut redactor = Redactor { keeps_names: names, ..Redactor::default() };
     collect_secrets(context, &mut redactor, configs.iter().flatten());
     archive.add("version.json", Ok(version()))?;
     add_installation(context, &mut archive, &mut redactor).await?;
-    for (Named { name, path }, config) in files.configs.iter().zip(&configs) {
-        let text = read(path).map(|text| redactor.clean(&text));
+    for (NamedFile { name, path }, config) in files.configs.iter().zip(&configs) {
+        let text = read(path).map(|text| redactor.redact(&text));
         archive.add(&format!("config/{name}.yaml"), text)?;
         let metrics = match config {
-            Ok(config) => metrics(context, &config.metrics).await.map(|text| redactor.clean(&text)),
-            Err(failure) => Err(redactor.clean(&failure.message).trim_end().to_owned()),
+            Ok(config) => metrics(context, &config.metrics).await.map(|text| redactor.redact(&text)),
+            Err(failure) => Err(redactor.redact(&failure.message).trim_end().to_owned()),
         };
         archive.add(&format!("metrics/{name}.txt"), metrics)?;
     }
-    for Named { name, path } in &files.logs {
-        let text = end_of(path).map(|text| redactor.clean_log(&text)).map_err(|error| error.to_string());
+    for NamedFile { name, path } in &files.logs {
+        let text = read_tail(path).map(|text| redactor.redact_log(&text)).map_err(|error| error.to_string());
         archive.add(&format!("logs/{name}"), text)?;
     }
     let missing: String =
-        archive.contents.missing.iter().map(|Missing { name, reason }| format!("{name}: {reason}\n")).collect();
+        archive.contents.missing.iter().map(|MissingFile { name, reason }| format!("{name}: {reason}\n")).collect();
     archive.add("missing.txt", Ok(missing))?;
     archive.finish()
 }
 
 /// The configurations and logs given as arguments, or else those of the local installation.
 fn find_local_files(context: &Context, args: &BundleArgs) -> Result<Files, Failure> {
-    let named = |path: &PathBuf, name: Option<&OsStr>| Named {
+    let named = |path: &PathBuf, name: Option<&OsStr>| NamedFile {
         name: name.unwrap_or(path.as_os_str()).to_string_lossy().into_owned(),
         path: path.clone(),
     };
-    let mut configs: Vec<Named> = args.config.iter().map(|path| named(path, path.file_stem())).collect();
-    let mut logs: Vec<Named> = args.log.iter().map(|path| named(path, path.file_name())).collect();
+    let mut configs: Vec<NamedFile> = args.config.iter().map(|path| named(path, path.file_stem())).collect();
+    let mut logs: Vec<NamedFile> = args.log.iter().map(|path| named(path, path.file_name())).collect();
     if configs.is_empty() && logs.is_empty() {
         let home = installation_dir(context, args.data.clone())?;
         for (process, ..) in home.plan()?.iter().flat_map(Plan::processes) {
-            configs.push(Named { name: process.name.clone(), path: home.config(&process.name) });
-            logs.push(Named { name: format!("{}.log", process.name), path: home.log(&process.name) });
+            configs.push(NamedFile { name: process.name.clone(), path: home.config(&process.name) });
+            logs.push(NamedFile { name: format!("{}.log", process.name), path: home.log(&process.name) });
         }
     }
     Ok(Files { configs, logs })
@@ -208,8 +214,8 @@ async fn add_installation(context: &Context, archive: &mut Archive, redactor: &m
     let status = status.await;
     let findings = doctor::check(context, None).await.map(|findings| json!(findings));
     for (name, answer) in [("status.json", status), ("doctor.json", findings)] {
-        let text = answer.map(|value| redactor.clean(&format!("{value:#}")));
-        archive.add(name, text.map_err(|failure| redactor.clean(&failure.message).trim_end().to_owned()))?;
+        let text = answer.map(|value| redactor.redact(&format!("{value:#}")));
+        archive.add(name, text.map_err(|failure| redactor.redact(&failure.message).trim_end().to_owned()))?;
     }
     Ok(())
 }
@@ -219,7 +225,7 @@ fn read(path: &Path) -> Result<String, String> {
 }
 
 /// The last [`LOG_BYTES_MAX`] bytes of a log.
-fn end_of(path: &Path) -> io::Result<String> {
+fn read_tail(path: &Path) -> io::Result<String> {
     let mut file = File::open(path)?;
     let begin = file.metadata()?.len().saturating_sub(LOG_BYTES_MAX);
     file.seek(SeekFrom::Start(begin))?;
@@ -268,7 +274,7 @@ mod tests {
     use super::*;
 
     /// The name and text of every file in a bundle.
-    fn unpacked(file: &Path) -> String {
+    fn unpack(file: &Path) -> String {
         let mut text = String::new();
         let mut archive = tar::Archive::new(GzDecoder::new(File::open(file).unwrap()));
         for entry in archive.entries().unwrap() {
@@ -311,7 +317,7 @@ mod tests {
             data: None,
         };
         run(&context, Args { command: Command::Bundle(bundle(false)) }).await.unwrap();
-        let text = unpacked(&file);
+        let text = unpack(&file);
         assert!(!text.contains("SEEDED") && !text.contains("lovelace"), "{text}");
         for part in ["config/s1.yaml", "logs/s1.log", "started name=s1", "status.json: ", "metrics/s1.txt: "] {
             assert!(text.contains(part), "{part} in {text}");
@@ -320,7 +326,7 @@ mod tests {
         assert_eq!(again.code, "E_LOCAL_FILE", "an existing file must not be overwritten");
         std::fs::remove_file(&file).unwrap();
         run(&context, Args { command: Command::Bundle(bundle(true)) }).await.unwrap();
-        let text = unpacked(&file);
+        let text = unpack(&file);
         assert!(!text.contains("SEEDED") && text.contains("no /lovelace/file"), "{text}");
     }
 }

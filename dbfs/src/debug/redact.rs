@@ -30,23 +30,23 @@ pub(super) struct Redactor {
 
 impl Redactor {
     /// Redacts secrets in `text`, and names unless `keeps_names` is set.
-    pub(super) fn clean(&self, text: &str) -> String {
-        let mut text = without_pem(text);
+    pub(super) fn redact(&self, text: &str) -> String {
+        let mut text = redact_pem(text);
         for secret in self.secrets.iter().filter(|secret| !secret.is_empty()) {
             text = text.replace(secret, SECRET);
         }
-        let line = |line: &str| self.without_random_words(&self.without_values(line)) + "\n";
+        let line = |line: &str| self.redact_words(&self.redact_values(line)) + "\n";
         text.lines().map(line).collect()
     }
 
     /// Like [`Redactor::redact`], but also redacts paths of stored files.
-    pub(super) fn clean_log(&self, text: &str) -> String {
-        let text = self.clean(text);
-        if self.keeps_names { text } else { text.lines().map(|line| self.without_paths(line) + "\n").collect() }
+    pub(super) fn redact_log(&self, text: &str) -> String {
+        let text = self.redact(text);
+        if self.keeps_names { text } else { text.lines().map(|line| self.redact_paths(line) + "\n").collect() }
     }
 
     /// Redacts the values of sensitive keys: `key=value`, `key: value`, `"key": "value"`.
-    fn without_values(&self, line: &str) -> String {
+    fn redact_values(&self, line: &str) -> String {
         let mut clean = String::new();
         let mut rest = line;
         while let Some(at) = rest.find(['=', ':']) {
@@ -75,7 +75,7 @@ impl Redactor {
     }
 
     /// Replaces words that look like keys or tokens, and known users.
-    fn without_random_words(&self, line: &str) -> String {
+    fn redact_words(&self, line: &str) -> String {
         let is_inside = |c: char| c.is_ascii_alphanumeric() || "+/_=-.".contains(c);
         replace_words(line, is_inside, |word| {
             let has = |kind: fn(&char) -> bool| word.chars().any(|c| kind(&c));
@@ -94,7 +94,7 @@ impl Redactor {
 
     /// Truncates `line` at the first path that may name a stored file. Such a path may contain spaces, so its end is
     /// unknown.
-    fn without_paths(&self, line: &str) -> String {
+    fn redact_paths(&self, line: &str) -> String {
         let begins_path = |(at, _): &(usize, &str)| {
             let (before, path) = line.split_at(*at);
             let is_begin = before.chars().next_back().is_none_or(|c| !c.is_alphanumeric() && !"/.~_-]".contains(c));
@@ -145,7 +145,7 @@ fn replace_words(
 
 /// Redacts PEM keys and certificates, including those with escaped line breaks. An unterminated block is redacted to
 /// the end of the text.
-fn without_pem(text: &str) -> String {
+fn redact_pem(text: &str) -> String {
     const BEGIN: &str = "-----BEGIN ";
     const END: &str = "-----END ";
     let mut clean = String::new();
@@ -181,7 +181,7 @@ mod tests {
             "pem \"-----BEGIN PRIVATE KEY-----\\nSEEDED\\n-----END PRIVATE KEY-----\\n\"",
             "-----BEGIN PRIVATE KEY-----\nSEEDED",
         ] {
-            let clean = redactor.clean(text);
+            let clean = redactor.redact(text);
             assert!(!clean.contains("SEEDED") && !clean.contains("hunter2"), "{text}: {clean}");
             assert!(clean.contains(SECRET), "{text}: {clean}");
         }
@@ -198,7 +198,7 @@ mod tests {
             "digest 0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef",
             "reads 3 MiB/s from https://10.0.0.1:7001 and /var/lib/dbfs/a1/disk",
         ] {
-            assert_eq!(redactor.clean_log(line), format!("{line}\n"));
+            assert_eq!(redactor.redact_log(line), format!("{line}\n"));
         }
     }
 
@@ -207,9 +207,9 @@ mod tests {
         let users = vec!["ada".to_owned()];
         let mut redactor = Redactor { users, ..Redactor::default() };
         let text = "created user=ada store=ada\nstored{user=\"ada\"} 5\nthere is no user 'ada'\nno file /ada/my file\npath=\"/x/ada\"\n";
-        let clean = redactor.clean_log(text);
+        let clean = redactor.redact_log(text);
         assert!(!clean.contains("ada") && !clean.contains("file\n") && clean.lines().count() == 5, "{clean}");
         redactor.keeps_names = true;
-        assert_eq!(redactor.clean_log(text), text);
+        assert_eq!(redactor.redact_log(text), text);
     }
 }

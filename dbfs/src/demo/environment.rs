@@ -28,9 +28,9 @@ const DISK_FACTOR: u64 = 12;
 const POLL: Duration = Duration::from_millis(10);
 
 /// A running command, killed when this is dropped.
-struct Running(Child);
+struct ChildGuard(Child);
 
-impl Drop for Running {
+impl Drop for ChildGuard {
     fn drop(&mut self) {
         // An error means that the command has ended already.
         let _ = self.0.kill().and_then(|()| self.0.wait());
@@ -70,7 +70,7 @@ impl DemoEnvironment {
             config.chunkserver.timings.dead_after = DEAD_AFTER;
         })?;
         Ok(Self {
-            processes: Some(LocalProcesses::new(home.clone(), process::Running::default())),
+            processes: Some(LocalProcesses::new(home.clone(), process::RunningProcesses::default())),
             context,
             plan,
             directory,
@@ -81,7 +81,7 @@ impl DemoEnvironment {
 
     /// Starts the installation and waits until it is ready.
     pub(super) async fn start(&mut self) -> Result<Client, Failure> {
-        let processes = self.processes.as_mut().ok_or_else(stopped)?;
+        let processes = self.processes.as_mut().ok_or_else(stopped_error)?;
         let started = up::bring_up(&self.context, &self.home, &mut self.plan, processes).await?;
         match started.missing.first() {
             Some(ended) => Err(Failure::of(ErrorCode::ChildEnded, ended.to_string())),
@@ -91,7 +91,7 @@ impl DemoEnvironment {
 
     /// Sends SIGKILL to the process `name`, to simulate a power cut.
     pub(super) fn kill(&mut self, name: &str) -> Result<(), Failure> {
-        self.processes.as_mut().ok_or_else(stopped)?.kill(name)
+        self.processes.as_mut().ok_or_else(stopped_error)?.kill(name)
     }
 
     pub(super) fn directory(&self) -> &Path {
@@ -99,7 +99,7 @@ impl DemoEnvironment {
     }
 
     /// The path of a scratch file in the temporary directory.
-    pub(super) fn place(&self, name: &str) -> PathBuf {
+    pub(super) fn scratch_path(&self, name: &str) -> PathBuf {
         self.directory.path().join(name)
     }
 
@@ -167,7 +167,7 @@ impl DemoEnvironment {
                 command.stderr(Stdio::null());
             }
         }
-        let mut running = Running(command.spawn().map_err(fail)?);
+        let mut running = ChildGuard(command.spawn().map_err(fail)?);
         let status = loop {
             if let Some(status) = running.0.try_wait().map_err(fail)? {
                 break status;
@@ -196,6 +196,6 @@ impl DemoEnvironment {
     }
 }
 
-fn stopped() -> Failure {
+fn stopped_error() -> Failure {
     Failure::of(ErrorCode::NotRunning, "the demo installation is not running")
 }

@@ -7,7 +7,7 @@
 
 mod environment;
 mod key_value;
-mod material;
+mod sample_files;
 mod scenario;
 mod web;
 

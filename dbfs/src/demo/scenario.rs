@@ -19,7 +19,7 @@ use proto::error::ErrorCode;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::environment::DemoEnvironment;
-use super::material::{self, LEFT_OUT, SampleFiles};
+use super::sample_files::{self, LEFT_OUT, SampleFiles};
 use super::{key_value, web};
 
 const POLL: Duration = Duration::from_millis(20);
@@ -45,18 +45,18 @@ pub(super) async fn run(demo: &mut DemoEnvironment, size: ByteCount) -> Result<(
     let second = size.max(SECOND_MIN);
     demo.check_space(second)?;
     let here = std::env::current_dir().map_err(|error| Failure::local("cannot use", Path::new("."), &error))?;
-    let material = material::find(&here, demo.directory())?;
-    let large = [demo.place("large-1.bin"), demo.place("large-2.bin")];
-    let digests = [material::generate(&large[0], size, 1)?, material::generate(&large[1], second, 2)?];
+    let samples = sample_files::find(&here, demo.directory())?;
+    let large = [demo.scratch_path("large-1.bin"), demo.scratch_path("large-2.bin")];
+    let digests = [sample_files::generate(&large[0], size, 1)?, sample_files::generate(&large[1], second, 2)?];
 
     demo.print_step("1. Start three supernodes, two clusters of three nodes and a gateway")?;
     let client = demo.start().await?;
 
-    store(demo, &client, &material, &large[0]).await?;
-    read_names(demo, &client, &material).await?;
+    store(demo, &client, &samples, &large[0]).await?;
+    list_and_search(demo, &client, &samples).await?;
     let dead = kill_node(demo, &client, &large[1], digests[1]).await?;
     let other = demo.plan.clusters.iter().map(|cluster| &cluster.name).find(|name| **name != dead.cluster).cloned();
-    let other = other.ok_or_else(|| wrong("there is no other cluster".to_owned()))?;
+    let other = other.ok_or_else(|| demo_failure("there is no other cluster".to_owned()))?;
     demo.print_step("5. Create a key-value store in the other cluster, and write keys")?;
     key_value::write(demo, &other).await?;
     let deposed = kill_leader(demo, &client, &other).await?;
@@ -64,8 +64,8 @@ pub(super) async fn run(demo: &mut DemoEnvironment, size: ByteCount) -> Result<(
     key_value::read_back(demo, &client).await?;
     let killed = [dead.name, deposed];
     await_repair(demo, &client, &killed).await?;
-    verify(demo, &material, &digests).await?;
-    change(demo, &client).await?;
+    verify(demo, &samples, &digests).await?;
+    update_and_delete(demo, &client).await?;
     share(demo).await?;
     demo.print_step("12. Upload and download a file over HTTP, through the gateway")?;
     web::round_trip(demo, &client).await?;
@@ -74,9 +74,9 @@ pub(super) async fn run(demo: &mut DemoEnvironment, size: ByteCount) -> Result<(
     kill_cluster(demo, &client, &killed).await
 }
 
-async fn store(demo: &DemoEnvironment, client: &Client, material: &SampleFiles, large: &Path) -> Result<(), Failure> {
+async fn store(demo: &DemoEnvironment, client: &Client, samples: &SampleFiles, large: &Path) -> Result<(), Failure> {
     demo.print_step("2. Store files: a tree of small ones, and a large one")?;
-    let root = material.root.display().to_string();
+    let root = samples.root.display().to_string();
     let mut upload = vec!["upload", "-r", &root, TREE];
     for name in LEFT_OUT {
         upload.extend(["--exclude", name]);
@@ -86,19 +86,19 @@ async fn store(demo: &DemoEnvironment, client: &Client, material: &SampleFiles, 
     demo.dbfs(&["upload", &large, FIRST], Exit::Ok).await?;
     let options = ListOptions { recursive: true, ..ListOptions::default() };
     let stored = client.list(&path(TREE)?, options).all().await?;
-    expect(stored.len() == material.digests.len(), || {
-        format!("{} files were uploaded, but {} are listed", material.digests.len(), stored.len())
+    expect(stored.len() == samples.digests.len(), || {
+        format!("{} files were uploaded, but {} are listed", samples.digests.len(), stored.len())
     })?;
     for entry in &stored {
         let below = entry.path.as_str().strip_prefix(TREE).unwrap_or_default().trim_start_matches('/');
-        expect(entry.digest().as_ref() == material.digests.get(below), || {
+        expect(entry.digest().as_ref() == samples.digests.get(below), || {
             format!("the digest of {} differs from its source", entry.path)
         })?;
     }
     demo.print_result(&format!("{} stored, each with the digest of its source", count(stored.len())))
 }
 
-async fn read_names(demo: &DemoEnvironment, client: &Client, material: &SampleFiles) -> Result<(), Failure> {
+async fn list_and_search(demo: &DemoEnvironment, client: &Client, samples: &SampleFiles) -> Result<(), Failure> {
     demo.print_step("3. List, search, and show where the chunks of the large file are")?;
     demo.dbfs(&["list", "-l", "/admin"], Exit::Ok).await?;
     demo.dbfs(&["search", "/admin", "*.bin", "--size", "+1K"], Exit::Ok).await?;
@@ -109,14 +109,14 @@ async fn read_names(demo: &DemoEnvironment, client: &Client, material: &SampleFi
         nodes.len() >= 2
     });
     expect(two && !placement.chunks.is_empty(), || format!("not every chunk of {FIRST} has copies on two nodes"))?;
-    let one = material.digests.keys().next().and_then(|path| path.rsplit('/').next()).unwrap_or_default();
+    let one = samples.digests.keys().next().and_then(|path| path.rsplit('/').next()).unwrap_or_default();
     let query = SearchQuery { pattern: one.to_owned(), ..SearchQuery::default() };
     let found = client.search(&path(TREE)?, query).all().await?;
     expect(!found.is_empty(), || format!("the search does not find {one}"))?;
     demo.print_result("every chunk is on two nodes")
 }
 
-struct Killed {
+struct KilledNode {
     name: String,
     cluster: String,
 }
@@ -126,7 +126,7 @@ async fn kill_node(
     client: &Client,
     large: &Path,
     expected: Digest,
-) -> Result<Killed, Failure> {
+) -> Result<KilledNode, Failure> {
     demo.print_step("4. Kill a node during a large upload")?;
     // Hold back the last byte until the node is dead, so that the upload cannot finish early.
     let unreadable = |error: std::io::Error| Failure::local("cannot read", large, &error);
@@ -156,7 +156,7 @@ async fn kill_node(
     // This write fails only if the upload has already ended. The upload's error is reported below.
     let _ = rest.write_all(&last).await;
     drop(rest);
-    let receipt = upload.await.map_err(|error| wrong(format!("the upload panicked: {error}")))??;
+    let receipt = upload.await.map_err(|error| demo_failure(format!("the upload panicked: {error}")))??;
     expect(receipt.digest == expected, || format!("the digest of {SECOND} differs from its source"))?;
     expect(receipt.durability.is_some_and(|durability| durability.copies >= 2), || {
         format!("{SECOND} was acknowledged with fewer than two copies: {:?}", receipt.durability)
@@ -165,7 +165,7 @@ async fn kill_node(
         "the upload continued and was acknowledged with two copies ({} chunks sent again)",
         progress.now().retries
     ))?;
-    Ok(Killed { name, cluster })
+    Ok(KilledNode { name, cluster })
 }
 
 /// Waits for the first acknowledged chunk of the upload, and returns its cluster and its primary.
@@ -193,9 +193,9 @@ async fn kill_leader(demo: &mut DemoEnvironment, client: &Client, name: &str) ->
         .clusters
         .iter()
         .find(|cluster| cluster.name == name)
-        .ok_or_else(|| wrong(format!("status does not know cluster {name}")))?;
+        .ok_or_else(|| demo_failure(format!("status does not know cluster {name}")))?;
     let (cluster, leader, term) = (&cluster.name, cluster.leader.as_ref(), cluster.term);
-    let leader = leader.ok_or_else(|| wrong(format!("cluster {cluster} has no leader")))?;
+    let leader = leader.ok_or_else(|| demo_failure(format!("cluster {cluster} has no leader")))?;
     let began = clock.now();
     demo.kill(leader)?;
     demo.print_result(&format!("killed {leader}, the leader of {cluster} in term {term}"))?;
@@ -244,24 +244,24 @@ async fn await_repair(demo: &DemoEnvironment, client: &Client, killed: &[String]
     }
 }
 
-async fn verify(demo: &DemoEnvironment, material: &SampleFiles, large: &[Digest; 2]) -> Result<(), Failure> {
+async fn verify(demo: &DemoEnvironment, samples: &SampleFiles, large: &[Digest; 2]) -> Result<(), Failure> {
     demo.print_step("9. Read everything back with two nodes dead, and compare every byte")?;
-    let back = demo.place("back");
+    let back = demo.scratch_path("back");
     let to = format!("{}/", back.display());
     demo.dbfs(&["download", "-r", TREE, FIRST, SECOND, &to], Exit::Ok).await?;
-    let small = material.digests.iter().map(|(path, digest)| (back.join("files").join(path), digest));
+    let small = samples.digests.iter().map(|(path, digest)| (back.join("files").join(path), digest));
     let large = ["large-1.bin", "large-2.bin"].iter().zip(large).map(|(name, digest)| (back.join(name), digest));
     for (file, expected) in small.chain(large) {
-        let digest = material::digest(&file)?;
+        let digest = sample_files::digest(&file)?;
         expect(digest == *expected, || format!("{} differs from its source", file.display()))?;
     }
-    let files = count(material.digests.len() + 2);
+    let files = count(samples.digests.len() + 2);
     demo.print_result(&format!("{files} read, all with the BLAKE3 digests of their sources"))
 }
 
-async fn change(demo: &DemoEnvironment, client: &Client) -> Result<(), Failure> {
+async fn update_and_delete(demo: &DemoEnvironment, client: &Client) -> Result<(), Failure> {
     demo.print_step("10. Update a file, read it, delete it")?;
-    let (old, new) = (demo.place("note.txt"), demo.place("note-2.txt"));
+    let (old, new) = (demo.scratch_path("note.txt"), demo.scratch_path("note-2.txt"));
     let write = |path: &Path, text: &str| {
         std::fs::write(path, text).map_err(|error| Failure::local("cannot write", path, &error))
     };
@@ -273,7 +273,7 @@ async fn change(demo: &DemoEnvironment, client: &Client) -> Result<(), Failure> 
     demo.dbfs(&["update", &new.display().to_string(), note], Exit::Ok).await?;
     demo.dbfs(&["cat", note], Exit::Ok).await?;
     let second = client.stat(&path(note)?).await?;
-    let expected = material::digest(&new)?;
+    let expected = sample_files::digest(&new)?;
     expect(second.digest() == Some(expected) && second.version() != first.version(), || {
         format!("{note} does not have its new content: {second:?}")
     })?;
@@ -284,11 +284,11 @@ async fn change(demo: &DemoEnvironment, client: &Client) -> Result<(), Failure> 
 
 async fn share(demo: &DemoEnvironment) -> Result<(), Failure> {
     demo.print_step("11. Share a directory: a second user is denied, is granted access, and reads")?;
-    let (source, copy) = (demo.place("plan.txt"), demo.place("plan-of-bob.txt"));
+    let (source, copy) = (demo.scratch_path("plan.txt"), demo.scratch_path("plan-of-bob.txt"));
     std::fs::write(&source, "the shared plan\n").map_err(|error| Failure::local("cannot write", &source, &error))?;
     let (directory, file) = ("/admin/shared", "/admin/shared/plan.txt");
     demo.dbfs(&["upload", &source.display().to_string(), file], Exit::Ok).await?;
-    let password = cli::secret::generate(&demo.place("bob.password"), &demo.context.seams.random)?;
+    let password = cli::secret::generate(&demo.scratch_path("bob.password"), &demo.context.seams.random)?;
     demo.dbfs_with(&[("DBFS_NEW_PASSWORD", &password)], &["user", "add", "bob"], Exit::Ok).await?;
     let bob = [("DBFS_USER", "bob"), ("DBFS_PASSWORD", &password)];
     let download = ["download", file, &copy.display().to_string()];
@@ -296,7 +296,7 @@ async fn share(demo: &DemoEnvironment) -> Result<(), Failure> {
     demo.print_result("bob is denied: a forbidden path looks like a missing one")?;
     demo.dbfs(&["grant", "add", directory, "--user", "bob", "--rights", "list,read"], Exit::Ok).await?;
     demo.dbfs_with(&bob, &download, Exit::Ok).await?;
-    expect(material::digest(&copy)? == material::digest(&source)?, || format!("bob's copy of {file} differs"))?;
+    expect(sample_files::digest(&copy)? == sample_files::digest(&source)?, || format!("bob's copy of {file} differs"))?;
     demo.dbfs(&["audit", "--path", directory], Exit::Ok).await?;
     demo.print_result("bob read the file after the grant")
 }
@@ -304,22 +304,22 @@ async fn share(demo: &DemoEnvironment) -> Result<(), Failure> {
 /// `dead` lists the nodes that earlier steps have killed.
 async fn kill_cluster(demo: &mut DemoEnvironment, client: &Client, dead: &[String]) -> Result<(), Failure> {
     demo.print_step("14. Replicate a bucket, kill a whole cluster, and read every file of the bucket")?;
-    let (source, back, remote) = (demo.place("records"), demo.place("records-back"), "/vault/records");
+    let (source, back, remote) = (demo.scratch_path("records"), demo.scratch_path("records-back"), "/vault/records");
     std::fs::create_dir(&source).map_err(|error| Failure::local("cannot create", &source, &error))?;
     let name = |number: u64| format!("{number}.bin");
-    let generate = |number| material::generate(&source.join(name(number)), REPLICATED_SIZE, 10 + number);
+    let generate = |number| sample_files::generate(&source.join(name(number)), REPLICATED_SIZE, 10 + number);
     let digests: Vec<Digest> = (0..REPLICATED_FILES).map(generate).collect::<Result<_, _>>()?;
     demo.dbfs(&["bucket", "create", "vault"], Exit::Ok).await?;
     demo.dbfs(&["upload", "-r", &source.display().to_string(), remote], Exit::Ok).await?;
     demo.dbfs(&["bucket", "set", "vault", "--clusters", "2"], Exit::Ok).await?;
     let clock = demo.context.seams.clock.clone();
     let copied = clock.timeout(COPIES_TIMEOUT, demo.dbfs(&["replication", "status", "--wait"], Exit::Ok)).await;
-    copied.ok_or_else(|| wrong(format!("files are still behind after {}", human::span(COPIES_TIMEOUT))))??;
+    copied.ok_or_else(|| demo_failure(format!("files are still behind after {}", human::span(COPIES_TIMEOUT))))??;
 
     // Kill the cluster that serves the first file, so that the download has to fail over.
     let victim = client.placement(&path(remote)?.join(&name(0))?, None).await?.cluster;
     let cluster = demo.plan.clusters.iter().find(|cluster| Some(&cluster.name) == victim.as_ref()).cloned();
-    let cluster = cluster.ok_or_else(|| wrong(format!("no cluster stores {remote}")))?;
+    let cluster = cluster.ok_or_else(|| demo_failure(format!("no cluster stores {remote}")))?;
     for node in cluster.nodes.iter().filter(|node| !dead.contains(&node.name)) {
         demo.kill(&node.name)?;
     }
@@ -328,7 +328,7 @@ async fn kill_cluster(demo: &mut DemoEnvironment, client: &Client, dead: &[Strin
     demo.dbfs(&["download", "-r", remote, &back.display().to_string()], Exit::Ok).await?;
     let elapsed = human::span(clock.now().since(began));
     for (file, expected) in (0..).map(name).zip(&digests) {
-        expect(material::digest(&back.join(&file))? == *expected, || {
+        expect(sample_files::digest(&back.join(&file))? == *expected, || {
             format!("{remote}/{file} differs from its source")
         })?;
     }
@@ -338,7 +338,7 @@ async fn kill_cluster(demo: &mut DemoEnvironment, client: &Client, dead: &[Strin
 fn node_name(status: &Installation, cluster: &str, node: NodeId) -> Result<String, Failure> {
     let cluster = status.clusters.iter().find(|state| state.name == cluster);
     let found = cluster.and_then(|cluster| cluster.nodes.iter().find(|info| info.member.node == node));
-    found.map(|info| info.member.name.clone()).ok_or_else(|| wrong(format!("status does not know node {node}")))
+    found.map(|info| info.member.name.clone()).ok_or_else(|| demo_failure(format!("status does not know node {node}")))
 }
 
 fn path(text: &str) -> Result<RemotePath, Failure> {
@@ -349,10 +349,10 @@ fn count(files: usize) -> String {
     human::count(files as u64, "file")
 }
 
-fn wrong(message: String) -> Failure {
+fn demo_failure(message: String) -> Failure {
     Failure::of(ErrorCode::Demo, message)
 }
 
 fn expect(holds: bool, otherwise: impl FnOnce() -> String) -> Result<(), Failure> {
-    if holds { Ok(()) } else { Err(wrong(otherwise())) }
+    if holds { Ok(()) } else { Err(demo_failure(otherwise())) }
 }

@@ -13,7 +13,7 @@ use proto::error::ErrorCode;
 use serde_json::{Value, json};
 
 use super::environment::DemoEnvironment;
-use super::material;
+use super::sample_files;
 
 const FILE: &str = "/admin/web.bin";
 const SIZE: ByteCount = ByteCount::mib(8);
@@ -23,8 +23,8 @@ type Cause = Box<dyn std::error::Error + Send + Sync>;
 pub(super) async fn round_trip(demo: &DemoEnvironment, client: &Client) -> Result<(), Failure> {
     let read =
         |path: &std::path::Path| std::fs::read(path).map_err(|error| Failure::local("cannot read", path, &error));
-    let source = demo.place("web.bin");
-    let digest = material::generate(&source, SIZE, 3)?;
+    let source = demo.scratch_path("web.bin");
+    let digest = sample_files::generate(&source, SIZE, 3)?;
     let content = Bytes::from(read(&source)?);
 
     let password = read(&demo.home.password_file())?;

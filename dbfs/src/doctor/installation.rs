@@ -28,9 +28,9 @@ pub(super) async fn check(context: &Context) -> Result<Vec<Finding>, Failure> {
     let target = context.target(None)?;
     let connection = context.connection_without_quorum().await?;
     let report = connection.client.report().await?;
-    let mut findings = judge(&report);
+    let mut findings = check_report(&report);
     let installation = report.installation;
-    let reaching = reach_all(context, &target.ca_pem, &installation);
+    let reaching = probe_servers(context, &target.ca_pem, &installation);
     let comparing = servers::compare(context, &target.ca_pem, &installation);
     let (reached, compared, keys) =
         tokio::try_join!(reaching, comparing, super::encryption::compare(context, &installation))?;
@@ -53,11 +53,11 @@ pub(super) async fn check(context: &Context) -> Result<Vec<Finding>, Failure> {
 /// `ca_pem`.
 pub(crate) async fn untrusted_servers(context: &Context, ca_pem: &str) -> Result<Vec<String>, Failure> {
     let installation = context.connection_without_quorum().await?.client.status().await?;
-    Ok(reach_all(context, ca_pem, &installation).await?.unreachable)
+    Ok(probe_servers(context, ca_pem, &installation).await?.unreachable)
 }
 
 /// Derives findings from the status of an installation.
-fn judge(report: &Report) -> Vec<Finding> {
+fn check_report(report: &Report) -> Vec<Finding> {
     let installation = &report.installation;
     let finding = |Problem { health, text, fix, .. }| match health {
         Health::Healthy => Finding::hint(text, fix),
@@ -67,8 +67,8 @@ fn judge(report: &Report) -> Vec<Finding> {
     if found.iter().all(|finding| finding.state != State::Problem) {
         found.push(Finding::ok("the installation is healthy"));
     }
-    found.push(margin("the supernodes", installation.names.members.iter()));
-    found.extend(single_host("the supernodes", installation.names.members.iter()));
+    found.push(check_quorum_margin("the supernodes", installation.names.members.iter()));
+    found.extend(check_voter_hosts("the supernodes", installation.names.members.iter()));
     if installation.buckets_with_one_copy > 0 {
         let buckets = human::count(installation.buckets_with_one_copy, "bucket");
         let text = format!("{buckets} with a single copy of each file: the loss of one disk loses files");
@@ -76,11 +76,21 @@ fn judge(report: &Report) -> Vec<Finding> {
     }
     let mut hosts: BTreeSet<&str> = installation.names.members.iter().map(|member| member.host.as_str()).collect();
     for cluster in &installation.clusters {
-        found.push(margin(&format!("cluster {}", cluster.name), cluster.nodes.iter().map(|node| &node.member)));
-        found.extend(single_host(&format!("cluster {}", cluster.name), cluster.nodes.iter().map(|node| &node.member)));
-        found.extend(spread(&cluster.name, cluster.durability, report.safety_of(&cluster.name).misplaced_chunks));
+        found.push(check_quorum_margin(
+            &format!("cluster {}", cluster.name),
+            cluster.nodes.iter().map(|node| &node.member),
+        ));
+        found.extend(check_voter_hosts(
+            &format!("cluster {}", cluster.name),
+            cluster.nodes.iter().map(|node| &node.member),
+        ));
+        found.extend(check_replica_spread(
+            &cluster.name,
+            cluster.durability,
+            report.safety_of(&cluster.name).misplaced_chunks,
+        ));
         let disks = cluster.nodes.iter().flat_map(|node| node.disks.iter().map(|disk| (&node.member.name, disk)));
-        found.extend(disks.filter_map(|(node, disk)| judge_disk(node, disk)));
+        found.extend(disks.filter_map(|(node, disk)| check_disk(node, disk)));
         hosts.extend(cluster.nodes.iter().map(|node| node.member.host.as_str()));
     }
     if hosts.len() > 1 {
@@ -93,7 +103,7 @@ fn judge(report: &Report) -> Vec<Finding> {
 }
 
 /// Reports how many more voter failures a group can tolerate.
-fn margin<'a>(group: &str, members: impl Iterator<Item = &'a Member>) -> Finding {
+fn check_quorum_margin<'a>(group: &str, members: impl Iterator<Item = &'a Member>) -> Finding {
     let voters: Vec<_> = members.filter(|member| member.voter).collect();
     let answering = voters.iter().filter(|member| member.replication == Replication::UpToDate).count();
     match answering.checked_sub(voters.len() / 2 + 1) {
@@ -114,7 +124,7 @@ fn margin<'a>(group: &str, members: impl Iterator<Item = &'a Member>) -> Finding
 }
 
 /// Reports a group that runs on several machines, but loses its quorum if one of them fails.
-fn single_host<'a>(group: &str, members: impl Iterator<Item = &'a Member>) -> Option<Finding> {
+fn check_voter_hosts<'a>(group: &str, members: impl Iterator<Item = &'a Member>) -> Option<Finding> {
     let members: Vec<&Member> = members.collect();
     let hosts: BTreeSet<&str> = members.iter().map(|member| member.host.as_str()).collect();
     let voters = members.iter().filter(|member| member.voter).count();
@@ -130,7 +140,7 @@ fn single_host<'a>(group: &str, members: impl Iterator<Item = &'a Member>) -> Op
 /// Reports whether the copies of each chunk are on different machines. `durability` describes new uploads, and
 /// `misplaced_chunks` describes stored chunks. The check passes only if both show that the copies are spread. Returns
 /// `None` if chunks are misplaced, because another check reports that problem.
-fn spread(name: &str, durability: Durability, misplaced_chunks: Option<u64>) -> Option<Finding> {
+fn check_replica_spread(name: &str, durability: Durability, misplaced_chunks: Option<u64>) -> Option<Finding> {
     let zones = if durability.zones > 1 { "zones" } else { "machines" };
     Some(match misplaced_chunks {
         _ if durability.copies < 2 => {
@@ -149,7 +159,7 @@ fn spread(name: &str, durability: Durability, misplaced_chunks: Option<u64>) -> 
     })
 }
 
-fn judge_disk(node: &str, disk: &DiskInfo) -> Option<Finding> {
+fn check_disk(node: &str, disk: &DiskInfo) -> Option<Finding> {
     let name = format!("disk {} of node {node}", disk.path);
     let sync = Duration::from_micros(disk.sync_micros);
     if sync > SYNC_MAX {
@@ -162,7 +172,7 @@ fn judge_disk(node: &str, disk: &DiskInfo) -> Option<Finding> {
 }
 
 /// The results of connecting to all servers.
-struct Reached {
+struct ProbeResults {
     addresses: usize,
     /// A message for each unreachable address.
     unreachable: Vec<String>,
@@ -171,7 +181,7 @@ struct Reached {
 }
 
 /// Opens a TLS connection to each advertised address.
-async fn reach_all(context: &Context, ca_pem: &str, installation: &Installation) -> Result<Reached, Failure> {
+async fn probe_servers(context: &Context, ca_pem: &str, installation: &Installation) -> Result<ProbeResults, Failure> {
     let connector = |alpn| tls::client_config(ca_pem, alpn).map(|config| TlsConnector::from(Arc::new(config)));
     let failed = |error: tls::Error| Failure::of(ErrorCode::Identity, common::error::chain(&error));
     let (control, data) = (connector(ALPN_CONTROL).map_err(failed)?, connector(ALPN_BULK).map_err(failed)?);
@@ -194,7 +204,7 @@ async fn reach_all(context: &Context, ca_pem: &str, installation: &Installation)
             Err(reason) => unreachable.push(reason),
         }
     }
-    Ok(Reached { addresses, unreachable, expiring })
+    Ok(ProbeResults { addresses, unreachable, expiring })
 }
 
 #[cfg(test)]
@@ -221,7 +231,7 @@ mod tests {
     #[test]
     fn spread_check_passes_only_if_no_chunk_is_misplaced() {
         let durability = Durability { copies: 2, reduced: false, hosts: 2, zones: 2 };
-        let state = |misplaced| spread("alpha", durability, misplaced).map(|finding| finding.state);
+        let state = |misplaced| check_replica_spread("alpha", durability, misplaced).map(|finding| finding.state);
         assert_eq!([Some(0), None, Some(5)].map(state), [Some(State::Ok), Some(State::Hint), None]);
     }
 
@@ -229,7 +239,7 @@ mod tests {
     fn quorum_that_depends_on_one_of_several_hosts_is_reported() {
         let is_reported = |hosts: [&str; 3]| {
             let members = hosts.map(|host| Member { host: host.to_owned(), ..voter(1, Replication::UpToDate) });
-            single_host("a group", members.iter()).is_some()
+            check_voter_hosts("a group", members.iter()).is_some()
         };
         assert_eq!([["a", "a", "b"], ["a", "b", "c"], ["a", "a", "a"]].map(is_reported), [true, false, false]);
     }
@@ -239,7 +249,7 @@ mod tests {
         use Replication::{Silent, UpToDate};
         let state = |members: &[Replication]| {
             let members: Vec<_> = (1..).zip(members).map(|(at, replication)| voter(at, *replication)).collect();
-            margin("a group", members.iter()).state
+            check_quorum_margin("a group", members.iter()).state
         };
         assert_eq!(state(&[UpToDate, UpToDate, UpToDate]), State::Ok);
         assert_eq!(state(&[UpToDate, UpToDate, Silent]), State::Problem);

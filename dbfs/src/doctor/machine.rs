@@ -56,7 +56,7 @@ pub(super) async fn check(context: &Context, file: &Path) -> Result<Vec<Finding>
     let is_supernode = !supernode.data_dir.as_os_str().is_empty();
     if is_supernode {
         let valid = supernode.validate().map_err(|error| chain(&error));
-        findings.extend([judge_config("supernode", valid), judge_identity(&supernode.identity_dir)]);
+        findings.extend([check_config("supernode", valid), check_identity(&supernode.identity_dir)]);
         servers.push((
             vec![port("listen", &supernode.listen), port("metrics.listen", &metrics.listen)],
             supernode.data_dir.clone(),
@@ -75,7 +75,7 @@ pub(super) async fn check(context: &Context, file: &Path) -> Result<Vec<Finding>
     }
     if !chunkserver.data_dir.as_os_str().is_empty() || !(is_supernode || is_gateway) {
         let valid = chunkserver.validate().map_err(|error| chain(&error));
-        findings.extend([judge_config("chunkserver", valid), judge_identity(&chunkserver.identity_dir)]);
+        findings.extend([check_config("chunkserver", valid), check_identity(&chunkserver.identity_dir)]);
         let (control, data) = (&chunkserver.listen.control, &chunkserver.listen.data);
         let own = vec![
             port("listen.control", control),
@@ -99,18 +99,18 @@ pub(super) async fn check(context: &Context, file: &Path) -> Result<Vec<Finding>
         let mut found: Vec<Finding> = places.iter().map(|place| check_directory(&clock, place)).collect();
         found.extend(find_shared_disks(&places));
         found.extend(servers.iter().flat_map(|(own, group)| ports::check(own, Some(group))));
-        found.push(judge_descriptors());
-        found.extend(judge_clock());
+        found.push(check_open_file_limit());
+        found.extend(check_clock());
         found
     });
     findings.extend(judging.await.map_err(|error| Failure::of(ErrorCode::Panic, error.to_string()))?);
-    findings.extend(reach_all(context, &peers).await);
+    findings.extend(probe_peers(context, &peers).await);
     Ok(findings)
 }
 
 fn check_gateway(config: &gateway::Config, metrics: &str) -> Vec<Finding> {
     let valid = config.validate().map_err(|error| chain(&error));
-    let mut findings = vec![judge_config("gateway", valid), judge_identity(&config.identity_dir)];
+    let mut findings = vec![check_config("gateway", valid), check_identity(&config.identity_dir)];
     if certificate_in(&config.identity_dir).is_ok_and(|own| !peer_has_role(Some(&[own]), &Role::Gateway)) {
         let fix = "`dbfs cert issue --gateway` writes a new identity";
         findings.push(Finding::problem("the certificate was not issued for a gateway", fix));
@@ -128,14 +128,14 @@ fn check_gateway(config: &gateway::Config, metrics: &str) -> Vec<Finding> {
     findings
 }
 
-fn judge_config(role: &str, valid: Result<(), String>) -> Finding {
+fn check_config(role: &str, valid: Result<(), String>) -> Finding {
     match valid {
         Ok(()) => Finding::ok(format!("the configuration of the {role} is valid")),
         Err(reason) => Finding::problem(reason, "correct the file; `dbfs config-defaults` explains every key"),
     }
 }
 
-fn judge_identity(directory: &Path) -> Finding {
+fn check_identity(directory: &Path) -> Finding {
     match Identity::load(directory) {
         Ok(_) => {
             Finding::ok(format!("the identity in {} is complete, and only its owner can read it", directory.display()))
@@ -214,7 +214,7 @@ fn find_shared_disks(places: &[ServerDirectory]) -> Option<Finding> {
     None
 }
 
-fn judge_descriptors() -> Finding {
+fn check_open_file_limit() -> Finding {
     let most = getrlimit(Resource::Nofile).maximum.unwrap_or(u64::MAX);
     let text = format!("a process may open {most} files");
     match most < DESCRIPTORS_MIN {
@@ -224,7 +224,7 @@ fn judge_descriptors() -> Finding {
 }
 
 /// Asks systemd whether the clock is synchronised. Returns `None` if that is unknown.
-fn judge_clock() -> Option<Finding> {
+fn check_clock() -> Option<Finding> {
     let asked = Command::new("timedatectl").args(["show", "--property=NTPSynchronized", "--value"]).output().ok()?;
     match asked.stdout.trim_ascii() {
         b"yes" => Some(Finding::ok("the clock is synchronised")),
@@ -237,7 +237,7 @@ fn judge_clock() -> Option<Finding> {
 }
 
 /// Connects to the peers that this server needs at start-up.
-async fn reach_all(context: &Context, peers: &[String]) -> Vec<Finding> {
+async fn probe_peers(context: &Context, peers: &[String]) -> Vec<Finding> {
     let reached = peers.iter().map(|address| async move {
         let connecting = context.seams.network.connect(address);
         match context.seams.clock.timeout(ANSWER_MAX, connecting).await {

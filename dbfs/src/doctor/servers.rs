@@ -54,10 +54,10 @@ pub(super) async fn compare(
         Some(Answer { server: &member.name, reply, sent_millis, received_millis: clock.wall().as_millis() })
     });
     let answers: Vec<Answer<'_>> = join_all(asked).await.into_iter().flatten().collect();
-    Ok(judge_versions(&answers).into_iter().chain(judge_levels(&answers)).chain(judge_clocks(&answers)).collect())
+    Ok(check_versions(&answers).into_iter().chain(check_levels(&answers)).chain(check_clocks(&answers)).collect())
 }
 
-fn judge_versions(answers: &[Answer<'_>]) -> Option<Finding> {
+fn check_versions(answers: &[Answer<'_>]) -> Option<Finding> {
     let version = |answer: &Answer<'_>| match &answer.reply {
         Some(reply) => format!("version {}", human::plain(&reply.version)),
         None => "an older build that does not report its version".to_owned(),
@@ -74,7 +74,7 @@ fn judge_versions(answers: &[Answer<'_>]) -> Option<Finding> {
     })
 }
 
-fn judge_levels(answers: &[Answer<'_>]) -> Option<Finding> {
+fn check_levels(answers: &[Answer<'_>]) -> Option<Finding> {
     let replies = || answers.iter().filter_map(|answer| Some((answer.reply.as_ref()?, answer.server)));
     replies().next()?;
     let waiting = replies().filter(|(reply, _)| reply.feature_level < reply.feature_level_known);
@@ -101,7 +101,7 @@ fn list<'a>(values: impl Iterator<Item = (String, &'a str)>) -> String {
     each.join(", ")
 }
 
-fn judge_clocks(answers: &[Answer<'_>]) -> Vec<Finding> {
+fn check_clocks(answers: &[Answer<'_>]) -> Vec<Finding> {
     let (mut found, mut bound_millis) = (Vec::new(), None);
     for Answer { server, reply, sent_millis, received_millis } in answers {
         let Some(read) = reply.as_ref().map(|reply| reply.wall_time_millis) else { continue };
@@ -141,7 +141,7 @@ mod tests {
 
     #[test]
     fn a_wrong_clock_is_a_problem_and_a_slow_answer_is_not() {
-        let judged = |millis| judge_clocks(&[answer(|reply| reply.wall_time_millis = millis)]).remove(0);
+        let judged = |millis| check_clocks(&[answer(|reply| reply.wall_time_millis = millis)]).remove(0);
         let states = [94_000, 100_000, 120_000, 126_000].map(|millis| judged(millis).state);
         assert_eq!(states, [State::Problem, State::Ok, State::Ok, State::Problem]);
         assert!(judged(94_000).text.contains("a1 is 6.0s behind") && judged(126_000).text.contains("6.0s ahead"));
@@ -150,12 +150,12 @@ mod tests {
     #[test]
     fn an_unfinished_upgrade_is_reported() {
         let (same, newer) = (|| answer(|_| {}), || answer(|reply| reply.version = "99.0.0".to_owned()));
-        assert_eq!(judge_versions(&[same(), same()]).unwrap().state, State::Ok);
-        assert!(judge_versions(&[same(), newer()]).unwrap().text.contains("version 99.0.0 (a1)"));
-        assert!(judge_versions(&[newer()]).unwrap().text.contains("this command is"));
-        assert_eq!(judge_versions(&[same(), Answer { reply: None, ..same() }]).unwrap().state, State::Hint);
-        assert_eq!(judge_levels(&[same()]).unwrap().state, State::Ok);
-        let waiting = judge_levels(&[same(), answer(|reply| reply.feature_level_known = 3)]).unwrap();
+        assert_eq!(check_versions(&[same(), same()]).unwrap().state, State::Ok);
+        assert!(check_versions(&[same(), newer()]).unwrap().text.contains("version 99.0.0 (a1)"));
+        assert!(check_versions(&[newer()]).unwrap().text.contains("this command is"));
+        assert_eq!(check_versions(&[same(), Answer { reply: None, ..same() }]).unwrap().state, State::Hint);
+        assert_eq!(check_levels(&[same()]).unwrap().state, State::Ok);
+        let waiting = check_levels(&[same(), answer(|reply| reply.feature_level_known = 3)]).unwrap();
         assert!(waiting.state == State::Hint && waiting.text.ends_with("2 of 3 (a1)"), "{waiting:?}");
     }
 }

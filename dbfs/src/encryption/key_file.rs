@@ -11,7 +11,7 @@ use common::encryption::MasterKeys;
 use crate::node::disk_list;
 
 /// Returns the line for a new key, with its id as a comment.
-fn new_line() -> String {
+fn generate_key_line() -> String {
     let key = MasterKeys::generate_line();
     let id = MasterKeys::read(key.as_bytes()).expect("a generated key is valid").current();
     format!("{}  # {id}\n", key.as_str())
@@ -20,7 +20,7 @@ fn new_line() -> String {
 /// Writes a file with one new key, unless `file` exists. Returns the keys in the file.
 pub(crate) fn create(file: &Path) -> Result<MasterKeys, Failure> {
     if file.symlink_metadata().is_err() {
-        let written = write_durably(file, new_line().as_bytes(), 0o600);
+        let written = write_durably(file, generate_key_line().as_bytes(), 0o600);
         written.map_err(|error| Failure::local("cannot write", file, &error))?;
     }
     Ok(MasterKeys::read_file(file)?)
@@ -29,7 +29,7 @@ pub(crate) fn create(file: &Path) -> Result<MasterKeys, Failure> {
 /// Inserts a new key before the others in the valid `file`. Returns the keys in the file.
 pub(super) fn rotate(file: &Path) -> Result<MasterKeys, Failure> {
     let old = common::text::read(file).map_err(|error| Failure::local("cannot read", file, &error))?;
-    let written = disk_list::write(file, &(new_line() + &old));
+    let written = disk_list::write(file, &(generate_key_line() + &old));
     written.map_err(|error| Failure::local("cannot write", file, &error))?;
     Ok(MasterKeys::read_file(file)?)
 }

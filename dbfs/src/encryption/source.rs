@@ -25,7 +25,7 @@ pub(crate) struct KeySource {
 }
 
 impl KeySource {
-    pub(crate) fn of_file(file: &Path) -> Self {
+    pub(crate) fn from_file(file: &Path) -> Self {
         Self { key_file: file.to_owned(), key_command: Vec::new() }
     }
 
@@ -51,9 +51,9 @@ impl KeySource {
 }
 
 /// A child process that is killed when this is dropped.
-struct Running(Child);
+struct ChildGuard(Child);
 
-impl Drop for Running {
+impl Drop for ChildGuard {
     fn drop(&mut self) {
         // Both fail only if the process has already ended.
         let _ = self.0.kill().and_then(|()| self.0.wait());
@@ -63,7 +63,7 @@ impl Drop for Running {
 /// Reads the keys from the program's stdout. Its stderr goes to the log.
 async fn run_command(clock: &Clock, program: &str, arguments: &[String]) -> Result<MasterKeys, String> {
     let spawned = Command::new(program).args(arguments).stdin(Stdio::null()).stdout(Stdio::piped()).spawn();
-    let mut child = Running(spawned.map_err(|error| format!("it cannot be started: {error}"))?);
+    let mut child = ChildGuard(spawned.map_err(|error| format!("it cannot be started: {error}"))?);
     let output = child.0.stdout.take().ok_or("it has no output")?;
     let finishing = async {
         let keys = tokio::task::spawn_blocking(|| MasterKeys::read(output)).await.map_err(|error| error.to_string())?;

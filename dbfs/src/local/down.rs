@@ -10,7 +10,7 @@ use rustix::process::Signal;
 
 use super::launch::stop_all;
 use super::layout::{InstallationDir, installation_dir};
-use super::process::{Identity, Running};
+use super::process::{Identity, RunningProcesses};
 
 const POLL: Duration = Duration::from_millis(50);
 
@@ -62,7 +62,7 @@ pub(crate) async fn stop(context: &Context, home: &InstallationDir) -> usize {
     let plan = home.plan().ok().flatten();
     let find = || match &plan {
         Some(plan) => home.running_processes(plan),
-        None => Running::load(&home.running()),
+        None => RunningProcesses::load(&home.running_file()),
     };
     let running = find();
     let count = running.processes.len();
@@ -71,13 +71,13 @@ pub(crate) async fn stop(context: &Context, home: &InstallationDir) -> usize {
         supervisor.signal(Signal::TERM);
         // A process that was stopped with Ctrl-Z handles the signal only after it continues.
         supervisor.signal(Signal::CONT);
-        while Identity::runs(supervisor) {
+        while Identity::is_running(supervisor) {
             clock.sleep(POLL).await;
         }
     }
     stop_all(&find().processes, clock).await;
     // No process runs any more, so `running.json` is obsolete.
-    let _ = std::fs::remove_file(home.running());
+    let _ = std::fs::remove_file(home.running_file());
     count
 }
 

@@ -69,7 +69,7 @@ fn with_key(file: &Path, key: &Path, is_named: bool) -> Result<Option<String>, F
     let text = common::text::read(file).map_err(|error| Failure::local("cannot read", file, &error))?;
     let present = common::config::parse::<Config>(&text).map_err(|reason| refuse(&reason))?.encryption;
     if present.is_set() {
-        let is_other = is_named && present != KeySource::of_file(key);
+        let is_other = is_named && present != KeySource::from_file(key);
         return if is_other { Err(refuse("it names another master key")) } else { Ok(None) };
     }
     let path = key.to_str().ok_or_else(|| refuse("the path is not valid UTF-8"))?;

@@ -41,7 +41,7 @@ fn grow(context: &Context, home: &InstallationDir, plan: &Plan, count: u32) -> R
         Failure::of(ErrorCode::Exists, message).hint("start it without --gateways, which can only add gateways")
     })?;
     // The ports of stopped processes appear free, so request extra ports. Those that the plan already uses are skipped.
-    let candidates = ports::free(plan.addresses().len() as u32 + added * GATEWAY_PORTS, &context.seams.random);
+    let candidates = ports::find_free(plan.addresses().len() as u32 + added * GATEWAY_PORTS, &context.seams.random);
     let grown = plan.with_gateways(added, candidates.into_iter()).ok_or_else(ports::exhausted)?;
     provision::create_gateways(home, &grown, existing)?;
     Ok(grown)

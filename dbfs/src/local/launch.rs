@@ -21,8 +21,8 @@ use common::time::Clock;
 use proto::error::ErrorCode;
 use rustix::process::Signal;
 
-use super::layout::{InstallationDir, Kind, Plan, threads_each};
-use super::process::{Identity, Running};
+use super::layout::{InstallationDir, Kind, Plan, threads_per_runtime};
+use super::process::{Identity, RunningProcesses};
 use crate::signals::DETACH;
 
 /// Tokio reads the number of worker threads from this variable.
@@ -37,13 +37,13 @@ const LOG_TAIL_LINES_MAX: usize = 6;
 #[derive(Debug)]
 pub(crate) struct LocalProcesses {
     home: InstallationDir,
-    running: Running,
+    running: RunningProcesses,
     children: BTreeMap<String, Child>,
 }
 
 /// A process that ended without being stopped, or could not be started.
 #[derive(Debug)]
-pub(crate) struct Ended {
+pub(crate) struct ExitedProcess {
     pub(crate) name: String,
     /// The exit status, or why the process could not be started.
     pub(crate) reason: String,
@@ -51,7 +51,7 @@ pub(crate) struct Ended {
     log_tail: String,
 }
 
-impl Ended {
+impl ExitedProcess {
     /// Records that the process `name` is not running, and reads the end of its log.
     pub(super) fn new(home: &InstallationDir, name: &str, reason: &str) -> Self {
         Self { name: name.to_owned(), reason: reason.to_owned(), log_tail: tail(&home.log(name)) }
@@ -59,7 +59,7 @@ impl Ended {
 }
 
 /// The process, its exit status and its last error.
-impl fmt::Display for Ended {
+impl fmt::Display for ExitedProcess {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} does not run ({})", self.name, self.reason)?;
         // The last log lines of a failed server are `error[CODE]: ...` and a hint.
@@ -86,12 +86,12 @@ fn own_name() -> OsString {
 
 impl LocalProcesses {
     /// `running` lists the processes of `home` that are already running.
-    pub(crate) fn new(home: InstallationDir, running: Running) -> Self {
+    pub(crate) fn new(home: InstallationDir, running: RunningProcesses) -> Self {
         Self { home, running, children: BTreeMap::new() }
     }
 
     /// Starts every process of `plan` that does not run, founders first. Returns those that could not be started.
-    pub(crate) fn start_all(&mut self, plan: &Plan) -> Vec<Ended> {
+    pub(crate) fn start_all(&mut self, plan: &Plan) -> Vec<ExitedProcess> {
         let mut missing = Vec::new();
         for (process, kind, founds) in plan.processes() {
             if self.running.processes.contains_key(&process.name) {
@@ -99,7 +99,7 @@ impl LocalProcesses {
             }
             if let Err(failure) = self.start(&process.name, kind, founds && !plan.founded) {
                 let (name, reason) = (process.name.clone(), failure.message);
-                missing.push(Ended { name, reason, log_tail: String::new() });
+                missing.push(ExitedProcess { name, reason, log_tail: String::new() });
             }
         }
         missing
@@ -122,17 +122,17 @@ impl LocalProcesses {
             command.arg("--found");
         }
         if std::env::var_os(RUNTIME_THREADS).is_none() {
-            command.env(RUNTIME_THREADS, threads_each().to_string());
+            command.env(RUNTIME_THREADS, threads_per_runtime().to_string());
         }
         // Use a separate process group, so that Ctrl-C reaches only this process, which then stops its children
         // gracefully.
         command.process_group(0).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(log);
         let child = command.spawn().map_err(fail)?;
-        if let Some(identity) = Identity::of(child.id()) {
+        if let Some(identity) = Identity::from_pid(child.id()) {
             self.running.processes.insert(name.to_owned(), identity);
         }
         self.children.insert(name.to_owned(), child);
-        if let Err(failure) = self.running.save(&self.home.running()) {
+        if let Err(failure) = self.running.save(&self.home.running_file()) {
             tracing::warn!(%failure, "cannot write running.json; processes are still found by command line");
         }
         Ok(())
@@ -141,21 +141,21 @@ impl LocalProcesses {
     /// Records this process as the supervisor of its children.
     pub(crate) fn supervise(&mut self) -> Result<(), Failure> {
         self.running.supervisor = Identity::own();
-        self.running.save(&self.home.running())
+        self.running.save(&self.home.running_file())
     }
 
     /// Returns the processes that ended since the last call, both children and processes that were found running.
-    pub(crate) fn ended(&mut self) -> Vec<Ended> {
+    pub(crate) fn reap_exited(&mut self) -> Vec<ExitedProcess> {
         let mut ended = Vec::new();
         for (name, child) in &mut self.children {
             // `try_wait` fails only for a process that is not our child.
             if let Ok(Some(status)) = child.try_wait() {
-                ended.push(Ended::new(&self.home, name, &status.to_string()));
+                ended.push(ExitedProcess::new(&self.home, name, &status.to_string()));
             }
         }
         for (name, process) in &self.running.processes {
-            if !self.children.contains_key(name) && !process.runs() {
-                ended.push(Ended::new(&self.home, name, "it ended"));
+            if !self.children.contains_key(name) && !process.is_running() {
+                ended.push(ExitedProcess::new(&self.home, name, "it ended"));
             }
         }
         for end in &ended {
@@ -165,7 +165,7 @@ impl LocalProcesses {
         ended
     }
 
-    pub(crate) fn runs(&self, name: &str) -> bool {
+    pub(crate) fn is_running(&self, name: &str) -> bool {
         self.running.processes.contains_key(name)
     }
 
@@ -192,7 +192,7 @@ impl LocalProcesses {
     /// Stops all processes of the installation: SIGTERM, and SIGKILL after [`STOP_GRACE`].
     pub(crate) async fn stop(mut self, clock: &Clock) {
         let all = std::mem::take(&mut self.running.processes);
-        self.end(&all, clock).await;
+        self.stop_and_reap(&all, clock).await;
     }
 
     /// Stops only the children, not the processes that were found running.
@@ -201,10 +201,10 @@ impl LocalProcesses {
             .into_iter()
             .partition(|(name, _)| self.children.contains_key(name));
         self.running.processes = before;
-        self.end(&own, clock).await;
+        self.stop_and_reap(&own, clock).await;
     }
 
-    async fn end(&mut self, processes: &BTreeMap<String, Identity>, clock: &Clock) {
+    async fn stop_and_reap(&mut self, processes: &BTreeMap<String, Identity>, clock: &Clock) {
         stop_all(processes, clock).await;
         for child in self.children.values_mut() {
             // The child has ended; this reaps it.
@@ -214,9 +214,9 @@ impl LocalProcesses {
         self.running.supervisor = None;
         // An error does no harm: running processes are found without this file too.
         let _ = if self.running.processes.is_empty() {
-            std::fs::remove_file(self.home.running()).map_err(drop)
+            std::fs::remove_file(self.home.running_file()).map_err(drop)
         } else {
-            self.running.save(&self.home.running()).map_err(drop)
+            self.running.save(&self.home.running_file()).map_err(drop)
         };
     }
 }
@@ -236,7 +236,7 @@ pub(crate) async fn stop_all(processes: &BTreeMap<String, Identity>, clock: &Clo
         process.signal(Signal::TERM);
     }
     let began = clock.now();
-    while processes.values().any(Identity::runs) {
+    while processes.values().any(Identity::is_running) {
         if clock.now().since(began) > STOP_GRACE {
             for process in processes.values() {
                 process.signal(Signal::KILL);
@@ -291,7 +291,7 @@ mod tests {
             .stdin(Stdio::null())
             .spawn()
             .unwrap();
-        let processes = BTreeMap::from([("deaf".to_owned(), Identity::of(deaf.id()).unwrap())]);
+        let processes = BTreeMap::from([("deaf".to_owned(), Identity::from_pid(deaf.id()).unwrap())]);
         let time = common::time::ManualTime::default();
         let clock = time.clock();
         let stopping = tokio::spawn(async move { stop_all(&processes, &clock).await });

@@ -25,7 +25,7 @@ use common::disk::write_durably;
 use proto::error::ErrorCode;
 use serde::{Deserialize, Serialize};
 
-use super::process::Running;
+use super::process::RunningProcesses;
 
 const FORMAT: u32 = 1;
 
@@ -191,7 +191,7 @@ impl Plan {
     }
 
     /// The addresses of those `ports` that the plan does not use yet.
-    pub(super) fn unused(&self, ports: impl Iterator<Item = u16>) -> impl Iterator<Item = String> {
+    pub(super) fn unused_addresses(&self, ports: impl Iterator<Item = u16>) -> impl Iterator<Item = String> {
         let used = self.addresses();
         ports.map(|port| format!("127.0.0.1:{port}")).filter(move |one| !used.contains(&one.as_str()))
     }
@@ -199,7 +199,7 @@ impl Plan {
     /// Gives each node one of the unused `ports` for the Redis protocol; `None` if there are too few. These ports
     /// follow those of the gateways, because scripts may rely on the offsets of the other ports from `--first-port`.
     pub(crate) fn with_resp(&self, ports: impl Iterator<Item = u16>) -> Option<Self> {
-        let (mut plan, mut free) = (self.clone(), self.unused(ports));
+        let (mut plan, mut free) = (self.clone(), self.unused_addresses(ports));
         for node in plan.clusters.iter_mut().flat_map(|cluster| &mut cluster.nodes) {
             node.resp = free.next()?;
         }
@@ -208,7 +208,7 @@ impl Plan {
 
     /// Adds `count` gateways on those `ports` that the plan does not use yet; `None` if there are too few.
     pub(crate) fn with_gateways(&self, count: u32, ports: impl Iterator<Item = u16>) -> Option<Self> {
-        let mut free = self.unused(ports);
+        let mut free = self.unused_addresses(ports);
         let mut gateways = self.gateways().to_vec();
         for _ in 0..count {
             let (name, web) = (format!("gateway-{}", gateways.len() + 1), format!("http://{}", free.next()?));
@@ -219,7 +219,7 @@ impl Plan {
 
     /// Gives each gateway one of the unused `ports` for S3; `None` if there are too few. These ports are assigned last.
     pub(crate) fn with_s3(&self, ports: impl Iterator<Item = u16>) -> Option<Self> {
-        let (mut plan, mut free) = (self.clone(), self.unused(ports));
+        let (mut plan, mut free) = (self.clone(), self.unused_addresses(ports));
         for gateway in plan.gateways.iter_mut().flatten() {
             gateway.s3 = format!("http://{}", free.next()?);
         }
@@ -270,7 +270,7 @@ impl Plan {
     }
 
     /// Returns a name or address that occurs twice, if any.
-    fn repeated(&self) -> Option<&str> {
+    fn find_duplicate(&self) -> Option<&str> {
         let mut seen = std::collections::BTreeSet::new();
         let names = self.processes().into_iter().map(|(process, ..)| process.name.as_str());
         names.chain(self.addresses()).find(|text| !seen.insert(*text))
@@ -306,7 +306,7 @@ pub(crate) enum Kind<'a> {
 pub(crate) struct InstallationDir(PathBuf);
 
 /// Threads for each runtime of each process. All processes share this machine.
-pub(crate) fn threads_each() -> u32 {
+pub(crate) fn threads_per_runtime() -> u32 {
     let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     u32::try_from(cores / 4).unwrap_or(u32::MAX).max(1)
 }
@@ -353,27 +353,27 @@ impl InstallationDir {
     }
 
     /// The file that lists the running processes ([`RunningProcesses`]).
-    pub(crate) fn running(&self) -> PathBuf {
+    pub(crate) fn running_file(&self) -> PathBuf {
         self.0.join("running.json")
     }
 
     /// The file that a `dbfs up` locks while it uses the directory.
-    pub(crate) fn lock(&self) -> PathBuf {
+    pub(crate) fn lock_file(&self) -> PathBuf {
         self.0.join("dbfs-local.lock")
     }
 
     /// The file that another `dbfs up` creates to ask the supervisor to start the missing processes.
-    pub(crate) fn request(&self) -> PathBuf {
+    pub(crate) fn start_request_file(&self) -> PathBuf {
         self.0.join("start-missing")
     }
 
-    pub(crate) fn running_processes(&self, plan: &Plan) -> Running {
+    pub(crate) fn running_processes(&self, plan: &Plan) -> RunningProcesses {
         let all = plan.processes();
         let configs = all.iter().map(|(process, _, _)| {
             let config = self.config(&process.name);
             (process.name.clone(), config)
         });
-        Running::find(&self.running(), &configs.collect())
+        RunningProcesses::find(&self.running_file(), &configs.collect())
     }
 
     fn plan_file(&self) -> PathBuf {
@@ -428,7 +428,7 @@ fn parse_plan(text: &[u8]) -> Result<Plan, String> {
         return Err(format!("it has format {}, but this build supports format {FORMAT}", plan.format));
     }
     plan.size().check(plan.durability).map_err(|failure| failure.message)?;
-    match plan.repeated() {
+    match plan.find_duplicate() {
         Some(text) => Err(format!("'{text}' appears twice")),
         None => Ok(plan),
     }
@@ -500,7 +500,7 @@ mod tests {
         let plan = old.with_gateways(1, 20_000..).unwrap().with_gateways(1, 20_000..).unwrap();
         let urls: Vec<_> = plan.gateways().iter().map(|one| &one.web).collect();
         assert_eq!(urls, ["http://127.0.0.1:20024", "http://127.0.0.1:20026"]);
-        assert_eq!(plan.repeated(), None);
+        assert_eq!(plan.find_duplicate(), None);
         let grown = plan.with_resp(20_000..).unwrap().with_gateways(1, 20_000..).unwrap();
         assert_eq!(grown.clusters[0].nodes[0].resp, "127.0.0.1:20028");
         assert_eq!(grown.gateways()[2].web, "http://127.0.0.1:20034");
@@ -523,7 +523,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_plan_is_refused_or_has_one_meaning() {
+    fn mutated_plan_is_refused_or_round_trips() {
         let plan = Plan::new(SIZE, Durability::Full, 20_000..).unwrap();
         let (write, read) = (|plan: &Plan| serde_json::to_vec(plan).unwrap(), |bytes: &[u8]| parse_plan(bytes).ok());
         dbfs_tests::fuzz::run(&[dbfs_tests::fuzz::Target::new("plan of an installation", [plan], write, read)]);

@@ -27,17 +27,17 @@ pub(crate) struct Identity {
 
 impl Identity {
     /// Returns `None` if no process `pid` runs.
-    pub(crate) fn of(pid: u32) -> Option<Self> {
-        Some(Self { pid, started: started(pid)?, boot: boot() })
+    pub(crate) fn from_pid(pid: u32) -> Option<Self> {
+        Some(Self { pid, started: start_ticks(pid)?, boot: boot_id() })
     }
 
     pub(crate) fn own() -> Option<Self> {
-        Self::of(std::process::id())
+        Self::from_pid(std::process::id())
     }
 
     /// Whether the process still runs. A zombie does not count as running.
-    pub(crate) fn runs(&self) -> bool {
-        Self::of(self.pid).as_ref() == Some(self)
+    pub(crate) fn is_running(&self) -> bool {
+        Self::from_pid(self.pid).as_ref() == Some(self)
     }
 
     /// Sends `signal` if the process is still running. Returns whether it was sent.
@@ -48,14 +48,14 @@ impl Identity {
         let Ok(descriptor) = pidfd_open(pid, PidfdFlags::empty()) else {
             return false;
         };
-        self.runs() && pidfd_send_signal(descriptor, signal).is_ok()
+        self.is_running() && pidfd_send_signal(descriptor, signal).is_ok()
     }
 }
 
 /// The start time of `pid` in clock ticks, or `None` if the process does not exist or is a zombie. While a process
 /// exits, its first thread may be a zombie while another thread still holds the ports and the data directory. Such a
 /// process counts as running.
-fn started(pid: u32) -> Option<u64> {
+fn start_ticks(pid: u32) -> Option<u64> {
     let text = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     // The name of the command, in parentheses, may contain spaces and parentheses itself.
     let (_, rest) = text.rsplit_once(") ")?;
@@ -69,7 +69,7 @@ fn started(pid: u32) -> Option<u64> {
 }
 
 /// The servers of this machine that run with one of `configs`, found by their command lines.
-fn roles_of(configs: &BTreeMap<String, PathBuf>) -> Vec<(String, Identity)> {
+fn find_servers(configs: &BTreeMap<String, PathBuf>) -> Vec<(String, Identity)> {
     let all = std::fs::read_dir("/proc").into_iter().flatten().flatten();
     let pids = all.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
     pids.filter_map(|pid| {
@@ -81,33 +81,33 @@ fn roles_of(configs: &BTreeMap<String, PathBuf>) -> Vec<(String, Identity)> {
         }
         let config = Path::new(OsStr::from_bytes(arguments.next()?));
         let (name, _) = configs.iter().find(|(_, own)| own.as_path() == config)?;
-        Some((name.clone(), Identity::of(pid)?))
+        Some((name.clone(), Identity::from_pid(pid)?))
     })
     .collect()
 }
 
-fn boot() -> String {
+fn boot_id() -> String {
     std::fs::read_to_string("/proc/sys/kernel/random/boot_id").map(|text| text.trim().to_owned()).unwrap_or_default()
 }
 
 /// The running processes of an installation, as `running.json` records them.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-pub(crate) struct Running {
+pub(crate) struct RunningProcesses {
     /// The `dbfs up` that runs in the foreground and restarts its children, if there is one.
     pub(crate) supervisor: Option<Identity>,
     /// The servers, by name.
     pub(crate) processes: BTreeMap<String, Identity>,
 }
 
-impl Running {
+impl RunningProcesses {
     /// Reads `path` and leaves out processes that have ended. A missing or damaged file counts as empty.
     pub(crate) fn load(path: &Path) -> Self {
         let all: Self =
             std::fs::read(path).ok().and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default();
         Self {
-            supervisor: all.supervisor.filter(Identity::runs),
-            processes: all.processes.into_iter().filter(|(_, process)| process.runs()).collect(),
+            supervisor: all.supervisor.filter(Identity::is_running),
+            processes: all.processes.into_iter().filter(|(_, process)| process.is_running()).collect(),
         }
     }
 
@@ -117,7 +117,7 @@ impl Running {
     pub(crate) fn find(path: &Path, configs: &BTreeMap<String, PathBuf>) -> Self {
         let mut running = Self::load(path);
         running.processes.retain(|name, _| configs.contains_key(name));
-        for (name, identity) in roles_of(configs) {
+        for (name, identity) in find_servers(configs) {
             running.processes.entry(name).or_insert(identity);
         }
         running
@@ -144,15 +144,15 @@ mod tests {
     #[test]
     fn another_process_with_the_same_id_gets_no_signal() {
         let mut child = child();
-        let own = Identity::of(child.id()).unwrap();
-        assert!(own.runs());
+        let own = Identity::from_pid(child.id()).unwrap();
+        assert!(own.is_running());
         let older = Identity { started: own.started - 1, ..own.clone() };
         let of_another_boot = Identity { boot: "other".to_owned(), ..own.clone() };
         assert!(!older.signal(Signal::KILL) && !of_another_boot.signal(Signal::KILL));
         assert_eq!(child.try_wait().unwrap(), None);
         assert!(own.signal(Signal::KILL));
         child.wait().unwrap();
-        assert!(!own.runs() && !own.signal(Signal::KILL));
+        assert!(!own.is_running() && !own.signal(Signal::KILL));
     }
 
     #[test]
@@ -171,35 +171,35 @@ mod tests {
             .stdin(Stdio::piped())
             .spawn()
             .unwrap();
-        let of = |running: &Running| running.processes.get("alpha-1").map(|found| found.pid);
-        while of(&Running::find(&file, &configs)).is_none() {
+        let of = |running: &RunningProcesses| running.processes.get("alpha-1").map(|found| found.pid);
+        while of(&RunningProcesses::find(&file, &configs)).is_none() {
             std::thread::yield_now();
         }
         for text in ["", "{", r#"{"supervisor":null,"processes":{"old":7}}"#] {
             std::fs::write(&file, text).unwrap();
-            assert_eq!(of(&Running::find(&file, &configs)), Some(role.id()), "{text}");
+            assert_eq!(of(&RunningProcesses::find(&file, &configs)), Some(role.id()), "{text}");
         }
         let others = BTreeMap::from([("alpha-1".to_owned(), directory.path().join("config.yaml"))]);
-        assert_eq!(of(&Running::find(&file, &others)), None);
+        assert_eq!(of(&RunningProcesses::find(&file, &others)), None);
         role.kill().unwrap();
         role.wait().unwrap();
-        assert_eq!(of(&Running::find(&file, &configs)), None);
+        assert_eq!(of(&RunningProcesses::find(&file, &configs)), None);
     }
 
     #[test]
     fn ended_processes_are_left_out() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("running.json");
-        assert_eq!(Running::load(&path), Running::default());
+        assert_eq!(RunningProcesses::load(&path), RunningProcesses::default());
         let mut child = child();
-        let running = Running {
+        let running = RunningProcesses {
             supervisor: Identity::own(),
-            processes: BTreeMap::from([("a".to_owned(), Identity::of(child.id()).unwrap())]),
+            processes: BTreeMap::from([("a".to_owned(), Identity::from_pid(child.id()).unwrap())]),
         };
         running.save(&path).unwrap();
-        assert_eq!(Running::load(&path), running);
+        assert_eq!(RunningProcesses::load(&path), running);
         child.kill().unwrap();
         child.wait().unwrap();
-        assert!(Running::load(&path).processes.is_empty());
+        assert!(RunningProcesses::load(&path).processes.is_empty());
     }
 }

@@ -16,7 +16,7 @@ use common::units::ByteCount;
 use proto::error::ErrorCode;
 use serde_json::Value;
 
-use super::layout::{Cluster, Durability, InstallationDir, Kind, Plan, Process, threads_each};
+use super::layout::{Cluster, Durability, InstallationDir, Kind, Plan, Process, threads_per_runtime};
 use super::ready::ADMIN;
 use crate::config::{Config, host};
 
@@ -33,8 +33,8 @@ pub(crate) fn create_files(
     tune: impl Fn(&mut Config),
 ) -> Result<(), Failure> {
     create_private(home.path())?;
-    let authority = Authority::open_or_create(&created(home.ca())?)?;
-    password(home, random)?;
+    let authority = Authority::open_or_create(&ensure_directory(home.ca())?)?;
+    ensure_password(home, random)?;
     let nodes = u64::from(plan.size().clusters * plan.size().nodes);
     let capacity = ByteCount::new(free_space(home.path())?.get() / 1000 * SHARED_PERMILLE / nodes.max(1));
     for (process, kind, _) in plan.processes() {
@@ -46,7 +46,7 @@ pub(crate) fn create_files(
             Kind::Gateway => (Role::Gateway, gateway(home, plan, process)),
         };
         if kind != Kind::Gateway {
-            created(home.data(&process.name))?;
+            ensure_directory(home.data(&process.name))?;
         }
         tune(&mut config);
         create_process(home, &authority, &process.name, &role, &config)?;
@@ -70,14 +70,14 @@ fn create_process(
     role: &Role,
     config: &Config,
 ) -> Result<(), Failure> {
-    authority.issue(role, &[LOOPBACK.to_owned()], &created(home.identity(name))?)?;
+    authority.issue(role, &[LOOPBACK.to_owned()], &ensure_directory(home.identity(name))?)?;
     let heading = format!("{name} of a local installation, created by `dbfs up`, which keeps your changes.");
     write_config(&home.config(name), &heading, config)
 }
 
 /// Checks that `home` is missing, empty, or an installation, and not a directory with other files.
 pub(crate) fn check_directory(home: &InstallationDir) -> Result<(), Failure> {
-    if home.lock().exists() {
+    if home.lock_file().exists() {
         return Ok(());
     }
     let mut entries = match std::fs::read_dir(home.path()) {
@@ -104,13 +104,13 @@ pub(crate) fn create_for_server(directory: &Path) -> Result<(), Failure> {
     created.map_err(|error| Failure::local("cannot create", directory, &error))
 }
 
-fn created(directory: std::path::PathBuf) -> Result<std::path::PathBuf, Failure> {
+fn ensure_directory(directory: std::path::PathBuf) -> Result<std::path::PathBuf, Failure> {
     create_private(&directory)?;
     Ok(directory)
 }
 
 /// Writes a random password, unless there is one already.
-fn password(home: &InstallationDir, random: &Random) -> Result<(), Failure> {
+fn ensure_password(home: &InstallationDir, random: &Random) -> Result<(), Failure> {
     let path = home.password_file();
     if path.exists() {
         return Ok(());
@@ -124,7 +124,7 @@ pub(crate) fn free_space(directory: &Path) -> Result<ByteCount, Failure> {
     Ok(space.map_err(|error| Failure::local("cannot read the free space of", directory, &error))?.available)
 }
 
-fn others(all: &[Process], own: &Process) -> Vec<String> {
+fn peer_addresses(all: &[Process], own: &Process) -> Vec<String> {
     let others = all.iter().filter(|process| process.name != own.name);
     others.map(|process| process.control.clone()).collect()
 }
@@ -138,7 +138,7 @@ fn supernode(home: &InstallationDir, plan: &Plan, process: &Process) -> Config {
     own.data_dir = home.data(&process.name);
     own.identity_dir = home.identity(&process.name);
     own.listen.clone_from(&process.control);
-    own.join = others(&plan.supernodes, process);
+    own.join = peer_addresses(&plan.supernodes, process);
     own.voters = plan.size().supernodes;
     own.admin.user = ADMIN.to_owned();
     own.admin.password_file = home.password_file();
@@ -164,9 +164,9 @@ fn chunkserver(
     own.listen.control.clone_from(&process.control);
     own.listen.data.clone_from(&process.data);
     own.kv.listen.clone_from(&process.resp);
-    own.join = others(&cluster.nodes, process);
+    own.join = peer_addresses(&cluster.nodes, process);
     own.voters = plan.size().voters();
-    let threads = threads_each();
+    let threads = threads_per_runtime();
     own.limits.control_threads = own.limits.control_threads.min(threads);
     own.limits.data_threads = own.limits.data_threads.min(threads);
     own.supernodes = plan.seeds();
@@ -196,7 +196,7 @@ fn gateway(home: &InstallationDir, plan: &Plan, process: &Process) -> Config {
 /// Writes the comment `heading` and the non-default keys of `config` to `path`.
 pub(crate) fn write_config(path: &Path, heading: &str, config: &Config) -> Result<(), Failure> {
     let fail = |error: std::io::Error| Failure::local("cannot write", path, &error);
-    let differing = differing(config).map_err(|error| fail(error.into()))?;
+    let differing = non_default_values(config).map_err(|error| fail(error.into()))?;
     let text = common::config::to_yaml(&differing).map_err(|reason| fail(std::io::Error::other(reason)))?;
     let text = format!(
         "# {heading}\n# Missing keys have their defaults: `dbfs config-defaults` lists and explains every key.\n{text}"
@@ -205,19 +205,19 @@ pub(crate) fn write_config(path: &Path, heading: &str, config: &Config) -> Resul
 }
 
 /// The keys of `config` whose values are not the defaults.
-fn differing(config: &Config) -> serde_json::Result<Value> {
+fn non_default_values(config: &Config) -> serde_json::Result<Value> {
     let (own, default) = (serde_json::to_value(config)?, serde_json::to_value(Config::default())?);
-    Ok(without(own, &default).unwrap_or_else(|| Value::Object(serde_json::Map::new())))
+    Ok(strip_defaults(own, &default).unwrap_or_else(|| Value::Object(serde_json::Map::new())))
 }
 
 /// `own` without the values that equal those in `default`; `None` if nothing is left.
-fn without(own: Value, default: &Value) -> Option<Value> {
+fn strip_defaults(own: Value, default: &Value) -> Option<Value> {
     match (own, default) {
         (own, default) if own == *default => None,
         (Value::Object(own), Value::Object(default)) => {
             let kept = own.into_iter().filter_map(|(key, value)| {
                 let other = default.get(&key).unwrap_or(&Value::Null);
-                Some((key, without(value, other)?))
+                Some((key, strip_defaults(value, other)?))
             });
             Some(Value::Object(kept.collect()))
         }
@@ -269,7 +269,7 @@ mod tests {
         check_directory(&home).unwrap();
         std::fs::write(directory.path().join("thesis.tex"), "x").unwrap();
         assert_eq!(check_directory(&home).unwrap_err().code, "E_EXISTS");
-        std::fs::write(home.lock(), "").unwrap();
+        std::fs::write(home.lock_file(), "").unwrap();
         check_directory(&home).unwrap();
         check_directory(&InstallationDir::new(directory.path().join("missing"))).unwrap();
     }

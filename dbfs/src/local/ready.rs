@@ -10,7 +10,7 @@ use client::Client;
 use client::names::{ClusterState, GatewayState, Installation, Login, NodeInfo, NodeState, Report};
 use proto::error::ErrorCode;
 
-use super::launch::{Ended, LocalProcesses};
+use super::launch::{ExitedProcess, LocalProcesses};
 use super::layout::{Cluster, InstallationDir, Plan, Process, voters};
 use super::start_status::{Row, StartStatus};
 
@@ -34,13 +34,13 @@ const REPORT_AGE_MAX: Duration = Duration::from_secs(5);
 /// The first administrator of a local installation.
 pub(crate) const ADMIN: &str = "admin";
 
-pub(crate) struct Ready {
+pub(crate) struct Readiness {
     /// Logged in as the administrator if `login` is `Some`.
     pub(crate) client: Client,
     /// `None` if the administrator's password is no longer the one in the installation's directory.
     pub(crate) login: Option<Login>,
     /// Processes that could not be started, or have ended.
-    pub(crate) missing: Vec<Ended>,
+    pub(crate) missing: Vec<ExitedProcess>,
     /// Processes that run but are not ready, each with its state.
     pub(crate) waiting: Vec<String>,
     /// Whether every group has a leader, so that no founder needs `--found` any more.
@@ -68,14 +68,14 @@ pub(crate) async fn wait(
     password: Option<&str>,
     plan: &Plan,
     processes: &mut LocalProcesses,
-    mut missing: Vec<Ended>,
-) -> Result<Ready, Failure> {
+    mut missing: Vec<ExitedProcess>,
+) -> Result<Readiness, Failure> {
     let clock = &context.seams.clock;
     let mut display = StartStatus::new(&context.console);
     let began = clock.now();
     let (mut known, mut shown, mut changed) = (None, Vec::new(), began);
     loop {
-        missing.extend(processes.ended());
+        missing.extend(processes.reap_exited());
         if context.shutdown.is_triggered() {
             return Err(Failure::interrupted());
         }
@@ -109,7 +109,8 @@ pub(crate) async fn wait(
         let is_whole = waiting.is_empty()
             && missing.is_empty()
             && now.since(began) > EARLY_EXIT_WINDOW
-            && (now.since(changed) > LEVEL_WAIT_MAX || has_level(context, known.as_ref().map(|known| &known.0)).await)
+            && (now.since(changed) > LEVEL_WAIT_MAX
+                || supports_share_links(context, known.as_ref().map(|known| &known.0)).await)
             && all_accept_connections(context, plan).await;
         let is_locked_out = matches!(known, Some((_, None)));
         let is_over = is_whole
@@ -123,7 +124,7 @@ pub(crate) async fn wait(
                 // clusters with a leader (`led`) is ignored.
                 Some((client, login)) if led > 0 || login.is_none() => {
                     let is_founded = led == plan.clusters.len();
-                    Ok(Ready { client, login, missing, waiting, is_founded })
+                    Ok(Readiness { client, login, missing, waiting, is_founded })
                 }
                 _ => Err(cannot_serve(&missing, &waiting)),
             };
@@ -136,7 +137,7 @@ pub(crate) async fn wait(
 }
 
 /// Whether the supernodes have reached the feature level that added share links.
-async fn has_level(context: &Context, client: Option<&Client>) -> bool {
+async fn supports_share_links(context: &Context, client: Option<&Client>) -> bool {
     let Some(client) = client else { return false };
     matches!(context.seams.clock.timeout(REQUEST_TIMEOUT, client.list_shares(None)).await, Some(Ok(_)))
 }
@@ -164,7 +165,7 @@ async fn all_accept_connections(context: &Context, plan: &Plan) -> bool {
 
 /// The number of clusters with a leader; 0 if the names group has none.
 fn clusters_with_leader(plan: &Plan, status: &Installation) -> usize {
-    let has_leader = |cluster: &&Cluster| recent(cluster, status).is_some_and(|state| state.leader.is_some());
+    let has_leader = |cluster: &&Cluster| recent_state(cluster, status).is_some_and(|state| state.leader.is_some());
     match status.names.leader {
         Some(_) => plan.clusters.iter().filter(has_leader).count(),
         None => 0,
@@ -172,12 +173,12 @@ fn clusters_with_leader(plan: &Plan, status: &Installation) -> usize {
 }
 
 /// The state of `cluster`, unless its report may be from the previous run.
-fn recent<'a>(cluster: &Cluster, status: &'a Installation) -> Option<&'a ClusterState> {
+fn recent_state<'a>(cluster: &Cluster, status: &'a Installation) -> Option<&'a ClusterState> {
     let state = status.clusters.iter().find(|state| state.name == cluster.name);
     state.filter(|state| state.report_age.is_some_and(|age| age <= REPORT_AGE_MAX))
 }
 
-fn with_missing(mut rows: Vec<Row>, missing: &[Ended]) -> Vec<Row> {
+fn with_missing(mut rows: Vec<Row>, missing: &[ExitedProcess]) -> Vec<Row> {
     for row in &mut rows {
         if missing.iter().any(|ended| ended.name == row.name) {
             "does not run".clone_into(&mut row.state);
@@ -187,13 +188,13 @@ fn with_missing(mut rows: Vec<Row>, missing: &[Ended]) -> Vec<Row> {
     rows
 }
 
-fn cannot_serve(missing: &[Ended], waiting: &[String]) -> Failure {
+fn cannot_serve(missing: &[ExitedProcess], waiting: &[String]) -> Failure {
     if missing.is_empty() {
         let message = format!("not ready after {} s: {}", READY_TIMEOUT.as_secs(), waiting.join(", "));
         return Failure::of(ErrorCode::Start, message);
     }
     // A server reports why it exited in its last log lines: `error[CODE]: ...`.
-    let each: Vec<String> = missing.iter().map(Ended::to_string).collect();
+    let each: Vec<String> = missing.iter().map(ExitedProcess::to_string).collect();
     Failure::of(ErrorCode::ChildEnded, format!("the installation cannot serve requests: {}", each.join("\n")))
 }
 
@@ -236,7 +237,7 @@ fn rows(plan: &Plan, status: Option<&Installation>) -> Vec<Row> {
         }
     });
     let clusters = plan.clusters.iter().flat_map(|cluster| {
-        let state = status.and_then(|status| recent(cluster, status));
+        let state = status.and_then(|status| recent_state(cluster, status));
         let is_retired = status.is_some_and(|status| is_retired(plan, cluster, status));
         cluster.nodes.iter().map(move |process| {
             let row = node_row(process, cluster, state);

@@ -24,7 +24,7 @@ struct Record {
 
 impl Restarts {
     /// Records that the process `name` ended at `now`. Returns whether it is restarted at once.
-    pub(super) fn ended(&mut self, name: &str, now: Instant) -> bool {
+    pub(super) fn record_exit(&mut self, name: &str, now: Instant) -> bool {
         let record = self.0.entry(name.to_owned()).or_default();
         record.at.retain(|at| now.since(*at) < RESTARTS_WINDOW);
         let lasts = record.at.len() < RESTARTS_MAX;
@@ -33,19 +33,19 @@ impl Restarts {
     }
 
     /// Records that the process `name` could not be started at `now`; the next try is one window later.
-    pub(super) fn not_started(&mut self, name: String, now: Instant) {
+    pub(super) fn record_start_failure(&mut self, name: String, now: Instant) {
         self.0.entry(name).or_default().due = Some(now + RESTARTS_WINDOW);
     }
 
     /// Cancels all delays: every stopped process is due now.
-    pub(super) fn all_due(&mut self) {
+    pub(super) fn cancel_delays(&mut self) {
         for record in self.0.values_mut().filter(|record| record.due.is_some()) {
             record.due = Some(Instant::default());
         }
     }
 
     /// Whether the process `name` is due at `now`. If so, this records a restart.
-    pub(super) fn is_due(&mut self, name: &str, now: Instant) -> bool {
+    pub(super) fn take_due(&mut self, name: &str, now: Instant) -> bool {
         let Some(record) = self.0.get_mut(name) else {
             return false;
         };
@@ -66,18 +66,18 @@ mod tests {
     fn a_process_that_keeps_failing_is_restarted_after_a_pause() {
         let mut restarts = Restarts::default();
         let at = |millis| Instant::default() + Duration::from_millis(millis);
-        assert!(!restarts.is_due("a", at(0)));
+        assert!(!restarts.take_due("a", at(0)));
         for time in 0..RESTARTS_MAX as u64 {
-            assert!(restarts.ended("a", at(time)));
-            assert!(restarts.is_due("a", at(time)) && !restarts.is_due("a", at(time)));
+            assert!(restarts.record_exit("a", at(time)));
+            assert!(restarts.take_due("a", at(time)) && !restarts.take_due("a", at(time)));
         }
-        assert!(!restarts.ended("a", at(10)));
-        assert!(!restarts.is_due("a", at(1_000)));
-        assert!(restarts.ended("b", at(1_000)) && restarts.is_due("b", at(1_000)));
-        restarts.all_due();
-        assert!(restarts.is_due("a", at(1_000)) && !restarts.is_due("b", at(1_000)));
+        assert!(!restarts.record_exit("a", at(10)));
+        assert!(!restarts.take_due("a", at(1_000)));
+        assert!(restarts.record_exit("b", at(1_000)) && restarts.take_due("b", at(1_000)));
+        restarts.cancel_delays();
+        assert!(restarts.take_due("a", at(1_000)) && !restarts.take_due("b", at(1_000)));
         // A process that could not be started is tried again later: the cause may be gone.
-        restarts.not_started("a".to_owned(), at(1_000));
-        assert!(!restarts.is_due("a", at(60_000)) && restarts.is_due("a", at(61_000)));
+        restarts.record_start_failure("a".to_owned(), at(1_000));
+        assert!(!restarts.take_due("a", at(60_000)) && restarts.take_due("a", at(61_000)));
     }
 }

@@ -6,7 +6,7 @@ use cli::context::Context;
 use cli::output::failure::Failure;
 use proto::error::ErrorCode;
 
-use super::launch::{Ended, LocalProcesses};
+use super::launch::{ExitedProcess, LocalProcesses};
 use super::layout::{InstallationDir, Plan};
 use super::ready;
 
@@ -34,9 +34,9 @@ pub(super) async fn start_missing(
     };
     let before = missing();
     if before.is_empty() {
-        return already_running(context, home, plan);
+        return report_already_running(context, home, plan);
     }
-    let request = home.request();
+    let request = home.start_request_file();
     std::fs::write(&request, "").map_err(|error| Failure::local("cannot write", &request, &error))?;
     context.console.note(&format!("starting the missing processes: {}", before.join(", ")));
     let clock = &context.seams.clock;
@@ -59,10 +59,10 @@ pub(super) async fn start_missing(
     // Withdraws the request, so that it is not carried out much later.
     let _ = std::fs::remove_file(&request);
     if !left.is_empty() {
-        let left = left.iter().map(|name| Ended::new(home, name, "it cannot be started")).collect();
+        let left = left.iter().map(|name| ExitedProcess::new(home, name, "it cannot be started")).collect();
         check_serves(context, home, plan, left).await?;
     }
-    already_running(context, home, plan)
+    report_already_running(context, home, plan)
 }
 
 /// Prints a warning for each `missing` process. Fails if the installation cannot serve requests without them.
@@ -70,7 +70,7 @@ async fn check_serves(
     context: &Context,
     home: &InstallationDir,
     plan: &Plan,
-    missing: Vec<Ended>,
+    missing: Vec<ExitedProcess>,
 ) -> Result<(), Failure> {
     let (target, password) = ready::target(home, plan)?;
     let mut processes = LocalProcesses::new(home.clone(), home.running_processes(plan));
@@ -81,7 +81,7 @@ async fn check_serves(
     Ok(())
 }
 
-pub(super) fn already_running(context: &Context, home: &InstallationDir, plan: &Plan) -> Result<(), Failure> {
+pub(super) fn report_already_running(context: &Context, home: &InstallationDir, plan: &Plan) -> Result<(), Failure> {
     let directory = home.path().display().to_string();
     let urls: Vec<_> = plan.gateways().iter().map(|gateway| &gateway.web).collect();
     if context.console.is_json() {

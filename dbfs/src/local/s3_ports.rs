@@ -34,8 +34,8 @@ fn add(context: &Context, home: &InstallationDir, plan: &Plan, name: &str) -> Re
     let mut address = gateway.s3.listen;
     if address.is_empty() {
         // The ports of stopped processes appear free, so request extra ports.
-        let candidates = ports::free(plan.addresses().len() as u32 + 1, &context.seams.random);
-        address = plan.unused(candidates.into_iter()).next().ok_or_else(ports::exhausted)?;
+        let candidates = ports::find_free(plan.addresses().len() as u32 + 1, &context.seams.random);
+        address = plan.unused_addresses(candidates.into_iter()).next().ok_or_else(ports::exhausted)?;
         let text = with_listen(&text, &address).ok_or_else(|| refuse("set gateway.s3.listen in this file"))?;
         disk_list::write(&file, &text).map_err(|error| Failure::local("cannot write", &file, &error))?;
     } else if plan.addresses().contains(&address.as_str()) {

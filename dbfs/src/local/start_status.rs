@@ -125,9 +125,9 @@ mod tests {
     use std::sync::{Arc, Mutex};
 
     #[derive(Clone, Default)]
-    struct Written(Arc<Mutex<Vec<u8>>>);
+    struct CapturedOutput(Arc<Mutex<Vec<u8>>>);
 
-    impl Write for Written {
+    impl Write for CapturedOutput {
         fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
             self.0.lock().unwrap().extend_from_slice(bytes);
             Ok(bytes.len())
@@ -137,14 +137,14 @@ mod tests {
         }
     }
 
-    impl Written {
+    impl CapturedOutput {
         fn text(&self) -> String {
             String::from_utf8(self.0.lock().unwrap().clone()).unwrap()
         }
     }
 
-    fn start_status(verbose: u8) -> (StartStatus, Written) {
-        let written = Written::default();
+    fn start_status(verbose: u8) -> (StartStatus, CapturedOutput) {
+        let written = CapturedOutput::default();
         let mut options = Options::default();
         options.verbose += verbose;
         let console = Console::to_writers(&options, Box::new(std::io::sink()), Box::new(written.clone()));

@@ -17,11 +17,11 @@ use client::names::Login;
 use client::profile::Profile;
 use proto::error::ErrorCode;
 
-use super::launch::{Ended, LocalProcesses, is_replaced};
+use super::launch::{ExitedProcess, LocalProcesses, is_replaced};
 use super::layout::{Durability, GATEWAY_PORTS, InstallationDir, Plan, Process, Size, installation_dir};
 use super::ready::{self, ADMIN};
 use super::restarts::{RESTARTS_WINDOW, Restarts};
-use super::running_up::{already_running, start_missing};
+use super::running_up::{report_already_running, start_missing};
 use super::{down, encrypt, gateways, ports, provision, s3_ports};
 use crate::config::Config;
 use crate::salvage::pre_release;
@@ -117,7 +117,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     }
     let running = home.running_processes(&plan);
     if running.processes.len() == plan.processes().len() {
-        return already_running(context, &home, &plan);
+        return report_already_running(context, &home, &plan);
     }
     let mut processes = LocalProcesses::new(home.clone(), running);
     let up = match bring_up(context, &home, &mut plan, &mut processes).await {
@@ -135,7 +135,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     {
         context.console.warn(&failure.message);
     }
-    let shown = banner(context, &home, &plan, &up, args.detach);
+    let shown = print_banner(context, &home, &plan, &up, args.detach);
     if args.detach {
         processes.detach();
         return shown;
@@ -189,7 +189,7 @@ async fn reset(context: &Context, home: &InstallationDir) -> Result<(), Failure>
 
 fn lock(home: &InstallationDir) -> Result<Option<File>, Failure> {
     let fail = |error: std::io::Error| Failure::local("cannot use", home.path(), &error);
-    let file = File::options().write(true).create(true).truncate(false).open(home.lock()).map_err(fail)?;
+    let file = File::options().write(true).create(true).truncate(false).open(home.lock_file()).map_err(fail)?;
     Ok(file.try_lock().is_ok().then_some(file))
 }
 
@@ -206,8 +206,8 @@ pub(crate) fn create(
 ) -> Result<Plan, Failure> {
     let count = size.ports() + gateways * GATEWAY_PORTS;
     let ports = match first_port {
-        Some(first) => ports::from(first, count)?,
-        None => ports::free(count, &context.seams.random),
+        Some(first) => ports::consecutive(first, count)?,
+        None => ports::find_free(count, &context.seams.random),
     };
     let plan = Plan::new(size, durability, ports.iter().copied())
         .and_then(|plan| plan.with_gateways(gateways, ports.iter().copied()))
@@ -219,12 +219,12 @@ pub(crate) fn create(
 }
 
 #[derive(Debug)]
-pub(crate) struct Up {
+pub(crate) struct StartedInstallation {
     /// The name of the saved profile; `None` if the login or the write failed.
     pub(crate) profile: Option<String>,
     /// Logged in as the administrator, unless the password is wrong.
     pub(crate) client: Client,
-    pub(crate) missing: Vec<Ended>,
+    pub(crate) missing: Vec<ExitedProcess>,
 }
 
 /// Starts the processes that do not run, waits until they are ready, and writes the profile. If the installation cannot
@@ -234,7 +234,7 @@ pub(crate) async fn bring_up(
     home: &InstallationDir,
     plan: &mut Plan,
     processes: &mut LocalProcesses,
-) -> Result<Up, Failure> {
+) -> Result<StartedInstallation, Failure> {
     let (target, password) = ready::target(home, plan)?;
     let missing = processes.start_all(plan);
     let ready = ready::wait(context, &target, password.as_deref(), plan, processes, missing).await?;
@@ -265,7 +265,7 @@ pub(crate) async fn bring_up(
             None
         }
     };
-    Ok(Up { profile, client: ready.client, missing: ready.missing })
+    Ok(StartedInstallation { profile, client: ready.client, missing: ready.missing })
 }
 
 fn write_profile(
@@ -291,7 +291,13 @@ fn write_profile(
     Ok(name)
 }
 
-fn banner(context: &Context, home: &InstallationDir, plan: &Plan, up: &Up, detached: bool) -> Result<(), Failure> {
+fn print_banner(
+    context: &Context,
+    home: &InstallationDir,
+    plan: &Plan,
+    up: &StartedInstallation,
+    detached: bool,
+) -> Result<(), Failure> {
     let console = &context.console;
     let directory = home.path().display().to_string();
     if console.is_json() {
@@ -363,32 +369,32 @@ async fn supervise(
     let mut restarts = Restarts::default();
     let mut has_warned_of_upgrade = false;
     for name in missing {
-        restarts.not_started(name, clock.now());
+        restarts.record_start_failure(name, clock.now());
     }
     while !context.shutdown.is_triggered() {
-        for ended in processes.ended() {
+        for ended in processes.reap_exited() {
             let name = &ended.name;
-            context.console.warn(&if restarts.ended(name, clock.now()) {
+            context.console.warn(&if restarts.record_exit(name, clock.now()) {
                 format!("{name} ended ({}); starting it again", ended.reason)
             } else {
                 let pause = RESTARTS_WINDOW.as_secs();
                 format!("{name} keeps failing and is now restarted only every {pause} s: {ended}")
             });
         }
-        if home.request().exists() {
-            restarts.all_due();
+        if home.start_request_file().exists() {
+            restarts.cancel_delays();
             // If the file cannot be removed, the only effect is another harmless attempt to start the processes.
-            let _ = std::fs::remove_file(home.request());
+            let _ = std::fs::remove_file(home.start_request_file());
         }
         for (process, kind, founds) in plan.processes() {
-            if !restarts.is_due(&process.name, clock.now()) || processes.runs(&process.name) {
+            if !restarts.take_due(&process.name, clock.now()) || processes.is_running(&process.name) {
                 continue;
             }
             // A founder that failed at the first start still needs `--found`. Without the flag, the process would wait
             // forever to join a group that does not exist.
             if let Err(failure) = processes.start(&process.name, kind, founds && !plan.founded) {
                 context.console.warn(&failure.message);
-                restarts.not_started(process.name.clone(), clock.now());
+                restarts.record_start_failure(process.name.clone(), clock.now());
             } else if !has_warned_of_upgrade && is_replaced() {
                 has_warned_of_upgrade = true;
                 context.console.warn(

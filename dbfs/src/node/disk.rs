@@ -96,7 +96,7 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     context.console.answer(&json, || format!("disk {path} {} {done}", if target.dry_run { "would be" } else { "is" }))
 }
 
-fn is_same(one: &Path, other: &Path) -> bool {
+fn is_same_path(one: &Path, other: &Path) -> bool {
     std::path::absolute(one).ok() == std::path::absolute(other).ok()
 }
 
@@ -109,7 +109,7 @@ impl<'a> DiskChange<'a> {
         })?;
         let given =
             std::path::absolute(&target.path).map_err(|error| Failure::local("cannot use", &target.path, &error))?;
-        let entry = node.store.directories.iter().find(|entry| is_same(&entry.path, &given));
+        let entry = node.store.directories.iter().find(|entry| is_same_path(&entry.path, &given));
         let (is_configured, path) = (entry.is_some(), entry.map_or(given, |entry| entry.path.clone()));
         Ok(Self { context, target, mounts: Mounts::new(node.mounts_dir()), node, path, is_configured })
     }
@@ -158,7 +158,7 @@ impl<'a> DiskChange<'a> {
             without()?;
         }
         let node = self.reported_node().await?;
-        let disk = node.disks.iter().find(|disk| is_same(disk.path.as_ref(), &self.path));
+        let disk = node.disks.iter().find(|disk| is_same_path(disk.path.as_ref(), &self.path));
         let disk = disk.ok_or_else(|| self.not_found())?;
         let console = &self.context.console;
         // An offline disk needs no drain: its chunks are repaired automatically.
@@ -192,11 +192,11 @@ impl<'a> DiskChange<'a> {
             false => node.member.name == own.node,
         };
         // A newly added disk takes a moment to appear in the status.
-        let is_current = |node: &NodeInfo| match node.disks.iter().find(|disk| is_same(disk.path.as_ref(), &self.path))
-        {
-            Some(disk) => disk.id.is_some() || !is_locked(&self.path),
-            None => !self.is_configured && !node.disks.is_empty(),
-        };
+        let is_current =
+            |node: &NodeInfo| match node.disks.iter().find(|disk| is_same_path(disk.path.as_ref(), &self.path)) {
+                Some(disk) => disk.id.is_some() || !is_locked(&self.path),
+                None => !self.is_configured && !node.disks.is_empty(),
+            };
         self.wait_for("report the disk, or you are not an administrator", || async {
             let clusters = connection.client.status().await?.clusters.into_iter();
             let nodes = clusters.filter(|cluster| cluster.name == own.cluster).flat_map(|cluster| cluster.nodes);

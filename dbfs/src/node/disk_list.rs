@@ -22,7 +22,7 @@ pub(super) fn edit(text: &str, old: &[DirectoryConfig], new: &[DirectoryConfig])
     if std::mem::replace(&mut wanted.chunkserver.store.directories, new.to_vec()) != old {
         return None;
     }
-    let entries = new.iter().map(entry).collect::<Option<Vec<_>>>()?;
+    let entries = new.iter().map(format_entry).collect::<Option<Vec<_>>>()?;
     let mut candidates = text.match_indices(KEY).flat_map(|(at, _)| {
         let (head, tail) = text.split_at(at + KEY.len());
         candidates(head, tail, &entries)
@@ -42,7 +42,7 @@ fn candidates(head: &str, tail: &str, entries: &[String]) -> Vec<String> {
     ends.into_iter().map(|end| format!("{head}{list}{}", tail.split_at(end).1)).collect()
 }
 
-fn entry(directory: &DirectoryConfig) -> Option<String> {
+fn format_entry(directory: &DirectoryConfig) -> Option<String> {
     let capacity = directory.capacity_bytes.map(|bytes| format!(", capacity_bytes: {}", json!(bytes)));
     Some(format!("{{path: {}{}}}", json!(directory.path.to_str()?), capacity.unwrap_or_default()))
 }

@@ -93,7 +93,7 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     }
     if !args.dry_run {
         create_for_server(&directory)?;
-        issue(&args, role, &directory.join("identity"))?;
+        issue_identity(&args, role, &directory.join("identity"))?;
         write_config(&file, &heading, &config)?;
     }
     let path = file.display().to_string();
@@ -171,7 +171,7 @@ fn configure_node(args: &Args, directory: &Path, installation: &Installation) ->
 }
 
 /// Issues the identity, or validates an existing one.
-fn issue(args: &Args, role: Role, identity: &Path) -> Result<(), Failure> {
+fn issue_identity(args: &Args, role: Role, identity: &Path) -> Result<(), Failure> {
     if let Some(ca) = &args.ca_dir {
         return cert::identity::issue(ca, &CertificateContent::new(role, std::slice::from_ref(&args.host)), identity);
     }

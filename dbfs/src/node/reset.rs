@@ -7,7 +7,7 @@ use cli::context::Context;
 use cli::output::failure::Failure;
 use serde_json::json;
 
-use crate::stopped::{check_owner, explain};
+use crate::stopped::{check_owner, node_failure};
 use crate::{config, role};
 
 /// Lets a stopped node that lost its data_dir rejoin with the chunks on its disks.
@@ -38,15 +38,15 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     // Only the node's own user may read its files (P9).
     rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o077));
     let mut config = config::load(&args.config, &context.environment, &args.set)?;
-    config.name_host();
+    config.set_default_host();
     let (own, source) = (config.chunkserver, config.encryption);
-    role::check(own.validate(), &own.identity_dir, &own.data_dir)?;
+    role::check_startup(own.validate(), &own.identity_dir, &own.data_dir)?;
     for directory in &own.store.directories {
         check_owner(&directory.path)?;
     }
     let seams = role::seams(context, source.load(context).await?);
     let restored = chunkserver::restore(&own, &seams, args.dry_run).await;
-    let restored = restored.map_err(|error| explain(&error))?;
+    let restored = restored.map_err(|error| node_failure(&error))?;
     report(context, &restored, &own.cluster, args.dry_run)
 }
 

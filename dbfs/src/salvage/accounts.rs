@@ -60,25 +60,25 @@ impl<'a> Accounts<'a> {
             if self.user(name).is_some() {
                 self.report.console.note(&format!("{subject} exists in the target, and keeps its password and role"));
             } else {
-                self.change(
+                self.apply_change(
                     &subject,
                     client.import_user(name, password_hash, if *admin { Role::Admin } else { Role::User }),
                 )?;
             }
             if !enabled && *name != self.target.user {
-                self.change(&subject, client.set_user_enabled(name, false))?;
+                self.apply_change(&subject, client.set_user_enabled(name, false))?;
             }
         }
         for (name, owner, copies) in &buckets {
             let (subject, existing) = (format!("bucket {name}"), self.bucket(name));
             let came_with_user = self.user(name).is_none() && users.iter().any(|user| user.name == *name);
             if existing.is_none() && !came_with_user {
-                self.change(&subject, client.create_bucket(name, Some(owner), None))?;
+                self.apply_change(&subject, client.create_bucket(name, Some(owner), None))?;
             } else if existing.map_or(name, |found| &found.bucket.owner) != owner {
                 self.update_bucket(name, |change| change.owner = Some(owner.clone()))?;
             }
             if existing.is_none_or(|found| found.used.get() == 0 && found.bucket.copies != *copies) {
-                self.change(&subject, client.set_bucket_copies(name, *copies))?;
+                self.apply_change(&subject, client.set_bucket_copies(name, *copies))?;
             }
         }
         Ok(())
@@ -109,7 +109,7 @@ impl<'a> Accounts<'a> {
             format!("SELECT name, quota_bytes FROM users WHERE quota_bytes >= ({marker} IS NOT NULL) ORDER BY user_id");
         for (name, quota) in self.rows::<(String, u64)>("users", &query)? {
             if self.user(&name).is_none_or(|user| user.quota.is_none()) {
-                self.change(&format!("user {name}"), client.set_quota(&name, Some(ByteCount::new(quota))))?;
+                self.apply_change(&format!("user {name}"), client.set_quota(&name, Some(ByteCount::new(quota))))?;
             }
         }
         let query = "SELECT name, quota_bytes, audit_reads FROM bucket_details JOIN buckets USING (bucket_id)
@@ -139,7 +139,7 @@ impl<'a> Accounts<'a> {
             self.report.console.warn(&warning);
         }
         self.restrict()?;
-        self.share()
+        self.create_groups_and_grants()
     }
 
     /// Sets the restrictions of buckets, except those that the target already has.
@@ -158,16 +158,16 @@ impl<'a> Accounts<'a> {
         Ok(())
     }
 
-    fn share(&self) -> Result<(), Failure> {
+    fn create_groups_and_grants(&self) -> Result<(), Failure> {
         let client = &self.target.client;
         for group in self.rows::<String>("user_groups", "SELECT name FROM user_groups ORDER BY group_id")? {
-            self.change(&format!("group {group}"), client.create_group(&group))?;
+            self.apply_change(&format!("group {group}"), client.create_group(&group))?;
         }
         let query =
             "SELECT g.name, u.name FROM group_members JOIN user_groups g USING (group_id) JOIN users u USING (user_id)
             ORDER BY user_id";
         for (group, user) in self.rows::<(String, String)>("group_members", query)? {
-            self.change(&format!("group {group}"), client.change_members(&group, &[user], &[]))?;
+            self.apply_change(&format!("group {group}"), client.change_members(&group, &[user], &[]))?;
         }
         let to_user: fn(String) -> Grantee = Grantee::User;
         for (grantees, grantee) in [("users ON user_id", to_user), ("user_groups ON group_id", Grantee::Group)] {
@@ -179,7 +179,7 @@ impl<'a> Accounts<'a> {
                     continue;
                 }
                 let subject = format!("grant on {path}");
-                self.change(&subject, client.change_grant(&path.parse()?, &grantee(name), rights, Rights::NONE))?;
+                self.apply_change(&subject, client.change_grant(&path.parse()?, &grantee(name), rights, Rights::NONE))?;
             }
         }
         Ok(())
@@ -201,7 +201,7 @@ impl<'a> Accounts<'a> {
     fn rows<R: FromRow>(&self, table: &str, query: &str) -> Result<Vec<R>, Failure> {
         let (rows, is_complete) = self.names.readable_rows(query, ());
         if !is_complete && self.names.has_table(table) {
-            self.report.lose(&format!("table {table}"), damaged("some rows are unreadable"))?;
+            self.report.record_loss(&format!("table {table}"), damaged("some rows are unreadable"))?;
         }
         Ok(rows)
     }
@@ -212,14 +212,18 @@ impl<'a> Accounts<'a> {
         }
         let mut change = BucketChange::default();
         fill(&mut change);
-        self.change(&format!("bucket {name}"), self.target.client.update_bucket(name, change))
+        self.apply_change(&format!("bucket {name}"), self.target.client.update_bucket(name, change))
     }
 
     /// Sends a request unless this is a dry run, and reports a refusal.
-    fn change<T>(&self, subject: &str, request: impl Future<Output = Result<T, client::Error>>) -> Result<(), Failure> {
+    fn apply_change<T>(
+        &self,
+        subject: &str,
+        request: impl Future<Output = Result<T, client::Error>>,
+    ) -> Result<(), Failure> {
         self.report.check_interrupt()?;
         match (!self.report.is_dry_run).then(|| self.target.wait(request)) {
-            Some(Err(failure)) if failure.code != ErrorCode::GroupExists => self.report.lose(subject, failure),
+            Some(Err(failure)) if failure.code != ErrorCode::GroupExists => self.report.record_loss(subject, failure),
             _ => Ok(()),
         }
     }

@@ -53,11 +53,11 @@ impl ChunkIndex {
             CREATE TABLE records (version, idx, attempt, segment, payload_at, length, digest, checksums_at, path_hint)";
         tables.execute_batch(create).map_err(failure)?;
         let segments =
-            sources.segments.iter().map(|path| (Arc::<Path>::from(path.as_path()), sources.ciphers.of(path)));
+            sources.segments.iter().map(|path| (Arc::<Path>::from(path.as_path()), sources.ciphers.for_file(path)));
         let segments: Vec<_> = segments.collect();
         for (segment, (path, cipher)) in (0..).zip(&segments) {
             report.check_interrupt()?;
-            report.show(format!("scanning segment {} of {}", segment + 1, segments.len()));
+            report.set_stage(format!("scanning segment {} of {}", segment + 1, segments.len()));
             let records = SegmentFile::open(path, cipher).map(|file| file.scan()).unwrap_or_else(|error| {
                 report.console.warn(&format!("cannot read {}: {error}", path.display()));
                 Vec::new()
@@ -69,7 +69,7 @@ impl ChunkIndex {
                 row.insert(&tables).map_err(failure)?;
             }
         }
-        load_kept(&tables, sources, scratch, report)?;
+        load_reused_chunks(&tables, sources, scratch, report)?;
         let finish = "CREATE INDEX records_by_version ON records (version);
             CREATE INDEX records_by_attempt ON records (attempt);
             CREATE INDEX records_by_path ON records (path_hint, version); COMMIT";
@@ -124,7 +124,12 @@ impl ChunkIndex {
 
 /// Reads every node's manifests to find the chunks that updates reused from earlier versions. A segment record names
 /// only the version that it was written for.
-fn load_kept(tables: &Connection, sources: &Sources, scratch: &Scratch, report: &Report) -> Result<(), Failure> {
+fn load_reused_chunks(
+    tables: &Connection,
+    sources: &Sources,
+    scratch: &Scratch,
+    report: &Report,
+) -> Result<(), Failure> {
     for path in sources.states.iter().filter(|it| group_of(parent(it)).is_none_or(|(label, _)| label != names::LABEL)) {
         report.check_interrupt()?;
         let Some(state) = scratch.copy(path, sources, StateCopy::open, &report.console)? else { continue };

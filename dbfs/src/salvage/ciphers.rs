@@ -45,7 +45,7 @@ impl Ciphers {
     }
 
     /// The cipher of the directory that holds `file`.
-    pub(super) fn of(&self, file: &Path) -> Cipher {
+    pub(super) fn for_file(&self, file: &Path) -> Cipher {
         self.0.get(parent(file)).cloned().unwrap_or_default()
     }
 }

@@ -43,7 +43,7 @@ impl Copier<'_> {
             for entry in std::iter::from_fn(|| receiver.lock().recv().ok()).filter(|_| check().is_ok()) {
                 let copied = self.copy_entry(&entry, place);
                 if let Err(failure) =
-                    copied.or_else(|failure| self.report.lose_entry(entry.path.as_str(), entry.origin, failure))
+                    copied.or_else(|failure| self.report.record_lost_entry(entry.path.as_str(), entry.origin, failure))
                 {
                     fatal.get_or_init(|| failure);
                 }

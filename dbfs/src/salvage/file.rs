@@ -26,7 +26,7 @@ impl From<Content> for FileContent {
 
 impl FileContent {
     /// Fails unless `extents` make up a version with `size` and `digest`.
-    pub(super) fn of_extents(size: u64, digest: Digest, extents: Vec<Content>) -> Result<Self, Failure> {
+    pub(super) fn from_extents(size: u64, digest: Digest, extents: Vec<Content>) -> Result<Self, Failure> {
         let found = match extents.as_slice() {
             [only] => only.digest,
             several => digest_of_parts(several.iter().map(|extent| (extent.size, extent.digest))),
@@ -104,7 +104,7 @@ mod tests {
     #[test]
     fn missing_reordered_or_damaged_extents_are_refused() {
         let digest = digest_of_parts(["ab", "cd"].map(|text| (2, inline(text).digest)));
-        let read = |extents| FileContent::of_extents(4, digest, extents)?.digest(&Shutdown::default());
+        let read = |extents| FileContent::from_extents(4, digest, extents)?.digest(&Shutdown::default());
         assert_eq!(read(vec![inline("ab"), inline(""), inline("cd")]).ok(), Some(inline("abcd").digest));
         let damaged = Content { inline: Some("cx".into()), ..inline("cd") };
         for extents in [vec![], vec![inline("ab")], vec![inline("cd"), inline("ab")], vec![inline("ab"), damaged]] {

@@ -142,7 +142,7 @@ fn salvage(sources: &Sources, target: &Target, report: &Report, with_trash: bool
             let accounts = Accounts::read(&names, installation, report)?;
             accounts.create()?;
             // The trash comes first, because each item must briefly occupy its original path.
-            trash::carry_over(&mut tree, installation, copier)?;
+            trash::recreate(&mut tree, installation, copier)?;
             copier.copy(&|path| Ok(path.clone()), |send| tree.walk_buckets(send))?;
             let place = |path: &RemotePath| format!("/{}{path}", installation.user).parse();
             copier.copy(&place, |send| unnamed::walk(&mut tree, sources, &scratch, send))?;

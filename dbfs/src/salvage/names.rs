@@ -108,9 +108,15 @@ pub(super) fn load(sources: &Sources, scratch: &Scratch, report: &Report) -> Res
 
     let voters = best.state.voters;
     if best.state.applied().is_none() {
-        report.lose("/", damaged("no supernode's data is readable, so names, users and inline files are missing"))?;
+        report.record_loss(
+            "/",
+            damaged("no supernode's data is readable, so names, users and inline files are missing"),
+        )?;
     } else if best.state.applied() < last {
-        report.lose("/", damaged("the end of the supernodes' log is unreadable, so the latest changes are missing"))?;
+        report.record_loss(
+            "/",
+            damaged("the end of the supernodes' log is unreadable, so the latest changes are missing"),
+        )?;
     } else if 2 * logs.len() <= voters {
         let found = logs.len();
         report

@@ -15,7 +15,7 @@ use proto::error::ErrorCode;
 use rusqlite::Connection;
 use serde_json::Value;
 
-use super::sources::{Scratch, is_state};
+use super::sources::{Scratch, is_state_file};
 
 /// The format of that build's Raft state tables.
 pub(super) const STATE_FORMAT: u32 = 1;
@@ -62,7 +62,7 @@ fn has_old_state(member: &Path) -> bool {
     };
     // Only later builds write `key.pem`. Checking for it first avoids copying a database at every normal start.
     !member.join("key.pem").exists()
-        && entries(member).any(|path| is_state(&path) && format(&path) == Some(STATE_FORMAT))
+        && entries(member).any(|path| is_state_file(&path) && format(&path) == Some(STATE_FORMAT))
 }
 
 fn entries(directory: &Path) -> impl Iterator<Item = PathBuf> {

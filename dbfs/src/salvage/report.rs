@@ -37,7 +37,7 @@ pub(super) enum Origin {
 
 impl Origin {
     /// Adds this origin to the JSON object of an entry.
-    fn mark(self, mut item: Value) -> Value {
+    fn annotate(self, mut item: Value) -> Value {
         if let Some(fields) = item.as_object_mut() {
             fields.insert("trash".to_owned(), json!(self == Self::Trash));
             if let Self::History(version) = self {
@@ -75,7 +75,7 @@ impl Report {
         if self.shutdown.is_triggered() { Err(Failure::interrupted()) } else { Ok(()) }
     }
 
-    pub(super) fn show(&self, stage: String) {
+    pub(super) fn set_stage(&self, stage: String) {
         self.stage.lock().name = stage;
     }
 
@@ -97,15 +97,15 @@ impl Report {
         if !self.console.is_json() {
             return Ok(());
         }
-        self.console.object(&origin.mark(json!({"path": path, "outcome": outcome, "size": size})))
+        self.console.object(&origin.annotate(json!({"path": path, "outcome": outcome, "size": size})))
     }
 
     /// Lists `subject` as not salvaged. Returns the failure instead if it would affect all remaining files too.
-    pub(super) fn lose(&self, subject: &str, failure: Failure) -> Result<(), Failure> {
-        self.lose_entry(subject, Origin::Tree, failure)
+    pub(super) fn record_loss(&self, subject: &str, failure: Failure) -> Result<(), Failure> {
+        self.record_lost_entry(subject, Origin::Tree, failure)
     }
 
-    pub(super) fn lose_entry(&self, path: &str, origin: Origin, failure: Failure) -> Result<(), Failure> {
+    pub(super) fn record_lost_entry(&self, path: &str, origin: Origin, failure: Failure) -> Result<(), Failure> {
         let is_fatal = match failure.exit {
             Exit::Interrupted | Exit::Unavailable => true,
             Exit::Full => !matches!(failure.code, ErrorCode::Quota | ErrorCode::TooManyEntries),
@@ -117,7 +117,7 @@ impl Report {
         }
         self.totals.lock().failed += 1;
         let (code, reason) = (failure.code.to_string(), failure.message);
-        let item = origin.mark(json!({"path": path, "outcome": Outcome::Failed, "code": code, "reason": reason}));
+        let item = origin.annotate(json!({"path": path, "outcome": Outcome::Failed, "code": code, "reason": reason}));
         let place = match origin {
             Origin::Tree => String::new(),
             Origin::Trash => " (in the trash)".to_owned(),

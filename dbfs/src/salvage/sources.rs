@@ -63,7 +63,7 @@ impl Sources {
         let files = match path {
             _ if is_segment(path) => &mut self.segments,
             _ if is_in_shard(path) => return,
-            _ if is_state(path) => &mut self.states,
+            _ if is_state_file(path) => &mut self.states,
             _ if path.ends_with("log.db") => &mut self.logs,
             _ => return,
         };
@@ -93,7 +93,7 @@ fn is_in_shard(path: &Path) -> bool {
 }
 
 /// Whether `path` has the name of a state machine's file.
-pub(super) fn is_state(path: &Path) -> bool {
+pub(super) fn is_state_file(path: &Path) -> bool {
     let generation = path.file_name().and_then(|name| name.to_str()?.strip_prefix("state-")?.strip_suffix(".db"));
     generation.is_some_and(|number| number.parse::<u64>().is_ok())
 }
@@ -123,7 +123,7 @@ impl Scratch {
         open: fn(&Path, &Path, &Cipher) -> io::Result<T>,
         console: &Console,
     ) -> Result<Option<T>, Failure> {
-        match open(path, &self.new_path(), &sources.ciphers.of(path)) {
+        match open(path, &self.new_path(), &sources.ciphers.for_file(path)) {
             Ok(copy) => return Ok(Some(copy)),
             Err(error) if is_full(&error) => return Err(Self::failure(&error)),
             Err(error) => console.warn(&format!("cannot read {}: {error}", path.display())),

@@ -22,7 +22,7 @@ use super::tree::{Item, Tree};
 const UPLOADED: &str = "uploaded";
 const NEW_PARENTS: &str = "new-parents";
 
-pub(super) fn carry_over(tree: &mut Tree<'_>, target: &Installation, copier: Copier<'_>) -> Result<(), Failure> {
+pub(super) fn recreate(tree: &mut Tree<'_>, target: &Installation, copier: Copier<'_>) -> Result<(), Failure> {
     // The trash shows no digests, so the items of an earlier run are recognized by path and size.
     let mut present: BTreeMap<(String, Option<u64>), u64> = BTreeMap::new();
     for item in target.wait(target.client.trash(&RemotePath::root()).all())? {
@@ -46,7 +46,7 @@ pub(super) fn carry_over(tree: &mut Tree<'_>, target: &Installation, copier: Cop
         });
         let staging = Staging { target, item: &item, directory, staged };
         if let Err(failure) = staging.run(tree, copier, is_present) {
-            copier.report.lose_entry(item.path.as_str(), item.origin, failure)?;
+            copier.report.record_lost_entry(item.path.as_str(), item.origin, failure)?;
         }
     }
     Ok(())

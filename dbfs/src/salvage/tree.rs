@@ -80,14 +80,14 @@ impl<'a> Tree<'a> {
         let (rows, is_complete) =
             self.names.readable_rows::<(u64, String, u64)>(query, [sql(self.names.state.position.cluster_time)]);
         if !is_complete {
-            self.report.lose("/", damaged("a part of the trash is unreadable"))?;
+            self.report.record_loss("/", damaged("a part of the trash is unreadable"))?;
         }
         let mut items = Vec::new();
         for (id, text, target) in rows {
             let query = "SELECT size_bytes FROM trash t JOIN versions ON version_id = target WHERE t.trash_id = ?1 AND kind = 1";
             match (text.parse(), row::first(self.names.tables(), query, [sql(id)])) {
                 (Ok(path), Ok(size)) => items.push(Item { origin: Origin::Trash, id, path, target, size }),
-                _ => self.report.lose_entry(&text, Origin::Trash, damaged("its metadata is unreadable"))?,
+                _ => self.report.record_lost_entry(&text, Origin::Trash, damaged("its metadata is unreadable"))?,
             }
         }
         Ok(items)
@@ -98,14 +98,14 @@ impl<'a> Tree<'a> {
         let query = "SELECT version_id, name, key FROM history JOIN buckets USING (bucket_id) WHERE NOT marker ORDER BY version_id";
         let (rows, is_complete) = self.names.readable_rows::<(VersionId, String, String)>(query, ());
         if !is_complete && self.names.has_table("history") {
-            self.report.lose("/", damaged("a part of the history is unreadable"))?;
+            self.report.record_loss("/", damaged("a part of the history is unreadable"))?;
         }
         let mut items = Vec::new();
         for (version, bucket, key) in rows {
             let (origin, id) = (Origin::History(version), version.get());
             match (path_of_key(&bucket, &key), self.version(version)) {
                 (Ok(path), Ok(row)) => items.push(Item { origin, id, path, target: id, size: Some(row.size_bytes) }),
-                _ => self.report.lose_entry(
+                _ => self.report.record_lost_entry(
                     &format!("/{bucket}/{key}"),
                     origin,
                     damaged("its metadata is unreadable"),
@@ -158,13 +158,13 @@ impl<'a> Tree<'a> {
     ) -> Result<Vec<(u64, RemotePath)>, Failure> {
         let (rows, is_complete) = self.names.readable_rows::<(u64, String)>(query, [sql(id)]);
         if !is_complete {
-            self.report.lose_entry(path.as_str(), origin, damaged("a part of this directory is unreadable"))?;
+            self.report.record_lost_entry(path.as_str(), origin, damaged("a part of this directory is unreadable"))?;
         }
         let mut children = Vec::new();
         for (child, name) in rows {
             match path.join(&name) {
                 Ok(path) => children.push((child, path)),
-                Err(error) => self.report.lose_entry(&format!("{path}/{name}"), origin, error.into())?,
+                Err(error) => self.report.record_lost_entry(&format!("{path}/{name}"), origin, error.into())?,
             }
         }
         Ok(children)
@@ -179,7 +179,7 @@ impl<'a> Tree<'a> {
     ) -> Result<(), Failure> {
         let version = match self.version(id) {
             Ok(version) => version,
-            Err(failure) => return self.report.lose_entry(path.as_str(), origin, failure),
+            Err(failure) => return self.report.record_lost_entry(path.as_str(), origin, failure),
         };
         if !self.names.is_intact {
             self.reached.insert(id);
@@ -187,7 +187,7 @@ impl<'a> Tree<'a> {
         let content = if version.metadata.0.attributes.as_ref().is_some_and(|attributes| attributes.extents > 0) {
             match self.shared_content(id, &path, &version) {
                 Ok(content) => content,
-                Err(failure) => return self.report.lose_entry(path.as_str(), origin, failure),
+                Err(failure) => return self.report.record_lost_entry(path.as_str(), origin, failure),
             }
         } else {
             self.own_content(id, &path, &version)?.into()
@@ -205,7 +205,7 @@ impl<'a> Tree<'a> {
         let inline: Option<Vec<u8>> =
             row::one(self.names.tables(), "SELECT content FROM contents WHERE version_id = ?1", [sql(id)]).ok();
         let mut replicas = Vec::new();
-        for stored_as in self.stored_as(id) {
+        for stored_as in self.storage_ids(id) {
             replicas.extend(self.index.replicas(stored_as)?);
         }
         if inline.is_none() {
@@ -225,7 +225,7 @@ impl<'a> Tree<'a> {
         for source in &sources {
             extents.push(self.own_content(*source, path, &self.version(*source)?)?);
         }
-        let content = FileContent::of_extents(version.size_bytes, version.digest, extents)?;
+        let content = FileContent::from_extents(version.size_bytes, version.digest, extents)?;
         if !self.names.is_intact {
             self.shared.extend(sources);
         }
@@ -239,7 +239,7 @@ impl<'a> Tree<'a> {
     }
 
     /// The ids under which clusters may store a version. Skips tables that are damaged or do not exist yet.
-    pub(super) fn stored_as(&self, id: VersionId) -> BTreeSet<VersionId> {
+    pub(super) fn storage_ids(&self, id: VersionId) -> BTreeSet<VersionId> {
         let queries = [
             "SELECT upload_id FROM moves WHERE version_id = ?1",
             "SELECT stored_as FROM locations WHERE version_id = ?1",

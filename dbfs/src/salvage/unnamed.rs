@@ -26,7 +26,7 @@ pub(super) fn walk(tree: &mut Tree<'_>, sources: &Sources, scratch: &Scratch, vi
     let mut paths = Paths::default();
     let mut unknown: BTreeSet<VersionId> = tree.index.versions()?.into_iter().collect();
     let (known, _) = names.readable_rows("SELECT version_id FROM versions ORDER BY version_id", ());
-    for stored_as in known.iter().flat_map(|id| tree.stored_as(*id)) {
+    for stored_as in known.iter().flat_map(|id| tree.storage_ids(*id)) {
         unknown.remove(&stored_as);
     }
     if !names.is_intact {
@@ -63,7 +63,7 @@ pub(super) fn walk(tree: &mut Tree<'_>, sources: &Sources, scratch: &Scratch, vi
             Ok(content) => {
                 visit(Entry { path, metadata: BTreeMap::new(), content, modified_millis: None, origin: Origin::Tree })?
             }
-            Err(failure) => report.lose(path.as_str(), failure)?,
+            Err(failure) => report.record_loss(path.as_str(), failure)?,
         }
     }
     Ok(())

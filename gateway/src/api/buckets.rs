@@ -62,7 +62,7 @@ pub(super) struct Bucket {
 }
 
 impl Bucket {
-    async fn of(caller: &Caller, details: BucketDetails) -> Result<Self, Problem> {
+    async fn load(caller: &Caller, details: BucketDetails) -> Result<Self, Problem> {
         let history = caller.find_history_settings(&details.bucket.name).await?.unwrap_or_default();
         Ok(Self {
             name: details.bucket.name,
@@ -91,7 +91,7 @@ impl Bucket {
 #[utoipa::path(get, path = "/api/v1/buckets", tag = "buckets",
     responses((status = OK, description = "The buckets", body = Page<Bucket>)))]
 pub(super) async fn list_buckets(caller: Caller) -> Result<Json<Page<Bucket>>, Problem> {
-    let buckets = stream::iter(caller.list_bucket_details().await?).map(|details| Bucket::of(&caller, details));
+    let buckets = stream::iter(caller.list_bucket_details().await?).map(|details| Bucket::load(&caller, details));
     let buckets: Vec<Bucket> = buckets.buffered(LOOKUPS_AT_ONCE).boxed().try_collect().await?;
     Ok(Json(Page::new(buckets, None)))
 }
@@ -116,7 +116,7 @@ pub(super) async fn create_bucket(
 ) -> Result<(StatusCode, Json<Bucket>), Problem> {
     let (owner, quota) = (parse_user(new.owner.as_deref())?, new.bucket_quota_bytes.map(ByteCount::new));
     let created = caller.create_bucket(&new.name, owner, quota).await?;
-    Ok((StatusCode::CREATED, Json(Bucket::of(&caller, created).await?)))
+    Ok((StatusCode::CREATED, Json(Bucket::load(&caller, created).await?)))
 }
 
 /// Absent fields stay unchanged. Null removes a limit.
@@ -183,7 +183,7 @@ pub(super) async fn change_bucket(
     }
     let changed = caller.list_bucket_details().await?.into_iter().find(|details| details.bucket.name == name);
     let changed = changed.ok_or_else(|| Problem::not_found(format!("the bucket {name} was deleted")))?;
-    Ok(Json(Bucket::of(&caller, changed).await?))
+    Ok(Json(Bucket::load(&caller, changed).await?))
 }
 
 /// Deletes a bucket and its grants. The bucket, its trash and its history must be empty.

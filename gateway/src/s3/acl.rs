@@ -6,7 +6,7 @@ use super::call::Call;
 use super::error::{Error, Result};
 use super::object::owner;
 
-fn private(name: &str) -> (Option<dto::Owner>, Option<Vec<dto::Grant>>) {
+fn private_acl(name: &str) -> (Option<dto::Owner>, Option<Vec<dto::Grant>>) {
     let dto::Owner { display_name, id } = owner(name);
     let type_ = dto::Type::from_static(dto::Type::CANONICAL_USER);
     let grantee = Some(dto::Grantee { display_name, email_address: None, id, type_, uri: None });
@@ -28,22 +28,22 @@ fn require_private(policy: Option<dto::AccessControlPolicy>, name: &str) -> Resu
     }
 }
 
-pub(super) async fn get_of_bucket(call: &Call, _: dto::GetBucketAclInput) -> Result<dto::GetBucketAclOutput> {
-    let (owner, grants) = private(&call.settings().await?.owner);
+pub(super) async fn get_for_bucket(call: &Call, _: dto::GetBucketAclInput) -> Result<dto::GetBucketAclOutput> {
+    let (owner, grants) = private_acl(&call.settings().await?.owner);
     Ok(dto::GetBucketAclOutput { owner, grants })
 }
 
-pub(super) async fn put_of_bucket(call: &Call, input: dto::PutBucketAclInput) -> Result<dto::PutBucketAclOutput> {
+pub(super) async fn put_for_bucket(call: &Call, input: dto::PutBucketAclInput) -> Result<dto::PutBucketAclOutput> {
     // This call is only a permission check: reading the rules needs the right to manage the bucket.
     call.rules().await?;
     require_private(input.access_control_policy, &call.settings().await?.owner).map(|()| Default::default())
 }
 
-pub(super) async fn get_of_object(call: &Call, _: dto::GetObjectAclInput) -> Result<dto::GetObjectAclOutput> {
-    let (owner, grants) = private(&call.object().await?.entry.owner);
+pub(super) async fn get_for_object(call: &Call, _: dto::GetObjectAclInput) -> Result<dto::GetObjectAclOutput> {
+    let (owner, grants) = private_acl(&call.object().await?.entry.owner);
     Ok(dto::GetObjectAclOutput { owner, grants, ..Default::default() })
 }
 
-pub(super) async fn put_of_object(call: &Call, input: dto::PutObjectAclInput) -> Result<dto::PutObjectAclOutput> {
+pub(super) async fn put_for_object(call: &Call, input: dto::PutObjectAclInput) -> Result<dto::PutObjectAclOutput> {
     require_private(input.access_control_policy, &call.object().await?.entry.owner).map(|()| Default::default())
 }

@@ -27,7 +27,7 @@ pub(super) struct Address {
 
 impl Address {
     /// `domains` are the lower-case base domains of virtual hosts.
-    pub(super) fn of(request: &Parts, domains: &[String]) -> Result<Self> {
+    pub(super) fn parse(request: &Parts, domains: &[String]) -> Result<Self> {
         let host = request.headers.get(header::HOST).and_then(|host| host.to_str().ok()?.parse::<Uri>().ok());
         let host = host.as_ref().and_then(Uri::host).unwrap_or_default().to_ascii_lowercase();
         let buckets = domains.iter().filter_map(|domain| host.strip_suffix(domain.as_str())?.strip_suffix('.'));
@@ -93,7 +93,7 @@ mod tests {
             ("[::1]:7090", "/", "", ""),
         ] {
             let request = axum::http::Request::get(path).header("host", host).body(()).unwrap();
-            let address = Address::of(&request.into_parts().0, &domains).unwrap();
+            let address = Address::parse(&request.into_parts().0, &domains).unwrap();
             assert_eq!((address.bucket.as_str(), address.key.as_str()), (bucket, key), "{host}{path}");
         }
     }

@@ -62,7 +62,7 @@ impl Call {
     }
 
     /// Builds a change that applies `action` to the request's bucket, key and version.
-    pub(super) fn change_of(&self, action: Action) -> Result<Change> {
+    pub(super) fn build_change(&self, action: Action) -> Result<Change> {
         Ok(Change {
             bucket: self.bucket(),
             key: self.key(),
@@ -73,8 +73,8 @@ impl Call {
         })
     }
 
-    pub(super) async fn change(&self, action: Action) -> Result<Outcome> {
-        Ok(self.caller.objects().change(self.change_of(action)?).await?)
+    pub(super) async fn apply_change(&self, action: Action) -> Result<Outcome> {
+        Ok(self.caller.objects().change(self.build_change(action)?).await?)
     }
 
     pub(super) fn is_true(&self, header: &str) -> bool {

@@ -21,27 +21,28 @@ pub(super) async fn preflight(exchange: &Exchange, request: &Parts, bucket: &str
         return Err(Error::request("a preflight request needs Origin and Access-Control-Request-Method"));
     }
     // A missing bucket gets the same error as a bucket without a matching rule (P9).
-    let headers = granted(exchange, request, bucket).await?.ok_or_else(|| Error::denied("no CORS rule allows this"))?;
+    let headers =
+        cors_headers(exchange, request, bucket).await?.ok_or_else(|| Error::denied("no CORS rule allows this"))?;
     Ok(headers.into_response())
 }
 
 /// Adds the CORS headers to the response of a non-preflight request.
 pub(super) async fn add_headers(exchange: &Exchange, request: &Parts, bucket: &str, response: &mut HeaderMap) {
     // If the rules cannot be read, the browser withholds the response, which is safe.
-    response.extend(granted(exchange, request, bucket).await.ok().flatten().unwrap_or_default());
+    response.extend(cors_headers(exchange, request, bucket).await.ok().flatten().unwrap_or_default());
 }
 
 /// The response headers of the first rule that allows the request.
-async fn granted(exchange: &Exchange, request: &Parts, bucket: &str) -> Result<Option<HeaderMap>> {
+async fn cors_headers(exchange: &Exchange, request: &Parts, bucket: &str) -> Result<Option<HeaderMap>> {
     let header = |name| request.headers.get(name).and_then(|value| value.to_str().ok());
     let Some(origin) = header("origin").filter(|_| !bucket.is_empty()) else { return Ok(None) };
     let method = header(REQUEST_METHOD).unwrap_or(request.method.as_str());
     let asked = header("access-control-request-headers").unwrap_or_default();
     let allows = |rule: &&CorsRule| {
         let mut names = asked.split(',').map(str::trim).filter(|name| !name.is_empty());
-        is_among(origin, &rule.origins)
+        matches_any(origin, &rule.origins)
             && rule.methods.iter().any(|allowed| allowed == method)
-            && names.all(|name| is_among(name, &rule.headers))
+            && names.all(|name| matches_any(name, &rule.headers))
     };
     let client = exchange.gateway.link.read().client(None, exchange.address);
     let rules = client.objects().cors_rules(bucket).await?.rules;
@@ -65,7 +66,7 @@ async fn granted(exchange: &Exchange, request: &Parts, bucket: &str) -> Result<O
 }
 
 /// Whether `text` matches one of `patterns`, each of which may contain one `*`. Letter case is ignored.
-fn is_among(text: &str, patterns: &[String]) -> bool {
+fn matches_any(text: &str, patterns: &[String]) -> bool {
     let text = text.to_ascii_lowercase();
     patterns.iter().map(|pattern| pattern.to_ascii_lowercase()).any(|pattern| match pattern.split_once('*') {
         Some((start, end)) => text.strip_prefix(start).is_some_and(|rest| rest.ends_with(end)),
@@ -94,11 +95,11 @@ pub(super) async fn put(call: &Call, input: dto::PutBucketCorsInput) -> Result<d
         return Err(Error::xml(format!("a CORS configuration has 1 to {RULES_MAX} rules")));
     }
     let rules = asked.into_iter().map(from_xml).collect::<Result<_>>()?;
-    call.change(Action::SetCors(CorsRules { rules })).await.map(|_| Default::default())
+    call.apply_change(Action::SetCors(CorsRules { rules })).await.map(|_| Default::default())
 }
 
 pub(super) async fn delete(call: &Call, _: dto::DeleteBucketCorsInput) -> Result<dto::DeleteBucketCorsOutput> {
-    call.change(Action::SetCors(CorsRules::default())).await.map(|_| Default::default())
+    call.apply_change(Action::SetCors(CorsRules::default())).await.map(|_| Default::default())
 }
 
 fn from_xml(rule: dto::CORSRule) -> Result<CorsRule> {

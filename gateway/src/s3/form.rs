@@ -19,10 +19,10 @@ use s3s::{S3ErrorCode as Code, dto};
 
 use super::address::{Address, check_key, encode, encode_path};
 use super::auth::{Logins, Signature};
-use super::body::{Expected, Payload, Pieces};
+use super::body::{ExpectedDigests, Payload, Pieces};
 use super::call::Call;
 use super::error::{Error, Result};
-use super::object::{self, Stored, description, set_header, tags};
+use super::object::{self, StoredObject, description, set_header, tags};
 use super::operations::Operation;
 use super::{form_policy, guard};
 use crate::exchange::Exchange;
@@ -44,7 +44,7 @@ pub(super) async fn upload(
         exchange.slot.hold(HEAD_BYTES_MAX as u64).ok_or_else(|| Problem::busy("too many concurrent form uploads"))?;
     let content_type = request.headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
     let (boundary, in_file) = (multer::parse_boundary(content_type.unwrap_or_default()), Arc::default());
-    let mut form = Multipart::new(paced(body, Arc::clone(&in_file)), boundary.map_err(malformed)?);
+    let mut form = Multipart::new(yield_between_pieces(body, Arc::clone(&in_file)), boundary.map_err(malformed)?);
     let head = exchange.wait_for_peer(&mut Duration::default(), read_fields(&mut form)).await;
     let (mut fields, file) = head.ok_or_else(|| Error::new(Code::RequestTimeout, "the form arrived too slowly"))??;
     in_file.store(true, Ordering::Relaxed);
@@ -54,22 +54,23 @@ pub(super) async fn upload(
     address.key = key.replace("${filename}", name);
     check_key(&address.key)?;
     fields.extend([("key".to_owned(), address.key.clone()), ("bucket".to_owned(), address.bucket.clone())]);
-    let signature = Signature::of_form(|name| fields.get(name).map(String::as_str))?;
+    let signature = Signature::from_form(|name| fields.get(name).map(String::as_str))?;
     let (caller, _) = logins.authenticate(exchange, &signature).await?;
     drop(held);
     let sizes = form_policy::check(&fields, exchange.gateway.seams.clock.wall().as_millis())?;
 
     let call = Call { caller, address, headers: headers_of(&fields)? };
     guard::check(&call, Operation::PostObject).await?;
-    let (expected, (description, settings)) = (Expected::of(&call, true)?, description::of_request(&call).await?);
-    let payload = Payload::plain(None, sized(file, sizes));
+    let (expected, (description, settings)) =
+        (ExpectedDigests::from_headers(&call, true)?, description::from_request(&call).await?);
+    let payload = Payload::plain(None, stream_with_size_check(file, sizes));
     respond(&call, &fields, &object::store_object(&call, description, settings.versioning(), payload, expected).await?)
 }
 
 /// `multer` buffers all pieces that are ready. Yielding before each piece keeps that buffer small (P10). The yield
 /// before the end of the body matters too: `multer` reports an error if it gets its first piece and the end in one
 /// poll.
-fn paced(body: Body, in_file: Arc<AtomicBool>) -> impl Stream<Item = io::Result<Bytes>> + Send {
+fn yield_between_pieces(body: Body, in_file: Arc<AtomicBool>) -> impl Stream<Item = io::Result<Bytes>> + Send {
     stream::try_unfold((body.into_data_stream(), in_file, 0), async |(mut pieces, in_file, received)| {
         let piece = pieces.try_next().await.map_err(io::Error::other)?;
         tokio::task::yield_now().await;
@@ -132,7 +133,7 @@ fn headers_of(fields: &BTreeMap<String, String>) -> Result<HeaderMap> {
 }
 
 /// Streams the content of `file`. The stream fails if the file's size is outside `sizes`.
-fn sized(file: Field<'static>, sizes: RangeInclusive<u64>) -> Pieces {
+fn stream_with_size_check(file: Field<'static>, sizes: RangeInclusive<u64>) -> Pieces {
     let (least, most) = sizes.into_inner();
     let pieces = stream::try_unfold((file, 0), move |(mut file, size)| async move {
         match file.chunk().await.map_err(malformed)? {
@@ -150,7 +151,7 @@ fn sized(file: Field<'static>, sizes: RangeInclusive<u64>) -> Pieces {
     pieces.boxed()
 }
 
-fn respond(call: &Call, fields: &BTreeMap<String, String>, stored: &Stored) -> Result<Response> {
+fn respond(call: &Call, fields: &BTreeMap<String, String>, stored: &StoredObject) -> Result<Response> {
     let (Address { bucket, key, .. }, mut headers) = (&call.address, stored.headers());
     let etag = format!("\"{}\"", stored.etag());
     if let Some(url) = fields.get("success_action_redirect").or(fields.get("redirect")) {

@@ -14,21 +14,21 @@ use tokio::sync::Semaphore;
 
 use super::address::encode_path;
 use super::body::checksum::{self, with_checksum};
-use super::body::{Expected, Payload};
+use super::body::{ExpectedDigests, Payload};
 use super::call::{Call, parse_part_number};
 use super::error::{Error, Result};
 use super::list::{initiator, page_size, standard_class};
-use super::object::{self, CopySource, Found, Stored, conditions, description, owner, timestamp};
+use super::object::{self, CopySource, ObjectInfo, StoredObject, conditions, description, owner, timestamp};
 
 pub(super) async fn create(
     call: &Call,
     _: dto::CreateMultipartUploadInput,
 ) -> Result<dto::CreateMultipartUploadOutput> {
-    let (checksum, (mut description, _)) = (checksum_kind(call)?, description::of_request(call).await?);
+    let (checksum, (mut description, _)) = (checksum_kind(call)?, description::from_request(call).await?);
     let attributes = description.attributes.get_or_insert_default();
     attributes.digests = Some(Digests { checksum: checksum.clone(), ..Digests::default() });
     let server_side_encryption = encryption(attributes.encrypted);
-    let outcome = call.change(Action::CreateMultipart(description)).await?;
+    let outcome = call.apply_change(Action::CreateMultipart(description)).await?;
     Ok(dto::CreateMultipartUploadOutput {
         bucket: Some(call.bucket()),
         key: Some(call.key()),
@@ -67,14 +67,14 @@ async fn find(call: &Call, after_number: u32, limit: u32) -> Result<wire::ListPa
 }
 
 pub(super) async fn upload_part(call: &Call, payload: Payload) -> Result<Response> {
-    Ok(store_part(call, payload, Expected::of(call, true)?).await?.headers().into_response())
+    Ok(store_part(call, payload, ExpectedDigests::from_headers(call, true)?).await?.headers().into_response())
 }
 
 pub(super) async fn copy_part(call: &Call, streams: &Semaphore) -> Result<Response> {
     let source = CopySource::find(call).await?;
     let range = copied_range(call.header("x-amz-copy-source-range"), source.found.entry.size)?;
     let _permit = streams.acquire().await.map_err(Error::internal)?;
-    let stored = store_part(call, source.read(call, range).await?, Expected::default()).await?;
+    let stored = store_part(call, source.read(call, range).await?, ExpectedDigests::default()).await?;
     let result = dto::CopyPartResult {
         e_tag: Some(dto::ETag::Strong(stored.etag())),
         last_modified: Some(timestamp(call.caller.exchange.gateway.seams.clock.wall().as_millis())),
@@ -94,7 +94,7 @@ fn copied_range(header: Option<&str>, size: u64) -> Result<Range<u64>> {
     }
 }
 
-async fn store_part(call: &Call, payload: Payload, mut expected: Expected) -> Result<Stored> {
+async fn store_part(call: &Call, payload: Payload, mut expected: ExpectedDigests) -> Result<StoredObject> {
     let part_number = parse_part_number(call.address.parameter("partNumber").unwrap_or_default())?;
     let upload = find(call, 0, 0).await?.upload.unwrap_or_default();
     if let Some(algorithm) = upload.checksum.map(|checksum| checksum.algorithm())
@@ -104,7 +104,7 @@ async fn store_part(call: &Call, payload: Payload, mut expected: Expected) -> Re
     }
     let write = wire::Write { key: call.key(), attributes: None, multipart_id: Some(upload.multipart_id), part_number };
     let (_, digests) = object::store(call, write, BTreeMap::new(), Condition::Any, payload, expected).await?;
-    Ok(Stored { digests, version_id: None, encrypted: upload.encrypted })
+    Ok(StoredObject { digests, version_id: None, encrypted: upload.encrypted })
 }
 
 pub(super) async fn list_parts(call: &Call, input: dto::ListPartsInput) -> Result<dto::ListPartsOutput> {
@@ -142,7 +142,7 @@ pub(super) async fn list_parts(call: &Call, input: dto::ListPartsInput) -> Resul
 }
 
 pub(super) async fn abort(call: &Call, _: dto::AbortMultipartUploadInput) -> Result<dto::AbortMultipartUploadOutput> {
-    call.change(Action::AbortMultipart(call.upload_id()?)).await.map(|_| Default::default())
+    call.apply_change(Action::AbortMultipart(call.upload_id()?)).await.map(|_| Default::default())
 }
 
 pub(super) async fn complete(
@@ -152,7 +152,7 @@ pub(super) async fn complete(
     let named = input.multipart_upload.and_then(|upload| upload.parts).filter(|parts| !parts.is_empty());
     let named = named.ok_or_else(|| Error::xml("the request names no parts"))?;
     let (attributes, version) = match publish(call, &named).await {
-        Err(error) if error.code == Code::NoSuchUpload => completed_earlier(call, &named).await?.ok_or(error)?,
+        Err(error) if error.code == Code::NoSuchUpload => find_earlier_completion(call, &named).await?.ok_or(error)?,
         outcome => outcome?,
     };
     let checksum = attributes.digests.as_ref().and_then(|digests| digests.checksum.as_ref());
@@ -177,26 +177,27 @@ async fn publish(call: &Call, named: &[dto::CompletedPart]) -> Result<(Attribute
     if !named.is_sorted_by(|left, right| left.part_number < right.part_number) {
         return Err(Error::new(Code::InvalidPartOrder, "the parts must be listed in ascending order"));
     }
-    let parts: Vec<&wire::Part> = named.iter().map(|named| choose(&uploaded.parts, named)).collect::<Result<_>>()?;
+    let parts: Vec<&wire::Part> =
+        named.iter().map(|named| find_uploaded_part(&uploaded.parts, named)).collect::<Result<_>>()?;
     let size: u64 = parts.iter().map(|part| part.size).sum();
     if call.header("x-amz-mp-object-size").is_some_and(|expected| expected.parse() != Ok(size)) {
         return Err(Error::request(format!("the parts have {size} bytes, which differs from x-amz-mp-object-size")));
     }
-    let digests = Digests { md5: md5_of(named).into(), checksum: checksum_of(call, upload.checksum, &parts)? };
+    let digests = Digests { md5: multipart_md5(named).into(), checksum: checksum_of(call, upload.checksum, &parts)? };
     let complete = wire::CompleteMultipart {
         multipart_id: upload.multipart_id,
         parts: parts.iter().map(|part| part.version).collect(),
         digests: Some(digests.clone()),
     };
-    let condition = Some(conditions::of_write(call).await?.into());
-    let change = Change { condition, ..call.change_of(Action::CompleteMultipart(complete))? };
+    let condition = Some(conditions::for_write(call).await?.into());
+    let change = Change { condition, ..call.build_change(Action::CompleteMultipart(complete))? };
     let wire::Outcome { version, versioned, .. } = call.caller.objects().change(change).await?;
     let (digests, parts, encrypted) = (Some(digests), parts.len() as u32, upload.encrypted);
     Ok((Attributes { digests, parts, encrypted, versioned, ..Attributes::default() }, version))
 }
 
 /// Finds the uploaded part that matches `named` by number, ETag and, if one is given, checksum.
-fn choose<'a>(uploaded: &'a [wire::Part], named: &dto::CompletedPart) -> Result<&'a wire::Part> {
+fn find_uploaded_part<'a>(uploaded: &'a [wire::Part], named: &dto::CompletedPart) -> Result<&'a wire::Part> {
     let number = named.part_number.unwrap_or(0);
     let part =
         uploaded.binary_search_by_key(&number, |part| part.number.cast_signed()).ok().and_then(|at| uploaded.get(at));
@@ -211,30 +212,31 @@ fn choose<'a>(uploaded: &'a [wire::Part], named: &dto::CompletedPart) -> Result<
         } = named;
         let given = [checksum_crc32, checksum_crc32c, checksum_crc64nvme, checksum_sha1, checksum_sha256];
         let stored = digests.checksum.as_ref().map(|it| checksum::text(it, 0));
-        md5_in(named) == digests.md5 && given.iter().all(|it| it.as_deref().is_none_or(str::is_empty) || **it == stored)
+        part_md5(named) == digests.md5
+            && given.iter().all(|it| it.as_deref().is_none_or(str::is_empty) || **it == stored)
     };
     let wrong = || Error::new(Code::InvalidPart, format!("part {number} is missing, or has another ETag or checksum"));
     part.filter(|part| part.digests.as_ref().is_some_and(matches)).ok_or_else(wrong)
 }
 
-fn md5_in(named: &dto::CompletedPart) -> Vec<u8> {
+fn part_md5(named: &dto::CompletedPart) -> Vec<u8> {
     named.e_tag.as_ref().and_then(|etag| hex::decode(etag.value()).ok()).unwrap_or_default()
 }
 
-fn md5_of(named: &[dto::CompletedPart]) -> Vec<u8> {
-    Md5::checksum(&named.iter().flat_map(md5_in).collect::<Vec<_>>()).to_vec()
+fn multipart_md5(named: &[dto::CompletedPart]) -> Vec<u8> {
+    Md5::checksum(&named.iter().flat_map(part_md5).collect::<Vec<_>>()).to_vec()
 }
 
 /// Computes the checksum of the object, and compares it with the one in the request.
 fn checksum_of(call: &Call, of_upload: Option<Checksum>, parts: &[&wire::Part]) -> Result<Option<Checksum>> {
-    let given = checksum::in_headers(call)?;
+    let given = checksum::from_headers(call)?;
     let Some(kind) = of_upload.or(given.clone()) else { return Ok(None) };
     let values = parts.iter().map(|part| {
         let checksum = part.digests.as_ref()?.checksum.as_ref().filter(|it| it.algorithm == kind.algorithm)?;
         Some((part.size, checksum.value.as_ref()))
     });
     let values: Vec<_> = values.collect::<Option<_>>().ok_or_else(|| Error::request("a part has no such checksum"))?;
-    let computed = checksum::of_parts(&kind, values.into_iter());
+    let computed = checksum::combine_parts(&kind, values.into_iter());
     if given.is_some_and(|given| given.algorithm != computed.algorithm || given.value != computed.value) {
         return Err(checksum::mismatch());
     }
@@ -242,13 +244,13 @@ fn checksum_of(call: &Call, of_upload: Option<Checksum>, parts: &[&wire::Part]) 
 }
 
 /// Finds the result of an earlier request with the same parts, whose response the client may have missed (P4).
-async fn completed_earlier(call: &Call, named: &[dto::CompletedPart]) -> Result<Option<(Attributes, u64)>> {
+async fn find_earlier_completion(call: &Call, named: &[dto::CompletedPart]) -> Result<Option<(Attributes, u64)>> {
     let Ok(id @ 1..) = call.upload_id() else { return Ok(None) };
     let request =
         wire::GetObjectRequest { bucket: call.bucket(), key: call.key(), version: Some(id), read_offset: None };
-    match Found::get(call, request).await {
-        Ok(Found { attributes, .. }) => {
-            let is_same = attributes.digests.as_ref().is_some_and(|digests| digests.md5 == md5_of(named));
+    match ObjectInfo::get(call, request).await {
+        Ok(ObjectInfo { attributes, .. }) => {
+            let is_same = attributes.digests.as_ref().is_some_and(|digests| digests.md5 == multipart_md5(named));
             Ok(is_same.then_some((attributes, id)))
         }
         Err(error) if matches!(error.code, Code::NoSuchVersion | Code::AccessDenied | Code::MethodNotAllowed) => {

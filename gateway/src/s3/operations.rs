@@ -118,13 +118,14 @@ operations! {
 }
 
 impl Operation {
-    pub(super) fn of(request: &Parts, address: &Address) -> Result<Self> {
+    pub(super) fn from_request(request: &Parts, address: &Address) -> Result<Self> {
         let level = match (address.bucket.is_empty(), address.key.is_empty()) {
             (true, _) => Level::Service,
             (false, true) => Level::Bucket,
             (false, false) => Level::Object,
         };
-        let mut selectors = address.query.iter().filter(|(name, value)| selects(&request.method, name, value));
+        let mut selectors =
+            address.query.iter().filter(|(name, value)| is_operation_selector(&request.method, name, value));
         let selector = selectors.next().map_or("", |(name, _)| name);
         let row = TABLE.iter().find(|row| (&row.1, row.2, row.3) == (&request.method, level, selector));
         let is_form = || {
@@ -147,7 +148,7 @@ impl Operation {
 }
 
 /// Reads ignore unknown parameters that have a value, such as cache busters. Writes ignore none.
-fn selects(method: &Method, name: &str, value: &str) -> bool {
+fn is_operation_selector(method: &Method, name: &str, value: &str) -> bool {
     let name_in_lower_case = name.to_ascii_lowercase();
     let is_argument = ARGUMENTS.contains(&name)
         || ["x-amz-", "response-", "content-"].iter().any(|prefix| name_in_lower_case.starts_with(prefix));
@@ -162,7 +163,7 @@ mod tests {
 
     fn operation(method: &str, uri: &str) -> Option<Operation> {
         let (request, ()) = axum::http::Request::builder().method(method).uri(uri).body(()).unwrap().into_parts();
-        Operation::of(&request, &Address::of(&request, &[]).unwrap()).ok()
+        Operation::from_request(&request, &Address::parse(&request, &[]).unwrap()).ok()
     }
 
     #[test]
@@ -184,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn the_page_says_which_operations_are_supported() {
+    fn reference_page_lists_supported_operations() {
         let mut page = String::from(
             "# S3 operations\n\nThis page is generated from `gateway/src/s3/operations.rs`. The [S3 API](../s3.md) \
              supports these operations, and CORS\npreflight requests. All others return `NotImplemented`.\n\n\

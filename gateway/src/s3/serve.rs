@@ -12,7 +12,7 @@ use s3s::S3ErrorCode as Code;
 use tokio::sync::Semaphore;
 
 use super::address::Address;
-use super::auth::{Logins, Signed};
+use super::auth::{Logins, SignedRequest};
 use super::body::Payload;
 use super::call::Call;
 use super::error::{Error, Result};
@@ -52,10 +52,11 @@ impl Service {
 
     async fn respond(&self, request: Request) -> Response {
         let (request, body) = request.into_parts();
-        let exchange = Exchange::of(&request.extensions);
+        let exchange = Exchange::from_extensions(&request.extensions);
         let is_empty = body.is_end_stream();
-        let address = Address::of(&request, &self.domains);
-        let operation = address.as_ref().map_err(Error::clone).and_then(|address| Operation::of(&request, address));
+        let address = Address::parse(&request, &self.domains);
+        let operation =
+            address.as_ref().map_err(Error::clone).and_then(|address| Operation::from_request(&request, address));
         let address = address.unwrap_or_default();
         let (name, outcome) = if request.method == Method::OPTIONS {
             ("Preflight", cors::preflight(&exchange, &request, &address.bucket).await)
@@ -64,7 +65,7 @@ impl Service {
             let outcome = async { self.run(&exchange, &request, address.clone(), operation?, body).await };
             (name, Box::pin(outcome).await)
         };
-        let mut response = outcome.unwrap_or_else(|error| failure(&exchange, name, error));
+        let mut response = outcome.unwrap_or_else(|error| error_response(&exchange, name, error));
         if request.method != Method::OPTIONS {
             cors::add_headers(&exchange, &request, &address.bucket, response.headers_mut()).await;
         }
@@ -89,7 +90,7 @@ impl Service {
         if operation == Operation::PostObject {
             return Box::pin(form::upload(exchange, &self.logins, request, address, body)).await;
         }
-        let signed = Signed::parse(request, &address, exchange.gateway.seams.clock.wall())?;
+        let signed = SignedRequest::parse(request, &address, exchange.gateway.seams.clock.wall())?;
         let (caller, signing_key) = self.logins.authenticate(exchange, &signed.signature).await?;
         let (payload, headers) = (Payload::new(&signed, signing_key, body)?, signed.headers);
         let call = Arc::new(Call { caller, address, headers });
@@ -118,7 +119,7 @@ impl Service {
     }
 }
 
-fn failure(exchange: &Exchange, operation: &str, mut error: Error) -> Response {
+fn error_response(exchange: &Exchange, operation: &str, mut error: Error) -> Response {
     let id = exchange.id();
     if matches!(error.code, Code::InternalError | Code::ServiceUnavailable) {
         tracing::warn!(id, operation, detail = error.message, "request failed");

@@ -15,7 +15,7 @@ use s3s::validation::NameValidation;
 use s3s::{S3ErrorCode as Code, S3Request, S3Response, S3Result, dto};
 
 use super::address::{encode, encode_path};
-use super::body::{Expected, Payload};
+use super::body::{ExpectedDigests, Payload};
 use super::call::Call;
 use super::error::{Error, Result};
 use super::operations::Operation;
@@ -67,7 +67,8 @@ impl XmlService {
         let _memory = caller.reserve(needed.min(caller.exchange.gateway.memory.share_bytes())).await?;
         // The checksum headers of `CompleteMultipartUpload` describe the object, not the request's body.
         let of_body = !matches!(operation, Operation::CompleteMultipartUpload | Operation::CreateMultipartUpload);
-        let (body, verdict) = payload.verified(&caller.exchange, Expected::of(call, of_body)?);
+        let (body, verdict) =
+            payload.into_verifying_body(&caller.exchange, ExpectedDigests::from_headers(call, of_body)?);
         let (xml, _) = verdict.finish(body.read_all(XML_BYTES_MAX).await)?;
 
         let context = Arc::new(Context { call: Arc::clone(call), error: Mutex::default() });
@@ -137,10 +138,10 @@ handlers! {
     get_bucket_cors(GetBucketCorsInput) -> GetBucketCorsOutput = cors::get;
     put_bucket_cors(PutBucketCorsInput) -> PutBucketCorsOutput = cors::put;
     delete_bucket_cors(DeleteBucketCorsInput) -> DeleteBucketCorsOutput = cors::delete;
-    get_bucket_acl(GetBucketAclInput) -> GetBucketAclOutput = acl::get_of_bucket;
-    put_bucket_acl(PutBucketAclInput) -> PutBucketAclOutput = acl::put_of_bucket;
-    get_object_acl(GetObjectAclInput) -> GetObjectAclOutput = acl::get_of_object;
-    put_object_acl(PutObjectAclInput) -> PutObjectAclOutput = acl::put_of_object;
+    get_bucket_acl(GetBucketAclInput) -> GetBucketAclOutput = acl::get_for_bucket;
+    put_bucket_acl(PutBucketAclInput) -> PutBucketAclOutput = acl::put_for_bucket;
+    get_object_acl(GetObjectAclInput) -> GetObjectAclOutput = acl::get_for_object;
+    put_object_acl(PutObjectAclInput) -> PutObjectAclOutput = acl::put_for_object;
 
     list_objects(ListObjectsInput) -> ListObjectsOutput = list::objects;
     list_objects_v2(ListObjectsV2Input) -> ListObjectsV2Output = list::objects_v2;
@@ -149,12 +150,12 @@ handlers! {
 
     delete_object(DeleteObjectInput) -> DeleteObjectOutput = object::delete::one;
     delete_objects(DeleteObjectsInput) -> DeleteObjectsOutput = object::delete::many;
-    get_object_tagging(GetObjectTaggingInput) -> GetObjectTaggingOutput = object::tags::get_of_object;
-    put_object_tagging(PutObjectTaggingInput) -> PutObjectTaggingOutput = object::tags::put_of_object;
-    delete_object_tagging(DeleteObjectTaggingInput) -> DeleteObjectTaggingOutput = object::tags::delete_of_object;
-    get_bucket_tagging(GetBucketTaggingInput) -> GetBucketTaggingOutput = object::tags::get_of_bucket;
-    put_bucket_tagging(PutBucketTaggingInput) -> PutBucketTaggingOutput = object::tags::put_of_bucket;
-    delete_bucket_tagging(DeleteBucketTaggingInput) -> DeleteBucketTaggingOutput = object::tags::delete_of_bucket;
+    get_object_tagging(GetObjectTaggingInput) -> GetObjectTaggingOutput = object::tags::get_for_object;
+    put_object_tagging(PutObjectTaggingInput) -> PutObjectTaggingOutput = object::tags::put_for_object;
+    delete_object_tagging(DeleteObjectTaggingInput) -> DeleteObjectTaggingOutput = object::tags::delete_for_object;
+    get_bucket_tagging(GetBucketTaggingInput) -> GetBucketTaggingOutput = object::tags::get_for_bucket;
+    put_bucket_tagging(PutBucketTaggingInput) -> PutBucketTaggingOutput = object::tags::put_for_bucket;
+    delete_bucket_tagging(DeleteBucketTaggingInput) -> DeleteBucketTaggingOutput = object::tags::delete_for_bucket;
     get_object_lock_configuration(GetObjectLockConfigurationInput) -> GetObjectLockConfigurationOutput
         = object::lock::get_configuration;
     put_object_lock_configuration(PutObjectLockConfigurationInput) -> PutObjectLockConfigurationOutput

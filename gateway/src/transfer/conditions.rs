@@ -28,7 +28,7 @@ pub(super) struct Validators {
 
 impl Validators {
     /// `None` for a directory.
-    pub(super) fn of(entry: &Entry) -> Option<Self> {
+    pub(super) fn from_entry(entry: &Entry) -> Option<Self> {
         let modified = SystemTime::UNIX_EPOCH + Duration::from_millis(entry.modified.as_millis());
         Some(Self { tag: etag(entry.version()?, entry.digest()?), modified })
     }
@@ -40,7 +40,7 @@ impl Validators {
         } else {
             headers.typed_get::<IfUnmodifiedSince>().is_none_or(|since| since.precondition_passes(self.modified))
         };
-        if passes { Ok(()) } else { Err(failed()) }
+        if passes { Ok(()) } else { Err(precondition_failed()) }
     }
 
     /// Whether the client already has this version.
@@ -69,7 +69,7 @@ impl Validators {
 }
 
 /// Translates the HTTP preconditions of a write into a condition that the supernodes check atomically.
-pub(super) async fn of_change(caller: &Caller, path: &RemotePath, headers: &HeaderMap) -> Result<Condition, Problem> {
+pub(super) async fn for_write(caller: &Caller, path: &RemotePath, headers: &HeaderMap) -> Result<Condition, Problem> {
     let (must_match, excluded) = (headers.contains_key(header::IF_MATCH), headers.get(header::IF_NONE_MATCH));
     match excluded {
         None if !must_match && !headers.contains_key(header::IF_UNMODIFIED_SINCE) => return Ok(Condition::Any),
@@ -78,17 +78,21 @@ pub(super) async fn of_change(caller: &Caller, path: &RemotePath, headers: &Head
     }
     let entry = match caller.stat(path).await {
         Err(error) if error.kind() == Kind::NotFound => {
-            return if must_match { Err(failed()) } else { Ok(Condition::Absent) };
+            return if must_match { Err(precondition_failed()) } else { Ok(Condition::Absent) };
         }
         outcome => outcome?,
     };
-    let (validators, version) = Validators::of(&entry).zip(entry.version()).ok_or_else(failed)?;
+    let (validators, version) = Validators::from_entry(&entry).zip(entry.version()).ok_or_else(precondition_failed)?;
     validators.require_match(headers)?;
-    if excluded.is_some() && validators.is_cached(headers) { Err(failed()) } else { Ok(Condition::Version(version)) }
+    if excluded.is_some() && validators.is_cached(headers) {
+        Err(precondition_failed())
+    } else {
+        Ok(Condition::Version(version))
+    }
 }
 
 /// Sets status 412 if a failed precondition caused the refusal.
-pub(super) fn explain(problem: Problem) -> Problem {
+pub(super) fn map_precondition_error(problem: Problem) -> Problem {
     match problem.code {
         ErrorCode::Exists | ErrorCode::Absent | ErrorCode::Version => {
             Problem { status: StatusCode::PRECONDITION_FAILED, ..problem }
@@ -97,7 +101,7 @@ pub(super) fn explain(problem: Problem) -> Problem {
     }
 }
 
-pub(super) fn failed() -> Problem {
+pub(super) fn precondition_failed() -> Problem {
     Problem::new(
         StatusCode::PRECONDITION_FAILED,
         ErrorCode::Precondition,

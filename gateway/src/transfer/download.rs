@@ -48,7 +48,7 @@ pub(super) async fn respond_with_version(
     request: &Parts,
     is_attachment: bool,
 ) -> Result<Response, Problem> {
-    let validators = Validators::of(entry).ok_or_else(|| {
+    let validators = Validators::from_entry(entry).ok_or_else(|| {
         Problem::new(StatusCode::CONFLICT, ErrorCode::IsADirectory, format!("{} is a directory", entry.path))
             .hint("list it with /api/v1/list, or download it with /api/v1/zip")
     })?;
@@ -91,7 +91,7 @@ pub(crate) fn memory_bytes(length: u64, window: u64) -> u64 {
 
 /// The number of bytes that a new download may read ahead. It depends on how much memory is free now.
 pub(crate) fn window_bytes(caller: &Caller) -> u64 {
-    if caller.exchange.gateway.memory.is_plentiful() { 12 << 20 } else { 1 << 20 }
+    if caller.exchange.gateway.memory.has_spare_memory() { 12 << 20 } else { 1 << 20 }
 }
 
 /// Writes the content of `entry` to `to`: the whole version, or `range`, which must not be empty.

@@ -79,9 +79,10 @@ async fn put_file(
         return Err(Problem::invalid("the URL must end with the name of the file"));
     }
     let path = location.parse()?;
-    let condition = conditions::of_change(&caller, &path, &headers).await?;
-    let receipt = upload::put(&caller, &path, condition, &headers, body).await.map_err(conditions::explain)?;
-    Ok(upload::created(path.to_string(), &receipt))
+    let condition = conditions::for_write(&caller, &path, &headers).await?;
+    let receipt =
+        upload::put(&caller, &path, condition, &headers, body).await.map_err(conditions::map_precondition_error)?;
+    Ok(upload::created_response(path.to_string(), &receipt))
 }
 
 /// Downloads a file.
@@ -129,13 +130,13 @@ async fn delete_file(
     headers: HeaderMap,
 ) -> Result<StatusCode, Problem> {
     let path = location.parse()?;
-    let if_version = match conditions::of_change(&caller, &path, &headers).await? {
+    let if_version = match conditions::for_write(&caller, &path, &headers).await? {
         Condition::Any | Condition::Present => None,
         Condition::Version(version) => Some(version),
-        Condition::Absent => return Err(conditions::failed()),
+        Condition::Absent => return Err(conditions::precondition_failed()),
     };
     let options = DeleteOptions { recursive: query.recursive, permanent: query.permanent, if_version };
-    caller.delete(&path, options).await.map_err(|error| conditions::explain(error.into()))?;
+    caller.delete(&path, options).await.map_err(|error| conditions::map_precondition_error(error.into()))?;
     Ok(StatusCode::NO_CONTENT)
 }
 

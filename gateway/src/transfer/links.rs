@@ -106,7 +106,7 @@ async fn upload_to_link(
     let storing =
         async { upload::put(&link.caller, &link.path.join(&target.name)?, Condition::Absent, &headers, body).await };
     let receipt = Box::pin(storing).await.map_err(|problem| link.redact(problem))?;
-    Ok(upload::created(target.name, &receipt))
+    Ok(upload::created_response(target.name, &receipt))
 }
 
 impl Link {
@@ -145,7 +145,7 @@ impl Link {
             name: self.path.name().unwrap_or_default().to_owned(),
             kind: entry.map_or("upload", |entry| if entry.is_file() { "file" } else { "directory" }),
             size: file.map(|file| file.size().get()),
-            content_type: file.map(|file| media_type::of(file).to_string()),
+            content_type: file.map(|file| media_type::for_entry(file).to_string()),
             expires_in_millis: self.share.expires_in_millis,
             downloads_left: self.share.max_downloads.map(|most| most.saturating_sub(self.share.downloads)),
         }

@@ -25,7 +25,7 @@ pub(crate) fn metadata(declared: Option<&str>) -> BTreeMap<String, String> {
 }
 
 /// The declared type, or else the type that the extension implies.
-pub(crate) fn of(entry: &Entry) -> Mime {
+pub(crate) fn for_entry(entry: &Entry) -> Mime {
     entry.metadata.get(METADATA_KEY).and_then(|text| parse(text)).unwrap_or_else(|| {
         let guessed = mime_guess::from_path(entry.path.as_str()).first_or_octet_stream();
         if guessed == mime::TEXT_PLAIN { mime::TEXT_PLAIN_UTF_8 } else { guessed }
@@ -37,7 +37,7 @@ pub(super) fn headers(entry: &Entry, request: &HeaderMap, is_attachment: bool) -
     // and styles from its own origin.
     let destination = request.get("sec-fetch-dest").and_then(|value| value.to_str().ok()).unwrap_or_default();
     let is_loaded_as_code = ["script", "style", "worker", "worklet"].iter().any(|kind| destination.ends_with(kind));
-    let media_type = if is_loaded_as_code { mime::APPLICATION_OCTET_STREAM } else { of(entry) };
+    let media_type = if is_loaded_as_code { mime::APPLICATION_OCTET_STREAM } else { for_entry(entry) };
     let is_pdf = media_type.essence_str() == "application/pdf";
     let is_media =
         [mime::IMAGE, mime::AUDIO, mime::VIDEO].contains(&media_type.type_()) && media_type.suffix().is_none();

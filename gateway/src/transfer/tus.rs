@@ -85,7 +85,7 @@ impl Upload {
         id.ok_or_else(|| Problem::new(StatusCode::NOT_FOUND, ErrorCode::UploadNotFound, "there is no such upload"))
     }
 
-    fn appends(&self, caller: &Caller) -> Result<Arc<RwLock<()>>, Problem> {
+    fn append_lock(&self, caller: &Caller) -> Result<Arc<RwLock<()>>, Problem> {
         caller.exchange.gateway.appends.get_or_insert_with(&(caller.user.id, self.id()?), || Ok(Arc::default()))
     }
 }
@@ -106,7 +106,7 @@ async fn describe_uploads() -> impl IntoResponse {
             example = "path L3RlYW0vbmV3")),
     responses((status = 201, description = "Location is the URL of the upload")))]
 async fn create_upload(caller: Caller, headers: HeaderMap) -> Result<Response, Problem> {
-    let size = number(&headers, "Upload-Length")?;
+    let size = numeric_header(&headers, "Upload-Length")?;
     let text = headers.get("upload-metadata").and_then(|value| value.to_str().ok()).unwrap_or_default();
     let fields = parse_metadata(text).ok_or_else(|| {
         Problem::invalid("Upload-Metadata must have distinct keys with Base64 values, and at most 8 KiB")
@@ -116,14 +116,14 @@ async fn create_upload(caller: Caller, headers: HeaderMap) -> Result<Response, P
         field("path").ok_or_else(|| Problem::invalid("Upload-Metadata needs `path`, with /BUCKET/PATH in UTF-8"))?;
     let name = field("filename").filter(|_| path.ends_with('/')).unwrap_or_default();
     let path: RemotePath = format!("/{}{name}", path.strip_prefix('/').unwrap_or(path)).parse()?;
-    let condition = conditions::of_change(&caller, &path, &headers).await?;
+    let condition = conditions::for_write(&caller, &path, &headers).await?;
     let mut options = upload::options(&caller, Some(size), condition, media_type::metadata(field("filetype")))?;
     (options.resumable, options.label) = (true, text.to_owned());
     options.chunk_bytes_max = options.chunk_bytes_max.min(chunk_bytes(size));
-    let upload = caller.open_chunked_upload(&path, options).await.map_err(explain)?;
+    let upload = caller.open_chunked_upload(&path, options).await.map_err(to_problem)?;
     let location = format!("/api/v1/uploads/{}", upload.id().get());
     if size == 0 {
-        upload.finish().await.map_err(explain)?;
+        upload.finish().await.map_err(to_problem)?;
     }
     Ok((StatusCode::CREATED, [("location", &*location), ("upload-offset", "0")]).into_response())
 }
@@ -132,7 +132,7 @@ async fn create_upload(caller: Caller, headers: HeaderMap) -> Result<Response, P
 #[utoipa::path(head, path = "/api/v1/uploads/{id}", tag = "uploads", params(Upload),
     responses((status = 200, description = "See Upload-Offset and Upload-Length")))]
 async fn get_upload_offset(caller: Caller, Path(upload): Path<Upload>) -> Result<impl IntoResponse, Problem> {
-    caller.exchange.gateway.seams.clock.timeout(APPEND_WAIT_MAX, upload.appends(&caller)?.write()).await;
+    caller.exchange.gateway.seams.clock.timeout(APPEND_WAIT_MAX, upload.append_lock(&caller)?.write()).await;
     let upload = caller.continue_chunked_upload(upload.id()?).await?;
     Ok([
         ("upload-offset", upload.offset().to_string()),
@@ -157,8 +157,8 @@ async fn append_to_upload(
         let detail = "Content-Type must be application/offset+octet-stream";
         return Err(Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, ErrorCode::MediaType, detail));
     }
-    let claimed = number(&headers, "Upload-Offset")?;
-    let _appending = upload.appends(&caller)?.read_owned().await;
+    let claimed = numeric_header(&headers, "Upload-Offset")?;
+    let _appending = upload.append_lock(&caller)?.read_owned().await;
     let mut upload = caller.continue_chunked_upload(upload.id()?).await?;
     if claimed != upload.offset() {
         let detail = format!("the upload continues at offset {}, not at {claimed}", upload.offset());
@@ -172,7 +172,7 @@ async fn append_to_upload(
     }
     let offset = upload.offset();
     if offset == upload.size_max() && offset > claimed {
-        upload.finish().await.map_err(explain)?;
+        upload.finish().await.map_err(to_problem)?;
     }
     Ok((StatusCode::NO_CONTENT, [("upload-offset", offset)]).into_response())
 }
@@ -192,11 +192,11 @@ fn chunk_bytes(size: u64) -> u64 {
     (size / 256).clamp(1 << 20, 4 << 20).max(size.div_ceil(RESUMABLE_CHUNKS_MAX.into())).next_power_of_two()
 }
 
-fn explain(error: client::Error) -> Problem {
-    conditions::explain(error.into())
+fn to_problem(error: client::Error) -> Problem {
+    conditions::map_precondition_error(error.into())
 }
 
-fn number(headers: &HeaderMap, name: &str) -> Result<u64, Problem> {
+fn numeric_header(headers: &HeaderMap, name: &str) -> Result<u64, Problem> {
     let digits = headers.get(name).filter(|value| value.as_bytes().iter().all(u8::is_ascii_digit));
     let number = digits.and_then(|value| value.to_str().ok()?.parse().ok());
     number.ok_or_else(|| Problem::invalid(format!("the header {name} must be a number of bytes")))

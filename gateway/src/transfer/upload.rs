@@ -51,7 +51,7 @@ pub(super) struct Receipt {
 }
 
 /// The response to a successful PUT. `path` is the name under which the uploader knows the file.
-pub(super) fn created(path: String, stored: &UploadReceipt) -> Response {
+pub(super) fn created_response(path: String, stored: &UploadReceipt) -> Response {
     let &UploadReceipt { version, size, digest, durability, .. } = stored;
     let receipt = Receipt { path, version: version.get(), size: size.get(), digest: digest.to_string(), durability };
     let mut response = (StatusCode::CREATED, Json(receipt)).into_response();
@@ -158,19 +158,21 @@ struct Splitter {
 impl Splitter {
     /// Reads the next chunk and starts to send it. Returns `None` at the end of the body.
     async fn start_chunk(&mut self, caller: &Caller) -> Result<Option<ChunkTask>, Problem> {
-        if self.interruption.is_some() || !self.body.has_more().await.or_else(|it| self.defer(it).map(|()| false))? {
+        if self.interruption.is_some()
+            || !self.body.has_more().await.or_else(|it| self.defer_error(it).map(|()| false))?
+        {
             return Ok(None);
         }
         let memory = caller.reserve(self.writer.chunk_bytes()).await?;
         let mut chunk = self.writer.next_chunk().await?;
-        self.body.read(chunk.room(), |bytes| chunk.extend(bytes)).await.or_else(|problem| self.defer(problem))?;
+        self.body.read(chunk.room(), |bytes| chunk.extend(bytes)).await.or_else(|problem| self.defer_error(problem))?;
         Ok(Some(AbortOnDropHandle::new(tokio::spawn(async move {
             let _memory = memory;
             chunk.store().await
         }))))
     }
 
-    fn defer(&mut self, problem: Problem) -> Result<(), Problem> {
+    fn defer_error(&mut self, problem: Problem) -> Result<(), Problem> {
         if !self.keeps_prefix || problem.status == StatusCode::PAYLOAD_TOO_LARGE {
             return Err(problem);
         }

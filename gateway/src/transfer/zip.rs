@@ -78,10 +78,10 @@ async fn write_archive(
             let left = index_bytes.checked_sub(index_bytes_of(&entry));
             index_bytes = left.ok_or_else(|| Problem::busy("the directory grew too much during the download"))?;
             if !entry.is_file() {
-                archive.write_entry_whole(describe(&root, &entry), &[]).await.map_err(Problem::internal)?;
+                archive.write_entry_whole(zip_entry(&root, &entry), &[]).await.map_err(Problem::internal)?;
                 continue;
             }
-            let mut file = archive.write_entry_stream(describe(&root, &entry)).await.map_err(Problem::internal)?;
+            let mut file = archive.write_entry_stream(zip_entry(&root, &entry)).await.map_err(Problem::internal)?;
             let (pipe, mut pieces) = response_body::pipe();
             let copying = async {
                 while let Some(piece) = pieces.recv().await {
@@ -96,7 +96,7 @@ async fn write_archive(
     archive.close().await.map_err(Problem::internal)?.flush().await.map_err(Problem::internal)
 }
 
-fn describe(root: &RemotePath, entry: &Entry) -> ZipEntryBuilder {
+fn zip_entry(root: &RemotePath, entry: &Entry) -> ZipEntryBuilder {
     let below: Vec<&str> = entry.path.components().skip(root.components().count()).collect();
     // Escape backslashes. Windows reads them as separators, so a name could point outside the target directory.
     let name = below.join("/").replace('\\', "%5C");

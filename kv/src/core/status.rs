@@ -14,7 +14,7 @@ pub fn of_stores(placements: &[Placement], nodes: &Nodes) -> Vec<StoreStatus> {
             store_id: definition.id,
             name: definition.name.clone(),
             replicas: definition.replicas,
-            shards: placement.shards.iter().map(|shard| of_shard(shard, nodes)).collect(),
+            shards: placement.shards.iter().map(|shard| shard_status(shard, nodes)).collect(),
             resp: resp_nodes(nodes).map(|(_, report)| report.resp.clone()).collect(),
             resp_tls: resp_nodes(nodes).all(|(_, report)| report.resp_tls),
         })
@@ -34,7 +34,7 @@ fn resp_nodes(nodes: &Nodes) -> impl Iterator<Item = (u64, &KvReport)> {
     nodes.0.iter().filter_map(|(id, node)| Some((*id, node.report.as_ref().filter(|it| !it.resp.is_empty())?)))
 }
 
-fn of_shard(shard: &ShardPlacement, nodes: &Nodes) -> ShardStatus {
+fn shard_status(shard: &ShardPlacement, nodes: &Nodes) -> ShardStatus {
     let leader = nodes.leader_of(shard);
     let counted =
         leader.or_else(|| shard.replicas.iter().filter_map(|it| nodes.report_of(it)).max_by_key(|it| it.keys));

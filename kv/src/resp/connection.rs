@@ -42,15 +42,15 @@ struct Outbox {
 pub(super) async fn serve(stream: Connection, tls: Option<Reloadable>, session: Session) {
     let slot = Arc::clone(&session.slot);
     let Some(tls) = tls else {
-        slot.end().guard(exchange(stream, session)).await;
+        slot.end().guard(run_session(stream, session)).await;
         return;
     };
     if let Some(stream) = slot.handshake(HANDSHAKE_TIMEOUT, slot.accept_tls(tls.current(), stream)).await {
-        slot.end().guard(exchange(stream, session)).await;
+        slot.end().guard(run_session(stream, session)).await;
     }
 }
 
-async fn exchange(stream: impl AsyncRead + AsyncWrite, mut session: Session) {
+async fn run_session(stream: impl AsyncRead + AsyncWrite, mut session: Session) {
     let clock = session.slot.clock().clone();
     let (input, output) = tokio::io::split(stream);
     let mut input = BufReader::new(input);

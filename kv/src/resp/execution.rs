@@ -7,7 +7,7 @@ use proto::kv::v1::{ExecuteReply, ExecuteRequest, Operation, OperationResult, Ta
 use proto::kv::{BATCH_BYTES_MAX, OPERATIONS_MAX, check_one_slot, check_operations, check_size, shard_of};
 use server::slots::HeldBytes;
 
-use super::operations::{Answer, Plan, not_a_float};
+use super::operations::{Plan, ReplyFormat, not_a_float};
 use super::reply::{Outcome, Reply};
 use crate::node::Node;
 
@@ -16,7 +16,7 @@ use crate::node::Node;
 pub(super) struct Transaction {
     operations: Vec<Operation>,
     /// For each command: its number of operations, its reply format and its memory.
-    commands: Vec<(usize, Answer, HeldBytes)>,
+    commands: Vec<(usize, ReplyFormat, HeldBytes)>,
     /// A command was refused, so `EXEC` applies nothing.
     pub(super) is_aborted: bool,
 }
@@ -24,9 +24,9 @@ pub(super) struct Transaction {
 /// Executes one command. Its operations are atomic within each shard.
 pub(super) async fn run(node: &Node, target: Target, shards: u32, plan: Plan) -> Outcome {
     let Plan { operations, answer } = plan;
-    if operations.len() == 1 || answer == Answer::Applied {
-        return match atomically(node, target, shards, operations).await {
-            Err(error) if answer == Answer::Float && error.code == ErrorCode::KvNotANumber => Err(not_a_float()),
+    if operations.len() == 1 || answer == ReplyFormat::Applied {
+        return match run_atomically(node, target, shards, operations).await {
+            Err(error) if answer == ReplyFormat::Float && error.code == ErrorCode::KvNotANumber => Err(not_a_float()),
             executed => Ok(answer.reply(executed?)),
         };
     }
@@ -52,7 +52,7 @@ pub(super) async fn run(node: &Node, target: Target, shards: u32, plan: Plan) ->
 
 /// Executes `operations` as one batch. If the store has several shards, all keys must have the same hash slot.
 /// Otherwise success would depend on which keys happen to share a shard.
-async fn atomically(
+async fn run_atomically(
     node: &Node,
     target: Target,
     shards: u32,
@@ -90,12 +90,12 @@ impl Transaction {
         if self.operations.is_empty() {
             return Ok(Reply::Array(Vec::new()));
         }
-        let executed = atomically(node, target, shards, self.operations).await.map_err(|error| {
+        let executed = run_atomically(node, target, shards, self.operations).await.map_err(|error| {
             let is_cross_slot = error.code == ErrorCode::KvCrossSlot;
             if is_cross_slot { error.hint("use a hash tag, or a pipeline without a transaction") } else { error }
         })?;
         let mut results = executed.results.into_iter();
-        let reply = |(count, answer, _): &(usize, Answer, HeldBytes)| {
+        let reply = |(count, answer, _): &(usize, ReplyFormat, HeldBytes)| {
             answer.reply(ExecuteReply { results: results.by_ref().take(*count).collect(), condition_failed: false })
         };
         Ok(Reply::Array(self.commands.iter().map(reply).collect()))

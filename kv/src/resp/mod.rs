@@ -41,7 +41,7 @@ const LOGIN_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// Accepts connections until `shutdown`.
 pub(crate) async fn run(node: Arc<Node>, shutdown: Shutdown) {
-    let Some((mut listener, certificate)) = shutdown.guard(listen_when_possible(&node)).await else {
+    let Some((mut listener, certificate)) = shutdown.guard(listen_with_retry(&node)).await else {
         return;
     };
     let (clock, counts) = (&node.seams.clock, ConnectionCounts::default());
@@ -72,7 +72,7 @@ pub(crate) async fn run(node: Arc<Node>, shutdown: Shutdown) {
 }
 
 /// A busy port or a bad certificate must not stop the node, so this function logs the problem and retries.
-async fn listen_when_possible(node: &Node) -> (Box<dyn Listen>, Option<PublicCertificate>) {
+async fn listen_with_retry(node: &Node) -> (Box<dyn Listen>, Option<PublicCertificate>) {
     let mut logged = String::new();
     loop {
         match listen(node).await {

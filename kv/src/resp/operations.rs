@@ -9,12 +9,12 @@ use super::reply::{Outcome, Reply, keyword, parse_integer, quote};
 /// A Redis command, translated into operations.
 pub(super) struct Plan {
     pub(super) operations: Vec<Operation>,
-    pub(super) answer: Answer,
+    pub(super) answer: ReplyFormat,
 }
 
 /// How the results of a command become its reply.
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Answer {
+pub(super) enum ReplyFormat {
     /// The previous value, or nil.
     Value,
     Values,
@@ -42,31 +42,31 @@ pub(super) fn plan(name: &str, arguments: &[Bytes], wall_millis: u64) -> Outcome
     let one = |operation, answer| (vec![operation], answer);
     let each = |operation: fn(&Bytes) -> Operation, answer| (arguments.iter().map(operation).collect(), answer);
     let pairs = || arguments.as_chunks().0.iter().map(|[key, value]| put(key, value, None));
-    let increment = |by| one(change(key, Change::Increment(by)), Answer::Integer);
-    let expiry = |unit, base_millis| one(look(key), Answer::Expiry { unit, base_millis });
+    let increment = |by| one(change(key, Change::Increment(by)), ReplyFormat::Integer);
+    let expiry = |unit, base_millis| one(lookup(key), ReplyFormat::Expiry { unit, base_millis });
     let (operations, answer) = match (name, rest) {
-        ("get", _) => one(with_value(look(key)), Answer::Value),
-        ("strlen", _) => one(with_value(look(key)), Answer::Length),
-        ("type", _) => one(look(key), Answer::Type),
-        ("mget", _) => each(|key| with_value(look(key)), Answer::Values),
-        ("exists", _) => each(look, Answer::Existing),
+        ("get", _) => one(with_value(lookup(key)), ReplyFormat::Value),
+        ("strlen", _) => one(with_value(lookup(key)), ReplyFormat::Length),
+        ("type", _) => one(lookup(key), ReplyFormat::Type),
+        ("mget", _) => each(|key| with_value(lookup(key)), ReplyFormat::Values),
+        ("exists", _) => each(lookup, ReplyFormat::Existing),
         ("ttl", _) => expiry(1000, 0),
         ("pttl", _) => expiry(1, 0),
         ("expiretime", _) => expiry(1000, wall_millis),
         ("pexpiretime", _) => expiry(1, wall_millis),
         ("set", [value, options @ ..]) => {
             let operation = set(key, value, options, wall_millis)?;
-            let answer = if operation.return_value { Answer::Value } else { Answer::Done };
+            let answer = if operation.return_value { ReplyFormat::Value } else { ReplyFormat::Done };
             one(operation, answer)
         }
-        ("setnx" | "msetnx", _) => (pairs().map(if_absent).collect(), Answer::Applied),
+        ("setnx" | "msetnx", _) => (pairs().map(if_absent).collect(), ReplyFormat::Applied),
         ("setex" | "psetex", [time, value]) => {
-            one(put(key, value, Some(positive_lifetime(name, time, wall_millis)?)), Answer::Done)
+            one(put(key, value, Some(positive_lifetime(name, time, wall_millis)?)), ReplyFormat::Done)
         }
-        ("getset", [value]) => one(with_value(put(key, value, None)), Answer::Value),
-        ("getdel", _) => one(with_value(delete(key)), Answer::Value),
-        ("del" | "unlink", _) => each(delete, Answer::Changed),
-        ("mset", _) => (pairs().collect(), Answer::Done),
+        ("getset", [value]) => one(with_value(put(key, value, None)), ReplyFormat::Value),
+        ("getdel", _) => one(with_value(delete(key)), ReplyFormat::Value),
+        ("del" | "unlink", _) => each(delete, ReplyFormat::Changed),
+        ("mset", _) => (pairs().collect(), ReplyFormat::Done),
         ("incr", _) => increment(1),
         ("decr", _) => increment(-1),
         ("incrby", [by]) => increment(parse_integer(by)?),
@@ -75,13 +75,13 @@ pub(super) fn plan(name: &str, arguments: &[Bytes], wall_millis: u64) -> Outcome
         }
         ("incrbyfloat", [by]) => {
             let by = std::str::from_utf8(by).ok().and_then(|text| text.parse().ok());
-            one(change(key, Change::IncrementFloat(by.ok_or_else(not_a_float)?)), Answer::Float)
+            one(change(key, Change::IncrementFloat(by.ok_or_else(not_a_float)?)), ReplyFormat::Float)
         }
         ("persist", _) => {
-            one(change(key, Change::Expire(Expire { if_expiring: true, ..Expire::default() })), Answer::Changed)
+            one(change(key, Change::Expire(Expire { if_expiring: true, ..Expire::default() })), ReplyFormat::Changed)
         }
         ("expire" | "pexpire" | "expireat" | "pexpireat", [time, options @ ..]) => {
-            one(change(key, Change::Expire(expire(lifetime(name, time, wall_millis)?, options)?)), Answer::Changed)
+            one(change(key, Change::Expire(expire(lifetime(name, time, wall_millis)?, options)?)), ReplyFormat::Changed)
         }
         _ => return Err(Reply::syntax_error()),
     };
@@ -92,12 +92,12 @@ pub(super) fn not_a_float() -> Reply {
     Reply::error("value is not a valid float")
 }
 
-fn look(key: &Bytes) -> Operation {
+fn lookup(key: &Bytes) -> Operation {
     Operation { key: key.clone(), ..Operation::default() }
 }
 
 fn change(key: &Bytes, change: Change) -> Operation {
-    Operation { change: Some(change), ..look(key) }
+    Operation { change: Some(change), ..lookup(key) }
 }
 
 fn put(key: &Bytes, value: &Bytes, ttl_millis: Option<u64>) -> Operation {
@@ -117,7 +117,7 @@ fn if_absent(operation: Operation) -> Operation {
 }
 
 fn set(key: &Bytes, value: &Bytes, options: &[Bytes], wall_millis: u64) -> Outcome<Operation> {
-    let (mut operation, mut put) = (look(key), Put { value: value.clone(), ..Put::default() });
+    let (mut operation, mut put) = (lookup(key), Put { value: value.clone(), ..Put::default() });
     let mut options = options.iter();
     while let Some(option) = options.next().map(|option| keyword(option)) {
         let mut argument = || options.next().ok_or_else(Reply::syntax_error);
@@ -168,7 +168,7 @@ fn positive_lifetime(form: &str, time: &[u8], wall_millis: u64) -> Outcome<u64> 
     if parse_integer(time)? > 0 { lifetime(form, time, wall_millis) } else { Err(Reply::error("invalid expire time")) }
 }
 
-impl Answer {
+impl ReplyFormat {
     pub(super) fn reply(self, executed: ExecuteReply) -> Reply {
         let ExecuteReply { results, condition_failed } = executed;
         let value = |result: OperationResult| if result.existed { Reply::Bulk(result.value) } else { Reply::Nil };

@@ -26,16 +26,16 @@ const fn write(name: &'static str, arity: i64) -> Command {
 }
 
 /// A command with any number of keys, `step` arguments apart.
-const fn many(command: Command, step: i64) -> Command {
+const fn multi_key(command: Command, step: i64) -> Command {
     Command { keys: (-1, step), ..command }
 }
 
 #[rustfmt::skip]
 pub(super) const COMMANDS: &[Command] = &[
-    read("get", 2), read("strlen", 2), read("type", 2), many(read("mget", -2), 1), many(read("exists", -2), 1),
+    read("get", 2), read("strlen", 2), read("type", 2), multi_key(read("mget", -2), 1), multi_key(read("exists", -2), 1),
     read("ttl", 2), read("pttl", 2), read("expiretime", 2), read("pexpiretime", 2),
     write("set", -3), write("setnx", 3), write("setex", 4), write("psetex", 4), write("getset", 3), write("getdel", 2),
-    many(write("del", -2), 1), many(write("unlink", -2), 1), many(write("mset", -3), 2), many(write("msetnx", -3), 2),
+    multi_key(write("del", -2), 1), multi_key(write("unlink", -2), 1), multi_key(write("mset", -3), 2), multi_key(write("msetnx", -3), 2),
     write("incr", 2), write("decr", 2), write("incrby", 3), write("decrby", 3), write("incrbyfloat", 3),
     write("expire", -3), write("pexpire", -3), write("expireat", -3), write("pexpireat", -3), write("persist", 2),
     keyless("scan", -2), keyless("dbsize", 1), keyless("multi", 1), keyless("exec", 1), keyless("discard", 1),

@@ -45,14 +45,14 @@ pub(crate) async fn read(shard: &Shard, stale: bool, operations: Vec<Operation>)
         Err(Failure::Refused(refusal)) => Ok((Err(refusal), false)),
         Err(Failure::Sql(error)) => Err(error),
     };
-    query(shard, stale, Extent::Rows, evaluate).await?.map_err(refusal_error)
+    query(shard, stale, QueryScope::Rows, evaluate).await?.map_err(refusal_error)
 }
 
 pub(crate) async fn scan(shard: &Shard, stale: bool, request: ScanRequest) -> Result<ScanReply, RpcError> {
     let page = move |tables: &Connection, now| {
         Ok((scan::page(tables, now, &request)?, tables::next_expiry(tables)?.is_some_and(|next| next <= now)))
     };
-    query(shard, stale, Extent::Scan, page).await
+    query(shard, stale, QueryScope::Scan, page).await
 }
 
 pub(crate) async fn count(shard: &Shard, stale: bool) -> Result<u64, RpcError> {
@@ -60,7 +60,7 @@ pub(crate) async fn count(shard: &Shard, stale: bool) -> Result<u64, RpcError> {
         let expired = tables::count_expired(tables, now)?;
         Ok((Totals::read(tables)?.keys - expired, expired > 0))
     };
-    query(shard, stale, Extent::Scan, count).await
+    query(shard, stale, QueryScope::Scan, count).await
 }
 
 /// Removes some expired keys. Returns the cluster time that the removal has committed.
@@ -69,7 +69,7 @@ pub(crate) async fn remove_expired(shard: &Shard) -> Result<u64, RpcError> {
 }
 
 #[derive(Clone, Copy)]
-enum Extent {
+enum QueryScope {
     Rows,
     Scan,
 }
@@ -78,7 +78,7 @@ enum Extent {
 async fn query<T: Send + 'static>(
     shard: &Shard,
     stale: bool,
-    extent: Extent,
+    extent: QueryScope,
     query: impl Fn(&Connection, u64) -> rusqlite::Result<(T, bool)> + Send + Sync + 'static,
 ) -> Result<T, RpcError> {
     if !stale {
@@ -89,8 +89,8 @@ async fn query<T: Send + 'static>(
         let query = Arc::clone(&query);
         let query = move |tables: &Connection| query(tables, now);
         match extent {
-            Extent::Rows => shard.read_local(query),
-            Extent::Scan => shard.scan_local(query),
+            QueryScope::Rows => shard.read_local(query),
+            QueryScope::Scan => shard.scan_local(query),
         }
     };
     let (result, met_expired) = run_at(shard.now().as_millis()).await.map_err(|error| group_error(&error))?;

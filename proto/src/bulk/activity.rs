@@ -72,7 +72,7 @@ pub async fn while_moving<T>(
         tokio::select! {
             biased;
             done = &mut work => return Some(done),
-            () = clock.sleep(tick(limit)) => {}
+            () = clock.sleep(check_interval(limit)) => {}
         }
         on_check();
         if inactivity.record_idle_check(count()) {
@@ -82,7 +82,7 @@ pub async fn while_moving<T>(
 }
 
 /// The time between two checks of a wait with `limit`.
-pub(super) fn tick(limit: Duration) -> Duration {
+pub(super) fn check_interval(limit: Duration) -> Duration {
     (limit / CHECKS_PER_LIMIT).max(Duration::from_millis(1))
 }
 

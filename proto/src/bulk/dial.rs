@@ -143,7 +143,7 @@ impl Inner {
         let mut writer = FrameWriter::new(writing).counting(&activity);
         let theirs = handshake::ask(&mut reader, &mut writer, &self.hello).await.map_err(|error| match error {
             handshake::Error::Refused(goodbye) => Error::Refused { node: target.node, goodbye },
-            handshake::Error::Transport(error) => Error::of_transport(target.node, error),
+            handshake::Error::Transport(error) => Error::from_transport(target.node, error),
         })?;
         match theirs.node {
             Some(node) if node == target.node => Ok(Connection {
@@ -192,7 +192,7 @@ impl std::fmt::Debug for Connection {
 impl Connection {
     /// A connection over `stream`. The test acts as the node at the other end.
     #[cfg(test)]
-    pub(super) fn over(stream: Box<dyn Duplex>, node: NodeId, deadlines: Deadlines) -> Self {
+    pub(super) fn from_stream(stream: Box<dyn Duplex>, node: NodeId, deadlines: Deadlines) -> Self {
         let (reading, writing) = tokio::io::split(stream);
         let activity = Activity::default();
         Self {
@@ -242,7 +242,7 @@ impl Connection {
 
     /// Waits for the next frame of the running request. A failure from the node ends the request and leaves the
     /// connection reusable.
-    pub(super) async fn answer(&mut self, what: &'static str, limit: Duration) -> Result<Frame, Error> {
+    pub(super) async fn await_reply(&mut self, what: &'static str, limit: Duration) -> Result<Frame, Error> {
         loop {
             let count = || self.activity.read();
             let next = while_moving(&self.clock, limit, count, self.reader.next(), || {}).await;
@@ -288,7 +288,7 @@ impl Connection {
         let (limit, count) = (self.deadlines.frame, || activity.read());
         let received = while_moving(&self.clock, limit, count, reader.data(into), report).await;
         let received = received.ok_or(Error::Timeout { node, what: "send the rest of a frame", limit })?;
-        received.map_err(|error| Error::of_transport(node, error))?;
+        received.map_err(|error| Error::from_transport(node, error))?;
         let verified = blocks::verify(attempt, head.first_block, into, &head.checksums);
         verified.map_err(|corrupt| Error::Corrupt { node, attempt, block: corrupt.0 })
     }
@@ -301,7 +301,7 @@ impl Connection {
     ) -> Result<Option<Frame>, Error> {
         let node = self.target.node;
         let frame = next
-            .map_err(|error| Error::of_transport(node, error))?
+            .map_err(|error| Error::from_transport(node, error))?
             .ok_or_else(|| Error::Broken { node, source: io::ErrorKind::UnexpectedEof.into() })?;
         let malformed = |source| Error::Protocol { node, source };
         match frame.frame_type {

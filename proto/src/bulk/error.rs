@@ -96,7 +96,7 @@ impl Error {
         }
     }
 
-    pub(super) fn of_transport(node: NodeId, error: transport::Error) -> Self {
+    pub(super) fn from_transport(node: NodeId, error: transport::Error) -> Self {
         match error {
             transport::Error::Io(source) => Error::Broken { node, source },
             transport::Error::Malformed(source) => Error::Protocol { node, source },

@@ -87,7 +87,7 @@ impl<C: DerefMut<Target = Connection>> Get<C> {
         let node = self.connection.target.node;
         let malformed = |source| Error::Protocol { node, source };
         let limit = self.connection.deadlines.frame;
-        let frame = self.connection.answer("send the next blocks", limit).await?;
+        let frame = self.connection.await_reply("send the next blocks", limit).await?;
         if frame.frame_type == FrameType::GetEnd {
             let end: GetEnd = frame.decode().map_err(malformed)?;
             if self.next_block != self.end_block || end.chunk_length < self.end {

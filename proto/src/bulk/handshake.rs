@@ -125,7 +125,7 @@ mod tests {
     use super::*;
     use common::ids::{ClusterId, NodeId};
 
-    async fn meet(client: Hello, server: Hello) -> (Result<Hello, Error>, Result<Hello, Error>) {
+    async fn run_handshake(client: Hello, server: Hello) -> (Result<Hello, Error>, Result<Hello, Error>) {
         let (near, far) = tokio::io::duplex(4096);
         let ((near_read, near_write), (far_read, far_write)) = (tokio::io::split(near), tokio::io::split(far));
         let asking = async { ask(&mut FrameReader::new(near_read), &mut FrameWriter::new(near_write), &client).await };
@@ -141,19 +141,19 @@ mod tests {
     #[tokio::test]
     async fn handshake_gives_each_side_the_hello_of_its_peer() {
         let server = Hello { node: Some(NodeId::new(3)), version_max: 9, ..hello() };
-        let (asked, answered) = meet(hello(), server.clone()).await;
+        let (asked, answered) = run_handshake(hello(), server.clone()).await;
         assert_eq!(asked.unwrap(), server);
         assert_eq!(answered.unwrap(), hello());
     }
 
     #[tokio::test]
-    async fn another_cluster_or_version_is_refused_politely() {
+    async fn wrong_cluster_or_version_is_refused_with_a_reason() {
         let cases = [
             (Hello { cluster: ClusterId::new([2; 16]), ..hello() }, "E_WRONG_CLUSTER"),
             (Hello { version_min: 8, version_max: 9, ..hello() }, "E_PROTOCOL_VERSION"),
         ];
         for (foreign, code) in cases {
-            let (asked, answered) = meet(foreign, hello()).await;
+            let (asked, answered) = run_handshake(foreign, hello()).await;
             for result in [asked, answered] {
                 let Err(Error::Refused(goodbye)) = result else {
                     panic!("refused on both sides: {result:?}");

@@ -173,7 +173,7 @@ impl Body for PutBegin {
         Ok(Self {
             grant: begin.grant.into(),
             delegate_grant: begin.delegate_grant.into(),
-            attempt: attempt(&begin.attempt)?,
+            attempt: parse_attempt(&begin.attempt)?,
             length_hint: begin.length_hint,
             path_hint: begin.path_hint,
             trace: TraceParent::parse(&begin.trace_parent),
@@ -266,7 +266,7 @@ impl Body for GetRequest {
         }
         Ok(Self {
             grant: get.grant.into(),
-            attempt: attempt(&get.attempt)?,
+            attempt: parse_attempt(&get.attempt)?,
             offset: get.offset,
             length: get.length,
             trace: TraceParent::parse(&get.trace_parent),
@@ -348,7 +348,7 @@ impl Body for Failure {
     }
 }
 
-fn attempt(bytes: &[u8]) -> Result<AttemptId, Malformed> {
+fn parse_attempt(bytes: &[u8]) -> Result<AttemptId, Malformed> {
     AttemptId::try_from(bytes).map_err(|_| Malformed::Field("attempt"))
 }
 

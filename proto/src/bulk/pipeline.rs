@@ -9,7 +9,7 @@ use bytes::Bytes;
 use common::ids::{AttemptId, Digest, NodeId};
 use tokio::sync::{mpsc, oneshot};
 
-use super::activity::{Activity, InactivityCounter, tick, while_moving};
+use super::activity::{Activity, InactivityCounter, check_interval, while_moving};
 use super::blocks;
 use super::dial::Connection;
 use super::error::Error;
@@ -62,11 +62,11 @@ pub struct Pipeline {
     _alive: Arc<()>,
 }
 
-type Done<T> = oneshot::Sender<Result<T, Error>>;
+type ResultSender<T> = oneshot::Sender<Result<T, Error>>;
 
 enum Job {
-    Put(SmallPut, Done<Receipt>),
-    Get(GetRequest, Done<SmallChunk>),
+    Put(SmallPut, ResultSender<Receipt>),
+    Get(GetRequest, ResultSender<SmallChunk>),
 }
 
 impl Pipeline {
@@ -124,7 +124,7 @@ impl Pipeline {
         self.run(|done| Job::Get(request, done)).await
     }
 
-    async fn run<T>(&self, job: impl FnOnce(Done<T>) -> Job) -> Result<T, Error> {
+    async fn run<T>(&self, job: impl FnOnce(ResultSender<T>) -> Job) -> Result<T, Error> {
         let (done, outcome) = oneshot::channel();
         let broken = || Error::Broken { node: self.node, source: io::ErrorKind::BrokenPipe.into() };
         self.jobs.send(job(done)).await.map_err(|_| broken())?;
@@ -132,18 +132,18 @@ impl Pipeline {
     }
 }
 
-struct Waiting {
+struct PendingRequest {
     attempt: AttemptId,
     length: u64,
-    answer: Awaited,
+    answer: Responder,
 }
 
-enum Awaited {
-    Receipt(PutEnd, Done<Receipt>),
-    Chunk(Done<SmallChunk>),
+enum Responder {
+    Receipt(PutEnd, ResultSender<Receipt>),
+    Chunk(ResultSender<SmallChunk>),
 }
 
-impl Awaited {
+impl Responder {
     /// Fails the request. Does nothing if the caller has dropped its future.
     fn fail(self, error: Error) {
         match self {
@@ -158,7 +158,7 @@ struct PipelineTask {
     connection: Connection,
     queue: mpsc::Receiver<Job>,
     /// In sending order.
-    pending: BTreeMap<RequestNumber, Waiting>,
+    pending: BTreeMap<RequestNumber, PendingRequest>,
     request: RequestNumber,
     /// Detects a stalled connection while answers are outstanding.
     inactivity: InactivityCounter,
@@ -176,7 +176,7 @@ impl PipelineTask {
     async fn run(mut self) {
         let mut jobs = Vec::with_capacity(JOBS_AT_ONCE_MAX);
         let ended = loop {
-            match self.event(&mut jobs).await {
+            match self.next_event(&mut jobs).await {
                 Event::Jobs(0) if self.pending.is_empty() => return,
                 Event::Jobs(_) => {
                     if let Err(source) = self.send(&mut jobs).await {
@@ -184,7 +184,7 @@ impl PipelineTask {
                     }
                 }
                 Event::Answer(next) => {
-                    if let Err(error) = self.take(next).await {
+                    if let Err(error) = self.dispatch_frame(next).await {
                         break error;
                     }
                 }
@@ -205,13 +205,13 @@ impl PipelineTask {
         }
     }
 
-    async fn event(&mut self, jobs: &mut Vec<Job>) -> Event {
+    async fn next_event(&mut self, jobs: &mut Vec<Job>) -> Event {
         let room = match self.waiting_bytes < PIPELINED_BYTES_WAITING_MAX {
             true => PIPELINED_REQUESTS_MAX.saturating_sub(self.pending.len()),
             false => 0,
         };
         let due = !self.pending.is_empty();
-        let check_period = tick(self.connection.deadlines.answer);
+        let check_period = check_interval(self.connection.deadlines.answer);
         // Once all handles are dropped, the task waits only for outstanding answers.
         let wants_jobs = room > 0 && !(self.queue.is_closed() && self.queue.is_empty() && due);
         let connection = &mut self.connection;
@@ -231,19 +231,19 @@ impl PipelineTask {
                 self.request = self.request.next();
                 let mut expect = |attempt, length, answer| {
                     self.waiting_bytes += length;
-                    self.pending.insert(self.request, Waiting { attempt, length, answer });
+                    self.pending.insert(self.request, PendingRequest { attempt, length, answer });
                 };
                 match job {
                     Job::Put(put, done) => {
                         let end = PutEnd { length: put.data.len() as u64, digest: put.digest };
                         let begin = PutBegin { length_hint: Some(end.length), ..put.begin };
-                        expect(begin.attempt, end.length, Awaited::Receipt(end, done));
+                        expect(begin.attempt, end.length, Responder::Receipt(end, done));
                         writer.control(self.request, &begin);
                         writer.data(self.request, 0, &put.checksums, &put.data).await?;
                         writer.control(self.request, &end);
                     }
                     Job::Get(get, done) => {
-                        expect(get.attempt, get.length, Awaited::Chunk(done));
+                        expect(get.attempt, get.length, Responder::Chunk(done));
                         writer.control(self.request, &get);
                     }
                 }
@@ -255,18 +255,18 @@ impl PipelineTask {
     }
 
     /// Passes a frame to its request. An error ends the connection.
-    async fn take(&mut self, next: Result<Option<Frame>, transport::Error>) -> Result<(), Error> {
+    async fn dispatch_frame(&mut self, next: Result<Option<Frame>, transport::Error>) -> Result<(), Error> {
         let node = self.connection.target.node;
         let malformed = |source| Error::Protocol { node, source };
         let frame = next
-            .map_err(|error| Error::of_transport(node, error))?
+            .map_err(|error| Error::from_transport(node, error))?
             .ok_or_else(|| Error::Broken { node, source: io::ErrorKind::UnexpectedEof.into() })?;
         if frame.frame_type == FrameType::Goodbye {
             let goodbye: Goodbye = frame.decode().map_err(malformed)?;
             return Err(Error::Refused { node, goodbye });
         }
         // Ignore the remaining frames of a get, because its first data frame has already completed the request.
-        let Some(Waiting { attempt, length, answer }) = self.pending.remove(&frame.request) else {
+        let Some(PendingRequest { attempt, length, answer }) = self.pending.remove(&frame.request) else {
             return Ok(());
         };
         self.waiting_bytes -= length;
@@ -277,7 +277,7 @@ impl PipelineTask {
                 answer.fail(failure.map_or_else(malformed, Error::Failed));
                 violation.map_or(Ok(()), |source| Err(malformed(source)))
             }
-            Awaited::Receipt(end, done) => {
+            Responder::Receipt(end, done) => {
                 let receipt = frame.decode().and_then(|receipt: Receipt| {
                     end.is_confirmed_by(&receipt, attempt).then_some(receipt).ok_or(Malformed::Field("receipt"))
                 });
@@ -285,12 +285,12 @@ impl PipelineTask {
             }
             // A node normally sends the whole chunk in one frame, so a shorter frame means that the node's copy is
             // damaged. The other requests are not affected.
-            Awaited::Chunk(done) if frame.frame_type == FrameType::Data && (frame.data_length as u64) < length => {
+            Responder::Chunk(done) if frame.frame_type == FrameType::Data && (frame.data_length as u64) < length => {
                 let block = u32::try_from(blocks::count(frame.data_length)).unwrap_or(u32::MAX);
                 drop(done.send(Err(Error::Corrupt { node, attempt, block })));
                 Ok(())
             }
-            Awaited::Chunk(done) => finish(done, self.receive(&frame, attempt, length).await, node),
+            Responder::Chunk(done) => finish(done, self.receive(&frame, attempt, length).await, node),
         }
     }
 
@@ -313,7 +313,7 @@ impl PipelineTask {
 
 /// Passes `outcome` to the request's caller. If `outcome` is an error, the connection can no longer be trusted, so this
 /// function also returns a copy of the error, which closes the connection.
-fn finish<T>(done: Done<T>, outcome: Result<T, Error>, node: NodeId) -> Result<(), Error> {
+fn finish<T>(done: ResultSender<T>, outcome: Result<T, Error>, node: NodeId) -> Result<(), Error> {
     let ended = outcome.as_ref().map(drop).map_err(|error| copy_error(error, node));
     // The caller may have dropped its future.
     let _ = done.send(outcome);

@@ -45,12 +45,12 @@ struct Inner {
     limits: Limits,
     free: Arc<Semaphore>,
     /// Idle connections by target, the most recently used last.
-    idle: Mutex<BTreeMap<Target, Vec<Idle>>>,
+    idle: Mutex<BTreeMap<Target, Vec<IdleConnection>>>,
     /// One pipeline per target and direction. The first caller that needs it creates it.
     pipelines: Mutex<BTreeMap<(Target, Direction), PipelineCell>>,
 }
 
-type PipelineCell = Arc<OnceCell<Shared>>;
+type PipelineCell = Arc<OnceCell<SharedPipeline>>;
 
 /// Puts and gets have separate pipelines, so that a put's receipt never waits behind a get's chunk data.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -60,14 +60,14 @@ enum Direction {
 }
 
 #[derive(Debug)]
-struct Idle {
+struct IdleConnection {
     connection: Connection,
     permit: OwnedSemaphorePermit,
     since: Instant,
 }
 
 #[derive(Debug)]
-struct Shared {
+struct SharedPipeline {
     pipeline: Pipeline,
     opened: Instant,
     _permit: OwnedSemaphorePermit,
@@ -94,7 +94,7 @@ impl Pool {
         if let Some(idle) = inner.take_idle(target) {
             return Ok(Pooled { held: Some((idle.connection, idle.permit)), pool: self.clone() });
         }
-        let permit = inner.permit(target).await?;
+        let permit = inner.acquire_permit(target).await?;
         let connection = inner.dialer.connect(target).await?;
         Ok(Pooled { held: Some((connection, permit)), pool: self.clone() })
     }
@@ -105,9 +105,9 @@ impl Pool {
     /// # Errors
     /// The same as for [`Pool::connection`].
     pub async fn probe(&self, target: &Target) -> Result<(), Error> {
-        let permit = self.0.permit(target).await?;
+        let permit = self.0.acquire_permit(target).await?;
         let connection = self.0.dialer.connect(target).await?;
-        self.0.give_back(connection, permit);
+        self.0.release(connection, permit);
         Ok(())
     }
 
@@ -116,23 +116,23 @@ impl Pool {
     /// # Errors
     /// The target cannot be reached, or no connection becomes free in time.
     pub async fn pipeline(&self, target: &Target) -> Result<Pipeline, Error> {
-        self.shared(target, Direction::Puts).await
+        self.shared_pipeline(target, Direction::Puts).await
     }
 
     /// Like [`Pool::pipeline`], but for gets of small chunks.
     pub async fn pipeline_for_gets(&self, target: &Target) -> Result<Pipeline, Error> {
-        self.shared(target, Direction::Gets).await
+        self.shared_pipeline(target, Direction::Gets).await
     }
 
-    async fn shared(&self, target: &Target, direction: Direction) -> Result<Pipeline, Error> {
+    async fn shared_pipeline(&self, target: &Target, direction: Direction) -> Result<Pipeline, Error> {
         let inner = &self.0;
         let cell = inner.pipeline_cell(target, direction);
         let shared = cell
             .get_or_try_init(|| async {
-                let permit = inner.permit(target).await?;
+                let permit = inner.acquire_permit(target).await?;
                 let connection = inner.dialer.connect(target).await?;
                 let opened = connection.opened;
-                Ok::<_, Error>(Shared { pipeline: Pipeline::start(connection), opened, _permit: permit })
+                Ok::<_, Error>(SharedPipeline { pipeline: Pipeline::start(connection), opened, _permit: permit })
             })
             .await?;
         Ok(shared.pipeline.clone())
@@ -145,7 +145,7 @@ impl Pool {
 }
 
 impl Inner {
-    fn take_idle(&self, target: &Target) -> Option<Idle> {
+    fn take_idle(&self, target: &Target) -> Option<IdleConnection> {
         drop(self.evict_idle());
         loop {
             let mut found = self.idle.lock().get_mut(target)?.pop()?;
@@ -170,17 +170,17 @@ impl Inner {
     }
 
     /// Acquires the permit for one more connection; closes an idle connection if necessary.
-    async fn permit(&self, target: &Target) -> Result<OwnedSemaphorePermit, Error> {
+    async fn acquire_permit(&self, target: &Target) -> Result<OwnedSemaphorePermit, Error> {
         if let Ok(permit) = Arc::clone(&self.free).try_acquire_owned() {
             return Ok(permit);
         }
-        drop(self.longest_idle());
+        drop(self.take_longest_idle());
         let waiting = Arc::clone(&self.free).acquire_owned();
         let permit = self.dialer.clock().timeout(self.limits.wait_max, waiting).await;
         permit.and_then(Result::ok).ok_or(Error::NoneFree { node: target.node })
     }
 
-    fn longest_idle(&self) -> Option<Idle> {
+    fn take_longest_idle(&self) -> Option<IdleConnection> {
         let mut idle = self.idle.lock();
         let oldest = idle
             .values_mut()
@@ -191,7 +191,7 @@ impl Inner {
 
     /// Removes expired connections and ended pipelines. Returns the connections, so that the caller drops them
     /// outside the locks.
-    fn evict_idle(&self) -> Vec<Idle> {
+    fn evict_idle(&self) -> Vec<IdleConnection> {
         let now = self.dialer.clock().now();
         let mut stale = Vec::new();
         self.idle.lock().retain(|_, of_target| {
@@ -202,7 +202,7 @@ impl Inner {
         stale
     }
 
-    fn give_back(&self, mut connection: Connection, permit: OwnedSemaphorePermit) {
+    fn release(&self, mut connection: Connection, permit: OwnedSemaphorePermit) {
         if !connection.is_reusable() {
             return;
         }
@@ -211,7 +211,7 @@ impl Inner {
         let mut idle = self.idle.lock();
         let of_target = idle.entry(target).or_default();
         if of_target.len() < self.limits.idle_per_target_max {
-            of_target.push(Idle { connection, permit, since });
+            of_target.push(IdleConnection { connection, permit, since });
         }
     }
 }
@@ -241,7 +241,7 @@ impl DerefMut for Pooled {
 impl Drop for Pooled {
     fn drop(&mut self) {
         if let Some((connection, permit)) = self.held.take() {
-            self.pool.0.give_back(connection, permit);
+            self.pool.0.release(connection, permit);
         }
     }
 }

@@ -50,7 +50,7 @@ impl Put<'_> {
         };
         self.write(first_block, checksums, data).await?;
         self.length += data.len() as u64;
-        self.failure_so_far()
+        self.check_early_failure()
     }
 
     /// Tells the node that all blocks were sent, and sends the chunk's digest. Returns when the chunk is durable on
@@ -67,7 +67,7 @@ impl Put<'_> {
         self.connection.writer.control(self.request, &end);
         self.flush().await?;
         let limit = self.connection.deadlines.answer;
-        let frame = self.connection.answer("confirm the chunk", limit).await?;
+        let frame = self.connection.await_reply("confirm the chunk", limit).await?;
         let receipt = self.receipt(&frame, &end)?;
         self.connection.end_request();
         Ok(receipt)
@@ -111,12 +111,12 @@ impl Put<'_> {
             Some(Err(source)) => Error::Broken { node, source },
             None => Error::Timeout { node, what: "accept a frame", limit },
         };
-        self.failure_so_far()?;
+        self.check_early_failure()?;
         Err(error)
     }
 
     /// Returns the put's failure if it has already arrived.
-    fn failure_so_far(&mut self) -> Result<(), Error> {
+    fn check_early_failure(&mut self) -> Result<(), Error> {
         while let Some(next) = self.connection.reader.next_now() {
             if let Some(frame) = self.connection.classify_frame(next)? {
                 let (node, source) = (self.connection.target.node, Malformed::Unexpected(frame.frame_type));

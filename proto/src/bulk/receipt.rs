@@ -47,13 +47,13 @@ pub struct Copy {
 impl Copy {
     /// Authenticates `statement` for `node` and `disk`.
     pub fn sign(statement: &Statement, node: NodeId, disk: DiskId, key: &DataPlaneKey) -> Self {
-        let mac = key.mac(CONTEXT, &statement.bytes(node, disk));
+        let mac = key.mac(CONTEXT, &statement.mac_input(node, disk));
         Self { node, disk, key: key.id(), mac }
     }
 
     /// Whether the MAC is valid, so that the statement really comes from the node.
     pub fn is_genuine(&self, statement: &Statement, keys: &DataPlaneKeys) -> bool {
-        let message = statement.bytes(self.node, self.disk);
+        let message = statement.mac_input(self.node, self.disk);
         keys.find(self.key).is_some_and(|key| key.verify(CONTEXT, &message, &self.mac))
     }
 }
@@ -76,7 +76,7 @@ pub struct Malformed {
 }
 
 impl Statement {
-    fn bytes(&self, node: NodeId, disk: DiskId) -> Vec<u8> {
+    fn mac_input(&self, node: NodeId, disk: DiskId) -> Vec<u8> {
         let mut out = Vec::with_capacity(8 + 8 + 4 + 16 + 8 + 32 + 8 + 16);
         out.put_u64(self.upload.get());
         out.put_u64(self.version.get());

@@ -109,7 +109,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             self.buffer.advance(skipped);
             self.data_left -= skipped;
             if self.data_left == 0
-                && let Some(frame) = self.buffered()?
+                && let Some(frame) = self.take_buffered_frame()?
             {
                 if frame.frame_type == FrameType::Progress {
                     continue;
@@ -169,7 +169,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         }
     }
 
-    fn buffered(&mut self) -> Result<Option<Frame>, Malformed> {
+    fn take_buffered_frame(&mut self) -> Result<Option<Frame>, Malformed> {
         let Some((header, rest)) = self.buffer.split_first_chunk::<HEADER_BYTES>() else {
             return Ok(None);
         };
@@ -230,17 +230,17 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
 
     /// Buffers a control frame.
     pub fn control<B: Body>(&mut self, request: RequestNumber, body: &B) {
-        self.bare(B::FRAME_TYPE, request, &body.encode());
+        self.buffer_frame(B::FRAME_TYPE, request, &body.encode());
     }
 
     /// Buffers a cancellation.
     pub fn cancel(&mut self, request: RequestNumber) {
-        self.bare(FrameType::Cancel, request, &[]);
+        self.buffer_frame(FrameType::Cancel, request, &[]);
     }
 
     /// Buffers a PROGRESS frame, which tells the peer that payload has arrived.
     pub fn progress(&mut self) {
-        self.bare(FrameType::Progress, RequestNumber::CONNECTION, &[]);
+        self.buffer_frame(FrameType::Progress, RequestNumber::CONNECTION, &[]);
     }
 
     /// How many buffered bytes are not written yet.
@@ -314,7 +314,7 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
         done
     }
 
-    fn bare(&mut self, frame_type: FrameType, request: RequestNumber, body: &[u8]) {
+    fn buffer_frame(&mut self, frame_type: FrameType, request: RequestNumber, body: &[u8]) {
         let header = Header::new(frame_type, request, body, 0);
         self.gathered.extend_from_slice(&header.encode());
         self.gathered.extend_from_slice(body);

@@ -35,7 +35,7 @@ pub(super) struct PooledChannel {
 
 impl PooledChannel {
     /// The number of handshakes completed on this channel. An increase proves that the peer is alive.
-    pub(super) fn connections(&self) -> u64 {
+    pub(super) fn handshake_count(&self) -> u64 {
         self.handshakes.completed.load(Ordering::Relaxed)
     }
 }
@@ -47,7 +47,7 @@ impl ChannelPool {
     }
 
     /// Returns the shared channel to `address`. It connects at the first call.
-    pub(super) fn shared(&self, address: &str, role: &Role) -> Result<PooledChannel, tls::Error> {
+    pub(super) fn get_or_open(&self, address: &str, role: &Role) -> Result<PooledChannel, tls::Error> {
         let key = (address.to_owned(), role.server_name());
         let mut open = self.0.open.lock();
         if let Some(pooled) = open.get(&key) {

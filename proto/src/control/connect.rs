@@ -23,7 +23,7 @@ type BoxError = Box<dyn std::error::Error + Send + Sync>;
 /// The process at an address is not the expected one. Retrying that address does not help.
 #[derive(Debug, thiserror::Error)]
 #[error("{address} is not {name} of this installation: {reason}")]
-pub(crate) struct Untrusted {
+pub(crate) struct UntrustedPeer {
     address: String,
     name: String,
     reason: String,
@@ -154,7 +154,7 @@ impl PeerConnector {
             self.handshakes.completed.fetch_add(u64::from(outcome.is_ok()), Ordering::Relaxed);
             return outcome.map_err(explain_wrong_port);
         };
-        let error = Untrusted { address: self.address, name, reason };
+        let error = UntrustedPeer { address: self.address, name, reason };
         if !was_untrusted && !is_entry {
             tracing::warn!(%error, "a process is not trusted");
         }

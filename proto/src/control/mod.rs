@@ -13,7 +13,7 @@ mod shape;
 
 pub use channels::ChannelPool;
 pub use coalescing_writer::CoalescingWriter;
-pub(crate) use connect::Untrusted;
+pub(crate) use connect::UntrustedPeer;
 pub use connect::{ServerCheck, connect, connect_to_key};
 pub use follow::{CallError, CallSpec, GroupClient, MemberChannel, Patience, RemoteGroup};
 pub use shape::{decoded_bytes, is_single};

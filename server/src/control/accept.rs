@@ -133,7 +133,7 @@ pub async fn serve(
 
 /// Runs a gRPC server for the `accepted` connections.
 async fn serve_accepted(
-    mut accepted: mpsc::Receiver<Accepted>,
+    mut accepted: mpsc::Receiver<AcceptedConnection>,
     routes: Routes,
     shutdown: Shutdown,
     limits: Limits,
@@ -154,9 +154,9 @@ struct Acceptor {
     tls: Reloadable,
     clock: Clock,
     handshake_timeout: Duration,
-    clients: mpsc::Sender<Accepted>,
-    gateways: mpsc::Sender<Accepted>,
-    members: mpsc::Sender<Accepted>,
+    clients: mpsc::Sender<AcceptedConnection>,
+    gateways: mpsc::Sender<AcceptedConnection>,
+    members: mpsc::Sender<AcceptedConnection>,
     members_runtime: Handle,
     /// When a caller with an untrusted certificate was last logged.
     untrusted_logged: Mutex<Option<Instant>>,
@@ -198,7 +198,8 @@ impl Acceptor {
                 &self.members
             }
         };
-        let accepted = Accepted { stream: CoalescingWriter::new(stream), end: Box::pin(ends(slot)), peer };
+        let accepted =
+            AcceptedConnection { stream: CoalescingWriter::new(stream), end: Box::pin(wait_for_close(slot)), peer };
         // The receiver is dropped when the server has ended.
         let _ = server.send(accepted).await;
     }
@@ -218,7 +219,7 @@ impl Acceptor {
 }
 
 /// Returns when the connection is evicted, or when its peer stops reading replies.
-async fn ends(slot: Arc<ConnectionSlot>) {
+async fn wait_for_close(slot: Arc<ConnectionSlot>) {
     if slot.end().guard(slot.stalls(REPLY_TIMEOUT)).await.is_some() {
         slot.count_refused(Refused::Slow);
         tracing::debug!(from = slot.address(), "closed a connection whose peer does not read replies");
@@ -226,23 +227,23 @@ async fn ends(slot: Arc<ConnectionSlot>) {
 }
 
 /// A connection after its handshake. It keeps its slot until it is closed and its requests have completed.
-struct Accepted {
+struct AcceptedConnection {
     stream: CoalescingWriter<Box<TlsStream<Connection>>>,
     peer: Peer,
     /// Resolves when the connection has to end ([`wait_for_close`]).
     end: Pin<Box<dyn Future<Output = ()> + Send>>,
 }
 
-impl Connected for Accepted {
+impl Connected for AcceptedConnection {
     type ConnectInfo = Peer;
     fn connect_info(&self) -> Peer {
         self.peer.clone()
     }
 }
 
-impl Accepted {
+impl AcceptedConnection {
     /// Fails once the connection has to end. The server then drops the connection.
-    fn check_end(&mut self, context: &mut Context<'_>) -> io::Result<()> {
+    fn check_open(&mut self, context: &mut Context<'_>) -> io::Result<()> {
         if self.end.as_mut().poll(context).is_pending() {
             return Ok(());
         }
@@ -252,16 +253,16 @@ impl Accepted {
     }
 }
 
-impl AsyncRead for Accepted {
+impl AsyncRead for AcceptedConnection {
     fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        self.check_end(context)?;
+        self.check_open(context)?;
         Pin::new(&mut self.stream).poll_read(context, into)
     }
 }
 
-impl AsyncWrite for Accepted {
+impl AsyncWrite for AcceptedConnection {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        self.check_end(context)?;
+        self.check_open(context)?;
         Pin::new(&mut self.stream).poll_write(context, bytes)
     }
 
@@ -270,7 +271,7 @@ impl AsyncWrite for Accepted {
         context: &mut Context<'_>,
         parts: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.check_end(context)?;
+        self.check_open(context)?;
         Pin::new(&mut self.stream).poll_write_vectored(context, parts)
     }
 
@@ -279,7 +280,7 @@ impl AsyncWrite for Accepted {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.check_end(context)?;
+        self.check_open(context)?;
         Pin::new(&mut self.stream).poll_flush(context)
     }
 

@@ -73,14 +73,14 @@ pub(super) async fn answer(route: Arc<Route>, mut request: Request<Body>) -> Res
     let Some(peer) = request.extensions().get::<Peer>().cloned() else {
         return route.call(request).await;
     };
-    if let Some(forwarding) = peer.forwarding(request.headers()) {
+    if let Some(forwarding) = peer.forwarded_peer(request.headers()) {
         request.extensions_mut().insert(forwarding);
     }
-    let answered = exchange(&route, &peer, request).await;
+    let answered = call_with_limits(&route, &peer, request).await;
     answered.unwrap_or_else(Status::into_http)
 }
 
-async fn exchange(route: &Route, peer: &Peer, request: Request<Body>) -> Result<Response<Body>, Status> {
+async fn call_with_limits(route: &Route, peer: &Peer, request: Request<Body>) -> Result<Response<Body>, Status> {
     if route.for_members && !peer.is_internal() {
         let message = "only processes with a supernode or chunkserver certificate may call this";
         return Err(refuse(peer, Refused::Certificate, RpcError::new(Kind::Denied, ErrorCode::Certificate, message)));
@@ -112,7 +112,7 @@ async fn exchange(route: &Route, peer: &Peer, request: Request<Body>) -> Result<
     head.extensions.insert(Arc::new(memory.split((message.len() + decoded) as u64)));
     let body = Body::new(MessageBody { message, memory: None, next: None, rest: Body::empty() });
     let (head, mut body) = route.call(Request::from_parts(head, body)).await.into_parts();
-    let first = match frame(&mut body).await {
+    let first = match next_frame(&mut body).await {
         Some(first) => first?,
         None => return Ok(Response::from_parts(head, Body::empty())),
     };
@@ -136,7 +136,7 @@ async fn receive(peer: &Peer, mut body: Body, bytes_max: usize, memory: &mut Hel
     loop {
         let needed = Duration::from_secs(received.len() as u64 / BYTES_PER_SECOND_MIN);
         let left = (RECEIVE_GRACE + needed).saturating_sub(clock.now().since(begun));
-        let Some(next) = clock.timeout(left, frame(&mut body)).await else {
+        let Some(next) = clock.timeout(left, next_frame(&mut body)).await else {
             let error = RpcError::new(Kind::Retry, ErrorCode::TooSlow, "the request arrived too slowly");
             return Err(refuse(peer, Refused::Slow, error));
         };
@@ -164,7 +164,7 @@ fn stated_length(received: &[u8]) -> Option<usize> {
     usize::try_from(u32::from_be_bytes(length.try_into().ok()?)).ok()
 }
 
-async fn frame(body: &mut Body) -> Option<Result<Frame<Bytes>, Status>> {
+async fn next_frame(body: &mut Body) -> Option<Result<Frame<Bytes>, Status>> {
     poll_fn(|context| hyper::body::Body::poll_frame(Pin::new(&mut *body), context)).await
 }
 

@@ -33,7 +33,7 @@ impl Peer {
     }
 
     /// The peer of a request that a gateway forwards; `None` for all other requests.
-    pub(super) fn forwarding(&self, headers: &HeaderMap) -> Option<Self> {
+    pub(super) fn forwarded_peer(&self, headers: &HeaderMap) -> Option<Self> {
         if !self.is_gateway {
             return None;
         }

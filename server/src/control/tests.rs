@@ -205,7 +205,7 @@ async fn untrusted_certificate_is_distinguished_from_an_unreachable_server() {
 }
 
 #[tokio::test]
-async fn each_newcomer_is_served_and_peers_keep_their_slots() {
+async fn new_clients_are_served_and_members_keep_their_slots() {
     let limits = with_slots(1);
     let counts = limits.counts.clone();
     let fixture = Fixture::start(limits).await;
@@ -235,7 +235,7 @@ async fn send(
     grpc.streaming(messages, path.parse().unwrap(), codec).await.map(tonic::Response::into_inner)
 }
 
-fn of_size(bytes: usize) -> SealRequest {
+fn request_of_size(bytes: usize) -> SealRequest {
     SealRequest { ticket: vec![1; bytes].into(), ..SealRequest::default() }
 }
 
@@ -249,7 +249,7 @@ async fn a_service_for_members_reads_nothing_from_others() {
     let fixture = Fixture::start(Limits::default()).await;
     let (peer, client) = (fixture.channel(true, &Role::Supernode), fixture.channel(false, &Role::Supernode));
     assert_eq!(call(&peer, "/test.Internal/Ask").await.message(), "supernode");
-    let refused = send(&client, "/test.Internal/Ask", of_size(9), false).await.unwrap_err();
+    let refused = send(&client, "/test.Internal/Ask", request_of_size(9), false).await.unwrap_err();
     assert_eq!(RpcError::from(refused).code, "E_CERTIFICATE");
 }
 
@@ -258,12 +258,12 @@ async fn encoded_and_decoded_request_sizes_are_limited() {
     let fixture = Fixture::start(Limits::default()).await;
     let client = fixture.channel(false, &Role::Supernode);
     let locate = "/dbfs.files.v1.Files/LocateChunk";
-    assert!(send(&client, locate, of_size(60 << 10), true).await.is_ok());
-    assert!(send(&client, SEAL, of_size(100 << 10), true).await.is_ok());
+    assert!(send(&client, locate, request_of_size(60 << 10), true).await.is_ok());
+    assert!(send(&client, SEAL, request_of_size(100 << 10), true).await.is_ok());
     // 2 MB on the wire, and 120 MB in memory.
     let hollow = SealRequest { receipts: vec![ChunkReceipt::default(); 1 << 20], ..SealRequest::default() };
     // The first request is refused before all of it has arrived.
-    for (path, message, ends) in [(locate, of_size(70 << 10), false), (SEAL, hollow, true)] {
+    for (path, message, ends) in [(locate, request_of_size(70 << 10), false), (SEAL, hollow, true)] {
         let refused = RpcError::from(send(&client, path, message, ends).await.unwrap_err());
         assert_eq!((refused.kind, refused.code.as_str()), (Kind::Invalid, "E_TOO_LARGE"));
     }
@@ -277,7 +277,7 @@ async fn unfinished_requests_and_unread_replies_use_bounded_memory() {
     let unfinished = fixture.channel(false, &Role::Supernode);
     let sending = (0..40).map(|_| {
         let channel = unfinished.clone();
-        tokio::spawn(async move { send(&channel, SEAL, of_size(1 << 20), false).await.map(drop) })
+        tokio::spawn(async move { send(&channel, SEAL, request_of_size(1 << 20), false).await.map(drop) })
     });
     let sending: Vec<_> = sending.collect();
     let refused = || counts.refused().into_iter().any(|(why, count)| why == "memory" && count >= 30);
@@ -291,7 +291,7 @@ async fn unfinished_requests_and_unread_replies_use_bounded_memory() {
     let unread = fixture.channel(false, &Role::Supernode);
     let mut replies = Vec::new();
     let busy = loop {
-        match send(&unread, SEAL, of_size(1 << 20), true).await {
+        match send(&unread, SEAL, request_of_size(1 << 20), true).await {
             Ok(reply) => replies.push(reply),
             Err(error) => break RpcError::from(error),
         }

@@ -36,7 +36,7 @@ impl Description {
         own.iter().fold(options, |options, (label, value)| options.const_label(*label, *value))
     }
 
-    fn buckets(&self, own: &[(&str, &str)]) -> HistogramOpts {
+    fn histogram_options(&self, own: &[(&str, &str)]) -> HistogramOpts {
         let bounds = if self.name.ends_with("_seconds") { SECONDS.to_vec() } else { NUMBERS.to_vec() };
         HistogramOpts { common_opts: self.options(own), buckets: bounds }
     }
@@ -67,8 +67,8 @@ counted! {
     IntCounterVec: "counter" = |row, own| Self::new(row.options(own), row.labels);
     IntGauge: "gauge" = |row, own| Self::with_opts(row.options(own));
     IntGaugeVec: "gauge" = |row, own| Self::new(row.options(own), row.labels);
-    Histogram: "histogram" = |row, own| Self::with_opts(row.buckets(own));
-    HistogramVec: "histogram" = |row, own| Self::new(row.buckets(own), row.labels);
+    Histogram: "histogram" = |row, own| Self::with_opts(row.histogram_options(own));
+    HistogramVec: "histogram" = |row, own| Self::new(row.histogram_options(own), row.labels);
 }
 
 /// A gauge that is set at each scrape. A series that is not set is absent from that scrape.
@@ -160,7 +160,7 @@ pub trait MetricTable: Sized + Send + Sync + 'static {
         let table = Self::create(own)?;
         let collectors = table.collectors();
         let read = Box::new(move || read(&table));
-        registry.register(Box::new(ReadTable { collectors, read, turn: Mutex::new(()) }))
+        registry.register(Box::new(ScrapeCollector { collectors, read, turn: Mutex::new(()) }))
     }
 }
 
@@ -175,14 +175,14 @@ pub const fn section<T: MetricTable>() -> Section {
     Section { title: T::TITLE, rows: T::ROWS }
 }
 
-struct ReadTable {
+struct ScrapeCollector {
     collectors: Vec<Box<dyn Collector>>,
     read: Box<dyn Fn() + Send + Sync>,
     /// Serializes scrapes, so that each collects only the values that were set for it.
     turn: Mutex<()>,
 }
 
-impl Collector for ReadTable {
+impl Collector for ScrapeCollector {
     fn desc(&self) -> Vec<&Desc> {
         self.collectors.iter().flat_map(|collector| collector.desc()).collect()
     }

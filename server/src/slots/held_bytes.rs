@@ -8,7 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{ConnectionSlot, Holder, HolderUsage, Inner, Kind, State};
+use super::{ConnectionSlot, Holder, HolderUsage, Inner, SlotPool, State};
 
 /// Bytes that are charged to a connection until this is dropped.
 #[derive(Debug)]
@@ -21,7 +21,7 @@ impl ConnectionSlot {
     /// Charges `bytes` of request or reply memory to the connection. Returns `None` if its holder would exceed its
     /// share, or if the memory is exhausted and no other holder uses more.
     pub fn hold(self: &Arc<Self>, bytes: u64) -> Option<HeldBytes> {
-        self.take_bytes(bytes).then(|| HeldBytes { slot: Arc::clone(self), bytes })
+        self.try_charge(bytes).then(|| HeldBytes { slot: Arc::clone(self), bytes })
     }
 
     /// Returns once the connection has held the same memory for `limit` without any change, which means that its peer
@@ -29,7 +29,7 @@ impl ConnectionSlot {
     pub async fn stalls(&self, limit: Duration) {
         let mut before = None;
         loop {
-            let now = self.bytes_changes();
+            let now = self.charge_change_count();
             if now.is_some() && now == before {
                 return;
             }
@@ -39,27 +39,27 @@ impl ConnectionSlot {
     }
 
     /// How many times the connection's memory charge has changed; `None` if it holds no memory.
-    fn bytes_changes(&self) -> Option<u64> {
+    fn charge_change_count(&self) -> Option<u64> {
         let mut state = self.slots.0.state.lock();
         let open = state.kind_of(self.number)?.open.get(&self.number)?;
         (open.bytes > 0).then_some(open.bytes_changes)
     }
 
-    fn take_bytes(&self, bytes: u64) -> bool {
+    fn try_charge(&self, bytes: u64) -> bool {
         let inner = &self.slots.0;
         let mut state = inner.state.lock();
-        let taken = state.kind_of(self.number).is_some_and(|kind| kind.take_bytes(inner, self.number, bytes));
-        inner.count(&state);
+        let taken = state.kind_of(self.number).is_some_and(|kind| kind.try_charge(inner, self.number, bytes));
+        inner.update_counts(&state);
         taken
     }
 
-    fn return_bytes(&self, bytes: u64) {
+    fn release_bytes(&self, bytes: u64) {
         let inner = &self.slots.0;
         let mut state = inner.state.lock();
         if let Some(kind) = state.kind_of(self.number) {
             kind.change_bytes(self.number, |held| held.saturating_sub(bytes));
         }
-        inner.count(&state);
+        inner.update_counts(&state);
     }
 }
 
@@ -67,7 +67,7 @@ impl HeldBytes {
     /// Charges `more` bytes. Returns false, and charges nothing, if [`ConnectionSlot::hold`] would return `None`.
     #[must_use]
     pub fn grow(&mut self, more: u64) -> bool {
-        let grown = self.slot.take_bytes(more);
+        let grown = self.slot.try_charge(more);
         if grown {
             self.bytes += more;
         }
@@ -85,20 +85,20 @@ impl HeldBytes {
 
 impl Drop for HeldBytes {
     fn drop(&mut self) {
-        self.slot.return_bytes(self.bytes);
+        self.slot.release_bytes(self.bytes);
     }
 }
 
 impl State {
     /// The kind of an open connection.
-    fn kind_of(&mut self, number: u64) -> Option<&mut Kind> {
+    fn kind_of(&mut self, number: u64) -> Option<&mut SlotPool> {
         let State { unauthenticated, principals, members, .. } = self;
         [principals, members, unauthenticated].into_iter().find(|kind| kind.open.contains_key(&number))
     }
 }
 
-impl Kind {
-    fn take_bytes(&mut self, inner: &Inner, number: u64, bytes: u64) -> bool {
+impl SlotPool {
+    fn try_charge(&mut self, inner: &Inner, number: u64, bytes: u64) -> bool {
         let Some(holder) = self.open.get(&number).map(|open| open.holder.clone()) else {
             return false;
         };
@@ -109,13 +109,14 @@ impl Kind {
         while self.bytes.saturating_add(bytes) > self.bytes_max {
             // Evict only from a holder that uses more memory than the requester will use once `bytes` are charged.
             // Otherwise two holders would keep evicting each other.
-            let Some(largest) = self.largest().filter(|(_, held)| held.bytes > own).map(|(most, _)| most.clone())
+            let Some(largest) =
+                self.largest_memory_holder().filter(|(_, held)| held.bytes > own).map(|(most, _)| most.clone())
             else {
                 return false;
             };
             let of_largest = self.open.iter().filter(|(_, open)| open.holder == largest);
             let first = of_largest.max_by_key(|(_, open)| open.bytes).map(|(number, _)| *number);
-            if !first.is_some_and(|first| inner.end(self, first)) {
+            if !first.is_some_and(|first| inner.evict_connection(self, first)) {
                 return false;
             }
         }
@@ -123,7 +124,7 @@ impl Kind {
         true
     }
 
-    fn largest(&self) -> Option<(&Holder, &HolderUsage)> {
+    fn largest_memory_holder(&self) -> Option<(&Holder, &HolderUsage)> {
         self.held.iter().max_by_key(|(_, held)| held.bytes)
     }
 

@@ -9,7 +9,7 @@ const ANNA: UserId = UserId::new(1);
 const BERT: UserId = UserId::new(2);
 
 /// Polls a future once.
-fn now<F: Future>(future: F) -> Option<F::Output> {
+fn poll_once<F: Future>(future: F) -> Option<F::Output> {
     match std::pin::pin!(future).poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(output) => Some(output),
         Poll::Pending => None,
@@ -29,7 +29,7 @@ fn slots(count_max: usize, time: &ManualTime) -> ConnectionSlots {
 
 /// Takes a slot for a connection from `host`, if one is free or can be freed at once.
 fn enter(slots: &ConnectionSlots, host: u8) -> Option<ConnectionSlot> {
-    now(slots.enter(format!("10.0.0.{host}:7")))
+    poll_once(slots.acquire(format!("10.0.0.{host}:7")))
 }
 
 fn begin_handshake(slot: &ConnectionSlot) {
@@ -37,7 +37,7 @@ fn begin_handshake(slot: &ConnectionSlot) {
     state.unauthenticated.open.get_mut(&slot.number).unwrap().is_silent = false;
 }
 
-fn ended(slots: &[&ConnectionSlot]) -> Vec<bool> {
+fn eviction_flags(slots: &[&ConnectionSlot]) -> Vec<bool> {
     slots.iter().map(|slot| slot.end().is_triggered()).collect()
 }
 
@@ -49,10 +49,10 @@ fn flood_of_silent_connections_evicts_its_own_connections() {
     let flood: Vec<ConnectionSlot> = (0..3).map(|_| enter(&slots, 2).unwrap()).collect();
     // The oldest connection is not evicted, because it is the only connection from its address.
     let _newcomer = enter(&slots, 3).unwrap();
-    assert_eq!(ended(&[&alone, &flood[0], &flood[1], &flood[2]]), [false, true, false, false]);
+    assert_eq!(eviction_flags(&[&alone, &flood[0], &flood[1], &flood[2]]), [false, true, false, false]);
     begin_handshake(&flood[1]);
     let _newcomer = enter(&slots, 4).unwrap();
-    assert_eq!(ended(&[&alone, &flood[1], &flood[2]]), [false, false, true]);
+    assert_eq!(eviction_flags(&[&alone, &flood[1], &flood[2]]), [false, false, true]);
     assert_eq!(slots.0.counts.evicted(), 2);
 }
 
@@ -63,20 +63,20 @@ fn a_handshake_that_has_begun_keeps_its_slot_for_a_while() {
     let (first, second) = (enter(&slots, 1).unwrap(), enter(&slots, 1).unwrap());
     begin_handshake(&first);
     begin_handshake(&second);
-    let mut waiting = std::pin::pin!(slots.enter("10.0.0.1:7".to_owned()));
-    assert!(now(waiting.as_mut()).is_none());
+    let mut waiting = std::pin::pin!(slots.acquire("10.0.0.1:7".to_owned()));
+    assert!(poll_once(waiting.as_mut()).is_none());
     time.advance(PATIENCE);
-    let third = now(waiting.as_mut()).unwrap();
-    assert_eq!(ended(&[&first, &second]), [true, false]);
+    let third = poll_once(waiting.as_mut()).unwrap();
+    assert_eq!(eviction_flags(&[&first, &second]), [true, false]);
     begin_handshake(&third);
     let fourth = enter(&slots, 1).unwrap();
     assert!(second.end().is_triggered(), "the grace period has ended");
     begin_handshake(&fourth);
     // A slot that becomes free also ends the wait.
-    let mut waiting = std::pin::pin!(slots.enter("10.0.0.1:7".to_owned()));
-    assert!(now(waiting.as_mut()).is_none());
+    let mut waiting = std::pin::pin!(slots.acquire("10.0.0.1:7".to_owned()));
+    assert!(poll_once(waiting.as_mut()).is_none());
     drop(third);
-    assert!(now(waiting.as_mut()).is_some() && !fourth.end().is_triggered());
+    assert!(poll_once(waiting.as_mut()).is_some() && !fourth.end().is_triggered());
 }
 
 #[test]
@@ -86,7 +86,7 @@ fn unauthenticated_clients_take_no_slot_of_principals_or_members() {
     let (user, node) = (enter(&slots, 1).unwrap(), enter(&slots, 1).unwrap());
     assert!(user.admit_principal(ANNA) && node.admit_member(b"certificate"));
     let unauthenticated: Vec<ConnectionSlot> = (0..9).map(|_| enter(&slots, 1).unwrap()).collect();
-    assert_eq!(ended(&[&user, &node]), [false, false]);
+    assert_eq!(eviction_flags(&[&user, &node]), [false, false]);
     assert_eq!(slots.0.counts.open(), [("unauthenticated", 2), ("principal", 1), ("member", 1)]);
     assert!(!unauthenticated[0].admit_principal(BERT), "it was evicted");
     assert!(user.admit_principal(BERT), "the first principal keeps the connection");
@@ -109,9 +109,9 @@ fn principal_is_limited_to_its_share_and_evicted_for_smaller_holders() {
     let first = of(BERT).unwrap();
     assert!(annas[0].admit_principal(ANNA), "an admitted connection can be used again");
     let second = of(BERT).unwrap();
-    assert_eq!(ended(&[&annas[0], &annas[1], &annas[2]]), [false, true, false]);
+    assert_eq!(eviction_flags(&[&annas[0], &annas[1], &annas[2]]), [false, true, false]);
     assert!(of(BERT).is_none(), "each user already has 2 slots");
-    assert_eq!(ended(&[&annas[0], &annas[2], &first, &second]), [false; 4]);
+    assert_eq!(eviction_flags(&[&annas[0], &annas[2], &first, &second]), [false; 4]);
     assert!(of(UserId::new(3)).is_some());
 }
 
@@ -127,7 +127,7 @@ fn idle_connections_of_a_holder_are_evicted_before_busy_ones() {
     let annas = [of(ANNA), of(ANNA), of(ANNA)];
     annas[0].busy_while(|| true);
     let _berts = [of(BERT), of(BERT)];
-    assert_eq!(ended(&[&annas[0], &annas[1], &annas[2]]), [false, true, false]);
+    assert_eq!(eviction_flags(&[&annas[0], &annas[1], &annas[2]]), [false, true, false]);
 }
 
 #[test]
@@ -178,7 +178,7 @@ fn peer_that_stops_reading_its_reply_is_detected_as_stalled() {
     let mut stalls = std::pin::pin!(slot.stalls(limit));
     let mut is_over = || {
         time.advance(limit);
-        now(stalls.as_mut()).is_some()
+        poll_once(stalls.as_mut()).is_some()
     };
     assert!(!is_over() && !is_over(), "no reply is pending");
     let mut reply = slot.hold(10).unwrap();

@@ -56,7 +56,7 @@ impl Exports {
         let left = length.saturating_sub(offset);
         let data =
             tokio::task::spawn_blocking(move || state.read_at(offset.min(length), left.min(PIECE_BYTES) as usize));
-        let data = data.await.map_err(failed)?.map_err(failed)?.into();
+        let data = data.await.map_err(export_error)?.map_err(export_error)?.into();
         if let Some(export) = self.0.lock().get_mut(&request.snapshot_id) {
             export.is_finished = left <= PIECE_BYTES;
         }
@@ -88,7 +88,7 @@ impl Exports {
         let (all, group, clock, used) = (self.clone(), group.clone(), clock.clone(), Arc::clone(&export.used));
         tokio::spawn(async move {
             sender.send_replace(Some(group.export().await.map(Arc::new).map_err(|error| match error {
-                consensus::Error::Directory { .. } => failed(error),
+                consensus::Error::Directory { .. } => export_error(error),
                 error => group_error(&error),
             })));
             drop(sender);
@@ -99,6 +99,6 @@ impl Exports {
     }
 }
 
-fn failed(error: impl std::fmt::Display) -> RpcError {
+fn export_error(error: impl std::fmt::Display) -> RpcError {
     RpcError::new(Kind::Fatal, ErrorCode::Group, format!("the leader cannot copy its database: {error}"))
 }

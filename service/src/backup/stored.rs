@@ -56,7 +56,7 @@ impl Error {
     }
 
     /// Like [`Error::at`], but reports a missing file as damage. For files that every backup must have.
-    fn reading(path: &Path) -> impl Fn(io::Error) -> Self {
+    fn at_required_file(path: &Path) -> impl Fn(io::Error) -> Self {
         move |error| match error.kind() {
             io::ErrorKind::NotFound => Self::damaged(path, "it is missing"),
             _ => Self::at(path)(error),
@@ -143,7 +143,7 @@ pub struct Backup {
 impl Backup {
     pub fn open(directory: &Path) -> Result<Self, Error> {
         let path = directory.join(MANIFEST);
-        let text = std::fs::read(&path).map_err(Error::reading(&path))?;
+        let text = std::fs::read(&path).map_err(Error::at_required_file(&path))?;
         let manifest: Manifest = serde_json::from_slice(&text).map_err(|error| Error::damaged(&path, error))?;
         if !(FORMAT_WITHOUT_STORES..=FORMAT).contains(&manifest.format) {
             return Err(Error::Format { path, format: manifest.format });
@@ -173,7 +173,7 @@ impl Backup {
     pub fn verify(&self, group: &GroupCopy) -> Result<Verified, Error> {
         let path = database_path(&self.path, &group.name)?;
         let mut hasher = blake3::Hasher::new();
-        File::open(&path).and_then(|file| hasher.update_reader(file)).map_err(Error::reading(&path))?;
+        File::open(&path).and_then(|file| hasher.update_reader(file)).map_err(Error::at_required_file(&path))?;
         if hasher.finalize().to_string() != group.blake3 {
             return Err(Error::damaged(&path, "it fails its checksum"));
         }

@@ -8,17 +8,17 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use service::transition::{after, before};
 
+use super::convert;
 use super::serve::Call;
 use super::session::LoginSession;
-use super::show;
 use crate::store::read::uploads::get;
 
 pub(super) async fn handle(call: Call, request: wire::AbortUploadRequest) -> Result<wire::UploadStatus, RpcError> {
     let context = &call.context;
-    let session = LoginSession::of(&call).await?;
-    let ours = context.leading()?;
-    context.sessions.begin(context, ours).await?;
-    let id = UploadId::new(show::number(request.upload_id)?);
+    let session = LoginSession::authenticate(&call).await?;
+    let ours = context.require_leader()?;
+    context.sessions.begin_epoch(context, ours).await?;
+    let id = UploadId::new(convert::check_number(request.upload_id)?);
     let unrecorded = context.sessions.find(ours, id);
     let opener = unrecorded.as_ref().map(|session| session.opener());
     // Skip the commit if the upload is no longer open.
@@ -29,17 +29,17 @@ pub(super) async fn handle(call: Call, request: wire::AbortUploadRequest) -> Res
         })
         .await?;
     if let Some(ended) = known.filter(|upload| upload.session.state != State::Open) {
-        return Ok(show::upload(ended));
+        return Ok(convert::upload(ended));
     }
     let command = log::AbortUpload {
-        caller: Some(session.claim()),
+        caller: Some(session.to_log_caller()),
         upload_id: request.upload_id,
         opening: unrecorded.map(|session| session.opening.clone()),
     };
     before(SessionEvent::Abort.transition());
     context.propose(Command::AbortUpload(command), None).await?;
     after(SessionEvent::Abort.transition());
-    context.sessions.recorded(ours, [id]);
+    context.sessions.mark_recorded(ours, [id]);
     let upload = context.read_local(move |tables| get(tables, session.holder(tables)?, id)).await?;
-    Ok(show::upload(upload))
+    Ok(convert::upload(upload))
 }

@@ -10,7 +10,7 @@ use super::serve::Call;
 use super::session::LoginSession;
 use crate::core::permission::{Action, check};
 use crate::core::refusal::Refusal;
-use crate::store::apply::{ApplyError, kept_reply};
+use crate::store::apply::{ApplyError, stored_reply};
 use crate::store::user;
 
 pub(super) struct Account {
@@ -31,7 +31,7 @@ pub(super) async fn find(
     administer: Option<&'static str>,
     command: impl Fn(UserId) -> Command + Send + 'static,
 ) -> Result<Account, RpcError> {
-    call.context.leading()?;
+    call.context.require_leader()?;
     let key = call.key;
     let find = move |tables: &rusqlite::Connection| {
         let named = match asked.as_str() {
@@ -40,7 +40,7 @@ pub(super) async fn find(
         };
         let id = named.as_ref().map(|user| user.id);
         let kept = match key.zip(id) {
-            Some((key, id)) => kept_reply(tables, &key.dedupe(session.principal, &command(id))),
+            Some((key, id)) => stored_reply(tables, &key.dedupe(session.principal, &command(id))),
             None => Ok(None),
         };
         let is_answered = matches!(kept, Ok(Some(_)));

@@ -32,7 +32,7 @@ pub(super) fn own_group(context: &Context) -> ClusterId {
 
 /// Refuses the cluster `name` if it is bound to another names group. Call it before redirecting to the leader.
 pub(super) async fn check_group(context: &Context, name: &str, said: Option<&Affiliation>) -> Result<(), RpcError> {
-    match other_group(context, said) {
+    match foreign_group(context, said) {
         Some(_) => refuse(context, name).await,
         None => check_names_timeline(context, said),
     }
@@ -41,7 +41,7 @@ pub(super) async fn check_group(context: &Context, name: &str, said: Option<&Aff
 /// Like [`check_group`], for calls that do not state the cluster's name. The conflict is not recorded here, but when
 /// the cluster sends a heartbeat.
 pub(super) fn require_group(context: &Context, said: Option<&Affiliation>) -> Result<(), RpcError> {
-    other_group(context, said).map_or_else(
+    foreign_group(context, said).map_or_else(
         || check_names_timeline(context, said),
         |group| {
             Err(RpcError::new(
@@ -91,7 +91,7 @@ pub(super) fn record_foreign(context: &Context, addresses: &[String]) {
     }
 }
 
-fn other_group(context: &Context, said: Option<&Affiliation>) -> Option<ClusterId> {
+fn foreign_group(context: &Context, said: Option<&Affiliation>) -> Option<ClusterId> {
     let group = ClusterId::try_from(said?.names_group_id.as_ref()).ok()?;
     (group != own_group(context)).then_some(group)
 }
@@ -137,7 +137,7 @@ pub(super) async fn check_cluster_timeline(
 }
 
 /// Checks the timeline in a member's heartbeat, and commits it if it is new.
-pub(super) async fn follow_cluster(
+pub(super) async fn update_cluster_timeline(
     context: &Context,
     cluster: &Cluster,
     said: Option<&Affiliation>,

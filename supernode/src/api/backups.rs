@@ -17,7 +17,7 @@ const PLACE_BYTES_MAX: usize = 8192;
 
 /// Checks that the caller is an administrator, and that this is the leader of a group that supports backups.
 pub(super) async fn admit(call: &Call) -> Result<(), RpcError> {
-    LoginSession::of(call).await?.require_admin(&call.context, "manage backups").await?;
+    LoginSession::authenticate(call).await?.require_admin(&call.context, "manage backups").await?;
     let (needed, level) = (schema::SIXTH, call.context.group.level());
     if level < needed { Err(group_error(consensus::Error::Level { needed, level })) } else { Ok(()) }
 }

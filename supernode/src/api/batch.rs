@@ -19,7 +19,7 @@ pub(super) fn check_count<T>(items: &[T]) -> Result<(), Refusal> {
 
 /// Converts the result of an item into either a reply or a refusal.
 /// Errors: a transient or fatal error fails the whole request. The client retries transient errors.
-pub(super) fn outcome<R>(result: Result<R, RpcError>) -> Result<(Option<R>, Option<wire::Refusal>), RpcError> {
+pub(super) fn split_outcome<R>(result: Result<R, RpcError>) -> Result<(Option<R>, Option<wire::Refusal>), RpcError> {
     match result {
         Ok(reply) => Ok((Some(reply), None)),
         Err(error) if error.kind.is_passing() || error.kind == Kind::Fatal => Err(error),

@@ -10,8 +10,8 @@ use super::{batch, delete};
 
 pub(super) async fn handle(call: Call, request: wire::BatchDeleteRequest) -> Result<wire::BatchDeleteReply, RpcError> {
     let (call, context) = (&call, &call.context);
-    let session = LoginSession::of(call).await?;
-    context.leading()?;
+    let session = LoginSession::authenticate(call).await?;
+    context.require_leader()?;
     batch::check_count(&request.items)?;
     let mut items = Vec::new();
     for item in request.items {
@@ -19,8 +19,9 @@ pub(super) async fn handle(call: Call, request: wire::BatchDeleteRequest) -> Res
     }
     let query = session.query_each(items, |tables, caller, (request, _)| delete::count(tables, caller, request));
     let deletions = context.read_local(query).await?.into_iter().map(|((request, key), total)| async move {
-        let (reply, refusal) =
-            batch::outcome(delete::commit(call, session, &request, Some(key), total.map_err(RpcError::from)).await)?;
+        let (reply, refusal) = batch::split_outcome(
+            delete::commit(call, session, &request, Some(key), total.map_err(RpcError::from)).await,
+        )?;
         Ok::<_, RpcError>(wire::DeleteOutcome { reply, refusal })
     });
     Ok(wire::BatchDeleteReply { outcomes: context.group.together(try_join_all(deletions)).await? })

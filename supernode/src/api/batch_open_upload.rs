@@ -12,12 +12,12 @@ pub(super) async fn handle(
     call: Call,
     request: wire::BatchOpenUploadRequest,
 ) -> Result<wire::BatchOpenUploadReply, RpcError> {
-    let session = LoginSession::of(&call).await?;
-    call.context.leading()?;
+    let session = LoginSession::authenticate(&call).await?;
+    call.context.require_leader()?;
     batch::check_count(&request.items)?;
     let mut outcomes = Vec::new();
     for opened in join_all(request.items.into_iter().map(|item| open_upload::open(&call, session, item))).await {
-        let (reply, refusal) = batch::outcome(opened.inspect_err(|error| call.trail.fail(error)))?;
+        let (reply, refusal) = batch::split_outcome(opened.inspect_err(|error| call.trail.record_if_denied(error)))?;
         outcomes.push(wire::OpenUploadOutcome { reply, refusal });
     }
     Ok(wire::BatchOpenUploadReply { outcomes })

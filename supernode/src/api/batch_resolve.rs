@@ -11,7 +11,7 @@ pub(super) async fn handle(
     call: Call,
     request: wire::BatchResolveRequest,
 ) -> Result<wire::BatchResolveReply, RpcError> {
-    let session = LoginSession::of(&call).await?;
+    let session = LoginSession::authenticate(&call).await?;
     batch::check_count(&request.items)?;
     let mut outcomes = Vec::new();
     let items = request.items.into_iter().map(|item| resolve::Lookup::new(&call, session, item)).collect();
@@ -19,7 +19,7 @@ pub(super) async fn handle(
         let reply = found
             .map_err(|refusal| call.trail.refuse(refusal))
             .and_then(|found| resolve::reply(&call, session, found, item.request.takes_content));
-        let (reply, refusal) = batch::outcome(reply)?;
+        let (reply, refusal) = batch::split_outcome(reply)?;
         outcomes.push(wire::ResolveOutcome { reply, refusal });
     }
     Ok(wire::BatchResolveReply { outcomes })

@@ -5,17 +5,19 @@ use proto::names::v1 as wire;
 
 use super::serve::Call;
 use super::session::LoginSession;
-use super::{batch, show};
+use super::{batch, convert};
 use crate::store::read::entry;
 
 pub(super) async fn handle(call: Call, request: wire::BatchStatRequest) -> Result<wire::BatchStatReply, RpcError> {
-    let session = LoginSession::of(&call).await?;
+    let session = LoginSession::authenticate(&call).await?;
     batch::check_count(&request.items)?;
-    let query =
-        session.query_each(request.items, |tables, caller, item| entry::stat(tables, caller, &show::path(&item.path)?));
+    let query = session.query_each(request.items, |tables, caller, item| {
+        entry::stat(tables, caller, &convert::parse_path(&item.path)?)
+    });
     let mut outcomes = Vec::new();
     for (_, found) in call.context.read(query).await? {
-        let (reply, refusal) = batch::outcome(found.map(show::entry).map_err(|refusal| call.trail.refuse(refusal)))?;
+        let (reply, refusal) =
+            batch::split_outcome(found.map(convert::entry).map_err(|refusal| call.trail.refuse(refusal)))?;
         outcomes.push(wire::StatOutcome { reply, refusal });
     }
     Ok(wire::BatchStatReply { outcomes })

@@ -10,8 +10,8 @@ use proto::names_log::v1::reply::Body as Reply;
 use proto::registry::v1 as wire;
 
 use super::serve::Call;
-use super::{affiliation, show};
-use crate::names_group::unexpected;
+use super::{affiliation, convert};
+use crate::names_group::unexpected_reply;
 use crate::store::content;
 
 /// After this time a file is assigned again, in case the reply was lost or the cluster's leader failed.
@@ -20,18 +20,18 @@ const LEASE: Duration = Duration::from_secs(10);
 pub(super) async fn handle(call: Call, request: wire::BeginMovesRequest) -> Result<wire::BeginMovesReply, RpcError> {
     let context = &call.context;
     affiliation::require_group(context, request.affiliation.as_ref())?;
-    let id = show::cluster_id(&request.cluster_id)?;
+    let id = convert::parse_cluster_id(&request.cluster_id)?;
     call.require_cluster_leader(id, Epoch::new(request.epoch)).await?;
     if !context.has_moves_for(id).await? {
         return Ok(wire::BeginMovesReply::default());
     }
     let command = log::BeginMoves {
         cluster_id: request.cluster_id,
-        kept_bytes_max: context.inline_kept_bytes_max(),
+        kept_bytes_max: context.inline_high_water_bytes(),
         lease_millis: LEASE.as_millis() as u64,
     };
     let Reply::Moves(begun) = context.propose(Command::BeginMoves(command), None).await? else {
-        return Err(unexpected());
+        return Err(unexpected_reply());
     };
     common::fail::point("move.begun");
     let read = move |tables: &rusqlite::Connection| {

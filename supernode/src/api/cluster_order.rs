@@ -17,11 +17,11 @@ const EXECUTION_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Makes the cluster `name` execute `order`. `what` names the action in the error for non-administrators. Returns a
 /// description of the resulting changes to voters and leadership.
-pub(super) async fn give(call: &Call, name: &str, order: Order, what: &'static str) -> Result<String, RpcError> {
+pub(super) async fn execute(call: &Call, name: &str, order: Order, what: &'static str) -> Result<String, RpcError> {
     let context = &call.context;
-    let session = LoginSession::of(call).await?;
+    let session = LoginSession::authenticate(call).await?;
     session.require_admin(context, what).await?;
-    context.leading()?;
+    context.require_leader()?;
     let wanted = name.to_owned();
     let cluster = context.read_local(move |tables| Ok(cluster::by_name(tables, &wanted)?)).await?;
     let unknown = || RpcError::new(Kind::NotFound, ErrorCode::ClusterNotFound, format!("there is no cluster {name}"));

@@ -6,16 +6,16 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use zeroize::Zeroizing;
 
+use super::convert;
 use super::serve::Call;
 use super::session::LoginSession;
-use super::show;
 use crate::core::user_name::{check_name, check_password};
 use crate::passwords::check_imported_hash;
 use crate::store::user;
 
 pub(super) async fn handle(call: Call, request: wire::CreateUserRequest) -> Result<wire::User, RpcError> {
     let context = &call.context;
-    let session = LoginSession::of(&call).await?;
+    let session = LoginSession::authenticate(&call).await?;
     // Checked before the password is hashed, so that only administrators can cause that work.
     session.require_admin(context, "create users").await?;
     let admin = request.role() == wire::UserRole::Admin;
@@ -29,7 +29,7 @@ pub(super) async fn handle(call: Call, request: wire::CreateUserRequest) -> Resu
         context.passwords.hash(password, Some(session.user_id())).await?
     };
     let command = log::CreateUser {
-        caller: Some(session.claim()),
+        caller: Some(session.to_log_caller()),
         name: request.name.clone(),
         password_hash,
         admin,
@@ -39,11 +39,11 @@ pub(super) async fn handle(call: Call, request: wire::CreateUserRequest) -> Resu
     };
     session.propose(&call, Command::CreateUser(command)).await?;
     tracing::info!(user = request.name, admin, "user created");
-    user_named(&call, request.name).await
+    read_user(&call, request.name).await
 }
 
 /// Reads the user from this leader's tables.
-pub(super) async fn user_named(call: &Call, name: String) -> Result<wire::User, RpcError> {
-    let user = call.context.read_local(move |tables| user::named(tables, &name)).await?;
-    Ok(show::user(&user))
+pub(super) async fn read_user(call: &Call, name: String) -> Result<wire::User, RpcError> {
+    let user = call.context.read_local(move |tables| user::require_by_name(tables, &name)).await?;
+    Ok(convert::user(&user))
 }

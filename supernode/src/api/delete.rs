@@ -10,9 +10,9 @@ use proto::names_log::v1::command::Body as Command;
 use rusqlite::Connection;
 use service::transition::{after, before};
 
+use super::convert;
 use super::serve::{Call, RequestKey};
 use super::session::LoginSession;
-use super::show;
 use crate::core::permission::Caller;
 use crate::store::apply::ApplyError;
 use crate::store::read::totals::{Total, below};
@@ -20,8 +20,8 @@ use crate::store::schema;
 
 pub(super) async fn handle(call: Call, request: wire::DeleteRequest) -> Result<wire::DeleteReply, RpcError> {
     let context = &call.context;
-    let session = LoginSession::of(&call).await?;
-    context.leading()?;
+    let session = LoginSession::authenticate(&call).await?;
+    context.require_leader()?;
     let counted = request.clone();
     let total = context.read_local(move |tables| count(tables, session.caller(tables)?, &counted)).await;
     commit(&call, session, &request, call.key, total).await
@@ -29,7 +29,7 @@ pub(super) async fn handle(call: Call, request: wire::DeleteRequest) -> Result<w
 
 /// Counts the files and bytes that `request` would delete.
 pub(super) fn count(tables: &Connection, caller: Caller, request: &wire::DeleteRequest) -> Result<Total, ApplyError> {
-    below(tables, caller, &show::path(&request.path)?)
+    below(tables, caller, &convert::parse_path(&request.path)?)
 }
 
 /// Commits a deletion. `total` is the result of [`count`]; the login was checked in the same read.
@@ -53,8 +53,8 @@ pub(super) async fn commit(
     let command = Command::Delete(log::Delete {
         wall_millis: if has_history { context.clock.wall().as_millis() } else { 0 },
         permanent: has_history && request.permanent,
-        caller: Some(session.claim()),
-        path: show::path(&request.path)?.as_str().to_owned(),
+        caller: Some(session.to_log_caller()),
+        path: convert::parse_path(&request.path)?.as_str().to_owned(),
         recursive: request.recursive,
         if_version: request.if_version,
         trash_keep_millis: if request.permanent { 0 } else { keep },

@@ -11,12 +11,12 @@ use proto::trash::v1 as wire;
 use rusqlite::Connection;
 use service::row::NUMBER_MAX;
 
+use super::convert;
 use super::serve::Call;
 use super::session::LoginSession;
-use super::show;
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
-use crate::names_group::unexpected;
+use crate::names_group::unexpected_reply;
 use crate::store::access;
 use crate::store::apply::ApplyError;
 use crate::store::{schema, trash, trash_part};
@@ -26,11 +26,11 @@ const ITEMS_PER_STEP: u32 = 500;
 
 pub(super) async fn handle(call: Call, request: wire::EmptyRequest) -> Result<wire::EmptyReply, RpcError> {
     let context = &call.context;
-    let session = LoginSession::of(&call).await?;
-    context.leading()?;
-    let path = show::path(&request.path)?;
+    let session = LoginSession::authenticate(&call).await?;
+    context.require_leader()?;
+    let path = convert::parse_path(&request.path)?;
     if let Some(id) = request.trash_id {
-        return one(&call, session, &path, show::number(id)?).await;
+        return expire_item(&call, session, &path, convert::check_number(id)?).await;
     }
     let mut items = 0_u64;
     // Items that enter the trash later have higher ids, so this loop does not touch them.
@@ -38,19 +38,20 @@ pub(super) async fn handle(call: Call, request: wire::EmptyRequest) -> Result<wi
     let mut next = Some(newest.saturating_add(1).min(NUMBER_MAX));
     while let Some(before) = next {
         let asked = path.clone();
-        let found: Found = call.scan(move |tables| find(tables, session.caller(tables)?, &asked, before)).await?;
+        let found: MatchingItems =
+            call.scan(move |tables| find(tables, session.caller(tables)?, &asked, before)).await?;
         next = found.next;
         if found.ids.is_empty() {
             continue;
         }
         let command = log::EmptyTrash {
-            caller: Some(session.claim()),
+            caller: Some(session.to_log_caller()),
             path: path.as_str().to_owned(),
             trash_ids: found.ids,
             parts: found.parts,
         };
         let Reply::Worked(worked) = call.propose(Command::EmptyTrash(command), None).await? else {
-            return Err(unexpected());
+            return Err(unexpected_reply());
         };
         items = items.saturating_add(worked.count);
         context.trash_due.notify_one();
@@ -59,7 +60,7 @@ pub(super) async fn handle(call: Call, request: wire::EmptyRequest) -> Result<wi
 }
 
 /// Expires one item immediately.
-async fn one(
+async fn expire_item(
     call: &Call,
     session: LoginSession,
     path: &RemotePath,
@@ -67,7 +68,7 @@ async fn one(
 ) -> Result<wire::EmptyReply, RpcError> {
     session.check(&call.context).await?;
     let command = log::EmptyTrash {
-        caller: Some(session.claim()),
+        caller: Some(session.to_log_caller()),
         path: path.as_str().to_owned(),
         trash_ids: vec![trash_id],
         parts: false,
@@ -78,19 +79,19 @@ async fn one(
             Ok(wire::EmptyReply { items: worked.count })
         }
         Reply::Worked(_) => Err(Refusal::no_trash(trash_id).into()),
-        _ => Err(unexpected()),
+        _ => Err(unexpected_reply()),
     }
 }
 
 /// The trash items that contain an entry at or below the path, and the position at which the next read begins.
-struct Found {
+struct MatchingItems {
     ids: Vec<u64>,
     /// Whether one of the items is a deleted directory that contains the path.
     parts: bool,
     next: Option<u64>,
 }
 
-fn find(tables: &Connection, caller: Caller, path: &RemotePath, before: u64) -> Result<Found, ApplyError> {
+fn find(tables: &Connection, caller: Caller, path: &RemotePath, before: u64) -> Result<MatchingItems, ApplyError> {
     let bucket = access::authorize(tables, caller, path, Rights::DELETE)?.bucket;
     let items = trash::items(tables, bucket.id, before, ITEMS_PER_STEP)?;
     let full = items.len() >= ITEMS_PER_STEP as usize;
@@ -103,5 +104,5 @@ fn find(tables: &Connection, caller: Caller, path: &RemotePath, before: u64) -> 
             parts = true;
         }
     }
-    Ok(Found { next: items.last().map(|item| item.id).filter(|_| full), ids, parts })
+    Ok(MatchingItems { next: items.last().map(|item| item.id).filter(|_| full), ids, parts })
 }

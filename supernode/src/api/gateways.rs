@@ -10,14 +10,14 @@ use crate::context::Context;
 pub(super) async fn heartbeat(call: Call, request: wire::HeartbeatRequest) -> Result<wire::HeartbeatReply, RpcError> {
     call.require_gateway()?;
     let context = &call.context;
-    context.gateways.record(context.leading()?, context.clock.now(), request)?;
+    context.gateways.record(context.require_leader()?, context.clock.now(), request)?;
     Ok(wire::HeartbeatReply {})
 }
 
 pub(super) async fn locate(call: Call, _: wire::LocateRequest) -> Result<wire::LocateReply, RpcError> {
     let context = &call.context;
-    LoginSession::of(&call).await?.check(context).await?;
-    Ok(wire::LocateReply { url: context.gateways.locate(context.leading()?, context.clock.now())? })
+    LoginSession::authenticate(&call).await?.check(context).await?;
+    Ok(wire::LocateReply { url: context.gateways.locate(context.require_leader()?, context.clock.now())? })
 }
 
 /// The gateways in the installation's status. Their load is included only if `sees_load` is set, because it reveals the

@@ -10,7 +10,7 @@ use proto::registry::v1 as wire;
 use proto::ticket::SigningKey;
 
 use super::serve::Call;
-use super::{affiliation, show};
+use super::{affiliation, convert};
 use crate::context::Context;
 use crate::store::revocation::{self, Revocation};
 use crate::store::{cluster, cluster_link, key};
@@ -20,7 +20,7 @@ const REVOCATIONS_MAX: u32 = 10_000;
 pub(super) async fn handle(call: Call, request: wire::TicketRulesRequest) -> Result<wire::TicketRules, RpcError> {
     let context = &call.context;
     call.require_cluster(&request.cluster)?;
-    let known = show::number(request.revocations_known)?;
+    let known = convert::check_number(request.revocations_known)?;
     affiliation::check_group(context, &request.cluster, request.affiliation.as_ref()).await?;
     let name = request.cluster.clone();
     let (ended, seeds, registered) = context
@@ -51,9 +51,9 @@ pub(super) async fn handle(call: Call, request: wire::TicketRulesRequest) -> Res
             .map(|key| wire::VerifyingKey { key_id: key.id().get(), key: key.public().to_vec().into() })
             .collect(),
         more: ended.len() == REVOCATIONS_MAX as usize,
-        revocations: ended.into_iter().map(revocation_of).collect(),
+        revocations: ended.into_iter().map(revocation_to_wire).collect(),
         names_group_id: affiliation::own_group(context).bytes().to_vec().into(),
-        supernodes: show::supernodes(&context.group.status()),
+        supernodes: convert::supernodes(&context.group.status()),
     })
 }
 
@@ -62,10 +62,10 @@ async fn graph(context: &Context) -> Result<wire::ClusterGraph, RpcError> {
     let (clusters, links) =
         context.read_local(|tables| Ok((cluster::all(tables)?, cluster_link::all(tables)?))).await?;
     let active = clusters.iter().filter(|one| !one.retired);
-    Ok(wire::ClusterGraph { clusters: active.map(|one| show::cluster(one, &context.reports)).collect(), links })
+    Ok(wire::ClusterGraph { clusters: active.map(|one| convert::cluster(one, &context.reports)).collect(), links })
 }
 
-fn revocation_of(row: Revocation) -> wire::Revocation {
+fn revocation_to_wire(row: Revocation) -> wire::Revocation {
     wire::Revocation {
         sequence: row.sequence,
         user_id: row.user.get(),

@@ -6,9 +6,9 @@ use common::ids::UploadId;
 use proto::error::RpcError;
 use proto::names::v1 as wire;
 
+use super::convert;
 use super::serve::Call;
 use super::session::LoginSession;
-use super::show;
 use crate::store::apply::ApplyError;
 use crate::store::read::uploads::get;
 
@@ -20,8 +20,8 @@ const TIME_RESERVED: Duration = Duration::from_secs(2);
 
 pub(super) async fn handle(call: Call, request: wire::GetUploadRequest) -> Result<wire::UploadStatus, RpcError> {
     let context = &call.context;
-    let session = LoginSession::of(&call).await?;
-    let id = UploadId::new(show::number(request.upload_id)?);
+    let session = LoginSession::authenticate(&call).await?;
+    let id = UploadId::new(convert::check_number(request.upload_id)?);
     let longest = context.config.limits.request_time_max.get().saturating_sub(TIME_RESERVED);
     let wanted = Duration::from_millis(request.wait_millis.into()).min(longest);
     let mut upload = read_upload(&call, session, id).await?;
@@ -49,12 +49,12 @@ async fn read_upload(call: &Call, session: LoginSession, id: UploadId) -> Result
         })
         .await?;
     match found {
-        Ok(upload) => Ok(show::upload(upload)),
+        Ok(upload) => Ok(convert::upload(upload)),
         // The session may exist only in the leader's memory.
         Err((holder, refusal)) => {
-            let unrecorded = context.sessions.find(context.leading()?, id);
+            let unrecorded = context.sessions.find(context.require_leader()?, id);
             match holder.check_upload(id, unrecorded.map(|session| session.opener())) {
-                Ok(()) => Ok(show::open_upload(id)),
+                Ok(()) => Ok(convert::open_upload(id)),
                 Err(_) => Err(refusal.into()),
             }
         }

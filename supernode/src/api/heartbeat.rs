@@ -19,9 +19,9 @@ use proto::registry::v1 as wire;
 use rusqlite::Connection;
 
 use super::serve::Call;
-use super::{affiliation, show, stores};
+use super::{affiliation, convert, stores};
 use crate::core::refusal::Refusal;
-use crate::names_group::unexpected;
+use crate::names_group::unexpected_reply;
 use crate::store::apply::ApplyError;
 use crate::store::cluster::{self, Cluster};
 use crate::store::read::replication::Overview;
@@ -38,8 +38,8 @@ pub(super) async fn handle(call: Call, request: wire::HeartbeatRequest) -> Resul
     let mut status = request.status.unwrap_or_default();
     call.require_cluster(&status.name)?;
     affiliation::check_group(context, &status.name, request.affiliation.as_ref()).await?;
-    let ours = context.leading()?;
-    let id = show::cluster_id(&request.cluster_id)?;
+    let ours = context.require_leader()?;
+    let id = convert::parse_cluster_id(&request.cluster_id)?;
     if request.abandoned_uploads.len() > UPLOADS_MAX {
         return Err(RpcError::new(
             Kind::Invalid,
@@ -100,7 +100,7 @@ async fn register(
     }
     if let Some(known) = &known {
         call.require_member(ours, known)?;
-        affiliation::follow_cluster(context, known, said).await?;
+        affiliation::update_cluster_timeline(context, known, said).await?;
         // Refuse a higher generation. Raising a cluster's generation is not supported yet, and recording a higher one
         // would lock out all nodes that report the current generation.
         let reported = ClusterGeneration::new(status.generation);
@@ -159,12 +159,12 @@ async fn record_abandoned(call: &Call, id: ClusterId, upload_ids: Vec<u64>) -> R
     let command = log::AbandonedUploads { cluster_id: id.bytes().to_vec().into(), upload_ids };
     match call.context.propose(Command::AbandonedUploads(command), None).await? {
         Reply::Recorded(recorded) => Ok(recorded.upload_ids),
-        _ => Err(unexpected()),
+        _ => Err(unexpected_reply()),
     }
 }
 
 /// Releases and aborted uploads that the cluster has not recorded yet.
-struct Unrecorded {
+struct PendingNotices {
     releases: Vec<wire::Release>,
     aborted: Vec<u64>,
     releases_forgotten: u64,
@@ -172,15 +172,15 @@ struct Unrecorded {
     tiers: Option<proto::tier::v1::Definitions>,
 }
 
-fn unrecorded(tables: &Connection, id: ClusterId, now: ClusterTime) -> Result<Unrecorded, ApplyError> {
+fn read_pending_notices(tables: &Connection, id: ClusterId, now: ClusterTime) -> Result<PendingNotices, ApplyError> {
     let cluster = cluster::by_id(tables, id)?.ok_or_else(Refusal::unknown_cluster)?;
-    let releases = cluster::releases_waiting(tables, cluster.number, cluster.releases_recorded, RELEASES_MAX)?;
+    let releases = cluster::pending_releases(tables, cluster.number, cluster.releases_recorded, RELEASES_MAX)?;
     let mut aborted = session::aborted_unrecorded(tables, cluster.number, UPLOADS_MAX as u32)?;
     // The cluster abandons these uploads unless it has sealed them. Their sessions end when the cluster reports the
     // uploads as abandoned.
     aborted.extend(uploads::stranded(tables, consensus::level_of_tables(tables)?, cluster.number, now)?);
     aborted.truncate(UPLOADS_MAX);
-    Ok(Unrecorded {
+    Ok(PendingNotices {
         tiers: tiers::definitions(tables, id)?,
         releases_forgotten: cluster.releases_recorded,
         reclaim_paused: service::recovery::is_reclaim_paused(tables)?,
@@ -194,7 +194,7 @@ fn unrecorded(tables: &Connection, id: ClusterId, now: ClusterTime) -> Result<Un
 
 async fn reply(call: &Call, id: ClusterId, abandoned: Vec<u64>) -> Result<wire::HeartbeatReply, RpcError> {
     let now = call.context.now();
-    let unrecorded = call.context.read_local(move |tables| unrecorded(tables, id, now)).await?;
+    let unrecorded = call.context.read_local(move |tables| read_pending_notices(tables, id, now)).await?;
     Ok(wire::HeartbeatReply {
         releases: unrecorded.releases,
         abandoned_recorded: abandoned,

@@ -6,8 +6,8 @@ use proto::error::{ErrorCode, RpcError};
 use proto::names::v1 as wire;
 use proto::{CLIENT_PROTOCOL_VERSION_MIN, PROTOCOL_VERSION};
 
+use super::convert;
 use super::serve::Call;
-use super::show;
 use crate::store::schema;
 
 pub(super) async fn handle(call: Call, request: wire::HelloRequest) -> Result<wire::HelloReply, RpcError> {
@@ -30,7 +30,7 @@ pub(super) async fn handle(call: Call, request: wire::HelloRequest) -> Result<wi
         protocol_version: version,
         names_group_id: status.cluster_id.bytes().to_vec().into(),
         names_time_millis: call.context.now().as_millis(),
-        supernodes: show::supernodes(&status),
+        supernodes: convert::supernodes(&status),
         takes_batches: call.context.group.level() >= schema::SECOND,
         inline_file_bytes_max: call.context.inline_file_bytes_max().get(),
         chunk_bytes_min: Some(call.context.config.limits.chunk_bytes_min.get()),

@@ -3,9 +3,9 @@
 use proto::error::{ErrorCode, RpcError};
 use proto::names::v1 as wire;
 
+use super::convert;
 use super::serve::Call;
 use super::session::LoginSession;
-use super::show;
 use crate::context::Context;
 use crate::core::page;
 use crate::core::refusal::Refusal;
@@ -15,8 +15,8 @@ use crate::store::read::walk::Budget;
 
 pub(super) async fn handle(call: Call, request: wire::ListRequest) -> Result<wire::ListReply, RpcError> {
     let context = &call.context;
-    let session = LoginSession::of(&call).await?;
-    let path = show::path(&request.path)?;
+    let session = LoginSession::authenticate(&call).await?;
+    let path = convert::parse_path(&request.path)?;
     let position = page::position(&request.page_token)?;
     let limit = page_limit(context, request.limit)?;
     let (rows_max, clock) = (context.config.limits.page_rows_max, context.clock.clone());
@@ -37,7 +37,7 @@ pub(super) async fn handle(call: Call, request: wire::ListRequest) -> Result<wir
             Ok(page)
         })
         .await?;
-    Ok(wire::ListReply { entries: page.entries.into_iter().map(show::entry).collect(), next_page_token: page.token })
+    Ok(wire::ListReply { entries: page.entries.into_iter().map(convert::entry).collect(), next_page_token: page.token })
 }
 
 /// Returns the page size: the requested one, capped at the configured limit.

@@ -7,21 +7,21 @@ use proto::rights::Rights;
 
 use crate::store::access;
 
+use super::convert;
 use super::serve::Call;
 use super::session::LoginSession;
-use super::show;
 use crate::store::bucket;
 
 const BUCKETS_MAX: u32 = 100_000;
 
 pub(super) async fn handle(call: Call, _: wire::ListBucketsRequest) -> Result<wire::ListBucketsReply, RpcError> {
-    let session = LoginSession::of(&call).await?;
+    let session = LoginSession::authenticate(&call).await?;
     let buckets = call
         .scan(move |tables| {
             let caller = session.caller(tables)?;
             let visible = access::visible(tables, caller, &RemotePath::root(), Rights::ALL)?;
             let buckets = access::buckets_in(tables, &visible)?.map_or_else(|| bucket::all(tables, BUCKETS_MAX), Ok)?;
-            buckets.iter().map(|bucket| show::bucket(tables, caller, bucket)).collect()
+            buckets.iter().map(|bucket| convert::bucket(tables, caller, bucket)).collect()
         })
         .await?;
     Ok(wire::ListBucketsReply { buckets })

@@ -7,23 +7,23 @@ use proto::names::v1::EntryKind;
 use proto::trash::v1 as wire;
 use service::row::NUMBER_MAX;
 
+use super::convert;
 use super::list::page_limit;
 use super::serve::Call;
 use super::session::LoginSession;
-use super::show;
 use crate::core::page;
 use crate::store::read::trash::{ListedItem, Listing, children, list};
 use crate::store::schema::FOURTH;
 
 pub(super) async fn handle(call: Call, request: wire::ListRequest) -> Result<wire::ListReply, RpcError> {
     let context = &call.context;
-    let session = LoginSession::of(&call).await?;
-    let path = show::path(&request.path)?;
+    let session = LoginSession::authenticate(&call).await?;
+    let path = convert::parse_path(&request.path)?;
     let position = page::position(&request.page_token)?;
     let limit = page_limit(context, request.limit)?;
     let now = context.now();
     if let Some(id) = request.children_of {
-        let (id, after) = (show::number(id)?, position.unwrap_or_default());
+        let (id, after) = (convert::check_number(id)?, position.unwrap_or_default());
         let found = call
             .scan(move |tables| match level_of_tables(tables)? >= FOURTH {
                 true => children(tables, session.caller(tables)?, (id, &path), (&after, limit), now),
@@ -34,13 +34,15 @@ pub(super) async fn handle(call: Call, request: wire::ListRequest) -> Result<wir
             found.last().filter(|_| found.len() >= limit).and_then(|last| last.part.as_ref()?.rsplit('/').next());
         let next_page_token = last.map_or_else(String::new, page::token);
         return Ok(wire::ListReply {
-            items: found.into_iter().map(|listed| item(listed, now)).collect(),
+            items: found.into_iter().map(|listed| item_to_wire(listed, now)).collect(),
             next_page_token,
         });
     }
     let before = match position {
         None => NUMBER_MAX,
-        Some(text) => text.parse::<u64>().ok().filter(|number| *number <= NUMBER_MAX).ok_or_else(page::not_a_token)?,
+        Some(text) => {
+            text.parse::<u64>().ok().filter(|number| *number <= NUMBER_MAX).ok_or_else(page::invalid_token)?
+        }
     };
     let rows_max = context.config.limits.page_rows_max;
     let page = call
@@ -51,12 +53,12 @@ pub(super) async fn handle(call: Call, request: wire::ListRequest) -> Result<wir
         })
         .await?;
     Ok(wire::ListReply {
-        items: page.items.into_iter().map(|listed| item(listed, now)).collect(),
+        items: page.items.into_iter().map(|listed| item_to_wire(listed, now)).collect(),
         next_page_token: page.next.map_or_else(String::new, |next| page::token(&next.to_string())),
     })
 }
 
-fn item(listed: ListedItem, now: ClusterTime) -> wire::Item {
+fn item_to_wire(listed: ListedItem, now: ClusterTime) -> wire::Item {
     let kind = if listed.version.is_some() { EntryKind::File } else { EntryKind::Directory };
     let millis = |later: ClusterTime, earlier: ClusterTime| later.as_millis().saturating_sub(earlier.as_millis());
     let (path, inside) = match listed.part {

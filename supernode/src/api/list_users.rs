@@ -3,23 +3,23 @@
 use proto::error::RpcError;
 use proto::names::v1 as wire;
 
+use super::convert;
 use super::serve::Call;
 use super::session::LoginSession;
-use super::show;
 use crate::core::permission::{Action, check};
 use crate::store::user;
 
 const USERS_MAX: u32 = 10_000;
 
 pub(super) async fn handle(call: Call, _: wire::ListUsersRequest) -> Result<wire::ListUsersReply, RpcError> {
-    let session = LoginSession::of(&call).await?;
+    let session = LoginSession::authenticate(&call).await?;
     let users = call
         .scan(move |tables| {
             let (own, caller) = session.user(tables)?;
             if check(caller, Action::Administer("list all users")).is_err() {
-                return Ok(vec![show::own_user(&own, caller.key)]);
+                return Ok(vec![convert::own_user(&own, caller.key)]);
             }
-            Ok(user::all(tables, USERS_MAX)?.iter().map(show::user).collect())
+            Ok(user::all(tables, USERS_MAX)?.iter().map(convert::user).collect())
         })
         .await?;
     Ok(wire::ListUsersReply { users })

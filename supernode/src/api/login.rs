@@ -31,7 +31,7 @@ pub(super) async fn delay_refusal(context: &Context, answer: &Result<Response<wi
 pub(super) async fn handle(call: Call, request: wire::LoginRequest) -> Result<wire::LoginReply, RpcError> {
     let context = &call.context;
     // Only the leader handles logins, so that failed attempts are counted in one place.
-    context.leading()?;
+    context.require_leader()?;
     let (name, password) = (request.user, Zeroizing::new(request.password));
     let token = session::earlier_token(&call, &name);
     let admitted = context.logins.admit(Origin { account: &name, peer: call.peer_address(), token });

@@ -7,12 +7,12 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 
 use super::account;
-use super::create_user::user_named;
+use super::create_user::read_user;
 use super::serve::Call;
 use super::session::LoginSession;
 
 pub(super) async fn handle(call: Call, request: wire::LogoutRequest) -> Result<wire::User, RpcError> {
-    let session = LoginSession::of(&call).await?;
+    let session = LoginSession::authenticate(&call).await?;
     let only_this = request.user.is_empty();
     let timings = &call.context.config.timings;
     // Tickets that were issued to the login may outlive its token.
@@ -20,7 +20,7 @@ pub(super) async fn handle(call: Call, request: wire::LogoutRequest) -> Result<w
     let expires_millis = (session.expires + tickets).as_millis();
     let command = move |user: UserId| {
         Command::Logout(log::Logout {
-            caller: Some(session.claim()),
+            caller: Some(session.to_log_caller()),
             user_id: user.get(),
             login_id: only_this.then_some(session.principal.login),
             expires_millis,
@@ -29,5 +29,5 @@ pub(super) async fn handle(call: Call, request: wire::LogoutRequest) -> Result<w
     let account = account::find(&call, session, request.user, None, command).await?;
     session.propose(&call, command(account.id)).await?;
     tracing::info!(user = account.name, only_this, "logged out");
-    user_named(&call, account.name).await
+    read_user(&call, account.name).await
 }

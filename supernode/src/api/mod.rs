@@ -36,9 +36,9 @@ mod account;
 mod affiliation;
 mod batch;
 mod cluster_order;
+mod convert;
 mod serve;
 mod session;
-mod show;
 mod trail;
 mod weight;
 

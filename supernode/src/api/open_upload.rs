@@ -23,14 +23,14 @@ use proto::ticket::{self, Purpose};
 
 use super::serve::Call;
 use super::session::LoginSession;
-use super::{objects, show};
+use super::{convert, objects};
 use crate::context::Context;
 use crate::core::key_id::scope_idempotency_key;
 use crate::core::metadata::Metadata;
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
 use crate::core::{attributes, fingerprint};
-use crate::names_group::unexpected;
+use crate::names_group::unexpected_reply;
 use crate::open_sessions::OpenSession;
 use crate::store::access;
 use crate::store::apply::{ApplyContext, ApplyError, precheck_upload};
@@ -41,7 +41,7 @@ use crate::store::{schema, session};
 const PATH_HINT_BYTES_MAX: usize = 256;
 
 pub(super) async fn handle(call: Call, request: wire::OpenUploadRequest) -> Result<wire::UploadSession, RpcError> {
-    open(&call, LoginSession::of(&call).await?, request).await
+    open(&call, LoginSession::authenticate(&call).await?, request).await
 }
 
 pub(super) async fn open(
@@ -50,12 +50,13 @@ pub(super) async fn open(
     request: wire::OpenUploadRequest,
 ) -> Result<wire::UploadSession, RpcError> {
     let context = &call.context;
-    let (epoch, user) = (context.leading()?, session.user_id());
-    let path = show::path(&request.path)?;
-    let key = key_of(session, &request)?;
+    let (epoch, user) = (context.require_leader()?, session.user_id());
+    let path = convert::parse_path(&request.path)?;
+    let key = parse_idempotency_key(session, &request)?;
     let (repeatable, chunk_bytes) = (request.repeatable, chunk_bytes(context, request.chunk_bytes_max)?);
     let home = ClusterId::try_from(request.home_cluster_id.as_ref()).ok();
-    let mut command = log::OpenUpload { source: call.trail.source(), ..upload_of(context, session, &path, request)? };
+    let mut command =
+        log::OpenUpload { source: call.trail.source(), ..build_open_command(context, session, &path, request)? };
     if repeatable && context.sessions.by_key(epoch, user, key).is_some() {
         // Renewing an in-memory session proposes no command, so check the right to write here.
         call.read(move |tables| access::authorize(tables, session.caller(tables)?, &path, Rights::WRITE)).await?;
@@ -66,17 +67,17 @@ pub(super) async fn open(
         }
         if known.opener().login != session.principal.login {
             session.check(context).await?;
-            context.sessions.bind(epoch, known.id(), session.claim());
+            context.sessions.bind(epoch, known.id(), session.to_log_caller());
         }
         return reply(context, epoch, session, known.reply(), chunk_bytes).await;
     }
     session.check(context).await?;
-    if let Some(chosen) = choose(context, epoch, user, key, command.size_hint, home).await? {
+    if let Some(chosen) = choose_cluster(context, epoch, user, key, command.size_hint, home).await? {
         command.cluster_id = chosen.bytes().to_vec().into();
     }
     match call.propose(Command::OpenUpload(command), None).await? {
         Reply::Upload(opened) => reply(context, epoch, session, opened, chunk_bytes).await,
-        _ => Err(unexpected()),
+        _ => Err(unexpected_reply()),
     }
 }
 
@@ -90,18 +91,18 @@ async fn open_in_memory(
     command: &log::OpenUpload,
     home: Option<ClusterId>,
 ) -> Result<Option<Arc<OpenSession>>, RpcError> {
-    context.sessions.begin(context, epoch).await?;
+    context.sessions.begin_epoch(context, epoch).await?;
     if let Some(known) = context.sessions.by_key(epoch, user, key) {
         return Ok(Some(known));
     }
-    let Some(of_user) = context.sessions.room(epoch, user, key) else {
+    let Some(of_user) = context.sessions.user_count_if_room(epoch, user, key) else {
         return Ok(None);
     };
     let chosen = context.reports.assign(epoch, command.size_hint, home, context.policy(), &context.random);
     let (Ok(chosen), Ok(())) = (chosen, context.group.check_space()) else {
         return Ok(None);
     };
-    let cluster = context.registered(epoch, chosen).await?;
+    let cluster = context.registered_cluster(epoch, chosen).await?;
     let upload = log::OpenUpload {
         cluster_id: chosen.bytes().to_vec().into(),
         open_per_user_max: command.open_per_user_max.saturating_sub(of_user),
@@ -133,7 +134,7 @@ async fn open_in_memory(
 
 /// Chooses the cluster for a new session. If no cluster can be chosen, returns `None` when `key` already has a session,
 /// and an error otherwise.
-async fn choose(
+async fn choose_cluster(
     context: &Context,
     epoch: Epoch,
     user: UserId,
@@ -159,19 +160,19 @@ fn chunk_bytes(context: &Context, asked_max: Option<u64>) -> Result<u64, Refusal
     Ok(context.config.limits.chunk_bytes.get().min(asked_max.unwrap_or(u64::MAX)))
 }
 
-fn key_of(session: LoginSession, request: &wire::OpenUploadRequest) -> Result<IdempotencyKey, Refusal> {
+fn parse_idempotency_key(session: LoginSession, request: &wire::OpenUploadRequest) -> Result<IdempotencyKey, Refusal> {
     let key = IdempotencyKey::try_from(request.idempotency_key.as_ref());
     Ok(scope_idempotency_key(session.principal.login, key.map_err(|error| Refusal::invalid(ErrorCode::Key, error))?))
 }
 
 /// Builds the `OpenUpload` command for `request`, without choosing a cluster.
-pub(super) fn upload_of(
+pub(super) fn build_open_command(
     context: &Context,
     session: LoginSession,
     path: &RemotePath,
     mut request: wire::OpenUploadRequest,
 ) -> Result<log::OpenUpload, RpcError> {
-    let key = key_of(session, &request)?;
+    let key = parse_idempotency_key(session, &request)?;
     let limits = &context.config.limits;
     let condition = request.condition.unwrap_or_default();
     let condition = Some(log::Condition {
@@ -179,11 +180,11 @@ pub(super) fn upload_of(
         if_version: condition.if_version,
         if_present: condition.if_present,
     });
-    let write = request.metadata.remove(WRITE_KEY).map(|text| write_of(context, &text)).transpose()?;
+    let write = request.metadata.remove(WRITE_KEY).map(|text| build_write(context, &text)).transpose()?;
     let metadata = Metadata::new(request.metadata)?.into_log();
     let upload = log::OpenUpload {
         command_digest: Vec::new().into(),
-        caller: Some(session.claim()),
+        caller: Some(session.to_log_caller()),
         idempotency_key: key.bytes().to_vec().into(),
         key_born_millis: request.key_born_millis,
         path: path.as_str().to_owned(),
@@ -199,7 +200,7 @@ pub(super) fn upload_of(
     Ok(log::OpenUpload { command_digest: fingerprint::of_upload(&upload), ..upload })
 }
 
-fn write_of(context: &Context, text: &str) -> Result<Write, RpcError> {
+fn build_write(context: &Context, text: &str) -> Result<Write, RpcError> {
     context.require_level(schema::ELEVENTH, objects::FEATURES)?;
     let malformed = || Refusal::invalid(ErrorCode::Metadata, format!("the value of {WRITE_KEY} is malformed"));
     let write = Write::from_metadata(text).ok_or_else(malformed)?;
@@ -217,12 +218,12 @@ async fn reply(
 ) -> Result<wire::UploadSession, RpcError> {
     let (id, user) = (UploadId::new(opened.upload_id), UserId::new(opened.user_id));
     if opened.cluster_id.is_empty() {
-        let status = Some(status_of(context, user, id).await?);
+        let status = Some(read_upload_status(context, user, id).await?);
         return Ok(wire::UploadSession { upload_id: id.get(), status, ..wire::UploadSession::default() });
     }
-    let cluster = ClusterId::try_from(opened.cluster_id.as_ref()).map_err(|_| unexpected())?;
-    let cluster = context.registered(epoch, cluster).await?;
-    let status = if opened.made { show::open_upload(id) } else { status_of(context, user, id).await? };
+    let cluster = ClusterId::try_from(opened.cluster_id.as_ref()).map_err(|_| unexpected_reply())?;
+    let cluster = context.registered_cluster(epoch, cluster).await?;
+    let status = if opened.made { convert::open_upload(id) } else { read_upload_status(context, user, id).await? };
     let lifetime = context.ticket_lifetime(context.config.timings.upload_ticket_lifetime, opened.delegated);
     let ticket = match status.state() {
         // With the ticket of a published upload, a client can still ask the cluster for the outcome.
@@ -232,8 +233,8 @@ async fn reply(
                 cluster_id: opened.cluster_id,
                 chunk_bytes,
                 size_max: opened.size_max,
-                path_hint: hint(&opened.path),
-                bucket: show::bucket_of(&opened.path),
+                path_hint: path_hint(&opened.path),
+                bucket: convert::bucket_of(&opened.path),
                 copies: opened.copies,
                 charged_to: opened.size_max.and(opened.charged_to),
             });
@@ -251,7 +252,7 @@ async fn reply(
     }
     Ok(wire::UploadSession {
         upload_id: id.get(),
-        cluster: Some(show::cluster(&cluster, &context.reports)),
+        cluster: Some(convert::cluster(&cluster, &context.reports)),
         ticket: ticket.into(),
         ticket_expires_in_millis: lifetime.as_millis(),
         chunk_bytes,
@@ -262,13 +263,17 @@ async fn reply(
 }
 
 /// Returns the status of the upload `id` of `user`.
-pub(super) async fn status_of(context: &Context, user: UserId, id: UploadId) -> Result<wire::UploadStatus, RpcError> {
+pub(super) async fn read_upload_status(
+    context: &Context,
+    user: UserId,
+    id: UploadId,
+) -> Result<wire::UploadStatus, RpcError> {
     let owner = Caller { id: user, admin: false, key: None };
-    Ok(show::upload(context.read_local(move |tables| uploads::get(tables, owner, id)).await?))
+    Ok(convert::upload(context.read_local(move |tables| uploads::get(tables, owner, id)).await?))
 }
 
 /// Returns the end of the path, which lets an operator who inspects a chunk identify its file.
-fn hint(path: &str) -> String {
+fn path_hint(path: &str) -> String {
     let excess = path.len().saturating_sub(PATH_HINT_BYTES_MAX);
     let from = (excess..=path.len()).find(|at| path.is_char_boundary(*at));
     path.get(from.unwrap_or(0)..).unwrap_or_default().to_owned()
@@ -279,9 +284,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hints_are_short_texts() {
-        assert_eq!(hint("/me/x"), "/me/x");
+    fn path_hints_are_truncated_to_valid_utf8() {
+        assert_eq!(path_hint("/me/x"), "/me/x");
         let long = format!("/{}", "\u{e4}".repeat(300));
-        assert!(hint(&long).len() <= PATH_HINT_BYTES_MAX && long.ends_with(&hint(&long)));
+        assert!(path_hint(&long).len() <= PATH_HINT_BYTES_MAX && long.ends_with(&path_hint(&long)));
     }
 }

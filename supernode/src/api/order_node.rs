@@ -42,13 +42,13 @@ async fn order_chunkserver(call: &Call, request: wire::OrderNodeRequest) -> Resu
         revoke: request.revoke,
         public_key: request.public_key,
     };
-    let plan = cluster_order::give(call, &request.cluster, Order::Node(order), ACTION).await?;
+    let plan = cluster_order::execute(call, &request.cluster, Order::Node(order), ACTION).await?;
     Ok(wire::OrderNodeReply { plan })
 }
 
 async fn order_supernode(call: &Call, request: &wire::OrderNodeRequest) -> Result<wire::OrderNodeReply, RpcError> {
     let context = &call.context;
-    let session = LoginSession::of(call).await?;
+    let session = LoginSession::authenticate(call).await?;
     session.require_admin(context, ACTION).await?;
     let order = match request.verb() {
         _ if !request.disk_id.is_empty() => None,

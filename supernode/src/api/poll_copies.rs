@@ -14,7 +14,7 @@ use proto::ticket::{Principal, Purpose};
 use rusqlite::Connection;
 
 use super::serve::Call;
-use super::{affiliation, show};
+use super::{affiliation, convert};
 use crate::context::Context;
 use crate::store::apply::needs_lease;
 use crate::store::cluster::ClusterNumber;
@@ -33,7 +33,7 @@ const RUNNING_MAX: usize = 1000;
 pub(super) async fn handle(call: Call, request: wire::PollCopiesRequest) -> Result<wire::PollCopiesReply, RpcError> {
     let context = &call.context;
     affiliation::require_group(context, request.affiliation.as_ref())?;
-    let id = show::cluster_id(&request.cluster_id)?;
+    let id = convert::parse_cluster_id(&request.cluster_id)?;
     let ours = call.require_cluster_leader(id, Epoch::new(request.epoch)).await?;
     if request.running.len() > RUNNING_MAX {
         let message = format!("at most {RUNNING_MAX} running copies in one request");
@@ -46,7 +46,7 @@ pub(super) async fn handle(call: Call, request: wire::PollCopiesRequest) -> Resu
             "copies across clusters need feature level 6",
         ));
     }
-    let target = context.registered(ours, id).await?.number;
+    let target = context.registered_cluster(ours, id).await?.number;
     context.copies.record(id, request.received_bytes, &request.error, context.clock.now());
     if wait_for_work(context, target, &request.running).await? {
         let command = log::LeaseCopies { cluster_id: request.cluster_id, running: request.running };
@@ -78,13 +78,13 @@ async fn reply(context: &Context, target: ClusterNumber) -> Result<wire::PollCop
         context.read_local(move |tables| Ok((running_copies(tables, target)?, bytes_per_second_max(tables)?))).await?;
     let (mut copies, mut clusters) = (Vec::new(), BTreeMap::new());
     for (copy, sources) in running {
-        let purpose = Purpose::Read(show::read_ticket(copy.version, &sources));
+        let purpose = Purpose::Read(convert::read_ticket(copy.version, &sources));
         let ticket = context.keyring.sign(context.now(), TICKET_LIFETIME, Principal::NOBODY, purpose)?;
         let ids = sources.iter().map(|source| source.cluster.id.bytes().to_vec().into()).collect();
         copies.push(wire::ClusterCopy { sources: ids, ticket: ticket.into(), ..copy });
         clusters.extend(sources.into_iter().map(|source| (source.cluster.id, source.cluster)));
     }
-    let clusters = clusters.values().map(|cluster| show::cluster(cluster, &context.reports)).collect();
+    let clusters = clusters.values().map(|cluster| convert::cluster(cluster, &context.reports)).collect();
     Ok(wire::PollCopiesReply { copies, clusters, bytes_per_second_max })
 }
 

@@ -14,9 +14,9 @@ use service::transition::{after, before};
 use tracing::Span;
 
 use super::serve::Call;
-use super::{affiliation, show};
+use super::{affiliation, convert};
 use crate::context::Context;
-use crate::names_group::unexpected;
+use crate::names_group::unexpected_reply;
 
 /// Maximum number of uploads in one request.
 const ITEMS_MAX: usize = 1000;
@@ -26,7 +26,7 @@ const RECORDED_MAX: usize = 10_000;
 pub(super) async fn handle(call: Call, request: wire::PublishRequest) -> Result<wire::PublishReply, RpcError> {
     let context = &call.context;
     affiliation::require_group(context, request.affiliation.as_ref())?;
-    let id = show::cluster_id(&request.cluster_id)?;
+    let id = convert::parse_cluster_id(&request.cluster_id)?;
     let ours = call.require_cluster_leader(id, Epoch::new(request.epoch)).await?;
     if request.items.len() > ITEMS_MAX || request.outcomes_recorded.len() > RECORDED_MAX {
         return Err(RpcError::new(
@@ -35,39 +35,39 @@ pub(super) async fn handle(call: Call, request: wire::PublishRequest) -> Result<
             format!("at most {ITEMS_MAX} uploads and {RECORDED_MAX} recorded outcomes in one request"),
         ));
     }
-    context.sessions.begin(context, ours).await?;
-    let steps = steps(context, &request.items);
+    context.sessions.begin_epoch(context, ours).await?;
+    let steps = item_spans(context, &request.items);
     let command = log::Publish {
         cluster_id: request.cluster_id.clone(),
         generation: request.generation,
-        items: items(context, ours, request.items, &request.cluster_id),
+        items: to_log_items(context, ours, request.items, &request.cluster_id),
         outcomes_recorded: request.outcomes_recorded,
         trash_keep_millis: context.config.timings.trash_keep.as_millis(),
     };
     let decides = !command.items.is_empty();
     if decides {
-        fail_points(before, true, true);
+        trigger_fail_points(before, true, true);
     }
     let Reply::Outcomes(all) = context.propose(Command::Publish(command), None).await? else {
-        return Err(unexpected());
+        return Err(unexpected_reply());
     };
     for (step, outcome) in steps.iter().zip(&all.outcomes) {
         let (upload, published, code) = (outcome.upload_id, outcome.published, &outcome.refused_code);
         step.in_scope(|| tracing::debug!(upload, published, code, "decided whether to publish"));
     }
     let with_row = all.outcomes.iter().filter(|it| !it.undecided || it.refused_code == ErrorCode::Replicating);
-    context.sessions.recorded(ours, with_row.map(|outcome| UploadId::new(outcome.upload_id)));
+    context.sessions.mark_recorded(ours, with_row.map(|outcome| UploadId::new(outcome.upload_id)));
     context.copies.backlog_changed.notify_waiters();
     if decides {
         let published = all.outcomes.iter().any(|outcome| outcome.published);
         let refused = all.outcomes.iter().any(|outcome| !outcome.published && !outcome.undecided);
-        fail_points(after, published, refused);
+        trigger_fail_points(after, published, refused);
     }
-    Ok(wire::PublishReply { outcomes: all.outcomes.into_iter().map(outcome).collect() })
+    Ok(wire::PublishReply { outcomes: all.outcomes.into_iter().map(outcome_to_wire).collect() })
 }
 
 /// Creates a span for each item, in the trace of the client's seal request.
-fn steps(context: &Context, items: &[wire::PublishItem]) -> Vec<Span> {
+fn item_spans(context: &Context, items: &[wire::PublishItem]) -> Vec<Span> {
     let step = |item: &wire::PublishItem| {
         let trace = TraceParent::parse(&item.trace_parent).map(|sealing| sealing.child(&context.random));
         trace.map_or_else(Span::none, |trace| trace_span!(DEBUG, "publish", trace))
@@ -76,7 +76,7 @@ fn steps(context: &Context, items: &[wire::PublishItem]) -> Vec<Span> {
 }
 
 /// Triggers the fail points of the state transitions that a publication may cause.
-fn fail_points(side: fn(&str), published: bool, refused: bool) {
+fn trigger_fail_points(side: fn(&str), published: bool, refused: bool) {
     if published {
         side(SessionEvent::Publish.transition());
         side(VersionEvent::Publish.transition());
@@ -89,7 +89,12 @@ fn fail_points(side: fn(&str), published: bool, refused: bool) {
 
 /// Converts the items for the log. If a session exists only in this leader's memory, its item includes the `Opening`
 /// from which the row is created.
-fn items(context: &Context, ours: Epoch, items: Vec<wire::PublishItem>, cluster_id: &[u8]) -> Vec<log::PublishItem> {
+fn to_log_items(
+    context: &Context,
+    ours: Epoch,
+    items: Vec<wire::PublishItem>,
+    cluster_id: &[u8],
+) -> Vec<log::PublishItem> {
     let item = |item: wire::PublishItem| {
         let session = context.sessions.find(ours, UploadId::new(item.upload_id));
         let session = session.filter(|session| session.cluster_id() == cluster_id);
@@ -104,7 +109,7 @@ fn items(context: &Context, ours: Epoch, items: Vec<wire::PublishItem>, cluster_
     items.into_iter().map(item).collect()
 }
 
-fn outcome(outcome: log::PublishOutcome) -> wire::PublishOutcome {
+fn outcome_to_wire(outcome: log::PublishOutcome) -> wire::PublishOutcome {
     wire::PublishOutcome {
         upload_id: outcome.upload_id,
         published: outcome.published,

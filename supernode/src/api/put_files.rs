@@ -12,22 +12,22 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
 
-use super::open_upload::{status_of, upload_of};
+use super::open_upload::{build_open_command, read_upload_status};
 use super::serve::Call;
 use super::session::LoginSession;
-use super::{batch, show};
+use super::{batch, convert};
 use crate::core::refusal::Refusal;
-use crate::names_group::unexpected;
+use crate::names_group::unexpected_reply;
 
 pub(super) async fn handle(call: Call, request: wire::PutFilesRequest) -> Result<wire::PutFilesReply, RpcError> {
     let (call, context) = (&call, &call.context);
-    let session = LoginSession::of(call).await?;
-    context.leading()?;
+    let session = LoginSession::authenticate(call).await?;
+    context.require_leader()?;
     batch::check_count(&request.files)?;
     session.check(context).await?;
     let (bytes_max, copies) = (context.inline_file_bytes_max(), context.group.copies());
     let put = |file| async move {
-        let (status, refusal) = batch::outcome(put(call, session, file, (bytes_max, copies)).await)?;
+        let (status, refusal) = batch::split_outcome(put(call, session, file, (bytes_max, copies)).await)?;
         Ok::<_, RpcError>(wire::PutOutcome { status, refusal })
     };
     let outcomes = context.group.together(try_join_all(request.files.into_iter().map(put))).await?;
@@ -59,7 +59,7 @@ async fn put(
     if blake3::hash(&file.content).as_bytes() != file.digest.as_ref() {
         return Err(Refusal::invalid(ErrorCode::Digest, "the content does not match the digest in the request").into());
     }
-    let path = show::path(&file.path)?;
+    let path = convert::parse_path(&file.path)?;
     let opening = wire::OpenUploadRequest {
         idempotency_key: file.idempotency_key,
         key_born_millis: file.key_born_millis,
@@ -71,7 +71,7 @@ async fn put(
         ..wire::OpenUploadRequest::default()
     };
     let command = log::PutFile {
-        upload: Some(upload_of(context, session, &path, opening)?),
+        upload: Some(build_open_command(context, session, &path, opening)?),
         content: file.content,
         digest: file.digest,
         modified_wall_millis: context.clock.wall().as_millis(),
@@ -86,8 +86,8 @@ async fn put(
             ..wire::UploadStatus::default()
         }),
         // The idempotency key was used before, either by an earlier try of this request or to open an ordinary upload.
-        Reply::Upload(known) => status_of(context, session.user_id(), UploadId::new(known.upload_id)).await,
-        _ => Err(unexpected()),
+        Reply::Upload(known) => read_upload_status(context, session.user_id(), UploadId::new(known.upload_id)).await,
+        _ => Err(unexpected_reply()),
     }
 }
 

@@ -13,8 +13,8 @@ use proto::names_log::v1::{AdoptCopies, Done, recovery::Step};
 use rusqlite::Connection;
 
 use super::backups::admit;
+use super::convert;
 use super::serve::Call;
-use super::show;
 use crate::store::apply::ApplyError;
 use crate::store::cluster::ClusterNumber;
 use crate::store::{counter, recovery, session};
@@ -24,10 +24,10 @@ pub(super) async fn list_affected(
     request: wire::ListAffectedRequest,
 ) -> Result<wire::ListAffectedReply, RpcError> {
     admit(&call).await?;
-    let (context, directory) = (&call.context, show::number(request.directory_id)?);
+    let (context, directory) = (&call.context, convert::check_number(request.directory_id)?);
     let read_page = move |tables: &Connection| {
         let files = recovery::files_after(tables, directory, &request.name)?;
-        let places: Result<Vec<_>, _> = files.iter().map(|file| recovery::places_of_content(tables, file.2)).collect();
+        let places: Result<Vec<_>, _> = files.iter().map(|file| recovery::content_locations(tables, file.2)).collect();
         Ok((files, places?.concat().concat()))
     };
     let (files, places) = call.scan(read_page).await?;
@@ -43,7 +43,7 @@ pub(super) async fn list_affected(
     let find_paths = move |tables: &Connection| {
         let mut paths = Vec::new();
         for (directory, name, version) in files {
-            let blobs = recovery::places_of_content(tables, version)?;
+            let blobs = recovery::content_locations(tables, version)?;
             if blobs.iter().any(|places| !places.is_empty() && places.iter().all(|place| lost.contains(place))) {
                 paths.extend(recovery::path_of(tables, directory, &name)?);
             }
@@ -58,22 +58,22 @@ pub(super) async fn reconcile(call: Call, request: wire::ReconcileRequest) -> Re
     let context = &call.context;
     let cluster = context.active_cluster(&request.cluster).await?;
     let (number, mut next) = (cluster.number, request.clone());
-    let question = Question::VersionsAfter(show::number(request.version_after)?);
+    let question = Question::VersionsAfter(convert::check_number(request.version_after)?);
     let stored = context.ask_cluster(&cluster, question).await?.versions;
     next.version_after = stored.last().map_or(next.version_after, |last| last.id);
-    let mut surplus = call.scan(move |tables| unreferenced(tables, number, stored)).await?;
+    let mut surplus = call.scan(move |tables| find_unreferenced(tables, number, stored)).await?;
     // Reconciliation takes two passes, and only the second sets `apply`. Adopt unlisted copies (record them as
     // locations) in the first pass, because the second must check every location, including the adopted ones.
     if !request.apply && !surplus.is_empty() {
         context.commit_recovery(Some(cluster.id), Step::AdoptCopies(AdoptCopies { versions: surplus.clone() })).await?;
-        surplus = call.scan(move |tables| unreferenced(tables, number, surplus)).await?;
+        surplus = call.scan(move |tables| find_unreferenced(tables, number, surplus)).await?;
     }
     if request.apply {
         if !surplus.is_empty() {
             let ids = surplus.iter().map(|version| version.id).collect();
             context.commit_recovery(Some(cluster.id), Step::ReleaseUnreferenced(Versions { ids })).await?;
         }
-        let after = show::number(request.location_after)?;
+        let after = convert::check_number(request.location_after)?;
         let ids = call.scan(move |tables| Ok(recovery::locations_after(tables, number, after)?)).await?;
         next.location_after = ids.last().copied().unwrap_or(after);
         let ids = context.ask_cluster(&cluster, Question::FindUnreadable(Versions { ids })).await?.unreadable;
@@ -88,7 +88,7 @@ pub(super) async fn reconcile(call: Call, request: wire::ReconcileRequest) -> Re
     })
 }
 
-fn unreferenced(
+fn find_unreferenced(
     tables: &Connection,
     cluster: ClusterNumber,
     stored: Vec<wire::StoredVersion>,

@@ -7,18 +7,18 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use service::transition::{after, before};
 
-use super::make_directory::entry_at;
+use super::convert;
+use super::make_directory::read_entry;
 use super::serve::Call;
 use super::session::LoginSession;
-use super::show;
 
 pub(super) async fn handle(call: Call, request: wire::RenameRequest) -> Result<wire::Entry, RpcError> {
     let context = &call.context;
-    let session = LoginSession::of(&call).await?;
-    context.leading()?;
-    let (from, to) = (show::path(&request.from)?, show::path(&request.to)?);
+    let session = LoginSession::authenticate(&call).await?;
+    context.require_leader()?;
+    let (from, to) = (convert::parse_path(&request.from)?, convert::parse_path(&request.to)?);
     let command = log::Rename {
-        caller: Some(session.claim()),
+        caller: Some(session.to_log_caller()),
         from: from.as_str().to_owned(),
         to: to.as_str().to_owned(),
         replace: request.replace,
@@ -33,5 +33,5 @@ pub(super) async fn handle(call: Call, request: wire::RenameRequest) -> Result<w
     if request.replace {
         after(transition);
     }
-    entry_at(&call, session, to).await
+    read_entry(&call, session, to).await
 }

@@ -9,16 +9,16 @@ use proto::names_log::v1::command::Body as Command;
 use proto::replication::v1 as wire;
 use rusqlite::Connection;
 
+use super::convert;
 use super::serve::Call;
 use super::session::LoginSession;
-use super::set_bucket::bucket_named;
-use super::show;
+use super::set_bucket::read_bucket;
 use crate::context::Context;
 use crate::core::refusal::Refusal;
-use crate::names_group::unexpected;
+use crate::names_group::unexpected_reply;
 use crate::store::apply::validate_replication_change;
 use crate::store::read::replication::Overview;
-use crate::store::replication::backlog::{self, Need, Total};
+use crate::store::replication::backlog::{self, TaskKind, Total};
 use crate::store::replication::condition;
 use crate::store::replication::reconcile::StoredFile;
 use crate::store::{bucket, schema};
@@ -29,7 +29,7 @@ pub(super) async fn set_policy(call: Call, request: wire::SetClusterPolicyReques
     let wire::SetClusterPolicyRequest { bucket, clusters, sync, dry_run } = request;
     let policy = log::SetClusterPolicy { bucket: bucket.clone(), clusters, sync };
     let session = commit(&call, Change::Policy(policy), dry_run).await?;
-    bucket_named(&call, session, bucket).await
+    read_bucket(&call, session, bucket).await
 }
 
 pub(super) async fn drain(
@@ -69,12 +69,12 @@ pub(super) async fn list_backlog(
     request: wire::ListBacklogRequest,
 ) -> Result<wire::ListBacklogReply, RpcError> {
     authorize(&call).await?;
-    let (after, now) = (VersionId::new(show::number(request.after)?), call.context.now());
+    let (after, now) = (VersionId::new(convert::check_number(request.after)?), call.context.now());
     let list = move |tables: &Connection| {
         let (page, clusters) = (backlog::page(tables, after, PAGE_ENTRIES_MAX)?, condition::all(tables)?);
         let next = page.last().filter(|_| page.len() == PAGE_ENTRIES_MAX as usize).map(|last| last.version.get());
         let mut entries = Vec::new();
-        for task in page.into_iter().filter(|task| task.need != Need::Release) {
+        for task in page.into_iter().filter(|task| task.need != TaskKind::Release) {
             let Some(file) = StoredFile::find(tables, task.version)? else { continue };
             let holders = clusters.iter().filter(|one| file.locations.iter().any(|held| held.cluster == one.number));
             entries.push(wire::BacklogEntry {
@@ -91,9 +91,9 @@ pub(super) async fn list_backlog(
 }
 
 async fn authorize(call: &Call) -> Result<LoginSession, RpcError> {
-    let session = LoginSession::of(call).await?;
+    let session = LoginSession::authenticate(call).await?;
     session.require_admin(&call.context, "manage the replication between clusters").await?;
-    call.context.leading()?;
+    call.context.require_leader()?;
     if call.context.group.level() < schema::SIXTH {
         let refusal = Refusal::invalid(ErrorCode::FeatureLevel, "copies across clusters need feature level 6");
         return Err(refusal.hint("upgrade all supernodes").into());
@@ -108,28 +108,28 @@ pub(super) async fn commit(call: &Call, change: Change, dry_run: bool) -> Result
         return call.read(move |tables| validate_replication_change(tables, &change).map(|_| session)).await;
     }
     *context.copies.changed_at.lock() = context.clock.now();
-    let command = log::ChangeReplication { caller: Some(session.claim()), change: Some(change) };
+    let command = log::ChangeReplication { caller: Some(session.to_log_caller()), change: Some(change) };
     session.propose(call, Command::ChangeReplication(command)).await?;
     Ok(session)
 }
 
 async fn read_status(call: &Call) -> Result<names::ReplicationStatus, RpcError> {
     let overview = call.read(|tables| Ok(Overview::read(tables)?)).await?;
-    Ok(status(&call.context, &overview.ok_or_else(unexpected)?))
+    Ok(status(&call.context, &overview.ok_or_else(unexpected_reply)?))
 }
 
 pub(super) fn status(context: &Context, overview: &Overview) -> names::ReplicationStatus {
     names::ReplicationStatus {
         replicated_buckets: overview.replicated_buckets,
-        files_behind: overview.files(Need::Copy),
+        files_behind: overview.files(TaskKind::Copy),
         bytes_behind: overview.bytes_behind(),
         oldest_age_millis: overview.lag_millis(context.now()),
-        files_lost: overview.files(Need::Lost),
-        files_surplus: overview.files(Need::Release),
+        files_lost: overview.files(TaskKind::Lost),
+        files_surplus: overview.files(TaskKind::Release),
         scanning: overview.scanning,
         bytes_per_second: context.copies.bytes_per_second(context.clock.now()),
         bytes_per_second_max: overview.bytes_per_second_max,
-        routes: overview.with_need(Need::Copy).map(|total| route(context, overview, total)).collect(),
+        routes: overview.with_need(TaskKind::Copy).map(|total| route(context, overview, total)).collect(),
         draining: overview.clusters.iter().filter(|one| one.draining).map(|one| one.name.clone()).collect(),
         files_to_drain: overview.totals.iter().map(|total| total.draining).sum(),
     }

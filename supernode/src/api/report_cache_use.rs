@@ -10,7 +10,7 @@ pub(super) async fn handle(
     call: Call,
     request: wire::ReportCacheUseRequest,
 ) -> Result<wire::ReportCacheUseReply, RpcError> {
-    LoginSession::of(&call).await?.check(&call.context).await?;
+    LoginSession::authenticate(&call).await?.check(&call.context).await?;
     let wire::ReportCacheUseRequest { hits, misses, wrong, unavailable } = request;
     for (outcome, count) in [("hit", hits), ("miss", misses), ("wrong", wrong), ("unavailable", unavailable)] {
         call.context.metrics.shared_cache_lookups.with_label_values(&[outcome]).inc_by(count.into());

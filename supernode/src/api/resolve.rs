@@ -9,16 +9,16 @@ use proto::names::v1 as wire;
 use proto::ticket::{self, Purpose};
 use rusqlite::Connection;
 
+use super::convert;
 use super::serve::Call;
 use super::session::LoginSession;
-use super::show;
 use crate::core::permission::Caller;
-use crate::names_group::unexpected;
+use crate::names_group::unexpected_reply;
 use crate::store::apply::ApplyError;
-use crate::store::read::resolve::{Holder, Resolved, resolve, resolve_moved};
+use crate::store::read::resolve::{ContentLocation, Resolved, resolve, resolve_moved};
 
 pub(super) async fn handle(call: Call, request: wire::ResolveRequest) -> Result<wire::ResolveReply, RpcError> {
-    let session = LoginSession::of(&call).await?;
+    let session = LoginSession::authenticate(&call).await?;
     let takes_content = request.takes_content;
     let lookup = Lookup::new(&call, session, request);
     let found = call.read(move |tables| find(tables, session.caller(tables)?, &lookup)).await?;
@@ -60,8 +60,8 @@ pub(super) fn find(
     caller: Caller,
     Lookup { request, is_proven }: &Lookup,
 ) -> Result<Resolved, ApplyError> {
-    let wanted = request.version.map(show::number).transpose()?.map(VersionId::new);
-    let path = show::path(&request.path)?;
+    let wanted = request.version.map(convert::check_number).transpose()?.map(VersionId::new);
+    let path = convert::parse_path(&request.path)?;
     let mut found = match wanted {
         Some(id) if request.may_have_moved => {
             resolve_moved(tables, caller, &path, id, *is_proven, request.part_offset)?
@@ -91,10 +91,10 @@ pub(super) fn reply(
         digest: part.digest.bytes().to_vec().into(),
     });
     let sources = match found.holder {
-        Holder::Clusters(sources) => sources,
+        ContentLocation::Clusters(sources) => sources,
         // Even a client that does not accept inline content can read an empty file: it needs only the entry.
-        Holder::Names(content) if takes_content || content.is_empty() => {
-            let entry = Some(show::entry(found.entry));
+        ContentLocation::Names(content) if takes_content || content.is_empty() => {
+            let entry = Some(convert::entry(found.entry));
             return Ok(wire::ResolveReply {
                 entry,
                 content: Some(content.into()),
@@ -102,7 +102,7 @@ pub(super) fn reply(
                 ..wire::ResolveReply::default()
             });
         }
-        Holder::Names(_) => {
+        ContentLocation::Names(_) => {
             let message = "this file is stored inline on the supernodes, which this client version does not support";
             let hint = "upgrade the client, or have an administrator set supernode.limits.inline_total_bytes_max to 0, \
                         which moves small files to the clusters";
@@ -113,19 +113,19 @@ pub(super) fn reply(
     let (version, size, digest) = match (found.part, &found.entry.file) {
         (Some(part), _) => (part.blob, part.size_bytes, part.digest),
         (None, Some(file)) => (found.version, file.size_bytes, file.digest),
-        (None, None) => return Err(unexpected()),
+        (None, None) => return Err(unexpected_reply()),
     };
     let purpose = Purpose::Read(ticket::v1::Read {
         digest: digest.bytes().to_vec().into(),
         size,
-        bucket: show::bucket_of(&found.entry.path),
+        bucket: convert::bucket_of(&found.entry.path),
         path_digest: path_digest(&found.entry.path, found.part.map(|_| found.version.get())).into(),
-        ..show::read_ticket(version.get(), &sources)
+        ..convert::read_ticket(version.get(), &sources)
     });
     let ticket = context.keyring.sign(context.now(), lifetime.get(), session.principal, purpose)?;
     Ok(wire::ResolveReply {
-        clusters: sources.iter().map(|source| show::cluster(&source.cluster, &context.reports)).collect(),
-        entry: Some(show::entry(found.entry)),
+        clusters: sources.iter().map(|source| convert::cluster(&source.cluster, &context.reports)).collect(),
+        entry: Some(convert::entry(found.entry)),
         ticket: ticket.into(),
         ticket_expires_in_millis: lifetime.as_millis(),
         content: None,

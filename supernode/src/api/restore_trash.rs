@@ -9,18 +9,18 @@ use proto::names_log::v1::reply::Body as Reply;
 use proto::trash::v1 as wire;
 use service::transition::{after, before};
 
-use super::make_directory::entry_at;
+use super::convert;
+use super::make_directory::read_entry;
 use super::serve::Call;
 use super::session::LoginSession;
-use super::show;
-use crate::names_group::unexpected;
+use crate::names_group::unexpected_reply;
 
 pub(super) async fn handle(call: Call, request: wire::RestoreRequest) -> Result<Entry, RpcError> {
     let context = &call.context;
-    let session = LoginSession::of(&call).await?;
-    context.leading()?;
+    let session = LoginSession::authenticate(&call).await?;
+    context.require_leader()?;
     let command = log::RestoreTrash {
-        caller: Some(session.claim()),
+        caller: Some(session.to_log_caller()),
         trash_id: request.trash_id,
         to: request.to,
         part: request.part,
@@ -28,8 +28,8 @@ pub(super) async fn handle(call: Call, request: wire::RestoreRequest) -> Result<
     };
     before(VersionEvent::Restore.transition());
     let Reply::Restored(restored) = session.propose(&call, Command::RestoreTrash(command)).await? else {
-        return Err(unexpected());
+        return Err(unexpected_reply());
     };
     after(VersionEvent::Restore.transition());
-    entry_at(&call, session, show::path(&restored.path)?).await
+    read_entry(&call, session, convert::parse_path(&restored.path)?).await
 }

@@ -17,12 +17,12 @@ pub(super) async fn handle(
     request: wire::RetireClusterRequest,
 ) -> Result<wire::RetireClusterReply, RpcError> {
     let context = &call.context;
-    let session = LoginSession::of(&call).await?;
+    let session = LoginSession::authenticate(&call).await?;
     session.require_admin(context, "retire clusters").await?;
     let policy = context.policy();
     let mut reports = context.reports.all(policy).into_values();
     if !reports.any(|report| report.status.name == request.name && report.age <= policy.silence_max) {
-        let command = log::RetireCluster { caller: Some(session.claim()), name: request.name.clone() };
+        let command = log::RetireCluster { caller: Some(session.to_log_caller()), name: request.name.clone() };
         session.propose(&call, Command::RetireCluster(command)).await?;
     } else if context.group.level() >= schema::SIXTH {
         replication::commit(&call, Change::RetireDrained(request.name.clone()), false).await?;

@@ -6,10 +6,10 @@ use common::glob::Pattern;
 use proto::error::{ErrorCode, RpcError};
 use proto::names::v1 as wire;
 
+use super::convert;
 use super::list::page_limit;
 use super::serve::Call;
 use super::session::LoginSession;
-use super::show;
 use crate::core::page;
 use crate::core::refusal::Refusal;
 use crate::store::read::entry::add_clusters;
@@ -19,8 +19,8 @@ use crate::store::read::walk::Budget;
 
 pub(super) async fn handle(call: Call, request: wire::SearchRequest) -> Result<wire::SearchReply, RpcError> {
     let context = &call.context;
-    let session = LoginSession::of(&call).await?;
-    let path = show::path(&request.path)?;
+    let session = LoginSession::authenticate(&call).await?;
+    let path = convert::parse_path(&request.path)?;
     let pattern = Pattern::parse(&request.pattern).map_err(|error| Refusal::invalid(ErrorCode::Pattern, error))?;
     let position = page::position(&request.page_token)?;
     let limit = page_limit(context, request.limit)?;
@@ -49,5 +49,8 @@ pub(super) async fn handle(call: Call, request: wire::SearchRequest) -> Result<w
             Ok(page)
         })
         .await?;
-    Ok(wire::SearchReply { entries: page.entries.into_iter().map(show::entry).collect(), next_page_token: page.token })
+    Ok(wire::SearchReply {
+        entries: page.entries.into_iter().map(convert::entry).collect(),
+        next_page_token: page.token,
+    })
 }

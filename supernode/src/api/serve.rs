@@ -30,7 +30,7 @@ use crate::context::Context;
 use crate::core::fingerprint;
 use crate::core::key_id::scope_idempotency_key;
 use crate::core::refusal::Refusal;
-use crate::names_group::{body_of, split_refusal};
+use crate::names_group::{reply_body, split_refusal};
 use crate::store::apply::ApplyError;
 use crate::store::cluster::Cluster;
 
@@ -75,7 +75,7 @@ impl RequestKey {
 }
 
 impl Call {
-    fn of<Q>(context: &Arc<Context>, trail: &Arc<Trail>, request: &Request<Q>) -> Result<Self, RpcError> {
+    fn from_request<Q>(context: &Arc<Context>, trail: &Arc<Trail>, request: &Request<Q>) -> Result<Self, RpcError> {
         Ok(Self {
             context: Arc::clone(context),
             token: token(request.metadata()),
@@ -91,7 +91,7 @@ impl Call {
         &self,
         query: impl FnOnce(&Connection) -> Result<T, ApplyError> + Send + 'static,
     ) -> Result<T, RpcError> {
-        let _turn = self.turn_to_scan().await?;
+        let _turn = self.acquire_scan_permit().await?;
         let outcome = self.context.scan(|tables| Ok(split_refusal(query(tables))?)).await?;
         outcome.map_err(|refusal| self.trail.refuse(refusal))
     }
@@ -112,7 +112,7 @@ impl Call {
         if reply.denied {
             self.trail.count_denial();
         }
-        body_of(reply)
+        reply_body(reply)
     }
 
     pub(super) fn require_supernode(&self) -> Result<(), RpcError> {
@@ -130,7 +130,7 @@ impl Call {
     }
 
     /// Waits for a permit to run a scan.
-    pub(super) async fn turn_to_scan(&self) -> Result<RequestPermit, RpcError> {
+    pub(super) async fn acquire_scan_permit(&self) -> Result<RequestPermit, RpcError> {
         self.context.scans.admit_for(self.peer.as_ref().map(Peer::holder)).await
     }
 
@@ -145,7 +145,7 @@ impl Call {
     }
 
     /// Records that the call carries a valid token of `user`.
-    pub(super) fn authenticated(&self, user: UserId) {
+    pub(super) fn mark_authenticated(&self, user: UserId) {
         if let Some(peer) = &self.peer {
             peer.authenticated(user);
         }
@@ -158,15 +158,15 @@ impl Call {
             && let Ok(token) = BASE64_URL_SAFE_NO_PAD.decode(&self.token)
             && let Ok(body) = self.context.keyring.verify(self.context.now(), &token)
         {
-            self.authenticated(body.principal().user);
+            self.mark_authenticated(body.principal().user);
         }
     }
 
     /// Checks that this supernode leads, and that the peer is the leader of cluster `id` in `epoch`. Returns the
     /// supernode's epoch.
     pub(super) async fn require_cluster_leader(&self, id: ClusterId, epoch: Epoch) -> Result<Epoch, RpcError> {
-        let ours = self.context.leading()?;
-        let cluster = self.context.registered(ours, id).await?;
+        let ours = self.context.require_leader()?;
+        let cluster = self.context.registered_cluster(ours, id).await?;
         self.require_cluster(&cluster.name)?;
         self.require_member(ours, &cluster)?;
         super::affiliation::check_cluster_timeline(&self.context, &cluster, epoch.get()).await?;
@@ -234,9 +234,10 @@ where
     let fence = if std::ptr::eq(lane, &context.clusters) { Ok(()) } else { context.conflicts.check_fence() };
     let peer = Peer::of(&request).and_then(|peer| peer.address().parse().ok());
     let trail = Arc::new(Trail::new(context, name, peer));
-    let call = fence.and_then(|()| Call::of(context, &trail, &request)).inspect(Call::attribute_forwarded);
+    let call = fence.and_then(|()| Call::from_request(context, &trail, &request)).inspect(Call::attribute_forwarded);
     let of_handler = Arc::clone(&trail);
-    let handler = |request| async move { handle(call?, request).await.inspect_err(|error| of_handler.fail(error)) };
+    let handler =
+        |request| async move { handle(call?, request).await.inspect_err(|error| of_handler.record_if_denied(error)) };
     let answer = context.dispatcher.serve(lane, name, request, handler);
     Box::pin(async move {
         let answer = answer.await;

@@ -16,16 +16,16 @@ use proto::names_log::v1::reply::Body as Reply;
 use proto::ticket::{self, Principal, Purpose};
 use rusqlite::Connection;
 
+use super::convert;
 use super::serve::Call;
-use super::show;
 use crate::context::Context;
 use crate::core::key_id::{AccessKeyId, password_login};
 use crate::core::permission::{Action, Caller, check};
 use crate::core::refusal::Refusal;
-use crate::names_group::{body_of, split_refusal};
+use crate::names_group::{reply_body, split_refusal};
 use crate::store::access_key::AccessKey;
-use crate::store::apply::{ApplyError, kept_reply};
-use crate::store::user::{self, Holder, User};
+use crate::store::apply::{ApplyError, stored_reply};
+use crate::store::user::{self, TokenHolder, User};
 
 /// The items of a request, each with its result or its refusal.
 type ItemResults<Q, R> = Vec<(Q, Result<R, Refusal>)>;
@@ -41,7 +41,7 @@ pub(super) struct LoginSession {
 impl LoginSession {
     /// Verifies the token of a call. Errors: `Denied`: the token is missing, forged or expired. `Retry`: this supernode
     /// does not know the signing key yet.
-    pub(super) async fn of(call: &Call) -> Result<Self, RpcError> {
+    pub(super) async fn authenticate(call: &Call) -> Result<Self, RpcError> {
         let bytes = BASE64_URL_SAFE_NO_PAD
             .decode(&call.token)
             .ok()
@@ -51,7 +51,7 @@ impl LoginSession {
         let mut checked = context.keyring.verify(context.now(), &bytes);
         if checked == Err(ticket::Error::UnknownKey) {
             // A new leader may have just created the key.
-            context.learn_keys().await?;
+            context.load_signing_keys().await?;
             checked = context.keyring.verify(context.now(), &bytes);
         }
         let body = checked.map_err(|error| match error {
@@ -70,7 +70,7 @@ impl LoginSession {
                 let expires = ClusterTime::from_millis(body.expires_millis);
                 let session = Self { principal: body.principal(), expires };
                 if call.is_unauthenticated() && context.read_lagging(move |tables| session.user(tables)).await.is_ok() {
-                    call.authenticated(session.user_id());
+                    call.mark_authenticated(session.user_id());
                 }
                 context.changes.set_contended(context.active_users.record(session.user_id(), context.clock.now()));
                 Ok(session)
@@ -88,7 +88,7 @@ impl LoginSession {
     /// The user's row and their identity for permission checks, if the token is not revoked.
     /// Errors: `Denied`: the user was disabled, or the login has ended.
     pub(super) fn user(self, tables: &Connection) -> Result<(User, Caller), ApplyError> {
-        user::caller(tables, Some(self.claim()))
+        user::caller(tables, Some(self.to_log_caller()))
     }
 
     /// Like [`LoginSession::user`], but returns the form that the permission check takes.
@@ -115,14 +115,14 @@ impl LoginSession {
     /// Checks on the leader that the user is an administrator. `action` names the restricted action in the error.
     /// Errors: `Denied`: the user is not an administrator. `NotLeader`: this supernode is not the leader.
     pub(super) async fn require_admin(self, context: &Context, action: &'static str) -> Result<(), RpcError> {
-        context.leading()?;
+        context.require_leader()?;
         context.read_local(move |tables| Ok(check(self.caller(tables)?, Action::Administer(action))?)).await
     }
 
     /// The user who holds the token, even if it is revoked ([`user::holder`]).
     /// Errors: `Denied`: the user does not exist.
-    pub(super) fn holder(self, tables: &Connection) -> Result<Holder, ApplyError> {
-        user::holder(tables, self.claim())
+    pub(super) fn holder(self, tables: &Connection) -> Result<TokenHolder, ApplyError> {
+        user::holder(tables, self.to_log_caller())
     }
 
     /// Checks that the login has not ended. Handlers call this before they commit, so that an ended login causes no
@@ -147,9 +147,9 @@ impl LoginSession {
         if context.read_lagging(move |tables| self.user(tables)).await.is_err() {
             // The tables may lag behind a new login.
             let asked = dedupe.clone();
-            let kept = context.read(move |tables| self.kept_reply(tables, asked.as_ref())).await?;
+            let kept = context.read(move |tables| self.stored_reply(tables, asked.as_ref())).await?;
             if let Some(reply) = kept {
-                return body_of(reply);
+                return reply_body(reply);
             }
         }
         call.propose(command, dedupe).await
@@ -157,8 +157,8 @@ impl LoginSession {
 
     /// Returns the stored reply to the request `asked`.
     /// Errors: `Denied`: no reply is stored and the login has ended.
-    fn kept_reply(self, tables: &Connection, asked: Option<&log::Dedupe>) -> Result<Option<log::Reply>, ApplyError> {
-        match asked.map(|asked| kept_reply(tables, asked)) {
+    fn stored_reply(self, tables: &Connection, asked: Option<&log::Dedupe>) -> Result<Option<log::Reply>, ApplyError> {
+        match asked.map(|asked| stored_reply(tables, asked)) {
             Some(Ok(Some(reply))) => Ok(Some(reply)),
             Some(Err(ApplyError::Sql(error))) => Err(error.into()),
             _ => self.user(tables).map(|_| None),
@@ -166,7 +166,7 @@ impl LoginSession {
     }
 
     /// The caller as recorded in commands. The login is checked again when a command is applied.
-    pub(super) const fn claim(self) -> log::Caller {
+    pub(super) const fn to_log_caller(self) -> log::Caller {
         let Principal { user, generation, login } = self.principal;
         log::Caller { user_id: user.get(), token_generation: generation, login_id: login }
     }
@@ -198,6 +198,6 @@ pub(super) fn issue(context: &Context, user: &User, key: Option<&AccessKey>) -> 
     let expires_in_millis = context.config.timings.token_lifetime.as_millis().min(key_millis);
     let principal = Principal { user: user.id, generation: user.token_generation, login };
     let ticket = context.keyring.sign(now, Duration::from_millis(expires_in_millis), principal, purpose)?;
-    let user = Some(show::own_user(user, key.map(|key| key.id)));
+    let user = Some(convert::own_user(user, key.map(|key| key.id)));
     Ok(wire::LoginReply { token: BASE64_URL_SAFE_NO_PAD.encode(ticket), expires_in_millis, user })
 }

@@ -5,29 +5,29 @@ use proto::names::v1 as wire;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 
+use super::convert;
 use super::serve::Call;
 use super::session::LoginSession;
-use super::show;
 use crate::core::refusal::Refusal;
 use crate::store::bucket;
 
 pub(super) async fn handle(call: Call, request: wire::SetBucketRequest) -> Result<wire::Bucket, RpcError> {
-    let session = LoginSession::of(&call).await?;
+    let session = LoginSession::authenticate(&call).await?;
     session.require_admin(&call.context, "change buckets").await?;
     let (name, copies) = (request.name, request.copies);
-    let command = log::SetBucket { caller: Some(session.claim()), name: name.clone(), copies };
+    let command = log::SetBucket { caller: Some(session.to_log_caller()), name: name.clone(), copies };
     session.propose(&call, Command::SetBucket(command)).await?;
     tracing::info!(bucket = name, copies, "bucket replication factor set");
     // Opening an upload reads a snapshot that may be stale (`read_lagging`). As a side effect, the read below ensures
     // that the snapshot includes the new replication factor.
-    bucket_named(&call, session, name).await
+    read_bucket(&call, session, name).await
 }
 
 /// Reads the bucket from this leader's tables.
-pub(super) async fn bucket_named(call: &Call, session: LoginSession, name: String) -> Result<wire::Bucket, RpcError> {
+pub(super) async fn read_bucket(call: &Call, session: LoginSession, name: String) -> Result<wire::Bucket, RpcError> {
     let find = move |tables: &rusqlite::Connection| {
         let bucket = bucket::by_name(tables, &name)?.ok_or_else(|| Refusal::no_bucket(&name))?;
-        show::bucket(tables, session.caller(tables)?, &bucket)
+        convert::bucket(tables, session.caller(tables)?, &bucket)
     };
     call.context.read_local(find).await
 }

@@ -8,16 +8,20 @@ use proto::names_log::v1::command::Body as Command;
 use zeroize::Zeroizing;
 
 use super::account;
-use super::create_user::user_named;
+use super::create_user::read_user;
 use super::serve::Call;
 use super::session::LoginSession;
 use crate::core::user_name::check_password;
 
 pub(super) async fn handle(call: Call, request: wire::SetPasswordRequest) -> Result<wire::User, RpcError> {
     let context = &call.context;
-    let session = LoginSession::of(&call).await?;
+    let session = LoginSession::authenticate(&call).await?;
     let command = move |user: UserId, password_hash: String| {
-        Command::SetPassword(log::SetPassword { caller: Some(session.claim()), user_id: user.get(), password_hash })
+        Command::SetPassword(log::SetPassword {
+            caller: Some(session.to_log_caller()),
+            user_id: user.get(),
+            password_hash,
+        })
     };
     // A retry can be recognized without hashing the password, because the request digest excludes the hash.
     let without_hash = move |user| command(user, String::new());
@@ -31,5 +35,5 @@ pub(super) async fn handle(call: Call, request: wire::SetPasswordRequest) -> Res
     };
     session.propose(&call, command(account.id, hash)).await?;
     tracing::info!(user = account.name, "password changed");
-    user_named(&call, account.name).await
+    read_user(&call, account.name).await
 }

@@ -7,19 +7,19 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 
 use super::account;
-use super::create_user::user_named;
+use super::create_user::read_user;
 use super::serve::Call;
 use super::session::LoginSession;
 
 pub(super) async fn handle(call: Call, request: wire::SetQuotaRequest) -> Result<wire::User, RpcError> {
-    let session = LoginSession::of(&call).await?;
+    let session = LoginSession::authenticate(&call).await?;
     let quota_bytes = request.quota_bytes;
     let command = move |user: UserId| {
-        let caller = Some(session.claim());
+        let caller = Some(session.to_log_caller());
         Command::SetQuota(log::SetQuota { caller, user_id: user.get(), quota_bytes })
     };
     let account = account::find(&call, session, request.user, Some("set quotas"), command).await?;
     session.propose(&call, command(account.id)).await?;
     tracing::info!(user = account.name, quota_bytes, "quota set");
-    user_named(&call, account.name).await
+    read_user(&call, account.name).await
 }

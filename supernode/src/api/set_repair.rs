@@ -20,7 +20,7 @@ pub(super) async fn handle(call: Call, request: wire::SetRepairRequest) -> Resul
         scrub_cancel: request.scrub_cancel,
         cancel_copies: request.cancel_copies,
     };
-    cluster_order::give(&call, &request.cluster, Order::Repair(order), "manage repair").await?;
+    cluster_order::execute(&call, &request.cluster, Order::Repair(order), "manage repair").await?;
     call.trail.record(Record { target: format!("cluster:{}", request.cluster), ..Record::default() });
     Ok(wire::SetRepairReply {})
 }

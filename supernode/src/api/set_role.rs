@@ -8,16 +8,16 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 
 use super::account;
-use super::create_user::user_named;
+use super::create_user::read_user;
 use super::serve::Call;
 use super::session::LoginSession;
 
 pub(super) async fn handle(call: Call, request: wire::SetRoleRequest) -> Result<wire::User, RpcError> {
-    let session = LoginSession::of(&call).await?;
+    let session = LoginSession::authenticate(&call).await?;
     let role = request.role();
     let admin = role == wire::UserRole::Admin;
     let command = move |user: UserId| {
-        let caller = Some(session.claim());
+        let caller = Some(session.to_log_caller());
         Command::SetRole(log::SetRole { caller, user_id: user.get(), admin })
     };
     let account = account::find(&call, session, request.user, Some("set roles"), command).await?;
@@ -26,5 +26,5 @@ pub(super) async fn handle(call: Call, request: wire::SetRoleRequest) -> Result<
     }
     session.propose(&call, command(account.id)).await?;
     tracing::info!(user = account.name, admin, "role set");
-    user_named(&call, account.name).await
+    read_user(&call, account.name).await
 }

@@ -7,20 +7,20 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 
 use super::account;
-use super::create_user::user_named;
+use super::create_user::read_user;
 use super::serve::Call;
 use super::session::LoginSession;
 
 pub(super) async fn handle(call: Call, request: wire::SetUserEnabledRequest) -> Result<wire::User, RpcError> {
-    let session = LoginSession::of(&call).await?;
+    let session = LoginSession::authenticate(&call).await?;
     let enabled = request.enabled;
     let command = move |user: UserId| {
-        let caller = Some(session.claim());
+        let caller = Some(session.to_log_caller());
         Command::SetUserEnabled(log::SetUserEnabled { caller, user_id: user.get(), enabled })
     };
     let action = Some("enable or disable users");
     let account = account::find(&call, session, request.user, action, command).await?;
     session.propose(&call, command(account.id)).await?;
     tracing::info!(user = account.name, enabled, "user enabled or disabled");
-    user_named(&call, account.name).await
+    read_user(&call, account.name).await
 }

@@ -48,16 +48,16 @@ struct StatusRows {
 
 pub(super) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::StatusReply, RpcError> {
     let context = &call.context;
-    let session = LoginSession::of(&call).await?;
+    let session = LoginSession::authenticate(&call).await?;
     // Redirect only while there is a quorum. Without one, the leader has long been silent and may be gone, so this
     // supernode answers instead.
-    if let Err(error) = context.leading()
+    if let Err(error) = context.require_leader()
         && error.leader.is_some()
         && context.group.sees_quorum()
     {
         return Err(error);
     }
-    let turn = call.turn_to_scan().await?;
+    let turn = call.acquire_scan_permit().await?;
     let facts = context.scan_local(move |tables| read_status_rows(tables, session)).await?;
     drop(turn);
     let mut reports = context.reports.all(context.policy());
@@ -65,8 +65,8 @@ pub(super) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::S
         .clusters
         .iter()
         .filter(|cluster| !cluster.retired)
-        .map(|cluster| show(cluster, &mut reports, facts.uploads_open.is_some()));
-    let mut clusters = name_moved_versions(context, clusters.collect()).await?;
+        .map(|cluster| cluster_status(cluster, &mut reports, facts.uploads_open.is_some()));
+    let mut clusters = resolve_moved_version_ids(context, clusters.collect()).await?;
     // While a voter's metadata disk is nearly full, no upload can be opened, so no cluster receives files.
     if let Err(consensus::Error::Full { name, .. }) = context.group.check_space() {
         for cluster in &mut clusters {
@@ -79,7 +79,7 @@ pub(super) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::S
     let requests_queued = if facts.uploads_open.is_some() { lanes.iter().map(|lane| lane.queued()).sum() } else { 0 };
     Ok(wire::StatusReply {
         backup: if facts.uploads_open.is_some() { context.backup_status().await? } else { None },
-        names: Some(group(context)),
+        names: Some(group_status(context)),
         clusters,
         files: facts.total.files,
         logical_bytes: facts.total.bytes,
@@ -100,7 +100,7 @@ pub(super) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::S
 
 /// Replaces the upload ids of moved and copied files with their version ids. A cluster knows such a file only by the id
 /// of the upload that stored it there, and reports damage under that id.
-async fn name_moved_versions(
+async fn resolve_moved_version_ids(
     context: &Context,
     mut clusters: Vec<wire::ClusterStatus>,
 ) -> Result<Vec<wire::ClusterStatus>, RpcError> {
@@ -162,9 +162,13 @@ fn read_status_rows(tables: &Connection, session: LoginSession) -> Result<Status
     })
 }
 
-fn show(cluster: &Cluster, reports: &mut BTreeMap<ClusterId, ReportView>, sees_all: bool) -> wire::ClusterStatus {
+fn cluster_status(
+    cluster: &Cluster,
+    reports: &mut BTreeMap<ClusterId, ReportView>,
+    sees_all: bool,
+) -> wire::ClusterStatus {
     let Some(report) = reports.remove(&cluster.id) else {
-        return without_report(cluster);
+        return status_without_report(cluster);
     };
     let mut status = wire::ClusterStatus::clone(&report.status);
     (status.report_age_millis, status.tiers) = (Some(millis(report.age)), None);
@@ -185,7 +189,7 @@ fn show(cluster: &Cluster, reports: &mut BTreeMap<ClusterId, ReportView>, sees_a
     status
 }
 
-fn without_report(cluster: &Cluster) -> wire::ClusterStatus {
+fn status_without_report(cluster: &Cluster) -> wire::ClusterStatus {
     let node = |member: &proto::names_log::v1::Member| wire::NodeStatus {
         member: Some(wire::GroupMember {
             node_id: member.node_id,
@@ -207,7 +211,7 @@ fn without_report(cluster: &Cluster) -> wire::ClusterStatus {
     }
 }
 
-fn group(context: &Context) -> wire::GroupStatus {
+fn group_status(context: &Context) -> wire::GroupStatus {
     let (status, mut reach) = (context.group.status(), context.group.reach());
     let member = |member: &consensus::Member| {
         let reach = reach.remove(&member.node_id);
@@ -225,7 +229,7 @@ fn group(context: &Context) -> wire::GroupStatus {
             lag_entries: reach.and_then(|reach| reach.lag_entries),
             public_keys: Vec::new(),
             vote_policy: member.vote_policy.into(),
-            needed_because: if is_to_vote { String::new() } else { needed_because(context, member.node_id) },
+            needed_because: if is_to_vote { String::new() } else { shutdown_blocker(context, member.node_id) },
         }
     };
     // A leader without a quorum cannot commit anything, so it is not reported as leader.
@@ -240,7 +244,7 @@ fn group(context: &Context) -> wire::GroupStatus {
 }
 
 /// For a supernode that is meant to stop voting, returns why it cannot be switched off yet. Empty if it can be.
-fn needed_because(context: &Context, node: NodeId) -> String {
+fn shutdown_blocker(context: &Context, node: NodeId) -> String {
     let reason = match context.group.epoch() {
         Some(_) => context.group.needed_because(node),
         None => Some("the names group has no leader"),

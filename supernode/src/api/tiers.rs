@@ -16,7 +16,7 @@ use tier::bucket::Buckets;
 
 use super::serve::Call;
 use super::session::LoginSession;
-use super::{affiliation, show};
+use super::{affiliation, convert};
 use crate::context::Context;
 use crate::store::apply::validate_tier_change;
 use crate::store::counter::TIER_POLICY;
@@ -33,7 +33,7 @@ pub(super) async fn change(call: Call, request: wire::ChangeTiersRequest) -> Res
     let (context, session) = (&call.context, authorize(&call).await?);
     context.require_level(schema::TENTH, "tiers")?;
     let command = log::ChangeTiers {
-        caller: Some(session.claim()),
+        caller: Some(session.to_log_caller()),
         change: request.change.clone(),
         tier_id: 1 + context.random.below(NUMBER_MAX),
         secret: context.random.bytes::<32>().to_vec().into(),
@@ -105,7 +105,7 @@ async fn status(call: &Call) -> Result<Vec<wire::TierStatus>, RpcError> {
 }
 
 async fn authorize(call: &Call) -> Result<LoginSession, RpcError> {
-    let session = LoginSession::of(call).await?;
+    let session = LoginSession::authenticate(call).await?;
     session.require_admin(&call.context, "manage tiers").await.map(|()| session)
 }
 
@@ -114,7 +114,7 @@ pub(super) async fn rules(
     request: registry::TierRulesRequest,
 ) -> Result<registry::TierRulesReply, RpcError> {
     affiliation::require_group(&call.context, request.affiliation.as_ref())?;
-    call.require_cluster_leader(show::cluster_id(&request.cluster_id)?, Epoch::new(request.epoch)).await?;
+    call.require_cluster_leader(convert::parse_cluster_id(&request.cluster_id)?, Epoch::new(request.epoch)).await?;
     if request.versions.len() > VERSIONS_MAX {
         let message = format!("at most {VERSIONS_MAX} versions in one request");
         return Err(RpcError::new(Kind::Invalid, ErrorCode::TooMany, message));

@@ -87,7 +87,7 @@ impl Trail {
     }
 
     /// Records the error of the request, if it is a denial that has no record yet.
-    pub(super) fn fail(&self, error: &RpcError) {
+    pub(super) fn record_if_denied(&self, error: &RpcError) {
         if error.kind == Kind::Denied && !self.state.lock().has_denial {
             self.record(Record { detail: error.message.clone(), denied: true, ..Record::default() });
         }

@@ -11,27 +11,27 @@ const LOOKUPS_PER_PERMIT: usize = 16;
 const CHANGES_PER_PERMIT: usize = 4;
 
 pub(super) fn batch_stat(request: &wire::BatchStatRequest) -> u64 {
-    of_batch(request.items.len(), LOOKUPS_PER_PERMIT)
+    batch_weight(request.items.len(), LOOKUPS_PER_PERMIT)
 }
 
 pub(super) fn batch_resolve(request: &wire::BatchResolveRequest) -> u64 {
-    of_batch(request.items.len(), LOOKUPS_PER_PERMIT)
+    batch_weight(request.items.len(), LOOKUPS_PER_PERMIT)
 }
 
 pub(super) fn batch_delete(request: &wire::BatchDeleteRequest) -> u64 {
-    of_batch(request.items.len(), CHANGES_PER_PERMIT)
+    batch_weight(request.items.len(), CHANGES_PER_PERMIT)
 }
 
 pub(super) fn batch_open_upload(request: &wire::BatchOpenUploadRequest) -> u64 {
-    of_batch(request.items.len(), CHANGES_PER_PERMIT)
+    batch_weight(request.items.len(), CHANGES_PER_PERMIT)
 }
 
 pub(super) fn put_files(request: &wire::PutFilesRequest) -> u64 {
-    of_batch(request.files.len(), CHANGES_PER_PERMIT)
+    batch_weight(request.files.len(), CHANGES_PER_PERMIT)
 }
 
 pub(super) fn change_objects(request: &proto::objects::v1::ChangeObjectsRequest) -> u64 {
-    of_batch(request.changes.len(), CHANGES_PER_PERMIT)
+    batch_weight(request.changes.len(), CHANGES_PER_PERMIT)
 }
 
 /// Normal clients rarely abort uploads. A loop that opens and aborts uploads stores nothing, so no quota stops it. The
@@ -40,6 +40,6 @@ pub(super) const fn abort_upload(_: &wire::AbortUploadRequest) -> u64 {
     12
 }
 
-fn of_batch(items: usize, per_permit: usize) -> u64 {
+fn batch_weight(items: usize, per_permit: usize) -> u64 {
     items.min(ITEMS_PER_REQUEST_MAX).div_ceil(per_permit) as u64
 }

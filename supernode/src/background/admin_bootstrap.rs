@@ -14,7 +14,7 @@ use zeroize::Zeroizing;
 
 use crate::context::Context;
 use crate::core::user_name::{check_name, check_password};
-use crate::names_group::unexpected;
+use crate::names_group::unexpected_reply;
 use crate::store::user;
 
 pub(super) async fn create(context: Arc<Context>, epoch: Epoch) -> Result<Step, RpcError> {
@@ -37,7 +37,7 @@ pub(super) async fn create(context: Arc<Context>, epoch: Epoch) -> Result<Step, 
         bootstrap: true,
     };
     let Reply::UserMade(made) = context.propose_in(epoch, Command::CreateUser(command)).await? else {
-        return Err(unexpected());
+        return Err(unexpected_reply());
     };
     if made.user_id.is_some() {
         tracing::info!(user = admin.user, "first administrator created");

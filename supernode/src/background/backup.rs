@@ -21,7 +21,7 @@ const RETRY_PAUSE_MAX: Duration = Duration::from_secs(600);
 const TIER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Refreshes the backup metrics. This runs in a separate loop, so that the metrics report a hung backup as overdue.
-pub(super) async fn measure(context: Arc<Context>, _: Epoch) -> Result<Step, RpcError> {
+pub(super) async fn refresh_metrics(context: Arc<Context>, _: Epoch) -> Result<Step, RpcError> {
     let status = context.backup_status().await?;
     *context.backups.last_status.lock() = status;
     Ok(Step::Idle)

@@ -10,7 +10,7 @@ use crate::context::Context;
 use crate::store::read::totals;
 
 pub(super) async fn count(context: Arc<Context>, epoch: Epoch) -> Result<Step, RpcError> {
-    let mut census = context.scan_local(|tables| Ok(totals::census(tables)?)).await?;
+    let mut census = context.scan_local(|tables| Ok(totals::usage_stats(tables)?)).await?;
     census.uploads_open += context.sessions.count(epoch);
     *context.census.lock() = Some(census);
     Ok(Step::Idle)

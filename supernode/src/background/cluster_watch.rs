@@ -23,7 +23,7 @@ pub(super) async fn run(context: Arc<Context>) {
         }
         let heard = match leadership {
             Some(epoch) => {
-                context.reports.enter(epoch);
+                context.reports.enter_epoch(epoch);
                 recently_reported(&context)
             }
             None => BTreeSet::new(),

@@ -43,7 +43,7 @@ async fn abort_idle_uploads(context: &Context, epoch: Epoch) -> Result<(), RpcEr
     let keep_millis = context.config.timings.multipart_keep.as_millis();
     let since = ClusterTime::from_millis(context.now().as_millis().saturating_sub(keep_millis));
     let next = move |tables: &Connection| {
-        let Some(upload) = multipart::idle(tables, since)? else { return Ok(None) };
+        let Some(upload) = multipart::longest_idle(tables, since)? else { return Ok(None) };
         Ok(Some(log::ExpireObjects {
             bucket_id: upload.bucket.get(),
             revision: settings::configuration(tables, upload.bucket)?.revision,

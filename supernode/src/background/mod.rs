@@ -36,27 +36,27 @@ pub(crate) fn start(context: &Arc<Context>) -> Loops<Arc<Context>> {
     loops.start(every(second, "search_index"), search_index::update);
     loops.start(every(second * 2, "peer_encryption"), peer_encryption::inspect);
     loops.start_own(cluster_watch::run);
-    loops.start(every(second * 10, "census"), |it| leading(it, census::count));
+    loops.start(every(second * 10, "census"), |it| run_as_leader(it, census::count));
 
-    loops.start(every(second * 10, "admin_bootstrap"), |it| leading(it, admin_bootstrap::create));
-    loops.start(every(second / 2, "persist_sessions"), |it| leading(it, persist_sessions::record));
-    loops.start(every(tidy, "session_expiry"), |it| leading(it, session_expiry::expire));
+    loops.start(every(second * 10, "admin_bootstrap"), |it| run_as_leader(it, admin_bootstrap::create));
+    loops.start(every(second / 2, "persist_sessions"), |it| run_as_leader(it, persist_sessions::record));
+    loops.start(every(tidy, "session_expiry"), |it| run_as_leader(it, session_expiry::expire));
     loops.start(every(tidy, "audit_commit").or_on_notify(&context.audit.pushed), audit_log::commit);
-    loops.start(every(tidy, "audit_trim"), |it| leading(it, audit_log::trim));
+    loops.start(every(tidy, "audit_trim"), |it| run_as_leader(it, audit_log::trim));
     let plan_copies = every(second, "plan_copies").or_on_notify(&context.copies.plan_due);
-    loops.start(plan_copies, |it| leading(it, plan_copies::plan));
-    loops.start(every(second, "watch_tiers"), |it| leading(it, watch_tiers::watch));
-    loops.start(every(tidy, "backup"), |it| leading(it, backup::write_if_due));
-    loops.start(every(tidy, "backup_status"), |it| leading(it, backup::measure));
+    loops.start(plan_copies, |it| run_as_leader(it, plan_copies::plan));
+    loops.start(every(second, "watch_tiers"), |it| run_as_leader(it, watch_tiers::watch));
+    loops.start(every(tidy, "backup"), |it| run_as_leader(it, backup::write_if_due));
+    loops.start(every(tidy, "backup_status"), |it| run_as_leader(it, backup::refresh_metrics));
     let lifecycle = every(context.config.timings.lifecycle_period.get(), "lifecycle").or_on_notify(&context.expiry_due);
-    loops.start(lifecycle, |it| leading(it, lifecycle::expire));
+    loops.start(lifecycle, |it| run_as_leader(it, lifecycle::expire));
     let trash_expiry = every(tidy, "trash_expiry").or_on_notify(&context.trash_due);
-    loops.start(trash_expiry, |it| leading(it, trash_expiry::expire));
+    loops.start(trash_expiry, |it| run_as_leader(it, trash_expiry::expire));
     loops
 }
 
 /// Runs `step` once this supernode leads, with the epoch under which it must commit (P7).
-async fn leading<F>(context: Arc<Context>, step: fn(Arc<Context>, Epoch) -> F) -> Result<Step, RpcError>
+async fn run_as_leader<F>(context: Arc<Context>, step: fn(Arc<Context>, Epoch) -> F) -> Result<Step, RpcError>
 where
     F: Future<Output = Result<Step, RpcError>>,
 {

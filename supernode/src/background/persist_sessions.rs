@@ -24,6 +24,6 @@ pub(super) async fn record(context: Arc<Context>, epoch: Epoch) -> Result<Step, 
     }
     let command = log::RecordUploads { openings: lasting.iter().map(|session| session.opening.clone()).collect() };
     context.propose_in(epoch, Command::RecordUploads(command)).await?;
-    context.sessions.recorded(epoch, lasting.iter().map(|session| session.id()));
+    context.sessions.mark_recorded(epoch, lasting.iter().map(|session| session.id()));
     Ok(Step::More)
 }

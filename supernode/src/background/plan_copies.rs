@@ -13,7 +13,7 @@ use server::background::Step;
 use crate::cluster_reports::ReportView;
 use crate::context::Context;
 use crate::store::read::replication::Overview;
-use crate::store::replication::condition::Condition;
+use crate::store::replication::condition::ClusterCondition;
 use crate::store::replication::location;
 
 /// A cluster below this feature level might be running a build that cannot copy files between clusters.
@@ -32,7 +32,7 @@ pub(super) async fn plan(context: Arc<Context>, epoch: Epoch) -> Result<Step, Rp
     let Some(overview) = overview.filter(has_work) else {
         return Ok(Step::Idle);
     };
-    context.reports.enter(epoch);
+    context.reports.enter_epoch(epoch);
     let age_max = context.clock.now().since(*context.copies.changed_at.lock()).min(SILENCE_MAX);
     let reports = context.reports.all(context.policy());
     let (mut conditions, mut scans) = (Vec::new(), overview.scanning);
@@ -59,7 +59,7 @@ pub(super) async fn plan(context: Arc<Context>, epoch: Epoch) -> Result<Step, Rp
 async fn observe(
     context: &Context,
     epoch: Epoch,
-    known: &Condition,
+    known: &ClusterCondition,
     report: Option<&ReportView>,
 ) -> Result<log::ClusterCondition, RpcError> {
     let silent = log::ClusterCondition { cluster_id: known.id.bytes().to_vec().into(), ..Default::default() };

@@ -15,9 +15,9 @@ use service::transition::{after, before};
 
 use crate::context::Context;
 use crate::core::dedupe;
-use crate::store::apply::{keys_refused_before, replies_before};
+use crate::store::apply::{has_replies_before, keys_refused_before};
 use crate::store::counter;
-use crate::store::read::uploads::forgettable;
+use crate::store::read::uploads::prunable;
 use crate::store::{cluster, session};
 
 /// Maximum number of sessions or replies that one command ends or deletes.
@@ -27,8 +27,8 @@ const LAGS_PER_WINDOW: u32 = 16;
 
 pub(super) async fn expire(context: Arc<Context>, epoch: Epoch) -> Result<Step, RpcError> {
     abort_idle(&context, epoch).await?;
-    settle_retired(&context, epoch).await?;
-    forget(&context, epoch).await?;
+    clean_up_retired(&context, epoch).await?;
+    delete_expired(&context, epoch).await?;
     Ok(Step::Idle)
 }
 
@@ -63,7 +63,7 @@ async fn abort_idle(context: &Context, epoch: Epoch) -> Result<(), RpcError> {
 }
 
 /// Drops the pending releases and upload outcomes of retired clusters.
-async fn settle_retired(context: &Context, epoch: Epoch) -> Result<(), RpcError> {
+async fn clean_up_retired(context: &Context, epoch: Epoch) -> Result<(), RpcError> {
     let any = context
         .read_local(move |tables| {
             for retired in cluster::all(tables)?.into_iter().filter(|cluster| cluster.retired) {
@@ -85,15 +85,15 @@ async fn settle_retired(context: &Context, epoch: Epoch) -> Result<(), RpcError>
     Ok(())
 }
 
-async fn forget(context: &Context, epoch: Epoch) -> Result<(), RpcError> {
+async fn delete_expired(context: &Context, epoch: Epoch) -> Result<(), RpcError> {
     let window = context.config.timings.dedupe_window.get();
     loop {
         let open = context.sessions.oldest_key(epoch);
-        let wanted = dedupe::wanted(context.now(), window, open);
+        let wanted = dedupe::proposed_cutoff(context.now(), window, open);
         let (sessions, replies, raised, last) = context
             .scan_local(move |tables| {
-                let sessions = forgettable(tables, wanted, ROWS_PER_STEP)?;
-                let replies = replies_before(tables, wanted)?;
+                let sessions = prunable(tables, wanted, ROWS_PER_STEP)?;
+                let replies = has_replies_before(tables, wanted)?;
                 let raised = keys_refused_before(tables)?;
                 Ok((sessions, replies, raised, counter::UPLOAD.get(tables)?))
             })

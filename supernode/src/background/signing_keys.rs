@@ -15,7 +15,7 @@ use crate::context::Context;
 const SEED_BYTES: usize = 32;
 
 pub(super) async fn refresh(context: Arc<Context>) -> Result<Step, RpcError> {
-    context.learn_keys().await?;
+    context.load_signing_keys().await?;
     let current = context.keyring.current();
     let Some(epoch) = context.group.epoch() else {
         // Nobody can log in before the first key exists.
@@ -28,7 +28,7 @@ pub(super) async fn refresh(context: Arc<Context>) -> Result<Step, RpcError> {
         None => None,
     };
     rotate(&context, epoch, replaces).await?;
-    context.learn_keys().await?;
+    context.load_signing_keys().await?;
     Ok(Step::Idle)
 }
 

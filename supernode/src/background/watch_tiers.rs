@@ -12,7 +12,7 @@ use crate::tier_status::Rows;
 
 pub(super) async fn watch(context: Arc<Context>, epoch: Epoch) -> Result<Step, RpcError> {
     let rows = context.read_local(|tables| Ok(Rows::read(tables)?)).await?;
-    context.reports.enter(epoch);
+    context.reports.enter_epoch(epoch);
     *context.tiers.lock() = rows.status(&context);
     if let Some(tier_id) = rows.removable(&context) {
         let command = ForgetTier { tier_id, policy_revision: rows.policy_revision };

@@ -31,7 +31,7 @@ pub(crate) fn check_size(attributes: &Attributes) -> Result<(), Refusal> {
 }
 
 /// Checks the attributes of a new version, and fills in defaults from the bucket's `settings`.
-pub(crate) fn of_new_version(
+pub(crate) fn prepare_for_new_version(
     asked: Attributes,
     settings: &BucketSettings,
     at: CommandTime,
@@ -69,13 +69,13 @@ pub(crate) fn require_object_lock(settings: &BucketSettings) -> Result<(), Refus
 }
 
 /// The retention in force at `now`. If `bypass` is set, a retention in governance mode is ignored.
-fn binding_retention(attributes: &Attributes, now: ClusterTime, bypass: bool) -> Option<Retention> {
+fn active_retention(attributes: &Attributes, now: ClusterTime, bypass: bool) -> Option<Retention> {
     attributes.retention.filter(|it| now.as_millis() < it.until_millis && (it.compliance || !bypass))
 }
 
 /// Checks that a version may be deleted or moved.
 pub(crate) fn check_unlocked(path: &str, lock: &Attributes, now: ClusterTime, bypass: bool) -> Result<(), Refusal> {
-    let reason = match binding_retention(lock, now, bypass) {
+    let reason = match active_retention(lock, now, bypass) {
         _ if lock.legal_hold => "it has a legal hold",
         Some(_) => "its retention has not ended",
         None => return Ok(()),
@@ -91,7 +91,7 @@ pub(crate) fn change_retention(
     bypass: bool,
 ) -> Result<Option<Retention>, Refusal> {
     let new = new.map(|retention| in_cluster_time(retention, at));
-    match (binding_retention(attributes, at.now, bypass), new) {
+    match (active_retention(attributes, at.now, bypass), new) {
         (None, new) => Ok(new),
         (Some(old), Some(new))
             if new.compliance == old.compliance && new.until_wall_millis >= old.until_wall_millis =>

@@ -47,7 +47,7 @@ pub(crate) fn may_forget(born: ClusterTime, ended: ClusterTime, refused_before: 
 
 /// The cutoff that a leader with this dedupe `window` proposes. The cutoff is never later than `open`, the creation
 /// time of the oldest key in use.
-pub(crate) fn wanted(now: ClusterTime, window: Duration, open: Option<ClusterTime>) -> ClusterTime {
+pub(crate) fn proposed_cutoff(now: ClusterTime, window: Duration, open: Option<ClusterTime>) -> ClusterTime {
     let window = u64::try_from(window.as_millis()).unwrap_or(u64::MAX);
     let wanted = ClusterTime::from_millis(now.as_millis().saturating_sub(window));
     open.map_or(wanted, |born| wanted.min(born))
@@ -86,9 +86,9 @@ mod tests {
     #[test]
     fn key_expiry_does_not_advance_past_a_key_in_use() {
         let window = Duration::from_secs(100);
-        assert_eq!(wanted(at(50), window, None), at(0));
-        assert_eq!(wanted(at(500), window, None), at(400));
-        assert_eq!(wanted(at(500), window, Some(at(450))), at(400));
-        assert_eq!(wanted(at(500), window, Some(at(300))), at(300));
+        assert_eq!(proposed_cutoff(at(50), window, None), at(0));
+        assert_eq!(proposed_cutoff(at(500), window, None), at(400));
+        assert_eq!(proposed_cutoff(at(500), window, Some(at(450))), at(400));
+        assert_eq!(proposed_cutoff(at(500), window, Some(at(300))), at(300));
     }
 }

@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn limits_need_either_condition_and_rules_need_both() {
+    fn history_limits_expire_by_count_or_age_and_rules_need_both() {
         let limits = HistoryLimits { versions_max: Some(2), age_millis_max: Some(DAY_MILLIS) };
         let rule =
             LifecycleRule { enabled: true, noncurrent_days: Some(1), noncurrent_kept: Some(2), ..Default::default() };

@@ -15,56 +15,56 @@ pub(crate) fn of_request(body: &Command) -> Bytes {
     let mut body = body.clone();
     match &mut body {
         Command::CreateUser(command) => {
-            forget_token(&mut command.caller);
+            clear_login(&mut command.caller);
             // Exclude the password hash: it is salted, so a retry produces a different hash.
             command.password_hash.clear();
             command.wall_millis = 0;
         }
         Command::SetPassword(command) => {
-            forget_token(&mut command.caller);
+            clear_login(&mut command.caller);
             command.password_hash.clear();
         }
-        Command::SetRole(command) => forget_token(&mut command.caller),
-        Command::SetUserEnabled(command) => forget_token(&mut command.caller),
-        Command::SetQuota(command) => forget_token(&mut command.caller),
+        Command::SetRole(command) => clear_login(&mut command.caller),
+        Command::SetUserEnabled(command) => clear_login(&mut command.caller),
+        Command::SetQuota(command) => clear_login(&mut command.caller),
         Command::Logout(command) => {
-            forget_token(&mut command.caller);
+            clear_login(&mut command.caller);
             command.expires_millis = 0;
         }
-        Command::SaveProgress(command) => forget_token(&mut command.caller),
-        Command::SetBucket(command) => forget_token(&mut command.caller),
-        Command::ChangeReplication(command) => forget_token(&mut command.caller),
+        Command::SaveProgress(command) => clear_login(&mut command.caller),
+        Command::SetBucket(command) => clear_login(&mut command.caller),
+        Command::ChangeReplication(command) => clear_login(&mut command.caller),
         Command::ChangeTiers(command) => {
-            forget_token(&mut command.caller);
+            clear_login(&mut command.caller);
             (command.tier_id, command.secret) = (0, Bytes::new());
         }
-        Command::RetireCluster(command) => forget_token(&mut command.caller),
+        Command::RetireCluster(command) => clear_login(&mut command.caller),
         Command::MakeDirectory(command) => {
-            forget_token(&mut command.caller);
+            clear_login(&mut command.caller);
             command.wall_millis = 0;
         }
         Command::Rename(command) => {
-            forget_token(&mut command.caller);
+            clear_login(&mut command.caller);
             command.wall_millis = 0;
             command.trash_keep_millis = 0;
         }
         Command::Delete(command) => {
-            forget_token(&mut command.caller);
+            clear_login(&mut command.caller);
             // The trash retention comes from the configuration. The caller only chooses whether it is zero (permanent
             // deletion).
             command.trash_keep_millis = command.trash_keep_millis.min(1);
             (command.wall_millis, command.permanent) = (0, false);
         }
         Command::ChangeObjects(command) => {
-            forget_token(&mut command.caller);
+            clear_login(&mut command.caller);
             (command.wall_millis, command.trash_keep_millis, command.source) = (0, 0, None);
         }
         Command::RestoreTrash(command) => {
-            forget_token(&mut command.caller);
+            clear_login(&mut command.caller);
             command.wall_millis = 0;
         }
         Command::ChangeAccess(command) => {
-            forget_token(&mut command.caller);
+            clear_login(&mut command.caller);
             command.wall_millis = 0;
             match &mut command.change {
                 Some(Change::CreateKey(key)) => (key.key_id, key.secret) = (0, Bytes::new()),
@@ -92,7 +92,7 @@ pub(crate) fn of_upload(upload: &log::OpenUpload) -> Bytes {
 }
 
 /// Clears the login of `caller`, because a retry may come with a newer token.
-fn forget_token(caller: &mut Option<log::Caller>) {
+fn clear_login(caller: &mut Option<log::Caller>) {
     if let Some(caller) = caller {
         caller.token_generation = 0;
         caller.login_id = 0;
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn a_repetition_at_another_supernode_is_the_same_command() {
+    fn retry_at_another_supernode_has_the_same_fingerprint() {
         assert_eq!(delete("/a", 1, 7), delete("/a", 2, 9));
         assert_ne!(delete("/a", 1, 7), delete("/b", 1, 7));
         assert_ne!(delete("/a", 1, 7), delete("/a", 1, 0), "a permanent deletion");

@@ -18,13 +18,13 @@ pub(crate) enum KeyRanges {
 
 impl KeyRanges {
     /// `visible` must be relative to the bucket.
-    pub(crate) fn of(visible: &Visible) -> Self {
+    pub(crate) fn from_visible(visible: &Visible) -> Self {
         if visible.covers("") {
             return Self::All;
         }
         let names = visible.subtrees().filter_map(|subtree| subtree.strip_suffix('/'));
         // `0` is the character after `/`.
-        let of_name = |name: &str| [(name.to_owned(), after(name)), (format!("{name}/"), format!("{name}0"))];
+        let of_name = |name: &str| [(name.to_owned(), successor(name)), (format!("{name}/"), format!("{name}0"))];
         let mut ranges: Vec<_> = names.flat_map(of_name).collect();
         ranges.sort_unstable();
         // Two ranges are disjoint, or the earlier one contains the later one.
@@ -33,7 +33,7 @@ impl KeyRanges {
     }
 
     pub(crate) fn only(key: &str) -> Self {
-        Self::Some(vec![(key.to_owned(), after(key))])
+        Self::Some(vec![(key.to_owned(), successor(key))])
     }
 
     /// The first visible position at or after `from`.
@@ -81,9 +81,9 @@ impl KeyPager {
             last: (key.to_owned(), None),
         };
         let from = match pager.common_prefix(key) {
-            Some(common) => after_all_below(common),
+            Some(common) => prefix_end(common),
             None if within_key || key.is_empty() => Some(key.to_owned()),
-            None => Some(after(key)),
+            None => Some(successor(key)),
         };
         pager.from = from.filter(|_| limit > 0).map(|from| from.max(pager.prefix.clone()));
         pager
@@ -101,14 +101,14 @@ impl KeyPager {
             self.from = None;
             return false;
         }
-        self.from = Some(after(key));
+        self.from = Some(successor(key));
         if self.ranges.seek(key) != Some(key) {
             return false;
         }
         let Some(common) = self.common_prefix(key) else { return true };
         if self.admit(common, None) {
             self.common_prefixes.push(common.to_owned());
-            self.from = after_all_below(common);
+            self.from = prefix_end(common);
         }
         false
     }
@@ -132,12 +132,12 @@ impl KeyPager {
 }
 
 /// The smallest string that sorts after `key`.
-fn after(key: &str) -> String {
+fn successor(key: &str) -> String {
     format!("{key}\0")
 }
 
 /// The smallest string that sorts after all strings that begin with `prefix`, if there is one.
-fn after_all_below(prefix: &str) -> Option<String> {
+fn prefix_end(prefix: &str) -> Option<String> {
     let mut text = prefix.trim_end_matches(char::MAX).to_owned();
     let next = (text.pop()?..=char::MAX).nth(1)?;
     text.push(next);

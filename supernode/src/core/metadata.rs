@@ -57,7 +57,7 @@ impl Metadata {
         Ok(Self(all))
     }
 
-    pub(crate) fn of_pairs(pairs: Vec<Pair>) -> Result<Self, Refusal> {
+    pub(crate) fn from_pairs(pairs: Vec<Pair>) -> Result<Self, Refusal> {
         Self::new(pairs.into_iter().map(|pair| (pair.name, pair.value)))
     }
 

@@ -26,11 +26,11 @@ pub(crate) fn position(token: &str) -> Result<Option<String>, Refusal> {
         let digits = token.strip_prefix(VERSION).filter(|digits| digits.len() <= TOKEN_BYTES_MAX)?;
         String::from_utf8(hex::decode(digits).ok()?).ok()
     };
-    decode().map(Some).ok_or_else(not_a_token)
+    decode().map(Some).ok_or_else(invalid_token)
 }
 
 /// The error for a token that was not issued for this listing.
-pub(crate) fn not_a_token() -> Refusal {
+pub(crate) fn invalid_token() -> Refusal {
     Refusal::invalid(ErrorCode::PageToken, "the page token does not come from this installation")
         .hint("restart the listing with an empty token")
 }

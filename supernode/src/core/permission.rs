@@ -56,7 +56,7 @@ impl Rules {
     }
 
     /// Whether `caller` may see the entry at the path, including its size and version.
-    pub(crate) fn reveal_entry(self, caller: Caller) -> bool {
+    pub(crate) fn may_see_entry(self, caller: Caller) -> bool {
         !self.rights(caller).intersection(Rights::LIST.union(Rights::READ)).is_empty()
     }
 }
@@ -85,8 +85,8 @@ pub(crate) fn check(caller: Caller, ask: Action<'_>) -> Result<(), Refusal> {
     match ask {
         Action::Path { path, rules, needs } => match needs.without(rules.rights(caller)) {
             Rights::NONE => rules.owner.map(drop).ok_or_else(|| Refusal::no_path(path)),
-            missing if rules.reveal_entry(caller) => Err(Refusal::needs_rights(path.as_str(), missing)),
-            _ => Err(Refusal::no_path(path).denial(path.as_str())),
+            missing if rules.may_see_entry(caller) => Err(Refusal::needs_rights(path.as_str(), missing)),
+            _ => Err(Refusal::no_path(path).mark_denied(path.as_str())),
         },
         Action::Upload { id, owner, login } => match owner {
             Some(owner) if caller.controls(owner) => Ok(()),
@@ -101,7 +101,7 @@ pub(crate) fn check(caller: Caller, ask: Action<'_>) -> Result<(), Refusal> {
         Action::Own { owner, missing } => match owner {
             Some(owner) if caller.controls(owner) => Ok(()),
             None if caller.admin => Err(missing.clone()),
-            Some(_) | None => Err(missing.clone().denial("")),
+            Some(_) | None => Err(missing.clone().mark_denied("")),
         },
         Action::Account { name, id } => match id {
             Some(id) if caller.controls(id) => Ok(()),

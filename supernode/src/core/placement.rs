@@ -82,7 +82,7 @@ pub(crate) fn choose<Id: Copy>(
 
 /// Why a cluster gets no new files, not even small files. Returns `None` if the cluster gets files. Every user sees the
 /// reason, so the text contains no amounts, which would reveal other users' uploads (P9).
-pub(crate) fn refuses_because<Id>(candidate: &Candidate<Id>, policy: Policy) -> Option<String> {
+pub(crate) fn refusal_reason<Id>(candidate: &Candidate<Id>, policy: Policy) -> Option<String> {
     if candidate.silent_for > policy.silence_max {
         return Some(format!("no heartbeat for {} s", candidate.silent_for.as_secs()));
     }

@@ -24,7 +24,7 @@ impl Quota {
     }
 
     /// Hides the usage in errors and tickets.
-    pub(crate) const fn conceal(self) -> Self {
+    pub(crate) const fn hide_usage(self) -> Self {
         Self { concealed: true, ..self }
     }
 

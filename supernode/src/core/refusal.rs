@@ -42,7 +42,7 @@ impl Refusal {
 
     /// Marks the refusal as a denial at `path` for the audit log, even if the caller gets "not found".
     #[must_use]
-    pub(crate) fn denial(self, path: &str) -> Self {
+    pub(crate) fn mark_denied(self, path: &str) -> Self {
         Self { denied_path: Some(path.to_owned()), ..self }
     }
 
@@ -114,7 +114,7 @@ impl Refusal {
     pub(crate) fn needs_rights(path: &str, missing: Rights) -> Self {
         Self::new(Kind::Denied, ErrorCode::Denied, format!("missing rights at {path}: {missing}"))
             .hint("`dbfs grant explain PATH` shows your rights; the bucket's owner can grant more")
-            .denial(path)
+            .mark_denied(path)
     }
 
     /// A limit of [`proto::rights`] is reached.
@@ -249,7 +249,7 @@ impl Refusal {
     }
 
     /// A number is larger than the tables can hold.
-    pub(crate) fn number(given: u64) -> Self {
+    pub(crate) fn number_too_large(given: u64) -> Self {
         Self::new(Kind::Invalid, ErrorCode::Number, format!("{given} is larger than any number that the tables hold"))
     }
 

@@ -22,7 +22,7 @@ impl Default for ClusterPolicy {
 }
 
 impl ClusterPolicy {
-    pub(crate) const fn holds_uploads(self) -> bool {
+    pub(crate) const fn waits_for_copies(self) -> bool {
         self.sync && self.clusters > 1
     }
 }
@@ -36,12 +36,12 @@ pub(crate) struct Candidate<'a, Id> {
     pub(crate) draining: bool,
     /// Its relative share of new copies; 0 if it accepts none.
     pub(crate) weight: u32,
-    pub(crate) content: Content,
+    pub(crate) content: CopyState,
 }
 
 /// The state of the version in one cluster, worst first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Content {
+pub(crate) enum CopyState {
     Absent,
     Damaged,
     Intact,
@@ -66,19 +66,19 @@ pub(crate) enum NextStep<Id> {
 }
 
 impl<Id> Candidate<'_, Id> {
-    fn counts(&self) -> bool {
-        self.content == Content::Intact && !self.draining
+    fn counts_as_copy(&self) -> bool {
+        self.content == CopyState::Intact && !self.draining
     }
 }
 
 /// `chance` is a uniformly distributed number that chooses between equally suitable clusters.
 pub(crate) fn next_step<Id: Copy + Eq>(clusters: &[Candidate<'_, Id>], wanted: u32, chance: u64) -> NextStep<Id> {
-    let holders = || clusters.iter().filter(|one| one.content != Content::Absent);
+    let holders = || clusters.iter().filter(|one| one.content != CopyState::Absent);
     let Some(source) = holders().max_by_key(|one| (one.reports, one.content)).map(|one| one.id) else {
         return NextStep::Lost;
     };
     let wanted = wanted.max(1) as usize;
-    let counted: Vec<_> = holders().filter(|one| one.counts()).collect();
+    let counted: Vec<_> = holders().filter(|one| one.counts_as_copy()).collect();
     if counted.len() < wanted {
         let target = choose_target(clusters, &counted, chance);
         return target.map_or(NextStep::NoTarget { source }, |target| NextStep::Copy { source, target });
@@ -106,7 +106,7 @@ pub(crate) fn next_step<Id: Copy + Eq>(clusters: &[Candidate<'_, Id>], wanted: u
 fn choose_target<Id: Copy>(clusters: &[Candidate<'_, Id>], counted: &[&Candidate<'_, Id>], chance: u64) -> Option<Id> {
     let rank =
         |one: &Candidate<'_, Id>| (one.weight > 0, counted.iter().all(|held| held.site != one.site), one.content);
-    let eligible = clusters.iter().filter(|one| !one.draining && !one.counts());
+    let eligible = clusters.iter().filter(|one| !one.draining && !one.counts_as_copy());
     let best_rank = eligible.clone().map(rank).max()?;
     let best = eligible.filter(|one| rank(one) == best_rank).map(|one| (one.id, u64::from(one.weight.max(1))));
     let mut left = chance % best.clone().map(|(_, weight)| weight).sum::<u64>();
@@ -121,10 +121,10 @@ fn choose_target<Id: Copy>(clusters: &[Candidate<'_, Id>], counted: &[&Candidate
 
 #[cfg(test)]
 mod tests {
-    use super::Content::{Absent, Damaged, Intact};
+    use super::CopyState::{Absent, Damaged, Intact};
     use super::*;
 
-    fn cluster(id: u8, site: &str, content: Content) -> Candidate<'_, u8> {
+    fn cluster(id: u8, site: &str, content: CopyState) -> Candidate<'_, u8> {
         Candidate { id, site, reports: true, draining: false, weight: 10, content }
     }
 

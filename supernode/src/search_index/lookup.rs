@@ -24,7 +24,7 @@ pub(super) fn ranges(
         return Ok(None);
     };
     let position = Position::read(index)?;
-    if position.built_directory.is_some() || !position.leads_to(tables).map_err(Error::Tables)? {
+    if position.built_directory.is_some() || !position.can_catch_up(tables).map_err(Error::Tables)? {
         return Ok(None);
     }
     let mut blocks = Vec::new();

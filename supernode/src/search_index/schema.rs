@@ -95,7 +95,7 @@ impl Position {
     }
 
     /// Whether the part of the index built so far, together with the change log in `tables`, accounts for all files.
-    pub(super) fn leads_to(&self, tables: &Connection) -> rusqlite::Result<bool> {
+    pub(super) fn can_catch_up(&self, tables: &Connection) -> rusqlite::Result<bool> {
         let change = NameChange { sequence: self.sequence, directory: self.directory, name: self.name.clone() };
         Ok(name_change::is_kept(tables, &change)? && self.sequence_read <= name_change::last(tables)?.sequence)
     }

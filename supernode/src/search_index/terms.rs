@@ -14,17 +14,17 @@ const QUERY_TERMS_MAX: usize = 32;
 /// The terms of a document with these `names`.
 pub(super) fn of_names(bucket: BucketId, names: &[String]) -> String {
     let grams = names.iter().flat_map(|name| (1..=GRAM_BYTES_MAX).flat_map(|bytes| name.as_bytes().windows(bytes)));
-    spell(bucket, grams, usize::MAX)
+    encode_terms(bucket, grams, usize::MAX)
 }
 
 /// A query for the documents with names that contain all of `texts`.
 pub(super) fn of_query(bucket: BucketId, texts: &[String]) -> String {
     let grams = texts.iter().flat_map(|text| text.as_bytes().windows(text.len().clamp(1, GRAM_BYTES_MAX)));
-    spell(bucket, grams, QUERY_TERMS_MAX)
+    encode_terms(bucket, grams, QUERY_TERMS_MAX)
 }
 
 /// Encodes each distinct n-gram as an alphanumeric word, which has no special meaning in FTS5.
-fn spell<'a>(bucket: BucketId, grams: impl Iterator<Item = &'a [u8]>, terms_max: usize) -> String {
+fn encode_terms<'a>(bucket: BucketId, grams: impl Iterator<Item = &'a [u8]>, terms_max: usize) -> String {
     let number = |gram: &[u8]| gram.iter().fold(0, |number, byte| number << 8 | u32::from(*byte));
     let mut numbers: Vec<u32> = grams.map(number).collect();
     numbers.sort_unstable();

@@ -160,7 +160,7 @@ fn removed_names_leave_the_index() {
 
 /// Snapshots and backups replace the tables under the index.
 #[test]
-fn an_index_that_does_not_fit_its_tables_is_built_anew() {
+fn index_that_does_not_match_its_tables_is_rebuilt() {
     for files_of_the_index in [50, 401, 450] {
         let mut supernode = Supernode::with_files(files_of_the_index);
         supernode.group = Supernode::with_files(400).group;
@@ -173,7 +173,7 @@ fn an_index_that_does_not_fit_its_tables_is_built_anew() {
 }
 
 #[test]
-fn a_damaged_index_hides_nothing_and_is_built_anew() {
+fn damaged_index_hides_no_files_and_is_rebuilt() {
     let mut supernode = Supernode::with_files(300);
     let path = supernode.index.path.clone();
     supernode.restart();

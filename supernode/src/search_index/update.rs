@@ -35,7 +35,7 @@ pub(crate) enum Progress {
 
 pub(super) fn step(index: &Connection, tables: &Connection) -> Result<Progress, Error> {
     let mut position = Position::read(index)?;
-    if !position.leads_to(tables).map_err(Error::Tables)? {
+    if !position.can_catch_up(tables).map_err(Error::Tables)? {
         return Err(Error::Outdated);
     }
     let mut changes = name_change::after(tables, position.sequence, NAMES_PER_STEP_MAX).map_err(Error::Tables)?;

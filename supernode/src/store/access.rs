@@ -35,7 +35,7 @@ impl Permit {
     pub(crate) fn quota(&self, tables: &Connection, owner: &User, own_reservation: u64) -> rusqlite::Result<Quota> {
         let details = bucket::details(tables, self.bucket.id)?.unwrap_or_default();
         let quota = owner.quota(own_reservation).tighter(Quota::new(details.quota_bytes, details.used_bytes, 0));
-        Ok(if self.delegated { quota.conceal() } else { quota })
+        Ok(if self.delegated { quota.hide_usage() } else { quota })
     }
 }
 
@@ -49,7 +49,7 @@ pub(crate) fn authorize(
     let (bucket, rules) = rules(tables, caller, path)?;
     check(caller, Action::Path { path, rules, needs })?;
     let bucket = bucket.ok_or_else(|| Refusal::no_path(path))?;
-    Ok(Permit { sees_entry: rules.reveal_entry(caller), delegated: !caller.controls(bucket.owner), bucket })
+    Ok(Permit { sees_entry: rules.may_see_entry(caller), delegated: !caller.controls(bucket.owner), bucket })
 }
 
 /// The effective rights of `caller` at `path`.
@@ -67,8 +67,10 @@ pub(crate) fn rules(
     let owner = bucket.as_ref().map(|bucket| bucket.owner);
     let mut granted = Rights::NONE;
     if !caller.admin && owner != Some(caller.id) && has_sharing(tables)? {
-        granted =
-            grant::applying(tables, caller.id, path)?.iter().map(|grant| grant.rights).fold(granted, Rights::union);
+        granted = grant::applicable_to(tables, caller.id, path)?
+            .iter()
+            .map(|grant| grant.rights)
+            .fold(granted, Rights::union);
     }
     let (scope, key_rights) = key_scope(tables, caller)?;
     let key_allows = if scope.contains(path) { key_rights } else { Rights::NONE };

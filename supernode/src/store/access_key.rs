@@ -66,11 +66,11 @@ pub(crate) fn of_login(tables: &Connection, login: u64) -> rusqlite::Result<Opti
 pub(crate) fn of_user(tables: &Connection, user: UserId) -> rusqlite::Result<Vec<AccessKey>> {
     let query = "SELECT * FROM access_keys k WHERE user_id = ?1
         AND NOT EXISTS (SELECT 1 FROM shares s WHERE s.key_id = k.key_id) ORDER BY created_wall_millis, key_id";
-    if has_gateway_tables(tables)? { row::all(tables, query, [sql(user)]) } else { with_shares(tables, user) }
+    if has_gateway_tables(tables)? { row::all(tables, query, [sql(user)]) } else { of_user_with_shares(tables, user) }
 }
 
 /// Like [`of_user`], including the hidden keys of share links.
-pub(super) fn with_shares(tables: &Connection, user: UserId) -> rusqlite::Result<Vec<AccessKey>> {
+pub(super) fn of_user_with_shares(tables: &Connection, user: UserId) -> rusqlite::Result<Vec<AccessKey>> {
     row::all(tables, "SELECT * FROM access_keys WHERE user_id = ?1 ORDER BY created_wall_millis, key_id", [sql(user)])
 }
 

@@ -124,12 +124,12 @@ pub(crate) fn trim(tables: &Connection, bytes_max: u64) -> rusqlite::Result<()> 
 }
 
 /// Stores the source of the request that opened an upload. The audit record of the upload's publication needs it.
-pub(crate) fn keep_source(tables: &Connection, upload: UploadId, source: Option<Source>) -> rusqlite::Result<()> {
+pub(crate) fn save_source(tables: &Connection, upload: UploadId, source: Option<Source>) -> rusqlite::Result<()> {
     let statement = "INSERT INTO upload_sources (upload_id, source) VALUES (?1, ?2)";
     source.map_or(Ok(()), |source| row::execute(tables, statement, (sql(upload), sql(Encoded(source)))))
 }
 
-pub(crate) fn kept_source(tables: &Connection, upload: UploadId) -> rusqlite::Result<Option<Source>> {
+pub(crate) fn load_source(tables: &Connection, upload: UploadId) -> rusqlite::Result<Option<Source>> {
     let query = "SELECT source FROM upload_sources WHERE upload_id = ?1";
     Ok(row::first::<Encoded<Source>>(tables, query, [sql(upload)])?.map(|source| source.0))
 }

@@ -5,7 +5,7 @@ use rusqlite::Connection;
 use service::row::{self, sql};
 
 use super::schema::has_sharing;
-use super::user::{self, Change};
+use super::user::{self, UsageDelta};
 
 service::row! {
     #[derive(Clone, Debug)]
@@ -87,5 +87,5 @@ pub(crate) fn charge(connection: &Connection, bucket: BucketId, used: i64, entri
     let statement =
         "UPDATE bucket_details SET used_bytes = used_bytes + ?2, entries = entries + ?3 WHERE bucket_id = ?1";
     row::execute(connection, statement, (sql(bucket), used, entries))?;
-    user::change(connection, owner(connection, bucket)?, Change { used, entries, ..Change::default() })
+    user::adjust_usage(connection, owner(connection, bucket)?, UsageDelta { used, entries, ..UsageDelta::default() })
 }

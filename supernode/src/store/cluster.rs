@@ -112,7 +112,7 @@ pub(crate) fn add_release(connection: &Connection, cluster: ClusterNumber, versi
 }
 
 /// Deletes the releases up to `sequence` from the outbox, because the cluster's log has recorded them.
-pub(crate) fn releases_recorded(
+pub(crate) fn acknowledge_releases(
     connection: &Connection,
     cluster: ClusterNumber,
     sequence: u64,
@@ -124,7 +124,7 @@ pub(crate) fn releases_recorded(
 
 /// Returns up to `limit` releases from the outbox as (sequence, version), in order, starting after sequence number
 /// `after`.
-pub(crate) fn releases_waiting(
+pub(crate) fn pending_releases(
     connection: &Connection,
     cluster: ClusterNumber,
     after: u64,

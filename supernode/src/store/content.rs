@@ -31,7 +31,7 @@ pub(crate) fn sizes_after(
 }
 
 /// Reads the content of an inline version, and checks that its length is `size_bytes`.
-pub(crate) fn of(connection: &Connection, version: VersionId, size_bytes: u64) -> rusqlite::Result<Vec<u8>> {
+pub(crate) fn read_checked(connection: &Connection, version: VersionId, size_bytes: u64) -> rusqlite::Result<Vec<u8>> {
     let content = find(connection, version)?.ok_or_else(|| unreadable(format!("version {version} has no content")))?;
     if content.len() as u64 == size_bytes {
         return Ok(content);

@@ -42,7 +42,7 @@ pub(crate) fn find(tables: &Connection, prefix: &str, grantee: UserId) -> rusqli
 }
 
 /// The grants to `user` and their groups at `path` and its ancestors, shortest path first.
-pub(crate) fn applying(tables: &Connection, user: UserId, path: &RemotePath) -> rusqlite::Result<Vec<Grant>> {
+pub(crate) fn applicable_to(tables: &Connection, user: UserId, path: &RemotePath) -> rusqlite::Result<Vec<Grant>> {
     let mut found = Vec::new();
     for prefix in prefixes(&prefix_of(path)).skip(1) {
         let query = "SELECT * FROM grants WHERE prefix = ?1 ORDER BY grantee LIMIT +?2";

@@ -12,7 +12,7 @@ use super::counter;
 
 /// A move that is not published yet. Its upload is open, or has failed.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Unfinished {
+pub(crate) struct UnfinishedMove {
     pub(crate) version: VersionId,
     pub(crate) upload: UploadId,
     pub(crate) size_bytes: u64,
@@ -30,11 +30,11 @@ pub(crate) fn finish(connection: &Connection, version: VersionId) -> rusqlite::R
 }
 
 /// Returns up to `limit` unfinished moves, oldest file first.
-pub(crate) fn unfinished(connection: &Connection, limit: usize) -> rusqlite::Result<Vec<Unfinished>> {
+pub(crate) fn unfinished(connection: &Connection, limit: usize) -> rusqlite::Result<Vec<UnfinishedMove>> {
     let query = "SELECT version_id, upload_id, size_bytes FROM moves CROSS JOIN versions USING (version_id)
                  WHERE finished = 0 ORDER BY version_id LIMIT ?1";
     let rows: Vec<(VersionId, UploadId, u64)> = row::all(connection, query, [sql(limit as u64)])?;
-    Ok(rows.into_iter().map(|(version, upload, size_bytes)| Unfinished { version, upload, size_bytes }).collect())
+    Ok(rows.into_iter().map(|(version, upload, size_bytes)| UnfinishedMove { version, upload, size_bytes }).collect())
 }
 
 /// The version whose latest move is `upload`.

@@ -77,7 +77,7 @@ fn plan(tables: &Connection, sql: &str) -> Vec<String> {
 }
 
 /// Counts the SQLite virtual machine instructions that `work` takes.
-fn steps(bench: &mut TestGroup, work: impl FnOnce(&mut TestGroup)) -> u64 {
+fn count_vm_steps(bench: &mut TestGroup, work: impl FnOnce(&mut TestGroup)) -> u64 {
     let count = Arc::new(AtomicU64::new(0));
     let counting = Arc::clone(&count);
     let count_one = move || {
@@ -91,7 +91,7 @@ fn steps(bench: &mut TestGroup, work: impl FnOnce(&mut TestGroup)) -> u64 {
 }
 
 /// A names group with `size` rows of each kind.
-fn grown(size: u64) -> TestGroup {
+fn populated_group(size: u64) -> TestGroup {
     let mut bench = TestGroup::new();
     let root = bench.caller("root");
     for at in 0..size {
@@ -134,17 +134,17 @@ fn keyed_directory(bench: &TestGroup, path: &str, key: u64) -> log::Command {
 fn costs(mut bench: TestGroup) -> Vec<(&'static str, u64)> {
     let (ada, root) = (bench.caller("ada"), bench.caller("root"));
     let opened = bench.open("ada", "/ada/new");
-    let published = bench.publishing(opened, 100);
+    let published = bench.publish_command(opened, 100);
     let open = [bench.open("ada", "/ada/given-up"), bench.open("ada", "/ada/abandoned")];
-    let opening = bench.opening("ada", "/ada/newer");
-    let lasting = bench.opening("ada", "/ada/lasting");
-    let unrecorded = bench.unrecorded(lasting);
-    let small = bench.putting("ada", "/ada/small", &[7; 1000]);
+    let opening = bench.open_command("ada", "/ada/newer");
+    let lasting = bench.open_command("ada", "/ada/lasting");
+    let unrecorded = bench.open_in_memory(lasting);
+    let small = bench.put_command("ada", "/ada/small", &[7; 1000]);
     let trash_ids: Vec<u64> = (1..=5).collect();
     let first_admin = super::user::by_name(&bench.tables, "user0").unwrap().unwrap();
     let mut all = Vec::new();
     let mut measure = |name, command: Command| {
-        let cost = steps(&mut bench, |bench| {
+        let cost = count_vm_steps(&mut bench, |bench| {
             bench.run(command).unwrap();
         });
         all.push((name, cost));
@@ -216,13 +216,13 @@ fn costs(mut bench: TestGroup) -> Vec<(&'static str, u64)> {
         Command::ReleasesRecorded(log::ReleasesRecorded { cluster_id: ALPHA.to_vec().into(), sequence: 2 }),
     );
     bench.now += 3 * WINDOW_MILLIS;
-    let forget = bench.forgetting(&[3, 6], 6, 5);
-    let cost = steps(&mut bench, |bench| {
+    let forget = bench.forget_command(&[3, 6], 6, 5);
+    let cost = count_vm_steps(&mut bench, |bench| {
         bench.run(forget).unwrap();
     });
     all.push(("forget", cost));
     let again = keyed_directory(&bench, "/ada/dirs2", u64::MAX);
-    let cost = steps(&mut bench, |bench| assert!(bench.apply(again).refusal.is_none()));
+    let cost = count_vm_steps(&mut bench, |bench| assert!(bench.apply(again).refusal.is_none()));
     all.push(("with a key", cost));
     all.extend(costs_of_accounts_and_clusters(bench));
     all
@@ -259,13 +259,13 @@ fn costs_of_accounts_and_clusters(mut bench: TestGroup) -> Vec<(&'static str, u6
         ("retire", Command::RetireCluster(log::RetireCluster { caller: Some(root), name: "alpha".to_owned() })),
         ("settle", Command::SettleRetired(log::SettleRetired { limit: 3 })),
     ];
-    let cost = |(name, command)| (name, steps(&mut bench, |bench| drop(bench.run(command).unwrap())));
+    let cost = |(name, command)| (name, count_vm_steps(&mut bench, |bench| drop(bench.run(command).unwrap())));
     commands.into_iter().map(cost).collect()
 }
 
 #[test]
 fn command_cost_does_not_grow_with_table_size() {
-    let (few, many) = (costs(grown(20)), costs(grown(200)));
+    let (few, many) = (costs(populated_group(20)), costs(populated_group(200)));
     for ((name, few), (_, many)) in few.iter().zip(&many) {
         assert!(*few > 0, "{name} was not measured");
         assert!(*many <= few + few / 5 + 40, "{name}: {few} steps become {many}");

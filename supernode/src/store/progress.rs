@@ -43,7 +43,7 @@ pub(crate) fn check_offset(stored: u64, expected: u64) -> Result<(), Refusal> {
     Err(Refusal::new(Kind::Conflict, ErrorCode::UploadOffset, message))
 }
 
-pub(crate) fn of(tables: &Connection, id: UploadId) -> rusqlite::Result<Option<Progress>> {
+pub(crate) fn of_upload(tables: &Connection, id: UploadId) -> rusqlite::Result<Option<Progress>> {
     row::first(tables, "SELECT * FROM upload_progress WHERE upload_id = ?1", [sql(id)])
 }
 

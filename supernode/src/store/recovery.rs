@@ -47,8 +47,8 @@ pub(super) fn start_timeline(tables: &Connection, at: &RebuildContext) -> rusqli
             session::set_recorded(tables, upload)?;
         }
         // Renumber the pending releases, because the cluster would skip sequence numbers that it has already seen.
-        let waiting = cluster::releases_waiting(tables, known.number, 0, u32::MAX)?;
-        cluster::releases_recorded(tables, known.number, first)?;
+        let waiting = cluster::pending_releases(tables, known.number, 0, u32::MAX)?;
+        cluster::acknowledge_releases(tables, known.number, first)?;
         row::execute(
             tables,
             "UPDATE clusters SET releases_made = ?2 WHERE cluster = ?1",
@@ -92,7 +92,10 @@ pub(super) fn raise_cluster_timeline(
 
 /// The clusters that store `version`, each with the version's id in that cluster. Empty for inline and released
 /// versions.
-pub(crate) fn places(tables: &Connection, version: VersionId) -> rusqlite::Result<Vec<(ClusterNumber, VersionId)>> {
+pub(crate) fn version_locations(
+    tables: &Connection,
+    version: VersionId,
+) -> rusqlite::Result<Vec<(ClusterNumber, VersionId)>> {
     let Some(row) = version::by_id(tables, version)?.filter(|row| row.cluster != ClusterNumber::NONE) else {
         return Ok(Vec::new());
     };
@@ -100,19 +103,19 @@ pub(crate) fn places(tables: &Connection, version: VersionId) -> rusqlite::Resul
 }
 
 /// The [`version_locations`] of each blob that holds content of `version`.
-pub(crate) fn places_of_content(
+pub(crate) fn content_locations(
     tables: &Connection,
     version: VersionId,
 ) -> rusqlite::Result<Vec<Vec<(ClusterNumber, VersionId)>>> {
     let extents = if schema::has_objects(tables)? { extents::all(tables, version)? } else { Vec::new() };
-    extents.iter().map(|extent| extent.blob).chain([version]).map(|blob| places(tables, blob)).collect()
+    extents.iter().map(|extent| extent.blob).chain([version]).map(|blob| version_locations(tables, blob)).collect()
 }
 
 /// Whether a file, the trash or an open upload needs the data that `cluster` stores under `id`.
 pub(crate) fn is_referenced(tables: &Connection, cluster: ClusterNumber, id: VersionId) -> rusqlite::Result<bool> {
     let query = "SELECT EXISTS (SELECT 1 FROM locations WHERE cluster = ?1 AND stored_as = ?2)";
     let version = moves::version_of(tables, id.upload())?.unwrap_or(id);
-    Ok(places(tables, version)?.contains(&(cluster, id))
+    Ok(version_locations(tables, version)?.contains(&(cluster, id))
         || row::one(tables, query, (sql(cluster), sql(id)))?
         || session::by_id(tables, id.upload())?.is_some_and(|upload| upload.state == Session::Open))
 }
@@ -149,7 +152,7 @@ pub(crate) fn locations_after(tables: &Connection, cluster: ClusterNumber, after
 }
 
 /// Marks the copies that `cluster` stores under `ids` as damaged, so that replication replaces them.
-pub(super) fn copy_again(tables: &Connection, cluster: ClusterNumber, ids: &[u64]) -> rusqlite::Result<()> {
+pub(super) fn mark_damaged(tables: &Connection, cluster: ClusterNumber, ids: &[u64]) -> rusqlite::Result<()> {
     let statement = "UPDATE locations SET damaged = 1 WHERE cluster = ?1 AND stored_as = ?2";
     ids.iter().try_for_each(|id| row::execute(tables, statement, (sql(cluster), sql(*id))))?;
     scan::restart(tables)

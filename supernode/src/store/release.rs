@@ -9,7 +9,7 @@ use super::cluster::ClusterNumber;
 use super::objects::extents;
 use super::replication::{backlog, location};
 use super::schema::{has_objects, has_replication};
-use super::user::{self, Change};
+use super::user::{self, UsageDelta};
 use super::version::referenced;
 use super::{bucket, content, moves};
 
@@ -37,8 +37,8 @@ pub(crate) fn release(connection: &Connection, id: VersionId) -> rusqlite::Resul
         backlog::remove(connection, id)?;
     }
     moves::remove(connection, id)?;
-    let Change { used, entries, .. } = version.totals()?;
+    let UsageDelta { used, entries, .. } = version.totals()?;
     let owner = bucket::owner(connection, version.bucket)?;
-    user::change(connection, owner, Change { used: -used, entries: -entries, ..Change::default() })?;
+    user::adjust_usage(connection, owner, UsageDelta { used: -used, entries: -entries, ..UsageDelta::default() })?;
     Ok(version.size_bytes)
 }

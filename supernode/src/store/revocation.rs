@@ -68,7 +68,7 @@ pub(crate) fn end_login(
 }
 
 /// Whether `user` has used half of the limit at which [`end_login`] ends all logins.
-pub(crate) fn is_half_full(tables: &Connection, user: UserId, now: ClusterTime) -> rusqlite::Result<bool> {
+pub(crate) fn has_used_half_of_limit(tables: &Connection, user: UserId, now: ClusterTime) -> rusqlite::Result<bool> {
     let query = "SELECT count(*) FROM revocations WHERE user_id = ?1 AND expires_millis >= ?2";
     Ok(row::one::<u32>(tables, query, (sql(user), sql(now)))? >= LOGINS_PER_USER_MAX / 2)
 }

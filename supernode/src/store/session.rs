@@ -13,7 +13,7 @@ use service::row::{self, Encoded, TableRow, amount, sql, unreadable};
 
 use super::cluster::ClusterNumber;
 use super::replication::held;
-use super::user::{self, Change, Opener};
+use super::user::{self, Opener, UsageDelta};
 use crate::core::publication::Condition;
 use crate::core::refusal::Refusal;
 use crate::core::replication::ClusterPolicy;
@@ -86,7 +86,7 @@ impl UploadSession {
 
     /// The bytes that the session has reserved in the quota of `owner`. The bucket may have been transferred to another
     /// owner since the session was opened.
-    pub(crate) fn reserved_at(&self, owner: UserId) -> u64 {
+    pub(crate) fn bytes_reserved_for(&self, owner: UserId) -> u64 {
         if self.charged_to == owner { self.reserved_bytes } else { 0 }
     }
 
@@ -121,7 +121,7 @@ impl UploadSession {
     }
 
     /// 1 if the session ended without a version, otherwise 0.
-    const fn failed(&self) -> i64 {
+    const fn failure_count(&self) -> i64 {
         match self.state {
             State::Refused | State::Aborted => 1,
             State::Open | State::Published => 0,
@@ -147,8 +147,8 @@ pub(crate) fn by_key(
 pub(crate) fn insert(connection: &Connection, session: &UploadSession) -> rusqlite::Result<()> {
     session.insert(connection)?;
     let reserved = amount(session.reserved_bytes)?;
-    user::change(connection, session.charged_to, Change { reserved, ..Change::default() })?;
-    user::change(connection, session.user, Change { uploads_open: 1, ..Change::default() })
+    user::adjust_usage(connection, session.charged_to, UsageDelta { reserved, ..UsageDelta::default() })?;
+    user::adjust_usage(connection, session.user, UsageDelta { uploads_open: 1, ..UsageDelta::default() })
 }
 
 /// Inserts the row of an ended session that had no row while it was open. The session has no reservation and was not
@@ -159,9 +159,13 @@ pub(crate) fn insert_ended(
     end: &End,
     now: ClusterTime,
 ) -> rusqlite::Result<()> {
-    let ended = end.of(session, now)?;
+    let ended = end.apply_to(session, now)?;
     ended.insert(connection)?;
-    user::change(connection, session.user, Change { uploads_failed: ended.failed(), ..Change::default() })
+    user::adjust_usage(
+        connection,
+        session.user,
+        UsageDelta { uploads_failed: ended.failure_count(), ..UsageDelta::default() },
+    )
 }
 
 /// Records that a client still needs the session, and stores the client's login id.
@@ -187,7 +191,7 @@ pub(crate) enum End {
 
 impl End {
     /// Returns `session` in its ended state.
-    fn of(&self, session: &UploadSession, now: ClusterTime) -> rusqlite::Result<UploadSession> {
+    fn apply_to(&self, session: &UploadSession, now: ClusterTime) -> rusqlite::Result<UploadSession> {
         let (event, recorded, code, message) = match self {
             End::Published { recorded } => (SessionEvent::Publish, *recorded, "", ""),
             End::Refused(refusal) => (SessionEvent::Refuse, false, refusal.code(), refusal.message()),
@@ -217,7 +221,7 @@ pub(crate) fn end(
     end: &End,
     now: ClusterTime,
 ) -> rusqlite::Result<()> {
-    let ended = end.of(session, now)?;
+    let ended = end.apply_to(session, now)?;
     held::discard(connection, session.id)?;
     row::execute(
         connection,
@@ -233,9 +237,9 @@ pub(crate) fn end(
         ),
     )?;
     let reserved = -amount(session.reserved_bytes)?;
-    user::change(connection, session.charged_to, Change { reserved, ..Change::default() })?;
-    let counts = Change { uploads_open: -1, uploads_failed: ended.failed(), ..Change::default() };
-    user::change(connection, session.user, counts)
+    user::adjust_usage(connection, session.charged_to, UsageDelta { reserved, ..UsageDelta::default() })?;
+    let counts = UsageDelta { uploads_open: -1, uploads_failed: ended.failure_count(), ..UsageDelta::default() };
+    user::adjust_usage(connection, session.user, counts)
 }
 
 /// Marks the outcome of the session as recorded by the cluster's log.
@@ -271,7 +275,7 @@ pub(crate) fn idle_reserving(
 pub(crate) fn free_reservation(connection: &Connection, session: &UploadSession) -> rusqlite::Result<()> {
     row::execute(connection, "UPDATE uploads SET reserved_bytes = 0 WHERE upload_id = ?1", [sql(session.id)])?;
     let reserved = -amount(session.reserved_bytes)?;
-    user::change(connection, session.charged_to, Change { reserved, ..Change::default() })
+    user::adjust_usage(connection, session.charged_to, UsageDelta { reserved, ..UsageDelta::default() })
 }
 
 /// Returns up to `limit` aborted sessions of `cluster` whose abort the cluster's log has not recorded.
@@ -320,5 +324,9 @@ pub(crate) fn recorded_before(
 /// Deletes the row of a session that has ended.
 pub(crate) fn remove(connection: &Connection, session: &UploadSession) -> rusqlite::Result<()> {
     row::execute(connection, "DELETE FROM uploads WHERE upload_id = ?1", [sql(session.id)])?;
-    user::change(connection, session.user, Change { uploads_failed: -session.failed(), ..Change::default() })
+    user::adjust_usage(
+        connection,
+        session.user,
+        UsageDelta { uploads_failed: -session.failure_count(), ..UsageDelta::default() },
+    )
 }

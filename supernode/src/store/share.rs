@@ -50,7 +50,7 @@ impl Share {
         }
         let rights = access::rights(tables, creator.caller(tables, self.key.id.login())?, &self.key.scope()?)?;
         if !creator.enabled || !rights.contains(self.key.rights) {
-            return Err(Refusal::no_share().denial(&self.key.path).into());
+            return Err(Refusal::no_share().mark_denied(&self.key.path).into());
         }
         Ok(())
     }
@@ -61,14 +61,14 @@ impl Share {
 }
 
 /// Finds the link whose id is the number `login`.
-pub(crate) fn of_login(tables: &Connection, login: u64) -> rusqlite::Result<Option<Share>> {
+pub(crate) fn by_login(tables: &Connection, login: u64) -> rusqlite::Result<Option<Share>> {
     access_key::of_login(tables, login)?.map_or(Ok(None), |key| of_key(tables, key))
 }
 
 /// Finds a link by its id and secret. A wrong secret gets the same refusal as an unknown id.
 pub(crate) fn by_secret(tables: &Connection, login: u64, secret: &str) -> Result<Share, ApplyError> {
     // Digests compare in constant time.
-    let found = of_login(tables, login)?.filter(|share| blake3::hash(secret.as_bytes()) == share.row.secret_digest);
+    let found = by_login(tables, login)?.filter(|share| blake3::hash(secret.as_bytes()) == share.row.secret_digest);
     Ok(found.ok_or_else(Refusal::no_share)?)
 }
 
@@ -77,7 +77,7 @@ pub(crate) fn of_user(tables: &Connection, user: UserId) -> rusqlite::Result<Vec
     if !has_gateway_tables(tables)? {
         return Ok(Vec::new());
     }
-    let keys = access_key::with_shares(tables, user)?;
+    let keys = access_key::of_user_with_shares(tables, user)?;
     keys.into_iter().filter_map(|key| of_key(tables, key).transpose()).collect()
 }
 

@@ -26,7 +26,7 @@ const ROWS_PER_MOVE_MAX: usize = if cfg!(test) { 100 } else { 10_000 };
 /// The remaining read budget of a move. If the budget does not cover all directories, the move is checked against the
 /// old bounds. If the budget does not cover all files, one of the unread files is assumed to have the longest allowed
 /// name.
-struct RowsLeft {
+struct RowBudget {
     directories: usize,
     files: usize,
 }
@@ -47,11 +47,11 @@ service::row! {
 impl SubtreeTotals {
     /// Returns the totals that a file named `name`, of size `bytes`, adds to its directory.
     pub(crate) const fn file(name: &str, bytes: u64) -> Self {
-        Self { files: 1, bytes, ..Self::under(name, Self::NOTHING) }
+        Self { files: 1, bytes, ..Self::for_directory(name, Self::NOTHING) }
     }
 
     /// The totals that the directory `name` adds to its parent. `inside` holds the totals of its content.
-    pub(crate) const fn under(name: &str, inside: Self) -> Self {
+    pub(crate) const fn for_directory(name: &str, inside: Self) -> Self {
         Self { longest: inside.longest + 1 + name.len() as u64, deepest: inside.deepest + 1, ..inside }
     }
 
@@ -59,7 +59,7 @@ impl SubtreeTotals {
 
     /// Checks that every path below stays within the limits if the directory is at `path`.
     /// Errors: `Invalid`: a path may exceed them.
-    fn fits_at(&self, path: &RemotePath) -> Result<(), Refusal> {
+    fn check_fits_at(&self, path: &RemotePath) -> Result<(), Refusal> {
         let bytes = path.as_str().len() as u64 + self.longest;
         let depth = path.components().count() as u64 + self.deepest;
         if bytes <= PATH_BYTES_MAX as u64 && depth <= PATH_DEPTH_MAX as u64 {
@@ -87,16 +87,16 @@ pub(crate) fn check_move(
     directory: DirectoryId,
     path: &RemotePath,
 ) -> rusqlite::Result<Result<(), Refusal>> {
-    let fits = of(connection, directory)?.fits_at(path);
+    let fits = of(connection, directory)?.check_fits_at(path);
     let room = (
         (PATH_BYTES_MAX as u64).saturating_sub(path.as_str().len() as u64),
         (PATH_DEPTH_MAX as u64).saturating_sub(path.components().count() as u64),
     );
-    let mut rows = RowsLeft { directories: ROWS_PER_MOVE_MAX, files: ROWS_PER_MOVE_MAX };
+    let mut rows = RowBudget { directories: ROWS_PER_MOVE_MAX, files: ROWS_PER_MOVE_MAX };
     if fits.is_ok() || !compute_bounds(connection, directory, room, &mut rows)? {
         return Ok(fits);
     }
-    Ok(of(connection, directory)?.fits_at(path))
+    Ok(of(connection, directory)?.check_fits_at(path))
 }
 
 /// Recomputes the bounds of `directory` if they exceed `room`, the path bytes and components that are still allowed.
@@ -106,7 +106,7 @@ fn compute_bounds(
     connection: &Connection,
     directory: DirectoryId,
     room: (u64, u64),
-    rows: &mut RowsLeft,
+    rows: &mut RowBudget,
 ) -> rusqlite::Result<bool> {
     let known = of(connection, directory)?;
     if known.longest <= room.0 && known.deepest <= room.1 {
@@ -151,18 +151,18 @@ fn compute_bounds(
 /// Adds `more` to the totals of `directory` and of all directories above it.
 pub(super) fn add(connection: &Connection, directory: DirectoryId, more: SubtreeTotals) -> rusqlite::Result<()> {
     let (files, bytes) = (amount(more.files)?, amount(more.bytes)?);
-    change(connection, directory, (files, bytes), (more.longest, more.deepest))
+    update_totals(connection, directory, (files, bytes), (more.longest, more.deepest))
 }
 
 /// Subtracts `less` from the totals of `directory` and of all directories above it.
 pub(super) fn subtract(connection: &Connection, directory: DirectoryId, less: SubtreeTotals) -> rusqlite::Result<()> {
     let (files, bytes) = (amount(less.files)?, amount(less.bytes)?);
-    change(connection, directory, (-files, -bytes), (0, 0))
+    update_totals(connection, directory, (-files, -bytes), (0, 0))
 }
 
 /// Updates `directory` and its ancestors. Uses two statements per directory, which is faster than one recursive
 /// statement because SQLite would build three temporary tables for that.
-fn change(
+fn update_totals(
     connection: &Connection,
     mut directory: DirectoryId,
     (files, bytes): (i64, i64),

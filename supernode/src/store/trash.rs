@@ -97,7 +97,7 @@ pub(crate) fn put_version(
 }
 
 /// Schedules the immediate release of a trashed version that has no trash item. The version cannot be restored.
-pub(crate) fn release_soon(connection: &Connection, bucket: BucketId, id: VersionId) -> rusqlite::Result<()> {
+pub(crate) fn schedule_release(connection: &Connection, bucket: BucketId, id: VersionId) -> rusqlite::Result<()> {
     let origin = Origin { bucket, directory: DirectoryId::new(0), name: "", path: "" };
     let retention = TrashRetention { now: ClusterTime::default(), keep: Duration::ZERO };
     version::set_trash_id(connection, id, insert(connection, (KIND_VERSION, id.get()), &origin, retention)?)

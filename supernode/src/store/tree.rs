@@ -14,7 +14,7 @@ use service::row::{self, Encoded, amount, sql};
 use super::bucket::{self, Bucket};
 use super::counter;
 use super::subtree_totals::{self, SubtreeTotals};
-use super::user::{self, Change};
+use super::user::{self, UsageDelta};
 use crate::core::metadata::entry_weight;
 use crate::core::publication::Target;
 
@@ -38,7 +38,7 @@ pub(crate) enum PathLookup {
 impl PathLookup {
     /// Returns how many entries a new version at this path adds: one for the file, and one for each missing parent
     /// directory.
-    pub(crate) fn missing(&self) -> usize {
+    pub(crate) fn new_entry_count(&self) -> usize {
         match self {
             PathLookup::Nothing { missing, .. } => missing.len(),
             PathLookup::Directory(_) | PathLookup::File { .. } | PathLookup::BelowFile(_) => 1,
@@ -104,7 +104,7 @@ pub(crate) fn is_empty(connection: &Connection, directory: DirectoryId) -> rusql
 }
 
 /// Creates the nested directories `names` under `above`. Returns the id of the innermost one.
-pub(crate) fn make(
+pub(crate) fn create_directories(
     connection: &Connection,
     bucket: BucketId,
     above: DirectoryId,
@@ -116,7 +116,7 @@ pub(crate) fn make(
     let mut chain = Vec::with_capacity(names.len());
     for name in names.iter().rev() {
         chain.push((name, inside));
-        inside = SubtreeTotals::under(name, inside);
+        inside = SubtreeTotals::for_directory(name, inside);
     }
     let mut current = above;
     for (name, inside) in chain.into_iter().rev() {
@@ -126,15 +126,15 @@ pub(crate) fn make(
     }
     if !names.is_empty() {
         subtree_totals::add(connection, above, inside)?;
-        count(connection, bucket, amount(names.len() as u64)?)?;
+        adjust_entry_count(connection, bucket, amount(names.len() as u64)?)?;
     }
     Ok(current)
 }
 
 /// Adds `entries` to the entry count of the bucket's owner.
-fn count(connection: &Connection, bucket: BucketId, entries: i64) -> rusqlite::Result<()> {
+fn adjust_entry_count(connection: &Connection, bucket: BucketId, entries: i64) -> rusqlite::Result<()> {
     let owner = bucket::owner(connection, bucket)?;
-    user::change(connection, owner, Change { entries, ..Change::default() })
+    user::adjust_usage(connection, owner, UsageDelta { entries, ..UsageDelta::default() })
 }
 
 /// Inserts the row of one directory, without metadata. Does not update the totals of its ancestors or its owner's entry
@@ -161,7 +161,7 @@ pub(crate) fn set_metadata(
 ) -> rusqlite::Result<()> {
     let (bucket, before) = bucket_and_weight(connection, directory)?;
     let weight = amount(entry_weight(metadata.encoded_len() as u64))?;
-    count(connection, bucket, weight - amount(before)?)?;
+    adjust_entry_count(connection, bucket, weight - amount(before)?)?;
     let statement = "UPDATE directories SET metadata = ?2 WHERE directory_id = ?1";
     row::execute(connection, statement, (sql(directory), sql(Encoded(metadata))))
 }
@@ -195,13 +195,13 @@ pub(crate) fn move_directory(
         "UPDATE directories SET parent_id = ?2, name = ?3 WHERE directory_id = ?1",
         (sql(directory), sql(parent), name),
     )?;
-    subtree_totals::add(connection, parent, SubtreeTotals::under(name, inside))
+    subtree_totals::add(connection, parent, SubtreeTotals::for_directory(name, inside))
 }
 
 pub(crate) fn remove(connection: &Connection, directory: DirectoryId) -> rusqlite::Result<()> {
     let statement = "DELETE FROM directories WHERE directory_id = ?1 RETURNING bucket_id, length(metadata)";
     let (bucket, metadata_bytes) = row::one(connection, statement, [sql(directory)])?;
-    count(connection, bucket, -amount(entry_weight(metadata_bytes))?)
+    adjust_entry_count(connection, bucket, -amount(entry_weight(metadata_bytes))?)
 }
 
 /// Creates the file `name` in `directory`, pointing at `version`. The name must be unused.

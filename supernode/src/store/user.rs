@@ -63,14 +63,14 @@ impl User {
     /// Builds the [`Caller`] for a request that this user makes with a token of `login`.
     pub(crate) fn caller(&self, connection: &Connection, login: u64) -> rusqlite::Result<Caller> {
         match AccessKeyId::of_login(login) {
-            key @ Some(_) if has_sharing(connection)? => Ok(Caller { key, ..self.without_key() }),
-            _ => Ok(self.without_key()),
+            key @ Some(_) if has_sharing(connection)? => Ok(Caller { key, ..self.unrestricted_caller() }),
+            _ => Ok(self.unrestricted_caller()),
         }
     }
 
     /// A [`Caller`] with all of this user's rights. Never use this to authorize a request, because the request's access
     /// key may have fewer rights.
-    pub(crate) const fn without_key(&self) -> Caller {
+    pub(crate) const fn unrestricted_caller(&self) -> Caller {
         Caller { id: self.id, admin: self.admin, key: None }
     }
 }
@@ -101,7 +101,7 @@ pub(crate) fn an_administrator_exists(connection: &Connection) -> rusqlite::Resu
 /// Returns the user who sent a command, after checking again that the user is enabled and the login has not ended.
 /// Errors: `Denied` if either check fails.
 pub(crate) fn caller(connection: &Connection, claimed: Option<log::Caller>) -> Result<(User, Caller), ApplyError> {
-    match of_token(connection, claimed.unwrap_or_default())? {
+    match by_token(connection, claimed.unwrap_or_default())? {
         Some((user, caller, true)) => Ok((user, caller)),
         _ => Err(revoked().into()),
     }
@@ -116,7 +116,7 @@ pub(crate) fn account(connection: &Connection, caller: Caller, name: &str) -> Re
 }
 
 /// Errors: `NotFound`: there is no such user.
-pub(crate) fn named(connection: &Connection, name: &str) -> Result<User, ApplyError> {
+pub(crate) fn require_by_name(connection: &Connection, name: &str) -> Result<User, ApplyError> {
     Ok(by_name(connection, name)?.ok_or_else(|| Refusal::no_user(name))?)
 }
 
@@ -130,13 +130,13 @@ pub(crate) struct Opener {
 /// The holder of a possibly revoked token. A revoked token is valid only for the uploads of its own login, so that a
 /// user who is disabled during an upload can still learn its outcome.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Holder {
+pub(crate) struct TokenHolder {
     caller: Caller,
     /// The login of the token, if it is revoked.
     ended_login: Option<u64>,
 }
 
-impl Holder {
+impl TokenHolder {
     /// Checks whether the holder may see and abort the upload `id`. `opener` is `None` if there is no such upload.
     /// Errors: the token is revoked, or the upload does not exist or is hidden from the user.
     pub(crate) fn check_upload(self, id: UploadId, opener: Option<Opener>) -> Result<(), Refusal> {
@@ -150,7 +150,7 @@ impl Holder {
     }
 }
 
-impl From<Caller> for Holder {
+impl From<Caller> for TokenHolder {
     fn from(caller: Caller) -> Self {
         Self { caller, ended_login: None }
     }
@@ -158,14 +158,14 @@ impl From<Caller> for Holder {
 
 /// The user who holds the token of `claimed`, even if it is revoked.
 /// Errors: `Denied`: there is no such user.
-pub(crate) fn holder(connection: &Connection, claimed: log::Caller) -> Result<Holder, ApplyError> {
-    let (_, caller, is_good) = of_token(connection, claimed)?.ok_or_else(revoked)?;
+pub(crate) fn holder(connection: &Connection, claimed: log::Caller) -> Result<TokenHolder, ApplyError> {
+    let (_, caller, is_good) = by_token(connection, claimed)?.ok_or_else(revoked)?;
     let ended_login = (!is_good).then_some(claimed.login_id);
-    Ok(Holder { caller: Caller { admin: caller.admin && is_good, ..caller }, ended_login })
+    Ok(TokenHolder { caller: Caller { admin: caller.admin && is_good, ..caller }, ended_login })
 }
 
 /// The user of a token, and whether the token is valid: the user is enabled, and the login has not ended.
-fn of_token(connection: &Connection, claimed: log::Caller) -> rusqlite::Result<Option<(User, Caller, bool)>> {
+fn by_token(connection: &Connection, claimed: log::Caller) -> rusqlite::Result<Option<(User, Caller, bool)>> {
     let Some(user) = by_id(connection, UserId::new(claimed.user_id))? else {
         return Ok(None);
     };
@@ -192,7 +192,7 @@ fn revoked() -> Refusal {
 
 /// A change of a user's totals.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Change {
+pub(crate) struct UsageDelta {
     /// Bytes, added to `used_bytes`.
     pub(crate) used: i64,
     /// Bytes, added to `reserved_bytes`.
@@ -209,8 +209,8 @@ pub(crate) struct Change {
 
 /// Applies `change` to the totals of `user`. A negative total means that the state is damaged, and makes the next read
 /// of the row fail.
-pub(crate) fn change(connection: &Connection, user: UserId, change: Change) -> rusqlite::Result<()> {
-    if change == Change::default() {
+pub(crate) fn adjust_usage(connection: &Connection, user: UserId, change: UsageDelta) -> rusqlite::Result<()> {
+    if change == UsageDelta::default() {
         return Ok(());
     }
     row::execute(

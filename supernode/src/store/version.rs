@@ -11,7 +11,7 @@ use service::row::{self, Encoded, amount, sql, unreadable};
 
 use super::bucket;
 use super::cluster::ClusterNumber;
-use super::user::Change;
+use super::user::UsageDelta;
 use crate::core::metadata::entry_weight;
 
 service::row! {
@@ -54,9 +54,9 @@ impl Version {
     }
 
     /// The version's contribution to the totals of the bucket's owner.
-    pub(crate) fn totals(&self) -> rusqlite::Result<Change> {
+    pub(crate) fn totals(&self) -> rusqlite::Result<UsageDelta> {
         let entries = amount(entry_weight(self.metadata.0.encoded_len() as u64))?;
-        Ok(Change { used: amount(self.size_bytes)?, entries, ..Change::default() })
+        Ok(UsageDelta { used: amount(self.size_bytes)?, entries, ..UsageDelta::default() })
     }
 }
 

@@ -110,7 +110,7 @@ async fn followers_answer_reads_and_name_the_leader_for_writes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_order_for_a_cluster_follows_a_change_of_leaders() {
+async fn cluster_order_survives_leader_change() {
     let three = ThreeSupernodes::start().await;
     let leader = three.leader().await;
     let root = three.client(leader).login("root", ROOT_PASSWORD).await;

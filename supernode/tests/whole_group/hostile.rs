@@ -9,7 +9,7 @@ fn code<T: std::fmt::Debug>(outcome: Result<T, tonic::Status>) -> String {
     proto::error::RpcError::from(outcome.unwrap_err()).code
 }
 
-fn making(path: &str) -> names::MakeDirectoryRequest {
+fn mkdir_request(path: &str) -> names::MakeDirectoryRequest {
     names::MakeDirectoryRequest { path: path.to_owned(), ..names::MakeDirectoryRequest::default() }
 }
 
@@ -22,9 +22,9 @@ async fn request_with_a_revoked_token_is_refused_without_a_commit() {
     let ada = root.with_user("ada").await;
     let mut names = root.names.clone();
     root.logout(names::LogoutRequest { user: "ada".to_owned() }).await.unwrap();
-    assert_eq!(code(names.make_directory(keyed(&ada, making("/ada/d"), 1, born)).await), "E_TOKEN_REVOKED");
+    assert_eq!(code(names.make_directory(keyed(&ada, mkdir_request("/ada/d"), 1, born)).await), "E_TOKEN_REVOKED");
     let ada = ada.login("ada", "password of ada").await;
-    names.make_directory(keyed(&ada, making("/ada/d"), 1, born)).await.unwrap();
+    names.make_directory(keyed(&ada, mkdir_request("/ada/d"), 1, born)).await.unwrap();
     supernode.stop().await;
 }
 
@@ -36,7 +36,7 @@ async fn reused_idempotency_key_is_refused_before_password_hashing() {
     let born = root.hello(hello()).await.unwrap().names_time_millis;
     let ada = root.with_user("ada").await;
     let mut names = root.names.clone();
-    names.make_directory(keyed(&ada, making("/ada/d"), 1, born)).await.unwrap();
+    names.make_directory(keyed(&ada, mkdir_request("/ada/d"), 1, born)).await.unwrap();
     let changing = names::SetPasswordRequest { user: String::new(), password: "short".to_owned() };
     let reused = names.set_password(keyed(&ada, changing.clone(), 1, born)).await;
     assert_eq!(code(reused), "E_KEY_REUSED");

@@ -16,7 +16,7 @@ fn code<T: std::fmt::Debug>(outcome: Result<T, proto::error::RpcError>) -> Strin
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_password_gives_a_token() {
+async fn login_with_password_returns_token() {
     let (installation, supernode, root, _) = small().await;
     let anonymous = Client::new(&installation, &supernode.address);
     for (user, password) in [("root", "wrong horse"), ("nobody", "correct horse"), ("", "")] {
@@ -186,7 +186,7 @@ async fn an_upload_goes_from_open_to_published() {
 
 /// The next ticket carries the bucket's current replication factor, whether or not the session has a row.
 #[tokio::test(flavor = "multi_thread")]
-async fn tickets_say_how_many_copies_the_bucket_has() {
+async fn tickets_carry_the_bucket_replication_factor() {
     let (_installation, supernode, root, _cluster) = small().await;
     let ada = root.with_user("ada").await;
     let setting = |copies| names::SetBucketRequest { name: "ada".to_owned(), copies };
@@ -260,7 +260,7 @@ async fn repeatable_session_needs_no_row_until_it_ends() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn numbers_of_many_sessions_never_repeat() {
+async fn upload_ids_never_repeat() {
     let (_installation, supernode, root, cluster) = small().await;
     let mut ids = std::collections::BTreeSet::new();
     for number in 0..300 {
@@ -294,7 +294,7 @@ async fn aborted_upload_is_sent_to_its_cluster_and_never_published() {
     supernode.stop().await;
 }
 
-async fn zero_is_a_size_like_any_other(root: &Client, searching: names::SearchRequest) {
+async fn assert_zero_size_limit_applies(root: &Client, searching: names::SearchRequest) {
     for (size_min, size_max, found) in
         [(None, Some(0), 0), (Some(0), None, 1), (Some(0), Some(0), 0), (Some(1), None, 1)]
     {
@@ -341,7 +341,7 @@ async fn data_of_other_users_is_hidden() {
     let searching = names::SearchRequest { path: "/".to_owned(), pattern: "*".to_owned(), ..Default::default() };
     assert!(bob.search(searching.clone()).await.unwrap().entries.is_empty());
     assert_eq!(root.search(searching.clone()).await.unwrap().entries.len(), 1);
-    zero_is_a_size_like_any_other(&root, searching).await;
+    assert_zero_size_limit_applies(&root, searching).await;
     let (seen, shown) =
         (bob.status(names::StatusRequest {}).await.unwrap(), root.status(names::StatusRequest {}).await.unwrap());
     assert_eq!((seen.files, seen.logical_bytes, seen.uploads_open, seen.clusters[0].chunks), (0, 0, 0, 0));
@@ -471,7 +471,7 @@ pub fn keyed<T>(client: &Client, message: T, key: u8, born: u64) -> tonic::Reque
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_repeated_request_is_carried_out_once() {
+async fn retried_request_is_applied_once() {
     let (_installation, supernode, root, cluster) = small().await;
     let born = root.hello(hello()).await.unwrap().names_time_millis;
     let mut names = root.names.clone();

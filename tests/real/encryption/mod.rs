@@ -27,7 +27,7 @@ fn content(length: usize) -> String {
 }
 
 /// Stores markers in file contents, names, metadata, and the keys and values of the store `table`.
-fn plant(installation: &Installation, round: &str) {
+fn store_markers(installation: &Installation, round: &str) {
     let source = installation.scratch().join("source");
     for length in LENGTHS {
         std::fs::write(&source, content(length)).unwrap();
@@ -89,7 +89,7 @@ fn all_servers_encrypt(installation: &Installation) -> bool {
 fn servers_convert_one_at_a_time_and_then_store_no_markers() {
     let mut installation = Installation::start_with(Shape::ONE_CLUSTER, &[("DBFS__SUPERNODE__BACKUP__DIRECTORY", "")]);
     create_store(&installation, "table", 1, 3);
-    plant(&installation, "old");
+    store_markers(&installation, "old");
     let (data, key) = (installation.data(), create_key(&installation, "key"));
     until("the markers to be in every kind of file", || {
         let found = files_with_markers(&data);
@@ -113,11 +113,11 @@ fn servers_convert_one_at_a_time_and_then_store_no_markers() {
         if name == "alpha-1" {
             assert!(installation.run(["status"]).ok().out.contains("not encrypted (2 servers)"));
             assert!(!all_servers_encrypt(&installation));
-            plant(&installation, "mixed");
+            store_markers(&installation, "mixed");
         }
     }
     until("all servers to report their keys", || all_servers_encrypt(&installation).then_some(()));
-    plant(&installation, "new");
+    store_markers(&installation, "new");
     ["old", "mixed", "new"].iter().for_each(|round| assert_readable(&installation, round));
     until("a scheduled backup", || installation.status()?["backup"]["age_millis"].as_u64());
     assert_eq!(installation.metric("alpha-1", "dbfs_encrypted"), 1.0);

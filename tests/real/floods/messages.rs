@@ -35,7 +35,7 @@ where
 }
 
 /// Unauthenticated callers. Each sends a request that is either refused or never answered.
-fn unauthenticated(known: &Arc<Known>) -> Vec<Flood> {
+fn unauthenticated_floods(known: &Arc<FloodContext>) -> Vec<Flood> {
     let nodes = known.user.channel(&known.control[1], &Role::Chunkserver("alpha".to_owned()));
     let supernode = known.user.channel(&known.control[0], &Role::Supernode);
     let unfinished = nodes.clone();
@@ -71,7 +71,7 @@ fn unauthenticated(known: &Arc<Known>) -> Vec<Flood> {
 }
 
 /// Creates directories with the maximum amount of metadata.
-async fn make_directories(known: &Known) {
+async fn make_directories(known: &FloodContext) {
     let (mut to_names, metadata) = (known.names(), "m".repeat(8000));
     for number in 0..DIRECTORIES {
         let directory = MakeDirectoryRequest {
@@ -83,7 +83,7 @@ async fn make_directories(known: &Known) {
 }
 
 /// Callers that request large replies and do not read them.
-fn users(known: &Arc<Known>) -> Vec<Flood> {
+fn user_floods(known: &Arc<FloodContext>) -> Vec<Flood> {
     let (known, supernode) = (Arc::clone(known), known.user.channel(&known.control[0], &Role::Supernode));
     vec![flood("replies that nobody takes", UNREAD, move |_| {
         let (known, supernode) = (Arc::clone(&known), supernode.clone());
@@ -113,11 +113,11 @@ async fn message_floods_do_not_exhaust_server_memory() {
         let grown: Vec<f64> = now.iter().zip(&before).map(|(now, before)| now - before).collect();
         assert!(grown.iter().all(|grown| *grown < BUFFERS_KEPT_MAX), "{flood}: {grown:?}");
     };
-    for flood in unauthenticated(&known) {
+    for flood in unauthenticated_floods(&known) {
         let what = flood.what;
-        besiege(&installation, &source, vec![flood], || check(what), |_| true).await;
+        run_during_floods(&installation, &source, vec![flood], || check(what), |_| true).await;
     }
     let has_refused = || installation.metric_with("supernode-1", "dbfs_refused_total", "memory") > 0.0;
-    besiege(&installation, &source, users(&known), || check("unread replies"), |_| has_refused()).await;
+    run_during_floods(&installation, &source, user_floods(&known), || check("unread replies"), |_| has_refused()).await;
     check("unread replies");
 }

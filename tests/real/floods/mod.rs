@@ -84,7 +84,7 @@ pub(crate) fn flood(
 }
 
 /// The addresses and credentials that the hostile callers use.
-pub(crate) struct Known {
+pub(crate) struct FloodContext {
     /// All control ports, the supernode's first.
     pub(crate) control: Vec<String>,
     data: Vec<Target>,
@@ -95,7 +95,7 @@ pub(crate) struct Known {
     stored: files::GetManifestReply,
 }
 
-impl Known {
+impl FloodContext {
     fn names(&self) -> NamesClient<Channel> {
         NamesClient::new(self.user.channel(&self.control[0], &Role::Supernode))
     }
@@ -135,12 +135,12 @@ impl Known {
         let _ = names.batch_delete(self.user.request(names::BatchDeleteRequest { items })).await;
     }
 
-    fn look_up(&self) -> names::ResolveRequest {
+    fn resolve_request(&self) -> names::ResolveRequest {
         names::ResolveRequest { path: format!("/{}/large", self.user.name), ..names::ResolveRequest::default() }
     }
 
     /// A request for the plans of 64 chunks.
-    fn plans(&self) -> files::PlanChunksRequest {
+    fn plan_request(&self) -> files::PlanChunksRequest {
         files::PlanChunksRequest {
             ticket: self.user.upload_ticket.clone().into(),
             upload_id: self.upload,
@@ -150,7 +150,7 @@ impl Known {
 
     /// Plans 64 chunks and sends nothing.
     async fn plan(&self) -> Vec<files::ChunkPlan> {
-        let planned = self.files().plan_chunks(self.plans()).await;
+        let planned = self.files().plan_chunks(self.plan_request()).await;
         planned.map(|planned| planned.into_inner().plans).unwrap_or_default()
     }
 }
@@ -186,7 +186,7 @@ async fn hold(mut connection: Connection) {
 }
 
 /// Callers without an account.
-pub(crate) fn unauthenticated(known: &Arc<Known>) -> Vec<Flood> {
+pub(crate) fn unauthenticated_floods(known: &Arc<FloodContext>) -> Vec<Flood> {
     let mut floods = Vec::new();
     for address in known.control.iter().cloned().chain(known.data.iter().map(|target| target.address.clone())) {
         floods.push(flood("silent connections", SILENT, move |_| {
@@ -223,8 +223,8 @@ pub(crate) fn unauthenticated(known: &Arc<Known>) -> Vec<Flood> {
 }
 
 /// Callers with an account.
-pub(crate) fn users(known: &Arc<Known>) -> Vec<Flood> {
-    let act = |what, count, act: fn(Arc<Known>, usize) -> BoxFuture<'static, ()>| {
+pub(crate) fn user_floods(known: &Arc<FloodContext>) -> Vec<Flood> {
+    let act = |what, count, act: fn(Arc<FloodContext>, usize) -> BoxFuture<'static, ()>| {
         let known = Arc::clone(known);
         flood(what, count, move |number| act(Arc::clone(&known), number))
     };
@@ -293,25 +293,26 @@ pub(crate) fn users(known: &Arc<Known>) -> Vec<Flood> {
 }
 
 /// A user with many concurrent requests.
-pub(crate) fn request_floods(known: &Arc<Known>) -> Vec<Flood> {
+pub(crate) fn request_floods(known: &Arc<FloodContext>) -> Vec<Flood> {
     // All requests share one connection per server, so that the servers do most of the work.
     let (to_names, to_files, here) = (known.names(), known.files(), Arc::clone(known));
-    let requests = |what, act: fn(Arc<Known>, NamesClient<Channel>, FilesClient<Channel>) -> BoxFuture<'static, ()>| {
-        let (to_names, to_files, here) = (to_names.clone(), to_files.clone(), Arc::clone(&here));
-        flood(what, REQUESTS, move |_| act(Arc::clone(&here), to_names.clone(), to_files.clone()))
-    };
+    let requests =
+        |what, act: fn(Arc<FloodContext>, NamesClient<Channel>, FilesClient<Channel>) -> BoxFuture<'static, ()>| {
+            let (to_names, to_files, here) = (to_names.clone(), to_files.clone(), Arc::clone(&here));
+            flood(what, REQUESTS, move |_| act(Arc::clone(&here), to_names.clone(), to_files.clone()))
+        };
     vec![
         requests("many look-ups", |known, mut names, _| {
-            Box::pin(async move { drop(names.resolve(known.user.request(known.look_up())).await) })
+            Box::pin(async move { drop(names.resolve(known.user.request(known.resolve_request())).await) })
         }),
         requests("many plans", |known, _, mut files| {
-            Box::pin(async move { drop(files.plan_chunks(known.plans()).await) })
+            Box::pin(async move { drop(files.plan_chunks(known.plan_request()).await) })
         }),
         requests("many uploads that are opened and aborted", |known, names, _| {
             Box::pin(async move { known.open_and_abort(names).await })
         }),
         requests("many batches of look-ups", |known, mut names, _| {
-            let batch = names::BatchResolveRequest { items: vec![known.look_up(); ITEMS_PER_REQUEST_MAX] };
+            let batch = names::BatchResolveRequest { items: vec![known.resolve_request(); ITEMS_PER_REQUEST_MAX] };
             Box::pin(async move { drop(names.batch_resolve(known.user.request(batch)).await) })
         }),
         requests("many batches of changes", |known, names, _| {
@@ -322,7 +323,7 @@ pub(crate) fn request_floods(known: &Arc<Known>) -> Vec<Flood> {
 
 /// Runs the normal client during the floods, and calls `check` after each round. The floods continue until `has_effect`
 /// accepts their action counts.
-async fn besiege(
+async fn run_during_floods(
     installation: &Arc<Installation>,
     source: &str,
     floods: Vec<Flood>,
@@ -362,7 +363,7 @@ async fn besiege(
 }
 
 /// Creates the hostile user `name` with a file and an open upload.
-pub(crate) async fn prepare(installation: &Installation, name: &'static str) -> Known {
+pub(crate) async fn prepare(installation: &Installation, name: &'static str) -> FloodContext {
     let control: Vec<String> = installation.processes.iter().map(|process| process.control.clone()).collect();
     let mut user = Caller::client(installation, name, &[]);
     let mut names = NamesClient::new(user.channel(&control[0], &Role::Supernode));
@@ -397,7 +398,7 @@ pub(crate) async fn prepare(installation: &Installation, name: &'static str) -> 
     user.upload_ticket = opened.ticket.to_vec();
     let members = opened.cluster.unwrap().members;
     let data = members.iter().map(|one| Target { node: NodeId::new(one.node_id), address: one.data.clone() });
-    Known {
+    FloodContext {
         data: data.collect(),
         cluster: ClusterId::try_from(stored.cluster_id.as_ref()).unwrap(),
         control,
@@ -438,16 +439,19 @@ async fn normal_client_is_served_during_every_flood() {
         tokio::task::block_in_place(|| until("the login", || Handle::current().block_on(log_in())));
     };
     let evicted = |process: &Process| installation.metric(&process.name, "dbfs_connections_evicted_total") > 0.0;
-    besiege(&installation, &source, unauthenticated(&known), log_in, |acts| {
+    run_during_floods(&installation, &source, unauthenticated_floods(&known), log_in, |acts| {
         acts("logins with wrong passwords") > 0 && installation.processes[1..].iter().all(evicted)
     })
     .await;
     until("memory use to return to its baseline", || has_recovered(MEMORY_KEPT_MAX));
 
-    let both =
-        [&known, &accomplice].into_iter().flat_map(|known| [users(known), request_floods(known)]).flatten().collect();
+    let both = [&known, &accomplice]
+        .into_iter()
+        .flat_map(|known| [user_floods(known), request_floods(known)])
+        .flatten()
+        .collect();
     let is_busy =
         |acts: &dyn Fn(&str) -> usize| acts("plans") > CALLERS && acts("uploads that are opened and aborted") > CALLERS;
-    besiege(&installation, &source, both, || {}, is_busy).await;
+    run_during_floods(&installation, &source, both, || {}, is_busy).await;
     until("memory use to return to its baseline", || has_recovered(BUFFERS_KEPT_MAX));
 }

@@ -30,7 +30,10 @@ fn files_of_every_size_are_stored_and_served() {
         for reply in [site.admin.send("PUT", FILE, &body), put_chunked(&site.admin, &body, true)] {
             assert_eq!(reply.expect(201).json()["digest"], blake3::hash(&body).to_string());
         }
-        assert!(site.stored("/admin/file.bin") == body && site.admin.get(FILE).expect(200).body == body, "{length}");
+        assert!(
+            site.read_with_cli("/admin/file.bin") == body && site.admin.get(FILE).expect(200).body == body,
+            "{length}"
+        );
         assert_eq!(site.admin.send("HEAD", FILE, "").header("content-length"), length.to_string());
     }
     let (body, size) = (content(9 * MIB + 7), 9 * MIB + 7);
@@ -66,7 +69,7 @@ fn check_conditions(web: &Web) {
 }
 
 #[test]
-fn cut_and_refused_uploads_store_nothing() {
+fn truncated_and_refused_uploads_store_nothing() {
     let site = Site::start(1, &[]);
     site.admin.send("PUT", FILE, "kept").expect(201);
     for length in [10, 4 * MIB, 5 * MIB] {
@@ -82,7 +85,7 @@ fn cut_and_refused_uploads_store_nothing() {
     site.admin.send("PUT", FILE, content(16 * MIB)).expect(413);
     put_chunked(&site.admin, &content(3 * MIB), true).expect(413);
     site.admin.send("PUT", "/api/v1/files/admin/file.exe", "").expect(415);
-    assert_eq!(site.stored("/admin/file.bin"), b"kept");
+    assert_eq!(site.read_with_cli("/admin/file.bin"), b"kept");
     until("the uploads to be aborted", || site.installation.status().is_some_and(|it| it["uploads_open"] == 0));
 }
 

@@ -7,7 +7,7 @@ use super::web::Reply;
 use super::{MIB, Site, content};
 
 #[test]
-fn transfers_beyond_the_budget_take_turns() {
+fn transfers_beyond_the_memory_budget_are_queued() {
     let _transfer_load = dbfs_tests::reserve(12);
     let mut site = Site::start(1, &[("DBFS__GATEWAY__LIMITS__MEMORY_BYTES_MAX", "32MiB")]);
     let (web, body) = (&site.admin, &content(4 * MIB));
@@ -26,7 +26,7 @@ fn transfers_beyond_the_budget_take_turns() {
 }
 
 #[test]
-fn stalled_clients_lose_their_memory_to_waiting_ones() {
+fn stalled_transfers_are_aborted_when_others_wait_for_memory() {
     let limits =
         &[("DBFS__GATEWAY__LIMITS__MEMORY_BYTES_MAX", "32MiB"), ("DBFS__GATEWAY__LIMITS__STALL_TIMEOUT", "1h")];
     let site = Site::start(1, limits);

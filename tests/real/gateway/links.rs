@@ -39,7 +39,10 @@ fn links_are_limited_by_scope_downloads_and_expiry() {
     }
     web.get(&inbox).expect(403);
     assert!(web.send("PUT", &inbox, "unnamed").expect(405).text().contains("URL/NAME"));
-    assert_eq!([site.stored("/admin/private/new"), site.stored("/admin/private/note.txt")], [&b"sent"[..], b"hello"]);
+    assert_eq!(
+        [site.read_with_cli("/admin/private/new"), site.read_with_cli("/admin/private/note.txt")],
+        [&b"sent"[..], b"hello"]
+    );
 
     let (_, brief) = share(&site, "/admin/private/note.txt --expires 2s");
     until("the link to expire", || matches!(web.get(&brief).status, 404 | 410));

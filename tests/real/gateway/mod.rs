@@ -52,7 +52,7 @@ impl Site {
     }
 
     /// Reads a file with the CLI.
-    fn stored(&self, path: &str) -> Vec<u8> {
+    fn read_with_cli(&self, path: &str) -> Vec<u8> {
         let output = self.installation.command().args(["cat", path]).output().unwrap();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         output.stdout

@@ -14,7 +14,7 @@ fn create(web: &Web, length: usize) -> String {
     web.with("upload-length", length).send("POST", "/api/v1/uploads", "").expect(201).header("location").to_owned()
 }
 
-fn at(web: &Web, offset: usize) -> Web {
+fn with_offset(web: &Web, offset: usize) -> Web {
     web.with("tus-resumable", "1.0.0")
         .with("content-type", "application/offset+octet-stream")
         .with("upload-offset", offset)
@@ -29,11 +29,11 @@ fn upload_finishes_through_another_gateway_after_a_kill() {
     let mut site = Site::start(2, &[]);
     let (other, body) = (site.anonymous(1).with_key(&site.key), content(13 * MIB));
     let upload = create(&site.admin, body.len());
-    let mut stream = at(&site.admin, 0).with("content-length", body.len()).begin("PATCH", &upload);
+    let mut stream = with_offset(&site.admin, 0).with("content-length", body.len()).begin("PATCH", &upload);
     stream.write_all(&body[..8 * MIB + 1000]).unwrap();
     until("the complete chunks", || offset_of(&other, &upload) == 8 * MIB);
     site.installation.process("gateway-1").kill();
-    let mut cut = at(&other, 8 * MIB).with("content-length", 5 * MIB).begin("PATCH", &upload);
+    let mut cut = with_offset(&other, 8 * MIB).with("content-length", 5 * MIB).begin("PATCH", &upload);
     cut.write_all(&body[8 * MIB..9 * MIB + 5]).unwrap();
     drop(cut);
     until("the interrupted request's bytes to be stored", || offset_of(&other, &upload) == 9 * MIB + 5);
@@ -41,8 +41,8 @@ fn upload_finishes_through_another_gateway_after_a_kill() {
 
     site.installation.restart("supernode-1", &[]);
     until("the supernode to return", || other.send("HEAD", &upload, "").status == 200);
-    at(&other, 9 * MIB + 5).send("PATCH", &upload, &body[9 * MIB + 5..]).expect(204);
-    assert!(site.stored("/admin/file") == body);
+    with_offset(&other, 9 * MIB + 5).send("PATCH", &upload, &body[9 * MIB + 5..]).expect(204);
+    assert!(site.read_with_cli("/admin/file") == body);
     assert_eq!(offset_of(&other, &upload), body.len());
 }
 
@@ -54,28 +54,29 @@ fn requests_of_any_size_add_up_and_wrong_ones_change_nothing() {
         let body = content(*ends.last().unwrap());
         let upload = create(web, body.len());
         for &[from, to] in ends.array_windows() {
-            at(web, from + 1).send("PATCH", &upload, "x").expect(409);
-            Reply::read(at(web, from).with("content-length", body.len() + 1).begin("PATCH", &upload)).expect(413);
-            let reply = at(web, from).send("PATCH", &upload, &body[from..to]).expect(204);
+            with_offset(web, from + 1).send("PATCH", &upload, "x").expect(409);
+            Reply::read(with_offset(web, from).with("content-length", body.len() + 1).begin("PATCH", &upload))
+                .expect(413);
+            let reply = with_offset(web, from).send("PATCH", &upload, &body[from..to]).expect(204);
             assert_eq!([reply.header("upload-offset").parse().unwrap(), offset_of(web, &upload)], [to; 2]);
         }
-        assert!(site.stored("/admin/file") == body, "{ends:?}");
+        assert!(site.read_with_cli("/admin/file") == body, "{ends:?}");
     }
     let upload = create(web, 4);
-    at(web, 0).with("tus-resumable", "0.2.2").send("PATCH", &upload, "x").expect(412);
-    at(web, 0).with("content-type", "text/plain").send("PATCH", &upload, "x").expect(415);
+    with_offset(web, 0).with("tus-resumable", "0.2.2").send("PATCH", &upload, "x").expect(412);
+    with_offset(web, 0).with("content-type", "text/plain").send("PATCH", &upload, "x").expect(415);
     web.send("DELETE", &upload, "").expect(204);
-    at(web, 0).send("PATCH", &upload, "late").expect(410);
+    with_offset(web, 0).send("PATCH", &upload, "late").expect(410);
 
     // Of two requests at one offset, the slower one is refused.
     let upload = create(web, 4);
     let received = || site.installation.metric("gateway-1", "dbfs_gateway_received_bytes_total");
-    let (before, mut slow) = (received(), at(web, 0).with("content-length", 2).begin("PATCH", &upload));
+    let (before, mut slow) = (received(), with_offset(web, 0).with("content-length", 2).begin("PATCH", &upload));
     slow.write_all(b"x").unwrap();
     until("the slow request to begin", || received() > before);
-    at(web, 0).send("PATCH", &upload, "ab").expect(204);
+    with_offset(web, 0).send("PATCH", &upload, "ab").expect(204);
     slow.write_all(b"x").unwrap();
     Reply::read(slow).expect(409);
-    at(web, 2).with("x-http-method-override", "PATCH").send("POST", &upload, "cd").expect(204);
-    assert_eq!(site.stored("/admin/file"), b"abcd");
+    with_offset(web, 2).with("x-http-method-override", "PATCH").send("POST", &upload, "cd").expect(204);
+    assert_eq!(site.read_with_cli("/admin/file"), b"abcd");
 }

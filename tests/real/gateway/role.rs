@@ -23,7 +23,7 @@ fn gateway(installation: &Installation) -> Caller {
     let (ca, directory) = (ca.to_str().unwrap(), own.to_str().unwrap());
     installation.run(["cert", "issue", "--ca-dir", ca, "--gateway", "--host", "127.0.0.1", directory]).ok();
     installation.run(["cert", "renew", "--ca-dir", ca, "--new-key", directory]).ok();
-    Caller::identified("a gateway", &[], &own)
+    Caller::with_identity("a gateway", &[], &own)
 }
 
 fn link(caller: Caller, supernode: &str) -> GatewayLink {

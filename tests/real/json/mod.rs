@@ -33,21 +33,21 @@ fn every_command_prints_json_as_documented() {
     let mut contract = Contract::new(Installation::start_with_gateways(SHAPE, 1, &[]));
     contract.write_files();
     for (section, arguments) in rows::SUCCESSES {
-        contract.succeeds(section, arguments);
+        contract.check_success(section, arguments);
     }
     let differences = contract.run(&["check", "--preserve", "TREE", "/admin/t"]).out;
     contract.page.check("check", &values(&differences)[0]);
     contract.change_disks();
     contract.watch();
-    contract.examine();
+    contract.check_doctor();
     for (arguments, path) in rows::FAILURES {
-        contract.fails(arguments, path);
+        contract.check_failure(arguments, path);
     }
     contract.serve("supernode", "supernode-1");
     contract.serve("chunkserver", "beta-1");
     contract.serve("gateway", "gateway-1");
     contract.start_and_stop();
-    contract.play();
+    contract.check_demo();
     contract.succeeded.extend(tiers::COMMANDS.map(str::to_owned));
     assert_eq!(contract.succeeded, contract.commands, "every command succeeds once");
     assert_eq!(contract.failed, contract.commands, "every command fails once");
@@ -98,7 +98,7 @@ impl Contract {
     /// Expands a placeholder in a row's arguments. A word in capitals becomes a local file path, `@` becomes the
     /// address of a supernode, `@data` becomes the installation's directory, `@key` becomes the id of an access key,
     /// `@share` that of a share link, `@version` an earlier version, and `#` becomes the fingerprint of the CA.
-    fn word(&self, word: &str) -> String {
+    fn expand_placeholder(&self, word: &str) -> String {
         let first = word.split('/').next().unwrap_or_default();
         if first.len() > 1 && first.chars().all(|c| c.is_ascii_uppercase()) {
             return self.local(word);
@@ -128,7 +128,7 @@ impl Contract {
         let mut command = self.installation.command();
         command
             .arg("--json")
-            .args(arguments.iter().map(|word| self.word(word)))
+            .args(arguments.iter().map(|word| self.expand_placeholder(word)))
             .env("DBFS_NEW_PASSWORD", "good enough for anybody");
         if arguments.contains(&"--profile") || arguments.contains(&"login") {
             // Another user, with separate profiles.
@@ -156,7 +156,7 @@ impl Contract {
     }
 
     #[track_caller]
-    fn succeeds(&mut self, section: &str, arguments: &[&str]) {
+    fn check_success(&mut self, section: &str, arguments: &[&str]) {
         let ran = self.run(arguments).ok();
         self.check_stderr(&ran.err);
         self.succeeded.insert(self.command_of(arguments));
@@ -174,7 +174,7 @@ impl Contract {
     }
 
     #[track_caller]
-    fn fails(&mut self, arguments: &[&str], path: &str) {
+    fn check_failure(&mut self, arguments: &[&str], path: &str) {
         let ran = self.run(arguments);
         assert_ne!(ran.code, 0, "{arguments:?}: {}", ran.out);
         assert_eq!(ran.out, "", "{arguments:?}");
@@ -182,12 +182,12 @@ impl Contract {
         let failure = said.last().unwrap_or_else(|| panic!("{arguments:?} says nothing"));
         self.page.check("failure", failure);
         assert_eq!(failure["exit"].as_i64(), Some(ran.code.into()), "{arguments:?}: {failure}");
-        assert_eq!(failure["path"], self.word(path), "{arguments:?}: {failure}");
+        assert_eq!(failure["path"], self.expand_placeholder(path), "{arguments:?}: {failure}");
         self.failed.insert(self.command_of(arguments));
     }
 
     /// `doctor` prints its findings and then fails, because this installation has reduced durability.
-    fn examine(&mut self) {
+    fn check_doctor(&mut self) {
         let ran = self.run(&["doctor"]);
         assert_eq!(ran.code, 1, "{}", ran.out);
         self.page.check("doctor", &serde_json::from_str(&ran.out).unwrap());
@@ -197,12 +197,12 @@ impl Contract {
 
     fn change_disks(&mut self) {
         let config = self.installation.data().join("beta-2/config.yaml").display().to_string();
-        self.succeeds("node disk add", &["node", "disk", "add", "DISK", "--config", &config]);
-        self.succeeds("node disk add", &["node", "disk", "remove", "-n", "DISK", "--config", &config]);
+        self.check_success("node disk add", &["node", "disk", "add", "DISK", "--config", &config]);
+        self.check_success("node disk add", &["node", "disk", "remove", "-n", "DISK", "--config", &config]);
         // A configuration whose disk is an empty directory.
         let text = std::fs::read_to_string(&config).unwrap().replace(&self.local("DISK"), &self.local("EMPTY"));
         std::fs::write(self.local("CONFIG"), text).unwrap();
-        self.succeeds("node disk add", &["node", "disk", "replace", "-n", "EMPTY", "--config", "CONFIG"]);
+        self.check_success("node disk add", &["node", "disk", "replace", "-n", "EMPTY", "--config", "CONFIG"]);
     }
 
     /// `status --watch` prints until it is interrupted.
@@ -217,12 +217,12 @@ impl Contract {
             self.page.check("status", &serde_json::from_str(&line).unwrap());
         }
         signal(watching.id(), "INT");
-        let said = self.ended(watching, 130);
+        let said = self.wait_for_exit(watching, 130);
         assert_eq!(said.last().unwrap()["code"], "E_INTERRUPTED");
     }
 
     /// Waits for a process to exit, and returns its stderr.
-    fn ended(&self, process: Child, code: i32) -> Vec<Value> {
+    fn wait_for_exit(&self, process: Child, code: i32) -> Vec<Value> {
         let ran = Ran::from(process.wait_with_output().unwrap());
         assert_eq!((ran.code, ran.out.as_str()), (code, ""), "{}", ran.err);
         self.check_stderr(&ran.err)
@@ -242,7 +242,7 @@ impl Contract {
             (self.installation.probe(name, "/readyz") == 200).then_some(())
         });
         signal(process.id(), "TERM");
-        let said = self.ended(process, 0);
+        let said = self.wait_for_exit(process, 0);
         assert!(said.iter().any(|value| value.get("log").is_some()), "{said:?}");
         self.succeeded.insert(role.to_owned());
         self.installation.start_missing();
@@ -251,30 +251,30 @@ impl Contract {
     fn start_and_stop(&mut self) {
         let data = self.installation.data().display().to_string();
         let backups = format!("{data}/backups");
-        self.succeeds("backup create", &["backup", "create", &backups]);
-        self.succeeds("backup list", &["backup", "list"]);
-        self.succeeds("findings", &["backup", "report"]);
-        self.succeeds("backup confirm", &["backup", "confirm", "--yes"]);
+        self.check_success("backup create", &["backup", "create", &backups]);
+        self.check_success("backup list", &["backup", "list"]);
+        self.check_success("findings", &["backup", "report"]);
+        self.check_success("backup confirm", &["backup", "confirm", "--yes"]);
         self.installation.process("beta-1").kill();
         let config = format!("{data}/beta-1/config.yaml");
         until("the node to count as stopped", || {
             let ran = self.run(&["node", "accept-key", "beta-1", rows::KEY]);
             (ran.code == 0).then_some(())
         });
-        self.succeeds("node drain", &["node", "accept-key", "beta-1", rows::KEY]);
-        self.succeeds("node reset", &["node", "reset", "--keep-chunks", "-n", "--config", &config]);
-        self.succeeds("up", &["up", "--detach", "--data", &data]);
-        self.succeeds("up", &["up", "--detach", "--data", &data]);
+        self.check_success("node drain", &["node", "accept-key", "beta-1", rows::KEY]);
+        self.check_success("node reset", &["node", "reset", "--keep-chunks", "-n", "--config", &config]);
+        self.check_success("up", &["up", "--detach", "--data", &data]);
+        self.check_success("up", &["up", "--detach", "--data", &data]);
         // The process was restarted, so read its new id.
         self.installation.processes.clear();
         self.installation.adopt();
-        self.succeeds("node drain", &["node", "drain", "--wait", "alpha-1"]);
-        self.succeeds("node drain", &["node", "decommission", "--yes", "alpha-1"]);
+        self.check_success("node drain", &["node", "drain", "--wait", "alpha-1"]);
+        self.check_success("node drain", &["node", "decommission", "--yes", "alpha-1"]);
         for name in ["beta-1", "beta-2", "beta-3", "beta-4"] {
             self.installation.process(name).kill();
         }
-        self.succeeds("node recover", &["node", "recover", "-n", "--config", &config]);
-        self.succeeds("backup restore", &["backup", "restore", &backups, "-n", "--force", "--config", &config]);
+        self.check_success("node recover", &["node", "recover", "-n", "--config", &config]);
+        self.check_success("backup restore", &["backup", "restore", &backups, "-n", "--force", "--config", &config]);
         // A cluster counts as lost once it has not reported for a while.
         until("the cluster to be retired", || {
             let ran = self.run(&["cluster", "retire", "--yes", "beta"]);
@@ -285,19 +285,19 @@ impl Contract {
         });
         self.succeeded.insert("cluster-retire".to_owned());
         // With one cluster left, this file cannot be replicated and stays in the backlog.
-        self.succeeds("upload", &["upload", "FILE", "/lab/f"]);
-        self.succeeds("replication status", &["replication", "status", "--files"]);
+        self.check_success("upload", &["upload", "FILE", "/lab/f"]);
+        self.check_success("replication status", &["replication", "status", "--files"]);
         let refused = self.run(&["upload", "FILE", "/docs/f"]);
         assert!(refused.code == 5 && refused.err.contains("E_NOT_ENOUGH_CLUSTERS"), "a sync upload: {}", refused.err);
-        self.succeeds("down", &["down", "--data", &data]);
+        self.check_success("down", &["down", "--data", &data]);
         self.installation.processes.clear();
         crate::upgrade::unpack(&crate::upgrade::fixtures().join("0.1.0.tar.gz"), self.local("OLD").as_ref());
-        self.succeeds("salvage", &["salvage", "OLD", "--to", "SALVAGED"]);
-        self.succeeds("down", &["down", "--purge", "--yes", "--data", &data]);
+        self.check_success("salvage", &["salvage", "OLD", "--to", "SALVAGED"]);
+        self.check_success("down", &["down", "--purge", "--yes", "--data", &data]);
     }
 
     /// `dbfs demo` starts its own installation.
-    fn play(&mut self) {
-        self.succeeds("demo", &["demo", "--size", "64MiB"]);
+    fn check_demo(&mut self) {
+        self.check_success("demo", &["demo", "--size", "64MiB"]);
     }
 }

@@ -18,9 +18,9 @@ fn tier_commands_print_json_as_documented() {
     let flags = s3.flags();
     let with_s3 = |command: &'static str| Vec::from_iter(command.split(' ').chain(flags.iter().map(String::as_str)));
 
-    contract.succeeds("tier --dry-run", &with_s3("tier add -n backups"));
-    contract.succeeds("tier add", &with_s3("tier add backups"));
-    contract.succeeds("tier add", &with_s3("tier add cold --prefix cold"));
+    contract.check_success("tier --dry-run", &with_s3("tier add -n backups"));
+    contract.check_success("tier add", &with_s3("tier add backups"));
+    contract.check_success("tier add", &with_s3("tier add cold --prefix cold"));
     for (section, command) in [
         ("upload", "upload FILE /admin/f"),
         ("bucket list", "bucket set admin --tier cold --tier-mode move"),
@@ -32,11 +32,11 @@ fn tier_commands_print_json_as_documented() {
         ("tier --dry-run", "tier remove -n cold"),
         ("tier remove", "tier remove --yes --no-wait cold"),
     ] {
-        contract.succeeds(section, &Vec::from_iter(command.split(' ')));
+        contract.check_success(section, &Vec::from_iter(command.split(' ')));
     }
     let fetch = with_s3("backup fetch FETCHED");
     until("a backup in the tier", || (contract.run(&fetch).code == 0).then_some(()));
-    contract.succeeds("backup list", &fetch);
+    contract.check_success("backup list", &fetch);
 
     assert!(COMMANDS.into_iter().all(|command| contract.succeeded.contains(command)), "{:?}", contract.succeeded);
 }

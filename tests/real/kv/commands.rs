@@ -10,17 +10,17 @@ use serde_json::json;
 use super::setup;
 
 #[test]
-fn commands_keep_bytes_and_exit_codes_and_status_follows_the_store() {
+fn commands_preserve_bytes_and_report_exit_codes_and_status() {
     let mut installation = setup::start(3, &[]);
     create_is_repeatable(&installation);
     conditions_and_numbers(&installation);
     binary_keys_and_values(&installation);
     status_follows_the_nodes(&mut installation);
 
-    fails(&installation, "kv drop cache", 2, "E_USAGE");
+    assert_fails(&installation, "kv drop cache", 2, "E_USAGE");
     assert!(run(&installation, "kv drop cache -n").starts_with("would delete store cache"));
     run(&installation, "kv drop cache --yes");
-    fails(&installation, "kv get cache n", 3, "E_KV_STORE_NOT_FOUND");
+    assert_fails(&installation, "kv get cache n", 3, "E_KV_STORE_NOT_FOUND");
 }
 
 #[track_caller]
@@ -29,7 +29,7 @@ fn run(installation: &Installation, line: &str) -> String {
 }
 
 #[track_caller]
-fn fails(installation: &Installation, line: &str, exit: i32, code: &str) {
+fn assert_fails(installation: &Installation, line: &str, exit: i32, code: &str) {
     let ran = installation.run(line.split(' '));
     assert!(ran.code == exit && ran.err.contains(code) && ran.out.is_empty(), "{line}: {} {}", ran.code, ran.err);
 }
@@ -42,23 +42,23 @@ fn create_is_repeatable(installation: &Installation) {
     let shards = setup::rows(&created["shards"]);
     assert!(shards.len() == 4 && shards.iter().all(|shard| shard["leader"].is_string()), "{created}");
     run(installation, "kv create cache");
-    fails(installation, "kv create cache --shards 2", 6, "already exists with --shards 4");
-    fails(installation, "kv create admin", 6, "E_BUCKET_EXISTS");
-    fails(installation, "key create --kv admin", 3, "E_KV_STORE_NOT_FOUND");
+    assert_fails(installation, "kv create cache --shards 2", 6, "already exists with --shards 4");
+    assert_fails(installation, "kv create admin", 6, "E_BUCKET_EXISTS");
+    assert_fails(installation, "key create --kv admin", 3, "E_KV_STORE_NOT_FOUND");
     assert_eq!(installation.run(["key", "create", "--kv", "cache", "--json"]).ok().json()["path"], "/cache");
 }
 
 fn conditions_and_numbers(installation: &Installation) {
     run(installation, "kv put cache n 1 -n");
     for line in ["kv get cache n", "kv delete cache n", "kv expire cache n 1h"] {
-        fails(installation, line, 3, "E_KV_KEY_NOT_FOUND");
+        assert_fails(installation, line, 3, "E_KV_KEY_NOT_FOUND");
     }
     run(installation, "kv put cache n -5 --if-absent");
-    fails(installation, "kv put cache n 1 --if-absent", 6, "E_KV_CONDITION");
-    fails(installation, "kv put cache n 1 --if-value 5", 6, "E_KV_CONDITION");
+    assert_fails(installation, "kv put cache n 1 --if-absent", 6, "E_KV_CONDITION");
+    assert_fails(installation, "kv put cache n 1 --if-value 5", 6, "E_KV_CONDITION");
     run(installation, "kv put cache n -7 --if-value -5 --ttl 1h");
     assert_eq!(run(installation, "kv increment cache n -3"), "-10\n");
-    fails(installation, "kv increment cache n -9223372036854775808", 2, "E_KV_OVERFLOW");
+    assert_fails(installation, "kv increment cache n -9223372036854775808", 2, "E_KV_OVERFLOW");
     let get = || installation.run(["kv", "get", "cache", "n", "--json"]).ok().json();
     assert!(get()["ttl_millis"].is_u64());
     run(installation, "kv expire cache n none");

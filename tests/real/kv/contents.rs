@@ -5,7 +5,7 @@ use client::kv::Store;
 use dbfs_tests::{eventually, transient};
 use futures::future::join_all;
 
-use super::direct::{Direct, Mode};
+use super::direct::{DirectClient, Mode};
 
 const KEYS: usize = 24;
 
@@ -42,7 +42,7 @@ impl Contents {
     }
 
     /// Reads every key through each of `nodes`. A node may fail for a while, but its first answer must be right.
-    pub(super) async fn check_through(&self, direct: &Direct, nodes: &[&str]) {
+    pub(super) async fn check_through(&self, direct: &DirectClient, nodes: &[&str]) {
         for node in nodes {
             for (number, value) in self.values.iter().enumerate() {
                 let read = async || direct.get(node, Mode::Forward, &key(number)).await;
@@ -52,7 +52,7 @@ impl Contents {
     }
 
     /// Waits until each of `nodes` has every key in its own replicas.
-    pub(super) async fn wait_for_replicas(&self, direct: &Direct, nodes: &[&str]) {
+    pub(super) async fn wait_for_replicas(&self, direct: &DirectClient, nodes: &[&str]) {
         for node in nodes {
             for (number, value) in self.values.iter().enumerate() {
                 eventually(&format!("{node} to have {}", key(number)), async || {

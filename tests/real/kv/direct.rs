@@ -35,7 +35,7 @@ pub(super) enum Mode {
 }
 
 /// The administrator's connections to all nodes, at their current addresses.
-pub(super) struct Direct {
+pub(super) struct DirectClient {
     store: String,
     admin: Caller,
     supernode: StoresClient<Channel>,
@@ -45,7 +45,7 @@ pub(super) struct Direct {
     opened: Mutex<Option<OpenStoreReply>>,
 }
 
-impl Direct {
+impl DirectClient {
     pub(super) async fn connect(installation: &Installation, store: &str) -> Self {
         let mut admin = Caller::client(installation, "admin", &[]);
         admin.token = log_in(installation).await.1;

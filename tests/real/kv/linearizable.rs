@@ -17,7 +17,7 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 use tokio::runtime::Builder;
 
-use super::direct::{Direct, Mode};
+use super::direct::{DirectClient, Mode};
 use super::history::{Call, History, Reply};
 use super::setup::{create_store, open_store, start, wait_until_healthy};
 
@@ -42,7 +42,7 @@ enum Fault {
 
 struct Clients {
     store: Store,
-    direct: Direct,
+    direct: DirectClient,
     history: Mutex<History>,
     /// The results of all increments.
     sums: Mutex<Vec<i64>>,
@@ -61,7 +61,7 @@ fn histories_under_faults_are_linearizable_and_increments_count_once() {
     let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     let clients = Arc::new(Clients {
         store: runtime.block_on(open_store(&installation, "data")),
-        direct: runtime.block_on(Direct::connect(&installation, "data")),
+        direct: runtime.block_on(DirectClient::connect(&installation, "data")),
         history: Mutex::default(),
         sums: Mutex::default(),
         is_over: AtomicBool::new(false),

@@ -4,7 +4,7 @@ use dbfs_tests::{Installation, until};
 use serde_json::Value;
 
 use super::contents::Contents;
-use super::direct::Direct;
+use super::direct::DirectClient;
 use super::setup::{create_store, info, open_store, replica_directories, rows, start, wait_for, wait_until_balanced};
 use crate::settings::{DEAD_SOON, Overrides};
 
@@ -18,7 +18,7 @@ async fn replicas_leave_dead_and_drained_nodes() {
     assert_eq!(NODES.map(|node| replicas_on(&created, node)), [3; 4], "{created}");
     wait_until_balanced(&installation, "data", 4);
     let (store, mut contents) = (open_store(&installation, "data").await, Contents::default());
-    let direct = Direct::connect(&installation, "data").await;
+    let direct = DirectClient::connect(&installation, "data").await;
     contents.change(&store).await;
 
     let [dead, drained, third, fourth] = NODES;

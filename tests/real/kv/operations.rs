@@ -11,7 +11,7 @@ use futures::TryStreamExt;
 use futures::future::join_all;
 use proto::kv::v1::operation::Change;
 
-use super::direct::{Direct, Mode, operation, put};
+use super::direct::{DirectClient, Mode, operation, put};
 use super::setup::{create_store, open_store, start, wait_for};
 
 const KEYS: u64 = 10_000;
@@ -78,7 +78,7 @@ async fn conditions_expiry_and_limits_are_enforced() {
     one_of_many_swaps_wins(&store).await;
     batches_are_atomic(&store).await;
     requests_at_the_limits_work(&store).await;
-    nodes_refuse_bad_requests(&Direct::connect(&installation, "data").await, &store).await;
+    nodes_refuse_bad_requests(&DirectClient::connect(&installation, "data").await, &store).await;
     a_quota_refuses_only_growth(&installation).await;
     commands_read_and_write(&installation);
 }
@@ -165,7 +165,7 @@ async fn requests_at_the_limits_work(store: &Store) {
 }
 
 /// Sends bad requests directly to the nodes, because the client library would refuse to send them.
-async fn nodes_refuse_bad_requests(direct: &Direct, store: &Store) {
+async fn nodes_refuse_bad_requests(direct: &DirectClient, store: &Store) {
     let (before, largest) = (store.count().await.unwrap(), Bytes::from(vec![0; VALUE_BYTES_MAX]));
     let requests = [
         (vec![], "E_INVALID"),

@@ -10,7 +10,7 @@ use proto::kv::v1::operation::Change;
 use rusqlite::{Connection, OpenFlags};
 
 use super::contents::Contents;
-use super::direct::{Direct, Mode, operation};
+use super::direct::{DirectClient, Mode, operation};
 use super::setup::{
     create_store, kv_directory, open_store, replica_directories, rows, start, wait_for, wait_until_healthy,
 };
@@ -24,7 +24,7 @@ async fn killed_nodes_return_in_any_order_and_on_other_ports() {
     let (mut installation, random) = (start(3, &[]), Random::seeded(dbfs_tests::seed(1)));
     create_store(&installation, "data", 3, 3);
     let (store, mut contents) = (open_store(&installation, "data").await, Contents::default());
-    let mut direct = Direct::connect(&installation, "data").await;
+    let mut direct = DirectClient::connect(&installation, "data").await;
     a_retry_at_the_next_leader_counts_once(&mut installation, &direct, &store).await;
     for (count, moves) in [(1, true), (2, false), (2, true), (3, false), (3, true)] {
         let mut nodes = NODES;
@@ -57,7 +57,7 @@ async fn killed_nodes_return_in_any_order_and_on_other_ports() {
             installation.metrics(victim);
         }
         installation.wait_until_healthy();
-        direct = Direct::connect(&installation, "data").await;
+        direct = DirectClient::connect(&installation, "data").await;
         contents.check_through(&direct, &NODES).await;
         contents.wait_for_replicas(&direct, &NODES).await;
     }
@@ -65,7 +65,7 @@ async fn killed_nodes_return_in_any_order_and_on_other_ports() {
 }
 
 /// Sends the same write again after the leader is killed, as a client would if the leader died before replying.
-async fn a_retry_at_the_next_leader_counts_once(installation: &mut Installation, direct: &Direct, store: &Store) {
+async fn a_retry_at_the_next_leader_counts_once(installation: &mut Installation, direct: &DirectClient, store: &Store) {
     let id = direct.new_write_id().await;
     let increment_at = async |node: &str| {
         let increment = || vec![operation("sum", Some(Change::Increment(1)))];
@@ -83,7 +83,7 @@ async fn a_retry_at_the_next_leader_counts_once(installation: &mut Installation,
 
 async fn only_stale_reads_work(
     installation: &Installation,
-    direct: &Direct,
+    direct: &DirectClient,
     store: &Store,
     contents: &Contents,
     survivor: &str,
@@ -111,7 +111,7 @@ async fn lost_and_damaged_replicas_are_restored() {
     let mut installation = start(3, &[]);
     create_store(&installation, "data", 2, 3);
     let (store, mut contents) = (open_store(&installation, "data").await, Contents::default());
-    let direct = Direct::connect(&installation, "data").await;
+    let direct = DirectClient::connect(&installation, "data").await;
     contents.change(&store).await;
 
     installation.process("alpha-1").kill();
@@ -183,7 +183,7 @@ async fn a_store_survives_new_keys_and_certificates() {
     for step in ["start", "renew", "finish"] {
         installation.run(["cert", "rotate", step, "--ca-dir", &ca, &data]).ok();
     }
-    let (store, direct) = (open_store(&installation, "data").await, Direct::connect(&installation, "data").await);
+    let (store, direct) = (open_store(&installation, "data").await, DirectClient::connect(&installation, "data").await);
     contents.change(&store).await;
     // After a restart, no connection from before the rotation remains.
     NODES.iter().for_each(|node| installation.process(node).kill());

@@ -21,29 +21,29 @@ fn cache_fetches_once_survives_restarts_and_never_serves_stale_or_damaged_data()
             scope.spawn(|| overlay.download("alpha", FILE));
         }
     });
-    assert_eq!(overlay.fetched("alpha-1"), LENGTH);
+    assert_eq!(overlay.fetched_bytes("alpha-1"), LENGTH);
     until("the status to show the cache", || {
         let status = overlay.installation.status()?;
         (status["overlay"]["caches"][0]["used_bytes"].as_u64()? > LENGTH).then_some(())
     });
 
     overlay.upload("beta", FILE, LENGTH);
-    overlay.expect("alpha", FILE, ("beta", Some(1), false));
+    overlay.wait_for_location("alpha", FILE, ("beta", Some(1), false));
     check_range(&overlay, CHUNK - 5, CHUNK + 70_000);
     overlay.download("alpha", FILE);
-    assert_eq!(overlay.fetched("alpha-1"), 2 * LENGTH);
+    assert_eq!(overlay.fetched_bytes("alpha-1"), 2 * LENGTH);
 
     for path in overlay.cache_files("alpha-1") {
         let file = std::fs::File::options().write(true).open(path).unwrap();
         file.write_all_at(b"damage", file.metadata().unwrap().len() - 9).unwrap();
     }
     overlay.download("alpha", FILE);
-    overlay.expect("alpha", FILE, ("beta", Some(1), false));
+    overlay.wait_for_location("alpha", FILE, ("beta", Some(1), false));
     overlay.download("alpha", FILE);
 
     kill_cluster(&mut overlay.installation, "beta");
     overlay.installation.restart("alpha-1", &[]);
-    overlay.expect("alpha", FILE, ("alpha", Some(0), true));
+    overlay.wait_for_location("alpha", FILE, ("alpha", Some(0), true));
     overlay.download("alpha", FILE);
     check_range(&overlay, LENGTH - 3, LENGTH);
 }
@@ -65,8 +65,8 @@ fn cache_keeps_its_budget_and_relays_chunks_that_do_not_fit() {
     for name in ["/admin/used", "/admin/old", "/admin/used", "/admin/new"] {
         overlay.download("alpha", name);
     }
-    overlay.expect("alpha", "/admin/old", ("beta", Some(1), false));
-    overlay.expect("alpha", "/admin/used", ("alpha", Some(0), true));
+    overlay.wait_for_location("alpha", "/admin/old", ("beta", Some(1), false));
+    overlay.wait_for_location("alpha", "/admin/used", ("alpha", Some(0), true));
 
     overlay.upload("beta", FILE, LENGTH);
     overlay.download("alpha", FILE);

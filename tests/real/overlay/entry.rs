@@ -60,7 +60,7 @@ async fn cached_chunk_needs_a_current_ticket_for_its_version() {
         overlay.upload("beta", path, 70_000);
     }
     overlay.download("alpha", FILE);
-    overlay.expect("alpha", "/admin/same", ("beta", Some(1), false));
+    overlay.wait_for_location("alpha", "/admin/same", ("beta", Some(1), false));
 
     let ((ca_pem, password), network) = (credentials(&overlay.installation), Network::tcp(None));
     let config = |alpn| tls::Reloadable::new(tls::client_config(&ca_pem, alpn).unwrap());

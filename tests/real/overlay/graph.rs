@@ -30,18 +30,18 @@ fn file_moves_to_a_reader_that_reaches_only_its_home_cluster() {
     assert_eq!(overlay.upload("delta", FILE, LENGTH), "delta");
 
     hosts.cut_clients_from(&["beta-1", "gamma-1", "delta-1"]);
-    overlay.expect("alpha", FILE, ("delta", Some(3), false));
+    overlay.wait_for_location("alpha", FILE, ("delta", Some(3), false));
     overlay.download("alpha", FILE);
-    overlay.expect("alpha", FILE, ("alpha", Some(0), true));
+    overlay.wait_for_location("alpha", FILE, ("alpha", Some(0), true));
     assert_eq!(overlay.upload("alpha", "/admin/reply", 70_000), "alpha");
 
     // From here on, only caches have the file.
     kill_cluster(&mut overlay.installation, "delta");
     overlay.download("alpha", FILE);
     hosts.cut_clients_from(&["alpha-1", "gamma-1", "delta-1"]);
-    overlay.expect("beta", FILE, ("alpha", Some(1), true));
+    overlay.wait_for_location("beta", FILE, ("alpha", Some(1), true));
     overlay.download("beta", FILE);
-    overlay.expect("beta", FILE, ("beta", Some(0), true));
+    overlay.wait_for_location("beta", FILE, ("beta", Some(0), true));
     assert_eq!(overlay.cache_files("gamma-1").len(), 0);
 }
 
@@ -49,23 +49,23 @@ fn file_moves_to_a_reader_that_reaches_only_its_home_cluster() {
 fn search_copes_with_cycles_dead_neighbours_and_the_hop_limit() {
     let mut overlay = Overlay::start(4, 1, &[("DBFS__CHUNKSERVER__CACHE__HOPS_MAX", "2")]);
     overlay.upload("delta", FILE, LENGTH);
-    overlay.expect("alpha", FILE, ("delta", Some(1), false));
-    overlay.expect("delta", FILE, ("delta", Some(0), false));
+    overlay.wait_for_location("alpha", FILE, ("delta", Some(1), false));
+    overlay.wait_for_location("delta", FILE, ("delta", Some(0), false));
 
     link_in_line(&overlay);
-    overlay.expect("alpha", FILE, ("delta", None, false));
+    overlay.wait_for_location("alpha", FILE, ("delta", None, false));
     overlay.download("alpha", FILE);
-    assert_eq!(overlay.fetched("alpha-1"), 0, "beyond the hop limit, the client reads directly");
+    assert_eq!(overlay.fetched_bytes("alpha-1"), 0, "beyond the hop limit, the client reads directly");
 
     overlay.run("cluster link ALPHA gamma").ok();
     overlay.download("beta", FILE);
-    overlay.expect("alpha", FILE, ("beta", Some(1), true));
+    overlay.wait_for_location("alpha", FILE, ("beta", Some(1), true));
     for dead in ["beta", "gamma"] {
         kill_cluster(&mut overlay.installation, dead);
     }
-    overlay.expect("alpha", FILE, ("delta", Some(2), false));
+    overlay.wait_for_location("alpha", FILE, ("delta", Some(2), false));
     overlay.download("alpha", FILE);
-    overlay.expect("alpha", FILE, ("alpha", Some(0), true));
+    overlay.wait_for_location("alpha", FILE, ("alpha", Some(0), true));
 
     overlay.run("cluster unlink delta gamma").ok();
     overlay.run("cluster unlink delta gamma").ok();

@@ -71,7 +71,7 @@ impl Overlay {
 
     /// Waits until `dbfs locate` gives the `expected` cluster, hops and kind of copy. On a busy machine, a search may
     /// briefly skip a slow cache.
-    fn expect(&self, home: &str, path: &str, expected: (&str, Option<u64>, bool)) {
+    fn wait_for_location(&self, home: &str, path: &str, expected: (&str, Option<u64>, bool)) {
         until(&format!("{path} to be at {expected:?} from {home}"), || {
             let ran = self.run_at(home, &format!("locate --json {path}"));
             let it: Value = serde_json::from_str(&ran.out).unwrap_or_default();
@@ -81,7 +81,7 @@ impl Overlay {
     }
 
     /// The bytes that `node` has fetched since it started.
-    fn fetched(&self, node: &str) -> u64 {
+    fn fetched_bytes(&self, node: &str) -> u64 {
         self.installation.metric(node, "dbfs_read_cache_fetched_bytes_total") as u64
     }
 

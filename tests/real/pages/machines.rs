@@ -6,7 +6,7 @@ use dbfs_tests::{Shape, Unavailable, dbfs_binary, skip, skip_unavailable};
 
 use super::page::{Block, Command, blocks};
 use super::shell::Shell;
-use super::{Reader, read, root};
+use super::{PageRunner, read, root};
 
 pub(super) const PAGE: &str = "docs/install/linux.md";
 
@@ -33,18 +33,18 @@ fn the_package_serves_from_three_machines_and_from_one() {
         all.try_into().unwrap();
     let mut site = Site::create(&build[0]);
 
-    site.follow(&identities, str::to_owned);
+    site.run_block(&identities, str::to_owned);
     for n in 1..=3 {
         site.run(&format!("create_machine {n}"));
-        site.follow_on(n, &install);
-        site.follow(&copy, |text| text.replace("host1", &format!("host{n}")).replace(".0.1", &format!(".0.{n}")));
-        site.follow_on(n, &configure);
+        site.run_block_on(n, &install);
+        site.run_block(&copy, |text| text.replace("host1", &format!("host{n}")).replace(".0.1", &format!(".0.{n}")));
+        site.run_block_on(n, &configure);
     }
-    (1..=3).for_each(|n| site.follow_on(n, &start));
-    site.follow(&store, str::to_owned);
+    (1..=3).for_each(|n| site.run_block_on(n, &start));
+    site.run_block(&store, str::to_owned);
     // Simulate a login from before the other supernodes joined. The next command discovers those supernodes.
     site.run(r#"sed -zi 's/"supernodes": \[[^]]*]/"supernodes": ["10.0.0.1:7001"]/' "${XDG_CONFIG_HOME:-$HOME/.config}/dbfs/profiles.json""#);
-    site.consult_the_doctor();
+    site.run_doctor();
 
     // Machine 1 founded both groups, and is the only machine whose address was given at login.
     site.run("switch_off 1");
@@ -53,10 +53,10 @@ fn the_package_serves_from_three_machines_and_from_one() {
     site.run("switch_on 1");
     site.wait_for("dbfs status", "healthy ...");
 
-    site.follow(&renew, str::to_owned);
+    site.run_block(&renew, str::to_owned);
     site.run(&format!("(until [ -e stop ]; do {LOAD} || exit; done) > load.log 2>&1 & load=$!"));
     for n in 1..=3 {
-        site.run(&on(n, &format!("systemctl restart dbfs-supernode@s{n} dbfs-chunkserver@a{n}")));
+        site.run(&on_machine(n, &format!("systemctl restart dbfs-supernode@s{n} dbfs-chunkserver@a{n}")));
         site.read_back("second.mp4");
         site.wait_for("dbfs status", "healthy ...");
     }
@@ -64,7 +64,7 @@ fn the_package_serves_from_three_machines_and_from_one() {
     site.wait_for("dbfs doctor", "");
     site.run("switch_off 1 && switch_off 2 && switch_off 3 && create_machine 4");
     for block in [install, start_alone, store_alone] {
-        site.follow_on(4, &block);
+        site.run_block_on(4, &block);
     }
     skip_unavailable(
         Unavailable::RunningSystemd,
@@ -82,18 +82,18 @@ fn can_create_machines() -> bool {
 }
 
 /// The command that runs `text` on machine `n`.
-fn on(n: u32, text: &str) -> String {
+fn on_machine(n: u32, text: &str) -> String {
     format!("on {n} '{}'", text.replace('\'', r"'\''"))
 }
 
 /// The machines, and the operator's shell in their network.
-struct Site(Reader);
+struct Site(PageRunner);
 
 impl Site {
     /// Creates the network and a file to store, and packages the binary under test with the page's `build` command.
     fn create(build: &Command) -> Self {
         let mut site =
-            Self(Reader { shell: Shell::open_in(&ISOLATED, Shape::ONE_CLUSTER.processes()), replaced: Vec::new() });
+            Self(PageRunner { shell: Shell::open_in(&ISOLATED, Shape::ONE_CLUSTER.processes()), replaced: Vec::new() });
         let (root, program) = (root().display().to_string(), dbfs_binary().display().to_string());
         site.run(&format!("umask 022 && . '{root}/tests/real/pages/machines.sh' && create_network"));
         site.run("head -c 1000000 /dev/urandom > holiday.mp4");
@@ -103,24 +103,26 @@ impl Site {
     }
 
     fn run(&mut self, text: &str) {
-        self.0.type_in(PAGE, Command::silent(text.to_owned()));
+        self.0.run_command(PAGE, Command::silent(text.to_owned()));
     }
 
     /// Repeats a command until it succeeds and prints `shown`.
     fn wait_for(&mut self, text: &str, shown: &str) {
-        self.0.type_in(PAGE, Command { text: format!("{text} # after a few seconds"), shown: shown.to_owned() });
+        self.0.run_command(PAGE, Command { text: format!("{text} # after a few seconds"), shown: shown.to_owned() });
     }
 
-    fn follow(&mut self, block: &[Command], adapt: impl Fn(&str) -> String) {
+    fn run_block(&mut self, block: &[Command], adapt: impl Fn(&str) -> String) {
         for command in block.iter().filter(|command| !command.text.starts_with("journalctl")) {
-            self.0.type_in(PAGE, Command { text: adapt(&command.text), shown: command.shown.clone() });
+            self.0.run_command(PAGE, Command { text: adapt(&command.text), shown: command.shown.clone() });
         }
     }
 
     /// Runs on machine `n` the commands that the page shows for the first machine.
-    fn follow_on(&mut self, n: u32, block: &[Command]) {
+    fn run_block_on(&mut self, n: u32, block: &[Command]) {
         let renumber = |text: String, stem| text.replace(&format!("{stem}1"), &format!("{stem}{n}"));
-        self.follow(block, |text| on(n, &["\nn=", "/a", "@a", "@s", "@g"].into_iter().fold(text.to_owned(), renumber)));
+        self.run_block(block, |text| {
+            on_machine(n, &["\nn=", "/a", "@a", "@s", "@g"].into_iter().fold(text.to_owned(), renumber))
+        });
     }
 
     fn read_back(&mut self, name: &str) {
@@ -128,12 +130,12 @@ impl Site {
         self.run("cmp copy holiday.mp4 && rm copy");
     }
 
-    fn consult_the_doctor(&mut self) {
+    fn run_doctor(&mut self) {
         let shown = "... are on different ... run version ... their highest feature level: ... clocks of the servers are within ...";
         self.wait_for("dbfs doctor", shown);
         self.wait_for("dbfs status", "... g1 live ... g2 live ... g3 live ...");
         for server in ["s1", "a1"] {
-            let check = on(1, &format!("sudo -u dbfs dbfs doctor --config /etc/dbfs/{server}.yaml"));
+            let check = on_machine(1, &format!("sudo -u dbfs dbfs doctor --config /etc/dbfs/{server}.yaml"));
             self.wait_for(&check, "... is in use, and the server runs ...");
         }
     }

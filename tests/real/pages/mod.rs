@@ -100,20 +100,20 @@ const OPEN: [(&str, &str); 9] = [
 
 #[test]
 fn user_examples_work() {
-    let mut reader = Reader::new(Shape::FULL.processes(), &[]);
+    let mut reader = PageRunner::new(Shape::FULL.processes(), &[]);
     let has_curl = std::process::Command::new("curl").arg("--version").output().is_ok();
     for page in FOR_USERS {
         if page == "docs/http.md" && !has_curl {
             skip("curl is not installed");
             continue;
         }
-        reader.follow(page);
+        reader.run_page(page);
     }
 }
 
 #[test]
 fn quick_start_examples_work() {
-    Reader::new(Shape::FULL.processes(), &[]).follow(QUICK_START);
+    PageRunner::new(Shape::FULL.processes(), &[]).run_page(QUICK_START);
 }
 
 #[test]
@@ -121,64 +121,64 @@ fn key_value_examples_work() {
     if !crate::kv::setup::has_redis_clients() {
         return skip("install valkey-cli, and redis-py with `pip install redis`");
     }
-    Reader::new(Shape::FULL.processes(), &[]).follow(KEY_VALUE);
+    PageRunner::new(Shape::FULL.processes(), &[]).run_page(KEY_VALUE);
 }
 
 #[test]
 fn s3_examples_work() {
     if crate::s3::has_clients() {
-        Reader::new(Shape::FULL.processes(), &[]).follow(S3);
+        PageRunner::new(Shape::FULL.processes(), &[]).run_page(S3);
     }
 }
 
 #[test]
 fn lost_cluster_examples_work() {
-    Reader::new(Shape { clusters: 3, ..Shape::FULL }.processes(), &[]).follow(LOST_CLUSTER);
+    PageRunner::new(Shape { clusters: 3, ..Shape::FULL }.processes(), &[]).run_page(LOST_CLUSTER);
 }
 
 #[test]
 fn overlay_examples_work() {
-    Reader::new(Shape { supernodes: 1, clusters: 4, nodes: 1 }.processes(), &[]).follow(OVERLAY);
+    PageRunner::new(Shape { supernodes: 1, clusters: 4, nodes: 1 }.processes(), &[]).run_page(OVERLAY);
 }
 
 #[test]
 fn encryption_examples_work() {
-    Reader::new(Shape::ONE_CLUSTER.processes(), &[]).follow(ENCRYPTION);
+    PageRunner::new(Shape::ONE_CLUSTER.processes(), &[]).run_page(ENCRYPTION);
 }
 
 #[test]
 fn tier_examples_work() {
     let Some(server) = S3Server::start() else { return };
-    Reader::new(Shape::ONE_CLUSTER.processes(), &[("127.0.0.1:9000", server.address().to_owned())]).follow(TIER);
+    PageRunner::new(Shape::ONE_CLUSTER.processes(), &[("127.0.0.1:9000", server.address().to_owned())]).run_page(TIER);
 }
 
 #[test]
 fn salvage_examples_work() {
     let fixtures = crate::upgrade::fixtures().display().to_string();
-    Reader::new(Shape::ONE_CLUSTER.processes(), &[("FIXTURES", fixtures)]).follow(SALVAGE);
+    PageRunner::new(Shape::ONE_CLUSTER.processes(), &[("FIXTURES", fixtures)]).run_page(SALVAGE);
 }
 
 #[test]
 fn operator_examples_work() {
     // The pages add a node and a supernode.
-    let mut reader = Reader::install_by_hand(Shape::ONE_CLUSTER.processes() + 2);
+    let mut reader = PageRunner::install_by_hand(Shape::ONE_CLUSTER.processes() + 2);
     for page in FOR_OPERATORS {
-        reader.follow(page);
+        reader.run_page(page);
     }
 }
 
 #[test]
 fn alert_examples_work() {
-    let mut reader = Reader::install_by_hand(Shape::ONE_CLUSTER.processes());
+    let mut reader = PageRunner::install_by_hand(Shape::ONE_CLUSTER.processes());
     until("a store", || reader.shell.run("dbfs kv info sessions || dbfs kv create sessions --shards 1").1 == 0);
     reader.replaced.extend(OPEN.map(|(word, value)| (word.to_owned(), value.to_owned())));
-    reader.follow(ALERTS);
+    reader.run_page(ALERTS);
 }
 
 #[test]
 fn recovery_and_backup_examples_work() {
-    let mut reader = Reader::install_by_hand(Shape::ONE_CLUSTER.processes());
-    REBUILDS.into_iter().for_each(|page| reader.follow(page));
+    let mut reader = PageRunner::install_by_hand(Shape::ONE_CLUSTER.processes());
+    REBUILDS.into_iter().for_each(|page| reader.run_page(page));
 }
 
 /// Maps each port prefix used in the pages (such as `700` for ports 7000 to 7009) to the prefix of a free block of ten
@@ -218,13 +218,13 @@ fn the_book_is_built() {
 }
 
 /// A simulated reader who types the commands of pages.
-struct Reader {
+struct PageRunner {
     shell: Shell,
     /// Substitutions applied to each command.
     replaced: Vec<(String, String)>,
 }
 
-impl Reader {
+impl PageRunner {
     fn new(servers: u32, replaced: &[(&str, String)]) -> Self {
         let replaced = replaced.iter().map(|(text, by)| ((*text).to_owned(), by.clone())).collect();
         Self { shell: Shell::open(servers), replaced }
@@ -235,7 +235,7 @@ impl Reader {
     fn install_by_hand(servers: u32) -> Self {
         let mut reader = Self::new(servers, &ports());
         reader.shell.run("export DBFS__SUPERNODE__PLACEMENT__HIGH_WATER_PERCENT=100");
-        reader.follow(BY_HAND);
+        reader.run_page(BY_HAND);
         reader
     }
 
@@ -243,18 +243,18 @@ impl Reader {
     ///
     /// # Panics
     /// The output or exit code of a command differs from the page.
-    fn follow(&mut self, page: &str) {
+    fn run_page(&mut self, page: &str) {
         for block in blocks(&read(page)) {
             match block {
                 Block::Run(commands) => {
-                    let (others, commands): (Vec<_>, Vec<_>) = commands.into_iter().partition(is_left_out);
+                    let (others, commands): (Vec<_>, Vec<_>) = commands.into_iter().partition(is_skipped);
                     for command in others {
                         skip_unavailable(
                             Unavailable::Operator,
                             &format!("{page}: type this on a real server: {}", command.text),
                         );
                     }
-                    commands.into_iter().for_each(|command| self.type_in(page, command));
+                    commands.into_iter().for_each(|command| self.run_command(page, command));
                 }
                 Block::Left(reason) => {
                     skip_unavailable(Unavailable::Operator, &format!("{page}: type a block by hand: {reason}"))
@@ -263,16 +263,16 @@ impl Reader {
         }
     }
 
-    fn type_in(&mut self, page: &str, mut command: Command) {
+    fn run_command(&mut self, page: &str, mut command: Command) {
         for (text, by) in &self.replaced {
             command.text = command.text.replace(text, by);
         }
         let mut attempt = || {
             let (printed, code) = self.shell.run(&command.text);
             println!("$ {}\n{printed}", command.text);
-            command.fits(&printed, code).then_some(())
+            command.matches_output(&printed, code).then_some(())
         };
-        if command.takes_a_moment() {
+        if command.needs_wait() {
             until(&command.text, attempt);
         } else {
             assert!(attempt().is_some(), "{page} shows a different result for: {}\n{}", command.text, command.shown);
@@ -280,7 +280,7 @@ impl Reader {
     }
 }
 
-fn is_left_out(command: &Command) -> bool {
+fn is_skipped(command: &Command) -> bool {
     LEFT_OUT.iter().any(|start| command.text.starts_with(start))
 }
 

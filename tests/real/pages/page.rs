@@ -32,7 +32,7 @@ pub(super) fn blocks(page: &str) -> Vec<Block> {
         if let Some(language) = line.strip_prefix("```") {
             let body: Vec<&str> = lines.by_ref().take_while(|line| *line != "```").collect();
             match language {
-                "console" => blocks.push(block(comment, console(&body))),
+                "console" => blocks.push(block(comment, parse_console_block(&body))),
                 "bash" => {
                     blocks.push(block(comment, vec![Command::silent(format!("(set -e\n{}\n)", body.join("\n")))]))
                 }
@@ -57,7 +57,7 @@ fn block(comment: &str, mut commands: Vec<Command>) -> Block {
 
 /// The commands of a `console` block. A command continues after a trailing backslash, and to the end of a
 /// here-document.
-fn console(body: &[&str]) -> Vec<Command> {
+fn parse_console_block(body: &[&str]) -> Vec<Command> {
     let mut commands: Vec<Command> = Vec::new();
     for line in body {
         match (line.strip_prefix("$ "), commands.last_mut()) {
@@ -81,13 +81,13 @@ impl Command {
     }
 
     /// Whether the page asks the reader to wait before this command succeeds.
-    pub(super) fn takes_a_moment(&self) -> bool {
+    pub(super) fn needs_wait(&self) -> bool {
         self.text.contains("after a few seconds")
     }
 
     /// Whether `printed` and the exit code match the page. The comparison is by word; a word with `...` matches any
     /// number of words.
-    pub(super) fn fits(&self, printed: &str, code: i32) -> bool {
+    pub(super) fn matches_output(&self, printed: &str, code: i32) -> bool {
         let words = |text: &'_ str| text.split_whitespace().map(str::to_owned).collect::<Vec<_>>();
         let succeeds = !self.shown.starts_with("error[");
         succeeds == (code == 0) && (self.shown.is_empty() || match_words(&words(&self.shown), &words(printed)))
@@ -116,7 +116,10 @@ fn page_parses_into_commands_and_expected_output() {
     assert_eq!(blocks(page), [Block::Run(first), Block::Left("slow".to_owned()), Block::Run(last)]);
 
     let status = command("dbfs status", "healthy  ... files\n...\n  a1  live\n");
-    assert!(status.fits("healthy 3 files\nnames\n  s1 live\n  a1   live\n", 0));
-    assert!(!status.fits("healthy 3 files\n  a1 dead\n", 0) && !status.fits("healthy 3 files\n  a1 live\n", 1));
-    assert!(command("x", "error[E_X]: ...\n").fits("error[E_X]: no\nhint: yes\n", 1));
+    assert!(status.matches_output("healthy 3 files\nnames\n  s1 live\n  a1   live\n", 0));
+    assert!(
+        !status.matches_output("healthy 3 files\n  a1 dead\n", 0)
+            && !status.matches_output("healthy 3 files\n  a1 live\n", 1)
+    );
+    assert!(command("x", "error[E_X]: ...\n").matches_output("error[E_X]: no\nhint: yes\n", 1));
 }

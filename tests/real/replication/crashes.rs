@@ -2,7 +2,7 @@
 use common::fail::VARIABLE;
 use dbfs_tests::until;
 
-use super::{Sites, destroy_cluster, other_than, wait_for_copies};
+use super::{Sites, destroy_cluster, other_cluster, wait_for_copies};
 use crate::fail_points::RECLAIM_SOON;
 use crate::settings::CHUNK;
 
@@ -34,7 +34,8 @@ fn crash_at_every_step(kills_all: bool) {
     let mut targets = Vec::new();
     for step in 0..STEPS.len() {
         sites.run(&format!("bucket create step-{step}")).ok();
-        targets.push(other_than(sites.upload(&format!("/step-{step}/file"), CHUNK + 1)["cluster"].as_str().unwrap()));
+        targets
+            .push(other_cluster(sites.upload(&format!("/step-{step}/file"), CHUNK + 1)["cluster"].as_str().unwrap()));
     }
     for (step, (is_supernode, point)) in STEPS.into_iter().enumerate() {
         let armed = if is_supernode { supernode.clone() } else { format!("{}-1", targets[step]) };
@@ -60,7 +61,7 @@ fn crash_at_every_step(kills_all: bool) {
             (0..2).all(|at| status["clusters"][at]["chunks"] == 2 * STEPS.len()) && status["uploads_open"] == 0;
         if is_clean { Ok(()) } else { Err(status.to_string()) }
     });
-    destroy_cluster(&mut sites.installation, other_than(targets[0]));
+    destroy_cluster(&mut sites.installation, other_cluster(targets[0]));
     sites.check_files();
 }
 
@@ -79,7 +80,7 @@ fn sync_upload_survives_the_death_of_each_party_during_its_copy() {
         let target = if now[0] > before[0] { "alpha" } else { "beta" };
         let victim = match party {
             "supernode" => sites.installation.processes[0].name.clone(),
-            "source" => format!("{}-1", other_than(target)),
+            "source" => format!("{}-1", other_cluster(target)),
             _ => format!("{target}-1"),
         };
         sites.installation.restart(&victim, &[]);
@@ -93,7 +94,7 @@ fn sync_upload_survives_the_death_of_each_party_during_its_copy() {
 #[test]
 fn copy_of_a_file_that_is_deleted_while_the_target_is_down_leaves_no_open_upload() {
     let mut sites = Sites::start(2, 1, RECLAIM_SOON);
-    let target = format!("{}-1", other_than(sites.upload("/admin/file", CHUNK + 1)["cluster"].as_str().unwrap()));
+    let target = format!("{}-1", other_cluster(sites.upload("/admin/file", CHUNK + 1)["cluster"].as_str().unwrap()));
     sites.installation.restart(&target, &[(VARIABLE, "replication.located")]);
     sites.run("bucket set admin --clusters 2").ok();
     until("the target to die", || {

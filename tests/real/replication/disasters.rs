@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use dbfs_tests::{Effect, Ran, Relay, Rule, until, write_generated};
 use parking_lot::Mutex;
 
-use super::{LENGTHS, Sites, destroy_cluster, other_than, wait_for_copies};
-use crate::restart::Ending;
+use super::{LENGTHS, Sites, destroy_cluster, other_cluster, wait_for_copies};
+use crate::restart::StopOnDrop;
 use crate::settings::CHUNK;
 
 #[test]
@@ -31,7 +31,7 @@ fn sync_bucket_loses_no_acknowledged_file_and_regains_its_copies() {
         }
     };
     std::thread::scope(|scope| {
-        let _ending = Ending(&is_over);
+        let _ending = StopOnDrop(&is_over);
         let _clients = [1, 2, 3].map(|client| scope.spawn(move || upload_until_over(client)));
         until("some uploads", || acknowledged.lock().len() >= 9);
         destroy_cluster(&mut sites.installation, lost);
@@ -42,7 +42,7 @@ fn sync_bucket_loses_no_acknowledged_file_and_regains_its_copies() {
     until("the retirement", || sites.installation.try_run(["cluster", "retire", lost, "--yes"]));
     wait_for_copies(&sites.installation);
     assert_eq!(sites.run("replication status --json").ok().json()["files_lost"], 0);
-    destroy_cluster(&mut sites.installation, other_than(lost));
+    destroy_cluster(&mut sites.installation, other_cluster(lost));
     sites.check_files();
 }
 
@@ -94,6 +94,6 @@ fn download_continues_in_the_other_cluster() {
     output.read_to_end(&mut content).unwrap();
     Ran::from(download.wait_with_output().unwrap()).ok();
     assert!(content == std::fs::read(sites.source()).unwrap());
-    let survivor = format!("{}-1", other_than(first));
+    let survivor = format!("{}-1", other_cluster(first));
     assert!(sites.installation.metric_with(&survivor, "dbfs_requests_total", "GetManifest") > 0.0);
 }

@@ -99,6 +99,6 @@ fn destroy_cluster(installation: &mut Installation, cluster: &str) {
     }
 }
 
-fn other_than(cluster: &str) -> &'static str {
+fn other_cluster(cluster: &str) -> &'static str {
     if cluster == "alpha" { "beta" } else { "alpha" }
 }

@@ -1,7 +1,7 @@
 //! Repair from another cluster, drains, and reclaiming space.
 use dbfs_tests::{Ran, until};
 
-use super::{LENGTHS, Sites, destroy_cluster, kill_cluster, other_than, wait_for_copies};
+use super::{LENGTHS, Sites, destroy_cluster, kill_cluster, other_cluster, wait_for_copies};
 use crate::fail_points::RECLAIM_SOON;
 use crate::repair::damage;
 use crate::settings::{CHUNK, SCRUB_SOON};
@@ -72,7 +72,7 @@ fn drain_moves_files_and_trash_to_the_other_cluster() {
     sites.run("replication limit 8MiB").ok();
     assert!(matches!(sites.run(&format!("cluster retire {drained} --yes")), Ran { code: 6, .. }));
     sites.run(&format!("cluster drain {drained} --wait")).ok();
-    assert_eq!(sites.upload("/admin/new", 1000)["cluster"], other_than(&drained));
+    assert_eq!(sites.upload("/admin/new", 1000)["cluster"], other_cluster(&drained));
     sites.run(&format!("cluster retire {drained} --yes")).ok();
     destroy_cluster(&mut sites.installation, &drained);
     sites.run(&format!("trash restore {trashed}")).ok();

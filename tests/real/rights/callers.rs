@@ -47,7 +47,7 @@ impl Caller {
         let authority = Authority::open_or_create(&installation.data().join("ca")).unwrap();
         let own = installation.scratch().join(name);
         authority.issue(role, &[], &own).unwrap();
-        Self::identified(name, rights, &own)
+        Self::with_identity(name, rights, &own)
     }
 
     /// A caller whose certificate is signed by the installation's CA, but has no role in its subject. Only the
@@ -65,7 +65,7 @@ impl Caller {
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
         let signed = params.signed_by(&key(&own.join("node.key")), &Issuer::new(issuer, key(&ca.join("ca.key"))));
         std::fs::write(own.join("node.pem"), signed.unwrap().pem()).unwrap();
-        Self::identified("a client with a certificate", &[], &own)
+        Self::with_identity("a client with a certificate", &[], &own)
     }
 
     /// A caller that trusts this installation but presents a supernode certificate from another installation.
@@ -75,11 +75,11 @@ impl Caller {
         let authority = Authority::open_or_create(&installation.scratch().join("other-ca")).unwrap();
         authority.issue(&Role::Supernode, &[], &own).unwrap();
         std::fs::copy(installation.data().join("ca/ca.pem"), own.join("ca.pem")).unwrap();
-        Self::identified("a process of another installation", &[], &own)
+        Self::with_identity("a process of another installation", &[], &own)
     }
 
     /// A caller with the identity in the directory `identity`.
-    pub(crate) fn identified(name: &'static str, rights: &'static [&'static str], identity: &Path) -> Self {
+    pub(crate) fn with_identity(name: &'static str, rights: &'static [&'static str], identity: &Path) -> Self {
         let identity = Identity::load(identity).unwrap();
         let config = |alpn| Arc::new(identity.client_config(alpn).unwrap());
         Self::with(name, rights, config(ALPN_CONTROL), config(ALPN_BULK))
@@ -107,10 +107,10 @@ impl Caller {
     }
 
     /// Whether the caller meets a requirement such as `list + write or admin`.
-    pub(crate) fn holds(&self, required: &str) -> bool {
+    pub(crate) fn has_rights(&self, required: &str) -> bool {
         let has = |right| {
             self.rights.contains(&right)
-                || (right == "bucket access" && self.holds("list or read or write or delete or manage"))
+                || (right == "bucket access" && self.has_rights("list or read or write or delete or manage"))
         };
         required.split(" or ").any(|all| all.split(" + ").all(has))
     }

@@ -652,7 +652,7 @@ pub(crate) async fn prepare(installation: &mut Installation) -> (World, Vec<Call
     other.read_grant = other.write_grant.clone();
     let primary = plans[0].primary.clone().unwrap();
     let identity = installation.data().join("alpha-1/identity");
-    let member = Caller::identified("a node", &["node", "cluster", "cluster certificate", "named node"], &identity);
+    let member = Caller::with_identity("a node", &["node", "cluster", "cluster certificate", "named node"], &identity);
     let asked = raft::DescribeRequest { envelope: envelope(&found.cluster_id, 0), ..raft::DescribeRequest::default() };
     let mut to_raft = RaftClient::new(member.channel(&node, &Role::Chunkserver("alpha".to_owned())));
     let described = to_raft.describe(asked).await.unwrap().into_inner();
@@ -687,7 +687,7 @@ pub(crate) async fn prepare(installation: &mut Installation) -> (World, Vec<Call
     let shared = world.sharing.callers(installation).await;
     // This check logs in, so it runs while tokens still have their normal lifetime.
     world.objects.check_paths(installation).await;
-    let expired = expired(installation, &world, &owner).await;
+    let expired = expired_caller(installation, &world, &owner).await;
     let process = |name, rights, role| Caller::process(installation, name, rights, &role);
     let chunkserver = |cluster: &str| Role::Chunkserver(cluster.to_owned());
     let callers = vec![
@@ -747,7 +747,7 @@ async fn join(node: &str, caller: &Caller, identity: &Path, cluster: &Bytes) -> 
 
 /// Returns the owner as a caller whose token, tickets and grants have expired. Restarts the supernode with short
 /// credential lifetimes, so that they expire quickly.
-async fn expired(installation: &mut Installation, world: &World, owner: &Caller) -> Caller {
+async fn expired_caller(installation: &mut Installation, world: &World, owner: &Caller) -> Caller {
     let short = ["TOKEN", "UPLOAD_TICKET", "READ_TICKET"]
         .map(|what| (format!("DBFS__SUPERNODE__TIMINGS__{what}_LIFETIME"), "100ms"));
     let name = installation.processes[0].name.clone();

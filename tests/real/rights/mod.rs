@@ -70,7 +70,7 @@ async fn access_of_every_caller_matches_the_rights_table() {
                 let expected = match right.as_str() {
                     "none" => Outcome::NotServed,
                     "anyone" => Outcome::Allowed,
-                    right if caller.holds(right) => Outcome::Allowed,
+                    right if caller.has_rights(right) => Outcome::Allowed,
                     _ => Outcome::Refused,
                 };
                 let found = outcome(&world, caller, port, method).await;
@@ -83,7 +83,7 @@ async fn access_of_every_caller_matches_the_rights_table() {
             let right = grants.get(table::name(operation)).expect("permissions.md has a row for each grant");
             let done = calls::transfer(&world, caller, operation).await;
             let is_refused = done.as_ref().is_err_and(|error| matches!(error.kind(), Kind::Denied | Kind::Stale));
-            if is_refused == caller.holds(right) || (done.is_err() && !is_refused) {
+            if is_refused == caller.has_rights(right) || (done.is_err() && !is_refused) {
                 wrong.push(format!("{operation:?} needs '{right}', and {} gets {done:?}", caller.name));
             }
         }

@@ -16,12 +16,12 @@ use super::calls::{add_user, hello, open};
 use super::stores::STORE;
 
 /// Rights as named in `docs/reference/permissions.md`.
-type Held = &'static [&'static str];
+type RightNames = &'static [&'static str];
 
-const KEY_WITH_ALL: Held = &["user", "list", "read", "write", "delete", "manage"];
+const KEY_WITH_ALL: RightNames = &["user", "list", "read", "write", "delete", "manage"];
 
 /// One grantee per right, to show which right is sufficient for a method.
-const GRANTEES: [(&str, Rights, Held); 5] = [
+const GRANTEES: [(&str, Rights, RightNames); 5] = [
     ("lister", Rights::LIST, &["user", "login", "list"]),
     ("reader", Rights::READ, &["user", "login", "read"]),
     ("writer", Rights::WRITE, &["user", "login", "write"]),
@@ -30,7 +30,7 @@ const GRANTEES: [(&str, Rights, Held); 5] = [
 ];
 
 /// Access keys of the owner that each lack one right, to show which rights are necessary for a method.
-const KEYS_WITHOUT: [(&str, Rights, Held); 5] = [
+const KEYS_WITHOUT: [(&str, Rights, RightNames); 5] = [
     ("a key without list", Rights::LIST, &["user", "read", "write", "delete", "manage"]),
     ("a key without read", Rights::READ, &["user", "list", "write", "delete", "manage"]),
     ("a key without write", Rights::WRITE, &["user", "list", "read", "delete", "manage"]),
@@ -39,7 +39,7 @@ const KEYS_WITHOUT: [(&str, Rights, Held); 5] = [
 ];
 
 /// Keys with all rights: the caller's name, the key's user and path, and the effective rights in `/owner`.
-const FULL_KEYS: [(&str, &str, &str, Held); 5] = [
+const FULL_KEYS: [(&str, &str, &str, RightNames); 5] = [
     ("a key of the owner", "owner", "/owner", KEY_WITH_ALL),
     ("a key of an administrator", "admin", "/", &["user", "root key", "list", "read", "write", "delete", "manage"]),
     ("a key of an administrator for another bucket", "admin", "/other", &["user"]),
@@ -48,7 +48,7 @@ const FULL_KEYS: [(&str, &str, &str, Held); 5] = [
 ];
 
 /// Keys for `/` with all rights except `manage`: the caller's name, the key's user, and the rights in `/owner`.
-const DEFAULT_KEYS: [(&str, &str, Held); 2] = [
+const DEFAULT_KEYS: [(&str, &str, RightNames); 2] = [
     ("a default key of the owner", "owner", &["user", "root key", "configure", "list", "read", "write", "delete"]),
     ("a default key of a grantee", "reader", &["user", "root key", "read"]),
 ];
@@ -208,7 +208,7 @@ impl Sharing {
     /// Opens an upload and saves its progress, as `caller` if they may write, and otherwise as the owner.
     async fn begin_upload(&self, caller: &Caller) -> access::SaveUploadProgressRequest {
         let mut names = NamesClient::new(self.supernode.clone());
-        let uploader = if caller.holds("write") { caller } else { &self.owner };
+        let uploader = if caller.has_rights("write") { caller } else { &self.owner };
         let time = names.hello(hello()).await.unwrap().into_inner().names_time_millis;
         let opening = open(time, "/owner/resumable", Random::system().bytes());
         let opened =

@@ -67,12 +67,12 @@ pub(crate) fn methods() -> BTreeMap<String, Rights> {
         .map(|(name, cells)| (name, Rights { at_supernode: cells[0].clone(), at_chunkserver: cells[1].clone() }))
         .collect();
     let named: BTreeSet<String> = found.keys().map(|name| name.split(' ').next().unwrap().to_owned()).collect();
-    assert_eq!(named, declared(), "{PERMISSIONS} has a row for each method, and no other");
+    assert_eq!(named, declared_methods(), "{PERMISSIONS} has a row for each method, and no other");
     found
 }
 
 /// The methods that the `.proto` files declare.
-fn declared() -> BTreeSet<String> {
+fn declared_methods() -> BTreeSet<String> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().join("proto/proto");
     let mut methods = BTreeSet::new();
     for entry in std::fs::read_dir(folder).unwrap() {

@@ -1,10 +1,10 @@
 //! Salvage with damaged and missing parts.
 
-use super::stopped::{Stopped, files_in, lines, pre_release_files};
+use super::stopped::{StoppedInstallation, expected_file, files_in, pre_release_files};
 
 #[test]
 fn intact_parts_of_damaged_copies_are_combined() {
-    let stopped = Stopped::pre_release();
+    let stopped = StoppedInstallation::pre_release();
     stopped.remove(&["alpha-", "/group/"]);
     stopped.remove(&["data/", "identity"]);
     // Damage both copies of each file: `large` in different blocks, `packed` in the headers, `report` in the trailers.
@@ -16,7 +16,7 @@ fn intact_parts_of_damaged_copies_are_combined() {
 
 #[test]
 fn unverifiable_files_are_listed_and_not_written() {
-    let stopped = Stopped::pre_release();
+    let stopped = StoppedInstallation::pre_release();
     stopped.damage("large", [4_000_000, 4_000_001]);
     // With no usable trailers, only the file's digest reveals the damage.
     stopped.damage("packed", [50, 50]);
@@ -33,7 +33,7 @@ fn unverifiable_files_are_listed_and_not_written() {
 
 #[test]
 fn lagging_tables_are_completed_from_the_log_of_another_member() {
-    let stopped = Stopped::pre_release();
+    let stopped = StoppedInstallation::pre_release();
     stopped.remove(&["supernode-1"]);
     stopped.remove(&["supernode-2", "state-"]);
     let (files, ran) = stopped.salvage(0);
@@ -48,12 +48,14 @@ fn lagging_tables_are_completed_from_the_log_of_another_member() {
 
 #[test]
 fn files_without_names_go_to_lost_and_found() {
-    let stopped = Stopped::pre_release();
+    let stopped = StoppedInstallation::pre_release();
     for removed in ["supernode-", "/group/"] {
         stopped.remove(&[removed]);
         let (files, _) = stopped.salvage(9);
         assert!(files.keys().all(|path| path.starts_with("lost+found/")), "{files:?}");
-        for (path, digest) in [lines("admin/before/packed", "packed", 100), lines("ann/report", "report", 70_000)] {
+        for (path, digest) in
+            [expected_file("admin/before/packed", "packed", 100), expected_file("ann/report", "report", 70_000)]
+        {
             assert_eq!(files[&format!("lost+found/{path}")], digest);
         }
     }
@@ -61,7 +63,7 @@ fn files_without_names_go_to_lost_and_found() {
 
 #[test]
 fn damaged_page_of_the_only_tables_causes_no_silent_loss() {
-    let stopped = Stopped::of("level-5.tar.gz");
+    let stopped = StoppedInstallation::from_fixture("level-5.tar.gz");
     let (all, _) = stopped.salvage(0);
     stopped.remove(&["log.db"]);
     stopped.remove(&["supernode-2"]);

@@ -5,7 +5,7 @@ use std::path::Path;
 use dbfs_tests::{Installation, Shape};
 use serde_json::Value;
 
-use super::stopped::{Files, Stopped, files_in};
+use super::stopped::{Files, StoppedInstallation, files_in};
 use crate::history_fixture::{self, BUCKET, IDS_FILE};
 use crate::settings::SMALL_SEGMENTS;
 
@@ -26,7 +26,7 @@ fn shared_content_and_earlier_versions_are_salvaged() {
     history_fixture::check(&source);
     source.run(["down", "--data", source.data().to_str().unwrap()]).ok();
     source.kill_all();
-    let copy = Stopped::copy_of(&source.data());
+    let copy = StoppedInstallation::copy_of(&source.data());
     drop(source);
     let earlier = history_fixture::earlier(&std::fs::read_to_string(copy.path("data").join(IDS_FILE)).unwrap());
 
@@ -74,8 +74,8 @@ fn check_migration(data: &Path, mut earlier: Vec<&str>) {
 }
 
 /// Damage to any table triggers the search for unnamed versions. That search must skip parts and the sources of copies.
-fn check_damaged_table(intact: &Stopped) {
-    let stopped = Stopped::copy_of(&intact.path("data"));
+fn check_damaged_table(intact: &StoppedInstallation) {
+    let stopped = StoppedInstallation::copy_of(&intact.path("data"));
     stopped.remove(&["supernode-", "log.db"]);
     let state = stopped.find(&["supernode-", "state-"]).into_iter().find(|path| path.extension().unwrap() == "db");
     let tables = rusqlite::Connection::open(state.as_ref().unwrap()).unwrap();

@@ -3,12 +3,12 @@
 use dbfs_tests::{Installation, Ran, Shape, until};
 use serde_json::{Value, json};
 
-use super::stopped::{Files, Stopped, files_in, lines, pre_release_files};
+use super::stopped::{Files, StoppedInstallation, expected_file, files_in, pre_release_files};
 use crate::upgrade::PASSWORD;
 
 const SHAPE: Shape = Shape { supernodes: 1, clusters: 1, nodes: 2 };
 
-fn salvage(target: &Installation, source: &Stopped, options: &[&str]) -> Ran {
+fn salvage(target: &Installation, source: &StoppedInstallation, options: &[&str]) -> Ran {
     target.run([&["salvage", source.path("data").to_str().unwrap(), "--to", "local:/"], options].concat())
 }
 
@@ -39,7 +39,7 @@ fn download(target: &Installation) -> Files {
 
 #[test]
 fn starting_on_pre_release_data_names_salvage() {
-    let stopped = Stopped::pre_release();
+    let stopped = StoppedInstallation::pre_release();
     std::fs::write(stopped.path("new.yaml"), "supernode: {data_dir: data/supernode-3/data}").unwrap();
     for command in [
         "up --detach --data data",
@@ -54,7 +54,7 @@ fn starting_on_pre_release_data_names_salvage() {
 
 #[test]
 fn pre_release_data_is_migrated_despite_a_crash() {
-    let (source, target) = (Stopped::pre_release(), Installation::start(SHAPE));
+    let (source, target) = (StoppedInstallation::pre_release(), Installation::start(SHAPE));
     salvage(&target, &source, &["-n"]).ok();
     assert_eq!(target.run(["list", "/admin"]).ok().out, "");
     assert_eq!(fields(target.run(["user", "list", "--json"]), &["name"]), json!([["admin"]]));
@@ -85,13 +85,13 @@ fn pre_release_data_is_migrated_despite_a_crash() {
     target.run(["trash", "empty", "--yes", "/ann"]).ok();
     // The original paths of both trash items are now occupied. Another salvage must not overwrite what is there.
     salvage(&target, &source, &[]).ok();
-    expected.extend([lines("ann/old/sub/deleted", "deleted", 200)]);
+    expected.extend([expected_file("ann/old/sub/deleted", "deleted", 200)]);
     assert_eq!(download(&target), expected);
 }
 
 #[test]
 fn groups_grants_and_restrictions_are_carried_over() {
-    let (source, target) = (Stopped::of("level-7.tar.gz"), Installation::start(SHAPE));
+    let (source, target) = (StoppedInstallation::from_fixture("level-7.tar.gz"), Installation::start(SHAPE));
     until("the supernodes to support restrictions", || target.try_run(["share", "list"]));
     target.run(["bucket", "create", "ann"]).ok();
     assert_eq!(salvage(&target, &source, &[]).code, 6, "the bucket has another owner");

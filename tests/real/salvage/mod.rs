@@ -12,13 +12,13 @@ use crate::tier::fixture::{MOVED, OBJECTS};
 use crate::upgrade::{
     CACHED, CACHED_BYTES, LENGTHS, MINIMAL, SMALL_BYTES, SMALL_FILES, UPDATED, UPDATED_DIGEST_FILE, released_fixtures,
 };
-use stopped::{Files, Stopped, files_in, lines, pre_release_files};
+use stopped::{Files, StoppedInstallation, expected_file, files_in, pre_release_files};
 
 #[test]
 fn every_released_format_is_salvaged() {
     for archive in released_fixtures() {
         let name = archive.file_name().unwrap().to_str().unwrap();
-        let stopped = Stopped::of(name);
+        let stopped = StoppedInstallation::from_fixture(name);
         let digest = |length, seed| write_generated(&stopped.path("source"), length, seed);
         let mut expected = Files::from(LENGTHS.map(|length| (format!("admin/kept/{length}"), digest(length, length))));
         if name == "level-1.tar.gz" {
@@ -48,7 +48,7 @@ fn every_released_format_is_salvaged() {
 
 #[test]
 fn second_run_completes_the_first_and_replaces_nothing() {
-    let stopped = Stopped::pre_release();
+    let stopped = StoppedInstallation::pre_release();
     assert!(stopped.run("salvage -n data --to out").ok().out.starts_with("would salvage 4 files"));
     assert!(!stopped.path("out").exists());
     stopped.run("salvage data --to out").ok();
@@ -61,16 +61,16 @@ fn second_run_completes_the_first_and_replaces_nothing() {
     let ran = stopped.run("salvage data --trash --to out");
     assert!(ran.code == 9 && ran.out.contains("not salvaged: /admin/after/packed"), "{}", ran.out);
     expected.extend([
-        lines("admin/after/packed", "mine", 100),
-        lines(".trash/1/ann/report", "draft", 300),
-        lines(".trash/2/ann/old/sub/deleted", "deleted", 200),
+        expected_file("admin/after/packed", "mine", 100),
+        expected_file(".trash/1/ann/report", "draft", 300),
+        expected_file(".trash/2/ann/old/sub/deleted", "deleted", 200),
     ]);
     assert_eq!(files_in(&stopped.path("out")), expected);
 }
 
 #[test]
 fn bad_arguments_are_refused_before_anything_is_written() {
-    let (stopped, other) = (Stopped::pre_release(), Stopped::of("0.1.0.tar.gz"));
+    let (stopped, other) = (StoppedInstallation::pre_release(), StoppedInstallation::from_fixture("0.1.0.tar.gz"));
     std::os::unix::fs::symlink("data/alpha-1", stopped.path("link")).unwrap();
     std::os::unix::fs::symlink(other.path("data"), stopped.path("other")).unwrap();
     for (arguments, code) in [

@@ -21,25 +21,25 @@ pub(super) fn files_in(directory: &Path) -> Files {
 }
 
 /// The path and the digest of a file that `write_pre_release.sh` creates.
-pub(super) fn lines(path: &str, word: &str, bytes: usize) -> (String, String) {
+pub(super) fn expected_file(path: &str, word: &str, bytes: usize) -> (String, String) {
     let text = format!("{word}\n").repeat(bytes / word.len() + 1);
     (path.to_owned(), blake3::hash(&text.as_bytes()[..bytes]).to_string())
 }
 
 pub(super) fn pre_release_files() -> Files {
     Files::from([
-        lines("admin/empty", "empty", 0),
-        lines("admin/large", "large", 5_000_000),
-        lines("admin/after/packed", "packed", 100),
-        lines("ann/report", "report", 70_000),
+        expected_file("admin/empty", "empty", 0),
+        expected_file("admin/large", "large", 5_000_000),
+        expected_file("admin/after/packed", "packed", 100),
+        expected_file("ann/report", "report", 70_000),
     ])
 }
 
 /// A working directory with the installation in `data`.
-pub(super) struct Stopped(TempDir);
+pub(super) struct StoppedInstallation(TempDir);
 
-impl Stopped {
-    pub(super) fn of(fixture: &str) -> Self {
+impl StoppedInstallation {
+    pub(super) fn from_fixture(fixture: &str) -> Self {
         let stopped = Self(tempfile::tempdir().unwrap());
         unpack(&fixtures().join(fixture), &stopped.path("data"));
         stopped
@@ -53,7 +53,7 @@ impl Stopped {
     }
 
     pub(super) fn pre_release() -> Self {
-        Self::of(PRE_RELEASE)
+        Self::from_fixture(PRE_RELEASE)
     }
 
     pub(super) fn path(&self, name: &str) -> PathBuf {

@@ -3,14 +3,14 @@
 use common::fail::VARIABLE;
 use dbfs_tests::{Role, until};
 
-use super::{LENGTH, RECLAIM_SOON, THREE_NODES, Tiered};
+use super::{LENGTH, RECLAIM_SOON, THREE_NODES, TierFixture};
 use crate::fail_points::restart_all;
 
 /// An upload can reach S3 after its leader has died. Only an audit finds such an object.
 const AUDIT_SOON: &[(&str, &str)] = &[("DBFS__CHUNKSERVER__TIER__AUDIT_PERIOD", "2s")];
 
 /// Runs `command`, and waits until a node dies at `point`. Then kills and restarts the S3 server and all nodes.
-fn crash_at(tiered: &mut Tiered, point: &str, command: &str) {
+fn crash_at(tiered: &mut TierFixture, point: &str, command: &str) {
     restart_all(&mut tiered.installation, Role::Chunkserver, &[(VARIABLE, point)]);
     tiered.run(command).ok();
     until(point, || tiered.installation.processes.iter().any(|process| !process.is_running()));
@@ -19,26 +19,26 @@ fn crash_at(tiered: &mut Tiered, point: &str, command: &str) {
 }
 
 /// Waits until all files are moved, and the S3 bucket holds exactly their objects.
-fn wait_until_moved(tiered: &Tiered, point: &str) {
+fn wait_until_moved(tiered: &TierFixture, point: &str) {
     let files = tiered.files.len() as u64;
     tiered.wait_for_status(&format!("the move to finish after {point}"), |status| {
         let listed = tiered.objects.list("chunks").len() as u64;
         status["moved_bytes"] == files * LENGTH && status["objects"] == listed && listed == files * 3
     });
-    tiered.settle();
+    tiered.wait_until_idle();
     tiered.installation.wait_until_healthy();
 }
 
 #[test]
 fn death_at_every_step_loses_no_file_and_leaks_no_object() {
-    let Some(mut tiered) = Tiered::start(THREE_NODES, &[RECLAIM_SOON, AUDIT_SOON]) else { return };
+    let Some(mut tiered) = TierFixture::start(THREE_NODES, &[RECLAIM_SOON, AUDIT_SOON]) else { return };
     for step in ["begun", "uploaded", "verified", "recorded", "reverified"] {
         tiered.run(&format!("bucket create {step}")).ok();
         tiered.upload(&format!("/{step}/file"), LENGTH);
         let (point, policy) = (format!("tier.{step}"), format!("bucket set {step} --tier cold --tier-mode"));
         if step == "reverified" {
             tiered.run(&format!("{policy} mirror")).ok();
-            tiered.settle();
+            tiered.wait_until_idle();
         }
         crash_at(&mut tiered, &point, &format!("{policy} move"));
         wait_until_moved(&tiered, &point);
@@ -61,7 +61,7 @@ fn death_at_every_step_loses_no_file_and_leaks_no_object() {
 
 #[test]
 fn audit_deletes_an_object_that_arrives_late_but_no_foreign_object() {
-    let Some(mut tiered) = Tiered::start(super::ONE_NODE, &[AUDIT_SOON]) else { return };
+    let Some(mut tiered) = TierFixture::start(super::ONE_NODE, &[AUDIT_SOON]) else { return };
     tiered.upload("/admin/file", 70_000);
     tiered.set_mode("mirror");
     let (name, content) = tiered.objects.read_all("chunks").remove(0);
@@ -73,6 +73,6 @@ fn audit_deletes_an_object_that_arrives_late_but_no_foreign_object() {
     foreign.iter().for_each(|(name, _)| tiered.objects.put(name, b"x"));
     tiered.objects.put(&name, &content);
     until("the late object to be deleted", || tiered.objects.list("chunks").iter().all(|object| object.0 != name));
-    tiered.run_to_end("tier verify cold").ok();
+    tiered.run_with_timeout("tier verify cold").ok();
     assert_eq!(tiered.objects.list("chunks"), foreign);
 }

@@ -5,7 +5,7 @@ use serde_json::json;
 
 use super::objects::Objects;
 use super::proxy::Fault;
-use super::{CHUNK, LENGTH, ONE_NODE, RECLAIM_SOON, THREE_NODES, Tiered};
+use super::{CHUNK, LENGTH, ONE_NODE, RECLAIM_SOON, THREE_NODES, TierFixture};
 use crate::repair::{damage, holders};
 use crate::settings::{Overrides, SCRUB_SOON};
 
@@ -14,7 +14,7 @@ const SHORT_TIMEOUT: Overrides = &[("DBFS__CHUNKSERVER__TIER__TIMEOUT", "3s")];
 
 #[test]
 fn failing_server_is_reported_while_uploads_continue_and_replicas_stay() {
-    let Some(mut tiered) = Tiered::start(ONE_NODE, &[SHORT_TIMEOUT]) else { return };
+    let Some(mut tiered) = TierFixture::start(ONE_NODE, &[SHORT_TIMEOUT]) else { return };
     tiered.set_mode("move");
     // `None` stands for a killed server.
     for (moved, fault) in (0..).zip([None, Some(Fault::Hang), Some(Fault::Throttle), Some(Fault::Corrupt)]) {
@@ -29,7 +29,7 @@ fn failing_server_is_reported_while_uploads_continue_and_replicas_stay() {
         });
         assert!(status["moved_bytes"] == moved * LENGTH && tiered.has_replicas(&path, 1), "{fault:?}: {status}");
         assert!(tiered.download(&path).unwrap() == tiered.files[&path]);
-        until("the metric of the alert", || tiered.total("dbfs_tier_failing") == 1);
+        until("the metric of the alert", || tiered.metric_sum("dbfs_tier_failing") == 1);
         until("a problem in `dbfs status`", || tiered.run("status").out.contains("tier cold: "));
 
         match fault {
@@ -46,7 +46,7 @@ fn failing_server_is_reported_while_uploads_continue_and_replicas_stay() {
 #[test]
 fn replicas_of_a_moved_file_are_not_dropped_while_the_tier_fails() {
     let delay = &[("DBFS__CHUNKSERVER__TIMINGS__DROP_DELAY", "15s")];
-    let Some(mut tiered) = Tiered::start(ONE_NODE, &[RECLAIM_SOON, delay]) else { return };
+    let Some(mut tiered) = TierFixture::start(ONE_NODE, &[RECLAIM_SOON, delay]) else { return };
     tiered.run("bucket create local").ok();
     tiered.upload("/local/file", 100);
     tiered.upload(FILE, LENGTH);
@@ -67,7 +67,7 @@ fn replicas_of_a_moved_file_are_not_dropped_while_the_tier_fails() {
 fn reads_that_wait_for_a_hung_server_do_not_block_reads_of_replicas() {
     let settings =
         &[("DBFS__CHUNKSERVER__DATA_PLANE__GETS_IN_FLIGHT_MAX", "4"), ("DBFS__CHUNKSERVER__TIER__TIMEOUT", "5m")];
-    let Some(mut tiered) = Tiered::start(ONE_NODE, &[RECLAIM_SOON, settings]) else { return };
+    let Some(mut tiered) = TierFixture::start(ONE_NODE, &[RECLAIM_SOON, settings]) else { return };
     tiered.upload(FILE, 8 * CHUNK);
     tiered.set_mode("move");
     tiered.wait_until_dropped();
@@ -76,9 +76,9 @@ fn reads_that_wait_for_a_hung_server_do_not_block_reads_of_replicas() {
     tiered.proxy.set(Fault::Hang);
     let target = tiered.installation.scratch().join("waiting");
     let waiting = tiered.installation.command().args(["download", FILE]).arg(&target).spawn().unwrap();
-    until("a read to wait for S3", || tiered.total("dbfs_read_cache_gets_total") > 0);
+    until("a read to wait for S3", || tiered.metric_sum("dbfs_read_cache_gets_total") > 0);
     let local = target.with_file_name("local");
-    tiered.run_to_end(&format!("download /local/file {}", local.display())).ok();
+    tiered.run_with_timeout(&format!("download /local/file {}", local.display())).ok();
     assert!(std::fs::read(local).unwrap() == tiered.files["/local/file"]);
     tiered.proxy.set(Fault::None);
     tiered.installation.supervise(waiting, "the download").0.ok();
@@ -87,16 +87,16 @@ fn reads_that_wait_for_a_hung_server_do_not_block_reads_of_replicas() {
 
 #[test]
 fn missing_and_damaged_objects_are_found_and_replaced() {
-    let Some(mut tiered) = Tiered::start(ONE_NODE, &[RECLAIM_SOON]) else { return };
+    let Some(mut tiered) = TierFixture::start(ONE_NODE, &[RECLAIM_SOON]) else { return };
     tiered.upload(FILE, LENGTH);
     tiered.set_mode("mirror");
     let objects = tiered.objects.read_all("chunks");
     tiered.objects.delete(&objects[0].0);
     tiered.objects.put_damaged(&objects[1].0, &objects[1].1);
-    let ran = tiered.run_to_end("tier verify cold --json");
+    let ran = tiered.run_with_timeout("tier verify cold --json");
     assert_eq!((ran.code, ran.json()), (8, json!({ "objects": 3, "missing": 1, "damaged": 1 })));
-    tiered.settle();
-    tiered.run_to_end("tier verify cold").ok();
+    tiered.wait_until_idle();
+    tiered.run_with_timeout("tier verify cold").ok();
 
     // A move must not rely on an earlier verification.
     tiered.objects.put_damaged(&objects[2].0, &objects[2].1);
@@ -107,7 +107,7 @@ fn missing_and_damaged_objects_are_found_and_replaced() {
 
 #[test]
 fn moved_file_is_read_and_repaired_from_the_replica_bucket() {
-    let Some(mut tiered) = Tiered::start(ONE_NODE, &[RECLAIM_SOON, SHORT_TIMEOUT]) else { return };
+    let Some(mut tiered) = TierFixture::start(ONE_NODE, &[RECLAIM_SOON, SHORT_TIMEOUT]) else { return };
     tiered.upload(FILE, LENGTH);
     tiered.set_mode("move");
     tiered.wait_until_dropped();
@@ -139,7 +139,7 @@ fn moved_file_is_read_and_repaired_from_the_replica_bucket() {
 
 #[test]
 fn file_whose_only_object_is_damaged_is_reported_until_the_object_is_restored() {
-    let Some(mut tiered) = Tiered::start(ONE_NODE, &[RECLAIM_SOON]) else { return };
+    let Some(mut tiered) = TierFixture::start(ONE_NODE, &[RECLAIM_SOON]) else { return };
     tiered.upload(FILE, 5 << 16);
     tiered.set_mode("move");
     tiered.wait_until_dropped();
@@ -159,14 +159,14 @@ fn file_whose_only_object_is_damaged_is_reported_until_the_object_is_restored() 
     until("the file to be listed", || tiered.run("heal status --files").out.contains(FILE));
 
     tiered.objects.put(&name, &content);
-    tiered.run_to_end("tier verify cold").ok();
+    tiered.run_with_timeout("tier verify cold").ok();
     tiered.assert_readable();
     until("`heal status` to omit the file", || !tiered.run("heal status --files").ok().out.contains(FILE));
 }
 
 #[test]
 fn block_that_is_damaged_in_every_replica_is_repaired_from_the_tier() {
-    let Some(mut tiered) = Tiered::start(THREE_NODES, &[RECLAIM_SOON, SCRUB_SOON]) else { return };
+    let Some(mut tiered) = TierFixture::start(THREE_NODES, &[RECLAIM_SOON, SCRUB_SOON]) else { return };
     tiered.upload(FILE, LENGTH);
     tiered.set_mode("mirror");
     tiered.run("heal pause").ok();

@@ -2,14 +2,14 @@
 
 use dbfs_tests::{Shape, until};
 
-use super::{CHUNK, LENGTH, ONE_NODE, RECLAIM_SOON, THREE_NODES, Tiered, WITH_CACHE};
+use super::{CHUNK, LENGTH, ONE_NODE, RECLAIM_SOON, THREE_NODES, TierFixture, WITH_CACHE};
 use crate::replication::{kill_cluster, wait_for_copies};
 
 const FILE: &str = "/admin/file";
 
 #[test]
-fn files_are_mirrored_then_moved_then_brought_back() {
-    let Some(mut tiered) = Tiered::start(THREE_NODES, &[RECLAIM_SOON, WITH_CACHE]) else { return };
+fn files_are_mirrored_then_moved_then_recalled() {
+    let Some(mut tiered) = TierFixture::start(THREE_NODES, &[RECLAIM_SOON, WITH_CACHE]) else { return };
     tiered.upload(FILE, LENGTH);
     tiered.upload("/admin/empty", 0);
     for mode in ["mirror", "move --tier-after 30d"] {
@@ -23,17 +23,17 @@ fn files_are_mirrored_then_moved_then_brought_back() {
     tiered.installation.wait_until_healthy();
     let (start, end) = (CHUNK as usize - 5, CHUNK as usize + 70_000);
     assert!(tiered.download(&format!("--range {start}-{end} {FILE}")).unwrap() == tiered.files[FILE][start..=end]);
-    assert!(tiered.total("dbfs_tier_read_bytes_total") < CHUNK, "a short range fetches only its blocks");
+    assert!(tiered.metric_sum("dbfs_tier_read_bytes_total") < CHUNK, "a short range fetches only its blocks");
     until("a read that the cache serves completely", || {
-        let before = tiered.total("dbfs_tier_read_bytes_total");
+        let before = tiered.metric_sum("dbfs_tier_read_bytes_total");
         tiered.assert_readable();
-        tiered.total("dbfs_tier_read_bytes_total") == before
+        tiered.metric_sum("dbfs_tier_read_bytes_total") == before
     });
 
     tiered.upload("/admin/uncached", LENGTH);
-    assert_eq!(tiered.settle()["moved_bytes"], 2 * LENGTH);
+    assert_eq!(tiered.wait_until_idle()["moved_bytes"], 2 * LENGTH);
     tiered.wait_until_dropped();
-    tiered.run_to_end("tier remove cold --yes").ok();
+    tiered.run_with_timeout("tier remove cold --yes").ok();
     assert_eq!(tiered.objects.list("chunks"), []);
     tiered.server.kill();
     assert!(tiered.has_replicas(FILE, 2) && tiered.has_replicas("/admin/uncached", 2));
@@ -42,10 +42,10 @@ fn files_are_mirrored_then_moved_then_brought_back() {
 
 #[test]
 fn tier_is_removed_while_every_node_still_has_a_leaving_replica() {
-    let Some(mut tiered) = Tiered::start(ONE_NODE, &[]) else { return };
+    let Some(mut tiered) = TierFixture::start(ONE_NODE, &[]) else { return };
     tiered.upload(FILE, LENGTH);
     tiered.set_mode("move");
-    tiered.run_to_end("tier remove cold --yes").ok();
+    tiered.run_with_timeout("tier remove cold --yes").ok();
     assert!(tiered.has_replicas(FILE, 1));
     tiered.assert_readable();
 }
@@ -53,7 +53,7 @@ fn tier_is_removed_while_every_node_still_has_a_leaving_replica() {
 #[test]
 fn small_chunks_are_packed_and_deleted_data_leaves_the_tier() {
     let repack_soon = &[("DBFS__CHUNKSERVER__TIER__REPACK_AFTER", "1s")];
-    let Some(mut tiered) = Tiered::start(ONE_NODE, &[RECLAIM_SOON, repack_soon]) else { return };
+    let Some(mut tiered) = TierFixture::start(ONE_NODE, &[RECLAIM_SOON, repack_soon]) else { return };
     let paths = Vec::from_iter((0..10).map(|number| format!("/admin/{number}")));
     paths.iter().for_each(|path| tiered.upload(path, 20_000));
     // Files that are still queued when the policy changes are packed one round before the others.
@@ -75,7 +75,7 @@ fn small_chunks_are_packed_and_deleted_data_leaves_the_tier() {
 
 #[test]
 fn moved_file_is_read_through_and_copied_to_another_cluster() {
-    let Some(mut tiered) = Tiered::start(Shape { clusters: 2, ..ONE_NODE }, &[RECLAIM_SOON]) else { return };
+    let Some(mut tiered) = TierFixture::start(Shape { clusters: 2, ..ONE_NODE }, &[RECLAIM_SOON]) else { return };
     tiered.upload(FILE, LENGTH);
     tiered.set_mode("move");
     tiered.wait_until_dropped();
@@ -94,7 +94,7 @@ fn moved_file_is_read_through_and_copied_to_another_cluster() {
 
 #[test]
 fn bad_tiers_and_policies_are_refused_and_secrets_are_not_shown() {
-    let Some(tiered) = Tiered::start(ONE_NODE, &[]) else { return };
+    let Some(tiered) = TierFixture::start(ONE_NODE, &[]) else { return };
     let (endpoint, file) = (tiered.server.endpoint(), tiered.server.credentials_file());
     let add = |bucket| format!("tier add other --endpoint {endpoint} --bucket {bucket} --credentials-file {file}");
     tiered.add_tier("").ok();

@@ -44,7 +44,7 @@ const RECLAIM_SOON: Overrides = &[
 ];
 
 /// An installation with the tier `cold`, which it reaches through `proxy`. No bucket uses the tier yet.
-struct Tiered {
+struct TierFixture {
     installation: Installation,
     server: S3Server,
     proxy: Proxy,
@@ -54,7 +54,7 @@ struct Tiered {
     seed: u64,
 }
 
-impl Tiered {
+impl TierFixture {
     /// Returns `None` if the test is skipped.
     fn start(shape: Shape, overrides: &[&[(&str, &str)]]) -> Option<Self> {
         let _admitted = reserve(shape.processes() + 1);
@@ -79,19 +79,19 @@ impl Tiered {
     /// Makes the bucket `admin` use the tier, and waits until its files follow the new policy.
     fn set_mode(&self, mode: &str) -> Value {
         self.run(&format!("bucket set admin --tier cold --tier-mode {mode}")).ok();
-        self.settle()
+        self.wait_until_idle()
     }
 
     /// Runs a command that waits for the servers, and fails if it hangs.
-    fn run_to_end(&self, line: &str) -> Ran {
+    fn run_with_timeout(&self, line: &str) -> Ran {
         let mut child = self.installation.command().args(line.split_whitespace()).spawn().unwrap();
         until(line, || child.try_wait().unwrap());
         Ran::from(child.wait_with_output().unwrap())
     }
 
     /// Waits until the tier has no work, and returns its status.
-    fn settle(&self) -> Value {
-        self.run_to_end("tier status cold --wait --json").ok().json()
+    fn wait_until_idle(&self) -> Value {
+        self.run_with_timeout("tier status cold --wait --json").ok().json()
     }
 
     fn wait_for_status(&self, what: &str, holds: impl Fn(&Value) -> bool) -> Value {
@@ -151,7 +151,7 @@ impl Tiered {
     }
 
     /// The sum of `metric` over all processes.
-    fn total(&self, metric: &str) -> u64 {
+    fn metric_sum(&self, metric: &str) -> u64 {
         self.installation.processes.iter().map(|process| self.installation.metric(&process.name, metric) as u64).sum()
     }
 }

@@ -3,13 +3,13 @@
 use dbfs_tests::{Ran, S3Server, until};
 
 use super::proxy::Fault;
-use super::{LENGTH, ONE_NODE, RECLAIM_SOON, Tiered, WITH_CACHE};
+use super::{LENGTH, ONE_NODE, RECLAIM_SOON, TierFixture, WITH_CACHE};
 use crate::encryption::{MARKER, files_with_markers};
 
 const SERVERS: [&str; 2] = ["supernode-1", "alpha-1"];
 
 /// Deletes the data directories of all servers, chunks included, and restores the metadata from `backups`.
-fn lose_everything_and_restore(tiered: &mut Tiered, backups: &str, environment: &[(&str, &str)]) {
+fn lose_everything_and_restore(tiered: &mut TierFixture, backups: &str, environment: &[(&str, &str)]) {
     tiered.installation.kill_all();
     let data = tiered.installation.data();
     for name in SERVERS {
@@ -21,13 +21,13 @@ fn lose_everything_and_restore(tiered: &mut Tiered, backups: &str, environment: 
     SERVERS.iter().for_each(|name| tiered.installation.restart(name, environment));
 }
 
-fn wait_for_backup(tiered: &Tiered) {
+fn wait_for_backup(tiered: &TierFixture) {
     until("a backup in S3", || tiered.objects.list("backups").iter().any(|(name, _)| name.ends_with("manifest.json")));
 }
 
 #[test]
 fn converted_installation_shows_no_markers_in_s3_and_is_restored_from_it() {
-    let Some(mut tiered) = Tiered::start(ONE_NODE, &[RECLAIM_SOON, WITH_CACHE]) else { return };
+    let Some(mut tiered) = TierFixture::start(ONE_NODE, &[RECLAIM_SOON, WITH_CACHE]) else { return };
     let [key, source, fetched] =
         ["key", "source", "fetched"].map(|name| tiered.installation.scratch().join(name).display().to_string());
     tiered.run(&format!("encryption create-key {key}")).ok();
@@ -49,7 +49,7 @@ fn converted_installation_shows_no_markers_in_s3_and_is_restored_from_it() {
         tiered.objects.list("chunks").iter().all(|(name, _)| plain.iter().all(|(old, _)| old != name))
     });
     tiered.assert_readable();
-    until("the chunks to be cached", || tiered.total("dbfs_read_cache_bytes") > 1_600_000);
+    until("the chunks to be cached", || tiered.metric_sum("dbfs_read_cache_bytes") > 1_600_000);
 
     let schedule = [("DBFS__SUPERNODE__BACKUP__TIER", "cold"), ("DBFS__SUPERNODE__BACKUP__INTERVAL", "5s")];
     tiered.installation.restart("supernode-1", &[&schedule[..], encrypted].concat());
@@ -71,7 +71,7 @@ fn converted_installation_shows_no_markers_in_s3_and_is_restored_from_it() {
 
 #[test]
 fn restore_finds_chunks_that_were_moved_after_the_backup() {
-    let Some(mut tiered) = Tiered::start(ONE_NODE, &[RECLAIM_SOON]) else { return };
+    let Some(mut tiered) = TierFixture::start(ONE_NODE, &[RECLAIM_SOON]) else { return };
     let backups = tiered.installation.scratch().join("backups").display().to_string();
     tiered.run("bucket create later").ok();
     tiered.upload("/later/file", LENGTH);
@@ -83,7 +83,7 @@ fn restore_finds_chunks_that_were_moved_after_the_backup() {
     tiered.run(&format!("backup create {backups}")).ok();
     tiered.proxy.set(Fault::None);
     tiered.run("bucket set later --tier cold --tier-mode move").ok();
-    tiered.settle();
+    tiered.wait_until_idle();
 
     tiered.proxy.set(Fault::Throttle);
     lose_everything_and_restore(&mut tiered, &backups, &[]);
@@ -101,6 +101,6 @@ fn restore_finds_chunks_that_were_moved_after_the_backup() {
 
 #[test]
 fn adding_a_tier_triggers_a_scheduled_backup() {
-    let Some(tiered) = Tiered::start(ONE_NODE, &[&[("DBFS__SUPERNODE__BACKUP__TIER", "cold")]]) else { return };
+    let Some(tiered) = TierFixture::start(ONE_NODE, &[&[("DBFS__SUPERNODE__BACKUP__TIER", "cold")]]) else { return };
     wait_for_backup(&tiered);
 }

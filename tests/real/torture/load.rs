@@ -23,7 +23,7 @@ const SIZES: [u64; 8] = [0, 700, 5_000, 60_000, 1 << 20, 3 << 20, 9 << 20, 17 <<
 type Content = Option<String>;
 
 /// A path and its possible contents, given the outcomes of all commands so far.
-struct Tracked {
+struct TrackedPath {
     path: String,
     possible: BTreeSet<Content>,
     /// The digests of all contents ever uploaded to this path.
@@ -47,20 +47,20 @@ pub(super) struct Tally {
     pub(super) violations: Vec<String>,
 }
 
-pub(super) struct Load {
+pub(super) struct LoadClient {
     caller: Caller,
     random: Random,
     directory: PathBuf,
-    paths: Vec<Tracked>,
+    paths: Vec<TrackedPath>,
     pub(super) tally: Tally,
 }
 
-impl Load {
+impl LoadClient {
     /// The client `number`, with its own local and remote directory.
     pub(super) fn new(caller: Caller, directory: &Path, number: u64, seed: u64) -> Self {
         let directory = directory.join(format!("client-{number}"));
         std::fs::create_dir(&directory).unwrap();
-        let tracked = |file| Tracked {
+        let tracked = |file| TrackedPath {
             path: format!("/admin/client-{number}/{file}"),
             possible: BTreeSet::from([None]),
             sent: BTreeSet::new(),
@@ -117,7 +117,7 @@ impl Load {
                 self.tally.unknown += 1;
             }
             // A definite failure: the file never appears.
-            _ => self.failed(&ran),
+            _ => self.record_failure(&ran),
         }
         ran.code == 0
     }
@@ -140,12 +140,12 @@ impl Load {
                 tracked.is_open = true;
                 self.tally.unknown += 1;
             }
-            _ => self.failed(&ran),
+            _ => self.record_failure(&ran),
         }
         matches!(ran.code, 0 | 3)
     }
 
-    fn failed(&mut self, ran: &Ran) {
+    fn record_failure(&mut self, ran: &Ran) {
         self.tally.failed += 1;
         // Only two errors are permitted: "unavailable", and "disk full" from the supernode whose disk the plan fills.
         let is_disk_full = ran.code == 7 && ran.err.contains(&format!("({BAD_SUPERNODE}) is nearly full"));

@@ -70,13 +70,13 @@ pub(super) struct Step {
 pub(super) fn plan(seed: u64) -> impl Iterator<Item = Step> {
     let random = Random::seeded(seed);
     std::iter::from_fn(move || {
-        let fault = one_fault(&random);
+        let fault = random_fault(&random);
         let millis = |limit| Duration::from_millis(random.below(limit));
         Some(Step { fault, lasting: millis(FAULT_MILLIS_MAX), calm: millis(CALM_MILLIS_MAX) })
     })
 }
 
-fn one_fault(random: &Random) -> Fault {
+fn random_fault(random: &Random) -> Fault {
     let any = pick(random, &SERVERS);
     match random.below(24) {
         0..5 => Fault::Kill(any),

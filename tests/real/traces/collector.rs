@@ -12,7 +12,7 @@ use tonic::{Request, Response, Status};
 
 /// A span, with its ids in hexadecimal digits.
 #[derive(Clone, Debug)]
-pub(crate) struct Exported {
+pub(crate) struct ExportedSpan {
     pub(crate) service: String,
     pub(crate) instance: String,
     pub(crate) name: String,
@@ -27,7 +27,7 @@ pub(crate) struct Exported {
 #[derive(Clone, Default)]
 pub(crate) struct Collector {
     endpoint: String,
-    spans: Arc<Mutex<Vec<Exported>>>,
+    spans: Arc<Mutex<Vec<ExportedSpan>>>,
 }
 
 impl Collector {
@@ -47,12 +47,12 @@ impl Collector {
 
     /// The number of spans received so far.
     #[allow(dead_code, reason = "only one of the tests counts all")]
-    pub(crate) fn all(&self) -> usize {
+    pub(crate) fn span_count(&self) -> usize {
         self.spans.lock().unwrap().len()
     }
 
     /// The spans of `trace` so far.
-    pub(crate) fn spans_of(&self, trace: &str) -> Vec<Exported> {
+    pub(crate) fn spans_of(&self, trace: &str) -> Vec<ExportedSpan> {
         let spans = self.spans.lock().unwrap();
         spans.iter().filter(|span| span.trace == trace).cloned().collect()
     }
@@ -78,7 +78,7 @@ impl TraceService for Collector {
     ) -> Result<Response<ExportTraceServiceResponse>, Status> {
         for process in request.into_inner().resource_spans {
             let resource = process.resource.unwrap().attributes;
-            let exported = process.scope_spans.into_iter().flat_map(|scope| scope.spans).map(|span| Exported {
+            let exported = process.scope_spans.into_iter().flat_map(|scope| scope.spans).map(|span| ExportedSpan {
                 service: text(&resource, "service.name"),
                 instance: text(&resource, "service.instance.id"),
                 name: span.name,

@@ -17,11 +17,11 @@ pub(crate) async fn abandon(
     ticket: Body,
 ) -> Result<wire::AbandonReply, RpcError> {
     cluster.upload_ticket(ticket, request.upload_id)?;
-    let leadership = cluster.lead()?;
+    let leadership = cluster.require_leadership()?;
     let upload = UploadId::new(request.upload_id);
     let command = AbandonUploads { upload_ids: vec![upload.get()], silent_since_millis: None };
     let reply = cluster.commit(leadership.epoch, Command::AbandonUploads(command)).await?;
-    leadership.ended(upload, cluster.clock.now());
+    leadership.record_upload_end(upload, cluster.clock.now());
     match reply {
         Reply::Abandoned(abandoned) if !abandoned.upload_ids.is_empty() => {
             cluster.metrics.abandoned.inc();

@@ -31,7 +31,7 @@ pub(super) async fn plan_chunks(
     request: wire::BatchPlanChunksRequest,
     first: Body,
 ) -> Result<wire::BatchPlanChunksReply, RpcError> {
-    cluster.lead()?;
+    cluster.require_leadership()?;
     let outcome = |reply, refusal| wire::PlanChunksOutcome { reply, refusal };
     let outcomes = answer_each(&cluster, request.items, &first, plan_chunks::plan_chunks, outcome).await?;
     Ok(wire::BatchPlanChunksReply { outcomes })
@@ -42,7 +42,7 @@ pub(super) async fn seal(
     request: wire::BatchSealRequest,
     first: Body,
 ) -> Result<wire::BatchSealReply, RpcError> {
-    cluster.lead()?;
+    cluster.require_leadership()?;
     let outcome = |reply, refusal| wire::SealOutcome { reply, refusal };
     let outcomes = cluster.group.together(answer_each(&cluster, request.items, &first, seal::seal, outcome)).await?;
     Ok(wire::BatchSealReply { outcomes })

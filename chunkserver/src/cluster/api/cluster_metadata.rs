@@ -32,7 +32,7 @@ async fn answer(cluster: Arc<Cluster>, is_supernode: bool, request: ClusterReque
     if !is_supernode {
         return Err(RpcError::new(Kind::Denied, ErrorCode::Certificate, "only supernodes may call this"));
     }
-    let (leadership, overview) = (cluster.lead()?, cluster.overview.current().await?);
+    let (leadership, overview) = (cluster.require_leadership()?, cluster.overview.current().await?);
     if request.cluster_id.as_ref() != cluster.cluster_id().bytes()
         || request.names_timeline != overview.names_timeline
         || request.cluster_timeline > cluster.group.timeline().get()

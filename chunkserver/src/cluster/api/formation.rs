@@ -26,7 +26,7 @@ impl Cluster {
     }
 
     /// Whether reduced durability is configured, or the group has too few voters for full durability.
-    pub(crate) fn is_reduced(&self) -> bool {
+    pub(crate) fn has_reduced_durability(&self) -> bool {
         self.config.durability == Durability::Reduced || self.group.voters() < VOTERS_MIN
     }
 }

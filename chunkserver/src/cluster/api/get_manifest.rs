@@ -35,12 +35,12 @@ pub(super) async fn get_manifest(
         Some(limit) => limit.min(PAGE_CHUNKS),
     };
     let mut at = request.first_index;
-    let mut page = page_of(&cluster, version, at / PAGE_CHUNKS).await?;
+    let mut page = load_page(&cluster, version, at / PAGE_CHUNKS).await?;
     let end = at.saturating_add(limit).min(page.version.chunk_count);
     let mut chunks = Vec::with_capacity(end.saturating_sub(at) as usize);
     while at < end {
         if at.is_multiple_of(PAGE_CHUNKS) && !chunks.is_empty() {
-            page = page_of(&cluster, version, at / PAGE_CHUNKS).await?;
+            page = load_page(&cluster, version, at / PAGE_CHUNKS).await?;
         }
         let Some(placed) = page.chunks.get((at % PAGE_CHUNKS) as usize) else {
             let message = format!("the manifest of version {version} has no chunk {at}");
@@ -77,12 +77,12 @@ pub(super) async fn get_manifest(
 
 /// Returns page `number` of the manifest. Tries the cache first, then the locally applied state. If this member does
 /// not know the version, it uses a linearizable read.
-async fn page_of(cluster: &Cluster, version: VersionId, number: u32) -> Result<Arc<Page>, RpcError> {
+async fn load_page(cluster: &Cluster, version: VersionId, number: u32) -> Result<Arc<Page>, RpcError> {
     let now = cluster.clock.now();
-    if let Some(page) = cluster.manifests.fresh(version, number, now) {
+    if let Some(page) = cluster.manifests.get_fresh(version, number, now) {
         return Ok(page);
     }
-    let known = cluster.manifests.any(version, number).map(|page| page.chunks.clone());
+    let known = cluster.manifests.get_allowing_stale(version, number).map(|page| page.chunks.clone());
     let load = move |connection: &rusqlite::Connection| {
         let Some(version) = version::find(connection, version)? else {
             return Ok(None);
@@ -91,7 +91,7 @@ async fn page_of(cluster: &Cluster, version: VersionId, number: u32) -> Result<A
             Some(chunks) => chunks.iter().map(|placed| placed.refreshed(connection)).collect::<Result<_, _>>()?,
             None => {
                 let first = number.saturating_mul(PAGE_CHUNKS);
-                manifest::placed(connection, version.version, first, PAGE_CHUNKS)?
+                manifest::placed_chunks(connection, version.version, first, PAGE_CHUNKS)?
             }
         };
         Ok(Some((version, chunks)))
@@ -107,11 +107,11 @@ async fn page_of(cluster: &Cluster, version: VersionId, number: u32) -> Result<A
         Version::Refused | Version::Released | Version::Gone => false,
     });
     let Some((row, chunks)) = readable else {
-        cluster.manifests.forget(version, number);
+        cluster.manifests.remove(version, number);
         let message = format!("version {version} is not stored in this cluster");
         return Err(RpcError::new(Kind::NotFound, ErrorCode::VersionUnknown, message).hint("resolve the path again"));
     };
     let page = Arc::new(Page { version: row, chunks, as_of: now });
-    cluster.manifests.keep(version, number, Arc::clone(&page));
+    cluster.manifests.insert(version, number, Arc::clone(&page));
     Ok(page)
 }

@@ -26,7 +26,7 @@ pub(super) async fn get_outcome(
     if let Some(reply) = outcome::find(&cluster, upload.version()).await? {
         return Ok(reply);
     }
-    let leadership = cluster.lead()?;
+    let leadership = cluster.require_leadership()?;
     let row = cluster.read_local(move |connection| upload::find(connection, upload)).await?;
     let open_here = || leadership.uploads.find(upload).map(|_| Upload::Open);
     match row.map(|row| row.state).or_else(open_here) {

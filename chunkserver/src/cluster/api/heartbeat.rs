@@ -19,7 +19,7 @@ use proto::names::v1 as names;
 use proto::nodes::v1 as wire;
 
 use super::report_copies;
-use crate::cluster::leadership::{Heartbeat, Leadership, NodeReport};
+use crate::cluster::leadership::{HeartbeatOrigin, Leadership, NodeReport};
 use crate::cluster::repair::chunk_copies::suspect_copies;
 use crate::cluster::store::drop_order;
 use crate::cluster::store::node::NodeRow;
@@ -42,7 +42,7 @@ pub(crate) async fn heartbeat(
     cluster: Arc<Cluster>,
     request: wire::HeartbeatRequest,
 ) -> Result<wire::HeartbeatReply, RpcError> {
-    let leadership = cluster.lead()?;
+    let leadership = cluster.require_leadership()?;
     let node = NodeId::new(request.node_id);
     let member = cluster.member(&request.cluster_id, node)?;
     check_length(&request)?;
@@ -51,27 +51,27 @@ pub(crate) async fn heartbeat(
         return Err(RpcError::new(Kind::Denied, ErrorCode::NodeRetired, message)
             .hint("to use its machine again, start a new node with empty directories"));
     }
-    let said = read(&cluster, &request);
+    let said = parse_report(&cluster, &request);
     let disk_ids = said.disks.iter().filter_map(|disk| DiskId::try_from(disk.disk_id.as_ref()).ok());
     let disk_ids: BTreeSet<DiskId> = disk_ids.collect();
     let timings = &cluster.config.timings;
     let fence = timings.heartbeat_period.get().saturating_mul(3);
     match leadership.record_heartbeat(node, said, fence.min(timings.suspect_after.get())) {
-        Heartbeat::Usual => {}
-        Heartbeat::Restarted => tracing::info!(%node, "node restarted"),
-        Heartbeat::Rival => return Err(rival(node)),
+        HeartbeatOrigin::Usual => {}
+        HeartbeatOrigin::Restarted => tracing::info!(%node, "node restarted"),
+        HeartbeatOrigin::Rival => return Err(duplicate_process_error(node)),
     }
     let topology = cluster.topology.view().await?;
-    if differs(&topology, &member, &disk_ids) {
-        record(&cluster, &leadership, &member, &disk_ids).await?;
+    if has_node_changed(&topology, &member, &disk_ids) {
+        commit_node_state(&cluster, &leadership, &member, &disk_ids).await?;
     }
-    report(&cluster, &leadership, &request).await?;
+    commit_replica_reports(&cluster, &leadership, &request).await?;
     let directory =
         |_| kv::core::status::directory(&topology.stores, &kv_stores::nodes(&cluster, &leadership, &topology));
     Ok(wire::HeartbeatReply { kv: request.kv.map(directory), ..reply(&cluster, &leadership, node).await? })
 }
 
-fn rival(node: NodeId) -> RpcError {
+fn duplicate_process_error(node: NodeId) -> RpcError {
     let message = format!(
         "another process is already running as node {node}: one of the two uses a copy of the other's data directory"
     );
@@ -84,7 +84,7 @@ fn rival(node: NodeId) -> RpcError {
 pub(super) fn check_process(leadership: &Leadership, node: NodeId, incarnation: &[u8]) -> Result<(), RpcError> {
     match leadership.node_report(node) {
         Some(said) if said.incarnation == incarnation => Ok(()),
-        Some(_) => Err(rival(node)),
+        Some(_) => Err(duplicate_process_error(node)),
         None => {
             let message = format!("the leader has not received a heartbeat from node {node} yet");
             Err(RpcError::new(Kind::Retry, ErrorCode::Starting, message))
@@ -104,7 +104,7 @@ fn check_length(request: &wire::HeartbeatRequest) -> Result<(), RpcError> {
     Ok(())
 }
 
-fn read(cluster: &Cluster, request: &wire::HeartbeatRequest) -> NodeReport {
+fn parse_report(cluster: &Cluster, request: &wire::HeartbeatRequest) -> NodeReport {
     let disks = request.disks.iter().cloned().map(|disk| names::DiskStatus {
         disk_id: disk.disk_id,
         path: disk.path,
@@ -133,7 +133,7 @@ fn read(cluster: &Cluster, request: &wire::HeartbeatRequest) -> NodeReport {
 }
 
 /// Whether the node differs from its committed row, or is back after it was suspect or dead.
-fn differs(topology: &ClusterTopology, member: &Member, disks: &BTreeSet<DiskId>) -> bool {
+fn has_node_changed(topology: &ClusterTopology, member: &Member, disks: &BTreeSet<DiskId>) -> bool {
     let Some(row) = topology.nodes.get(&member.node_id) else {
         return true;
     };
@@ -148,7 +148,7 @@ fn differs(topology: &ClusterTopology, member: &Member, disks: &BTreeSet<DiskId>
     row.state != Node::Gone && (back || heard != *row || present != *disks)
 }
 
-async fn record(
+async fn commit_node_state(
     cluster: &Cluster,
     leadership: &Leadership,
     member: &Member,
@@ -169,11 +169,15 @@ async fn record(
 }
 
 /// Commits the drops that the node has completed and the damaged copies that it has found.
-async fn report(cluster: &Cluster, leadership: &Leadership, request: &wire::HeartbeatRequest) -> Result<(), RpcError> {
+async fn commit_replica_reports(
+    cluster: &Cluster,
+    leadership: &Leadership,
+    request: &wire::HeartbeatRequest,
+) -> Result<(), RpcError> {
     let node = NodeId::new(request.node_id);
     let dropped = id_list::decode(&request.dropped_replicas);
     // Unused attempts of ended uploads have no rows, so their drops need no commit.
-    let dropped = leadership.write_quota.lock().dropped(node, dropped);
+    let dropped = leadership.write_quota.lock().record_drops(node, dropped);
     if !dropped.is_empty() {
         let replicas = id_list::encode(dropped.into_iter().map(ReplicaId::to_bytes));
         let command = log::ChunksDropped { node_id: request.node_id, replicas };
@@ -184,7 +188,7 @@ async fn report(cluster: &Cluster, leadership: &Leadership, request: &wire::Hear
     leadership.tiers.lock().suspects.add(&request.unreadable_objects);
     leadership.repairs.hot.lock().record(id_list::decode(&request.hot_attempts), cluster.clock.now());
     for replica in id_list::decode::<ReplicaId>(&request.verified_replicas) {
-        leadership.reported.lock().verified(node, replica.attempt());
+        leadership.reported.lock().mark_verified(node, replica.attempt());
     }
     if !request.suspect_replicas.is_empty() {
         let lost = suspect_copies(cluster, leadership, request.node_id, &request.suspect_replicas).await?;
@@ -223,9 +227,9 @@ async fn due_drops(
     topology: &Arc<ClusterTopology>,
     node: NodeId,
 ) -> Result<Vec<ReplicaId>, RpcError> {
-    let leftovers = leadership.write_quota.lock().due(node, cluster.clock.now(), ORDERS_PER_REPLY_MAX as usize);
+    let leftovers = leadership.write_quota.lock().due_drops(node, cluster.clock.now(), ORDERS_PER_REPLY_MAX as usize);
     let has_orders = !leftovers.is_empty() || cluster.overview.current().await?.has_drop_orders;
-    if !has_orders || leadership.awaits_witness(topology) {
+    if !has_orders || leadership.awaits_state_loss_confirmation(topology) {
         return Ok(Vec::new());
     }
     let is_held = leadership.repairs.findings.lock().held_because.is_some();
@@ -236,11 +240,11 @@ async fn due_drops(
             let mut orders = Vec::new();
             for replica in drop_order::due(connection, node, surplus.as_deref(), now, ORDERS_PER_REPLY_MAX)? {
                 // A chunk that was moved to a tier keeps its last replicas while that tier is not working.
-                let record = tiering::chunks::record(connection, replica.attempt())?;
+                let record = tiering::chunks::find_with_record(connection, replica.attempt())?;
                 orders.extend(record.is_none_or(|it| !it.moved || working_tiers.contains(&it.tier)).then_some(replica));
             }
             // Check the replicated state again before ordering a drop (P6).
-            let unnamed = drop_order::unnamed(connection, node, &leftovers)?;
+            let unnamed = drop_order::unreferenced(connection, node, &leftovers)?;
             orders.extend(unnamed.into_iter().map(ReplicaId::first));
             Ok(orders)
         })
@@ -251,10 +255,10 @@ async fn reply(cluster: &Cluster, leadership: &Leadership, node: NodeId) -> Resu
     let topology = leadership.with_doubtful_disks(cluster.topology.view().await?);
     let orders = due_drops(cluster, leadership, &topology, node).await?;
     let overview = cluster.overview.current().await?;
-    let verify = report_copies::to_verify(cluster, leadership, node).await?;
+    let verify = report_copies::replicas_to_verify(cluster, leadership, node).await?;
     let draining = topology.disks_of(node).filter(|disk| disk.drain_ordered);
     let is_back = topology.nodes.get(&node).is_some_and(|row| row.state == Node::Joining);
-    let rival_heard = leadership.rival_heard(node);
+    let rival_heard = leadership.take_duplicate_notice(node);
     let timings = &cluster.config.timings;
     let next_in = match cluster.group.is_idle() && !rival_heard {
         true => timings.idle_heartbeat_period(),

@@ -44,17 +44,17 @@ pub(super) async fn find(
     }
     let mut kept = BTreeMap::new();
     let Some(base) = permitted_base(cluster, (upload, uploader), wanted)? else { return Ok(kept) };
-    let topology = cluster.lead()?.with_doubtful_disks(cluster.topology.view().await?);
+    let topology = cluster.require_leadership()?.with_doubtful_disks(cluster.topology.view().await?);
     let (chunk_bytes, copies_min) = (upload.chunk_bytes, cluster.copies_min(upload.copies));
     for page in indices.iter().map(|index| index / PAGE_CHUNKS).collect::<BTreeSet<_>>() {
         let read = move |tables: &Connection| match version::find(tables, base)? {
             Some(row) if row.state.holds_chunks() && row.chunk_bytes == chunk_bytes => {
-                manifest::placed(tables, base, page * PAGE_CHUNKS, PAGE_CHUNKS)
+                manifest::placed_chunks(tables, base, page * PAGE_CHUNKS, PAGE_CHUNKS)
             }
             _ => Ok(Vec::new()),
         };
         for placed in cluster.read_local(read).await? {
-            let chunk = describe(&topology, &placed);
+            let chunk = to_kept_chunk(&topology, &placed);
             if chunk.nodes.len() >= copies_min && indices.binary_search(&placed.chunk.index).is_ok() {
                 kept.insert(placed.chunk.index, chunk);
             }
@@ -81,7 +81,7 @@ fn permitted_base(
     Ok(cluster.read_ticket(ticket, wanted.version).ok().filter(|_| is_permitted).map(|(base, _)| base))
 }
 
-fn describe(topology: &ClusterTopology, PlacedChunk { chunk, replicas, .. }: &PlacedChunk) -> KeptChunk {
+fn to_kept_chunk(topology: &ClusterTopology, PlacedChunk { chunk, replicas, .. }: &PlacedChunk) -> KeptChunk {
     let copies = topology.copies(replicas).into_iter();
     let live = copies.filter(|copy| copy.state.counts() && matches!(copy.availability, Sound | Draining));
     KeptChunk {

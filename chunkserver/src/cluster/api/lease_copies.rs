@@ -23,7 +23,7 @@ use super::heartbeat::check_process;
 use crate::cluster::Cluster;
 use crate::cluster::core::redundancy::{self, Copy};
 use crate::cluster::leadership::Leadership;
-use crate::cluster::repair::chunk_copies::{KeptChunk, end_copies, with_copies};
+use crate::cluster::repair::chunk_copies::{LiveChunk, end_copies, read_with_copies};
 use crate::cluster::repair::queue::ReplicaDeficit;
 use crate::cluster::store::topology::{ClusterTopology, domain};
 use crate::cluster::store::version;
@@ -41,7 +41,7 @@ const PAGE: usize = 256;
 
 /// A chunk that the node may copy, and the target disk.
 struct Pick {
-    chunk: KeptChunk,
+    chunk: LiveChunk,
     copies: Vec<Copy>,
     deficit: ReplicaDeficit,
     disk: DiskId,
@@ -53,7 +53,7 @@ pub(crate) async fn lease_copies(
     cluster: Arc<Cluster>,
     request: wire::LeaseCopiesRequest,
 ) -> Result<wire::LeaseCopiesReply, RpcError> {
-    let leadership = cluster.lead()?;
+    let leadership = cluster.require_leadership()?;
     let node = NodeId::new(request.node_id);
     cluster.member(&request.cluster_id, node)?;
     check_process(&leadership, node, &request.incarnation)?;
@@ -75,7 +75,7 @@ pub(crate) async fn lease_copies(
             return Ok(wire::LeaseCopiesReply { epoch: leadership.epoch.get(), copies });
         }
         let topology = leadership.with_doubtful_disks(cluster.topology.view().await?);
-        let mut picks = pick(&cluster, &leadership, &topology, node, &request).await?;
+        let mut picks = pick_repairs(&cluster, &leadership, &topology, node, &request).await?;
         if picks.is_empty() && !overview.rebalance_paused && !repairs.queue.lock().has_work(cluster.clock.now()) {
             picks = pick_moves(&cluster, &leadership, &topology, node, &request).await?;
         }
@@ -85,7 +85,7 @@ pub(crate) async fn lease_copies(
 }
 
 /// Picks the most urgent chunks for which `node` is one of the best targets.
-async fn pick(
+async fn pick_repairs(
     cluster: &Cluster,
     leadership: &Leadership,
     topology: &Arc<ClusterTopology>,
@@ -96,17 +96,17 @@ async fn pick(
     let candidates = leadership.candidates(topology);
     let mut left = request.bytes_max;
     let (repairs, now) = (&leadership.repairs, cluster.clock.now());
-    let (mut picks, mut after, mut looked_at) = (Vec::new(), repairs.search_from(node), 0);
+    let (mut picks, mut after, mut looked_at) = (Vec::new(), repairs.search_position(node), 0);
     let copies_max = COPIES_MAX.min(request.copies_max as usize);
     while picks.len() < copies_max && left > 0 && looked_at < EXAMINED_MAX {
-        let first = repairs.queue.lock().first(after, PAGE, now);
+        let first = repairs.queue.lock().ready_chunks(after, PAGE, now);
         let Some(last) = first.last() else {
             after = None;
             break;
         };
         (after, looked_at) = (Some(*last), looked_at + first.len());
-        for (attempt, found) in read(cluster, topology, first).await? {
-            let lacking = found.filter(|(chunk, copies, _)| redundancy::missing(copies, chunk.copies) > 0);
+        for (attempt, found) in read_chunks(cluster, topology, first).await? {
+            let lacking = found.filter(|(chunk, copies, _)| redundancy::missing_copies(copies, chunk.copies) > 0);
             let Some((chunk, copies, upload)) = lacking else {
                 repairs.queue.lock().remove(attempt);
                 continue;
@@ -116,7 +116,7 @@ async fn pick(
             // After repeated failures, accept any target, because the best targets may be unable to fetch the chunk.
             let takes_any = repairs.queue.lock().failures(attempt) >= FAILURES_BEFORE_ANY_TARGET;
             let suits = (copies.iter().any(Copy::is_source) || chunk.record.is_some())
-                && (redundancy::suits(node, &copies, chunk.length, &candidates, sets, domain)
+                && (redundancy::is_best_target(node, &copies, chunk.length, &candidates, sets, domain)
                     || takes_any && redundancy::may_hold(&copies, node));
             // The first chunk may exceed the byte budget; otherwise a large chunk would never be copied.
             let fits = chunk.length <= left || picks.is_empty();
@@ -133,7 +133,7 @@ async fn pick(
             picks.push(Pick { disk: *disk, chunk, copies, deficit, upload });
         }
     }
-    repairs.searched(node, after, !picks.is_empty(), now);
+    repairs.record_search(node, after, !picks.is_empty(), now);
     Ok(picks)
 }
 
@@ -150,7 +150,7 @@ async fn pick_moves(
     let copies_max = COPIES_MAX.min(request.copies_max as usize);
     let chunks = waiting.keys().take(copies_max).map(|attempt| (0, *attempt)).collect();
     let mut picks = Vec::new();
-    for (attempt, found) in read(cluster, topology, chunks).await? {
+    for (attempt, found) in read_chunks(cluster, topology, chunks).await? {
         let may_move = |copies: &[Copy]| redundancy::may_hold(copies, node) && copies.iter().any(Copy::is_source);
         let Some((chunk, copies, upload)) = found.filter(|(_, copies, _)| may_move(copies)) else {
             continue;
@@ -173,16 +173,16 @@ async fn pick_moves(
     Ok(picks)
 }
 
-type Found = (AttemptId, Option<(KeptChunk, Vec<Copy>, ClusterUploadSeq)>);
+type ChunkLookup = (AttemptId, Option<(LiveChunk, Vec<Copy>, ClusterUploadSeq)>);
 
-async fn read(
+async fn read_chunks(
     cluster: &Cluster,
     topology: &Arc<ClusterTopology>,
     chunks: Vec<(u32, AttemptId)>,
-) -> Result<Vec<Found>, RpcError> {
+) -> Result<Vec<ChunkLookup>, RpcError> {
     let topology = Arc::clone(topology);
     let one = move |tables: &Connection, attempt| {
-        let Some((chunk, copies)) = with_copies(tables, &topology, attempt)? else {
+        let Some((chunk, copies)) = read_with_copies(tables, &topology, attempt)? else {
             return Ok((attempt, None));
         };
         let upload = version::find(tables, chunk.version)?.map(|version| version.number);
@@ -226,8 +226,8 @@ async fn plan(
     for (pick, generation) in begun {
         let replica = ReplicaId::new(pick.chunk.attempt, Generation::new(generation));
         leadership.repairs.queue.lock().lease(replica, node, pick.deficit, now);
-        leadership.repairs.moves.lock().taken(replica.attempt());
-        leadership.planned(node, pick.chunk.length);
+        leadership.repairs.moves.lock().mark_started(replica.attempt());
+        leadership.add_planned_bytes(node, pick.chunk.length);
         copies.push(planned_copy(cluster, leadership, node, replica, &pick)?);
     }
     Ok(copies)

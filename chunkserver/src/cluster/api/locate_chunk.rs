@@ -44,7 +44,7 @@ pub(super) async fn locate_chunk(
         // The context has only the newest keys. Like `Seal`, this call may need older keys to verify the receipts of a
         // long upload.
         let rows = cluster.read_local(key::all).await?;
-        verified_copies.extend(authenticated_by(&key::usable(&rows))?);
+        verified_copies.extend(authenticated_by(&key::to_data_plane_keys(&rows))?);
     }
     let locator = Locator::new(&cluster, uploader).await?;
     let disks = locator.topology.disks.values();

@@ -80,7 +80,7 @@ impl<'a> Locator<'a> {
         let reader = |(node, state): (&NodeRow, wire::ReplicaState)| wire::ReplicaLocation {
             grant: CacheRead::tier_grant(self.grant(stored, node.node)).into(),
             from_tier: true,
-            ..on_node(node, state)
+            ..node_location(node, state)
         };
         nodes.into_iter().zip([first, wire::ReplicaState::Leaving]).map(reader).collect()
     }
@@ -126,11 +126,11 @@ fn location(topology: &ClusterTopology, disk: i64, state: Replica) -> Option<wir
         Replica::Leaving => wire::ReplicaState::Leaving,
         Replica::Writing | Replica::Tombstoned => wire::ReplicaState::Unspecified,
     };
-    Some(wire::ReplicaLocation { disk_id: disk.id.bytes().to_vec().into(), ..on_node(node, state) })
+    Some(wire::ReplicaLocation { disk_id: disk.id.bytes().to_vec().into(), ..node_location(node, state) })
 }
 
 /// A location without a disk and a grant.
-pub(crate) fn on_node(node: &NodeRow, state: wire::ReplicaState) -> wire::ReplicaLocation {
+pub(crate) fn node_location(node: &NodeRow, state: wire::ReplicaState) -> wire::ReplicaLocation {
     wire::ReplicaLocation {
         node_id: node.node.get(),
         data: node.data.clone(),

@@ -54,7 +54,7 @@ impl ManifestCache {
     }
 
     /// Returns the page if it is cached and its copy locations are fresh.
-    pub(crate) fn fresh(&self, version: VersionId, page: u32, now: Instant) -> Option<Arc<Page>> {
+    pub(crate) fn get_fresh(&self, version: VersionId, page: u32, now: Instant) -> Option<Arc<Page>> {
         let found = self.pages.get(&(version, page));
         let fresh = found.filter(|found| now.since(found.as_of) < LOCATIONS_FRESH_FOR);
         self.lookups.fetch_add(1, Ordering::Relaxed);
@@ -63,15 +63,15 @@ impl ManifestCache {
     }
 
     /// Returns the page if it is cached, even if its copy locations are old.
-    pub(crate) fn any(&self, version: VersionId, page: u32) -> Option<Arc<Page>> {
+    pub(crate) fn get_allowing_stale(&self, version: VersionId, page: u32) -> Option<Arc<Page>> {
         self.pages.get(&(version, page))
     }
 
-    pub(crate) fn keep(&self, version: VersionId, page: u32, content: Arc<Page>) {
+    pub(crate) fn insert(&self, version: VersionId, page: u32, content: Arc<Page>) {
         self.pages.insert((version, page), content);
     }
 
-    pub(crate) fn forget(&self, version: VersionId, page: u32) {
+    pub(crate) fn remove(&self, version: VersionId, page: u32) {
         self.pages.remove(&(version, page));
     }
 

@@ -23,7 +23,7 @@ use service::open_uploads::NUMBERS_RESERVED;
 use crate::cluster::Cluster;
 use crate::cluster::core::placement::{self, Candidate, Placement, Refusal};
 use crate::cluster::core::seal::Refusal as SealRefusal;
-use crate::cluster::core::write_quota::{Chunk, Planned, WriteQuota};
+use crate::cluster::core::write_quota::{Chunk, PlannedAttempt, WriteQuota};
 use crate::cluster::leadership::Leadership;
 use crate::cluster::open_uploads::OpenUpload;
 use crate::cluster::store::topology::ClusterTopology;
@@ -43,7 +43,7 @@ pub(crate) async fn plan_chunks(
     ticket: Body,
 ) -> Result<wire::PlanChunksReply, RpcError> {
     let (ticket, principal) = cluster.upload_ticket(ticket, request.upload_id)?;
-    let leadership = cluster.lead()?;
+    let leadership = cluster.require_leadership()?;
     check(&request)?;
     cluster.check_formed()?;
     let upload = UploadId::new(request.upload_id);
@@ -118,7 +118,9 @@ impl Cluster {
         }
         if leadership.uploads.may_have_row(upload) {
             let (row, forgotten) = self
-                .read_local(move |connection| Ok((upload::find(connection, upload)?, upload::forgotten(connection)?)))
+                .read_local(move |connection| {
+                    Ok((upload::find(connection, upload)?, upload::highest_forgotten_id(connection)?))
+                })
                 .await?;
             if row.is_none() && upload <= forgotten {
                 let message = format!("upload {upload} ended long ago, or never began in this cluster");
@@ -131,7 +133,7 @@ impl Cluster {
                     let error = RpcError::new(Kind::Conflict, ErrorCode::UploadEnded, message);
                     return Err(error.hint("ask for its outcome"));
                 }
-                let open = leadership.uploads.recorded(upload, row.number, row.chunk_bytes);
+                let open = leadership.uploads.add_recorded(upload, row.number, row.chunk_bytes);
                 return check_chunk_bytes(open, upload, chunk_bytes);
             }
         }
@@ -221,9 +223,9 @@ impl Planner<'_> {
         let planned = match self.earlier_attempt(quota, &wanted, &avoid)? {
             Some(earlier) => earlier,
             None => {
-                let place = self.place(length, &avoid).map_err(explain)?;
+                let place = self.place(length, &avoid).map_err(placement_error)?;
                 let attempt = self.leadership.next_attempt(self.principal.user, &self.cluster.random);
-                let planned = Planned { attempt, place, length };
+                let planned = PlannedAttempt { attempt, place, length };
                 quota.charge(&wanted, &planned);
                 planned
             }
@@ -231,7 +233,7 @@ impl Planner<'_> {
         for node in planned.place.nodes() {
             self.reserve(node, length);
         }
-        Ok(self.permit(chunk.index, &planned))
+        Ok(self.plan_with_grants(chunk.index, &planned))
     }
 
     /// Returns the chunk's maximum length: the requested length, capped by the remaining quota.
@@ -256,7 +258,7 @@ impl Planner<'_> {
         quota: &mut WriteQuota,
         wanted: &Chunk,
         avoid: &[NodeId],
-    ) -> Result<Option<Planned>, RpcError> {
+    ) -> Result<Option<PlannedAttempt>, RpcError> {
         let is_candidate = |node| self.candidates.iter().any(|one| one.domain.node == node);
         let copies_min = self.cluster.copies_min(self.copies);
         let suits = |place: Placement| {
@@ -289,7 +291,7 @@ impl Planner<'_> {
 
     /// Adds planned bytes to the node's load immediately, so that this and later requests see them.
     fn reserve(&mut self, node: NodeId, length: u64) {
-        self.leadership.planned(node, length);
+        self.leadership.add_planned_bytes(node, length);
         let chosen = self.candidates.iter_mut().find(|one| one.domain.node == node);
         if let Some(chosen) = chosen {
             chosen.free_bytes = chosen.free_bytes.saturating_sub(length);
@@ -297,9 +299,9 @@ impl Planner<'_> {
         }
     }
 
-    fn permit(&self, index: u32, planned: &Planned) -> wire::ChunkPlan {
+    fn plan_with_grants(&self, index: u32, planned: &PlannedAttempt) -> wire::ChunkPlan {
         let lifetime = self.cluster.config.timings.grant_lifetime.get();
-        let Planned { attempt, place, length } = *planned;
+        let PlannedAttempt { attempt, place, length } = *planned;
         let grant = |operation, node| Grant {
             operation,
             node,
@@ -334,7 +336,7 @@ impl Planner<'_> {
     }
 }
 
-fn explain(refusal: Refusal) -> RpcError {
+fn placement_error(refusal: Refusal) -> RpcError {
     let message = refusal.to_string();
     match refusal {
         Refusal::NotEnoughNodes { .. } => RpcError::new(Kind::Retry, ErrorCode::NotEnoughNodes, message).hint(

@@ -25,14 +25,14 @@ pub(super) async fn report_copies(
     cluster: Arc<Cluster>,
     request: wire::ReportCopiesRequest,
 ) -> Result<wire::ReportCopiesReply, RpcError> {
-    let leadership = cluster.lead()?;
+    let leadership = cluster.require_leadership()?;
     if request.read_grants.len() > GRANTS_MAX {
         return Err(RpcError::new(Kind::Invalid, ErrorCode::Invalid, "the report names too many copies"));
     }
     let (keys, now) = (leadership.keys(), cluster.clock.now());
     let mut refusal = Some(grant::Error::Invalid);
     for sealed in &request.read_grants {
-        match open(&cluster, &keys, sealed) {
+        match verify_grant(&cluster, &keys, sealed) {
             Ok(read) => {
                 refusal = None;
                 let (user, node, attempt) = (read.principal.user, read.node, read.attempt);
@@ -50,7 +50,7 @@ pub(super) async fn report_copies(
 }
 
 /// Verifies a read grant, whichever node it was issued for.
-fn open(cluster: &Cluster, keys: &DataPlaneKeys, sealed: &[u8]) -> Result<Grant, grant::Error> {
+fn verify_grant(cluster: &Cluster, keys: &DataPlaneKeys, sealed: &[u8]) -> Result<Grant, grant::Error> {
     let grant = Grant::open_anywhere(sealed, keys, cluster.context.now())?;
     match cluster.names.has_ended(&grant.principal) {
         _ if grant.operation != Operation::Read => Err(grant::Error::Invalid),
@@ -62,7 +62,7 @@ fn open(cluster: &Cluster, keys: &DataPlaneKeys, sealed: &[u8]) -> Result<Grant,
 
 /// Returns the copies that `node` must verify: those that readers reported and that the log records as stored on
 /// `node`.
-pub(super) async fn to_verify(
+pub(super) async fn replicas_to_verify(
     cluster: &Cluster,
     leadership: &Leadership,
     node: NodeId,
@@ -74,7 +74,7 @@ pub(super) async fn to_verify(
     let topology = cluster.topology.view().await?;
     let asked = due.clone();
     let rows = cluster.read_local(move |tables| {
-        asked.iter().map(|attempt| replica::of(tables, *attempt)).collect::<rusqlite::Result<Vec<_>>>()
+        asked.iter().map(|attempt| replica::of_attempt(tables, *attempt)).collect::<rusqlite::Result<Vec<_>>>()
     });
     let here = |disk: i64| topology.disks.get(&disk).is_some_and(|disk| disk.node == node);
     let counting = rows.await?.into_iter().flatten().filter(|row| row.state == Replica::Stored && here(row.disk));

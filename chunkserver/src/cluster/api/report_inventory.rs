@@ -30,11 +30,11 @@ use service::recovery;
 
 use super::heartbeat::check_process;
 use crate::cluster::Cluster;
-use crate::cluster::core::orphans::{self, AttemptVerdict, Item, Known};
+use crate::cluster::core::orphans::{self, AttemptVerdict, Item, RecordedUpload};
 use crate::cluster::core::redundancy::has_enough;
 use crate::cluster::leadership::Leadership;
 use crate::cluster::repair::chunk_copies::suspect_copies;
-use crate::cluster::store::node::{self, Unplanned};
+use crate::cluster::store::node::{self, UnplannedChunks};
 use crate::cluster::store::replica::{self, ReplicaRow};
 use crate::cluster::store::topology::ClusterTopology;
 use crate::cluster::store::upload::{self, UploadRow};
@@ -60,7 +60,7 @@ struct InventoryVerdict {
 }
 
 /// The range of a disk's replicas that a request lists.
-struct Part {
+struct InventoryPage {
     node: NodeId,
     /// `None` if the request lists nothing.
     disk: Option<DiskId>,
@@ -74,7 +74,7 @@ struct Part {
 }
 
 /// The replicas that the log records in a range of a disk.
-struct Recorded {
+struct RecordedReplicas {
     /// Replicas in any state.
     replicas: BTreeSet<ReplicaId>,
     /// `replicas` is complete up to this id. `None` means that it is complete to the end of the range.
@@ -83,8 +83,8 @@ struct Recorded {
     missing: Vec<ReplicaId>,
 }
 
-impl Part {
-    fn of(request: &wire::InventoryRequest, is_held: bool, is_reclaim_held: bool) -> Self {
+impl InventoryPage {
+    fn from_request(request: &wire::InventoryRequest, is_held: bool, is_reclaim_held: bool) -> Self {
         let id = |bytes: &Bytes| ReplicaId::try_from(bytes.as_ref()).ok();
         Self {
             node: NodeId::new(request.node_id),
@@ -98,7 +98,7 @@ impl Part {
     }
 
     /// Returns the recorded replicas in this range, or `None` if the log does not know the disk.
-    fn recorded(&self, tables: &Connection) -> rusqlite::Result<Option<Recorded>> {
+    fn read_recorded(&self, tables: &Connection) -> rusqlite::Result<Option<RecordedReplicas>> {
         let disk = match self.disk {
             Some(id) => disk::find_present(tables, self.node, id)?,
             None => None,
@@ -113,7 +113,7 @@ impl Part {
         // that reaches the limit contains at least one replica that the node did not list.
         let stored = replica::between(tables, disk, bounds, &[Replica::Stored], RECORDED_MAX)?;
         let missing = stored.iter().map(ReplicaRow::id).filter(|id| !self.listed.contains(id));
-        Ok(Some(Recorded {
+        Ok(Some(RecordedReplicas {
             known_to: rows.last().filter(|_| is_cut).map(ReplicaRow::id),
             replicas: rows.iter().map(ReplicaRow::id).collect(),
             missing: missing.take(ITEMS_PER_REQUEST_MAX).collect(),
@@ -121,9 +121,9 @@ impl Part {
     }
 }
 
-impl Recorded {
+impl RecordedReplicas {
     /// Whether `replica` is certainly not recorded on the disk.
-    fn lacks(&self, replica: &ReplicaId) -> bool {
+    fn is_unrecorded(&self, replica: &ReplicaId) -> bool {
         !self.replicas.contains(replica) && self.known_to.is_none_or(|known_to| *replica < known_to)
     }
 }
@@ -132,7 +132,7 @@ pub(crate) async fn report_inventory(
     cluster: Arc<Cluster>,
     request: wire::InventoryRequest,
 ) -> Result<wire::InventoryReply, RpcError> {
-    let leadership = cluster.lead()?;
+    let leadership = cluster.require_leadership()?;
     let invalid = |message: String| RpcError::new(Kind::Invalid, ErrorCode::Invalid, message);
     let node = NodeId::new(request.node_id);
     cluster.member(&request.cluster_id, node)?;
@@ -151,14 +151,14 @@ pub(crate) async fn report_inventory(
     }
     if request.complete {
         let disks = id_list::decode(&request.disk_ids).into_iter().collect();
-        if leadership.compared(node, &disks) {
-            admit(&cluster, &leadership, node).await?;
+        if leadership.mark_compared(node, &disks) {
+            readmit_node(&cluster, &leadership, node).await?;
         }
     }
-    let items = readable(&request);
+    let items = parse_items(&request);
     let topology = cluster.topology.view().await?;
     let is_held = leadership.repairs.findings.lock().held_because.is_some();
-    let part = Part::of(&request, is_held, leadership.awaits_witness(&topology));
+    let part = InventoryPage::from_request(&request, is_held, leadership.awaits_state_loss_confirmation(&topology));
     let undo = cluster.config.timings.mark_undo_window.as_millis();
     let now = cluster.group.now().as_millis();
     let before = ClusterTime::from_millis(now.saturating_sub(undo));
@@ -199,7 +199,7 @@ pub(crate) async fn report_inventory(
 }
 
 /// Returns the items that can be parsed. The others are ignored.
-fn readable(request: &wire::InventoryRequest) -> Vec<(ReplicaId, Item)> {
+fn parse_items(request: &wire::InventoryRequest) -> Vec<(ReplicaId, Item)> {
     let items: Vec<_> = request
         .items
         .iter()
@@ -224,7 +224,7 @@ fn readable(request: &wire::InventoryRequest) -> Vec<(ReplicaId, Item)> {
 fn evaluate(
     connection: &Connection,
     items: &[(ReplicaId, Item)],
-    part: &Part,
+    part: &InventoryPage,
     abandoned_before: ClusterTime,
     certain_from: Epoch,
 ) -> rusqlite::Result<InventoryVerdict> {
@@ -233,11 +233,11 @@ fn evaluate(
     let (timeline, is_unconfirmed) = (recovery::TIMELINE.get(connection)?, recovery::is_unconfirmed(connection)?);
     let attempts: BTreeSet<AttemptId> = items.iter().map(|(replica, _)| replica.attempt()).collect();
     let chunks = chunk::versions_of(connection, &attempts)?;
-    let recorded = part.recorded(connection)?;
+    let recorded = part.read_recorded(connection)?;
     let topology = ClusterTopology::read(connection)?;
     // An unrecorded copy is surplus if enough recorded copies exist on available nodes.
     let is_surplus = |attempt: AttemptId| {
-        let copies = topology.copies(&replica::of(connection, attempt)?);
+        let copies = topology.copies(&replica::of_attempt(connection, attempt)?);
         let wanted = chunk::find(connection, attempt)?.map_or(COPIES_DEFAULT, |chunk| chunk.copies);
         Ok::<_, rusqlite::Error>(!part.is_held && has_enough(&copies, wanted.min(COPIES_DEFAULT)))
     };
@@ -246,15 +246,17 @@ fn evaluate(
         let has_chunk = chunk.is_some();
         // The chunk's row names the version that the chunk was written for. If the item names the same version, there
         // is no need to look up the upload.
-        let row = if chunk == Some(&item.version) { None } else { upload_of(connection, item)? };
-        let known = row.map(|row| Known {
+        let row = if chunk == Some(&item.version) { None } else { find_upload(connection, item)? };
+        let known = row.map(|row| RecordedUpload {
             version: row.upload.version(),
             state: row.state,
             since: row.ended.unwrap_or(row.heard),
         });
         match orphans::evaluate(*item, has_chunk, known, high_water, abandoned_before) {
             // An unrecorded copy: its node was unavailable when the version was sealed.
-            AttemptVerdict::Keep if has_chunk && recorded.as_ref().is_some_and(|recorded| recorded.lacks(replica)) => {
+            AttemptVerdict::Keep
+                if has_chunk && recorded.as_ref().is_some_and(|recorded| recorded.is_unrecorded(replica)) =>
+            {
                 let is_old = replica.generation().get().max(replica.attempt().epoch().get()) < timeline;
                 if !(is_old && is_unconfirmed) && is_surplus(replica.attempt())? {
                     judged.dead.push(*replica);
@@ -271,7 +273,7 @@ fn evaluate(
         }
     }
     let row = topology.nodes.get(&part.node);
-    let is_doubted = !judged.beyond.is_empty() && row.is_none_or(|row| row.unplanned != Unplanned::Accepted);
+    let is_doubted = !judged.beyond.is_empty() && row.is_none_or(|row| row.unplanned != UnplannedChunks::Accepted);
     if is_doubted || part.is_reclaim_held || node::is_reclaim_held(connection, Some(part.node))? {
         judged.dead.clear();
     }
@@ -287,15 +289,15 @@ fn evaluate(
 /// Returns the upload that `item` was written for. If a leader dies before it has committed an upload's number, the
 /// upload may continue under a new number. The lookup therefore falls back to the upload id: until the upload ends,
 /// this chunk may be the only copy of streamed data.
-fn upload_of(connection: &Connection, item: &Item) -> rusqlite::Result<Option<UploadRow>> {
-    match upload::find_number(connection, item.number)? {
+fn find_upload(connection: &Connection, item: &Item) -> rusqlite::Result<Option<UploadRow>> {
+    match upload::find_by_number(connection, item.number)? {
         Some(row) => Ok(Some(row)),
         None => upload::find(connection, item.version.upload()),
     }
 }
 
 /// Readmits a node that was dead, after its disks have been compared with the log, so that its copies count again.
-async fn admit(cluster: &Cluster, leadership: &Leadership, node: NodeId) -> Result<(), RpcError> {
+async fn readmit_node(cluster: &Cluster, leadership: &Leadership, node: NodeId) -> Result<(), RpcError> {
     let topology = cluster.topology.view().await?;
     if topology.nodes.get(&node).is_none_or(|row| row.state != Node::Joining) {
         return Ok(());
@@ -308,7 +310,7 @@ async fn admit(cluster: &Cluster, leadership: &Leadership, node: NodeId) -> Resu
 
 async fn hold_reclaim(cluster: &Cluster, epoch: Epoch, node: NodeId, beyond: &[ReplicaId]) -> Result<(), RpcError> {
     let topology = cluster.topology.view().await?;
-    if topology.nodes.get(&node).is_none_or(|row| row.unplanned != Unplanned::Nothing) {
+    if topology.nodes.get(&node).is_none_or(|row| row.unplanned != UnplannedChunks::Nothing) {
         return Ok(());
     }
     let sample = beyond.first().map(ToString::to_string).unwrap_or_default();

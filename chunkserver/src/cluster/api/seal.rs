@@ -27,10 +27,10 @@ use tokio::task::JoinError;
 use super::kept_chunks;
 use crate::cluster::Cluster;
 use crate::cluster::core::durability::Spread;
-use crate::cluster::core::seal::{self as core, ClaimedContent, KeptChunk, Terms, Verdict};
+use crate::cluster::core::seal::{self as core, ClaimedContent, KeptChunk, SealRequirements, Verdict};
 use crate::cluster::leadership::Leadership;
 use crate::cluster::open_uploads::OpenUpload;
-use crate::cluster::publish::outcome::{self, Content, reply};
+use crate::cluster::publish::outcome::{self, SealedContent, reply};
 use crate::cluster::publish::unpublished;
 use crate::cluster::repair::chunk_copies::deficits_of;
 use crate::cluster::store::{upload, version};
@@ -46,7 +46,7 @@ pub(crate) async fn seal(
     ticket: Body,
 ) -> Result<wire::SealReply, RpcError> {
     let (ticket, uploader) = cluster.upload_ticket(ticket, request.upload_id)?;
-    let leadership = cluster.lead()?;
+    let leadership = cluster.require_leadership()?;
     let upload = UploadId::new(request.upload_id);
     let wait_millis = request.wait_millis;
     // An upload that this leader opened needs no query. Its state is checked again when the seal is applied.
@@ -75,21 +75,21 @@ pub(crate) async fn seal(
             return Ok(reply(Outcome::Need(wire::NeedChunks { indices })));
         }
     }
-    let (sealed, content) = seal_now(&cluster, &leadership, &ticket, open, request, Arc::new(kept)).await?;
+    let (sealed, content) = try_seal(&cluster, &leadership, &ticket, open, request, Arc::new(kept)).await?;
     match sealed.result() {
         Sealed::Now | Sealed::Before => {
-            leadership.ended(upload, cluster.clock.now());
+            leadership.record_upload_end(upload, cluster.clock.now());
             if let Some(content) = &content {
                 leadership.unpublished.add(content.sealed);
             }
             outcome::wait(&cluster, decided, upload.version(), content, wait_millis).await
         }
         Sealed::Otherwise => {
-            leadership.ended(upload, cluster.clock.now());
+            leadership.record_upload_end(upload, cluster.clock.now());
             Err(sealed_with_other_content(upload))
         }
         Sealed::Abandoned => {
-            leadership.ended(upload, cluster.clock.now());
+            leadership.record_upload_end(upload, cluster.clock.now());
             Ok(reply(Outcome::Abandoned(wire::Abandoned {})))
         }
         Sealed::NeedChunks => Ok(reply(Outcome::Need(wire::NeedChunks { indices: sealed.need }))),
@@ -106,7 +106,7 @@ async fn check_content(cluster: &Cluster, request: &wire::SealRequest) -> Result
     let upload = UploadId::new(request.upload_id);
     let row = cluster.read_local(move |connection| version::find(connection, upload.version())).await?;
     match row {
-        Some(row) if !row.is_content(request.size, &request.digest) => Err(sealed_with_other_content(upload)),
+        Some(row) if !row.matches_content(request.size, &request.digest) => Err(sealed_with_other_content(upload)),
         Some(_) | None => Ok(()),
     }
 }
@@ -118,14 +118,14 @@ fn sealed_with_other_content(upload: UploadId) -> RpcError {
 
 /// Commits the seal if the receipts suffice. If this request is the one that sealed the upload, also returns the
 /// content.
-async fn seal_now(
+async fn try_seal(
     cluster: &Arc<Cluster>,
     leadership: &Leadership,
     ticket: &UploadTicket,
     open: OpenUpload,
     request: wire::SealRequest,
     kept: Arc<BTreeMap<u32, KeptChunk>>,
-) -> Result<(log::SealedReply, Option<Content>), RpcError> {
+) -> Result<(log::SealedReply, Option<SealedContent>), RpcError> {
     if request.receipts.len() > CHUNKS_PER_VERSION_MAX as usize {
         let message = format!("a version may have at most {CHUNKS_PER_VERSION_MAX} chunks");
         return Err(RpcError::new(Kind::Invalid, ErrorCode::TooManyChunks, message));
@@ -138,7 +138,7 @@ async fn seal_now(
     let modified_wall_millis = cluster.clock.wall().as_millis();
     let (chunks, kept_chunks) = (request.receipts.len() + kept.len(), Arc::clone(&kept));
     let work = move || {
-        let terms = Terms {
+        let terms = SealRequirements {
             number: open.number,
             version: UploadId::new(request.upload_id).version(),
             chunk_bytes: open.chunk_bytes,
@@ -177,7 +177,7 @@ async fn seal_now(
             }
             leadership.repairs.add(deficits, cluster.clock.now());
             let (upload, size) = (content.sealed.version.upload(), content.sealed.size);
-            leadership.write_quota.lock().sealed(upload, &named, size, cluster.clock.now());
+            leadership.write_quota.lock().record_seal(upload, &named, size, cluster.clock.now());
             Ok((sealed, Some(content)))
         }
         Reply::Sealed(other) => Ok((other, None)),
@@ -186,7 +186,7 @@ async fn seal_now(
 }
 
 /// Extracts from `command` the fields needed for the reply to the client.
-fn content(command: &log::Seal, kept: &BTreeMap<u32, KeptChunk>) -> Result<Content, RpcError> {
+fn content(command: &log::Seal, kept: &BTreeMap<u32, KeptChunk>) -> Result<SealedContent, RpcError> {
     let digest = Digest::try_from(command.digest.as_ref())
         .map_err(|error| RpcError::new(Kind::Invalid, ErrorCode::Invalid, error.to_string()))?;
     let mut spread = Spread::new();
@@ -195,8 +195,8 @@ fn content(command: &log::Seal, kept: &BTreeMap<u32, KeptChunk>) -> Result<Conte
         let nodes = nodes.chain(kept.get(&index).into_iter().flat_map(|kept| kept.nodes.iter().copied()));
         *spread.entry(nodes.collect()).or_default() += 1;
     }
-    Ok(Content {
-        sealed: unpublished::Sealed {
+    Ok(SealedContent {
+        sealed: unpublished::SealedVersion {
             version: UploadId::new(command.upload_id).version(),
             size: command.size,
             digest,
@@ -210,7 +210,7 @@ fn content(command: &log::Seal, kept: &BTreeMap<u32, KeptChunk>) -> Result<Conte
 
 /// Returns the command that seals the upload, or the chunks that must be sent again.
 fn evaluate(
-    terms: &Terms<'_>,
+    terms: &SealRequirements<'_>,
     request: &wire::SealRequest,
     kept: &BTreeMap<u32, KeptChunk>,
     copies_wanted: u32,

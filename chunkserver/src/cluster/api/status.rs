@@ -29,12 +29,12 @@ use crate::cluster::tiers;
 use crate::disk_totals;
 
 /// The state of the cluster as its leader knows it.
-pub(crate) async fn of(cluster: &Cluster, leadership: &Leadership) -> Result<wire::ClusterStatus, RpcError> {
+pub(crate) async fn build(cluster: &Cluster, leadership: &Leadership) -> Result<wire::ClusterStatus, RpcError> {
     refresh_damage_log(cluster, leadership).await?;
     let topology = cluster.topology.view().await?;
     let counted = cluster.overview.current().await?;
     let group = cluster.group.status();
-    let refuses_because = refusal(cluster, leadership, &topology);
+    let refuses_because = write_refusal_reason(cluster, leadership, &topology);
     // Read the reports after calling `write_refusal_reason`. With older reports than that function used, the status
     // could say that the cluster accepts files and yet show no disk space.
     let said = leadership.node_reports();
@@ -57,8 +57,8 @@ pub(crate) async fn of(cluster: &Cluster, leadership: &Leadership) -> Result<wir
         term: group.term,
         leader_node_id: Some(cluster.node_id().get()),
         nodes: nodes(cluster, &topology, &said, &findings),
-        load: Some(total(&topology, &said)),
-        durability: Some(durability_of_new(cluster, &topology)),
+        load: Some(total_load(&topology, &said)),
+        durability: Some(new_upload_durability(cluster, &topology)),
         report_age_millis: Some(0),
         chunks: counted.chunks,
         under_replicated_chunks: under_replicated.min(counted.chunks),
@@ -83,7 +83,7 @@ pub(crate) async fn of(cluster: &Cluster, leadership: &Leadership) -> Result<wir
             damaged_versions: findings.damaged.iter().map(|version| version.get()).collect(),
             contradictions: findings.contradictions,
             plan: repair_plan(leadership),
-            damage: Some(damage(cluster, leadership, &topology, &said, &findings.unreadable)),
+            damage: Some(list_damaged_copies(cluster, leadership, &topology, &said, &findings.unreadable)),
         }),
         balance: Some(balance(leadership, &topology, &said)),
         scrub_paused: counted.scrub_paused,
@@ -93,7 +93,7 @@ pub(crate) async fn of(cluster: &Cluster, leadership: &Leadership) -> Result<wir
 }
 
 /// Lists the damaged copies. `unreadable` must be sorted.
-fn damage(
+fn list_damaged_copies(
     cluster: &Cluster,
     leadership: &Leadership,
     topology: &ClusterTopology,
@@ -209,7 +209,7 @@ fn balance(
 }
 
 /// Returns why this cluster accepts no new files, or an empty string if it does.
-fn refusal(cluster: &Cluster, leadership: &Leadership, topology: &ClusterTopology) -> String {
+fn write_refusal_reason(cluster: &Cluster, leadership: &Leadership, topology: &ClusterTopology) -> String {
     if let Err(error) = cluster.check_formed() {
         return error.message;
     }
@@ -265,7 +265,7 @@ fn nodes(
             load: said.map(|said| said.load),
             heartbeat_age_millis: said.map(|said| millis(now.since(said.at))),
             disks: said.map(|said| disks(topology, row.node, said)).unwrap_or_default(),
-            copies: topology.wanted_replicas(node),
+            copies: topology.assigned_replicas(node),
             needed_because,
             encrypted: said.is_some_and(|said| said.is_encrypted),
         }
@@ -285,7 +285,7 @@ fn disks(topology: &ClusterTopology, node: NodeId, said: &NodeReport) -> Vec<wir
 
 /// Returns why a draining node cannot be switched off yet, or an empty string if it can.
 fn needed_because(cluster: &Cluster, topology: &ClusterTopology, row: &NodeRow, findings: &Findings) -> String {
-    let reason = duties::of(cluster, topology, row.node).needed_because();
+    let reason = duties::of_node(cluster, topology, row.node).needed_because();
     if let (Some(reason), Some(obstacles)) = (&reason, drain_obstacles::describe(findings, topology.disks_of(row.node)))
     {
         return format!("{reason}; blocked: {obstacles}");
@@ -304,7 +304,7 @@ fn millis(span: Duration) -> u64 {
 }
 
 /// Sums space and in-flight bytes, and averages CPU and memory, over the nodes that accept new data.
-fn total(topology: &ClusterTopology, said: &BTreeMap<NodeId, NodeReport>) -> wire::Load {
+fn total_load(topology: &ClusterTopology, said: &BTreeMap<NodeId, NodeReport>) -> wire::Load {
     let chosen = topology.nodes.values().filter(|row| row.state.may_be_chosen());
     let reports: Vec<&NodeReport> = chosen.filter_map(|row| said.get(&row.node)).collect();
     let loads: Vec<wire::Load> = reports.iter().map(|said| said.load).collect();
@@ -328,19 +328,20 @@ fn total(topology: &ClusterTopology, said: &BTreeMap<NodeId, NodeReport>) -> wir
 /// The space of a node's disks. Falls back to the node's total if its report names no file systems.
 fn space_parts(said: &NodeReport) -> Vec<disk_totals::Part> {
     if said.disks.iter().any(|disk| disk.file_system.is_some()) {
-        return said.disks.iter().map(disk_totals::of_status).collect();
+        return said.disks.iter().map(disk_totals::from_status).collect();
     }
     vec![(disk_totals::Space { capacity_bytes: said.load.capacity_bytes, free_bytes: said.load.free_bytes }, None)]
 }
 
 /// The durability that a new upload would get.
-fn durability_of_new(cluster: &Cluster, topology: &ClusterTopology) -> wire::Durability {
+fn new_upload_durability(cluster: &Cluster, topology: &ClusterTopology) -> wire::Durability {
     // A node whose disks are all missing or draining adds no host and no zone.
-    let live = topology.staying().filter_map(|node| topology.nodes.get(&node)).filter(|row| row.state.may_be_chosen());
+    let live =
+        topology.eligible_nodes().filter_map(|node| topology.nodes.get(&node)).filter(|row| row.state.may_be_chosen());
     let most = durability::of_nodes(live);
     wire::Durability {
         copies: most.copies.min(2),
-        reduced: cluster.is_reduced(),
+        reduced: cluster.has_reduced_durability(),
         hosts: most.hosts.min(2),
         zones: most.zones.min(2),
     }

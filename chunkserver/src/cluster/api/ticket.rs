@@ -23,11 +23,11 @@ impl Cluster {
     pub(super) fn upload_ticket(&self, ticket: Body, upload: u64) -> Result<(Upload, Principal), RpcError> {
         let principal = ticket.principal();
         let Some(Purpose::Upload(said)) = ticket.purpose else {
-            return Err(wrong("an upload"));
+            return Err(wrong_ticket_error("an upload"));
         };
         let fits = is_chunk_size(said.chunk_bytes) && (1..=COPIES_MAX).contains(&said.copies);
         if said.upload_id != upload || said.cluster_id.as_ref() != self.cluster_id().bytes() || !fits {
-            return Err(wrong(&format!("upload {upload} at this cluster")));
+            return Err(wrong_ticket_error(&format!("upload {upload} at this cluster")));
         }
         Ok((said, principal))
     }
@@ -37,7 +37,7 @@ impl Cluster {
     /// Errors: the same as [`Cluster::upload_ticket`].
     pub(super) fn read_ticket(&self, ticket: Body, version: u64) -> Result<(VersionId, Principal), RpcError> {
         let principal = ticket.principal();
-        let other_purpose = || wrong(&format!("version {version} at this cluster"));
+        let other_purpose = || wrong_ticket_error(&format!("version {version} at this cluster"));
         match ticket.purpose {
             Some(Purpose::Read(said))
                 if said.version == version && said.cluster_id.as_ref() == self.cluster_id().bytes() =>
@@ -77,6 +77,6 @@ impl Cluster {
     }
 }
 
-fn wrong(expected: &str) -> RpcError {
+fn wrong_ticket_error(expected: &str) -> RpcError {
     RpcError::new(Kind::Denied, ErrorCode::TicketPurpose, format!("the ticket is not for {expected}"))
 }

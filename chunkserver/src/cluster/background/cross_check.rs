@@ -35,7 +35,7 @@ enum Position {
 const START: Position = Position::Manifests(VersionId::new(0), 0);
 
 /// The result of one step.
-struct Compared {
+struct StepResult {
     contradictions: Vec<String>,
     next: Position,
 }
@@ -83,11 +83,11 @@ async fn step(
 }
 
 /// Compares the next rows.
-fn compare(tables: &Connection, at: Position) -> rusqlite::Result<Compared> {
+fn compare(tables: &Connection, at: Position) -> rusqlite::Result<StepResult> {
     let mut contradictions = Vec::new();
     let next = match at {
         Position::Manifests(version, index) => {
-            let rows = manifest::unmatched(tables, (version, index), PAGE)?;
+            let rows = manifest::check_chunks_exist(tables, (version, index), PAGE)?;
             for (version, index, _) in rows.iter().filter(|(_, _, is_unmatched)| *is_unmatched) {
                 contradictions.push(format!("version {version} lists chunk {index}, which does not exist"));
             }
@@ -97,7 +97,7 @@ fn compare(tables: &Connection, at: Position) -> rusqlite::Result<Compared> {
             }
         }
         Position::Chunks(after) => {
-            let rows = chunk::recounted(tables, after, PAGE)?;
+            let rows = chunk::recount_replicas(tables, after, PAGE)?;
             for (attempt, stored, counted) in rows.iter().filter(|(_, stored, counted)| stored != counted) {
                 contradictions
                     .push(format!("chunk {attempt} has {counted} stored copies, but its counter says {stored}"));
@@ -105,7 +105,7 @@ fn compare(tables: &Connection, at: Position) -> rusqlite::Result<Compared> {
             rows.last().map_or(START, |(attempt, ..)| Position::Chunks(*attempt))
         }
     };
-    Ok(Compared { contradictions, next })
+    Ok(StepResult { contradictions, next })
 }
 
 #[cfg(test)]

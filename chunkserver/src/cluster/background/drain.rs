@@ -15,7 +15,7 @@ use crate::cluster::Cluster;
 use crate::cluster::leadership::Leadership;
 use crate::cluster::store::node::NodeRow;
 
-pub(super) async fn look((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)) -> Result<Step, RpcError> {
+pub(super) async fn advance_drains((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)) -> Result<Step, RpcError> {
     let topology = cluster.topology.view().await?;
     let nodes = |is_one: fn(&NodeRow) -> bool| -> BTreeSet<NodeId> {
         topology.nodes.values().filter(|row| is_one(row)).map(|row| row.node).collect()
@@ -24,7 +24,7 @@ pub(super) async fn look((cluster, leadership): (Arc<Cluster>, Arc<Leadership>))
     let leaving = nodes(|row| row.drain_ordered || row.state == Node::Gone);
     cluster.group.set_departures(&leaving, &nodes(|row| row.state == Node::Gone));
     let mut empty = nodes(|row| row.state == Node::Draining);
-    empty.retain(|node| topology.wanted_replicas(*node) == 0 && topology.stores_on(*node).next().is_none());
+    empty.retain(|node| topology.assigned_replicas(*node) == 0 && topology.stores_on(*node).next().is_none());
     if empty.is_empty() {
         return Ok(Step::Idle);
     }

@@ -16,7 +16,7 @@ use server::background::Step;
 
 use crate::cluster::Cluster;
 use crate::cluster::leadership::Leadership;
-use crate::cluster::store::apply::is_useless;
+use crate::cluster::store::apply::is_unneeded;
 use crate::cluster::store::replica::{self, ReplicaRow};
 use crate::id_list;
 
@@ -30,16 +30,20 @@ pub(super) async fn run((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)) 
     let mut at: (i64, Option<ReplicaId>) = (0, None);
     let mut pace = cluster.periodic_loop("forget_disks", PERIOD);
     loop {
-        let outcome = forget(&cluster, &leadership, &mut at).await;
+        let outcome = forget_lost_replicas(&cluster, &leadership, &mut at).await;
         pace.pause(outcome.map(|()| Step::Idle), std::future::pending()).await;
     }
 }
 
-async fn forget(cluster: &Cluster, leadership: &Leadership, at: &mut (i64, Option<ReplicaId>)) -> Result<(), RpcError> {
+async fn forget_lost_replicas(
+    cluster: &Cluster,
+    leadership: &Leadership,
+    at: &mut (i64, Option<ReplicaId>),
+) -> Result<(), RpcError> {
     let topology = cluster.topology.view().await?;
     let (now, patience) = (cluster.group.now(), cluster.config.timings.forget_disk_after.get());
     let is_lost = |since| now >= since + patience;
-    let mut lost = topology.disks.values().filter(|disk| topology.away_since(disk).is_some_and(is_lost));
+    let mut lost = topology.disks.values().filter(|disk| topology.absent_since(disk).is_some_and(is_lost));
     let Some(disk) = lost.find(|disk| disk.disk >= at.0) else {
         *at = (0, None);
         return Ok(());
@@ -51,7 +55,7 @@ async fn forget(cluster: &Cluster, leadership: &Leadership, at: &mut (i64, Optio
         let rows = replica::between(tables, number, (after, None), Replica::ALL, PAGE)?;
         let mut useless = Vec::new();
         for row in &rows {
-            if is_useless(tables, &seen, row)? {
+            if is_unneeded(tables, &seen, row)? {
                 useless.push(row.id());
             }
         }

@@ -14,7 +14,7 @@ use crate::cluster::store::key;
 /// two.
 const KEYS_KEPT_MAX: u32 = 8;
 
-pub(super) async fn rotate_old((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)) -> Result<Step, RpcError> {
+pub(super) async fn rotate_if_due((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)) -> Result<Step, RpcError> {
     let newest = cluster.read_local(key::all).await?.first().map(|row| row.made);
     let period = cluster.config.timings.key_period.get();
     if newest.is_none_or(|made| cluster.group.now().since(made) >= period) {
@@ -29,7 +29,7 @@ pub(super) async fn rotate(cluster: &Cluster, leadership: &Leadership) -> Result
     let command = RotateKeys { secret: secret.to_vec().into(), kept_max: KEYS_KEPT_MAX };
     cluster.commit(leadership.epoch, C::RotateKeys(command)).await?;
     let rows = cluster.read_local(key::all).await?;
-    leadership.replace_keys(key::usable(&rows));
+    leadership.replace_keys(key::to_data_plane_keys(&rows));
     tracing::info!(key = ?rows.first().map(|row| row.id), "replaced the data-plane key");
     Ok(())
 }

@@ -14,7 +14,7 @@ use tokio::sync::watch;
 
 use super::keys;
 use crate::cluster::Cluster;
-use crate::cluster::core::write_quota::Terms;
+use crate::cluster::core::write_quota::QuotaLimits;
 use crate::cluster::leadership::Leadership;
 use crate::cluster::store;
 
@@ -30,9 +30,9 @@ pub(crate) async fn run(cluster: Arc<Cluster>, shutdown: Shutdown) {
     let mut last = Epoch::default();
     let mut pace = cluster.periodic_loop("lead", RETRY_PAUSE_MAX);
     while let Some(Some(epoch)) = shutdown.guard(next_epoch(&cluster, &mut status, last)).await {
-        let outcome = match begin(&cluster, epoch).await {
+        let outcome = match start_leadership(&cluster, epoch).await {
             Ok(leadership) => {
-                let held = shutdown.guard(hold(&cluster, &leadership, &mut status)).await;
+                let held = shutdown.guard(run_leader_loops(&cluster, &leadership, &mut status)).await;
                 last = epoch;
                 cluster.set_leadership(None);
                 tracing::info!(%epoch, "no longer leading the cluster");
@@ -62,14 +62,14 @@ async fn next_epoch(cluster: &Cluster, status: &mut watch::Receiver<GroupStatus>
     }
 }
 
-async fn begin(cluster: &Arc<Cluster>, epoch: Epoch) -> Result<Arc<Leadership>, RpcError> {
+async fn start_leadership(cluster: &Arc<Cluster>, epoch: Epoch) -> Result<Arc<Leadership>, RpcError> {
     let (rows, rows_up_to) = cluster
-        .read_local(|connection| Ok((store::key::all(connection)?, store::upload::highest(connection)?)))
+        .read_local(|connection| Ok((store::key::all(connection)?, store::upload::highest_id(connection)?)))
         .await?;
-    let usable = store::key::usable(&rows);
+    let usable = store::key::to_data_plane_keys(&rows);
     let timings = &cluster.config.timings;
     let drop_delay = timings.drop_delay.get();
-    let write_terms = Terms {
+    let write_terms = QuotaLimits {
         spare_bytes: cluster.config.limits.quota_spare_bytes.get(),
         drop_delay,
         settled_after: timings.mark_undo_window.get()
@@ -82,7 +82,7 @@ async fn begin(cluster: &Arc<Cluster>, epoch: Epoch) -> Result<Arc<Leadership>, 
     if rows.is_empty() {
         keys::rotate(cluster, &leadership).await?;
     }
-    cluster.topology.changed();
+    cluster.topology.invalidate();
     cluster.set_leadership(Some(Arc::clone(&leadership)));
     tracing::info!(%epoch, "leading the cluster");
     Ok(leadership)
@@ -90,7 +90,7 @@ async fn begin(cluster: &Arc<Cluster>, epoch: Epoch) -> Result<Arc<Leadership>, 
 
 /// Runs the leader's loops until the epoch ends. The next epoch starts them again.
 /// Errors: one of the loops panicked. Repeated panics increase the wait before the next epoch.
-async fn hold(
+async fn run_leader_loops(
     cluster: &Arc<Cluster>,
     leadership: &Arc<Leadership>,
     status: &mut watch::Receiver<GroupStatus>,

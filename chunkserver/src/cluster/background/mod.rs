@@ -39,11 +39,11 @@ fn start(cluster: &Arc<Cluster>, leadership: &Arc<Leadership>) -> Loops<(Arc<Clu
 
     // Runs its own loop, because it keeps several requests in flight.
     loops.start_own(|(cluster, leadership)| publish::run(cluster, leadership));
-    loops.start(every(timings.registry_period.get(), "registry"), registry::round);
+    loops.start(every(timings.registry_period.get(), "registry"), registry::send_heartbeat);
     loops.start(every(6 * PERIOD, "foreign_supernodes"), foreign_supernodes::probe);
     loops.start_own(presence::run);
-    loops.start(every(PERIOD, "drain"), drain::look);
-    loops.start(every(PERIOD, "kv_stores"), kv_stores::revise);
+    loops.start(every(PERIOD, "drain"), drain::advance_drains);
+    loops.start(every(PERIOD, "kv_stores"), kv_stores::revise_placements);
     loops.start_own(survey::run);
     loops.start(every(2 * PERIOD, "drain_obstacles"), drain_obstacles::find);
     loops.start_own(misplaced::run);
@@ -52,11 +52,11 @@ fn start(cluster: &Arc<Cluster>, leadership: &Arc<Leadership>) -> Loops<(Arc<Clu
     loops.start_own(forget_disks::run);
     loops.start_own(cross_check::run);
     let reclaim = every(timings.reclaim_period.get(), "reclaim").or_on_notify(&leadership.reclaimable);
-    loops.start(reclaim, reclaim::round);
+    loops.start(reclaim, reclaim::run_batch);
     let upload_expiry = every(upload_expiry::period(timings.upload_silence_max.get()), "upload_expiry");
     // Wait one period first, so that clients that were uploading under the previous leader can contact this one.
     loops.start(upload_expiry.wait_first(), upload_expiry::expire);
     loops.start(every(PERIOD, "persist_uploads"), persist_uploads::record_all);
-    loops.start(every(timings.key_period.get() / 10, "keys"), keys::rotate_old);
+    loops.start(every(timings.key_period.get() / 10, "keys"), keys::rotate_if_due);
     loops
 }

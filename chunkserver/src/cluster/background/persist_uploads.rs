@@ -46,8 +46,8 @@ async fn record(
     });
     if let Reply::Opened(opened) = cluster.commit(leadership.epoch, command).await? {
         match opened.result() {
-            Opened::Open => leadership.uploads.confirm(upload, ClusterUploadSeq::new(opened.upload_number)),
-            Opened::Ended | Opened::Forgotten => leadership.ended(upload, cluster.clock.now()),
+            Opened::Open => leadership.uploads.mark_recorded(upload, ClusterUploadSeq::new(opened.upload_number)),
+            Opened::Ended | Opened::Forgotten => leadership.record_upload_end(upload, cluster.clock.now()),
             // The upload has no row yet, but it will get one when it is sealed.
             Opened::TooMany | Opened::Unspecified => {}
         }

@@ -26,12 +26,12 @@ pub(super) async fn run((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)) 
             since = now;
         }
         looked = now;
-        look(&cluster, &leadership, patience, since)
+        check_heartbeats(&cluster, &leadership, patience, since)
     };
     cluster.periodic_loop("presence", period).wait_first().run(step).await;
 }
 
-async fn look(
+async fn check_heartbeats(
     cluster: &Cluster,
     leadership: &Leadership,
     patience: SilenceLimits,
@@ -39,7 +39,7 @@ async fn look(
 ) -> Result<Step, RpcError> {
     let topology = cluster.topology.view().await?;
     let heard = leadership.presence(&topology);
-    let due = presence::due(cluster.clock.now(), since, patience, &heard);
+    let due = presence::due_transitions(cluster.clock.now(), since, patience, &heard);
     if due.is_empty() {
         return Ok(Step::Idle);
     }

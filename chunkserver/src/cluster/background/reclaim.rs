@@ -24,10 +24,10 @@ const CHUNKS_PER_COMMAND_MAX: u32 = 1000;
 const REPLICAS_PER_COMMAND_MAX: u32 = 1000;
 
 /// Runs one batch of each step: marking, dooming or sparing, and deleting the replica rows of gone nodes.
-pub(super) async fn round((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)) -> Result<Step, RpcError> {
+pub(super) async fn run_batch((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)) -> Result<Step, RpcError> {
     let now = cluster.group.now();
     let topology = cluster.topology.view().await?;
-    if leadership.awaits_witness(&topology) {
+    if leadership.awaits_state_loss_confirmation(&topology) {
         return Ok(Step::Idle);
     }
     let (is_held, to_mark, marked_past_deadline, gone) = cluster
@@ -36,7 +36,7 @@ pub(super) async fn round((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)
                 node::is_reclaim_held(connection, None)?,
                 version::to_mark(connection, VERSIONS_PER_COMMAND_MAX)?,
                 chunk::marked_past_deadline(connection, now, CHUNKS_PER_COMMAND_MAX)?,
-                node::gone_with_disks(connection)?,
+                node::find_gone_with_disks(connection)?,
             ))
         })
         .await?;
@@ -52,14 +52,14 @@ pub(super) async fn round((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)
             chunks_max: CHUNKS_PER_COMMAND_MAX,
             undo_window_millis: cluster.config.timings.mark_undo_window.as_millis(),
         };
-        step(&cluster, &leadership, C::MarkVersions(command)).await?;
+        commit_step(&cluster, &leadership, C::MarkVersions(command)).await?;
     }
     if !marked_past_deadline.is_empty() {
         let command = DoomChunks {
             attempts: id_list::encode(marked_past_deadline.into_iter().map(AttemptId::to_bytes)),
             drop_delay_millis: cluster.config.timings.drop_delay.as_millis(),
         };
-        let done = step(&cluster, &leadership, C::DoomChunks(command)).await?;
+        let done = commit_step(&cluster, &leadership, C::DoomChunks(command)).await?;
         tracing::info!(
             doomed = done.doomed,
             spared = done.spared,
@@ -69,14 +69,14 @@ pub(super) async fn round((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)
     if let Some(node) = gone {
         let command =
             ForgetReplicas { node_id: node.get(), replicas_max: REPLICAS_PER_COMMAND_MAX, replicas: Vec::new() };
-        step(&cluster, &leadership, C::ForgetReplicas(command)).await?;
+        commit_step(&cluster, &leadership, C::ForgetReplicas(command)).await?;
         // This may reveal under-replicated chunks.
         leadership.repairs.changed.notify_one();
     }
     Ok(if more { Step::More } else { Step::Idle })
 }
 
-async fn step(cluster: &Cluster, leadership: &Leadership, command: C) -> Result<ReclaimedReply, RpcError> {
+async fn commit_step(cluster: &Cluster, leadership: &Leadership, command: C) -> Result<ReclaimedReply, RpcError> {
     let done = match cluster.commit(leadership.epoch, command).await? {
         Reply::Reclaimed(done) => done,
         _ => ReclaimedReply::default(),

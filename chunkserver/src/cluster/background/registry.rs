@@ -34,7 +34,7 @@ const ABANDONS_PER_COMMAND_MAX: usize = 100;
 
 /// Sends one heartbeat and applies the reply. If the reply has new releases, the next heartbeat follows at once,
 /// because more may be waiting.
-pub(super) async fn round((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)) -> Result<Step, RpcError> {
+pub(super) async fn send_heartbeat((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)) -> Result<Step, RpcError> {
     if cluster.supernodes.is_empty() {
         tracing::warn!("no supernode is configured: nothing can be published (chunkserver.supernodes)");
         return Ok(Step::Done);
@@ -45,7 +45,7 @@ pub(super) async fn round((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)
         true => cluster.read_local(|connection| upload::abandons_unreported(connection, BATCH_MAX as u32)).await?,
         false => Vec::new(),
     };
-    let status = status::of(&cluster, &leadership).await?;
+    let status = status::build(&cluster, &leadership).await?;
     *leadership.last_status.lock() = status.clone();
     let request = wire::HeartbeatRequest {
         affiliation: Some(cluster.affiliation().await?),
@@ -60,26 +60,30 @@ pub(super) async fn round((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)
         abandoned_uploads: abandoned.iter().map(|upload| upload.get()).collect(),
     };
     let reply = cluster.supernodes.heartbeat(&request).await?;
-    cluster.follow_names(leadership.epoch, &reply).await?;
+    cluster.follow_names_timeline(leadership.epoch, &reply).await?;
     cluster.bind_names_group(leadership.epoch, reply.names_group_id).await?;
     leadership.replicates.store(reply.replicates, Ordering::Relaxed);
     leadership.moves_wait.store(reply.moves_wait, Ordering::Relaxed);
     // A release counts as new only if it has the next expected sequence number. If the cluster or the names group has
     // lost state, every reply repeats the same releases, and none of them can be recorded.
     let released = reply.releases.iter().any(|release| release.sequence == releases_recorded + 1);
-    release(&cluster, &leadership, reply.releases).await?;
+    commit_releases(&cluster, &leadership, reply.releases).await?;
     if !reply.abandoned_recorded.is_empty() {
         let command = log::AbandonsReported { upload_ids: reply.abandoned_recorded };
         cluster.commit(leadership.epoch, C::AbandonsReported(command)).await?;
     }
     abort(&cluster, &leadership, reply.aborted_uploads).await?;
     let ordered = execute(&cluster, &leadership, reply.order).await?;
-    kv_stores::follow_supernodes(&cluster, &leadership, &reply.stores, reply.dropped_stores).await?;
-    tiers::follow_supernodes(&cluster, &leadership, reply.tiers).await?;
+    kv_stores::apply_store_orders(&cluster, &leadership, &reply.stores, reply.dropped_stores).await?;
+    tiers::commit_definitions(&cluster, &leadership, reply.tiers).await?;
     Ok(if released || ordered { Step::More } else { Step::Idle })
 }
 
-async fn release(cluster: &Cluster, leadership: &Leadership, mut releases: Vec<wire::Release>) -> Result<(), RpcError> {
+async fn commit_releases(
+    cluster: &Cluster,
+    leadership: &Leadership,
+    mut releases: Vec<wire::Release>,
+) -> Result<(), RpcError> {
     releases.sort_by_key(|release| release.sequence);
     for batch in releases.chunks(BATCH_MAX) {
         let releases =
@@ -141,7 +145,7 @@ async fn abort(cluster: &Cluster, leadership: &Leadership, aborted: Vec<u64>) ->
         let command = log::AbandonUploads { upload_ids, silent_since_millis: None };
         cluster.commit(leadership.epoch, C::AbandonUploads(command)).await?;
         for upload in batch {
-            leadership.ended(*upload, cluster.clock.now());
+            leadership.record_upload_end(*upload, cluster.clock.now());
             cluster.metrics.abandoned.inc();
         }
     }

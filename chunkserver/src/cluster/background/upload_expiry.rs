@@ -26,7 +26,7 @@ pub(super) fn period(silence_max: Duration) -> Duration {
 }
 
 pub(super) async fn expire((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)) -> Result<Step, RpcError> {
-    touch(&cluster, &leadership).await?;
+    commit_activity(&cluster, &leadership).await?;
     abandon(&cluster, &leadership).await?;
     forget(&cluster, &leadership).await?;
     Ok(Step::Idle)
@@ -34,7 +34,7 @@ pub(super) async fn expire((cluster, leadership): (Arc<Cluster>, Arc<Leadership>
 
 /// Commits the ids of the uploads whose clients sent a request since the last commit. If the leader dies, the activity
 /// records of at most one period (5 % of `upload_silence_max`) are lost.
-async fn touch(cluster: &Cluster, leadership: &Leadership) -> Result<(), RpcError> {
+async fn commit_activity(cluster: &Cluster, leadership: &Leadership) -> Result<(), RpcError> {
     loop {
         let heard = leadership.uploads.take_active(UPLOADS_PER_COMMAND_MAX);
         if heard.is_empty() {
@@ -53,7 +53,7 @@ async fn abandon(cluster: &Cluster, leadership: &Leadership) -> Result<(), RpcEr
     }
     let before = ClusterTime::from_millis(since);
     let mut silent: Vec<UploadId> = cluster
-        .scan_local(move |connection| upload::silent(connection, before, UPLOADS_PER_COMMAND_MAX as u32))
+        .scan_local(move |connection| upload::inactive_since(connection, before, UPLOADS_PER_COMMAND_MAX as u32))
         .await?;
     silent.retain(|upload| !leadership.uploads.is_active(*upload));
     if silent.is_empty() {
@@ -67,7 +67,7 @@ async fn abandon(cluster: &Cluster, leadership: &Leadership) -> Result<(), RpcEr
     if let Reply::Abandoned(abandoned) = reply {
         for upload in abandoned.upload_ids.into_iter().map(UploadId::new) {
             tracing::info!(%upload, "abandoned the upload: its client was silent for too long");
-            leadership.ended(upload, cluster.clock.now());
+            leadership.record_upload_end(upload, cluster.clock.now());
             cluster.metrics.abandoned.inc();
         }
     }
@@ -87,7 +87,7 @@ async fn forget(cluster: &Cluster, leadership: &Leadership) -> Result<(), RpcErr
     let command =
         ForgetUploads { ended_before_millis: before, upload_ids: due.iter().map(|upload| upload.get()).collect() };
     cluster.commit(leadership.epoch, C::ForgetUploads(command)).await?;
-    let forgotten = cluster.read_local(upload::forgotten).await?;
-    leadership.uploads.forgotten(forgotten);
+    let forgotten = cluster.read_local(upload::highest_forgotten_id).await?;
+    leadership.uploads.mark_forgotten(forgotten);
     Ok(())
 }

@@ -32,12 +32,12 @@ pub(crate) struct DiskUse {
 
 impl DiskUse {
     /// The used share of the capacity, in millionths.
-    pub(crate) fn share(&self) -> u64 {
+    pub(crate) fn used_share(&self) -> u64 {
         let share = u128::from(self.bytes) * 1_000_000 / u128::from(self.room.max(1));
         u64::try_from(share).unwrap_or(u64::MAX)
     }
 
-    const fn with(self, bytes: u64) -> Self {
+    const fn with_bytes(self, bytes: u64) -> Self {
         Self { bytes, ..self }
     }
 }
@@ -64,11 +64,11 @@ impl Balance<'_> {
     /// on another node by more than the tolerance.
     pub(crate) fn sources(&self) -> Vec<i64> {
         let is_emptier = |source: &DiskUse, one: &DiskUse| {
-            one.takes_writes && one.node != source.node && one.share() + TOLERANCE < source.share()
+            one.takes_writes && one.node != source.node && one.used_share() + TOLERANCE < source.used_share()
         };
         let is_full = |source: &&DiskUse| self.disks.values().any(|one| is_emptier(source, one));
         let mut sources: Vec<&DiskUse> = self.disks.values().filter(is_full).collect();
-        sources.sort_by_key(|one| (std::cmp::Reverse(one.share()), one.disk));
+        sources.sort_by_key(|one| (std::cmp::Reverse(one.used_share()), one.disk));
         sources.into_iter().map(|one| one.disk).collect()
     }
 
@@ -85,12 +85,12 @@ impl Balance<'_> {
         let mut targets: BTreeMap<NodeId, &DiskUse> = BTreeMap::new();
         for one in self.disks.values().filter(|one| one.takes_writes && may_hold(chunk.copies, one.node)) {
             let emptiest = targets.entry(one.node).or_insert(one);
-            if one.share() < emptiest.share() {
+            if one.used_share() < emptiest.used_share() {
                 *emptiest = one;
             }
         }
         let mut targets: Vec<&DiskUse> = targets.into_values().collect();
-        targets.sort_by_key(|one| (one.share(), one.disk));
+        targets.sort_by_key(|one| (one.used_share(), one.disk));
         let found = targets.into_iter().find_map(|target| self.plan_move_to(target, &nodes, chunk));
         let (given, taken) = found?;
         self.disks.extend([given, taken].map(|one| (one.disk, one)));
@@ -118,13 +118,14 @@ impl Balance<'_> {
         let free_share = |disk| self.disks.get(&disk).map_or(0, free_share);
         let goes = surplus(&copies, chunk.wanted, domain, free_share);
         let [gone] = goes[..] else { return None };
-        let source = self.disks.get(&gone.disk).filter(|source| target.share() + TOLERANCE < source.share())?;
-        let given = source.with(source.bytes.saturating_sub(chunk.length));
-        let taken = target.with(target.bytes.saturating_add(chunk.length));
+        let source =
+            self.disks.get(&gone.disk).filter(|source| target.used_share() + TOLERANCE < source.used_share())?;
+        let given = source.with_bytes(source.bytes.saturating_sub(chunk.length));
+        let taken = target.with_bytes(target.bytes.saturating_add(chunk.length));
         let mut after = nodes.clone();
         after.remove(&source.node);
         after.insert(target.node);
-        let is_better = taken.bytes <= taken.room && taken.share() <= given.share();
+        let is_better = taken.bytes <= taken.room && taken.used_share() <= given.used_share();
         (is_better && self.pairs_outside_copy_sets(&after) <= self.pairs_outside_copy_sets(nodes))
             .then_some((given, taken))
     }
@@ -138,7 +139,7 @@ impl Balance<'_> {
 
 /// The free share of a disk's capacity, in millionths.
 pub(crate) fn free_share(disk: &DiskUse) -> u64 {
-    1_000_000_u64.saturating_sub(disk.share())
+    1_000_000_u64.saturating_sub(disk.used_share())
 }
 
 /// Returns the bytes above the mean used share: roughly the amount that must move to balance all disks.

@@ -34,7 +34,7 @@ impl CopySets {
         if nodes.len() as u64 <= 2 * RINGS + 1 {
             for (at, one) in nodes.iter().enumerate() {
                 for other in nodes.iter().skip(at + 1) {
-                    sets.join(one.node, other.node);
+                    sets.add_pair(one.node, other.node);
                 }
             }
             return sets;
@@ -45,7 +45,7 @@ impl CopySets {
             for (at, one) in order.iter().enumerate() {
                 let others = order.iter().cycle().skip(at + 1).take(order.len() - 1);
                 if let Some(partner) = others.min_by_key(|other| closeness(one, other)) {
-                    sets.join(one.node, partner.node);
+                    sets.add_pair(one.node, partner.node);
                 }
             }
         }
@@ -62,7 +62,7 @@ impl CopySets {
         self.partners.values().map(BTreeSet::len).sum::<usize>() / 2
     }
 
-    fn join(&mut self, one: NodeId, other: NodeId) {
+    fn add_pair(&mut self, one: NodeId, other: NodeId) {
         self.partners.entry(one).or_default().insert(other);
         self.partners.entry(other).or_default().insert(one);
     }

@@ -55,7 +55,7 @@ pub(crate) enum Obstacle {
 
 /// The cluster's dependencies on a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Duties {
+pub(crate) struct NodeDependencies {
     /// Copies that the log still assigns to the node.
     pub(crate) copies: u64,
     /// Key-value stores that have a replica on the node.
@@ -69,7 +69,7 @@ pub(crate) struct Duties {
     pub(crate) other_voters_up: usize,
 }
 
-impl Duties {
+impl NodeDependencies {
     /// Returns why the cluster still needs the node, or `None` if it does not.
     pub(crate) fn needed_because(&self) -> Option<String> {
         if self.copies > 0 {
@@ -108,15 +108,18 @@ mod tests {
 
     #[test]
     fn a_machine_is_switched_off_only_if_nothing_needs_it() {
-        let idle = Duties { votes: true, other_voters: 2, other_voters_up: 2, ..Duties::default() };
+        let idle = NodeDependencies { votes: true, other_voters: 2, other_voters_up: 2, ..NodeDependencies::default() };
         assert_eq!(idle.needed_because(), None, "two of three voters are a majority");
-        let reason = |duties: Duties| duties.needed_because().unwrap_or_default();
-        assert!(reason(Duties { copies: 3, ..idle }).contains("to be moved: 3"));
-        assert!(reason(Duties { stores: 2, ..idle }).contains("stores still to be moved: 2"));
-        assert!(reason(Duties { leads: true, ..idle }).contains("leads"));
-        assert!(reason(Duties { other_voters_up: 1, ..idle }).contains("1 of the 2"));
-        let replaced = Duties { has_substitute: true, ..idle };
+        let reason = |duties: NodeDependencies| duties.needed_because().unwrap_or_default();
+        assert!(reason(NodeDependencies { copies: 3, ..idle }).contains("to be moved: 3"));
+        assert!(reason(NodeDependencies { stores: 2, ..idle }).contains("stores still to be moved: 2"));
+        assert!(reason(NodeDependencies { leads: true, ..idle }).contains("leads"));
+        assert!(reason(NodeDependencies { other_voters_up: 1, ..idle }).contains("1 of the 2"));
+        let replaced = NodeDependencies { has_substitute: true, ..idle };
         assert!(reason(replaced).contains("takes over") && replaced.vote_needed_because().is_none());
-        assert_eq!(Duties { votes: false, other_voters: 3, other_voters_up: 1, ..idle }.needed_because(), None);
+        assert_eq!(
+            NodeDependencies { votes: false, other_voters: 3, other_voters_up: 1, ..idle }.needed_because(),
+            None
+        );
     }
 }

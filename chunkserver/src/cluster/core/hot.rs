@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::balance::DiskUse;
 use super::placement::Candidate;
-use super::redundancy::{Copy, missing};
+use super::redundancy::{Copy, missing_copies};
 
 /// Extra copies that a hot chunk gets beyond its replication factor.
 const FURTHER_COPIES: u32 = 2;
@@ -19,14 +19,14 @@ pub(crate) fn place_hot_copy<'a>(
     nodes: &[Candidate],
     disks: &'a BTreeMap<i64, DiskUse>,
 ) -> Option<&'a DiskUse> {
-    if missing(copies, wanted + FURTHER_COPIES) == 0 {
+    if missing_copies(copies, wanted + FURTHER_COPIES) == 0 {
         return None;
     }
-    let ranked = disks.values().filter(|disk| disk.takes_writes && disk.share() < SHARE_MAX).filter_map(|disk| {
+    let ranked = disks.values().filter(|disk| disk.takes_writes && disk.used_share() < SHARE_MAX).filter_map(|disk| {
         let node = nodes.iter().find(|node| node.domain.node == disk.node)?;
         let is_free = copies.iter().all(|copy| copy.node != disk.node);
         // Load is compared in steps of 10 %, so that the choice does not change with every sample.
-        is_free.then_some(((node.cpu_permille / 100, disk.share()), disk))
+        is_free.then_some(((node.cpu_permille / 100, disk.used_share()), disk))
     });
     ranked.min_by_key(|(rank, _)| *rank).map(|(_, disk)| disk)
 }

@@ -29,7 +29,7 @@ pub(crate) struct Item {
 /// The recorded state of the item's upload. The upload is looked up by the item's sequence number. If no upload has
 /// that number, it is looked up by the item's version.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Known {
+pub(crate) struct RecordedUpload {
     /// The version that the upload makes.
     pub(crate) version: VersionId,
     pub(crate) state: Upload,
@@ -51,7 +51,7 @@ pub(crate) enum AttemptVerdict {
 pub(crate) fn evaluate(
     item: Item,
     has_chunk: bool,
-    known: Option<Known>,
+    known: Option<RecordedUpload>,
     high_water: ClusterUploadSeq,
     abandoned_before: ClusterTime,
 ) -> AttemptVerdict {
@@ -75,34 +75,38 @@ mod tests {
 
     const ITEM: Item = Item { number: ClusterUploadSeq::new(5), version: VersionId::new(50) };
 
-    fn fate(has_chunk: bool, state: Option<Upload>, high_water: u64) -> AttemptVerdict {
-        let known =
-            state.map(|state| Known { version: VersionId::new(50), state, since: ClusterTime::from_millis(100) });
+    fn verdict_for(has_chunk: bool, state: Option<Upload>, high_water: u64) -> AttemptVerdict {
+        let known = state.map(|state| RecordedUpload {
+            version: VersionId::new(50),
+            state,
+            since: ClusterTime::from_millis(100),
+        });
         let before = ClusterTime::from_millis(200);
         evaluate(ITEM, has_chunk, known, ClusterUploadSeq::new(high_water), before)
     }
 
     #[test]
     fn unreferenced_attempt_is_dead_unless_its_upload_is_open() {
-        assert_eq!(fate(false, Some(Upload::Open), 9), AttemptVerdict::Keep);
-        assert_eq!(fate(false, Some(Upload::Sealed), 9), AttemptVerdict::Dead);
-        assert_eq!(fate(false, Some(Upload::Abandoned), 9), AttemptVerdict::Dead);
-        assert_eq!(fate(false, None, 9), AttemptVerdict::Dead);
-        assert_eq!(fate(false, None, 5), AttemptVerdict::Dead);
+        assert_eq!(verdict_for(false, Some(Upload::Open), 9), AttemptVerdict::Keep);
+        assert_eq!(verdict_for(false, Some(Upload::Sealed), 9), AttemptVerdict::Dead);
+        assert_eq!(verdict_for(false, Some(Upload::Abandoned), 9), AttemptVerdict::Dead);
+        assert_eq!(verdict_for(false, None, 9), AttemptVerdict::Dead);
+        assert_eq!(verdict_for(false, None, 5), AttemptVerdict::Dead);
     }
 
     #[test]
     fn attempt_referenced_by_a_manifest_is_kept() {
         for state in [None, Some(Upload::Sealed), Some(Upload::Abandoned)] {
-            assert_eq!(fate(true, state, 9), AttemptVerdict::Keep);
+            assert_eq!(verdict_for(true, state, 9), AttemptVerdict::Keep);
         }
     }
 
     #[test]
     fn attempt_unknown_after_state_loss_is_never_planned() {
-        assert_eq!(fate(false, None, 4), AttemptVerdict::NeverPlanned);
-        assert_eq!(fate(true, None, 4), AttemptVerdict::NeverPlanned);
-        let other = Known { version: VersionId::new(51), state: Upload::Abandoned, since: ClusterTime::default() };
+        assert_eq!(verdict_for(false, None, 4), AttemptVerdict::NeverPlanned);
+        assert_eq!(verdict_for(true, None, 4), AttemptVerdict::NeverPlanned);
+        let other =
+            RecordedUpload { version: VersionId::new(51), state: Upload::Abandoned, since: ClusterTime::default() };
         let high_water = ClusterUploadSeq::new(9);
         let judged = evaluate(ITEM, false, Some(other), high_water, ClusterTime::from_millis(1));
         assert_eq!(judged, AttemptVerdict::NeverPlanned);
@@ -110,8 +114,11 @@ mod tests {
 
     #[test]
     fn recently_abandoned_attempt_is_kept() {
-        let known =
-            Known { version: VersionId::new(50), state: Upload::Abandoned, since: ClusterTime::from_millis(300) };
+        let known = RecordedUpload {
+            version: VersionId::new(50),
+            state: Upload::Abandoned,
+            since: ClusterTime::from_millis(300),
+        };
         let before = ClusterTime::from_millis(200);
         let judged = evaluate(ITEM, false, Some(known), ClusterUploadSeq::new(9), before);
         assert_eq!(judged, AttemptVerdict::Keep);

@@ -16,7 +16,7 @@ const TOGETHER: Duration = Duration::from_secs(300);
 
 /// Returns why repair should be suspended, or `None`. Ignores nodes that died at or before the time `accepted`, because
 /// the operator has confirmed them as real losses.
-pub(crate) fn outage(nodes: &[NodeRow], accepted: ClusterTime) -> Option<String> {
+pub(crate) fn detect_outage(nodes: &[NodeRow], accepted: ClusterTime) -> Option<String> {
     // A dead node whose address now belongs to a new node is really lost, not part of an outage.
     let is_replaced = |old: &NodeRow| {
         let mut newer = nodes.iter().filter(|node| node.node > old.node && node.control == old.control);
@@ -60,7 +60,7 @@ mod tests {
     #[test]
     fn only_correlated_node_failures_count_as_an_outage() {
         let none = ClusterTime::default();
-        let is_outage = |deaths: &[Option<u64>], zones| outage(&nodes(deaths, zones), none).is_some();
+        let is_outage = |deaths: &[Option<u64>], zones| detect_outage(&nodes(deaths, zones), none).is_some();
         assert!(!is_outage(&[Some(9), None, None], 3));
         assert!(!is_outage(&[Some(9), None], 2), "a single loss is no outage, however small the cluster");
         assert!(is_outage(&[Some(9), Some(20), None, None, None], 5));
@@ -78,15 +78,15 @@ mod tests {
     fn replaced_nodes_do_not_count_towards_an_outage() {
         let mut nodes = nodes(&[Some(9), Some(20), None, None, None], 5);
         nodes[4].control = nodes[0].control.clone();
-        assert!(outage(&nodes, ClusterTime::default()).is_none());
+        assert!(detect_outage(&nodes, ClusterTime::default()).is_none());
         nodes[4].state = Node::Gone;
-        assert!(outage(&nodes, ClusterTime::default()).is_some());
+        assert!(detect_outage(&nodes, ClusterTime::default()).is_some());
     }
 
     #[test]
     fn accepting_losses_ends_the_outage() {
         let nodes = nodes(&[Some(9), Some(20), None, None, None], 5);
-        assert!(outage(&nodes, ClusterTime::from_millis(9_000)).is_none());
-        assert!(outage(&nodes, ClusterTime::from_millis(8_999)).is_some());
+        assert!(detect_outage(&nodes, ClusterTime::from_millis(9_000)).is_none());
+        assert!(detect_outage(&nodes, ClusterTime::from_millis(8_999)).is_some());
     }
 }

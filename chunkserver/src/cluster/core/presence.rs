@@ -28,7 +28,7 @@ pub(crate) struct LastHeartbeat {
 }
 
 /// Returns the state changes due at `now`, under a leadership that began at `since`.
-pub(crate) fn due(
+pub(crate) fn due_transitions(
     now: Instant,
     since: Instant,
     patience: SilenceLimits,
@@ -62,27 +62,27 @@ mod tests {
         Instant::new(Duration::from_secs(seconds))
     }
 
-    fn moves(now: u64, state: Node, heard: Option<u64>) -> Option<NodeEvent> {
+    fn transition_at(now: u64, state: Node, heard: Option<u64>) -> Option<NodeEvent> {
         let heard = LastHeartbeat { node: NodeId::new(1), state, at: heard.map(at) };
-        due(at(now), at(100), PATIENCE, &[heard]).first().map(|(_, event)| *event)
+        due_transitions(at(now), at(100), PATIENCE, &[heard]).first().map(|(_, event)| *event)
     }
 
     #[test]
     fn silent_node_becomes_suspect_and_then_dead() {
-        assert_eq!(moves(111, Node::Live, Some(110)), None);
-        assert_eq!(moves(112, Node::Live, Some(110)), Some(NodeEvent::Suspect));
-        assert_eq!(moves(139, Node::Suspect, Some(110)), None);
-        assert_eq!(moves(140, Node::Suspect, Some(110)), Some(NodeEvent::Die));
-        assert_eq!(moves(999, Node::Dead, Some(110)), None);
-        assert_eq!(moves(112, Node::Draining, Some(110)), Some(NodeEvent::Suspect));
-        assert_eq!(moves(999, Node::Drained, Some(110)), None, "its machine may be off");
+        assert_eq!(transition_at(111, Node::Live, Some(110)), None);
+        assert_eq!(transition_at(112, Node::Live, Some(110)), Some(NodeEvent::Suspect));
+        assert_eq!(transition_at(139, Node::Suspect, Some(110)), None);
+        assert_eq!(transition_at(140, Node::Suspect, Some(110)), Some(NodeEvent::Die));
+        assert_eq!(transition_at(999, Node::Dead, Some(110)), None);
+        assert_eq!(transition_at(112, Node::Draining, Some(110)), Some(NodeEvent::Suspect));
+        assert_eq!(transition_at(999, Node::Drained, Some(110)), None, "its machine may be off");
     }
 
     #[test]
     fn new_leader_gives_nodes_a_grace_period_for_heartbeats() {
-        assert_eq!(moves(103, Node::Live, None), None);
-        assert_eq!(moves(104, Node::Live, None), Some(NodeEvent::Suspect));
-        assert_eq!(moves(131, Node::Suspect, None), None);
-        assert_eq!(moves(132, Node::Suspect, None), Some(NodeEvent::Die));
+        assert_eq!(transition_at(103, Node::Live, None), None);
+        assert_eq!(transition_at(104, Node::Live, None), Some(NodeEvent::Suspect));
+        assert_eq!(transition_at(131, Node::Suspect, None), None);
+        assert_eq!(transition_at(132, Node::Suspect, None), Some(NodeEvent::Die));
     }
 }

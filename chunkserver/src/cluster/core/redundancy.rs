@@ -87,7 +87,7 @@ fn count(nodes: &BTreeSet<NodeId>) -> u32 {
 }
 
 /// Returns how many more copies are needed to reach `wanted`, in addition to those in progress.
-pub(crate) fn missing(copies: &[Copy], wanted: u32) -> u32 {
+pub(crate) fn missing_copies(copies: &[Copy], wanted: u32) -> u32 {
     let mut nodes = holders(copies);
     let is_coming = |copy: &&Copy| copy.state == Replica::Writing && copy.availability.counts();
     nodes.extend(copies.iter().filter(is_coming).map(|copy| copy.node));
@@ -146,7 +146,7 @@ pub(crate) fn surplus(
 /// Whether `node` is one of the best targets for the next copy. Only nodes with free space are considered. The best are
 /// in a different zone from the counted copies or, failing that, on a different host. Among those, nodes within the
 /// copy sets are preferred.
-pub(crate) fn suits(
+pub(crate) fn is_best_target(
     node: NodeId,
     copies: &[Copy],
     length: u64,
@@ -178,7 +178,7 @@ pub(crate) fn may_hold(copies: &[Copy], node: NodeId) -> bool {
 /// Returns how many copies must count towards the replication factor before a damaged or draining copy may be dropped.
 /// The result is `wanted`, capped by the number of eligible nodes (`places`). The cap lets a drain finish in a cluster
 /// with fewer nodes than the replication factor. The cap is never below two (P1).
-pub(crate) fn attainable(wanted: u32, places: usize) -> u32 {
+pub(crate) fn attainable_copies(wanted: u32, places: usize) -> u32 {
     wanted.min(u32::try_from(places).unwrap_or(u32::MAX).max(COPIES_DEFAULT))
 }
 

@@ -51,7 +51,7 @@ impl ReportedCopies {
     }
 
     /// Records that `node` has verified its copy of `attempt`.
-    pub(crate) fn verified(&mut self, node: NodeId, attempt: AttemptId) {
+    pub(crate) fn mark_verified(&mut self, node: NodeId, attempt: AttemptId) {
         if let Some(report) = self.0.get_mut(&(node, attempt)) {
             report.is_verified = true;
         }
@@ -102,7 +102,7 @@ mod tests {
             assert!(reported.add(reader, NODE, attempt(one), at(1)), "report {one}");
             assert_eq!(reported.due(NODE), [attempt(one)]);
             assert_eq!(reported.due(NodeId::new(2)), []);
-            reported.verified(NODE, attempt(one));
+            reported.mark_verified(NODE, attempt(one));
             assert_eq!(reported.due(NODE), []);
             assert!(!reported.add(reader, NODE, attempt(one), at(2)), "it was verified a moment ago");
             reported.forget(NODE, attempt(one));

@@ -17,7 +17,7 @@ use proto::error::ErrorCode;
 
 /// Properties of the upload, and requirements on its chunks.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Terms<'a> {
+pub(crate) struct SealRequirements<'a> {
     /// The upload's number in this cluster.
     pub(crate) number: ClusterUploadSeq,
     /// The version that the upload makes.
@@ -146,12 +146,12 @@ impl Refusal {
 
 /// Validates `claim` against `terms`.
 /// Errors: the first reason why the claim can never be sealed.
-pub(crate) fn evaluate(terms: &Terms<'_>, claim: &ClaimedContent<'_>) -> Result<Verdict, Refusal> {
+pub(crate) fn evaluate(terms: &SealRequirements<'_>, claim: &ClaimedContent<'_>) -> Result<Verdict, Refusal> {
     check_content(terms, claim)?;
     let mut all = Vec::with_capacity(claim.receipts.len());
     let mut need = Vec::new();
     for receipt in claim.receipts {
-        match copies(terms, receipt)? {
+        match copies_to_record(terms, receipt)? {
             Some(copies) => all.push(copies),
             None => need.push(receipt.statement.index),
         }
@@ -159,7 +159,7 @@ pub(crate) fn evaluate(terms: &Terms<'_>, claim: &ClaimedContent<'_>) -> Result<
     Ok(if need.is_empty() { Verdict::Sealable(all) } else { Verdict::NeedChunks(need) })
 }
 
-fn check_content(terms: &Terms<'_>, claim: &ClaimedContent<'_>) -> Result<(), Refusal> {
+fn check_content(terms: &SealRequirements<'_>, claim: &ClaimedContent<'_>) -> Result<(), Refusal> {
     let count = claim.receipts.len() + claim.kept.len();
     if count > CHUNKS_PER_VERSION_MAX as usize {
         return Err(Refusal::TooManyChunks { count });
@@ -210,7 +210,7 @@ fn check_digest(chunks: &[Digest], claimed: Digest) -> Result<(), Refusal> {
 /// Returns the copies of a chunk to record, or `None` if the chunk must be sent again. The chunk must be sent again if
 /// too few of its copies count. It must also be sent again if it was written under an earlier upload number, known only
 /// to a leader that has since failed.
-fn copies(terms: &Terms<'_>, receipt: &Receipt) -> Result<Option<Vec<(NodeId, DiskId)>>, Refusal> {
+fn copies_to_record(terms: &SealRequirements<'_>, receipt: &Receipt) -> Result<Option<Vec<(NodeId, DiskId)>>, Refusal> {
     if receipt.statement.upload != terms.number {
         return Ok(None);
     }

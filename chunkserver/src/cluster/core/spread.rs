@@ -99,9 +99,9 @@ impl Domains {
             for target in disks.values().filter(|disk| disk.node == to && disk.takes_writes) {
                 let given = DiskUse { bytes: source.bytes.saturating_sub(chunk.length), ..*source };
                 let taken = DiskUse { bytes: target.bytes.saturating_add(chunk.length), ..*target };
-                if taken.share() <= SHARE_MAX {
+                if taken.used_share() <= SHARE_MAX {
                     choices.push((
-                        (Reverse(spread), outside_sets, target.share(), Reverse(source.share())),
+                        (Reverse(spread), outside_sets, target.used_share(), Reverse(source.used_share())),
                         given,
                         taken,
                     ));

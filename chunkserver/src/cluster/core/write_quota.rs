@@ -36,7 +36,7 @@ const LAST_ATTEMPT: AttemptId = AttemptId::new(Epoch::new(u64::MAX), u64::MAX);
 
 /// Limits on written bytes, and how long they stay charged.
 #[derive(Clone, Copy, Default, Debug)]
-pub(crate) struct Terms {
+pub(crate) struct QuotaLimits {
     /// Bytes allowed beyond twice the quota, for small quotas.
     pub(crate) spare_bytes: u64,
     /// Delay between the end of an unsealed upload and the first order to drop its attempts.
@@ -73,7 +73,7 @@ struct AccountId {
 
 /// An attempt that a client may write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Planned {
+pub(crate) struct PlannedAttempt {
     pub(crate) attempt: AttemptId,
     pub(crate) place: Placement,
     pub(crate) length: u64,
@@ -82,7 +82,7 @@ pub(crate) struct Planned {
 /// The user's charges have reached the limit, and there is no earlier attempt at the chunk to reuse.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("unfinished uploads and deleted files of this user still take {} on the disks", ByteCount::new(*.bytes))]
-pub(crate) struct Exhausted {
+pub(crate) struct QuotaExhausted {
     bytes: u64,
 }
 
@@ -120,12 +120,12 @@ struct Account {
     bytes: u64,
     /// The part of `bytes` in repeated attempts.
     repeated_bytes: u64,
-    recent: VecDeque<Recent>,
+    recent: VecDeque<ChargeBatch>,
 }
 
 /// Charges that expire at the same time.
 #[derive(Debug)]
-struct Recent {
+struct ChargeBatch {
     until: Instant,
     sealed_bytes: u64,
     /// The largest quota that was available to an upload.
@@ -135,7 +135,7 @@ struct Recent {
 /// The accounts of all users. They last for one leader epoch.
 #[derive(Default, Debug)]
 pub(crate) struct WriteQuota {
-    terms: Terms,
+    terms: QuotaLimits,
     accounts: BTreeMap<AccountId, Account>,
     open: BTreeMap<UploadId, OpenAttempts>,
     leftovers: BTreeMap<AttemptId, UnreclaimedAttempt>,
@@ -146,7 +146,7 @@ pub(crate) struct WriteQuota {
 }
 
 impl WriteQuota {
-    pub(crate) fn new(terms: Terms) -> Self {
+    pub(crate) fn new(terms: QuotaLimits) -> Self {
         Self { terms, ..Self::default() }
     }
 
@@ -159,38 +159,38 @@ impl WriteQuota {
         chunk: &Chunk,
         suits: impl Fn(Placement) -> bool,
         now: Instant,
-    ) -> Result<Option<Planned>, Exhausted> {
+    ) -> Result<Option<PlannedAttempt>, QuotaExhausted> {
         let account = self.accounts.entry(chunk.account()).or_default();
-        account.note(0, chunk.room, now, self.terms.settled_after);
+        account.record_usage(0, chunk.room, now, self.terms.settled_after);
         let open = self.open.get_mut(&chunk.upload).into_iter();
-        let mut earlier = open.flat_map(|open| open.attempts.range_mut(of_chunk(chunk.index))).peekable();
+        let mut earlier = open.flat_map(|open| open.attempts.range_mut(attempt_key_range(chunk.index))).peekable();
         if account.has_room(chunk, earlier.peek().is_some(), self.terms.spare_bytes) {
             return Ok(None);
         }
         let again = earlier
             .filter(|(_, earlier)| earlier.length >= chunk.length)
             .min_by_key(|(_, earlier)| (!suits(earlier.place), earlier.repeats));
-        let ((_, attempt), earlier) = again.ok_or(Exhausted { bytes: account.charged() })?;
+        let ((_, attempt), earlier) = again.ok_or(QuotaExhausted { bytes: account.charged_bytes() })?;
         earlier.repeats += 1;
-        Ok(Some(Planned { attempt: *attempt, place: earlier.place, length: earlier.length }))
+        Ok(Some(PlannedAttempt { attempt: *attempt, place: earlier.place, length: earlier.length }))
     }
 
     /// Charges a new attempt at `chunk`.
-    pub(crate) fn charge(&mut self, chunk: &Chunk, planned: &Planned) {
+    pub(crate) fn charge(&mut self, chunk: &Chunk, planned: &PlannedAttempt) {
         let new = || OpenAttempts { account: chunk.account(), room: chunk.room, attempts: BTreeMap::new() };
         let attempts = &mut self.open.entry(chunk.upload).or_insert_with(new).attempts;
-        let is_repeated = attempts.range(of_chunk(chunk.index)).next().is_some();
-        let (account, Planned { place, length, .. }) = (chunk.account(), *planned);
+        let is_repeated = attempts.range(attempt_key_range(chunk.index)).next().is_some();
+        let (account, PlannedAttempt { place, length, .. }) = (chunk.account(), *planned);
         let attempt = Attempt { account, place, length, is_repeated, repeats: 0 };
         attempts.insert((chunk.index, planned.attempt), attempt);
         self.accounts.entry(account).or_default().add(&attempt);
     }
 
     /// Records that an upload was sealed with `size` bytes in the attempts `named`. Its other attempts can be dropped.
-    pub(crate) fn sealed(&mut self, upload: UploadId, named: &BTreeSet<AttemptId>, size: u64, now: Instant) {
+    pub(crate) fn record_seal(&mut self, upload: UploadId, named: &BTreeSet<AttemptId>, size: u64, now: Instant) {
         let Some(mut ended) = self.open.remove(&upload) else { return };
         let account = self.accounts.entry(ended.account).or_default();
-        account.note(size, ended.room, now, self.terms.settled_after);
+        account.record_usage(size, ended.room, now, self.terms.settled_after);
         ended.attempts.retain(|(_, attempt), known| {
             let is_named = named.contains(attempt);
             if is_named && let Some(account) = self.accounts.get_mut(&known.account) {
@@ -198,17 +198,17 @@ impl WriteQuota {
             }
             !is_named
         });
-        self.leave(ended, now);
+        self.schedule_drops(ended, now);
     }
 
     /// Records that an upload has ended. Unless it was sealed, all of its attempts can be dropped after a while.
-    pub(crate) fn ended(&mut self, upload: UploadId, now: Instant) {
+    pub(crate) fn record_upload_end(&mut self, upload: UploadId, now: Instant) {
         if let Some(ended) = self.open.remove(&upload) {
-            self.leave(ended, now + self.terms.drop_delay);
+            self.schedule_drops(ended, now + self.terms.drop_delay);
         }
     }
 
-    fn leave(&mut self, ended: OpenAttempts, due: Instant) {
+    fn schedule_drops(&mut self, ended: OpenAttempts, due: Instant) {
         for ((_, id), attempt) in ended.attempts {
             self.drops.extend(attempt.place.nodes().map(|node| (node, due, id)));
             self.by_due.insert((due, id));
@@ -219,11 +219,11 @@ impl WriteQuota {
     /// Returns at most `limit` attempts whose first-generation replicas `node` can drop. The caller checks that no
     /// version references them. If a node does not report a drop in time, the charge ends anyway. The replica is then
     /// dropped when the node returns and reports its inventory.
-    pub(crate) fn due(&mut self, node: NodeId, now: Instant, limit: usize) -> BTreeSet<AttemptId> {
+    pub(crate) fn due_drops(&mut self, node: NodeId, now: Instant, limit: usize) -> BTreeSet<AttemptId> {
         while let Some((due, attempt)) = self.by_due.first().copied()
             && due + self.terms.settled_after <= now
         {
-            self.forget(attempt);
+            self.release_charge(attempt);
         }
         let of_node = (node, Instant::default(), FIRST_ATTEMPT)..=(node, now, LAST_ATTEMPT);
         self.drops.range(of_node).take(limit).map(|(_, _, attempt)| *attempt).collect()
@@ -232,7 +232,7 @@ impl WriteQuota {
     /// Records that `node` has dropped `replicas`. Returns the replicas that may have a drop order in the log. Drops
     /// that [`WriteQuota::due_drops`] ordered are not in the log, so the first report of such a drop is left out of the
     /// result.
-    pub(crate) fn dropped(&mut self, node: NodeId, mut replicas: Vec<ReplicaId>) -> Vec<ReplicaId> {
+    pub(crate) fn record_drops(&mut self, node: NodeId, mut replicas: Vec<ReplicaId>) -> Vec<ReplicaId> {
         replicas.retain(|replica| {
             let attempt = replica.attempt();
             // Uploads write only the first generation.
@@ -244,7 +244,7 @@ impl WriteQuota {
             }
             let mut nodes = leftover.attempt.place.nodes();
             if !nodes.any(|other| self.drops.contains(&(other, due, attempt))) {
-                self.forget(attempt);
+                self.release_charge(attempt);
             }
             false
         });
@@ -252,7 +252,7 @@ impl WriteQuota {
     }
 
     /// Ends the charge for an attempt of an ended upload.
-    fn forget(&mut self, attempt: AttemptId) {
+    fn release_charge(&mut self, attempt: AttemptId) {
         let Some(leftover) = self.leftovers.remove(&attempt) else { return };
         self.by_due.remove(&(leftover.due, attempt));
         for node in leftover.attempt.place.nodes() {
@@ -265,7 +265,7 @@ impl WriteQuota {
 }
 
 /// The keys of all attempts at the chunk `index`.
-const fn of_chunk(index: u32) -> RangeInclusive<(u32, AttemptId)> {
+const fn attempt_key_range(index: u32) -> RangeInclusive<(u32, AttemptId)> {
     RangeInclusive::new((index, FIRST_ATTEMPT), (index, LAST_ATTEMPT))
 }
 
@@ -289,7 +289,7 @@ impl Account {
     }
 
     /// Records `sealed_bytes` and the available quota (`room`) until `now + span`. Removes expired entries.
-    fn note(&mut self, sealed_bytes: u64, room: u64, now: Instant, span: Duration) {
+    fn record_usage(&mut self, sealed_bytes: u64, room: u64, now: Instant, span: Duration) {
         while self.recent.front().is_some_and(|first| first.until <= now) {
             self.recent.pop_front();
         }
@@ -299,11 +299,11 @@ impl Account {
                 last.sealed_bytes += sealed_bytes;
                 last.room = last.room.max(room);
             }
-            None => self.recent.push_back(Recent { until: until + span / STEPS, sealed_bytes, room }),
+            None => self.recent.push_back(ChargeBatch { until: until + span / STEPS, sealed_bytes, room }),
         }
     }
 
-    fn charged(&self) -> u64 {
+    fn charged_bytes(&self) -> u64 {
         self.bytes + self.recent.iter().map(|recent| recent.sealed_bytes).sum::<u64>()
     }
 
@@ -313,7 +313,7 @@ impl Account {
         let room = self.recent.iter().map(|recent| recent.room).max().unwrap_or(0);
         let limit = room.saturating_add(spare_bytes);
         self.attempts < ATTEMPTS_PER_USER_MAX
-            && (!chunk.has_quota || self.charged() + chunk.length <= limit.saturating_add(room))
+            && (!chunk.has_quota || self.charged_bytes() + chunk.length <= limit.saturating_add(room))
             && (!is_repeated || self.repeated_bytes + chunk.length <= limit)
     }
 }

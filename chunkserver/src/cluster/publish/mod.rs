@@ -29,7 +29,7 @@ use tokio::sync::mpsc;
 use super::Cluster;
 use super::leadership::Leadership;
 use super::store::version;
-use unpublished::Sealed;
+use unpublished::SealedVersion;
 use waiters::version_of;
 
 /// Limit on versions in one request.
@@ -66,10 +66,10 @@ struct PublishResult {
 
 pub(super) async fn run(cluster: Arc<Cluster>, leadership: Arc<Leadership>) {
     let (answered, unrecorded) = mpsc::channel(UNRECORDED_MAX);
-    tokio::join!(ask_all(&cluster, &leadership, answered), record_all(&cluster, &leadership, unrecorded),);
+    tokio::join!(send_batches(&cluster, &leadership, answered), record_all(&cluster, &leadership, unrecorded),);
 }
 
-async fn ask_all(cluster: &Arc<Cluster>, leadership: &Leadership, answered: mpsc::Sender<PublishResult>) {
+async fn send_batches(cluster: &Arc<Cluster>, leadership: &Leadership, answered: mpsc::Sender<PublishResult>) {
     let mut backoff = RETRY.start();
     let mut looked: Option<Instant> = None;
     let mut requests = FuturesUnordered::new();
@@ -80,7 +80,7 @@ async fn ask_all(cluster: &Arc<Cluster>, leadership: &Leadership, answered: mpsc
         if look {
             looked = Some(now);
             cluster.outcomes.remove_cancelled();
-            if let Err(error) = find_forgotten(cluster, leadership).await {
+            if let Err(error) = scan_untracked(cluster, leadership).await {
                 tracing::debug!(%error, "cannot scan for unpublished versions");
             }
         }
@@ -88,7 +88,7 @@ async fn ask_all(cluster: &Arc<Cluster>, leadership: &Leadership, answered: mpsc
         if requests.len() < REQUESTS_MAX
             && let Some(request) = next_batch(leadership, look)
         {
-            requests.push(request.ask(cluster, leadership, &answered));
+            requests.push(request.send(cluster, leadership, &answered));
             continue;
         }
         let period = if has_held {
@@ -114,7 +114,7 @@ async fn ask_all(cluster: &Arc<Cluster>, leadership: &Leadership, answered: mpsc
 }
 
 /// Scans the tables for undecided versions and unreported outcomes that this leadership does not know.
-async fn find_forgotten(cluster: &Cluster, leadership: &Leadership) -> Result<(), RpcError> {
+async fn scan_untracked(cluster: &Cluster, leadership: &Leadership) -> Result<(), RpcError> {
     let (undecided, unreported) = cluster
         .read_local(|connection| {
             Ok((version::undecided(connection, FOUND_MAX)?, version::outcomes_unreported(connection, FOUND_MAX)?))
@@ -123,7 +123,7 @@ async fn find_forgotten(cluster: &Cluster, leadership: &Leadership) -> Result<()
     for row in undecided {
         leadership.unpublished.add(row.into());
     }
-    leadership.unpublished.recorded(unreported);
+    leadership.unpublished.add_recorded(unreported);
     Ok(())
 }
 
@@ -142,14 +142,14 @@ fn next_batch(leadership: &Leadership, time: bool) -> Option<PublishBatch> {
 
 /// One request: versions to publish, and recorded outcomes to report.
 struct PublishBatch {
-    batch: Vec<Sealed>,
+    batch: Vec<SealedVersion>,
     acknowledged: Vec<VersionId>,
 }
 
 impl PublishBatch {
     /// Schedules a retry for the versions that wait for copies in other clusters, and returns the outcomes of the other
     /// versions. The retry delay grows with a version's age, because each request costs the names group a commit.
-    fn without_held(
+    fn defer_held(
         &self,
         cluster: &Cluster,
         leadership: &Leadership,
@@ -166,7 +166,7 @@ impl PublishBatch {
         outcomes
     }
 
-    async fn ask(
+    async fn send(
         self,
         cluster: &Arc<Cluster>,
         leadership: &Leadership,
@@ -176,9 +176,9 @@ impl PublishBatch {
         let Ok(place) = answered.reserve().await else {
             return Ok(());
         };
-        match ask(cluster, leadership, &self.batch, &self.acknowledged).await {
+        match request_publish(cluster, leadership, &self.batch, &self.acknowledged).await {
             Ok(outcomes) => {
-                let outcomes = self.without_held(cluster, leadership, outcomes);
+                let outcomes = self.defer_held(cluster, leadership, outcomes);
                 let (undecided, outcomes): (Vec<_>, Vec<_>) =
                     outcomes.into_iter().partition(|outcome| outcome.undecided);
                 if let Some(first) = undecided.first() {
@@ -191,10 +191,10 @@ impl PublishBatch {
                     );
                     // The next scan of the tables finds the undecided versions again. Until then they delay no other
                     // version.
-                    leadership.unpublished.settled(undecided.iter().map(version_of));
+                    leadership.unpublished.finish(undecided.iter().map(version_of));
                 }
                 for outcome in &outcomes {
-                    cluster.outcomes.decided(outcome);
+                    cluster.outcomes.notify(outcome);
                 }
                 if !outcomes.is_empty() || !self.acknowledged.is_empty() {
                     place.send(PublishResult { outcomes, acknowledged: self.acknowledged });
@@ -202,8 +202,8 @@ impl PublishBatch {
                 Ok(())
             }
             Err(error) => {
-                leadership.unpublished.recorded(self.acknowledged);
-                leadership.unpublished.put_back(self.batch);
+                leadership.unpublished.add_recorded(self.acknowledged);
+                leadership.unpublished.requeue(self.batch);
                 Err(error)
             }
         }
@@ -219,22 +219,22 @@ async fn record_all(cluster: &Cluster, leadership: &Leadership, mut unrecorded: 
         }
         let outcomes = answered.outcomes.clone();
         let versions: Vec<VersionId> = outcomes.iter().map(version_of).collect();
-        match record(cluster, leadership, answered).await {
+        match commit_outcomes(cluster, leadership, answered).await {
             Ok(()) => {
-                leadership.unpublished.recorded(versions.iter().copied());
+                leadership.unpublished.add_recorded(versions.iter().copied());
                 // Notify again, for clients that began to wait between the answer and the commit.
-                outcomes.iter().for_each(|outcome| cluster.outcomes.decided(outcome));
+                outcomes.iter().for_each(|outcome| cluster.outcomes.notify(outcome));
             }
             Err(error) => tracing::warn!(%error, "cannot record outcomes; their versions are sent again"),
         }
-        leadership.unpublished.settled(versions);
+        leadership.unpublished.finish(versions);
     }
 }
 
-async fn ask(
+async fn request_publish(
     cluster: &Cluster,
     leadership: &Leadership,
-    batch: &[Sealed],
+    batch: &[SealedVersion],
     acknowledged: &[VersionId],
 ) -> Result<Vec<wire::PublishOutcome>, RpcError> {
     let affiliation = Some(cluster.affiliation().await?);
@@ -267,7 +267,7 @@ async fn ask(
     Ok(reply.outcomes)
 }
 
-async fn record(cluster: &Cluster, leadership: &Leadership, answered: PublishResult) -> Result<(), RpcError> {
+async fn commit_outcomes(cluster: &Cluster, leadership: &Leadership, answered: PublishResult) -> Result<(), RpcError> {
     let PublishResult { outcomes, acknowledged } = answered;
     let refused = outcomes.iter().filter(|outcome| !outcome.published).count();
     let published = outcomes.len() - refused;

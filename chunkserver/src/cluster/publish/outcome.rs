@@ -13,7 +13,7 @@ use proto::registry::v1::PublishOutcome;
 use server::admission::busy;
 
 use super::refusal_code;
-use super::unpublished::Sealed;
+use super::unpublished::SealedVersion;
 use super::waiters::OutcomeReceiver;
 use crate::cluster::Cluster;
 use crate::cluster::core::durability::{self, Spread};
@@ -21,8 +21,8 @@ use crate::cluster::store::{manifest, version};
 use crate::config::SEAL_WAIT_MAX;
 
 /// A version that the current request has sealed itself.
-pub(in crate::cluster) struct Content {
-    pub(in crate::cluster) sealed: Sealed,
+pub(in crate::cluster) struct SealedContent {
+    pub(in crate::cluster) sealed: SealedVersion,
     pub(in crate::cluster) spread: Spread,
     /// The version's replication factor.
     pub(in crate::cluster) copies_wanted: u32,
@@ -38,7 +38,7 @@ pub(in crate::cluster) async fn wait(
     cluster: &Cluster,
     decided: OutcomeReceiver,
     version: VersionId,
-    content: Option<Content>,
+    content: Option<SealedContent>,
     wait_millis: u32,
 ) -> Result<SealReply, RpcError> {
     if content.is_none()
@@ -57,12 +57,12 @@ pub(in crate::cluster) async fn wait(
     }
     if let Some(content) = content {
         let (modified, copies_wanted) = (content.sealed.modified, content.copies_wanted);
-        return published(cluster, version, modified, copies_wanted, Some(content.spread)).await;
+        return published_reply(cluster, version, modified, copies_wanted, Some(content.spread)).await;
     }
     let row = cluster.read_local(move |tables| version::find(tables, version)).await?;
     // The row can be missing only if this member is no longer the leader.
     let row = row.ok_or_else(|| RpcError::not_leader(None))?;
-    published(cluster, version, row.modified, row.copies, None).await
+    published_reply(cluster, version, row.modified, row.copies, None).await
 }
 
 async fn wait_decided(
@@ -91,11 +91,11 @@ pub(in crate::cluster) async fn find(cluster: &Cluster, version: VersionId) -> R
     }
     // If the version has been deleted in the meantime, its chunks may be gone.
     let spread = (row.state != Version::Published).then(Spread::new);
-    published(cluster, version, row.modified, row.copies, spread).await.map(Some)
+    published_reply(cluster, version, row.modified, row.copies, spread).await.map(Some)
 }
 
 /// Builds the reply for a published version. Reads where its chunks are if `spread` is not given.
-async fn published(
+async fn published_reply(
     cluster: &Cluster,
     version: VersionId,
     modified: WallTime,
@@ -123,7 +123,7 @@ async fn published(
         modified_wall_millis: modified.as_millis(),
         durability: Some(names::Durability {
             copies: least.copies,
-            reduced: cluster.is_reduced() || copies_wanted < 2,
+            reduced: cluster.has_reduced_durability() || copies_wanted < 2,
             hosts: least.hosts,
             zones: least.zones,
         }),

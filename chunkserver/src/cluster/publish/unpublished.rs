@@ -20,7 +20,7 @@ const KEPT_MAX: usize = 10_000;
 
 /// A sealed version, as sent to the names group.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Sealed {
+pub(crate) struct SealedVersion {
     pub(crate) version: VersionId,
     /// Bytes of content.
     pub(crate) size: u64,
@@ -32,14 +32,14 @@ pub(crate) struct Sealed {
     pub(crate) trace: Option<TraceParent>,
 }
 
-impl From<VersionRow> for Sealed {
+impl From<VersionRow> for SealedVersion {
     fn from(row: VersionRow) -> Self {
         Self { version: row.version, size: row.size, digest: row.digest, modified: row.modified, trace: None }
     }
 }
 
 #[derive(Default)]
-pub(crate) struct Unpublished {
+pub(crate) struct PublishQueue {
     /// Notified when there is a version to publish.
     pub(crate) added: Notify,
     lists: Mutex<Lists>,
@@ -47,21 +47,21 @@ pub(crate) struct Unpublished {
 
 #[derive(Default)]
 struct Lists {
-    waiting: BTreeMap<VersionId, Sealed>,
+    waiting: BTreeMap<VersionId, SealedVersion>,
     /// Sent to the names group, or decided and not recorded yet.
     under_way: BTreeSet<VersionId>,
     /// Versions in `under_way` that wait for copies in other clusters, by the time at which they are sent again.
-    held: BTreeMap<(Instant, VersionId), Sealed>,
+    held: BTreeMap<(Instant, VersionId), SealedVersion>,
     /// Recorded here, but possibly not yet reported to the names group.
     recorded: BTreeSet<VersionId>,
     /// The trace contexts of seals whose versions have not been passed to [`PublishQueue::finish`] yet.
     traces: BTreeMap<VersionId, TraceParent>,
 }
 
-impl Unpublished {
+impl PublishQueue {
     /// Saves the trace context of a seal. Call this before committing the seal, because a table scan may find the
     /// version before the seal's handler adds the version to the list.
-    pub(crate) fn remember_trace(&self, sealed: &Sealed) {
+    pub(crate) fn remember_trace(&self, sealed: &SealedVersion) {
         let traces = &mut self.lists.lock().traces;
         traces.extend(sealed.trace.map(|trace| (sealed.version, trace)));
         if traces.len() > KEPT_MAX {
@@ -69,7 +69,7 @@ impl Unpublished {
         }
     }
 
-    pub(crate) fn add(&self, mut sealed: Sealed) {
+    pub(crate) fn add(&self, mut sealed: SealedVersion) {
         let mut lists = self.lists.lock();
         sealed.trace = sealed.trace.or_else(|| lists.traces.get(&sealed.version).copied());
         if lists.waiting.len() < KEPT_MAX && !lists.under_way.contains(&sealed.version) {
@@ -81,17 +81,17 @@ impl Unpublished {
 
     /// Takes at most `limit` versions to publish. They are not returned again until they are passed to
     /// [`PublishQueue::finish`].
-    pub(crate) fn take(&self, limit: usize) -> Vec<Sealed> {
+    pub(crate) fn take(&self, limit: usize) -> Vec<SealedVersion> {
         let lists = &mut *self.lists.lock();
         let taken = std::iter::from_fn(|| lists.waiting.pop_first()).take(limit);
-        let taken: Vec<Sealed> = taken.map(|(_, sealed)| sealed).collect();
+        let taken: Vec<SealedVersion> = taken.map(|(_, sealed)| sealed).collect();
         lists.under_way.extend(taken.iter().map(|sealed| sealed.version));
         taken
     }
 
     /// Ends the processing of these versions. If their outcomes were not recorded, a scan of the tables finds them
     /// again.
-    pub(crate) fn settled(&self, versions: impl IntoIterator<Item = VersionId>) {
+    pub(crate) fn finish(&self, versions: impl IntoIterator<Item = VersionId>) {
         let mut lists = self.lists.lock();
         for version in versions {
             lists.under_way.remove(&version);
@@ -100,13 +100,13 @@ impl Unpublished {
     }
 
     /// Puts versions back, to be sent again.
-    pub(crate) fn put_back(&self, taken: Vec<Sealed>) {
-        self.settled(taken.iter().map(|sealed| sealed.version));
+    pub(crate) fn requeue(&self, taken: Vec<SealedVersion>) {
+        self.finish(taken.iter().map(|sealed| sealed.version));
         taken.into_iter().for_each(|sealed| self.add(sealed));
     }
 
     /// Schedules a taken version to be sent again at `until`.
-    pub(crate) fn hold(&self, sealed: Sealed, until: Instant) {
+    pub(crate) fn hold(&self, sealed: SealedVersion, until: Instant) {
         let mut lists = self.lists.lock();
         if lists.held.len() < KEPT_MAX {
             lists.held.insert((until, sealed.version), sealed);
@@ -127,7 +127,7 @@ impl Unpublished {
     }
 
     /// Adds versions whose outcome is recorded here.
-    pub(crate) fn recorded(&self, versions: impl IntoIterator<Item = VersionId>) {
+    pub(crate) fn add_recorded(&self, versions: impl IntoIterator<Item = VersionId>) {
         let mut lists = self.lists.lock();
         for version in versions {
             if lists.recorded.len() < KEPT_MAX {
@@ -148,8 +148,8 @@ impl Unpublished {
 mod tests {
     use super::*;
 
-    fn sealed(version: u64) -> Sealed {
-        Sealed {
+    fn sealed(version: u64) -> SealedVersion {
+        SealedVersion {
             version: VersionId::new(version),
             size: 1,
             digest: Digest::new([0; 32]),
@@ -160,7 +160,7 @@ mod tests {
 
     #[test]
     fn version_with_a_request_in_progress_is_not_queued_again() {
-        let list = Unpublished::default();
+        let list = PublishQueue::default();
         for version in [3, 1, 2] {
             list.add(sealed(version));
         }
@@ -168,18 +168,18 @@ mod tests {
         assert_eq!(taken, [sealed(1), sealed(2)]);
         list.add(sealed(1));
         assert_eq!(list.take(9), [sealed(3)]);
-        list.put_back(taken);
+        list.requeue(taken);
         assert_eq!(list.take(1), [sealed(1)]);
-        list.settled([VersionId::new(1)]);
+        list.finish([VersionId::new(1)]);
         list.add(sealed(1));
         assert_eq!(list.take(9), [sealed(1), sealed(2)]);
     }
 
     #[test]
     fn version_found_by_a_scan_keeps_the_trace_of_its_seal() {
-        let traced = Sealed { trace: Some(TraceParent::new(&common::random::Random::seeded(1))), ..sealed(1) };
+        let traced = SealedVersion { trace: Some(TraceParent::new(&common::random::Random::seeded(1))), ..sealed(1) };
         for additions in [&[sealed(1)][..], &[traced, sealed(1)]] {
-            let list = Unpublished::default();
+            let list = PublishQueue::default();
             list.remember_trace(&traced);
             additions.iter().for_each(|added| list.add(*added));
             assert_eq!(list.take(9), [traced]);
@@ -188,8 +188,8 @@ mod tests {
 
     #[test]
     fn recorded_outcomes_are_reported_once() {
-        let list = Unpublished::default();
-        list.recorded([VersionId::new(2), VersionId::new(1)]);
+        let list = PublishQueue::default();
+        list.add_recorded([VersionId::new(2), VersionId::new(1)]);
         assert_eq!(list.take_recorded(1), [VersionId::new(1)]);
         assert_eq!(list.take_recorded(9), [VersionId::new(2)]);
         assert!(list.take_recorded(9).is_empty());

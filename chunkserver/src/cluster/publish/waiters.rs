@@ -27,7 +27,7 @@ impl OutcomeWaiters {
     }
 
     /// Delivers an outcome to everyone who waits for it.
-    pub(crate) fn decided(&self, outcome: &PublishOutcome) {
+    pub(crate) fn notify(&self, outcome: &PublishOutcome) {
         let list = self.0.lock().remove(&version_of(outcome));
         for waiter in list.into_iter().flatten() {
             // Sending fails only if the waiter has stopped waiting.
@@ -60,7 +60,7 @@ mod tests {
         let version = version_of(&outcome);
         let (one, other) = (outcomes.wait(version), outcomes.wait(version));
         drop(outcomes.wait(VersionId::new(2)));
-        outcomes.decided(&outcome);
+        outcomes.notify(&outcome);
         assert_eq!((one.await.unwrap(), other.await.unwrap()), (outcome.clone(), outcome));
         outcomes.remove_cancelled();
         assert!(outcomes.0.lock().is_empty());

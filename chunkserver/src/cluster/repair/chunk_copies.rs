@@ -38,8 +38,8 @@ pub(crate) async fn end_copies(
     let command = EndCopies { node_id: node.get(), stored: ids(stored), failed: ids(failed) };
     cluster.commit(leadership.epoch, Command::EndCopies(command)).await?;
     let (mut queue, now) = (leadership.repairs.queue.lock(), cluster.clock.now());
-    stored.iter().for_each(|copy| queue.ended(*copy, true, now));
-    failed.iter().for_each(|copy| queue.ended(*copy, false, now));
+    stored.iter().for_each(|copy| queue.finish_copy(*copy, true, now));
+    failed.iter().for_each(|copy| queue.finish_copy(*copy, false, now));
     Ok(())
 }
 
@@ -104,7 +104,7 @@ fn damage_of(
     topology: &ClusterTopology,
     attempt: AttemptId,
 ) -> rusqlite::Result<Option<ChunkDamage>> {
-    let Some((chunk, copies)) = with_copies(tables, topology, attempt)? else {
+    let Some((chunk, copies)) = read_with_copies(tables, topology, attempt)? else {
         return Ok(None);
     };
     let suspects = copies.iter().filter(|copy| copy.state == Replica::Suspect);
@@ -112,18 +112,18 @@ fn damage_of(
         version: manifest::newest_holder(tables, &chunk)?,
         index: chunk.index,
         suspects: suspects.map(|copy| (copy.disk, copy.generation)).collect(),
-        is_repaired: redundancy::has_enough(&copies, topology.attainable(chunk.copies)),
+        is_repaired: redundancy::has_enough(&copies, topology.attainable_copies(chunk.copies)),
     }))
 }
 
 /// A chunk whose replication factor repair must maintain.
-pub(crate) struct KeptChunk {
+pub(crate) struct LiveChunk {
     row: ChunkRow,
     /// The chunk's record in a tier, if it has one.
     pub(crate) record: Option<TierChunk>,
 }
 
-impl Deref for KeptChunk {
+impl Deref for LiveChunk {
     type Target = ChunkRow;
 
     fn deref(&self) -> &ChunkRow {
@@ -131,7 +131,7 @@ impl Deref for KeptChunk {
     }
 }
 
-impl KeptChunk {
+impl LiveChunk {
     /// Like [`deficit`], but the chunk's copy in a tier (its record) is a source too. A chunk with an intact record is
     /// not at risk.
     pub(crate) fn deficit(&self, topology: &ClusterTopology, copies: &[Copy]) -> ReplicaDeficit {
@@ -147,15 +147,15 @@ impl KeptChunk {
 }
 
 /// Returns a chunk with its copies, or `None` if it is doomed, deleted, or damaged and no longer needed.
-pub(crate) fn with_copies(
+pub(crate) fn read_with_copies(
     tables: &Connection,
     topology: &ClusterTopology,
     attempt: AttemptId,
-) -> rusqlite::Result<Option<(KeptChunk, Vec<Copy>)>> {
+) -> rusqlite::Result<Option<(LiveChunk, Vec<Copy>)>> {
     match chunk::find(tables, attempt)?.filter(|chunk| chunk.state.may_be_named() && !chunk.is_obsolete_damage()) {
         Some(row) => {
-            let chunk = KeptChunk { row, record: tiering::chunks::record(tables, attempt)? };
-            Ok(Some((chunk, topology.copies(&replica::of(tables, attempt)?))))
+            let chunk = LiveChunk { row, record: tiering::chunks::find_with_record(tables, attempt)? };
+            Ok(Some((chunk, topology.copies(&replica::of_attempt(tables, attempt)?))))
         }
         None => Ok(None),
     }
@@ -164,14 +164,14 @@ pub(crate) fn with_copies(
 /// Returns the deficit of a chunk of `length` bytes with replication factor `wanted`.
 pub(crate) fn deficit(topology: &ClusterTopology, copies: &[Copy], wanted: u32, length: u64) -> ReplicaDeficit {
     let good: BTreeSet<NodeId> = copies.iter().filter(|copy| copy.is_good()).map(|copy| copy.node).collect();
-    let places = topology.staying().filter(|node| redundancy::may_hold(copies, *node)).count();
+    let places = topology.eligible_nodes().filter(|node| redundancy::may_hold(copies, *node)).count();
     let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
     ReplicaDeficit {
         copies: count(good.len()),
         has_source: copies.iter().any(Copy::is_source),
         needs_tier: false,
         wanted,
-        missing: redundancy::missing(copies, wanted),
+        missing: redundancy::missing_copies(copies, wanted),
         places: count(places),
         length,
     }

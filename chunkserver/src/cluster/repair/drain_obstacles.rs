@@ -15,7 +15,7 @@ use server::background::Step;
 
 use super::chunk_copies::deficit;
 use super::repairs::Findings;
-use super::survey::{PAGE, read};
+use super::survey::{PAGE, read_page};
 use crate::cluster::Cluster;
 use crate::cluster::core::drain::Obstacle;
 use crate::cluster::core::placement::Candidate;
@@ -49,9 +49,9 @@ pub(crate) async fn find((cluster, leadership): (Arc<Cluster>, Arc<Leadership>))
     });
     let mut found = BTreeMap::new();
     if !draining.is_empty() {
-        let shared = of_all_drains(&cluster, &leadership, &topology).await?;
+        let shared = global_obstacles(&cluster, &leadership, &topology).await?;
         for disk in draining {
-            let mut obstacles = of_disk(&cluster, &leadership, &topology, disk).await?;
+            let mut obstacles = disk_obstacles(&cluster, &leadership, &topology, disk).await?;
             obstacles.extend(shared.iter().copied());
             found.insert(disk.disk, obstacles);
         }
@@ -61,13 +61,13 @@ pub(crate) async fn find((cluster, leadership): (Arc<Cluster>, Arc<Leadership>))
 }
 
 /// Returns the obstacles that stop all drains.
-async fn of_all_drains(
+async fn global_obstacles(
     cluster: &Cluster,
     leadership: &Leadership,
     topology: &Arc<ClusterTopology>,
 ) -> Result<BTreeSet<Obstacle>, RpcError> {
     let first = leadership.repairs.queue.lock().attempts_after(None, PAGE as usize);
-    let mut obstacles = of_chunks(cluster, leadership, topology, move |_| Ok(first)).await?;
+    let mut obstacles = page_obstacles(cluster, leadership, topology, move |_| Ok(first)).await?;
     // Drains wait for the repair queue to empty, and only these two obstacles keep a chunk waiting in that queue.
     obstacles.retain(|obstacle| matches!(obstacle, Obstacle::NoSpace | Obstacle::CopiesFail));
     // Every new leader waits briefly for the inventories, which is not worth reporting.
@@ -78,7 +78,7 @@ async fn of_all_drains(
     Ok(obstacles)
 }
 
-async fn of_disk(
+async fn disk_obstacles(
     cluster: &Cluster,
     leadership: &Leadership,
     topology: &Arc<ClusterTopology>,
@@ -88,7 +88,7 @@ async fn of_disk(
         let rows = replica::between(tables, disk.disk, (None, None), STAYING, PAGE)?;
         Ok(rows.into_iter().map(|row| row.attempt).collect())
     };
-    let mut obstacles = of_chunks(cluster, leadership, topology, first).await?;
+    let mut obstacles = page_obstacles(cluster, leadership, topology, first).await?;
     if topology.availability(&disk) == ReplicaAvailability::Away {
         obstacles.insert(Obstacle::DiskOffline);
     }
@@ -99,26 +99,26 @@ async fn of_disk(
     Ok(obstacles)
 }
 
-async fn of_chunks(
+async fn page_obstacles(
     cluster: &Cluster,
     leadership: &Leadership,
     topology: &Arc<ClusterTopology>,
     page: impl FnOnce(&Connection) -> rusqlite::Result<Vec<AttemptId>> + Send + 'static,
 ) -> Result<BTreeSet<Obstacle>, RpcError> {
-    let page = read(cluster, topology, page).await?;
+    let page = read_page(cluster, topology, page).await?;
     let candidates = leadership.candidates(topology);
     let mut obstacles = BTreeSet::new();
     // A chunk that is in a tier needs no readable replica.
     for (chunk, copies) in page.chunks.iter().filter(|(it, all)| it.record.is_none() || all.iter().any(Copy::is_good)) {
         let failures = leadership.repairs.queue.lock().failures(chunk.attempt);
-        obstacles.extend(of_chunk(topology, &candidates, copies, chunk.copies, chunk.length, failures));
+        obstacles.extend(chunk_obstacle(topology, &candidates, copies, chunk.copies, chunk.length, failures));
     }
     Ok(obstacles)
 }
 
 /// Returns why a chunk cannot get enough copies on disks that are not draining. `failures` counts the failed attempts
 /// to copy the chunk.
-fn of_chunk(
+fn chunk_obstacle(
     topology: &ClusterTopology,
     candidates: &[Candidate],
     copies: &[Copy],
@@ -128,7 +128,7 @@ fn of_chunk(
 ) -> Option<Obstacle> {
     let deficit = deficit(topology, copies, wanted, length);
     let may_take = |node: &Candidate| node.free_bytes >= length && redundancy::may_hold(copies, node.domain.node);
-    let has_enough = redundancy::has_enough(copies, topology.attainable(wanted));
+    let has_enough = redundancy::has_enough(copies, topology.attainable_copies(wanted));
     if deficit.copies == 0 {
         Some(Obstacle::Unreadable)
     } else if copies.iter().any(|copy| copy.state == Replica::Writing) {
@@ -180,7 +180,7 @@ mod tests {
             state,
             availability: topology.availability(&row),
         });
-        of_chunk(&topology, &candidates, &copies, 2, 10, failures)
+        chunk_obstacle(&topology, &candidates, &copies, 2, 10, failures)
     }
 
     #[test]

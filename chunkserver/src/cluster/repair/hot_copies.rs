@@ -10,7 +10,7 @@ use common::ids::AttemptId;
 use proto::error::RpcError;
 use server::background::Step;
 
-use super::survey::read;
+use super::survey::read_page;
 use crate::cluster::Cluster;
 use crate::cluster::core::hot::place_hot_copy;
 use crate::cluster::leadership::Leadership;
@@ -30,7 +30,7 @@ pub(crate) async fn plan((cluster, leadership): (Arc<Cluster>, Arc<Leadership>))
     if !hot.is_empty() && !is_repairing && !cluster.overview.current().await?.rebalance_paused {
         let topology = leadership.with_doubtful_disks(cluster.topology.view().await?);
         let (nodes, disks) = (leadership.candidates(&topology), leadership.disk_uses(&topology));
-        for (chunk, copies) in read(&cluster, &topology, move |_| Ok(hot)).await?.chunks {
+        for (chunk, copies) in read_page(&cluster, &topology, move |_| Ok(hot)).await?.chunks {
             if let Some(disk) = place_hot_copy(&copies, chunk.copies, &nodes, &disks) {
                 waiting.insert(chunk.attempt, (disk.node, disk.disk));
             }

@@ -14,7 +14,7 @@ use common::time::Instant;
 use proto::error::RpcError;
 use server::background::Step;
 
-use super::survey::{PAGE, Page, Pass, read};
+use super::survey::{PAGE, Page, ScanCursor, read_page};
 use crate::cluster::Cluster;
 use crate::cluster::core::balance::ChunkCopies;
 use crate::cluster::core::spread::Domains;
@@ -33,7 +33,7 @@ const REST_PER_PAGE: Duration = Duration::from_secs(1);
 /// A repeated scan of all chunks.
 #[derive(Debug)]
 pub(super) struct Scan {
-    pass: Pass,
+    pass: ScanCursor,
     pages: u32,
     /// When the last page was read.
     advanced: Instant,
@@ -41,7 +41,7 @@ pub(super) struct Scan {
 
 impl Default for Scan {
     fn default() -> Self {
-        Self { pass: Pass::START, pages: 0, advanced: Instant::default() }
+        Self { pass: ScanCursor::START, pages: 0, advanced: Instant::default() }
     }
 }
 
@@ -54,11 +54,11 @@ impl Scan {
     }
 
     pub(super) fn is_at_start(&self) -> bool {
-        self.pass == Pass::START
+        self.pass == ScanCursor::START
     }
 
     pub(super) fn is_done(&self) -> bool {
-        self.pass == Pass::Done
+        self.pass == ScanCursor::Done
     }
 
     /// Reads the current page, or returns `None` if the scan is complete.
@@ -68,13 +68,13 @@ impl Scan {
         topology: &Arc<ClusterTopology>,
     ) -> Result<Option<Page>, RpcError> {
         let after: Option<AttemptId> = match self.pass {
-            Pass::After(after) => after,
-            Pass::Done => return Ok(None),
+            ScanCursor::After(after) => after,
+            ScanCursor::Done => return Ok(None),
         };
-        read(cluster, topology, move |tables| chunk::page(tables, after, PAGE)).await.map(Some)
+        read_page(cluster, topology, move |tables| chunk::page(tables, after, PAGE)).await.map(Some)
     }
 
-    pub(super) fn advance(&mut self, pass: Pass, now: Instant) {
+    pub(super) fn advance(&mut self, pass: ScanCursor, now: Instant) {
         *self = Self { pass, pages: self.pages.saturating_add(1), advanced: now };
     }
 }

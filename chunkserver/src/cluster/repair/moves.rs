@@ -24,7 +24,7 @@ pub(crate) struct Move {
 
 /// How evenly the disks are filled.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Evenness {
+pub(crate) struct BalanceSummary {
     pub(crate) is_paused: bool,
     /// Space utilization of the fullest and the emptiest disk, in thousandths.
     pub(crate) fullest: u32,
@@ -37,7 +37,7 @@ pub(crate) struct Evenness {
 pub(crate) struct Moves {
     /// Moves in progress. While rebalancing is paused, the moves that would be made.
     pub(crate) planned: BTreeMap<AttemptId, Move>,
-    pub(crate) evenness: Evenness,
+    pub(crate) evenness: BalanceSummary,
 }
 
 impl Moves {
@@ -49,7 +49,7 @@ impl Moves {
     }
 
     /// Records that a node has started to copy the chunk, if a move is planned for it.
-    pub(crate) fn taken(&mut self, attempt: AttemptId) {
+    pub(crate) fn mark_started(&mut self, attempt: AttemptId) {
         if let Some(planned) = self.planned.get_mut(&attempt) {
             planned.is_taken = true;
         }

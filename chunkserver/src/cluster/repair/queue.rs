@@ -135,7 +135,7 @@ impl RepairQueue {
 
     /// Whether a chunk can be copied now.
     pub(crate) fn has_work(&mut self, now: Instant) -> bool {
-        self.end_delays(now);
+        self.requeue_due(now);
         !self.order.is_empty()
     }
 
@@ -228,14 +228,14 @@ impl RepairQueue {
     }
 
     /// Returns the first `limit` chunks after `after` that can be copied now, in priority order.
-    pub(crate) fn first(
+    pub(crate) fn ready_chunks(
         &mut self,
         after: Option<(u32, AttemptId)>,
         limit: usize,
         now: Instant,
     ) -> Vec<(u32, AttemptId)> {
         use std::ops::Bound::{Excluded, Unbounded};
-        self.end_delays(now);
+        self.requeue_due(now);
         let from = after.map_or(Unbounded, Excluded);
         self.order.range((from, Unbounded)).take(limit).copied().collect()
     }
@@ -289,7 +289,7 @@ impl RepairQueue {
 
     /// Records that a copy succeeded or failed. The result must already be committed. After a failure the chunk is
     /// queued again.
-    pub(crate) fn ended(&mut self, copy: ReplicaId, is_stored: bool, now: Instant) {
+    pub(crate) fn finish_copy(&mut self, copy: ReplicaId, is_stored: bool, now: Instant) {
         let attempt = copy.attempt();
         self.just_ended.insert(copy);
         let Some(Lease { mut deficit, .. }) = self.leases.remove(&copy) else {
@@ -361,7 +361,7 @@ impl RepairQueue {
     }
 
     /// Requeues the chunks whose retry delay has passed.
-    fn end_delays(&mut self, now: Instant) {
+    fn requeue_due(&mut self, now: Instant) {
         while let Some((until, attempt)) = self.delayed.first().copied()
             && until <= now
         {
@@ -391,7 +391,7 @@ mod tests {
     }
 
     fn order(queue: &mut RepairQueue, now: Instant) -> Vec<u64> {
-        queue.first(None, 9, now).iter().map(|(_, attempt)| attempt.sequence()).collect()
+        queue.ready_chunks(None, 9, now).iter().map(|(_, attempt)| attempt.sequence()).collect()
     }
 
     #[test]
@@ -443,11 +443,11 @@ mod tests {
         let later = start + LEASE / 2;
         queue.renew(node, &[copy(1)], later);
         queue.renew(NodeId::new(2), &[copy(2)], later);
-        queue.ended(copy(3), true, later);
+        queue.finish_copy(copy(3), true, later);
         assert!(queue.expired(later).is_empty());
         assert_eq!(queue.expired(start + LEASE), BTreeMap::from([(node, vec![copy(2)])]));
-        queue.ended(copy(2), false, later);
-        queue.ended(copy(2), false, later);
+        queue.finish_copy(copy(2), false, later);
+        queue.finish_copy(copy(2), false, later);
         let backlog = queue.backlog(later);
         let expected = Backlog { chunks: 2, at_risk: 2, bytes: 20, copying: 1, rate: 2, ..Backlog::default() };
         assert_eq!(backlog, expected);
@@ -466,7 +466,7 @@ mod tests {
         for _ in 0..RETRIES_OF_DAMAGED {
             assert_eq!(order(&mut queue, now), [1]);
             queue.lease(copy(1), node, damaged, now);
-            queue.ended(copy(1), false, now);
+            queue.finish_copy(copy(1), false, now);
             now = now + Duration::from_secs(60);
         }
         assert!(queue.is_empty() && queue.backlog(now).at_risk == 1);
@@ -481,20 +481,20 @@ mod tests {
         let damaged = ReplicaDeficit { copies: 0, missing: 2, ..DEFICIT };
         for _ in 0..RETRIES_OF_DAMAGED {
             queue.lease(copy(1), node, damaged, now);
-            queue.ended(copy(1), false, now);
+            queue.finish_copy(copy(1), false, now);
         }
         assert!(!queue.has_work(now));
         let later = now + Duration::from_secs(16);
         assert_eq!(order(&mut queue, later), [1]);
         queue.lease(copy(1), node, damaged, later);
         assert_eq!(queue.unreadable(), [attempt(1)], "it stays unreadable during the retry");
-        queue.ended(copy(1), false, later);
+        queue.finish_copy(copy(1), false, later);
         assert!(!queue.has_work(later));
         queue.forget_stuck();
         queue.add(attempt(1), damaged, later);
         assert_eq!(order(&mut queue, later), [1], "a disk has returned");
         queue.lease(copy(1), node, damaged, later);
-        queue.ended(copy(1), true, later);
+        queue.finish_copy(copy(1), true, later);
         assert!(queue.unreadable().is_empty());
     }
 
@@ -503,7 +503,7 @@ mod tests {
         let (mut queue, now) = (RepairQueue::default(), Instant::default());
         for _ in 0..RETRIES_OF_DAMAGED {
             queue.lease(copy(1), NodeId::new(1), ReplicaDeficit { needs_tier: true, ..DEFICIT }, now);
-            queue.ended(copy(1), false, now);
+            queue.finish_copy(copy(1), false, now);
         }
         assert!(queue.is_empty() && queue.unreadable().is_empty());
         assert!(queue.has_work(now + Duration::from_secs(60)));
@@ -517,7 +517,7 @@ mod tests {
         queue.add(attempt(1), deficit, now);
         assert!(queue.has_work(now) && !queue.backlog(now).needs_nodes);
         queue.lease(copy(1), node, deficit, now);
-        queue.ended(copy(1), true, now);
+        queue.finish_copy(copy(1), true, now);
         assert!(!queue.has_work(now) && queue.is_empty(), "every node has a copy");
         let backlog = queue.backlog(now);
         assert_eq!((backlog.chunks, backlog.bytes, backlog.needs_nodes), (1, 0, true));
@@ -531,13 +531,13 @@ mod tests {
         for wait in [1, 2, 4] {
             assert_eq!(order(&mut queue, now), [1]);
             queue.lease(copy(1), node, DEFICIT, now);
-            queue.ended(copy(1), false, now);
+            queue.finish_copy(copy(1), false, now);
             assert!(!queue.has_work(now + Duration::from_millis(wait * 1000 - 1)) && !queue.is_empty());
             now = now + Duration::from_secs(wait);
         }
         assert_eq!((order(&mut queue, now), queue.failures(attempt(1))), (vec![1], 3));
         queue.lease(copy(1), node, DEFICIT, now);
-        queue.ended(copy(1), true, now);
+        queue.finish_copy(copy(1), true, now);
         assert!(queue.is_empty() && queue.failures(attempt(1)) == 0);
     }
 
@@ -548,7 +548,7 @@ mod tests {
         let deficit = ReplicaDeficit { length: 9, ..DEFICIT };
         queue.lease(copy, node, deficit, now);
         queue.begin_adoption();
-        queue.ended(copy, true, now);
+        queue.finish_copy(copy, true, now);
         queue.adopt(copy, node, ReplicaDeficit { missing: 0, ..deficit }, now);
         assert!(queue.is_empty());
     }

@@ -24,10 +24,10 @@ use proto::error::RpcError;
 use rusqlite::Connection;
 use server::background::Step;
 
-use super::chunk_copies::{drop_surplus, with_copies};
+use super::chunk_copies::{drop_surplus, read_with_copies};
 use super::misplaced::{self, Scan};
-use super::moves::{Evenness, Move};
-use super::survey::{Page, Pass, read};
+use super::moves::{BalanceSummary, Move};
+use super::survey::{Page, ScanCursor, read_page};
 use crate::cluster::Cluster;
 use crate::cluster::core::balance::{self, Balance, ChunkCopies, DiskUse};
 use crate::cluster::core::redundancy::{Copy, ReplicaAvailability};
@@ -46,8 +46,8 @@ const PATIENCE: Duration = Duration::from_secs(60);
 const LOOK_AGAIN: Duration = Duration::from_secs(600);
 
 /// The scan position on each full disk.
-struct Walks {
-    by_disk: BTreeMap<i64, Pass>,
+struct DiskScans {
+    by_disk: BTreeMap<i64, ScanCursor>,
     since: Instant,
     /// The cluster's disks when the scans began.
     disks: Vec<i64>,
@@ -55,8 +55,8 @@ struct Walks {
 
 pub(crate) async fn run((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)) {
     let mut pace = cluster.periodic_loop("rebalance", PERIOD);
-    let mut walks = Walks { by_disk: BTreeMap::new(), since: cluster.clock.now(), disks: Vec::new() };
-    let mut spreading = Spreading::default();
+    let mut walks = DiskScans { by_disk: BTreeMap::new(), since: cluster.clock.now(), disks: Vec::new() };
+    let mut spreading = SpreadPlanner::default();
     loop {
         let outcome = walks.step(&cluster, &leadership, &mut spreading).await;
         pace.pause(outcome, pending()).await;
@@ -65,13 +65,13 @@ pub(crate) async fn run((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)) 
 
 /// The search for misplaced chunks that can move.
 #[derive(Default)]
-struct Spreading {
+struct SpreadPlanner {
     scan: Scan,
     /// Whether this scan has found a chunk for which no better node has room.
     lacks_room: bool,
 }
 
-impl Spreading {
+impl SpreadPlanner {
     /// Plans the next moves of misplaced chunks. Returns `None` if there is nothing to examine at present.
     async fn plan(
         &mut self,
@@ -92,7 +92,7 @@ impl Spreading {
         };
         let (domains, mut disks) = (topology.domains(), leadership.disk_uses(topology));
         let (moves, pass) =
-            choose(topology, page, now, |chunk| match domains.plan(chunk, &mut disks, topology.copy_sets()) {
+            choose_moves(topology, page, now, |chunk| match domains.plan(chunk, &mut disks, topology.copy_sets()) {
                 Plan::Move { from, to } => Some((from, to)),
                 Plan::NoRoom => {
                     self.lacks_room = true;
@@ -110,19 +110,19 @@ impl Spreading {
     }
 }
 
-impl Walks {
+impl DiskScans {
     async fn step(
         &mut self,
         cluster: &Cluster,
         leadership: &Leadership,
-        spreading: &mut Spreading,
+        spreading: &mut SpreadPlanner,
     ) -> Result<Step, RpcError> {
         // Use the current topology, so that moves that have just ended are included.
         let topology = leadership.with_doubtful_disks(cluster.topology.current().await?);
         let is_paused = cluster.overview.current().await?.rebalance_paused;
         let (disks, repairs) = (leadership.disk_uses(&topology), &leadership.repairs);
-        repairs.moves.lock().evenness = evenness(&disks, is_paused);
-        let are_under_way = follow(cluster, leadership, &topology, is_paused).await?;
+        repairs.moves.lock().evenness = summarize_balance(&disks, is_paused);
+        let are_under_way = advance_moves(cluster, leadership, &topology, is_paused).await?;
         let is_repairing = !repairs.queue.lock().is_empty() || repairs.findings.lock().held_because.is_some();
         if are_under_way || is_repairing || !leadership.is_all_compared(&topology) {
             return Ok(Step::Idle);
@@ -150,17 +150,17 @@ impl Walks {
         let domains = topology.nodes.iter().map(|(node, row)| (*node, domain(row))).collect();
         let mut balance = Balance { disks, sets: topology.copy_sets(), domains: &domains };
         let next = balance.sources().into_iter().find_map(|disk| {
-            match self.by_disk.get(&disk).copied().unwrap_or(Pass::START) {
-                Pass::After(after) => Some((disk, after)),
-                Pass::Done => None,
+            match self.by_disk.get(&disk).copied().unwrap_or(ScanCursor::START) {
+                ScanCursor::After(after) => Some((disk, after)),
+                ScanCursor::Done => None,
             }
         });
         let Some((from, after)) = next else {
             return Ok(Step::Idle);
         };
         let page = move |tables: &Connection| replica::attempts_on(tables, from, after, PAGE);
-        let page = read(cluster, topology, page).await?;
-        let (moves, pass) = choose(topology, page, now, |chunk| balance.place(chunk));
+        let page = read_page(cluster, topology, page).await?;
+        let (moves, pass) = choose_moves(topology, page, now, |chunk| balance.place(chunk));
         let has_found = !moves.is_empty();
         // While paused, the plan is only displayed, and is computed again from the same position.
         if !is_paused || !has_found {
@@ -176,12 +176,12 @@ const PAGE: u32 = 1000;
 
 /// Chooses moves among the chunks of a page. `place` returns the source and the target disk of a chunk that should
 /// move. Returns the moves, and the position at which the scan continues.
-fn choose(
+fn choose_moves(
     topology: &ClusterTopology,
     page: Page,
     since: Instant,
     mut place: impl FnMut(ChunkCopies<'_>) -> Option<(i64, i64)>,
-) -> (BTreeMap<AttemptId, Move>, Pass) {
+) -> (BTreeMap<AttemptId, Move>, ScanCursor) {
     let (mut moves, mut bytes) = (BTreeMap::new(), 0);
     for (chunk, copies) in &page.chunks {
         let length = chunk.length;
@@ -193,7 +193,7 @@ fn choose(
         moves.insert(chunk.attempt, Move { from, to, node, length, since, is_taken: false });
         bytes += length;
         if bytes >= MOVING_BYTES_MAX {
-            return (moves, Pass::After(Some(chunk.attempt)));
+            return (moves, ScanCursor::After(Some(chunk.attempt)));
         }
     }
     (moves, page.next)
@@ -201,7 +201,7 @@ fn choose(
 
 /// Advances the moves: drops the copies that were replaced, and forgets the moves that have ended or failed. Returns
 /// whether any moves remain.
-async fn follow(
+async fn advance_moves(
     cluster: &Cluster,
     leadership: &Leadership,
     topology: &Arc<ClusterTopology>,
@@ -214,7 +214,7 @@ async fn follow(
     let (attempts, judged): (Vec<AttemptId>, _) = (planned.keys().copied().collect(), Arc::clone(topology));
     let copies_of = move |tables: &Connection| {
         let one = |attempt| {
-            let found = with_copies(tables, &judged, attempt)?;
+            let found = read_with_copies(tables, &judged, attempt)?;
             Ok((attempt, found.map(|(_, copies)| copies).unwrap_or_default()))
         };
         attempts.into_iter().map(one).collect::<rusqlite::Result<BTreeMap<_, _>>>()
@@ -263,9 +263,9 @@ fn progress(copies: &[Copy], planned: &Move) -> Progress {
     }
 }
 
-fn evenness(disks: &BTreeMap<i64, DiskUse>, is_paused: bool) -> Evenness {
-    let shares = || disks.values().map(|one| u32::try_from(one.share() / 1_000).unwrap_or(u32::MAX));
-    Evenness {
+fn summarize_balance(disks: &BTreeMap<i64, DiskUse>, is_paused: bool) -> BalanceSummary {
+    let shares = || disks.values().map(|one| u32::try_from(one.used_share() / 1_000).unwrap_or(u32::MAX));
+    BalanceSummary {
         is_paused,
         fullest: shares().max().unwrap_or_default(),
         emptiest: shares().min().unwrap_or_default(),

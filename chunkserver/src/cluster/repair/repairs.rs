@@ -102,12 +102,12 @@ impl Repairs {
     }
 
     /// Where the search for chunks that `node` may copy continues.
-    pub(crate) fn search_from(&self, node: NodeId) -> Option<(u32, AttemptId)> {
+    pub(crate) fn search_position(&self, node: NodeId) -> Option<(u32, AttemptId)> {
         self.searches.lock().get(&node).and_then(|search| search.after)
     }
 
     /// Records the result of a search. `after` is the last chunk examined, or `None` at the end of the queue.
-    pub(crate) fn searched(&self, node: NodeId, after: Option<(u32, AttemptId)>, has_found: bool, now: Instant) {
+    pub(crate) fn record_search(&self, node: NodeId, after: Option<(u32, AttemptId)>, has_found: bool, now: Instant) {
         let search = match (has_found, after) {
             (true, _) => Search::default(),
             (false, Some(_)) => Search { after, idle_until: None },

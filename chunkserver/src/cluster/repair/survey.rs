@@ -15,11 +15,11 @@ use proto::error::RpcError;
 use rusqlite::Connection;
 use server::background::Step;
 
-use super::chunk_copies::{KeptChunk, drop_surplus, end_copies, with_copies};
+use super::chunk_copies::{LiveChunk, drop_surplus, end_copies, read_with_copies};
 use super::queue::{RepairQueue, ReplicaDeficit};
 use crate::cluster::Cluster;
 use crate::cluster::core::balance::free_share;
-use crate::cluster::core::outage::outage;
+use crate::cluster::core::outage::detect_outage;
 use crate::cluster::core::redundancy::{self, Copy, ReplicaAvailability};
 use crate::cluster::leadership::Leadership;
 use crate::cluster::store::chunk;
@@ -47,7 +47,7 @@ const REFRESH_PERIOD: Duration = Duration::from_secs(1);
 
 /// The set of chunks that a scan covers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Kind {
+enum ScanKind {
     /// Chunks with too few stored replicas.
     Short,
     /// Chunks with too many stored replicas.
@@ -59,12 +59,12 @@ enum Kind {
     On(i64),
 }
 
-impl Kind {
+impl ScanKind {
     /// Returns the next page of chunks, starting after the attempt `after`.
     fn page(self, tables: &Connection, after: Option<AttemptId>) -> rusqlite::Result<Vec<AttemptId>> {
         match self {
-            Self::Short => chunk::short(tables, after, PAGE),
-            Self::Surplus => chunk::surplus(tables, after, PAGE),
+            Self::Short => chunk::under_replicated(tables, after, PAGE),
+            Self::Surplus => chunk::over_replicated(tables, after, PAGE),
             Self::Damaged => replica::attempts_damaged(tables, after, PAGE),
             Self::On(disk) => replica::attempts_on(tables, disk, after, PAGE),
         }
@@ -79,11 +79,11 @@ struct Survey {
     /// Lost disks, with the scan position in their replicas.
     lost: BTreeMap<i64, LostDisk>,
     /// Chunks that may be under-replicated for a reason other than a lost disk.
-    short: Walks,
+    short: ScanSequence,
     /// When the last scan for chunks that the queue missed began.
     short_since: Instant,
     /// Chunks that may have copies to drop.
-    surplus: Walks,
+    surplus: ScanSequence,
     /// When the last scan for surplus copies began.
     surplus_since: Instant,
     /// Whether copies were missing at the previous step.
@@ -98,56 +98,56 @@ struct LostDisk {
     /// The disk is readable, but draining.
     is_draining: bool,
     /// The scan that only counts the disk's chunks, while the disk may still return.
-    preview: Pass,
+    preview: ScanCursor,
     /// The scan that queues the disk's chunks for repair.
-    walk: Pass,
+    walk: ScanCursor,
 }
 
 impl LostDisk {
     fn is_examined(&self) -> bool {
-        self.preview == Pass::Done || self.walk == Pass::Done
+        self.preview == ScanCursor::Done || self.walk == ScanCursor::Done
     }
 }
 
 /// The position of a scan, which reads chunks in order of attempt id.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Pass {
+pub(super) enum ScanCursor {
     /// Continues after this attempt.
     After(Option<AttemptId>),
     Done,
 }
 
-impl Pass {
+impl ScanCursor {
     pub(super) const START: Self = Self::After(None);
 }
 
 /// Scans of several kinds of chunks, which run one after the other.
 #[derive(Debug)]
-struct Walks(Vec<(Kind, Pass)>);
+struct ScanSequence(Vec<(ScanKind, ScanCursor)>);
 
-impl Walks {
-    fn through(kinds: impl IntoIterator<Item = Kind>) -> Self {
-        Self(kinds.into_iter().map(|kind| (kind, Pass::START)).collect())
+impl ScanSequence {
+    fn through(kinds: impl IntoIterator<Item = ScanKind>) -> Self {
+        Self(kinds.into_iter().map(|kind| (kind, ScanCursor::START)).collect())
     }
 
     /// Returns the scans for chunks that may be under-replicated.
-    fn short() -> Self {
-        Self::through([Kind::Short, Kind::Damaged])
+    fn under_replicated() -> Self {
+        Self::through([ScanKind::Short, ScanKind::Damaged])
     }
 
     /// Returns the current scan, or `None` if all are done.
-    fn current(&mut self) -> Option<(Kind, Option<AttemptId>, &mut Pass)> {
+    fn current(&mut self) -> Option<(ScanKind, Option<AttemptId>, &mut ScanCursor)> {
         self.0.iter_mut().find_map(|(kind, pass)| match *pass {
-            Pass::After(after) => Some((*kind, after, pass)),
-            Pass::Done => None,
+            ScanCursor::After(after) => Some((*kind, after, pass)),
+            ScanCursor::Done => None,
         })
     }
 }
 
 /// A page of chunks with their copies, and the position at which the scan continues.
 pub(super) struct Page {
-    pub(super) chunks: Vec<(KeptChunk, Vec<Copy>)>,
-    pub(super) next: Pass,
+    pub(super) chunks: Vec<(LiveChunk, Vec<Copy>)>,
+    pub(super) next: ScanCursor,
 }
 
 pub(crate) async fn run((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)) {
@@ -155,9 +155,9 @@ pub(crate) async fn run((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)) 
     let mut survey = Survey {
         nodes: BTreeSet::new(),
         lost: BTreeMap::new(),
-        short: Walks::short(),
+        short: ScanSequence::under_replicated(),
         short_since: cluster.clock.now(),
-        surplus: Walks::through([Kind::Surplus, Kind::Damaged]),
+        surplus: ScanSequence::through([ScanKind::Surplus, ScanKind::Damaged]),
         surplus_since: cluster.clock.now(),
         was_short: false,
         refreshed: (None, cluster.clock.now()),
@@ -171,7 +171,7 @@ pub(crate) async fn run((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)) 
         };
         pace.pause(outcome, changed).await;
         if has_changed {
-            survey.short = Walks::short();
+            survey.short = ScanSequence::under_replicated();
         }
     }
 }
@@ -179,21 +179,21 @@ pub(crate) async fn run((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)) 
 impl Survey {
     async fn step(&mut self, cluster: &Cluster, leadership: &Leadership) -> Result<Step, RpcError> {
         let topology = leadership.with_doubtful_disks(cluster.topology.view().await?);
-        self.follow(&topology, leadership, cluster.clock.now());
+        self.track_topology(&topology, leadership, cluster.clock.now());
         if settle_leases(cluster, leadership, &topology).await? {
-            self.short = Walks::short();
+            self.short = ScanSequence::under_replicated();
         }
         let overview = cluster.overview.current().await?;
         let short = overview.short_chunks;
         let nodes: Vec<_> = topology.nodes.values().cloned().collect();
         let held_because = match overview.repair_paused {
             true => Some("an administrator has paused it".to_owned()),
-            false => outage(&nodes, overview.losses_accepted),
+            false => detect_outage(&nodes, overview.losses_accepted),
         };
         let is_held = held_because.is_some();
         let (known, now) = (leadership.repairs.queue.lock().len() as u64, cluster.clock.now());
         if short > known && self.short.current().is_none() && now.since(self.short_since) >= SHORT_PERIOD {
-            self.short = Walks::short();
+            self.short = ScanSequence::under_replicated();
             self.short_since = now;
         }
         {
@@ -224,18 +224,18 @@ impl Survey {
         }
         let has_cooled = leadership.repairs.hot.lock().take_cooled();
         if std::mem::take(&mut self.was_short) || is_over || has_cooled {
-            self.restart_surplus();
+            self.restart_surplus_scan();
             self.surplus_since = now;
         }
         if is_over && is_draining {
             let draining = self.lost.values_mut().filter(|lost| lost.is_draining);
-            draining.for_each(|lost| lost.walk = Pass::START);
+            draining.for_each(|lost| lost.walk = ScanCursor::START);
         }
         self.drop_surplus(cluster, leadership, &topology).await
     }
 
     /// Notices disks that were lost or have returned, and nodes that have joined.
-    fn follow(&mut self, topology: &ClusterTopology, leadership: &Leadership, now: Instant) {
+    fn track_topology(&mut self, topology: &ClusterTopology, leadership: &Leadership, now: Instant) {
         let mut lost = BTreeMap::new();
         for disk in topology.disks.values().filter(|disk| disk.replicas > 0) {
             let is_draining = match topology.availability(disk) {
@@ -244,24 +244,24 @@ impl Survey {
                 ReplicaAvailability::Sound | ReplicaAvailability::Silent => continue,
             };
             let known = self.lost.remove(&disk.disk).filter(|known| known.is_draining == is_draining);
-            let begun = LostDisk { since: now, is_draining, preview: Pass::START, walk: Pass::START };
+            let begun = LostDisk { since: now, is_draining, preview: ScanCursor::START, walk: ScanCursor::START };
             lost.insert(disk.disk, known.unwrap_or(begun));
         }
-        let nodes: BTreeSet<NodeId> = topology.staying().collect();
+        let nodes: BTreeSet<NodeId> = topology.eligible_nodes().collect();
         let has_changed = !self.lost.is_empty() || !nodes.is_subset(&self.nodes);
         (self.lost, self.nodes) = (lost, nodes);
         if has_changed {
             // Copies made in the meantime may now be surplus, and stuck chunks may now be repairable.
-            self.restart_surplus();
-            self.short = Walks::short();
-            self.lost.values_mut().for_each(|lost| (lost.preview, lost.walk) = (Pass::START, Pass::START));
+            self.restart_surplus_scan();
+            self.short = ScanSequence::under_replicated();
+            self.lost.values_mut().for_each(|lost| (lost.preview, lost.walk) = (ScanCursor::START, ScanCursor::START));
             leadership.repairs.queue.lock().forget_stuck();
         }
     }
 
-    fn restart_surplus(&mut self) {
-        let draining = self.lost.iter().filter(|(_, lost)| lost.is_draining).map(|(disk, _)| Kind::On(*disk));
-        self.surplus = Walks::through([Kind::Surplus, Kind::Damaged].into_iter().chain(draining));
+    fn restart_surplus_scan(&mut self) {
+        let draining = self.lost.iter().filter(|(_, lost)| lost.is_draining).map(|(disk, _)| ScanKind::On(*disk));
+        self.surplus = ScanSequence::through([ScanKind::Surplus, ScanKind::Damaged].into_iter().chain(draining));
     }
 
     fn unseen_replicas(&self, topology: &ClusterTopology) -> u64 {
@@ -296,7 +296,7 @@ impl Survey {
             return Ok(());
         }
         let mut deleted: BTreeSet<AttemptId> = queued.iter().copied().collect();
-        let page = read(cluster, topology, move |_| Ok(queued)).await?;
+        let page = read_page(cluster, topology, move |_| Ok(queued)).await?;
         let mut queue = leadership.repairs.queue.lock();
         for (chunk, copies) in &page.chunks {
             deleted.remove(&chunk.attempt);
@@ -322,7 +322,8 @@ impl Survey {
         }
         if let Some((kind, after, pass)) = self.short.current() {
             *pass =
-                look(cluster, leadership, topology, RepairQueue::add, move |tables| kind.page(tables, after)).await?;
+                examine_page(cluster, leadership, topology, RepairQueue::add, move |tables| kind.page(tables, after))
+                    .await?;
             return Ok(true);
         }
         let (now, patience) = (cluster.clock.now(), cluster.config.timings.dead_after.get());
@@ -332,15 +333,15 @@ impl Survey {
             let row = topology.disks.get(disk).filter(|row| !row.drain_ordered);
             let node = row.and_then(|row| topology.nodes.get(&row.node));
             let waits = node.is_some_and(|node| node.state.may_be_chosen()) && now.since(lost.since) < patience;
-            let only_counts = waits && lost.walk == Pass::START;
-            let record: Record = if only_counts { RepairQueue::defer } else { RepairQueue::add };
+            let only_counts = waits && lost.walk == ScanCursor::START;
+            let record: EnqueueFn = if only_counts { RepairQueue::defer } else { RepairQueue::add };
             let pass = if only_counts { &mut lost.preview } else { &mut lost.walk };
-            let Pass::After(after) = *pass else {
+            let ScanCursor::After(after) = *pass else {
                 continue;
             };
             let disk = *disk;
-            let page = move |tables: &Connection| Kind::On(disk).page(tables, after);
-            *pass = look(cluster, leadership, topology, record, page).await?;
+            let page = move |tables: &Connection| ScanKind::On(disk).page(tables, after);
+            *pass = examine_page(cluster, leadership, topology, record, page).await?;
             return Ok(true);
         }
         Ok(false)
@@ -360,13 +361,13 @@ impl Survey {
         if !leadership.is_all_compared(topology) {
             return Ok(Step::Idle);
         }
-        let page = read(cluster, topology, move |tables| kind.page(tables, after)).await?;
+        let page = read_page(cluster, topology, move |tables| kind.page(tables, after)).await?;
         let uses = leadership.disk_uses(topology);
         let mut surplus: BTreeMap<NodeId, Vec<ReplicaId>> = BTreeMap::new();
         for (chunk, copies) in &page.chunks {
             let domain = |node| topology.nodes.get(&node).map(domain);
             let free_share = |disk| uses.get(&disk).map_or(0, free_share);
-            let wanted = topology.attainable(chunk.copies);
+            let wanted = topology.attainable_copies(chunk.copies);
             let is_hot = leadership.repairs.hot.lock().contains(chunk.attempt);
             let goes = |copy: &Copy| !is_hot || !copy.counts();
             for copy in redundancy::surplus(copies, wanted, domain, free_share).into_iter().filter(goes) {
@@ -420,7 +421,7 @@ async fn settle_leases(
     if !cluster.overview.current().await?.has_copies_in_progress {
         return Ok(has_ended);
     }
-    let writing = read(cluster, topology, |tables| replica::attempts_being_written(tables, PAGE)).await?;
+    let writing = read_page(cluster, topology, |tables| replica::attempts_being_written(tables, PAGE)).await?;
     let mut queue = leadership.repairs.queue.lock();
     for (chunk, copies) in writing.chunks {
         for copy in copies.iter().filter(|copy| copy.state == Replica::Writing) {
@@ -436,17 +437,17 @@ async fn settle_leases(
 }
 
 /// [`RepairQueue::add`] or [`RepairQueue::defer`].
-type Record = fn(&mut RepairQueue, AttemptId, ReplicaDeficit, Instant);
+type EnqueueFn = fn(&mut RepairQueue, AttemptId, ReplicaDeficit, Instant);
 
 /// Examines a page of chunks and queues the under-replicated ones.
-async fn look(
+async fn examine_page(
     cluster: &Cluster,
     leadership: &Leadership,
     topology: &Arc<ClusterTopology>,
-    record: Record,
+    record: EnqueueFn,
     page: impl FnOnce(&Connection) -> rusqlite::Result<Vec<AttemptId>> + Send + 'static,
-) -> Result<Pass, RpcError> {
-    let page = read(cluster, topology, page).await?;
+) -> Result<ScanCursor, RpcError> {
+    let page = read_page(cluster, topology, page).await?;
     let (mut queue, now) = (leadership.repairs.queue.lock(), cluster.clock.now());
     for (chunk, copies) in &page.chunks {
         let deficit = chunk.deficit(topology, copies);
@@ -458,7 +459,7 @@ async fn look(
 }
 
 /// Reads a page of chunks with their copies, skipping doomed and deleted chunks.
-pub(super) async fn read(
+pub(super) async fn read_page(
     cluster: &Cluster,
     topology: &Arc<ClusterTopology>,
     page: impl FnOnce(&Connection) -> rusqlite::Result<Vec<AttemptId>> + Send + 'static,
@@ -468,12 +469,12 @@ pub(super) async fn read(
         .scan_local(move |tables| {
             let attempts = page(tables)?;
             let next = match attempts.len() < PAGE as usize {
-                true => Pass::Done,
-                false => Pass::After(attempts.last().copied()),
+                true => ScanCursor::Done,
+                false => ScanCursor::After(attempts.last().copied()),
             };
             let mut chunks = Vec::with_capacity(attempts.len());
             for attempt in attempts {
-                if let Some(found) = with_copies(tables, &topology, attempt)? {
+                if let Some(found) = read_with_copies(tables, &topology, attempt)? {
                     chunks.push(found);
                 }
             }

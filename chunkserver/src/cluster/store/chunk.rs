@@ -50,11 +50,11 @@ impl ChunkRow {
         self.state == Chunk::Marked && self.stored == 0
     }
 
-    pub(super) const fn is_moved(&self) -> bool {
+    pub(super) const fn is_moved_to_tier(&self) -> bool {
         self.copies == 0
     }
 
-    pub(super) const fn is_short(&self) -> bool {
+    pub(super) const fn is_under_replicated(&self) -> bool {
         self.stored < self.copies
     }
 }
@@ -108,14 +108,18 @@ pub(crate) fn page(tables: &Connection, after: Option<AttemptId>, limit: u32) ->
 }
 
 /// Returns the first chunks after `after` that have fewer stored replicas than their replication factor.
-pub(crate) fn short(tables: &Connection, after: Option<AttemptId>, limit: u32) -> rusqlite::Result<Vec<AttemptId>> {
+pub(crate) fn under_replicated(
+    tables: &Connection,
+    after: Option<AttemptId>,
+    limit: u32,
+) -> rusqlite::Result<Vec<AttemptId>> {
     let query = "SELECT attempt FROM chunks WHERE stored < copies AND attempt > ?1 ORDER BY attempt LIMIT ?2";
     row::all(tables, query, params![sql(after.unwrap_or(AttemptId::MIN)), limit])
 }
 
 /// Counts the chunks with too few stored replicas. Chunks that satisfy `is_obsolete_damage` are not counted. To bound
 /// the cost, only the first 100 chunks are checked for that condition.
-pub(crate) fn count_short(tables: &Connection) -> rusqlite::Result<u64> {
+pub(crate) fn count_under_replicated(tables: &Connection) -> rusqlite::Result<u64> {
     let query = "SELECT * FROM chunks WHERE stored < copies AND attempt > ?1 ORDER BY attempt LIMIT ?2";
     let count = counter::SHORT_CHUNKS.get(tables)?;
     let first: Vec<ChunkRow> = row::all(tables, query, params![sql(AttemptId::MIN), if count == 0 { 0 } else { 100 }])?;
@@ -123,14 +127,18 @@ pub(crate) fn count_short(tables: &Connection) -> rusqlite::Result<u64> {
 }
 
 /// Returns the first chunks after `after` that have more stored replicas than their replication factor.
-pub(crate) fn surplus(tables: &Connection, after: Option<AttemptId>, limit: u32) -> rusqlite::Result<Vec<AttemptId>> {
+pub(crate) fn over_replicated(
+    tables: &Connection,
+    after: Option<AttemptId>,
+    limit: u32,
+) -> rusqlite::Result<Vec<AttemptId>> {
     let query = "SELECT attempt FROM chunks WHERE stored > copies AND attempt > ?1 ORDER BY attempt LIMIT ?2";
     row::all(tables, query, params![sql(after.unwrap_or(AttemptId::MIN)), limit])
 }
 
 /// Returns the next live or marked chunks after `after`, each with its recorded and its actual number of stored
 /// replicas.
-pub(crate) fn recounted(
+pub(crate) fn recount_replicas(
     tables: &Connection,
     after: AttemptId,
     limit: u32,
@@ -142,7 +150,7 @@ pub(crate) fn recounted(
 
 /// Applies `event` to a replica, and updates the counters of its chunk and its disk. Returns the new state, or `None`
 /// if the event does not apply.
-pub(super) fn move_replica(
+pub(super) fn transition_replica(
     tables: &Connection,
     row: &ReplicaRow,
     event: ReplicaEvent,
@@ -154,19 +162,19 @@ pub(super) fn move_replica(
     let stored = i32::from(next.counts()) - i32::from(row.state.counts());
     let staying = i64::from(replica::stays(next)) - i64::from(replica::stays(row.state));
     if let Some(chunk) = find(tables, row.attempt)?.filter(|_| (stored, staying) != (0, 0)) {
-        disk::count(tables, row.disk, staying, staying * amount(chunk.length)?)?;
-        count_stored(tables, &chunk, stored)?;
+        disk::adjust_counters(tables, row.disk, staying, staying * amount(chunk.length)?)?;
+        adjust_stored_count(tables, &chunk, stored)?;
     }
     Ok(Some(next))
 }
 
 /// Records that a chunk has `change` more stored replicas.
-pub(super) fn count_stored(tables: &Connection, chunk: &ChunkRow, change: i32) -> rusqlite::Result<()> {
+pub(super) fn adjust_stored_count(tables: &Connection, chunk: &ChunkRow, change: i32) -> rusqlite::Result<()> {
     let stored = chunk.stored.saturating_add_signed(change);
     row::execute(tables, "UPDATE chunks SET stored = ?1 WHERE attempt = ?2", params![stored, sql(chunk.attempt)])?;
     if chunk.state.may_be_named() {
         let is_short = i64::from(stored < chunk.copies);
-        counter::SHORT_CHUNKS.add(tables, is_short - i64::from(chunk.is_short()))?;
+        counter::SHORT_CHUNKS.add(tables, is_short - i64::from(chunk.is_under_replicated()))?;
     }
     Ok(())
 }
@@ -175,8 +183,8 @@ pub(super) fn count_stored(tables: &Connection, chunk: &ChunkRow, change: i32) -
 pub(super) fn set_copies(tables: &Connection, chunk: &ChunkRow, copies: u32) -> rusqlite::Result<()> {
     let statement = "UPDATE chunks SET copies = ?1 WHERE attempt = ?2";
     row::execute(tables, statement, params![copies, sql(chunk.attempt)])?;
-    let is_short = i64::from(ChunkRow { copies, ..*chunk }.is_short());
-    counter::SHORT_CHUNKS.add(tables, is_short - i64::from(chunk.is_short()))?;
+    let is_short = i64::from(ChunkRow { copies, ..*chunk }.is_under_replicated());
+    counter::SHORT_CHUNKS.add(tables, is_short - i64::from(chunk.is_under_replicated()))?;
     Ok(())
 }
 

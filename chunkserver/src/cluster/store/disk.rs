@@ -71,20 +71,20 @@ pub(crate) fn all(tables: &Connection) -> rusqlite::Result<Vec<DiskRow>> {
 }
 
 /// Returns the numbers of the disks of `node`, in order.
-pub(super) fn of(tables: &Connection, node: NodeId) -> rusqlite::Result<Vec<i64>> {
+pub(super) fn of_node(tables: &Connection, node: NodeId) -> rusqlite::Result<Vec<i64>> {
     let mut disks = row::all(tables, "SELECT disk FROM disks WHERE node_id = ?1", [sql(node)])?;
     disks.sort_unstable();
     Ok(disks)
 }
 
 /// Returns the number of replicas assigned to the disks of `node`.
-pub(super) fn kept_on(tables: &Connection, node: NodeId) -> rusqlite::Result<u64> {
+pub(super) fn count_replicas_on(tables: &Connection, node: NodeId) -> rusqlite::Result<u64> {
     let kept: Vec<u64> = row::all(tables, "SELECT replicas FROM disks WHERE node_id = ?1", [sql(node)])?;
     Ok(kept.into_iter().sum())
 }
 
 /// Deletes the disks of a node that is gone.
-pub(super) fn delete_of(tables: &Connection, node: NodeId) -> rusqlite::Result<()> {
+pub(super) fn delete_for_node(tables: &Connection, node: NodeId) -> rusqlite::Result<()> {
     row::execute(tables, "DELETE FROM disks WHERE node_id = ?1", [sql(node)])
 }
 
@@ -95,7 +95,7 @@ pub(crate) fn find_present(tables: &Connection, node: NodeId, id: DiskId) -> rus
 }
 
 /// Like [`find_present`], but leaves out a disk that is drained.
-pub(super) fn find_taking(tables: &Connection, node: NodeId, id: DiskId) -> rusqlite::Result<Option<i64>> {
+pub(super) fn find_undrained(tables: &Connection, node: NodeId, id: DiskId) -> rusqlite::Result<Option<i64>> {
     let query = "SELECT disk FROM disks WHERE node_id = ?1 AND disk_id = ?2 AND present = 1
         AND (drain_ordered = 0 OR replicas > 0)";
     row::first(tables, query, params![sql(node), sql(id)])
@@ -146,7 +146,7 @@ pub(super) fn delete_if_forgotten(tables: &Connection, disk: i64) -> rusqlite::R
 }
 
 /// Adds `replicas` and `bytes` to the counters of a disk.
-pub(super) fn count(tables: &Connection, disk: i64, replicas: i64, bytes: i64) -> rusqlite::Result<()> {
+pub(super) fn adjust_counters(tables: &Connection, disk: i64, replicas: i64, bytes: i64) -> rusqlite::Result<()> {
     let statement = "UPDATE disks SET replicas = max(0, replicas + ?1), bytes = max(0, bytes + ?2) WHERE disk = ?3";
     row::execute(tables, statement, [replicas, bytes, disk])
 }

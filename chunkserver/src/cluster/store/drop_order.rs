@@ -37,21 +37,21 @@ pub(crate) fn due(
     if node::is_reclaim_held(tables, Some(node))? {
         return Ok(Vec::new());
     }
-    let disks = disk::of(tables, node)?;
+    let disks = disk::of_node(tables, node)?;
     let share = limit / u32::try_from(disks.len()).unwrap_or(u32::MAX).max(1);
     let mut due = Vec::new();
     for disk in disks {
         let of = |reason: Reason| {
             let query = "SELECT attempt, generation FROM drops WHERE disk = ?1 AND surplus = ?2 AND due_millis <= ?3
                          ORDER BY due_millis, attempt, generation LIMIT ?4";
-            replicas(tables, query, params![disk, reason == Reason::Surplus, sql(now), share.max(1)])
+            query_replicas(tables, query, params![disk, reason == Reason::Surplus, sql(now), share.max(1)])
         };
         due.extend(of(Reason::Useless)?);
         if let Some(topology) = surplus {
             for replica in of(Reason::Surplus)? {
                 let chunk = chunk::find(tables, replica.attempt())?;
-                let copies = topology.copies(&replica::of(tables, replica.attempt())?);
-                if chunk.is_none_or(|chunk| has_enough(&copies, topology.attainable(chunk.copies))) {
+                let copies = topology.copies(&replica::of_attempt(tables, replica.attempt())?);
+                if chunk.is_none_or(|chunk| has_enough(&copies, topology.attainable_copies(chunk.copies))) {
                     due.push(replica);
                 }
             }
@@ -67,7 +67,7 @@ pub(super) fn exists(tables: &Connection) -> rusqlite::Result<bool> {
 
 /// Returns the `attempts` that `node` may drop because no version references them. Returns an empty list while
 /// reclamation is suspended on `node`.
-pub(crate) fn unnamed(
+pub(crate) fn unreferenced(
     tables: &Connection,
     node: NodeId,
     attempts: &BTreeSet<AttemptId>,
@@ -80,7 +80,7 @@ pub(crate) fn unnamed(
 }
 
 /// Runs a query for attempts and generations.
-fn replicas(tables: &Connection, query: &str, parameters: impl Params) -> rusqlite::Result<Vec<ReplicaId>> {
+fn query_replicas(tables: &Connection, query: &str, parameters: impl Params) -> rusqlite::Result<Vec<ReplicaId>> {
     let found: Vec<(AttemptId, Generation)> = row::all(tables, query, parameters)?;
     Ok(found.into_iter().map(|(attempt, generation)| ReplicaId::new(attempt, generation)).collect())
 }

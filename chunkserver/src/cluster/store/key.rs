@@ -23,6 +23,6 @@ pub(crate) fn all(tables: &Connection) -> rusqlite::Result<Vec<KeyRow>> {
 }
 
 /// Converts `rows` to keys that authenticate grants and receipts.
-pub(crate) fn usable(rows: &[KeyRow]) -> DataPlaneKeys {
+pub(crate) fn to_data_plane_keys(rows: &[KeyRow]) -> DataPlaneKeys {
     DataPlaneKeys::new(rows.iter().map(|row| DataPlaneKey::new(row.id, &row.secret)).collect())
 }

@@ -34,14 +34,14 @@ pub(crate) struct PlacedChunk {
 }
 
 impl PlacedChunk {
-    fn of(tables: &Connection, chunk: ChunkRow) -> rusqlite::Result<Self> {
-        let is_in_tier = tiering::chunks::record(tables, chunk.attempt)?.is_some();
-        Ok(Self { chunk, replicas: replica::of(tables, chunk.attempt)?, is_in_tier })
+    fn load(tables: &Connection, chunk: ChunkRow) -> rusqlite::Result<Self> {
+        let is_in_tier = tiering::chunks::find_with_record(tables, chunk.attempt)?.is_some();
+        Ok(Self { chunk, replicas: replica::of_attempt(tables, chunk.attempt)?, is_in_tier })
     }
 
     /// Reads the mutable fields from the tables again.
     pub(crate) fn refreshed(&self, tables: &Connection) -> rusqlite::Result<Self> {
-        let mut placed = Self::of(tables, self.chunk)?;
+        let mut placed = Self::load(tables, self.chunk)?;
         if placed.is_in_tier || self.is_in_tier {
             placed.chunk = chunk::find(tables, self.chunk.attempt)?.unwrap_or(self.chunk);
         }
@@ -50,7 +50,7 @@ impl PlacedChunk {
 }
 
 /// Returns at most `limit` chunks of `version`, from index `first`, in order.
-pub(crate) fn placed(
+pub(crate) fn placed_chunks(
     tables: &Connection,
     version: VersionId,
     first: u32,
@@ -60,7 +60,7 @@ pub(crate) fn placed(
                  JOIN chunks ON attempt = named WHERE holder = ?1 AND place >= ?2 ORDER BY place LIMIT ?3";
     row::all(tables, query, params![sql(version), first, limit])?
         .into_iter()
-        .map(|chunk| PlacedChunk::of(tables, chunk))
+        .map(|chunk| PlacedChunk::load(tables, chunk))
         .collect()
 }
 
@@ -76,7 +76,7 @@ pub(super) fn attempts(
 }
 
 /// Returns the manifest rows after the given position, each with a flag that says whether its chunk is missing.
-pub(crate) fn unmatched(
+pub(crate) fn check_chunks_exist(
     tables: &Connection,
     (version, index): (VersionId, u32),
     limit: u32,
@@ -97,7 +97,7 @@ pub(crate) fn holders_of(
         let Some(chunk) = chunk::find(tables, attempt)?.filter(|_| holders.len() < limit) else {
             continue;
         };
-        for (version, _) in names_of(tables, &chunk)? {
+        for (version, _) in references_to(tables, &chunk)? {
             if version::holds_chunks(tables, version)? {
                 holders.insert(version);
             }
@@ -121,7 +121,7 @@ pub(crate) fn spread(tables: &Connection, version: VersionId) -> rusqlite::Resul
 
 /// Returns every version whose manifest lists the chunk, with the chunk's index in that manifest. This covers the
 /// version that the chunk was written for and any versions that share the chunk.
-pub(super) fn names_of(tables: &Connection, chunk: &ChunkRow) -> rusqlite::Result<Vec<(VersionId, u32)>> {
+pub(super) fn references_to(tables: &Connection, chunk: &ChunkRow) -> rusqlite::Result<Vec<(VersionId, u32)>> {
     let query = "SELECT version, idx FROM manifest WHERE version = ?1 AND idx = ?2 AND attempt = ?3
                  UNION SELECT version, idx FROM manifest WHERE shared = 1 AND attempt = ?3 ORDER BY 1, 2";
     row::all(tables, query, params![sql(chunk.version), chunk.index, sql(chunk.attempt)])
@@ -149,7 +149,7 @@ pub(super) fn is_held(tables: &Connection, chunk: &ChunkRow) -> rusqlite::Result
 pub(crate) fn newest_holder(tables: &Connection, chunk: &ChunkRow) -> rusqlite::Result<VersionId> {
     match find_holder(tables, chunk, 0)? {
         Some(row) => Ok(row.version),
-        None => Ok(names_of(tables, chunk)?.last().map_or(chunk.version, |(version, _)| *version)),
+        None => Ok(references_to(tables, chunk)?.last().map_or(chunk.version, |(version, _)| *version)),
     }
 }
 
@@ -168,8 +168,8 @@ pub(super) fn copies_wanted(tables: &Connection, chunk: &ChunkRow) -> rusqlite::
 
 /// Sets a chunk's replication factor to the maximum over the versions that still hold it. Called when a version has
 /// released the chunk.
-pub(super) fn settle_copies(tables: &Connection, chunk: &ChunkRow) -> rusqlite::Result<()> {
-    if !chunk.is_moved()
+pub(super) fn recompute_copies(tables: &Connection, chunk: &ChunkRow) -> rusqlite::Result<()> {
+    if !chunk.is_moved_to_tier()
         && let Some(copies) = copies_wanted(tables, chunk)?.filter(|copies| *copies != chunk.copies)
     {
         chunk::set_copies(tables, chunk, copies)?;

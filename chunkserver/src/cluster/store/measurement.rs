@@ -41,7 +41,7 @@ pub fn measure_inventory() {
     }
     timed("the node adds up a million replicas", begun);
     let begun = clock.now();
-    let equal = replica_range::equal(&log.connection, disk, None, &ranges).unwrap();
+    let equal = replica_range::matching_ranges(&log.connection, disk, None, &ranges).unwrap();
     timed("the leader compares them", begun);
     assert_eq!(equal.len(), ranges.len());
 
@@ -66,7 +66,7 @@ pub fn measure_inventory() {
     let begun = clock.now();
     for sequence in 0..2 * SMALL {
         let (first, one) = (range_of(attempt(sequence)), ReplicaSum::of(ReplicaId::first(attempt(sequence))));
-        replica_range::change(&log.connection, disk, first, |known| known + one).unwrap();
+        replica_range::update_sum(&log.connection, disk, first, |known| known + one).unwrap();
     }
     timed("of which the sums take", begun);
 }

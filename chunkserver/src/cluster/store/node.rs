@@ -16,7 +16,7 @@ use service::row::{self, TableRow, sql};
 /// have a disk from another cluster. Drops are then suspended on that node only, and the other nodes reclaim as before
 /// (P8).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Unplanned {
+pub(crate) enum UnplannedChunks {
     /// No such chunks have been reported.
     Nothing,
     Reported,
@@ -24,7 +24,7 @@ pub(crate) enum Unplanned {
     Accepted,
 }
 
-service::coded_column!(Unplanned { Nothing = 1, Reported = 2, Accepted = 3 });
+service::coded_column!(UnplannedChunks { Nothing = 1, Reported = 2, Accepted = 3 });
 
 service::row! {
     #[derive(Clone, PartialEq, Eq, Debug)]
@@ -42,7 +42,7 @@ service::row! {
         pub(crate) changed: ClusterTime = changed_millis,
         /// Whether an administrator has ordered a drain. This is independent of `state`.
         pub(crate) drain_ordered: bool,
-        pub(crate) unplanned: Unplanned,
+        pub(crate) unplanned: UnplannedChunks,
     }
 }
 
@@ -59,17 +59,17 @@ impl NodeRow {
             state: Node::Joining,
             changed: ClusterTime::default(),
             drain_ordered: false,
-            unplanned: Unplanned::Nothing,
+            unplanned: UnplannedChunks::Nothing,
         }
     }
 
     /// Whether this node's unplanned chunks suspend reclamation until an operator intervenes.
     pub(crate) fn holds_reclaim(&self) -> bool {
-        self.unplanned == Unplanned::Reported && self.state != Node::Gone
+        self.unplanned == UnplannedChunks::Reported && self.state != Node::Gone
     }
 
     /// Returns the row after a transition to `state`. An ordered drain begins as soon as the node is live.
-    pub(super) fn moved_to(self, state: Node, now: ClusterTime) -> Self {
+    pub(super) fn with_state(self, state: Node, now: ClusterTime) -> Self {
         let drained = (state == Node::Live && self.drain_ordered).then(|| state.next(NodeEvent::Drain));
         let state = drained.and_then(Result::ok).unwrap_or(state);
         let changed = if state == self.state { self.changed } else { now };
@@ -91,7 +91,7 @@ impl NodeRow {
             state,
             changed: ClusterTime::default(),
             drain_ordered: false,
-            unplanned: Unplanned::Nothing,
+            unplanned: UnplannedChunks::Nothing,
         }
     }
 }
@@ -102,7 +102,7 @@ pub(crate) fn all(tables: &Connection) -> rusqlite::Result<Vec<NodeRow>> {
 }
 
 /// Returns a node that is gone but still has disks. The replicas on these disks must be forgotten.
-pub(crate) fn gone_with_disks(tables: &Connection) -> rusqlite::Result<Option<NodeId>> {
+pub(crate) fn find_gone_with_disks(tables: &Connection) -> rusqlite::Result<Option<NodeId>> {
     let query = "SELECT node_id FROM nodes WHERE state = 6 AND node_id IN (SELECT node_id FROM disks)
                  ORDER BY node_id LIMIT 1";
     row::first(tables, query, [])

@@ -39,7 +39,7 @@ impl Overview {
             scrub_ordered: counter::scrub_ordered(tables)?,
             losses_accepted: counter::losses_accepted(tables)?,
             chunks: counter::CHUNKS.get(tables)?,
-            short_chunks: super::chunk::count_short(tables)?,
+            short_chunks: super::chunk::count_under_replicated(tables)?,
             uploads_open: counter::UPLOADS_OPEN.get(tables)?,
             releases_recorded: counter::RELEASES_RECORDED.get(tables)?,
             names_timeline: counter::NAMES_TIMELINE.get(tables)?,

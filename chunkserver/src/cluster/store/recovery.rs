@@ -22,14 +22,16 @@ pub(super) fn start_timeline(tables: &Connection, at: &RebuildContext) -> rusqli
     // Mark the copies in progress as stored: they may have been completed, and their sources dropped. Inventories will
     // report any of these copies that do not exist.
     for attempt in replica::attempts_being_written(tables, u32::MAX)? {
-        for copy in replica::of(tables, attempt)?.iter().filter(|copy| copy.state == Replica::Writing) {
-            chunk::move_replica(tables, copy, ReplicaEvent::Store)?;
+        for copy in replica::of_attempt(tables, attempt)?.iter().filter(|copy| copy.state == Replica::Writing) {
+            chunk::transition_replica(tables, copy, ReplicaEvent::Store)?;
         }
     }
     // Likewise, an unfinished tier object may have been completed, and may hold the only copies of its chunks. Delete
     // its row, so that the audit of the tier finds the object and records it again.
     for tier in tiering::summary::Summary::read(tables)?.tiers {
-        for object in objects::empty(tables, tier.id, u32::MAX)?.iter().filter(|it| it.state == ObjectState::Writing) {
+        for object in
+            objects::unreferenced(tables, tier.id, u32::MAX)?.iter().filter(|it| it.state == ObjectState::Writing)
+        {
             objects::delete(tables, object.number)?;
         }
     }
@@ -38,7 +40,7 @@ pub(super) fn start_timeline(tables: &Connection, at: &RebuildContext) -> rusqli
 
 /// Records the supernodes' timeline, and skips the releases that the supernodes can no longer send. The affected
 /// versions are released again when an administrator confirms the rebuild.
-pub(super) fn follow_names(tables: &Connection, command: &log::FollowNames) -> rusqlite::Result<()> {
+pub(super) fn follow_names_timeline(tables: &Connection, command: &log::FollowNames) -> rusqlite::Result<()> {
     let known = counter::NAMES_TIMELINE.get(tables)?;
     if command.names_timeline < known || command.names_timeline.max(command.releases_forgotten) > NUMBER_MAX {
         return Ok(());
@@ -66,8 +68,8 @@ pub(super) fn adopt_replicas(tables: &Connection, command: &log::AdoptReplicas) 
         {
             let row = ReplicaRow { attempt, disk, generation, state: Replica::Stored, role: Role::Whole };
             replica::insert_all(tables, &[row])?;
-            disk::count(tables, disk, 1, amount(chunk.length)?)?;
-            chunk::count_stored(tables, &chunk, 1)?;
+            disk::adjust_counters(tables, disk, 1, amount(chunk.length)?)?;
+            chunk::adjust_stored_count(tables, &chunk, 1)?;
         }
     }
     Ok(())
@@ -101,7 +103,7 @@ fn has_lost_chunk(tables: &Connection, version: u64) -> rusqlite::Result<bool> {
     let query = "SELECT c.attempt FROM manifest m CROSS JOIN chunks c ON c.attempt = m.attempt
                  WHERE m.version = ?1 AND c.stored = 0";
     for attempt in row::all(tables, query, [sql(version)])? {
-        if tiering::chunks::record(tables, attempt)?.is_none_or(|record| record.damaged) {
+        if tiering::chunks::find_with_record(tables, attempt)?.is_none_or(|record| record.damaged) {
             return Ok(true);
         }
     }

@@ -50,7 +50,7 @@ pub(super) fn insert_all(tables: &Connection, rows: &[ReplicaRow]) -> rusqlite::
     }
     added
         .into_iter()
-        .try_for_each(|((disk, first), sum)| replica_range::change(tables, disk, first, |known| known + sum))
+        .try_for_each(|((disk, first), sum)| replica_range::update_sum(tables, disk, first, |known| known + sum))
 }
 
 /// Whether a replica in `state` should remain on its disk.
@@ -62,7 +62,7 @@ pub(super) const fn stays(state: Replica) -> bool {
 }
 
 /// Returns the replicas of `attempt`, in order of their disks and generations.
-pub(crate) fn of(tables: &Connection, attempt: AttemptId) -> rusqlite::Result<Vec<ReplicaRow>> {
+pub(crate) fn of_attempt(tables: &Connection, attempt: AttemptId) -> rusqlite::Result<Vec<ReplicaRow>> {
     row::all(tables, "SELECT * FROM replicas WHERE attempt = ?1 ORDER BY disk, generation", [sql(attempt)])
 }
 
@@ -110,7 +110,7 @@ pub(crate) fn between(
 }
 
 /// Returns the first replicas on `disk` in any state.
-pub(super) fn on(tables: &Connection, disk: i64, limit: u32) -> rusqlite::Result<Vec<ReplicaRow>> {
+pub(super) fn on_disk(tables: &Connection, disk: i64, limit: u32) -> rusqlite::Result<Vec<ReplicaRow>> {
     let query = "SELECT * FROM replicas WHERE disk = ?1 ORDER BY attempt, generation LIMIT ?2";
     row::all(tables, query, params![disk, limit])
 }
@@ -140,6 +140,6 @@ pub(super) fn delete(tables: &Connection, row: &ReplicaRow) -> rusqlite::Result<
     let key = params![sql(row.attempt), row.disk, sql(row.generation)];
     let statement = "DELETE FROM replicas WHERE attempt = ?1 AND disk = ?2 AND generation = ?3";
     row::execute(tables, statement, key)?;
-    replica_range::change(tables, row.disk, range_of(row.attempt), |known| known - ReplicaSum::of(row.id()))?;
+    replica_range::update_sum(tables, row.disk, range_of(row.attempt), |known| known - ReplicaSum::of(row.id()))?;
     row::execute(tables, "DELETE FROM drops WHERE attempt = ?1 AND disk = ?2 AND generation = ?3", key)
 }

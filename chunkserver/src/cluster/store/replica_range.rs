@@ -29,7 +29,7 @@ impl RangeRow {
 }
 
 /// Changes the sum of the range on `disk` that begins at `first`.
-pub(super) fn change(
+pub(super) fn update_sum(
     tables: &Connection,
     disk: i64,
     first: AttemptId,
@@ -51,7 +51,7 @@ pub(super) fn change(
 /// Compares `listed` with the log. `listed` holds consecutive ranges of `disk` that follow the range beginning at
 /// `after`. Returns the indices of the matching ranges. A range matches if its sum equals the recorded one, and the log
 /// records no additional range between this range and the previous listed range.
-pub(crate) fn equal(
+pub(crate) fn matching_ranges(
     tables: &Connection,
     disk: i64,
     after: Option<AttemptId>,

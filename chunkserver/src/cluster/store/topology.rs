@@ -73,7 +73,7 @@ impl ClusterTopology {
     }
 
     /// Since when the disk has been absent, or `None` if it is present or its node is gone.
-    pub(crate) fn away_since(&self, disk: &DiskRow) -> Option<ClusterTime> {
+    pub(crate) fn absent_since(&self, disk: &DiskRow) -> Option<ClusterTime> {
         let node = self.nodes.get(&disk.node)?;
         match node.state {
             Node::Dead => Some(node.changed),
@@ -93,12 +93,12 @@ impl ClusterTopology {
     }
 
     /// Whether `node` may be chosen for a copy.
-    pub(crate) fn may_take(&self, node: NodeId) -> bool {
+    pub(crate) fn accepts_copies(&self, node: NodeId) -> bool {
         self.nodes.get(&node).is_some_and(|node| node.state.may_be_chosen())
     }
 
     /// The nodes that may hold copies, including those with late heartbeats. Each has a disk that is not draining.
-    pub(crate) fn staying(&self) -> impl Iterator<Item = NodeId> {
+    pub(crate) fn eligible_nodes(&self) -> impl Iterator<Item = NodeId> {
         let takes = |disk: &DiskRow| disk.present && !disk.drain_ordered;
         let staying = self.nodes.values().filter(move |row| match row.state {
             Node::Joining | Node::Live | Node::Suspect => !row.drain_ordered && self.disks_of(row.node).any(takes),
@@ -109,17 +109,17 @@ impl ClusterTopology {
 
     /// The failure domains of the nodes that may hold copies.
     pub(crate) fn domains(&self) -> Domains {
-        Domains::new(self.staying().filter_map(|node| self.nodes.get(&node)).map(domain))
+        Domains::new(self.eligible_nodes().filter_map(|node| self.nodes.get(&node)).map(domain))
     }
 
     /// How many of a chunk's copies must count towards its replication factor, `wanted`, before another copy may be
     /// dropped.
-    pub(crate) fn attainable(&self, wanted: u32) -> u32 {
-        redundancy::attainable(wanted, self.staying().count())
+    pub(crate) fn attainable_copies(&self, wanted: u32) -> u32 {
+        redundancy::attainable_copies(wanted, self.eligible_nodes().count())
     }
 
     /// The number of replicas assigned to `node`.
-    pub(crate) fn wanted_replicas(&self, node: NodeId) -> u64 {
+    pub(crate) fn assigned_replicas(&self, node: NodeId) -> u64 {
         self.disks_of(node).map(|disk| disk.replicas).sum()
     }
 

@@ -39,25 +39,25 @@ pub(crate) fn find(tables: &Connection, upload: UploadId) -> rusqlite::Result<Op
 }
 
 /// Returns the upload with this number.
-pub(crate) fn find_number(tables: &Connection, number: ClusterUploadSeq) -> rusqlite::Result<Option<UploadRow>> {
+pub(crate) fn find_by_number(tables: &Connection, number: ClusterUploadSeq) -> rusqlite::Result<Option<UploadRow>> {
     row::first(tables, "SELECT * FROM uploads WHERE number = ?1", [sql(number)])
 }
 
 /// Returns the highest upload id that has a row, or had one.
-pub(crate) fn highest(tables: &Connection) -> rusqlite::Result<UploadId> {
+pub(crate) fn highest_id(tables: &Connection) -> rusqlite::Result<UploadId> {
     let known: UploadId = row::one(tables, "SELECT coalesce(max(upload_id), 0) FROM uploads", [])?;
-    Ok(known.max(forgotten(tables)?))
+    Ok(known.max(highest_forgotten_id(tables)?))
 }
 
 /// Returns the highest forgotten upload id. If an upload at or below this id has no row, it may have ended and been
 /// forgotten (P4). The names group assigns ids in ascending order, so all lower ids had already been assigned when the
 /// upload with the returned id ended.
-pub(crate) fn forgotten(tables: &Connection) -> rusqlite::Result<UploadId> {
+pub(crate) fn highest_forgotten_id(tables: &Connection) -> rusqlite::Result<UploadId> {
     counter::UPLOADS_FORGOTTEN.get(tables).map(UploadId::new)
 }
 
 /// Returns open uploads whose clients have been silent since `before`, the longest silence first.
-pub(crate) fn silent(tables: &Connection, before: ClusterTime, limit: u32) -> rusqlite::Result<Vec<UploadId>> {
+pub(crate) fn inactive_since(tables: &Connection, before: ClusterTime, limit: u32) -> rusqlite::Result<Vec<UploadId>> {
     let query = "SELECT upload_id FROM uploads WHERE state = 1 AND heard_millis <= ?1
                  ORDER BY heard_millis, number LIMIT ?2";
     row::all(tables, query, params![sql(before), limit])
@@ -89,7 +89,7 @@ pub(crate) fn abandons_unreported(tables: &Connection, limit: u32) -> rusqlite::
 }
 
 /// Records that the names group knows of these abandoned uploads.
-pub(super) fn abandons_reported(tables: &Connection, uploads: &[u64]) -> rusqlite::Result<()> {
+pub(super) fn mark_abandons_reported(tables: &Connection, uploads: &[u64]) -> rusqlite::Result<()> {
     uploads.iter().try_for_each(|upload| {
         row::execute(tables, "DELETE FROM abandons_unreported WHERE upload_id = ?1", [sql(*upload)])
     })
@@ -106,7 +106,7 @@ pub(super) fn reserve(tables: &Connection, count: u32) -> rusqlite::Result<log::
 pub(super) fn is_reserved(tables: &Connection, number: ClusterUploadSeq) -> rusqlite::Result<bool> {
     Ok(number.get() != 0
         && number.get() <= counter::UPLOAD_NUMBER.get(tables)?
-        && find_number(tables, number)?.is_none())
+        && find_by_number(tables, number)?.is_none())
 }
 
 pub(super) fn next_number(tables: &Connection) -> rusqlite::Result<ClusterUploadSeq> {

@@ -47,7 +47,7 @@ service::row! {
 
 impl VersionRow {
     /// Whether it has this size and digest.
-    pub(crate) fn is_content(&self, size: u64, digest: &[u8]) -> bool {
+    pub(crate) fn matches_content(&self, size: u64, digest: &[u8]) -> bool {
         self.size == size && self.digest.bytes().as_slice() == digest
     }
 }

@@ -15,7 +15,7 @@ use super::support::{self, CHUNK, DISK, Member, code, content};
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn node_rpcs_are_denied_to_callers_outside_the_cluster() {
     let member = Member::start().await;
-    let heartbeat = member.heartbeat(&[DISK], &[]);
+    let heartbeat = member.heartbeat_request(&[DISK], &[]);
     let denied = (Kind::Denied, "E_NOT_A_NODE".to_owned());
     let others = [Role::Supernode, Role::Chunkserver("beta".to_owned())];
     for role in [None, Some(&others[0]), Some(&others[1])] {
@@ -41,7 +41,7 @@ async fn node_rpcs_are_denied_to_callers_outside_the_cluster() {
     assert_eq!(code(refused), denied);
     // A process with a different certificate of this cluster is refused too.
     let mut another = member.nodes_as(Some(&Role::Chunkserver("alpha".to_owned())));
-    let refused = another.heartbeat(member.heartbeat(&[DISK], &[])).await.unwrap_err();
+    let refused = another.heartbeat(member.heartbeat_request(&[DISK], &[])).await.unwrap_err();
     assert_eq!(code(refused), denied);
     let inventory = nodes::InventoryRequest {
         cluster_id: member.cluster_id().bytes().to_vec().into(),
@@ -137,7 +137,7 @@ async fn copies_are_reported_with_a_grant_to_read_them() {
         assert_eq!(code(report(wrong).await.unwrap_err()), denied);
     }
     assert_eq!(code(report(&[&to_read; 65]).await.unwrap_err()).0, Kind::Invalid);
-    let reported = || member.cluster.lead().unwrap().reported.lock().due(member.cluster.node_id()).len();
+    let reported = || member.cluster.require_leadership().unwrap().reported.lock().due(member.cluster.node_id()).len();
     assert_eq!(reported(), 0);
     report(&[&forged, &to_read]).await.unwrap();
     assert_eq!(reported(), 1);
@@ -151,9 +151,9 @@ async fn copies_are_reported_with_a_grant_to_read_them() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn grants_end_with_their_lifetime() {
+async fn grants_expire_after_their_lifetime() {
     let member = Member::start().await;
-    let keys = support::keys(&member.beat().await);
+    let keys = support::keys(&member.send_heartbeat().await);
     let node = member.cluster.node_id();
     let request = member.store(1, &content(10)).await;
     assert!(matches!(member.seal(request).await, Outcome::Published(_)));

@@ -93,7 +93,7 @@ async fn publish_is_retried_after_a_lost_reply() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn undecided_upload_does_not_block_others() {
     let member = Member::start().await;
-    member.names.puzzle(1, true);
+    member.names.set_undecidable(1, true);
     let mut puzzling = member.store(1, &content(10)).await;
     let wait = puzzling.wait_millis;
     puzzling.wait_millis = 0;
@@ -101,7 +101,7 @@ async fn undecided_upload_does_not_block_others() {
     let other = member.store(2, &content(10)).await;
     assert!(matches!(member.seal(other).await, Outcome::Published(_)));
     // The missing answer was not taken for a refusal: the version is published once the names group can decide.
-    member.names.puzzle(1, false);
+    member.names.set_undecidable(1, false);
     puzzling.wait_millis = wait;
     assert!(matches!(member.seal(puzzling).await, Outcome::Published(_)));
 }
@@ -115,7 +115,7 @@ async fn refused_version_is_reclaimed() {
         panic!("not refused");
     };
     assert_eq!(refused.code, "E_CONDITION");
-    dropped_by_order(&member, &request.receipts).await;
+    execute_drop_orders(&member, &request.receipts).await;
     let gone = member.manifest(2).await.unwrap_err();
     assert_eq!(code(gone).0, Kind::NotFound);
     let outcome = member.seal(request).await;
@@ -130,19 +130,19 @@ async fn released_version_is_reclaimed() {
     assert!(matches!(member.seal(request.clone()).await, Outcome::Published(_)));
     assert!(matches!(member.seal(kept).await, Outcome::Published(_)));
     member.names.release(3);
-    dropped_by_order(&member, &request.receipts).await;
+    execute_drop_orders(&member, &request.receipts).await;
     assert_eq!(member.names.received(|received| received.releases_recorded), 1);
     assert_eq!(member.manifest(4).await.unwrap().chunks[0].replicas.len(), 1);
 }
 
 /// Executes drop orders until all chunks of `receipts` have been dropped.
-async fn dropped_by_order(member: &Member, receipts: &[wire::ChunkReceipt]) {
+async fn execute_drop_orders(member: &Member, receipts: &[wire::ChunkReceipt]) {
     let mut left: Vec<ReplicaId> = receipts.iter().map(replica).collect();
     while !left.is_empty() {
-        let reply = member.beat().await;
+        let reply = member.send_heartbeat().await;
         let ordered: Vec<ReplicaId> = id_list::decode(&reply.drop_replicas);
         assert!(ordered.iter().all(|one| left.contains(one)), "only the expected replicas are ordered to be dropped");
-        let reply = member.beat_with(&[super::support::DISK], &ordered).await;
+        let reply = member.send_heartbeat_with(&[super::support::DISK], &ordered).await;
         let still: Vec<ReplicaId> = id_list::decode(&reply.drop_replicas);
         assert!(still.iter().all(|one| !ordered.contains(one)));
         left.retain(|one| !ordered.contains(one));
@@ -248,9 +248,9 @@ async fn inventory_reply_lists_only_dead_attempts_to_drop() {
         || member.names.received(|received| received.status.clone()?.repair).unwrap_or_default().reclaim_held_because;
     eventually("the reason to be shown", async || reason().starts_with("node a1 stores chunks")).await;
     let accept = log::SetRepair { accept_unplanned: true, ..log::SetRepair::default() };
-    let epoch = member.cluster.lead().unwrap().epoch;
+    let epoch = member.cluster.require_leadership().unwrap().epoch;
     member.cluster.commit(epoch, log::command::Command::SetRepair(accept)).await.unwrap();
-    member.cluster.topology.changed();
+    member.cluster.topology.invalidate();
     let reply = member.inventory(&[unplanned, all[1]]).await;
     assert_eq!(id_list::decode::<ReplicaId>(&reply.drop_replicas), [all[1].0], "the unplanned chunk is kept");
     eventually("reclamation resumes", async || reason().is_empty()).await;
@@ -260,7 +260,7 @@ async fn inventory_reply_lists_only_dead_attempts_to_drop() {
 async fn seal_requests_chunks_of_a_missing_disk_again() {
     let member = Member::start().await;
     let request = member.store(1, &content(2 * CHUNK)).await;
-    member.beat_with(&[DiskId::new([2; 16])], &[]).await;
+    member.send_heartbeat_with(&[DiskId::new([2; 16])], &[]).await;
     let Outcome::Need(need) = member.seal(request).await else {
         panic!("sealed");
     };
@@ -281,7 +281,7 @@ async fn attempt_under_an_earlier_number_is_kept_while_its_upload_is_open() {
     // At first the upload exists only in the leader's memory. Later it also has a row in the log.
     assert!(member.inventory(&[item]).await.drop_replicas.is_empty());
     let recorded = |member: &Member| {
-        let leadership = member.cluster.lead().unwrap();
+        let leadership = member.cluster.require_leadership().unwrap();
         !leadership.uploads.unrecorded().contains(&UploadId::new(2))
     };
     eventually("the upload has a row", async || recorded(&member)).await;
@@ -301,7 +301,7 @@ async fn attempt_planned_by_an_earlier_leader_is_kept_for_a_grace_period() {
     let other = member.store(1, &content(10)).await;
     let number = ClusterUploadSeq::new(other.receipts[0].upload_number + 1);
     let item = |epoch| (ReplicaId::first(AttemptId::new(epoch, 999)), number, VersionId::new(2));
-    let epoch = member.cluster.lead().unwrap().epoch;
+    let epoch = member.cluster.require_leadership().unwrap().epoch;
     assert!(member.inventory(&[item(Epoch::new(0))]).await.drop_replicas.is_empty());
     assert_eq!(member.inventory(&[item(epoch)]).await.drop_replicas.len(), 1);
 }
@@ -348,13 +348,13 @@ async fn chunks_that_no_manifest_names_are_located_by_their_own_receipts() {
 async fn chunks_of_a_long_upload_are_located_by_receipts_with_an_old_key() {
     let member = Member::start().await;
     let request = member.store(1, &content(10)).await;
-    let epoch = member.cluster.lead().unwrap().epoch;
+    let epoch = member.cluster.require_leadership().unwrap().epoch;
     for secret in 1..=2_u8 {
         let rotation = log::RotateKeys { secret: vec![secret; 32].into(), kept_max: 8 };
         member.cluster.commit(epoch, log::command::Command::RotateKeys(rotation)).await.unwrap();
     }
     // From now on the node accepts only the two new keys.
-    member.beat().await;
+    member.send_heartbeat().await;
     let located = member.locate(1, &request.receipts[0]).await.unwrap();
     assert_eq!(located.replicas.len(), 1);
 }
@@ -391,7 +391,7 @@ async fn silent_node_is_suspect_until_its_next_heartbeat() {
     };
     use proto::names::v1::NodeState;
     eventually("the node is suspect", async || state(&member) == Some(NodeState::Suspect)).await;
-    member.beat().await;
+    member.send_heartbeat().await;
     eventually("the node is live", async || state(&member) == Some(NodeState::Live)).await;
 }
 

@@ -40,7 +40,8 @@ async fn oversized_heartbeats_and_inventories_are_refused() {
     let member = Member::start().await;
     let heartbeat = |disks: u8, dropped| {
         let disks: Vec<DiskId> = (0..disks).map(|disk| DiskId::new([disk; 16])).collect();
-        member.heartbeat(&[disks.clone(), disks].concat(), &vec![ReplicaId::first(AttemptId::default()); dropped])
+        member
+            .heartbeat_request(&[disks.clone(), disks].concat(), &vec![ReplicaId::first(AttemptId::default()); dropped])
     };
     for request in [heartbeat(129, 0), heartbeat(1, 8193)] {
         let refused = member.nodes().heartbeat(request).await.unwrap_err();
@@ -79,8 +80,8 @@ async fn quota_limits_planned_but_unsealed_bytes() {
         config.timings.drop_delay = Span::millis(0);
     })
     .await;
-    member.names.limit(CHUNK as u64);
-    let keys = keys(&member.beat().await);
+    member.names.set_quota(CHUNK as u64);
+    let keys = keys(&member.send_heartbeat().await);
     let length_max = |plan: &wire::ChunkPlan| {
         let node = NodeId::new(plan.primary.as_ref().unwrap().node_id);
         Grant::open(&plan.grant, &keys, node, member.cluster.context.now()).unwrap().length_max
@@ -110,14 +111,14 @@ async fn quota_limits_planned_but_unsealed_bytes() {
     member.files.clone().abandon(wire::AbandonRequest { ticket, upload_id: 1 }).await.unwrap();
     let left: Vec<AttemptId> = id_list::decode(&attempts);
     let left: Vec<_> = left.into_iter().map(ReplicaId::first).collect();
-    assert_eq!(id_list::decode::<ReplicaId>(&member.beat().await.drop_replicas), left);
+    assert_eq!(id_list::decode::<ReplicaId>(&member.send_heartbeat().await.drop_replicas), left);
     assert_eq!(code(member.plan(2, 1).await.unwrap_err()), busy());
-    member.beat_with(&[DISK], &left).await;
+    member.send_heartbeat_with(&[DISK], &left).await;
     let unused = member.plan(2, 1).await.unwrap().plans.remove(0).attempt;
     let request = member.store(2, &content(10)).await;
     assert!(matches!(member.seal(request).await, Outcome::Published(_)));
     let unused = ReplicaId::first(AttemptId::try_from(unused.as_ref()).unwrap());
-    let ordered: Vec<ReplicaId> = id_list::decode(&member.beat().await.drop_replicas);
+    let ordered: Vec<ReplicaId> = id_list::decode(&member.send_heartbeat().await.drop_replicas);
     assert_eq!(ordered, [unused], "only attempts that the version does not name");
 }
 
@@ -128,7 +129,7 @@ async fn without_a_quota_repeated_chunks_take_a_share_of_the_free_space() {
         config.timings.drop_delay = Span::millis(0);
     })
     .await;
-    let mut small = member.heartbeat(&[DISK], &[]);
+    let mut small = member.heartbeat_request(&[DISK], &[]);
     small.disks[0].free_bytes = 16 * CHUNK as u64;
     member.nodes().heartbeat(small).await.unwrap();
     let mut attempts = BTreeSet::new();
@@ -139,7 +140,7 @@ async fn without_a_quota_repeated_chunks_take_a_share_of_the_free_space() {
     // The leftovers are dropped without waiting for the next inventory.
     let ticket = member.names.upload_ticket(member.cluster_id(), 1, CHUNK as u64);
     member.files.clone().abandon(wire::AbandonRequest { ticket, upload_id: 1 }).await.unwrap();
-    assert_eq!(member.beat().await.drop_replicas.len(), attempts.len());
+    assert_eq!(member.send_heartbeat().await.drop_replicas.len(), attempts.len());
 }
 
 /// Tests the limit on requests in progress, and the limit on requests that wait for an outcome.
@@ -154,7 +155,7 @@ async fn requests_beyond_the_limit_are_refused_as_busy() {
     let cluster = &member.cluster;
     let mut requests = Vec::new();
     for upload in 1..=3 {
-        member.names.puzzle(upload, true);
+        member.names.set_undecidable(upload, true);
         requests.push(member.store(upload, &content(10)).await);
     }
     let seal = |at: usize| {
@@ -165,7 +166,7 @@ async fn requests_beyond_the_limit_are_refused_as_busy() {
     eventually("the first seal waits for its outcome", async || cluster.waiting.free() == 0).await;
     assert_eq!(code(seal(1).await.unwrap_err()), busy());
     // Each of these requests waits either for a lock that the test holds or in the admission queue.
-    let leadership = cluster.lead().unwrap();
+    let leadership = cluster.require_leadership().unwrap();
     let numbers = leadership.numbers.lock().await;
     let plans = (4..8).map(|upload| {
         let (mut files, request) = (member.files.clone(), member.plan_request(upload, 1));
@@ -178,7 +179,7 @@ async fn requests_beyond_the_limit_are_refused_as_busy() {
     let outcomes = futures::future::join_all(plans).await;
     assert!(outcomes.iter().any(|outcome| matches!(outcome, Ok(Ok(_)))), "{outcomes:?}");
     for upload in 1..=3 {
-        member.names.puzzle(upload, false);
+        member.names.set_undecidable(upload, false);
     }
     first.await.unwrap().unwrap();
 }
@@ -186,14 +187,14 @@ async fn requests_beyond_the_limit_are_refused_as_busy() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn full_chunk_disks_are_reported_as_no_space() {
     let member = Member::start_with(|_| {}).await;
-    member.beat().await;
-    let mut request = member.heartbeat(&[DISK], &[]);
+    member.send_heartbeat().await;
+    let mut request = member.heartbeat_request(&[DISK], &[]);
     (request.disks[0].free_bytes, request.disks[0].refuses_because) = (0, "it is full".to_owned());
     let full = Some((Kind::Full, "E_NO_SPACE".to_owned()));
     eventually("plans and the status report a lack of space", async || {
         let is_sent = member.nodes.clone().heartbeat(request.clone()).await.is_ok();
-        let leadership = member.cluster.lead().unwrap();
-        let status = crate::cluster::api::status::of(&member.cluster, &leadership).await.unwrap();
+        let leadership = member.cluster.require_leadership().unwrap();
+        let status = crate::cluster::api::status::build(&member.cluster, &leadership).await.unwrap();
         let refused = member.plan(1, 1).await.err().map(code);
         is_sent && refused == full && status.refuses_because == proto::no_space::CHUNK_DISKS
     })
@@ -208,8 +209,8 @@ async fn full_disk_accepts_only_commands_that_free_space() {
     eventually("the disk counts as full", async || cluster.group.check_space().is_err()).await;
     let refused = code(member.plan(1, 1).await.unwrap_err());
     assert_eq!(refused, (Kind::Full, "E_NO_SPACE".to_owned()));
-    let leadership = cluster.lead().unwrap();
-    let status = crate::cluster::api::status::of(cluster, &leadership).await.unwrap();
+    let leadership = cluster.require_leadership().unwrap();
+    let status = crate::cluster::api::status::build(cluster, &leadership).await.unwrap();
     assert!(!status.accepts_files && proto::no_space::is_node_metadata(&status.refuses_because), "{status:?}");
     // An upload is refused even if its sequence number was reserved before the disk filled up, because the upload could
     // not be sealed.

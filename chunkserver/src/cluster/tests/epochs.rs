@@ -12,15 +12,15 @@ use proto::cluster_log::v1 as log;
 use proto::nodes::v1 as nodes;
 
 use super::support::{DISK, Member, code};
-use crate::cluster::core::write_quota::Terms;
+use crate::cluster::core::write_quota::QuotaLimits;
 use crate::cluster::leadership::Leadership;
-use crate::cluster::publish::{self, unpublished::Sealed};
+use crate::cluster::publish::{self, unpublished::SealedVersion};
 use log::command::Command as C;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn commit_under_another_epoch_is_refused() {
     let member = Member::start().await;
-    let now = member.cluster.lead().unwrap().epoch;
+    let now = member.cluster.require_leadership().unwrap().epoch;
     let commands = [C::ReserveNumbers(log::ReserveNumbers { count: 1 }), C::TouchUploads(log::TouchUploads::default())];
     for command in commands {
         for epoch in [Epoch::new(now.get() - 1), Epoch::new(now.get() + 1)] {
@@ -37,13 +37,13 @@ async fn an_outcome_is_not_acknowledged_before_it_is_recorded() {
     let member = Member::start().await;
     // This leader is deposed but does not know it yet. It can send requests to the names group, but cannot commit.
     let now = member.cluster.clock.now();
-    let (keys, terms) = (DataPlaneKeys::default(), Terms::default());
+    let (keys, terms) = (DataPlaneKeys::default(), QuotaLimits::default());
     let deposed = Leadership::new(Epoch::new(1), now, keys, UploadId::default(), terms);
     let deposed = Arc::new(deposed);
     let publishing = tokio::spawn(publish::run(Arc::clone(&member.cluster), Arc::clone(&deposed)));
     eventually("the deposed leader has requested publication repeatedly", async || {
         // `unpublished` accepts the version again only after the previous answer has been processed.
-        deposed.unpublished.add(Sealed {
+        deposed.unpublished.add(SealedVersion {
             version: VersionId::new(11),
             size: 1,
             digest: Digest::new([0; 32]),
@@ -65,7 +65,7 @@ async fn second_incarnation_is_refused_while_the_node_sends_heartbeats() {
         config.timings.dead_after = Span::seconds(60);
     })
     .await;
-    let heartbeat = member.heartbeat(&[DISK], &[]);
+    let heartbeat = member.heartbeat_request(&[DISK], &[]);
     let copy = nodes::HeartbeatRequest { incarnation: vec![7; 16].into(), ..heartbeat.clone() };
     let refused = member.nodes().heartbeat(copy).await.unwrap_err();
     assert_eq!(code(refused), (Kind::Conflict, "E_SECOND_INCARNATION".to_owned()));

@@ -45,7 +45,7 @@ fn link(member: &Member) -> Arc<LeaderLink> {
     Arc::new(LeaderLink::new(cluster, Network::tcp(None), member.tls()))
 }
 
-fn beat(member: &Member, store: &Store) -> HeartbeatSender {
+fn heartbeat_sender(member: &Member, store: &Store) -> HeartbeatSender {
     HeartbeatSender {
         cluster: Arc::clone(&member.cluster),
         link: link(member),
@@ -104,8 +104,8 @@ async fn a_node_whose_disk_hangs_stays_live() {
     let time = ManualTime::default();
     let (store, disk) = open(&member, &time).await;
     publish(&member, &store, 3).await;
-    let beating = tokio::spawn(heartbeat::run(beat(&member, &store)));
-    eventually("the epoch is durable", async || store.epoch() == cluster.lead().unwrap().epoch).await;
+    let beating = tokio::spawn(heartbeat::run(heartbeat_sender(&member, &store)));
+    eventually("the epoch is durable", async || store.epoch() == cluster.require_leadership().unwrap().epoch).await;
 
     disk.set_faults(Faults { delay_max: Duration::from_secs(3600), ..Faults::default() });
     member.names.release(3);
@@ -113,7 +113,7 @@ async fn a_node_whose_disk_hangs_stays_live() {
     let steps = disk.steps();
     eventually("the order has reached the disk", async || disk.steps() > steps).await;
     for _ in 0..3 {
-        let heard = || cluster.lead().unwrap().node_reports()[&node].at;
+        let heard = || cluster.require_leadership().unwrap().node_reports()[&node].at;
         let before = heard();
         eventually("the node is heard while its disk hangs", async || heard() > before).await;
     }
@@ -139,8 +139,8 @@ async fn new_epoch_is_adopted_even_if_no_disk_can_store_it() {
     let cluster = Arc::clone(&member.cluster);
     let time = ManualTime::default();
     let (store, disk) = open(&member, &time).await;
-    let beating = tokio::spawn(heartbeat::run(beat(&member, &store)));
-    let before = cluster.lead().unwrap().epoch;
+    let beating = tokio::spawn(heartbeat::run(heartbeat_sender(&member, &store)));
+    let before = cluster.require_leadership().unwrap().epoch;
     eventually("the epoch is durable", async || store.epoch() == before).await;
     disk.set_faults(Faults { calls_failing: vec![(0..u64::MAX, libc::EROFS)], ..Faults::default() });
     cluster.group.restart_epoch();
@@ -166,12 +166,12 @@ fn damage(disk: &SimulatedDisk) {
 }
 
 async fn state_of(member: &Member, attempt: AttemptId) -> Replica {
-    let replicas = member.cluster.read_local(move |connection| replica::of(connection, attempt));
+    let replicas = member.cluster.read_local(move |connection| replica::of_attempt(connection, attempt));
     replicas.await.unwrap()[0].state
 }
 
 /// Waits until the log says that the copy is damaged.
-async fn until_suspect(member: &Member, attempt: AttemptId) {
+async fn wait_until_suspect(member: &Member, attempt: AttemptId) {
     eventually("the copy is suspect", async || state_of(member, attempt).await == Replica::Suspect).await;
 }
 
@@ -195,13 +195,13 @@ async fn copy_reported_by_a_reader_is_verified_by_its_node() {
         let grant = member.manifest(1).await.unwrap().chunks[0].replicas[0].grant.clone();
         let report = ReportCopiesRequest { read_grants: vec![grant] };
         member.files.clone().report_copies(report).await.unwrap();
-        let leadership = member.cluster.lead().unwrap();
+        let leadership = member.cluster.require_leadership().unwrap();
         let node = member.cluster.node_id();
         assert_eq!(leadership.reported.lock().due(node), [attempt]);
-        let beating = tokio::spawn(heartbeat::run(beat(&member, &store)));
+        let beating = tokio::spawn(heartbeat::run(heartbeat_sender(&member, &store)));
         eventually("the node has verified the copy", async || leadership.reported.lock().due(node).is_empty()).await;
         if is_damaged || !is_stored {
-            until_suspect(&member, attempt).await;
+            wait_until_suspect(&member, attempt).await;
         } else {
             assert_eq!(state_of(&member, attempt).await, Replica::Stored);
         }
@@ -219,8 +219,8 @@ async fn a_damaged_copy_is_reported_to_the_leader() {
     let mut reader = store.open_read(attempt, 0..10).await.unwrap();
     assert_eq!(reader.next().await.unwrap_err().kind(), Kind::Corrupt);
 
-    let beating = tokio::spawn(heartbeat::run(beat(&member, &store)));
-    until_suspect(&member, attempt).await;
+    let beating = tokio::spawn(heartbeat::run(heartbeat_sender(&member, &store)));
+    wait_until_suspect(&member, attempt).await;
     beating.abort();
 }
 

@@ -46,7 +46,7 @@ async fn reporter(member: &Member) -> Reporter {
 }
 
 /// Stores the chunks on the receipts of `request`.
-async fn keep(store: &Store, request: &wire::SealRequest) {
+async fn store_chunks(store: &Store, request: &wire::SealRequest) {
     for receipt in &request.receipts {
         let attempt = attempt(receipt);
         let meta = RecordMeta {
@@ -70,7 +70,7 @@ fn attempt(receipt: &wire::ChunkReceipt) -> AttemptId {
     AttemptId::try_from(receipt.attempt.as_ref()).unwrap()
 }
 
-async fn published(member: &Member, request: wire::SealRequest) {
+async fn seal_and_publish(member: &Member, request: wire::SealRequest) {
     let outcome = member.seal(request).await;
     assert!(matches!(outcome, Outcome::Published(_)), "{outcome:?}");
 }
@@ -81,13 +81,13 @@ async fn settled_ranges_are_not_reported_again() {
     let reporter = reporter(&member).await;
     let mut settled = SettledRanges::default();
     let (sealed, open) = (member.store(1, &[1; 9000]).await, member.store(2, &[2; 100]).await);
-    published(&member, sealed.clone()).await;
-    keep(&reporter.store, &sealed).await;
+    seal_and_publish(&member, sealed.clone()).await;
+    store_chunks(&reporter.store, &sealed).await;
     // The log has the same sums.
     assert_eq!(report_changes(&reporter, &mut settled).await.unwrap(), 0);
 
     // An attempt of an open upload may become dead later, so its range is listed every time.
-    keep(&reporter.store, &open).await;
+    store_chunks(&reporter.store, &open).await;
     for _ in 0..3 {
         assert_eq!(report_changes(&reporter, &mut settled).await.unwrap(), 4);
     }
@@ -109,8 +109,8 @@ async fn new_leader_receives_the_full_inventory_and_finds_orphans() {
     let mut settled = SettledRanges::default();
     let (kept, released) = (member.store(1, &[1; 100]).await, member.store(2, &[2; 100]).await);
     for request in [&kept, &released] {
-        published(&member, request.clone()).await;
-        keep(&reporter.store, request).await;
+        seal_and_publish(&member, request.clone()).await;
+        store_chunks(&reporter.store, request).await;
     }
     assert_eq!(report_changes(&reporter, &mut settled).await.unwrap(), 0);
     let orphan = attempt(&released.receipts[0]);
@@ -121,7 +121,7 @@ async fn new_leader_receives_the_full_inventory_and_finds_orphans() {
     };
     while !dropped() {
         // The node reports the replica as dropped, but keeps it on disk.
-        member.beat_with(&[DISK], &[ReplicaId::first(orphan)]).await;
+        member.send_heartbeat_with(&[DISK], &[ReplicaId::first(orphan)]).await;
     }
     assert_eq!(report_changes(&reporter, &mut settled).await.unwrap(), 0);
     assert!(reporter.store.stored(orphan).await.is_ok());

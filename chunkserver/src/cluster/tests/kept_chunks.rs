@@ -7,7 +7,7 @@ use wire::seal_reply::Outcome;
 use super::support::{CHUNK, Member, code, content};
 
 /// Publishes version 1 with three chunks. Returns the seal of an update that changes only the second.
-async fn update(member: &Member) -> wire::SealRequest {
+async fn prepare_update(member: &Member) -> wire::SealRequest {
     let mut bytes = content(2 * CHUNK + 5);
     assert!(matches!(member.seal(member.store(1, &bytes).await).await, Outcome::Published(_)));
     eventually("the feature level", async || member.manifest(1).await.unwrap().shares_chunks).await;
@@ -25,7 +25,7 @@ fn needs_kept_chunks() -> Outcome {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn chunks_are_kept_only_with_the_uploaders_read_ticket_of_the_same_bucket() {
     let member = Member::start().await;
-    let (request, names, cluster) = (update(&member).await, &member.names, member.cluster_id());
+    let (request, names, cluster) = (prepare_update(&member).await, &member.names, member.cluster_id());
     let mut tickets = vec![
         vec![0xff; 8].into(),
         names.read_ticket(cluster, 3),
@@ -48,7 +48,7 @@ async fn chunks_are_kept_only_with_the_uploaders_read_ticket_of_the_same_bucket(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn kept_chunks_must_form_the_claimed_content() {
     let member = Member::start().await;
-    let request = update(&member).await;
+    let request = prepare_update(&member).await;
     for (indices, receipts, expected) in [
         (vec![2, 0], 1, "E_INVALID"),
         (vec![0, 0, 2], 1, "E_INVALID"),
@@ -68,7 +68,7 @@ async fn kept_chunks_must_form_the_claimed_content() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn chunks_of_a_released_base_are_requested_again() {
     let member = Member::start().await;
-    let request = update(&member).await;
+    let request = prepare_update(&member).await;
     member.names.release(1);
     eventually("the release", async || member.manifest(1).await.is_err()).await;
     assert_eq!(member.seal(request).await, needs_kept_chunks());

@@ -49,12 +49,12 @@ struct State {
 }
 
 #[derive(Clone)]
-pub(super) struct Names {
+pub(super) struct FakeNames {
     key: Arc<SigningKey>,
     state: Arc<Mutex<State>>,
 }
 
-impl Names {
+impl FakeNames {
     pub(super) async fn start(tls: &Identity, shutdown: Shutdown) -> (Self, String) {
         let names =
             Self { key: Arc::new(SigningKey::from_seed(KeyId::new(1), &[7; 32]).unwrap()), state: Arc::default() };
@@ -74,7 +74,7 @@ impl Names {
         self.state.lock().refuse.insert(upload);
     }
 
-    pub(super) fn puzzle(&self, upload: u64, puzzling: bool) {
+    pub(super) fn set_undecidable(&self, upload: u64, puzzling: bool) {
         let state = &mut self.state.lock().puzzling;
         if puzzling {
             state.insert(upload);
@@ -94,7 +94,7 @@ impl Names {
     }
 
     #[allow(dead_code, reason = "only the tests of whole clusters use it")]
-    pub(super) fn want_copies(&self, copies: u32) {
+    pub(super) fn set_copies(&self, copies: u32) {
         self.state.lock().copies = Some(copies);
     }
 
@@ -112,7 +112,7 @@ impl Names {
         number
     }
 
-    pub(super) fn limit(&self, size_max: u64) {
+    pub(super) fn set_quota(&self, size_max: u64) {
         self.state.lock().size_max = Some(size_max);
     }
 
@@ -191,7 +191,7 @@ impl Names {
 }
 
 #[tonic::async_trait]
-impl Registry for Names {
+impl Registry for FakeNames {
     async fn begin_moves(
         &self,
         _: Request<wire::BeginMovesRequest>,

@@ -21,7 +21,7 @@ async fn chunks_that_the_queue_has_missed_are_found() {
     let request = member.store(1, b"on one node").await;
     let attempt = AttemptId::try_from(request.receipts[0].attempt.as_ref()).unwrap();
     assert!(matches!(member.seal(request).await, Outcome::Published(_)));
-    let leadership = member.cluster.lead().unwrap();
+    let leadership = member.cluster.require_leadership().unwrap();
     let missing = || leadership.repairs.queue.lock().len();
     eventually("the chunk lacks a copy", async || missing() == 1).await;
     // Repeat the check. The first time, the survey may find the chunk only because the node has just joined.
@@ -34,7 +34,7 @@ async fn chunks_that_the_queue_has_missed_are_found() {
 
 async fn order(member: &Member, repair: RepairOrder) {
     let order = ClusterOrder { number: 1, order: Some(Order::Repair(repair)), ..ClusterOrder::default() };
-    let outcome = admin_orders::execute(&member.cluster, &member.cluster.lead().unwrap(), order).await;
+    let outcome = admin_orders::execute(&member.cluster, &member.cluster.require_leadership().unwrap(), order).await;
     assert_eq!(outcome.unwrap().refused, None);
 }
 
@@ -43,9 +43,9 @@ async fn lease_a_copy(member: &Member) -> PlannedCopy {
     let request = member.store(1, b"damaged").await;
     let first = ReplicaId::first(AttemptId::try_from(request.receipts[0].attempt.as_ref()).unwrap());
     assert!(matches!(member.seal(request).await, Outcome::Published(_)));
-    let (cluster, beat) = (&member.cluster, member.heartbeat(&[DISK], &[]));
+    let (cluster, beat) = (&member.cluster, member.heartbeat_request(&[DISK], &[]));
     let damaged = id_list::encode([first.to_bytes()]);
-    suspect_copies(cluster, &cluster.lead().unwrap(), beat.node_id, &damaged).await.unwrap();
+    suspect_copies(cluster, &cluster.require_leadership().unwrap(), beat.node_id, &damaged).await.unwrap();
     let request = LeaseCopiesRequest {
         cluster_id: beat.cluster_id,
         node_id: beat.node_id,
@@ -55,7 +55,7 @@ async fn lease_a_copy(member: &Member) -> PlannedCopy {
         ..LeaseCopiesRequest::default()
     };
     eventually("a copy to make", async || {
-        member.beat().await;
+        member.send_heartbeat().await;
         member.nodes().lease_copies(request.clone()).await.unwrap().into_inner().copies.pop()
     })
     .await
@@ -66,7 +66,7 @@ async fn lease_a_copy(member: &Member) -> PlannedCopy {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_grant_for_a_copy_lasts_as_long_as_the_copy_may_take() {
     let member = Member::start().await;
-    let keys = support::keys(&member.beat().await);
+    let keys = support::keys(&member.send_heartbeat().await);
     let before = member.cluster.group.now();
     let copy = lease_a_copy(&member).await;
     let lifetime = member.cluster.config.timings.grant_lifetime.get() + copy::duration_max(copy.length);
@@ -82,22 +82,22 @@ async fn a_stop_cancels_the_copies_that_a_pause_lets_finish() {
     let (none, yes) = (RepairOrder::default(), Some(true));
     order(&member, RepairOrder { paused: yes, ..none }).await;
     order(&member, RepairOrder { rebalance_paused: yes, cancel_copies: true, ..none }).await;
-    assert!(member.beat().await.drop_replicas.is_empty(), "cancelling moves must not cancel a repair");
+    assert!(member.send_heartbeat().await.drop_replicas.is_empty(), "cancelling moves must not cancel a repair");
     order(&member, RepairOrder { paused: yes, cancel_copies: true, ..none }).await;
-    assert_eq!(member.beat().await.drop_replicas, [copy]);
+    assert_eq!(member.send_heartbeat().await.drop_replicas, [copy]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cancelled_scrub_order_is_sent_to_nodes() {
     let member = Member::start().await;
-    member.beat().await;
+    member.send_heartbeat().await;
     eventually("the group works at the second level", async || {
         member.cluster.group.level() > consensus::FeatureLevel::FIRST
     })
     .await;
     order(&member, RepairOrder { scrub_now: true, ..RepairOrder::default() }).await;
-    assert!(member.beat().await.scrub_ordered_millis > 0);
+    assert!(member.send_heartbeat().await.scrub_ordered_millis > 0);
     order(&member, RepairOrder { scrub_cancel: true, ..RepairOrder::default() }).await;
-    let reply = member.beat().await;
+    let reply = member.send_heartbeat().await;
     assert_eq!((reply.scrub_ordered_millis, reply.scrub_paused), (0, false));
 }

@@ -28,7 +28,7 @@ use tonic::transport::Channel;
 
 use server::metrics::MetricTable;
 
-use super::names::Names;
+use super::names::FakeNames;
 use crate::cluster::api::{FilesService, NodesService};
 use crate::cluster::background::lead;
 use crate::cluster::{Cluster, ClusterMachine, Parts, Supernodes};
@@ -42,7 +42,7 @@ pub(super) const DISK: DiskId = DiskId::new([1; 16]);
 
 pub(super) struct Member {
     pub(super) cluster: Arc<Cluster>,
-    pub(super) names: Names,
+    pub(super) names: FakeNames,
     pub(super) files: FilesClient<Channel>,
     pub(super) nodes: NodesClient<Channel>,
     tls: Arc<rustls::ClientConfig>,
@@ -80,7 +80,7 @@ impl Member {
         let role = Role::Chunkserver("alpha".to_owned());
         let identity = Arc::new(load(role.clone(), "node"));
         let shutdown = Shutdown::new();
-        let (names, names_address) = Names::start(&load(Role::Supernode, "supernode"), shutdown.clone()).await;
+        let (names, names_address) = FakeNames::start(&load(Role::Supernode, "supernode"), shutdown.clone()).await;
         let mut config = config();
         change(&mut config);
         let clock = Clock::real();
@@ -163,7 +163,7 @@ impl Member {
             shutdown,
             directory,
         };
-        member.beat().await;
+        member.send_heartbeat().await;
         let (names, ticket) = (&member.cluster.names, member.names.read_ticket(member.cluster_id(), 1));
         eventually("the names group is heard", async || names.verify(&ticket).is_ok()).await;
         member
@@ -199,12 +199,12 @@ impl Member {
     }
 
     /// Sends heartbeats until one is answered, and applies the reply as a node does.
-    pub(super) async fn beat(&self) -> nodes::HeartbeatReply {
-        self.beat_with(&[DISK], &[]).await
+    pub(super) async fn send_heartbeat(&self) -> nodes::HeartbeatReply {
+        self.send_heartbeat_with(&[DISK], &[]).await
     }
 
     /// Builds a heartbeat of this node.
-    pub(super) fn heartbeat(&self, disks: &[DiskId], dropped: &[ReplicaId]) -> nodes::HeartbeatRequest {
+    pub(super) fn heartbeat_request(&self, disks: &[DiskId], dropped: &[ReplicaId]) -> nodes::HeartbeatRequest {
         nodes::HeartbeatRequest {
             cluster_id: self.cluster_id().bytes().to_vec().into(),
             node_id: self.cluster.node_id().get(),
@@ -224,8 +224,8 @@ impl Member {
         }
     }
 
-    pub(super) async fn beat_with(&self, disks: &[DiskId], dropped: &[ReplicaId]) -> nodes::HeartbeatReply {
-        let request = self.heartbeat(disks, dropped);
+    pub(super) async fn send_heartbeat_with(&self, disks: &[DiskId], dropped: &[ReplicaId]) -> nodes::HeartbeatReply {
+        let request = self.heartbeat_request(disks, dropped);
         let reply = eventually("a heartbeat reply", async || self.nodes.clone().heartbeat(request.clone()).await)
             .await
             .into_inner();
@@ -252,7 +252,7 @@ impl Member {
 
     /// Plans `content`, and authenticates receipts for its chunks as the planned nodes would.
     pub(super) async fn store(&self, upload: u64, content: &[u8]) -> wire::SealRequest {
-        let keys = keys(&self.beat().await);
+        let keys = keys(&self.send_heartbeat().await);
         let plan = self.plan(upload, content.len().div_ceil(CHUNK) as u32).await.unwrap();
         let receipts = plan.plans.iter().zip(content.chunks(CHUNK)).map(|(plan, bytes)| {
             let node = NodeId::new(plan.primary.as_ref().unwrap().node_id);

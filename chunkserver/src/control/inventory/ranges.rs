@@ -14,7 +14,7 @@ use chunkstore::Store;
 use chunkstore::record::InventoryItem;
 
 /// The first attempt of the range to which `item` belongs.
-const fn first_of(item: &InventoryItem) -> AttemptId {
+const fn range_start(item: &InventoryItem) -> AttemptId {
     range_of(item.replica.attempt())
 }
 
@@ -32,7 +32,7 @@ impl RangeContent {
     /// is empty.
     pub(super) fn of(after: Option<ReplicaId>, items: &[InventoryItem]) -> Option<Self> {
         let sum = items.iter().map(|item| ReplicaSum::of(item.replica)).sum();
-        Some(Self { first: first_of(items.first()?), after, sum })
+        Some(Self { first: range_start(items.first()?), after, sum })
     }
 }
 
@@ -47,7 +47,7 @@ pub(crate) struct SettledRanges {
 
 impl SettledRanges {
     /// Forgets all ranges unless they were settled in `epoch`.
-    pub(crate) fn follow(&mut self, epoch: Epoch) {
+    pub(crate) fn set_epoch(&mut self, epoch: Epoch) {
         if self.by != epoch {
             *self = Self { by: epoch, ..Self::default() };
         }
@@ -63,7 +63,7 @@ impl SettledRanges {
 
     /// Whether the leader has settled `items`, which are all of one range and follow `after` on the disk.
     pub(super) fn contains(&self, after: Option<ReplicaId>, items: &[InventoryItem]) -> bool {
-        let known = items.first().and_then(|first| self.contents.get(&(first.disk, first_of(first))));
+        let known = items.first().and_then(|first| self.contents.get(&(first.disk, range_start(first))));
         known.is_some_and(|known| RangeContent::of(after, items) == Some(*known))
     }
 
@@ -93,14 +93,14 @@ impl SettledRanges {
 
     /// Records that the leader of `epoch` has settled a range of `disk`.
     fn settle(&mut self, epoch: Epoch, disk: DiskId, range: RangeContent) {
-        self.follow(epoch);
+        self.set_epoch(epoch);
         self.contents.insert((disk, range.first), range);
     }
 
     /// Records that the leader of `epoch` has settled all `items`, which are whole ranges and follow `after` on the
     /// disk.
     pub(super) fn add(&mut self, epoch: Epoch, mut after: Option<ReplicaId>, items: &[InventoryItem]) {
-        for range in items.chunk_by(|one, next| first_of(one) == first_of(next)) {
+        for range in items.chunk_by(|one, next| range_start(one) == range_start(next)) {
             if let (Some(first), Some(content)) = (range.first(), RangeContent::of(after, range)) {
                 self.settle(epoch, first.disk, content);
             }
@@ -129,8 +129,8 @@ impl Iterator for Ranges<'_> {
     /// Returns the next range as a whole.
     fn next(&mut self) -> Option<Self::Item> {
         loop {
-            let first = self.read.front().map(first_of);
-            let is_behind = |item: &InventoryItem| Some(first_of(item)) != first;
+            let first = self.read.front().map(range_start);
+            let is_behind = |item: &InventoryItem| Some(range_start(item)) != first;
             if let Some(end) = self.read.iter().position(is_behind) {
                 return Some(self.read.drain(..end).collect());
             }
@@ -194,11 +194,11 @@ mod tests {
         let end = first.last().map(|item| item.replica);
         assert!(!settled.contains(None, &first));
         settled.add(epoch, None, &both);
-        settled.follow(epoch);
+        settled.set_epoch(epoch);
         assert!(settled.contains(None, &first) && settled.contains(end, &second));
         assert!(!settled.contains(None, &second), "the preceding range has vanished");
         assert!(!settled.contains(None, &items(0..8)) && !settled.contains(None, &items(0..10)));
-        settled.follow(Epoch::new(6));
+        settled.set_epoch(Epoch::new(6));
         assert!(!settled.contains(None, &first));
         settled.add(Epoch::new(6), None, &first);
         settled.add(Epoch::new(7), end, &second);

@@ -20,13 +20,13 @@ use chunkstore::writer::Begun;
 const EPOCH: Epoch = Epoch::new(1);
 
 /// A store on disks whose operations wait while they hang.
-struct Lab {
+struct Fixture {
     store: Store,
     disks: Vec<SimulatedDisk>,
     time: ManualTime,
 }
 
-impl Lab {
+impl Fixture {
     async fn open(count: usize) -> Self {
         let time = ManualTime::default();
         let random = Random::seeded(7);
@@ -85,7 +85,7 @@ impl Lab {
 
 #[tokio::test]
 async fn a_disk_that_hangs_delays_neither_the_caller_nor_another_disk() {
-    let lab = Lab::open(2).await;
+    let lab = Fixture::open(2).await;
     let replicas = lab.fill().await;
     let parts = lab.store.split_drops(&replicas).by_disk;
     let orders = OrderExecutor::new(lab.store.clone());
@@ -99,17 +99,20 @@ async fn a_disk_that_hangs_delays_neither_the_caller_nor_another_disk() {
     for _ in 0..50 {
         orders.drop_replicas(EPOCH, &replicas);
     }
-    orders.progress().await;
-    eventually("the healthy disk is done", async || orders.dropped(100) == expected).await;
+    orders.wait_for_progress().await;
+    eventually("the healthy disk is done", async || orders.unreported_drops(100) == expected).await;
     assert!(orders.0.state.lock().in_progress.contains(&Work::DropOn(hung)));
-    assert!(!orders.reported(&expected));
+    assert!(!orders.ack_drops(&expected));
     lab.resume();
-    eventually("the other disk is done", async || orders.dropped(100).len() == replicas.len() - expected.len()).await;
+    eventually("the other disk is done", async || {
+        orders.unreported_drops(100).len() == replicas.len() - expected.len()
+    })
+    .await;
 }
 
 #[tokio::test]
 async fn hung_disk_does_not_block_verification_of_other_disks() {
-    let lab = Lab::open(2).await;
+    let lab = Fixture::open(2).await;
     let replicas = lab.fill().await;
     let unknown = ReplicaId::first(AttemptId::new(EPOCH, 1_000));
     let parts = lab.store.split_drops(&replicas).by_disk;
@@ -119,16 +122,16 @@ async fn hung_disk_does_not_block_verification_of_other_disks() {
     let expected: Vec<ReplicaId> =
         parts.iter().filter(|(disk, _)| **disk != hung).flat_map(|(_, replicas)| replicas.clone()).collect();
     orders.verify_replicas(&replicas);
-    eventually("the healthy disk is verified", async || orders.verified() == expected).await;
+    eventually("the healthy disk is verified", async || orders.unreported_verifications() == expected).await;
     lab.resume();
-    eventually("all are verified", async || orders.verified() == replicas).await;
+    eventually("all are verified", async || orders.unreported_verifications() == replicas).await;
     orders.verify_replicas(&[unknown]);
     eventually("the unknown replica is missing", async || orders.take_missing().contains(&unknown)).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_epoch_is_durable_once_one_disk_has_it() {
-    let lab = Lab::open(2).await;
+    let lab = Fixture::open(2).await;
     let orders = OrderExecutor::new(lab.store.clone());
     let durable = || lab.store.epoch();
     lab.hang(1);
@@ -145,16 +148,16 @@ async fn an_epoch_is_durable_once_one_disk_has_it() {
 
 #[tokio::test]
 async fn panicking_task_releases_its_permit() {
-    let lab = Lab::open(1).await;
+    let lab = Fixture::open(1).await;
     let orders = OrderExecutor::new(lab.store.clone());
     for work in [Work::PersistEpoch, Work::DropOn(lab.store.usage()[0].disk)] {
-        let permit = orders.0.begin(work).unwrap();
-        assert!(orders.0.begin(work).is_none(), "one task at a time");
+        let permit = orders.0.try_acquire(work).unwrap();
+        assert!(orders.0.try_acquire(work).is_none(), "one task at a time");
         let task: tokio::task::JoinHandle<()> = tokio::spawn(async move {
             let _permit = permit;
             panic!("a test")
         });
         assert!(task.await.unwrap_err().is_panic());
-        assert!(orders.0.begin(work).is_some(), "{work:?}");
+        assert!(orders.0.try_acquire(work).is_some(), "{work:?}");
     }
 }

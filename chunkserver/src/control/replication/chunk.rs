@@ -20,8 +20,8 @@ use proto::files::v1 as files;
 use proto::registry::v1::ClusterCopy;
 
 use super::links::Links;
-use crate::peers::reader::{ChunkReader, Located, Sources};
-use crate::peers::{Peer, failed};
+use crate::peers::reader::{ChunkReader, LocatedChunk, Sources};
+use crate::peers::{Peer, transfer_error};
 
 pub(super) struct ChunkCopy {
     pub(super) file: ClusterCopy,
@@ -29,7 +29,7 @@ pub(super) struct ChunkCopy {
     pub(super) offset: u64,
     pub(super) length: u64,
     pub(super) plan: files::ChunkPlan,
-    pub(super) located: Option<Located>,
+    pub(super) located: Option<LocatedChunk>,
 }
 
 pub(super) struct ChunkFailure {
@@ -46,7 +46,7 @@ impl From<RpcError> for ChunkFailure {
 
 impl From<DataError> for ChunkFailure {
     fn from(error: DataError) -> Self {
-        Self { error: failed(format!("cannot store a chunk: {}", chain(&error))), node: Some(error.node()) }
+        Self { error: transfer_error(format!("cannot store a chunk: {}", chain(&error))), node: Some(error.node()) }
     }
 }
 
@@ -59,7 +59,7 @@ struct CopySources<'a> {
 }
 
 impl Sources for CopySources<'_> {
-    async fn next(&mut self) -> Option<Result<Located, RpcError>> {
+    async fn next(&mut self) -> Option<Result<LocatedChunk, RpcError>> {
         let source = self.untried.pop_front()?;
         let page = self.links.manifest(&source, self.file, self.index).await;
         Some(page.map(|mut page| (source, page.chunks.pop().unwrap_or_default())))
@@ -74,7 +74,7 @@ impl Sources for CopySources<'_> {
 impl ChunkCopy {
     pub(super) async fn run(self, links: &Links) -> Result<Receipt, ChunkFailure> {
         let Self { file, offset, length, plan, located } = self;
-        let attempt = AttemptId::try_from(plan.attempt.as_ref()).map_err(failed)?;
+        let attempt = AttemptId::try_from(plan.attempt.as_ref()).map_err(transfer_error)?;
         let primary = plan.primary.unwrap_or_default();
         let target = Target { node: NodeId::new(primary.node_id), address: primary.data };
         let begin = PutBegin {
@@ -88,9 +88,11 @@ impl ChunkCopy {
         let verify = |hasher: &ChunkHasher, expected: &[u8]| {
             let matches_file = length < file.size || hasher.finish_single().bytes() == file.digest.as_ref();
             let digest = Some(hasher.finish()).filter(|digest| matches_file && digest.bytes() == expected);
-            digest.ok_or_else(|| failed(format!("chunk {} of version {} has a wrong digest", plan.index, file.version)))
+            digest.ok_or_else(|| {
+                transfer_error(format!("chunk {} of version {} has a wrong digest", plan.index, file.version))
+            })
         };
-        let (own, mut hasher) = (links.own()?, ChunkHasher::new(offset));
+        let (own, mut hasher) = (links.own_cluster()?, ChunkHasher::new(offset));
         let sources = CopySources { links, file: &file, index: plan.index, untried: links.sources(&file).into() };
         let mut reader = ChunkReader::new(sources, 0..length, located);
         let (mut frame, mut next) = (Vec::new(), Vec::new());

@@ -21,8 +21,8 @@ use tokio_util::task::AbortOnDropHandle;
 use super::chunk::{ChunkCopy, ChunkFailure};
 use super::links::{Links, STREAMS_MAX};
 use crate::cluster::api::{abandon::abandon, plan_chunks::plan_chunks, seal::seal};
-use crate::peers::failed;
-use crate::peers::reader::Located;
+use crate::peers::reader::LocatedChunk;
+use crate::peers::transfer_error;
 
 /// The retry schedule for one chunk. If all attempts fail, the copy of the whole file starts again.
 const ATTEMPTS: Schedule =
@@ -40,7 +40,7 @@ struct FileCopy {
     /// The higher of the bucket's and the source's replication factors, because the copy may replace the source (P1).
     copies: u32,
     /// Guards the replica locations of the first chunk, which are cached until that chunk is read.
-    first_chunk: Mutex<Option<Located>>,
+    first_chunk: Mutex<Option<LocatedChunk>>,
 }
 
 /// Runs until the copy is published or fails, or the sender of `order` is dropped.
@@ -57,7 +57,7 @@ pub(super) async fn copy(links: Arc<Links>, mut order: watch::Receiver<ClusterCo
     let outcome = tokio::select! {
         biased;
         outcome = Box::pin(file.run()) => outcome,
-        () = async { while order.changed().await.is_ok() {} } => Err(failed("the copy was cancelled")),
+        () = async { while order.changed().await.is_ok() {} } => Err(transfer_error("the copy was cancelled")),
     };
     if outcome.is_err() {
         let request = files::AbandonRequest { ticket: Bytes::new(), upload_id };
@@ -83,7 +83,7 @@ impl FileCopy {
     /// Learns the chunk size from the first source that answers.
     async fn locate(&mut self) -> Result<(), RpcError> {
         let order = self.order.borrow().clone();
-        let mut last = failed("no cluster stores the file");
+        let mut last = transfer_error("no cluster stores the file");
         for source in self.links.sources(&order) {
             match self.links.manifest(&source, &order, 0).await {
                 Ok(mut page) => {
@@ -112,7 +112,7 @@ impl FileCopy {
         let ClusterCopy { size, digest, .. } = self.order.borrow().clone();
         let count =
             u32::try_from(size.div_ceil(self.chunk_bytes)).ok().filter(|it| *it <= proto::CHUNKS_PER_VERSION_MAX);
-        let mut missing: Vec<u32> = (0..count.ok_or_else(|| failed("the file has too many chunks"))?).collect();
+        let mut missing: Vec<u32> = (0..count.ok_or_else(|| transfer_error("the file has too many chunks"))?).collect();
         let (mut receipts, mut resends) = (BTreeMap::new(), 0);
         loop {
             let chunks = stream::iter(std::mem::take(&mut missing)).map(|index| self.copy_chunk(index));
@@ -134,11 +134,13 @@ impl FileCopy {
                 Some(Outcome::Published(_)) => return Ok(()),
                 // The copy is no longer needed.
                 Some(Outcome::Refused(refused)) if refused.code == ErrorCode::Absent => return Ok(()),
-                Some(Outcome::Refused(refused)) => return Err(failed(refused.message)),
+                Some(Outcome::Refused(refused)) => return Err(transfer_error(refused.message)),
                 Some(Outcome::Pending(_)) => {}
                 Some(Outcome::Need(need)) if resends < RESENDS_MAX => (missing, resends) = (need.indices, resends + 1),
-                Some(Outcome::Need(_)) => return Err(failed("the nodes that stored the chunks keep failing")),
-                Some(Outcome::Abandoned(_)) | None => return Err(failed("the upload of the copy was abandoned")),
+                Some(Outcome::Need(_)) => return Err(transfer_error("the nodes that stored the chunks keep failing")),
+                Some(Outcome::Abandoned(_)) | None => {
+                    return Err(transfer_error("the upload of the copy was abandoned"));
+                }
             }
         }
     }
@@ -166,7 +168,7 @@ impl FileCopy {
         let chunk = ChunkCopy { file, offset, length, plan: plans.pop().unwrap_or_default(), located };
         let links = Arc::clone(&self.links);
         let task = self.links.data.spawn(async move { Box::pin(chunk.run(&links)).await });
-        Ok((&AbortOnDropHandle::new(task).await.map_err(failed)??).into())
+        Ok((&AbortOnDropHandle::new(task).await.map_err(transfer_error)??).into())
     }
 
     async fn plan(&self, chunks: Vec<files::ChunkRequest>) -> Result<Vec<files::ChunkPlan>, RpcError> {

@@ -15,7 +15,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::cluster::Cluster;
-use crate::peers::{Peer, Peers, failed};
+use crate::peers::{Peer, Peers, transfer_error};
 
 /// Limit on large chunks in flight. The transfers share the bandwidth limit. Their number is kept low so that, even at
 /// the lowest bandwidth limit, each transfer moves a frame before the node at the other end times out.
@@ -52,10 +52,10 @@ impl Links {
     /// Adopts the addresses and the bandwidth limit in `reply`.
     pub(super) fn update(&self, reply: &registry::PollCopiesReply) -> Result<(), RpcError> {
         self.bandwidth.lock().bytes_per_second_max = reply.bytes_per_second_max;
-        reply.clusters.iter().try_for_each(|location| self.peers.learn(location).map(drop))
+        reply.clusters.iter().try_for_each(|location| self.peers.update_location(location).map(drop))
     }
 
-    pub(super) fn own(&self) -> Result<Arc<Peer>, RpcError> {
+    pub(super) fn own_cluster(&self) -> Result<Arc<Peer>, RpcError> {
         self.peers.get_or_add(self.cluster.cluster_id(), &self.cluster.config.cluster)
     }
 
@@ -83,7 +83,7 @@ impl Links {
     /// Waits for the memory to copy a chunk of `length` bytes.
     pub(super) async fn admit(&self, length: u64, urgent: bool) -> Result<SemaphorePermit<'_>, RpcError> {
         let memory = if urgent { &self.urgent_memory } else { &self.memory };
-        memory.acquire_many(length.min(STREAM_BYTES) as u32).await.map_err(failed)
+        memory.acquire_many(length.min(STREAM_BYTES) as u32).await.map_err(transfer_error)
     }
 
     /// Counts received bytes, and waits as long as the bandwidth limit requires.

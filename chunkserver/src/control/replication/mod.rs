@@ -57,7 +57,8 @@ pub(crate) async fn run(cluster: Arc<Cluster>, network: Network, tls: Reloadable
 impl Replicator {
     async fn poll(&mut self) -> Result<Step, RpcError> {
         let cluster = Arc::clone(&self.links.cluster);
-        let Some(leadership) = cluster.lead().ok().filter(|ours| ours.replicates.load(Ordering::Relaxed)) else {
+        let Some(leadership) = cluster.require_leadership().ok().filter(|ours| ours.replicates.load(Ordering::Relaxed))
+        else {
             self.running.clear();
             return Ok(Step::Idle);
         };

@@ -72,7 +72,7 @@ impl ReadHeat {
 
     /// Returns the hot chunks of a node with `records` chunks, the hottest first. Starts a new window if the current
     /// window has ended.
-    pub(crate) fn hot(&self, records: u64, now: Instant) -> Vec<AttemptId> {
+    pub(crate) fn poll_hot_chunks(&self, records: u64, now: Instant) -> Vec<AttemptId> {
         let mut state = self.state.lock();
         let lasted = now.since(state.since);
         if lasted >= WINDOW {
@@ -112,7 +112,7 @@ mod tests {
                 (0..*count).for_each(|_| heat.record(attempt(*number), *length, *length));
             }
             now = now + WINDOW;
-            heat.hot(records, now)
+            heat.poll_hot_chunks(records, now)
         };
         assert_eq!(
             window(&[(1, 64 * MIB, 2), (2, 1000, 20)], 100),

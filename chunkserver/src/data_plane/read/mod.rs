@@ -63,7 +63,7 @@ pub(crate) fn admit(plane: &DataPlane, peer: Peer, get: &GetRequest) -> Result<A
         }
         None => Source::Store(admit_stored(plane, peer, &get.grant, get, range.end)?),
     };
-    Ok(AdmittedGet { source, attempt: get.attempt, range, trace: plane.step(get.trace) })
+    Ok(AdmittedGet { source, attempt: get.attempt, range, trace: plane.child_trace(get.trace) })
 }
 
 fn admit_stored(
@@ -119,13 +119,13 @@ impl AdmittedGet {
             Ok(Some(end)) => {
                 plane.counters().gets.inc();
                 tracing::debug!("chunk sent");
-                answers.get_end(request, end).await;
+                answers.send_get_end(request, end).await;
             }
             Err(failure) => {
                 let (attempt, code) = (self.attempt, failure.code.as_str());
                 tracing::debug!(%attempt, code, "a get failed: {}", failure.message);
                 plane.counters().count_failure(failure.kind);
-                answers.failed(request, failure).await;
+                answers.send_failure(request, failure).await;
             }
         }
     }
@@ -139,7 +139,7 @@ async fn send_part(
     blocks: BlocksOfGet,
     left: Duration,
 ) -> Result<bool, Failure> {
-    let is_open = plane.clock().timeout(left, answers.blocks(request, blocks)).await;
+    let is_open = plane.clock().timeout(left, answers.send_blocks(request, blocks)).await;
     is_open.ok_or_else(|| failure::too_slow(plane.me(), "the reader receives the chunk too slowly"))
 }
 
@@ -155,22 +155,23 @@ async fn send_cached(
 ) -> Result<Option<GetEnd>, Failure> {
     let principal = chunk.principal().user;
     let _miss = match chunk.remote() {
-        Some(remote) => Some(plane.admit_miss(remote, principal, answers.motion()).await?),
+        Some(remote) => Some(plane.admit_miss(remote, principal, answers.request_progress()).await?),
         None => None,
     };
-    let _turn = plane.admit_get(principal, answers.motion()).await?;
+    let _turn = plane.admit_get(principal, answers.request_progress()).await?;
     let start = range.start / BLOCK_BYTES as u64 * BLOCK_BYTES as u64;
     let (mut at, mut sending) = (start, Duration::ZERO);
     loop {
         let bytes = (range.end - at).min(PART_BYTES_MAX).next_multiple_of(BLOCK_BYTES as u64);
-        let memory = plane.admit_read(principal, bytes, answers.motion()).await?;
+        let memory = plane.admit_read(principal, bytes, answers.request_progress()).await?;
         // PROGRESS frames tell the reader that this node is alive while it waits.
-        let waiting = answers.motion().queue();
+        let waiting = answers.request_progress().mark_queued();
         let (part, chunk_length) = chunk.next(at..range.end).await?;
         drop(waiting);
         grant.map_or_else(|| chunk.check_permission(), |grant| plane.check_grant(&grant))?;
         at += part.bytes.len() as u64;
-        let (begun, left) = (plane.clock().now(), plane.settings().allowance(at - start).saturating_sub(sending));
+        let (begun, left) =
+            (plane.clock().now(), plane.settings().transfer_timeout(at - start).saturating_sub(sending));
         if !send_part(plane, request, answers, BlocksOfGet { part, principal, memory }, left).await? {
             return Ok(None);
         }
@@ -190,9 +191,9 @@ impl StoredGet {
         answers: &ResponseWriter,
     ) -> Result<Option<GetEnd>, Failure> {
         let me: NodeId = plane.me();
-        let failed = |error: chunkstore::error::Error| failure::of_store(me, &error);
+        let failed = |error: chunkstore::error::Error| failure::from_store_error(me, &error);
         let principal = self.grant.principal.user;
-        let _turn = plane.admit_get(principal, answers.motion()).await?;
+        let _turn = plane.admit_get(principal, answers.request_progress()).await?;
         let begun = plane.clock().now();
         let mut reader = plane.store().open_read(self.attempt(), self.offset..self.end).await.map_err(failed)?;
         let mut sent = 0;
@@ -206,10 +207,10 @@ impl StoredGet {
         let end = self.end.next_multiple_of(BLOCK_BYTES as u64).min(reader.stored().length);
         while start + sent < end {
             let bytes = (end - start - sent).min(PART_BYTES_MAX);
-            let memory = plane.admit_read(principal, bytes, answers.motion()).await?;
+            let memory = plane.admit_read(principal, bytes, answers.request_progress()).await?;
             let next = match is_copy {
-                true => plane.copy_pace().step_of_disk(plane.clock(), reader.next()).await,
-                false if is_hot => self.next_of_hot(plane, &mut reader).await,
+                true => plane.copy_pace().read_step(plane.clock(), reader.next()).await,
+                false if is_hot => self.next_hot_part(plane, &mut reader).await,
                 false => reader.next().await,
             };
             let Some(part) = next.map_err(failed)? else { break };
@@ -217,9 +218,9 @@ impl StoredGet {
             // Counts this part as well, although the reader has not received it yet.
             sent += part.bytes.len() as u64;
             if !is_copy {
-                plane.copy_pace().record_block_of_user(plane.clock().now());
+                plane.copy_pace().record_user_block(plane.clock().now());
             }
-            let allowed = plane.settings().allowance(sent);
+            let allowed = plane.settings().transfer_timeout(sent);
             let left = allowed.saturating_sub(plane.clock().now().since(begun));
             if !send_part(plane, request, answers, BlocksOfGet { part, principal, memory }, left).await? {
                 return Ok(None);
@@ -232,7 +233,7 @@ impl StoredGet {
         Ok(Some(GetEnd { chunk_length }))
     }
 
-    async fn next_of_hot(
+    async fn next_hot_part(
         &self,
         plane: &DataPlane,
         reader: &mut Reader,

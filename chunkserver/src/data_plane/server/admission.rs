@@ -180,7 +180,7 @@ impl Drop for MemoryReservation {
 
 impl BufferReservation {
     /// Returns a handle to the same buffers that does not keep the reservation alive.
-    pub(crate) fn watch(&self) -> WeakBufferReservation {
+    pub(crate) fn downgrade(&self) -> WeakBufferReservation {
         WeakBufferReservation(Arc::downgrade(&self.0))
     }
 
@@ -218,7 +218,7 @@ pub(crate) struct ReservedBuffer {
 
 impl ReservedBuffer {
     /// Returns the first `length` bytes to write into, or `None` if the buffer is shorter.
-    pub(crate) fn room(&mut self, length: usize) -> Option<&mut [u8]> {
+    pub(crate) fn prefix_mut(&mut self, length: usize) -> Option<&mut [u8]> {
         self.buffer.spare_mut().get_mut(..length)
     }
 
@@ -256,7 +256,7 @@ mod tests {
         assert_eq!(gauge.get(), 2 * bulk);
         assert!(admit(1).await.is_none(), "all memory is reserved, although none is used");
         let mut buffer = window.take().await;
-        buffer.room(3).unwrap().copy_from_slice(b"abc");
+        buffer.prefix_mut(3).unwrap().copy_from_slice(b"abc");
         let bytes = buffer.freeze(3);
         drop(window);
         assert!(admit(1).await.is_none(), "one buffer is still in use");

@@ -54,7 +54,7 @@ impl AwaitedPeers {
 
     /// Starts a wait at time `since` for a peer that transfers data for `user`. The peer is already `delay` behind the
     /// safe rate.
-    pub(super) fn wait_for(&self, user: UserId, since: Instant, delay: Duration, connection: &Shutdown) -> PeerWait {
+    pub(super) fn begin_wait(&self, user: UserId, since: Instant, delay: Duration, connection: &Shutdown) -> PeerWait {
         let mut peers = self.peers.lock();
         peers.0 += 1;
         let number = peers.0;
@@ -75,7 +75,7 @@ impl AwaitedPeers {
             loop {
                 clock.sleep(PATIENCE).await;
                 let of = queue.exceeds_share(&user, 0).then_some(user);
-                self.end_slowest(of, clock.now());
+                self.evict_slowest(of, clock.now());
             }
         };
         let taking = async {
@@ -90,7 +90,7 @@ impl AwaitedPeers {
 
     /// Disconnects the slowest peer, if any is too slow. Considers only the peers of the user `of` if it is given, and
     /// otherwise those of the user with the most slow peers.
-    fn end_slowest(&self, of: Option<UserId>, now: Instant) {
+    fn evict_slowest(&self, of: Option<UserId>, now: Instant) {
         let mut peers = self.peers.lock();
         let slow = peers.1.iter().filter(|(_, peer)| peer.delay_at(now) >= DELAY_MAX);
         let mut by_user: BTreeMap<UserId, Vec<(Duration, u64)>> = BTreeMap::new();
@@ -142,17 +142,17 @@ mod tests {
     fn slowest_peer_of_the_heaviest_user_is_evicted() {
         let peers = AwaitedPeers::new(IntCounter::new("ended", "test").unwrap());
         let ends: Vec<Shutdown> = (0..4).map(|_| Shutdown::new()).collect();
-        let wait = |user, since, end: &Shutdown| peers.wait_for(user, at(since), Duration::ZERO, end);
+        let wait = |user, since, end: &Shutdown| peers.begin_wait(user, at(since), Duration::ZERO, end);
         let _waits =
             [wait(BERT, 0, &ends[0]), wait(ANNA, 2, &ends[1]), wait(ANNA, 1, &ends[2]), wait(ANNA, 9, &ends[3])];
         let ended = || ends.iter().map(Shutdown::is_triggered).collect::<Vec<_>>();
-        peers.end_slowest(None, at(3));
+        peers.evict_slowest(None, at(3));
         assert_eq!(ended(), [false; 4], "none is far behind");
-        peers.end_slowest(None, at(10));
+        peers.evict_slowest(None, at(10));
         assert_eq!(ended(), [false, false, true, false]);
-        peers.end_slowest(Some(BERT), at(10));
+        peers.evict_slowest(Some(BERT), at(10));
         assert_eq!(ended(), [true, false, true, false]);
-        peers.end_slowest(Some(BERT), at(10));
+        peers.evict_slowest(Some(BERT), at(10));
         assert_eq!(
             ended(),
             [true, false, true, false],
@@ -166,7 +166,7 @@ mod tests {
         let after = |bytes: usize| {
             let mut delay = Duration::ZERO;
             for second in 0..10 {
-                let wait = peers.wait_for(ANNA, at(second), delay, &Shutdown::new());
+                let wait = peers.begin_wait(ANNA, at(second), delay, &Shutdown::new());
                 delay = wait.end(bytes, at(second + 1));
             }
             delay

@@ -59,7 +59,7 @@ pub(super) struct ServedConnection<'a, R> {
 }
 
 /// Why a connection ends.
-enum End {
+enum CloseReason {
     /// The peer closed it.
     Closed,
     Broken(transport::Error),
@@ -67,19 +67,19 @@ enum End {
     Goodbye(Goodbye),
 }
 
-impl From<Malformed> for End {
+impl From<Malformed> for CloseReason {
     fn from(malformed: Malformed) -> Self {
-        End::Goodbye(Goodbye::new(Kind::Invalid, ErrorCode::Malformed, malformed.to_string()))
+        CloseReason::Goodbye(Goodbye::new(Kind::Invalid, ErrorCode::Malformed, malformed.to_string()))
     }
 }
 
-impl From<transport::Error> for End {
+impl From<transport::Error> for CloseReason {
     fn from(error: transport::Error) -> Self {
         match error {
             // The peer is gone: there is nobody to send a goodbye to.
-            transport::Error::Malformed(Malformed::Truncated) => End::Broken(error),
+            transport::Error::Malformed(Malformed::Truncated) => CloseReason::Broken(error),
             transport::Error::Malformed(malformed) => malformed.into(),
-            transport::Error::Io(_) => End::Broken(error),
+            transport::Error::Io(_) => CloseReason::Broken(error),
         }
     }
 }
@@ -95,7 +95,7 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
     ) -> Self {
         let requests_max = plane.settings().requests_per_connection_max as usize;
         let slots = Arc::new(Semaphore::new(requests_max));
-        let (free, motion) = (Arc::clone(&slots), responses.motion().clone());
+        let (free, motion) = (Arc::clone(&slots), responses.request_progress().clone());
         // A transfer may take minutes, so the time of the last request does not show whether the connection is in use.
         slot.busy_while(move || free.available_permits() < requests_max || motion.is_writing());
         Self {
@@ -122,10 +122,10 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
             send_progress(self.plane.clone(), self.activity.clone(), self.responses.clone(), Arc::clone(&self.login));
         let end = tokio::select! {
             end = self.read_all() => end,
-            () = reporting => End::Goodbye(revoked()),
-            () = gone.triggered() => End::Closed,
+            () = reporting => CloseReason::Goodbye(revoked()),
+            () = gone.triggered() => CloseReason::Closed,
             () = shutdown.triggered() => {
-                End::Goodbye(Goodbye::new(Kind::Retry, ErrorCode::ShuttingDown, "this node is shutting down"))
+                CloseReason::Goodbye(Goodbye::new(Kind::Retry, ErrorCode::ShuttingDown, "this node is shutting down"))
             }
         };
         self.puts.clear();
@@ -133,49 +133,49 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
             get.abort();
         }
         match end {
-            End::Closed => {}
-            End::Broken(error) => {
+            CloseReason::Closed => {}
+            CloseReason::Broken(error) => {
                 let error = common::error::chain(&error);
                 tracing::debug!(peer = ?self.peer, %error, "a data connection failed");
             }
-            End::Goodbye(goodbye) => {
+            CloseReason::Goodbye(goodbye) => {
                 tracing::debug!(peer = ?self.peer, code = goodbye.code.as_str(), "closing a data connection");
-                self.responses.goodbye(goodbye).await;
+                self.responses.send_goodbye(goodbye).await;
             }
         }
     }
 
-    async fn read_all(&mut self) -> End {
+    async fn read_all(&mut self) -> CloseReason {
         loop {
             let frame = match self.next().await {
                 Ok(Some(frame)) => frame,
-                Ok(None) => return End::Closed,
+                Ok(None) => return CloseReason::Closed,
                 Err(end) => return end,
             };
-            if let Err(end) = self.take(frame).await {
+            if let Err(end) = self.handle_frame(frame).await {
                 return end;
             }
         }
     }
 
     /// Returns the next frame. Fails on a timeout, whose length depends on the requests in progress.
-    async fn next(&mut self) -> Result<Option<Frame>, End> {
+    async fn next(&mut self) -> Result<Option<Frame>, CloseReason> {
         let plane = self.plane.clone();
         let settings = plane.settings();
         let slots = settings.requests_per_connection_max as usize;
         let (idle, progress) = (settings.idle_timeout.get(), settings.progress_timeout.get());
         loop {
             self.puts.retain(|_, put| !put.is_over());
-            self.end_overdue().await;
+            self.fail_overdue_puts().await;
             let due = !self.puts.is_empty();
             let limit = if due { progress } else { idle };
             // Also limit the total time, in case a frame trickles in byte by byte.
             let longest = match due {
-                true => settings.allowance(DATA_BYTES_MAX as u64),
+                true => settings.transfer_timeout(DATA_BYTES_MAX as u64),
                 false => idle.saturating_mul(1000),
             };
             let count = || self.activity.read();
-            let awaiting = due.then(|| await_writer(&self.plane, self.peer, self.writer, self.slot));
+            let awaiting = due.then(|| begin_writer_wait(&self.plane, self.peer, self.writer, self.slot));
             let next = while_moving(plane.clock(), limit, count, self.reader.next(), || {});
             let next = plane.clock().timeout(longest, next).await.flatten();
             self.writer.1 = awaiting.map_or(Duration::ZERO, |wait| wait.end(0, plane.clock().now()));
@@ -191,13 +191,13 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
             // A connection does not count as idle while its requests are waiting for this node.
             if self.slots.available_permits() == slots {
                 let message = format!("no request for {idle:?}");
-                return Err(End::Goodbye(Goodbye::new(Kind::Retry, ErrorCode::Idle, message)));
+                return Err(CloseReason::Goodbye(Goodbye::new(Kind::Retry, ErrorCode::Idle, message)));
             }
         }
     }
 
     /// Fails small puts whose only frame did not arrive in time.
-    async fn end_overdue(&mut self) {
+    async fn fail_overdue_puts(&mut self) {
         let now = self.plane.clock().now();
         let overdue: Vec<RequestNumber> =
             self.puts.iter().filter(|(_, put)| put.is_overdue(now)).map(|(request, _)| *request).collect();
@@ -208,19 +208,19 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
         }
     }
 
-    fn too_slow(&self) -> End {
+    fn too_slow(&self) -> CloseReason {
         let limit = self.plane.settings().progress_timeout.get();
         let message = format!("no data of the next block arrived within {limit:?}");
-        End::Goodbye(Goodbye::new(Kind::Retry, ErrorCode::TooSlow, message))
+        CloseReason::Goodbye(Goodbye::new(Kind::Retry, ErrorCode::TooSlow, message))
     }
 
-    async fn take(&mut self, frame: Frame) -> Result<(), End> {
+    async fn handle_frame(&mut self, frame: Frame) -> Result<(), CloseReason> {
         if matches!(frame.frame_type, FrameType::PutBegin | FrameType::Get) {
             self.check_age()?;
         }
         match frame.frame_type {
             FrameType::PutBegin => self.begin_put(frame.request, frame.decode()?).await,
-            FrameType::Data => self.take_blocks(&frame).await,
+            FrameType::Data => self.receive_blocks(&frame).await,
             FrameType::PutEnd => self.end_put(frame.request, frame.decode()?).await,
             FrameType::Cancel => {
                 self.puts.remove(&frame.request);
@@ -230,7 +230,7 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
                 Ok(())
             }
             FrameType::Get => self.begin_get(frame.request, frame.decode()?).await,
-            FrameType::Goodbye => Err(End::Closed),
+            FrameType::Goodbye => Err(CloseReason::Closed),
             FrameType::Hello | FrameType::Progress | FrameType::Stored | FrameType::GetEnd | FrameType::Failed => {
                 Err(Malformed::Unexpected(frame.frame_type).into())
             }
@@ -239,12 +239,12 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
 
     /// Fails if the connection is so old that the peer's certificate may no longer be valid. Clients reconnect before
     /// this limit.
-    fn check_age(&self) -> Result<(), End> {
+    fn check_age(&self) -> Result<(), CloseReason> {
         let most = self.plane.settings().connection_age_max.get();
         if self.plane.clock().now().since(self.opened) <= most {
             return Ok(());
         }
-        Err(End::Goodbye(Goodbye::new(
+        Err(CloseReason::Goodbye(Goodbye::new(
             Kind::Retry,
             ErrorCode::OldConnection,
             format!("the connection is older than {most:?}"),
@@ -253,7 +253,7 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
 
     /// Checks again whether the peer is the node that it claims to be. Connections between nodes are long-lived, and
     /// this node may have learned of the other node only after the connection was opened.
-    fn recognise(&mut self) {
+    fn recheck_node_claim(&mut self) {
         let Some(claim) = self.claim.take() else {
             return;
         };
@@ -266,17 +266,18 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
         }
     }
 
-    async fn begin_put(&mut self, request: RequestNumber, begin: PutBegin) -> Result<(), End> {
+    async fn begin_put(&mut self, request: RequestNumber, begin: PutBegin) -> Result<(), CloseReason> {
         if self.puts.contains_key(&request) {
             return Err(Malformed::Field("request").into());
         }
-        self.recognise();
-        let permitted = self.slot().and_then(|slot| Ok((slot, write::check(&self.plane, self.peer, begin)?)));
+        self.recheck_node_claim();
+        let permitted =
+            self.acquire_request_slot().and_then(|slot| Ok((slot, write::check(&self.plane, self.peer, begin)?)));
         let put = match permitted {
             Ok((slot, permit)) => {
-                self.belongs_to(permit.principal())?;
+                self.bind_to_principal(permit.principal())?;
                 self.writer = (permit.principal().user, Duration::ZERO);
-                permit.admit(&self.plane, slot, self.responses.motion()).await
+                permit.admit(&self.plane, slot, self.responses.request_progress()).await
             }
             Err(failure) => Err(failure),
         };
@@ -290,7 +291,7 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
         Ok(())
     }
 
-    async fn take_blocks(&mut self, frame: &Frame) -> Result<(), End> {
+    async fn receive_blocks(&mut self, frame: &Frame) -> Result<(), CloseReason> {
         let Some(put) = self.puts.get_mut(&frame.request) else {
             return Ok(());
         };
@@ -308,15 +309,15 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
                 return Ok(());
             }
         };
-        let Some(room) = buffer.room(frame.data_length) else {
+        let Some(room) = buffer.prefix_mut(frame.data_length) else {
             let failure = failure::malformed(self.plane.me(), "the data exceeds the length hint");
             self.puts.remove(&frame.request);
             self.fail(frame.request, failure).await;
             return Ok(());
         };
-        let awaiting = await_writer(&self.plane, self.peer, self.writer, self.slot);
+        let awaiting = begin_writer_wait(&self.plane, self.peer, self.writer, self.slot);
         let (settings, clock) = (self.plane.settings(), self.plane.clock());
-        let (limit, longest) = (settings.progress_timeout.get(), settings.allowance(frame.data_length as u64));
+        let (limit, longest) = (settings.progress_timeout.get(), settings.transfer_timeout(frame.data_length as u64));
         let count = || self.activity.read();
         let reading = while_moving(clock, limit, count, self.reader.data(room), || {});
         match clock.timeout(longest, reading).await.flatten() {
@@ -328,15 +329,15 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
         // A copy from another cluster does not count as client load. If it did, it would throttle the copies that go
         // from this cluster to that one.
         if self.writer.0 != Principal::NOBODY.user {
-            self.plane.copy_pace().record_block_of_user(self.plane.clock().now());
+            self.plane.copy_pace().record_user_block(self.plane.clock().now());
         }
         let blocks =
             Blocks { first_block: head.first_block, checksums: head.checksums, data: buffer.freeze(frame.data_length) };
-        put.blocks(blocks).await;
+        put.push_blocks(blocks).await;
         Ok(())
     }
 
-    async fn end_put(&mut self, request: RequestNumber, end: PutEnd) -> Result<(), End> {
+    async fn end_put(&mut self, request: RequestNumber, end: PutEnd) -> Result<(), CloseReason> {
         if let Some(put) = self.puts.remove(&request)
             && let Err(failure) = put.end(end, &self.plane, request, &self.responses).await
         {
@@ -345,16 +346,17 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
         Ok(())
     }
 
-    async fn begin_get(&mut self, request: RequestNumber, get: GetRequest) -> Result<(), End> {
+    async fn begin_get(&mut self, request: RequestNumber, get: GetRequest) -> Result<(), CloseReason> {
         self.gets.retain(|_, get| !get.is_finished());
         if self.gets.contains_key(&request) {
             return Err(Malformed::Field("request").into());
         }
-        self.recognise();
-        let admitted = self.slot().and_then(|slot| Ok((slot, read::admit(&self.plane, self.peer, &get)?)));
+        self.recheck_node_claim();
+        let admitted =
+            self.acquire_request_slot().and_then(|slot| Ok((slot, read::admit(&self.plane, self.peer, &get)?)));
         match admitted {
             Ok((slot, get)) => {
-                self.belongs_to(get.principal())?;
+                self.bind_to_principal(get.principal())?;
                 let (plane, responses) = (self.plane.clone(), self.responses.clone());
                 let span = get.span();
                 let sending = async move {
@@ -372,7 +374,7 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
     /// Charges a client's connection to the principal of its first valid grant, by moving the connection to one of that
     /// principal's slots. If that principal has used up its share of slots, this function closes the connection, and
     /// the client uses another connection.
-    fn belongs_to(&self, principal: Principal) -> Result<(), End> {
+    fn bind_to_principal(&self, principal: Principal) -> Result<(), CloseReason> {
         if self.slot.admit_principal(principal.user) {
             if self.peer == Peer::Client {
                 // The connection stays bound to its first login.
@@ -380,23 +382,28 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
             }
             return Ok(());
         }
-        Err(End::Goodbye(self.plane.no_connection()))
+        Err(CloseReason::Goodbye(self.plane.connection_limit_goodbye()))
     }
 
-    fn slot(&self) -> Result<OwnedSemaphorePermit, Failure> {
+    fn acquire_request_slot(&self) -> Result<OwnedSemaphorePermit, Failure> {
         let slot = Arc::clone(&self.slots).try_acquire_owned();
         slot.map_err(|_| self.plane.busy(ErrorCode::RequestsBusy, "too many concurrent requests on this connection"))
     }
 
     async fn fail(&mut self, request: RequestNumber, failure: Failure) {
         self.plane.counters().count_failure(failure.kind);
-        self.responses.failed(request, failure).await;
+        self.responses.send_failure(request, failure).await;
     }
 }
 
 /// Starts waiting for the data of a put by `user`. The peer is already `delay` behind the safe rate.
-fn await_writer(plane: &DataPlane, peer: Peer, (user, delay): (UserId, Duration), slot: &ConnectionSlot) -> PeerWait {
-    plane.writers(peer != Peer::Client).wait_for(user, plane.clock().now(), delay, slot.end())
+fn begin_writer_wait(
+    plane: &DataPlane,
+    peer: Peer,
+    (user, delay): (UserId, Duration),
+    slot: &ConnectionSlot,
+) -> PeerWait {
+    plane.writers(peer != Peer::Client).begin_wait(user, plane.clock().now(), delay, slot.end())
 }
 
 /// The goodbye for a connection whose login has ended.
@@ -413,14 +420,14 @@ async fn send_progress(
     login: Arc<OnceLock<Principal>>,
 ) {
     let period = plane.settings().progress_period.get();
-    let motion = responses.motion();
+    let motion = responses.request_progress();
     let mut reported = (activity.payload(), motion.steps());
-    while !login.get().is_some_and(|login| plane.has_ended(login)) {
+    while !login.get().is_some_and(|login| plane.has_login_ended(login)) {
         plane.clock().sleep(period).await;
         let now = (activity.payload(), motion.steps());
         if now != reported || motion.has_queued() {
             reported = now;
-            responses.progress();
+            responses.send_progress();
         }
     }
 }

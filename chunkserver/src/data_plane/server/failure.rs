@@ -10,16 +10,16 @@ use proto::error::ErrorCode;
 
 use chunkstore::error::Error as StoreError;
 
-pub(crate) fn of_grant(me: NodeId, error: grant::Error) -> Failure {
+pub(crate) fn from_grant_error(me: NodeId, error: grant::Error) -> Failure {
     Failure::new(me, error.kind(), error.code(), error.to_string())
 }
 
 /// The grant is for a different operation. The response is the same as for a forged grant (P9).
 pub(crate) fn not_permitted(me: NodeId) -> Failure {
-    of_grant(me, grant::Error::Invalid)
+    from_grant_error(me, grant::Error::Invalid)
 }
 
-pub(crate) fn of_store(me: NodeId, error: &StoreError) -> Failure {
+pub(crate) fn from_store_error(me: NodeId, error: &StoreError) -> Failure {
     let kind = match error.kind() {
         // An error that is fatal for this node need not end the client's upload: another node can take the chunk.
         Kind::Fatal => Kind::Retry,
@@ -41,7 +41,7 @@ pub(crate) fn of_store(me: NodeId, error: &StoreError) -> Failure {
     Failure { block, ..Failure::new(me, kind, code, chain(error)) }
 }
 
-pub(crate) fn of_delegate(me: NodeId, error: PeerError) -> Failure {
+pub(crate) fn from_delegate_error(me: NodeId, error: PeerError) -> Failure {
     let (kind, node, retry_after) = (error.kind(), error.node(), error.retry_after());
     match error {
         PeerError::Failed(failure) => failure,
@@ -61,7 +61,7 @@ pub(crate) fn malformed(me: NodeId, what: &str) -> Failure {
 
 /// The put is longer than its grant allows. A grant allows the requested length or the user's remaining quota,
 /// whichever is smaller.
-pub(crate) fn over_grant(me: NodeId) -> Failure {
+pub(crate) fn grant_exceeded(me: NodeId) -> Failure {
     Failure::new(
         me,
         Kind::Full,

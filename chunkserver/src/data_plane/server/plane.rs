@@ -198,7 +198,7 @@ impl DataPlane {
     }
 
     /// Serves gets from the read cache too. Only the first call has an effect.
-    pub(crate) fn serve_cache(&self, origins: CacheOrigins) {
+    pub(crate) fn enable_read_cache(&self, origins: CacheOrigins) {
         let _ = self.0.read_cache.set(origins);
     }
 
@@ -209,7 +209,7 @@ impl DataPlane {
     /// Returns this node's hot chunks, and evicts all others from the in-memory cache. `records` is the number of
     /// chunks on the node.
     pub(crate) fn hot_chunks(&self, records: u64) -> Vec<AttemptId> {
-        let hot = self.0.heat.hot(records, self.0.clock.now());
+        let hot = self.0.heat.poll_hot_chunks(records, self.0.clock.now());
         self.0.hot_cache.retain(&hot);
         hot
     }
@@ -219,7 +219,7 @@ impl DataPlane {
     }
 
     /// Creates a child of the caller's trace context for this node's part of the request.
-    pub(crate) fn step(&self, caller: Option<TraceParent>) -> Option<TraceParent> {
+    pub(crate) fn child_trace(&self, caller: Option<TraceParent>) -> Option<TraceParent> {
         caller.map(|caller| caller.child(&self.0.random))
     }
 
@@ -237,7 +237,7 @@ impl DataPlane {
     pub(crate) fn open_grant(&self, sealed: &[u8]) -> Result<Grant, Failure> {
         let context = &self.0.context;
         let opened = Grant::open(sealed, &context.keys(), self.me(), context.now());
-        let grant = opened.map_err(|error| failure::of_grant(self.me(), error))?;
+        let grant = opened.map_err(|error| failure::from_grant_error(self.me(), error))?;
         self.check_grant(&grant).map(|()| grant)
     }
 
@@ -254,11 +254,11 @@ impl DataPlane {
             Some(true) => grant::Error::Revoked,
             None => grant::Error::UnknownKey,
         };
-        Err(failure::of_grant(self.me(), error))
+        Err(failure::from_grant_error(self.me(), error))
     }
 
     /// Whether this node knows that the login `principal` has ended.
-    pub(super) fn has_ended(&self, principal: &Principal) -> bool {
+    pub(super) fn has_login_ended(&self, principal: &Principal) -> bool {
         self.0.names.has_ended(principal) == Some(true)
     }
 
@@ -286,20 +286,20 @@ impl DataPlane {
     ) -> Result<BufferReservation, Failure> {
         let budget = if from_node { &self.0.from_nodes } else { &self.0.from_clients };
         let small = small_buffer(length_hint);
-        let (count, size) = self.window(small);
+        let (count, size) = self.put_buffers(small);
         let refused = || self.busy(ErrorCode::WritesBusy, "this node has no memory free for more writes");
         if from_node && small.is_some() && budget.exceeds_share(principal, count, size) {
             return Err(refused());
         }
         let wait_max = self.0.settings.admission_wait_max.get();
-        let _queued = motion.queue();
+        let _queued = motion.mark_queued();
         let window = budget.admit(principal, count, size, &self.0.clock, wait_max).await;
         window.ok_or_else(refused)
     }
 
     /// Reserves memory for a copy from another node. Waits for its turn.
     pub(crate) async fn admit_copy(&self, length: u64) -> Result<BufferReservation, Failure> {
-        let (count, size) = self.window(small_buffer(Some(length)));
+        let (count, size) = self.put_buffers(small_buffer(Some(length)));
         let wait_max = self.0.settings.admission_wait_max.get();
         let nobody = Principal::NOBODY.user;
         let window = self.0.from_nodes.admit(nobody, count, size, &self.0.clock, wait_max).await;
@@ -308,12 +308,12 @@ impl DataPlane {
 
     /// Returns the number and size of a put's buffers: one buffer of size `small` if that is given, otherwise several
     /// large buffers.
-    fn window(&self, small: Option<BufferSize>) -> (u32, BufferSize) {
+    fn put_buffers(&self, small: Option<BufferSize>) -> (u32, BufferSize) {
         small.map_or((self.0.settings.put_buffers_max, BufferSize::Bulk), |size| (1, size))
     }
 
     /// Waits until a small put may use a dedicated connection to a delegate.
-    pub(crate) async fn leave_pipeline(&self) -> Option<SemaphorePermit<'_>> {
+    pub(crate) async fn acquire_dedicated_slot(&self) -> Option<SemaphorePermit<'_>> {
         self.0.outside_pipelines.acquire().await.ok()
     }
 
@@ -352,7 +352,7 @@ impl DataPlane {
         motion: &RequestProgress,
         acquire: impl FnOnce(Duration) -> F,
     ) -> Result<CapacityGuard<UserId>, Failure> {
-        let _queued = motion.queue();
+        let _queued = motion.mark_queued();
         let guard = acquire(self.0.settings.admission_wait_max.get()).await;
         guard.ok_or_else(|| self.busy(ErrorCode::ReadsBusy, "too many concurrent reads on this node"))
     }
@@ -376,7 +376,7 @@ impl DataPlane {
     }
 
     /// The goodbye for a connection whose user or node has no connection slot left.
-    pub(super) fn no_connection(&self) -> Goodbye {
+    pub(super) fn connection_limit_goodbye(&self) -> Goodbye {
         let message = "too many connections to this node from one user or node";
         Goodbye {
             retry_after: self.0.settings.busy_retry_after.get(),

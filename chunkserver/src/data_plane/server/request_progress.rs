@@ -24,16 +24,16 @@ struct Counts {
 }
 
 /// Marks a request as waiting, for example for admission, until this guard is dropped.
-pub(crate) struct Queued(RequestProgress);
+pub(crate) struct QueuedGuard(RequestProgress);
 
 impl RequestProgress {
-    pub(crate) fn step(&self) {
+    pub(crate) fn record_step(&self) {
         self.0.steps.fetch_add(1, Ordering::Relaxed);
     }
 
-    pub(crate) fn queue(&self) -> Queued {
+    pub(crate) fn mark_queued(&self) -> QueuedGuard {
         self.0.queued.fetch_add(1, Ordering::Relaxed);
-        Queued(self.clone())
+        QueuedGuard(self.clone())
     }
 
     pub(super) fn steps(&self) -> u64 {
@@ -53,7 +53,7 @@ impl RequestProgress {
     }
 
     /// Awaits `work`, and records progress whenever bytes move on `from`, the connection to a delegate.
-    pub(crate) async fn relay<T>(
+    pub(crate) async fn relay_progress<T>(
         &self,
         from: &Activity,
         clock: &Clock,
@@ -71,13 +71,13 @@ impl RequestProgress {
             let now = from.moved();
             if now != seen {
                 seen = now;
-                self.step();
+                self.record_step();
             }
         }
     }
 }
 
-impl Drop for Queued {
+impl Drop for QueuedGuard {
     fn drop(&mut self) {
         self.0.0.queued.fetch_sub(1, Ordering::Relaxed);
     }

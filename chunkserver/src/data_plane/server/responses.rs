@@ -49,25 +49,25 @@ pub(crate) struct ResponseWriter {
 }
 
 impl ResponseWriter {
-    pub(crate) async fn stored(&self, request: RequestNumber, receipt: Receipt) {
+    pub(crate) async fn send_receipt(&self, request: RequestNumber, receipt: Receipt) {
         self.send(request, Response::Stored(Box::new(receipt))).await;
     }
 
-    pub(crate) async fn failed(&self, request: RequestNumber, failure: Failure) {
+    pub(crate) async fn send_failure(&self, request: RequestNumber, failure: Failure) {
         self.send(request, Response::Failed(failure)).await;
     }
 
     /// Sends the next blocks of a get. Returns false if the connection is closed.
-    pub(crate) async fn blocks(&self, request: RequestNumber, blocks: BlocksOfGet) -> bool {
+    pub(crate) async fn send_blocks(&self, request: RequestNumber, blocks: BlocksOfGet) -> bool {
         self.queue.send((request, Response::Blocks(blocks))).await.is_ok()
     }
 
     /// Reports that all blocks of a get were sent.
-    pub(crate) async fn get_end(&self, request: RequestNumber, end: GetEnd) {
+    pub(crate) async fn send_get_end(&self, request: RequestNumber, end: GetEnd) {
         self.send(request, Response::GetEnd(end)).await;
     }
 
-    pub(super) async fn goodbye(&self, goodbye: Goodbye) {
+    pub(super) async fn send_goodbye(&self, goodbye: Goodbye) {
         self.send(RequestNumber::CONNECTION, Response::Goodbye(goodbye)).await;
     }
 
@@ -76,13 +76,13 @@ impl ResponseWriter {
         let _ = self.queue.send((request, response)).await;
     }
 
-    pub(crate) fn motion(&self) -> &RequestProgress {
+    pub(crate) fn request_progress(&self) -> &RequestProgress {
         &self.motion
     }
 
     /// Sends a PROGRESS frame, which means that payload is arriving or that a request is queued. Does
     /// nothing if the queue is full, because any response shows the peer that this node is alive.
-    pub(super) fn progress(&self) {
+    pub(super) fn send_progress(&self) {
         if self.supports_progress {
             let _ = self.queue.try_send((RequestNumber::CONNECTION, Response::Progress));
         }
@@ -128,12 +128,12 @@ impl<W: AsyncWrite + Unpin> Writer<W> {
                 self.write(request, response).await?;
                 next = self.waiting.try_recv().ok();
                 if next.is_none() || self.writer.gathered() > GATHERED_BYTES_MAX {
-                    in_time(&self.activity, &self.plane, self.writer.flush()).await?;
+                    with_progress_timeout(&self.activity, &self.plane, self.writer.flush()).await?;
                 }
             }
             self.motion.set_writing(false);
         }
-        in_time(&self.activity, &self.plane, self.writer.close()).await
+        with_progress_timeout(&self.activity, &self.plane, self.writer.close()).await
     }
 
     async fn write(&mut self, request: RequestNumber, response: Response) -> io::Result<()> {
@@ -146,9 +146,9 @@ impl<W: AsyncWrite + Unpin> Writer<W> {
             Response::Blocks(BlocksOfGet { part, principal, memory }) => {
                 let now = self.plane.clock().now();
                 let readers = self.plane.readers();
-                let _awaiting = readers.wait_for(principal, now, Duration::ZERO, &self.gone);
+                let _awaiting = readers.begin_wait(principal, now, Duration::ZERO, &self.gone);
                 let writing = self.writer.data(request, part.first_block, &part.checksums, &part.bytes);
-                in_time(&self.activity, &self.plane, writing).await?;
+                with_progress_timeout(&self.activity, &self.plane, writing).await?;
                 self.plane.counters().sent_bytes.inc_by(part.bytes.len() as u64);
                 drop((part, memory));
             }
@@ -157,7 +157,11 @@ impl<W: AsyncWrite + Unpin> Writer<W> {
     }
 }
 
-async fn in_time(activity: &Activity, plane: &DataPlane, work: impl Future<Output = io::Result<()>>) -> io::Result<()> {
+async fn with_progress_timeout(
+    activity: &Activity,
+    plane: &DataPlane,
+    work: impl Future<Output = io::Result<()>>,
+) -> io::Result<()> {
     let limit = plane.settings().progress_timeout.get();
     let done = while_moving(plane.clock(), limit, || activity.moved(), work, || {}).await;
     done.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()))

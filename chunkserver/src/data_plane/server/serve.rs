@@ -29,13 +29,13 @@ const SHUTDOWN_GRACE: Duration = Duration::from_secs(5);
 /// Serves the data plane on `listener` until `shutdown`. At shutdown, requests that are waiting for blocks end at once.
 /// Requests that are waiting for a disk get a grace period.
 pub async fn serve(mut listener: Box<dyn Listen>, tls: Reloadable, plane: DataPlane, shutdown: Shutdown) {
-    let (limits, counts) = (plane.settings().slots(), plane.slots().clone());
+    let (limits, counts) = (plane.settings().connection_limits(), plane.slots().clone());
     let slots = ConnectionSlots::new("data", limits, counts, plane.clock().clone());
     let acceptor = Arc::new(Acceptor { tls, plane: plane.clone(), shutdown: shutdown.clone() });
     let tracker = TaskTracker::new();
     while let Some((stream, slot)) = slots.accept(listener.as_mut(), &shutdown).await {
         let acceptor = Arc::clone(&acceptor);
-        tracker.spawn(async move { acceptor.receive(stream, slot).await });
+        tracker.spawn(async move { acceptor.serve_connection(stream, slot).await });
     }
     tracker.close();
     // The runtime drops the tasks that remain after the grace period; none of them has acknowledged anything.
@@ -58,7 +58,7 @@ struct HandshakenConnection {
 }
 
 impl Acceptor {
-    async fn receive(&self, stream: Stream, slot: ConnectionSlot) {
+    async fn serve_connection(&self, stream: Stream, slot: ConnectionSlot) {
         let limit = self.plane.settings().handshake_timeout.get();
         let handshake = slot.handshake(limit, self.complete_handshake(stream, &slot));
         let Some(Some(HandshakenConnection { peer, claim, supports_progress, activity, reader, writer })) =
@@ -98,7 +98,7 @@ impl Acceptor {
         let peer = match (node, shown.and_then(<[_]>::first)) {
             (Some(node), Some(own)) if slot.admit_member(own) => Peer::Node(node),
             (Some(_), _) => {
-                let goodbye = self.plane.no_connection();
+                let goodbye = self.plane.connection_limit_goodbye();
                 refuse(writer, &goodbye).await.map_err(TransportError::from)?;
                 return Err(goodbye.into());
             }

@@ -68,12 +68,12 @@ common::settings! {
 
 impl DataPlaneSettings {
     /// Time limit for a put or a get of `bytes`.
-    pub(crate) fn allowance(&self, bytes: u64) -> Duration {
+    pub(crate) fn transfer_timeout(&self, bytes: u64) -> Duration {
         let rate = self.bytes_per_second_min.get().max(1);
         self.transfer_grace.get() + Duration::from_millis(bytes.saturating_mul(1000) / rate)
     }
 
-    pub(super) fn slots(&self) -> ConnectionLimits {
+    pub(super) fn connection_limits(&self) -> ConnectionLimits {
         ConnectionLimits {
             unauthenticated_max: self.unauthenticated_connections_max as usize,
             principals_max: self.client_connections_max as usize,

@@ -47,7 +47,7 @@ pub(super) enum ReplicaRole {
 
 impl ReplicaRole {
     /// The name of the fail point that a put reaches after its first blocks.
-    pub(super) const fn middle(self) -> &'static str {
+    pub(super) const fn midway_fail_point(self) -> &'static str {
         match self {
             ReplicaRole::Primary => "put.primary.mid",
             ReplicaRole::Delegate => "put.delegate.mid",
@@ -69,10 +69,10 @@ pub(crate) fn check(plane: &DataPlane, peer: Peer, begin: PutBegin) -> Result<Pe
         }
     };
     if begin.length_hint.is_some_and(|length| length > grant.length_max) {
-        return Err(failure::over_grant(me));
+        return Err(failure::grant_exceeded(me));
     }
     let delegate = delegate.map(|node| plane.target(node)).transpose()?;
-    let begin = PutBegin { trace: plane.step(begin.trace), ..begin };
+    let begin = PutBegin { trace: plane.child_trace(begin.trace), ..begin };
     Ok(Permit { grant, begin, delegate, role })
 }
 
@@ -109,13 +109,13 @@ impl AdmittedPut {
     }
 
     /// Time limit for the whole put.
-    pub(super) fn allowance(&self, plane: &DataPlane) -> std::time::Duration {
+    pub(super) fn transfer_timeout(&self, plane: &DataPlane) -> std::time::Duration {
         let length = self.begin.length_hint.unwrap_or(self.grant.length_max);
-        plane.settings().allowance(length)
+        plane.settings().transfer_timeout(length)
     }
 
     /// Returns the length if the chunk is small enough to arrive in one frame.
-    pub(super) fn small(&self) -> Option<usize> {
+    pub(super) fn small_length(&self) -> Option<usize> {
         let length = usize::try_from(self.begin.length_hint?).ok()?;
         (length <= PIPELINED_BYTES_MAX).then_some(length)
     }
@@ -137,7 +137,7 @@ impl AdmittedPut {
     }
 
     /// The request to the delegate: the same request with the delegate's grant.
-    pub(super) fn for_delegate(&self) -> PutBegin {
+    pub(super) fn delegate_request(&self) -> PutBegin {
         PutBegin { grant: self.begin.delegate_grant.clone(), delegate_grant: Vec::new(), ..self.begin.clone() }
     }
 }

@@ -36,7 +36,7 @@ impl LocalReplica {
                 Ok(LocalReplica::Writing(writer))
             }
             Ok(Begun::Stored(stored)) => Ok(LocalReplica::Stored(stored)),
-            Err(error) => Err(failure::of_store(plane.me(), &error)),
+            Err(error) => Err(failure::from_store_error(plane.me(), &error)),
         }
     }
 
@@ -46,7 +46,7 @@ impl LocalReplica {
             LocalReplica::Writing(writer) => writer
                 .append(blocks.data.clone(), &blocks.checksums)
                 .await
-                .map_err(|error| failure::of_store(plane.me(), &error)),
+                .map_err(|error| failure::from_store_error(plane.me(), &error)),
             LocalReplica::Stored(_) => Ok(()),
         }
     }
@@ -60,7 +60,7 @@ impl LocalReplica {
     ) -> Result<Stored, Failure> {
         let stored = match self {
             LocalReplica::Writing(writer) => {
-                writer.finish(end.digest).await.map_err(|error| failure::of_store(plane.me(), &error))?
+                writer.finish(end.digest).await.map_err(|error| failure::from_store_error(plane.me(), &error))?
             }
             LocalReplica::Stored(stored) => stored,
         };

@@ -32,22 +32,22 @@ use proto::bulk::receipt::Receipt;
 use crate::data_plane::server::{DataPlane, ResponseWriter, failure};
 
 /// Why a put ended without a receipt.
-pub(crate) enum Ended {
+pub(crate) enum PutError {
     /// The put failed, and the peer is told why.
     Failed(Failure),
     /// The peer cancelled the put or disconnected.
     Abandoned,
 }
 
-impl From<Failure> for Ended {
+impl From<Failure> for PutError {
     fn from(failure: Failure) -> Self {
-        Ended::Failed(failure)
+        PutError::Failed(failure)
     }
 }
 
 /// Awaits one step of writing a replica. If the step exceeds `finish_timeout`, the put or copy fails with an error that
 /// names `replica_node`.
-pub(crate) async fn in_time<T>(
+pub(crate) async fn with_finish_timeout<T>(
     plane: &DataPlane,
     replica_node: NodeId,
     work: impl Future<Output = Result<T, Failure>>,
@@ -61,18 +61,23 @@ pub(crate) async fn in_time<T>(
 }
 
 /// Sends the result of a put to the peer.
-async fn report(plane: &DataPlane, answers: &ResponseWriter, request: RequestNumber, outcome: Result<Receipt, Ended>) {
+async fn report(
+    plane: &DataPlane,
+    answers: &ResponseWriter,
+    request: RequestNumber,
+    outcome: Result<Receipt, PutError>,
+) {
     match outcome {
         Ok(receipt) => {
             plane.counters().puts.inc();
             tracing::debug!("chunk stored");
-            answers.stored(request, receipt).await;
+            answers.send_receipt(request, receipt).await;
         }
-        Err(Ended::Failed(failure)) => {
+        Err(PutError::Failed(failure)) => {
             tracing::debug!(node = %failure.node, code = failure.code.as_str(), "a put failed: {}", failure.message);
             plane.counters().count_failure(failure.kind);
-            answers.failed(request, failure).await;
+            answers.send_failure(request, failure).await;
         }
-        Err(Ended::Abandoned) => {}
+        Err(PutError::Abandoned) => {}
     }
 }

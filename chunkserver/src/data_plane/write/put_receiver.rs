@@ -11,7 +11,7 @@ use tracing::Instrument;
 
 use super::admitted_put::AdmittedPut;
 use super::blocks::{Blocks, Part};
-use super::{Ended, report, small, stream};
+use super::{PutError, report, small, stream};
 use crate::data_plane::server::{DataPlane, ReservedBuffer, ResponseWriter, WeakBufferReservation, failure};
 
 pub(crate) enum PutReceiver {
@@ -32,9 +32,9 @@ pub(crate) struct SmallPutReceiver {
 
 impl AdmittedPut {
     pub(crate) fn start(self, plane: &DataPlane, request: RequestNumber, responses: &ResponseWriter) -> PutReceiver {
-        if let Some(length) = self.small() {
+        if let Some(length) = self.small_length() {
             return PutReceiver::Small(Box::new(SmallPutReceiver {
-                due: plane.clock().now() + self.allowance(plane),
+                due: plane.clock().now() + self.transfer_timeout(plane),
                 admitted: self,
                 length,
                 blocks: None,
@@ -42,16 +42,16 @@ impl AdmittedPut {
         }
         // The inbox has room for all of the put's buffers, so that the connection's reader never waits for this task.
         let (inbox, parts) = mpsc::channel(plane.settings().put_buffers_max as usize + 1);
-        let window = self.window.watch();
+        let window = self.window.downgrade();
         let (plane, responses) = (plane.clone(), responses.clone());
         let span = self.span();
         let receiving = async move {
-            let limit = self.allowance(&plane);
-            let running = Box::pin(stream::run(&plane, &self, parts, responses.motion()));
+            let limit = self.transfer_timeout(&plane);
+            let running = Box::pin(stream::run(&plane, &self, parts, responses.request_progress()));
             let outcome = plane.clock().timeout(limit, running).await;
             let outcome = outcome.unwrap_or_else(|| {
                 let message = format!("the put took longer than {limit:?}");
-                Err(Ended::Failed(failure::too_slow(plane.me(), message)))
+                Err(PutError::Failed(failure::too_slow(plane.me(), message)))
             });
             report(&plane, &responses, request, outcome).await;
         };
@@ -94,7 +94,7 @@ impl PutReceiver {
         }
     }
 
-    pub(crate) async fn blocks(&mut self, blocks: Blocks) {
+    pub(crate) async fn push_blocks(&mut self, blocks: Blocks) {
         match self {
             // An error means that the put has ended; its task has reported why.
             PutReceiver::Streamed { inbox, .. } => drop(inbox.send(Part::Blocks(blocks)).await),
@@ -126,9 +126,9 @@ impl PutReceiver {
                 let (plane, responses) = (plane.clone(), responses.clone());
                 let span = admitted.span();
                 let storing = async move {
-                    let running = small::run(&plane, &admitted, blocks, end, responses.motion());
+                    let running = small::run(&plane, &admitted, blocks, end, responses.request_progress());
                     let outcome = Box::pin(running).await;
-                    report(&plane, &responses, request, outcome.map_err(Ended::Failed)).await;
+                    report(&plane, &responses, request, outcome.map_err(PutError::Failed)).await;
                 };
                 tokio::spawn(storing.instrument(span));
                 Ok(())

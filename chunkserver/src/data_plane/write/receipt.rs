@@ -13,7 +13,7 @@ use chunkstore::record::Stored;
 
 /// Signs this node's statement that `stored` is on stable storage, and adds the delegate's statement, if there is one.
 /// Fails if the delegate's signature is not genuine or covers a different statement.
-pub(super) fn of(
+pub(super) fn build(
     plane: &DataPlane,
     admitted: &AdmittedPut,
     end: PutEnd,
@@ -37,7 +37,7 @@ pub(super) fn of(
     let mut copies = vec![Copy::sign(&statement, plane.me(), stored.disk, key)];
     if let Some(delegate) = delegate {
         let expected = admitted.replica_node(plane);
-        copies.push(confirmed(&statement, delegate, expected, &keys).ok_or_else(|| {
+        copies.push(confirmed_replica(&statement, delegate, expected, &keys).ok_or_else(|| {
             let message = "the delegate's receipt does not match the forwarded chunk";
             Failure::new(expected, Kind::Retry, ErrorCode::DelegateReceipt, message)
         })?);
@@ -47,7 +47,12 @@ pub(super) fn of(
 
 /// Returns the replica that `delegate` confirms for `statement`. If this node does not have the signing key yet, the
 /// signature is passed on unverified, and the cluster leader verifies it.
-fn confirmed(statement: &Statement, delegate: &Receipt, expected: NodeId, keys: &DataPlaneKeys) -> Option<Copy> {
+fn confirmed_replica(
+    statement: &Statement,
+    delegate: &Receipt,
+    expected: NodeId,
+    keys: &DataPlaneKeys,
+) -> Option<Copy> {
     match delegate.copies.as_slice() {
         [copy] if delegate.statement == *statement && copy.node == expected => {
             let genuine = keys.find(copy.key).is_none() || copy.is_genuine(statement, keys);
@@ -82,7 +87,7 @@ mod tests {
             statement: *statement,
             copies: vec![Copy::sign(statement, node, disk, key)],
         };
-        let evaluate = |receipt: &Receipt| confirmed(&statement, receipt, node, &keys).is_some();
+        let evaluate = |receipt: &Receipt| confirmed_replica(&statement, receipt, node, &keys).is_some();
         let good = sign(&statement, &key(1, 7));
         assert!(evaluate(&good));
         assert!(evaluate(&sign(&statement, &key(2, 9))), "a key that is not known here yet");
@@ -97,7 +102,7 @@ mod tests {
         assert!(!evaluate(&twice), "two copies at one node");
         let none = Receipt { copies: Vec::new(), ..good.clone() };
         assert!(!evaluate(&none));
-        let elsewhere = confirmed(&statement, &good, NodeId::new(3), &keys);
+        let elsewhere = confirmed_replica(&statement, &good, NodeId::new(3), &keys);
         assert!(elsewhere.is_none(), "another node");
     }
 }

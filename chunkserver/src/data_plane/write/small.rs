@@ -13,7 +13,7 @@ use proto::error::ErrorCode;
 use super::admitted_put::AdmittedPut;
 use super::blocks::Blocks;
 use super::local_replica::LocalReplica;
-use super::{in_time, receipt};
+use super::{receipt, with_finish_timeout};
 use crate::data_plane::server::failure;
 use crate::data_plane::server::{DataPlane, RequestProgress};
 
@@ -28,13 +28,15 @@ pub(super) async fn run(
     let storing = async {
         let mut local = LocalReplica::begin(plane, admitted).await?;
         local.append(plane, &blocks).await?;
-        fail::point(admitted.role.middle());
+        fail::point(admitted.role.midway_fail_point());
         local.finish(plane, admitted, end).await
     };
     let forwarding = forward(plane, admitted, &blocks, end, motion);
-    let (stored, confirmed) =
-        tokio::join!(in_time(plane, plane.me(), storing), in_time(plane, admitted.replica_node(plane), forwarding));
-    receipt::of(plane, admitted, end, &stored?, confirmed?.as_ref())
+    let (stored, confirmed) = tokio::join!(
+        with_finish_timeout(plane, plane.me(), storing),
+        with_finish_timeout(plane, admitted.replica_node(plane), forwarding)
+    );
+    receipt::build(plane, admitted, end, &stored?, confirmed?.as_ref())
 }
 
 async fn forward(
@@ -48,7 +50,7 @@ async fn forward(
         return Ok(None);
     };
     let put = SmallPut {
-        begin: admitted.for_delegate(),
+        begin: admitted.delegate_request(),
         data: blocks.data.clone(),
         checksums: blocks.checksums.clone(),
         digest: end.digest,
@@ -58,22 +60,22 @@ async fn forward(
         let pipeline = plane.peers().pipeline(target).await?;
         let activity = pipeline.activity().clone();
         let period = plane.settings().progress_period.get();
-        motion.relay(&activity, plane.clock(), period, pipeline.put(put.clone())).await
+        motion.relay_progress(&activity, plane.clock(), period, pipeline.put(put.clone())).await
     };
     let receipt = match confirming.await {
         Err(Error::Failed(failure)) if failure.code == ErrorCode::WritesBusy => {
-            let _queued = motion.queue();
-            let _permit = plane.leave_pipeline().await;
-            wait_for_turn(plane, target, &put).await
+            let _queued = motion.mark_queued();
+            let _permit = plane.acquire_dedicated_slot().await;
+            forward_dedicated(plane, target, &put).await
         }
         receipt => receipt,
     };
-    receipt.map(Some).map_err(|error| failure::of_delegate(plane.me(), error))
+    receipt.map(Some).map_err(|error| failure::from_delegate_error(plane.me(), error))
 }
 
 /// Sends the put as if it were large. The delegate then queues the put until the user gets memory, instead of refusing
 /// it.
-async fn wait_for_turn(plane: &DataPlane, target: &Target, put: &SmallPut) -> Result<Receipt, Error> {
+async fn forward_dedicated(plane: &DataPlane, target: &Target, put: &SmallPut) -> Result<Receipt, Error> {
     let mut connection = plane.peers().connection(target).await?;
     let mut sending = connection.put(&PutBegin { length_hint: None, ..put.begin.clone() })?;
     sending.send(&put.data, &put.checksums).await?;

@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 use super::admitted_put::AdmittedPut;
 use super::blocks::{Blocks, Part};
 use super::local_replica::LocalReplica;
-use super::{Ended, in_time, receipt};
+use super::{PutError, receipt, with_finish_timeout};
 use crate::data_plane::server::{DataPlane, RequestProgress, failure};
 
 /// Stores and forwards the blocks from `parts`. Returns when every replica is durable.
@@ -21,20 +21,20 @@ pub(super) async fn run(
     admitted: &AdmittedPut,
     mut parts: mpsc::Receiver<Part>,
     motion: &RequestProgress,
-) -> Result<Receipt, Ended> {
-    let of_delegate = |error| failure::of_delegate(plane.me(), error);
+) -> Result<Receipt, PutError> {
+    let of_delegate = |error| failure::from_delegate_error(plane.me(), error);
     let connecting = async {
         match &admitted.delegate {
             Some(target) => plane.peers().connection(target).await.map(Some).map_err(of_delegate),
             None => Ok(None),
         }
     };
-    let beginning = in_time(plane, plane.me(), LocalReplica::begin(plane, admitted));
+    let beginning = with_finish_timeout(plane, plane.me(), LocalReplica::begin(plane, admitted));
     let (local, connection) = tokio::join!(beginning, connecting);
     let (local, mut connection) = (local?, connection?);
     let activity = connection.as_ref().map(|connection| connection.activity().clone());
     let forward = match connection.as_mut() {
-        Some(connection) => Some(connection.put(&admitted.for_delegate()).map_err(of_delegate)?),
+        Some(connection) => Some(connection.put(&admitted.delegate_request()).map_err(of_delegate)?),
         None => None,
     };
     let mut stream = Stream { plane, admitted, local, forward, motion, begun: plane.clock().now(), length: 0 };
@@ -54,7 +54,7 @@ pub(super) async fn run(
     match activity {
         Some(activity) => {
             let period = plane.settings().progress_period.get();
-            motion.relay(&activity, plane.clock(), period, work).await
+            motion.relay_progress(&activity, plane.clock(), period, work).await
         }
         None => work.await,
     }
@@ -71,17 +71,17 @@ struct Stream<'a> {
 }
 
 impl Stream<'_> {
-    async fn receive(&mut self, parts: &mut mpsc::Receiver<Part>) -> Result<PutEnd, Ended> {
+    async fn receive(&mut self, parts: &mut mpsc::Receiver<Part>) -> Result<PutEnd, PutError> {
         loop {
             match self.next(parts).await? {
-                Some(Part::Blocks(blocks)) => self.take(blocks).await?,
+                Some(Part::Blocks(blocks)) => self.store_and_forward(blocks).await?,
                 Some(Part::End(end)) if end.length == self.length && self.length > 0 => return Ok(end),
                 Some(Part::End(_)) => {
                     return Err(
                         failure::malformed(self.plane.me(), "the stated length differs from the bytes sent").into()
                     );
                 }
-                None => return Err(Ended::Abandoned),
+                None => return Err(PutError::Abandoned),
             }
         }
     }
@@ -89,13 +89,13 @@ impl Stream<'_> {
     /// Returns the next part. Fails if the put is below the minimum rate.
     async fn next(&mut self, parts: &mut mpsc::Receiver<Part>) -> Result<Option<Part>, Failure> {
         let clock = self.plane.clock();
-        let allowed = self.plane.settings().allowance(self.length + DATA_BYTES_MAX as u64);
+        let allowed = self.plane.settings().transfer_timeout(self.length + DATA_BYTES_MAX as u64);
         let left = allowed.saturating_sub(clock.now().since(self.begun));
         let next = clock.timeout(left, parts.recv()).await;
         next.ok_or_else(|| failure::too_slow(self.plane.me(), "the chunk arrives too slowly"))
     }
 
-    async fn take(&mut self, blocks: Blocks) -> Result<(), Failure> {
+    async fn store_and_forward(&mut self, blocks: Blocks) -> Result<(), Failure> {
         let me = self.plane.me();
         // Only the last frame may be short. The store keeps buffers until they hold enough data for a write, so a
         // series of short frames would use up all of the put's buffers.
@@ -106,7 +106,7 @@ impl Stream<'_> {
         }
         let length = self.length + blocks.data.len() as u64;
         if length > self.admitted.grant.length_max {
-            return Err(failure::over_grant(me));
+            return Err(failure::grant_exceeded(me));
         }
         let forwarding = async {
             if let Some(forward) = self.forward.as_mut() {
@@ -117,15 +117,15 @@ impl Stream<'_> {
         };
         // Await both operations. Cancelling the forwarding in the middle of a frame would make the connection to the
         // delegate unusable.
-        let keeping = in_time(self.plane, me, self.local.append(self.plane, &blocks));
+        let keeping = with_finish_timeout(self.plane, me, self.local.append(self.plane, &blocks));
         let (kept, forwarded) = tokio::join!(keeping, forwarding);
         kept?;
-        forwarded.map_err(|error| failure::of_delegate(me, error))?;
+        forwarded.map_err(|error| failure::from_delegate_error(me, error))?;
         if self.length == 0 {
-            fail::point(self.admitted.role.middle());
+            fail::point(self.admitted.role.midway_fail_point());
         }
         self.length = length;
-        self.motion.step();
+        self.motion.record_step();
         Ok(())
     }
 
@@ -135,12 +135,12 @@ impl Stream<'_> {
             let Some(forward) = forward else {
                 return Ok(None);
             };
-            forward.finish(end.digest).await.map(Some).map_err(|error| failure::of_delegate(plane.me(), error))
+            forward.finish(end.digest).await.map(Some).map_err(|error| failure::from_delegate_error(plane.me(), error))
         };
         let (stored, confirmed) = tokio::join!(
-            in_time(plane, plane.me(), local.finish(plane, admitted, end)),
-            in_time(plane, admitted.replica_node(plane), confirming)
+            with_finish_timeout(plane, plane.me(), local.finish(plane, admitted, end)),
+            with_finish_timeout(plane, admitted.replica_node(plane), confirming)
         );
-        receipt::of(plane, admitted, end, &stored?, confirmed?.as_ref())
+        receipt::build(plane, admitted, end, &stored?, confirmed?.as_ref())
     }
 }

@@ -7,12 +7,12 @@ use client::access::{BucketDetails, Grantee, Rights};
 use client::names::User;
 use common::path::RemotePath;
 
-use super::wanted::Wanted;
+use super::desired::DesiredState;
 use crate::output::failure::Failure;
 use crate::transfer::destination;
 
 #[derive(Debug, Default)]
-pub(super) struct Current {
+pub(super) struct CurrentState {
     pub(super) users: BTreeMap<String, User>,
     pub(super) buckets: BTreeMap<String, BucketDetails>,
     /// The members of each group. Empty unless [`DesiredState::uses_shared_access`] is true.
@@ -25,25 +25,25 @@ pub(super) struct Current {
     pub(super) clusters: usize,
 }
 
-impl Current {
+impl CurrentState {
     /// Fails with `E_FEATURE_LEVEL` if the file uses a feature that the servers do not support.
-    pub(super) async fn read(client: &Client, wanted: &Wanted, file: &str) -> Result<Self, Failure> {
+    pub(super) async fn read(client: &Client, desired: &DesiredState, file: &str) -> Result<Self, Failure> {
         let (users, buckets) = (client.list_users().await?, client.list_bucket_details().await?);
         let mut current = Self {
             users: users.into_iter().map(|user| (user.name.clone(), user)).collect(),
             buckets: buckets.into_iter().map(|details| (details.bucket.name.clone(), details)).collect(),
             ..Self::default()
         };
-        if wanted.uses_shared_access() {
+        if desired.uses_shared_access() {
             let groups = client.list_groups(None).all().await?;
             current.groups = groups.into_iter().map(|group| (group.name, BTreeSet::from_iter(group.members))).collect();
         }
-        if wanted.buckets.iter().any(|bucket| bucket.clusters.is_some() || bucket.cluster_ack.is_some()) {
+        if desired.buckets.iter().any(|bucket| bucket.clusters.is_some() || bucket.cluster_ack.is_some()) {
             let (replication, clusters) = (client.replication_status().await?, client.status().await?.clusters);
             current.clusters = clusters.iter().filter(|cluster| !replication.is_draining(&cluster.name)).count();
         }
         let (mut listed, mut checked) = (BTreeSet::new(), BTreeSet::new());
-        for grant in &wanted.grants {
+        for grant in &desired.grants {
             let key = grant.key(file)?;
             let path = &key.0;
             let Some(bucket) = path.bucket().filter(|bucket| current.buckets.contains_key(*bucket)) else { continue };
@@ -53,7 +53,7 @@ impl Current {
             }
             if !current.grants.get(&key).copied().unwrap_or_default().contains(grant.rights)
                 && checked.insert(path.clone())
-                && destination::nearest(client, path).await?.is_some_and(|entry| entry.is_file())
+                && destination::find_nearest(client, path).await?.is_some_and(|entry| entry.is_file())
             {
                 current.files.insert(path.clone());
             }

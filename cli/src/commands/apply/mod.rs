@@ -4,11 +4,11 @@
 //! All possible checks run before the first change.
 
 mod current;
+mod desired;
 mod execute;
 mod passwords;
 mod plan;
 mod step;
-mod wanted;
 
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -16,13 +16,13 @@ use std::path::{Path, PathBuf};
 use crate::commands::preflight;
 use crate::context::Context;
 use crate::output::failure::Failure;
-use crate::output::json::With;
+use crate::output::json::WithExtra;
 use crate::transfer::batch::BatchResult;
-use current::Current;
+use current::CurrentState;
+use desired::DesiredState;
 use execute::execute;
 use plan::plan;
 use step::Step;
-use wanted::Wanted;
 
 /// Makes users, buckets, groups and grants match a YAML file (admin).
 #[derive(Clone, Debug, clap::Args)]
@@ -73,17 +73,17 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let label = if is_stdin { "stdin".to_owned() } else { args.file.display().to_string() };
     let text = if is_stdin {
         console.check_stdin()?;
-        context.answered(|_| read_stdin()).await?
+        context.run_prompt(|_| read_stdin()).await?
     } else {
         common::text::read(&args.file).map_err(|error| Failure::local("cannot read", &args.file, &error))?
     };
-    let wanted = Wanted::parse(&text, &label)?;
+    let desired = DesiredState::parse(&text, &label)?;
     let connection = context.connection(None).await?;
     let client = &connection.client;
     let caller = preflight::require_admin(client).await?;
-    let steps = plan(&wanted, &label, &Current::read(client, &wanted, &label).await?, &caller.name)?;
+    let steps = plan(&desired, &label, &CurrentState::read(client, &desired, &label).await?, &caller.name)?;
     let directory = if is_stdin { Path::new("") } else { args.file.parent().unwrap_or(Path::new("")) };
-    let mut passwords = passwords::read(console, &wanted, &label, &steps, directory)?;
+    let mut passwords = passwords::read(console, &desired, &label, &steps, directory)?;
     if args.dry_run {
         return steps.iter().try_for_each(|step| print(context, step, true));
     }
@@ -100,8 +100,8 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
             break;
         }
     }
-    remaining.for_each(|step| result.untried(&step.title()));
-    result.end(None)
+    remaining.for_each(|step| result.record_untried(&step.title()));
+    result.finish(None)
 }
 
 fn read_stdin() -> Result<String, Failure> {
@@ -112,5 +112,5 @@ fn read_stdin() -> Result<String, Failure> {
 
 fn print(context: &Context, step: &Step, dry_run: bool) -> Result<(), Failure> {
     let extra = serde_json::json!({ "dry_run": dry_run });
-    context.console.item(&With { extra, object: step }, || context.console.name_out(&step.line()))
+    context.console.item(&WithExtra { extra, object: step }, || context.console.name_out(&step.line()))
 }

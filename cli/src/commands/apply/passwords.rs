@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use proto::account::check_password;
 use rustix::fs::{Access, access};
 
+use super::desired::{DesiredState, invalid_entry};
 use super::step::{Action, Kind, Step};
-use super::wanted::{Wanted, at};
 use crate::output::console::Console;
 use crate::output::failure::Failure;
 use crate::secret;
@@ -25,7 +25,7 @@ pub(super) enum Password {
 /// password files are relative to `directory`.
 pub(super) fn read<'a>(
     console: &Console,
-    wanted: &'a Wanted,
+    desired: &'a DesiredState,
     label: &str,
     steps: &[Step],
     directory: &Path,
@@ -35,20 +35,20 @@ pub(super) fn read<'a>(
     };
     let mut passwords = BTreeMap::new();
     let mut generated = BTreeMap::new();
-    for user in wanted.users.iter().filter(|user| is_new(&user.name.value)) {
+    for user in desired.users.iter().filter(|user| is_new(&user.name.value)) {
         let Some(file) = &user.password_file else { continue };
         let (name, file) = (user.name.value.as_str(), directory.join(file));
         let password = if user.generate_password && matches!(file.try_exists(), Ok(false)) {
-            let target = creatable(&file).map_err(|error| Failure::local("cannot write", &file, &error))?;
+            let target = check_creatable(&file).map_err(|error| Failure::local("cannot write", &file, &error))?;
             if let Some(other) = generated.insert(target, name) {
                 let reason = format!("the generated password would overwrite that of {other} in {}", file.display());
-                return Err(at(label, &user.name, &reason));
+                return Err(invalid_entry(label, &user.name, &reason));
             }
             Password::Missing(file)
         } else {
-            let password = secret::of_file(console, &file)?;
+            let password = secret::read_password_file(console, &file)?;
             check_password(&password)
-                .map_err(|reason| at(label, &user.name, &format!("{}: {reason}", file.display())))?;
+                .map_err(|reason| invalid_entry(label, &user.name, &format!("{}: {reason}", file.display())))?;
             Password::Known(password)
         };
         passwords.insert(name, password);
@@ -57,7 +57,7 @@ pub(super) fn read<'a>(
 }
 
 /// Checks that the missing `file` can be created, and returns its canonical path.
-fn creatable(file: &Path) -> io::Result<PathBuf> {
+fn check_creatable(file: &Path) -> io::Result<PathBuf> {
     let name = file.file_name().filter(|_| !file.as_os_str().as_encoded_bytes().ends_with(b"/"));
     let name = name.ok_or(io::ErrorKind::IsADirectory)?;
     let directory = common::disk::parent(file).canonicalize()?;

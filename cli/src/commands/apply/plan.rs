@@ -10,27 +10,32 @@ use common::units::ByteCount;
 use proto::COPIES_DEFAULT;
 use proto::rights::{BUCKETS_PER_USER_MAX, GRANTS_PER_BUCKET_MAX, GROUPS_MAX, GROUPS_PER_USER_MAX};
 
-use super::current::Current;
+use super::current::CurrentState;
+use super::desired::{DesiredBucket, DesiredGrant, DesiredGroup, DesiredState, DesiredUser, invalid_entry};
 use super::step::{Change, Kind, Step};
-use super::wanted::{Wanted, WantedBucket, WantedGrant, WantedGroup, WantedUser, at};
 use crate::commands::quota::Quota;
 use crate::output::failure::Failure;
 
-/// Compares `wanted` with the installation. `caller` is the administrator who applies the file. Fails if the file
+/// Compares `desired` with the installation. `caller` is the administrator who applies the file. Fails if the file
 /// requests an impossible change.
-pub(super) fn plan(wanted: &Wanted, file: &str, current: &Current, caller: &str) -> Result<Vec<Step>, Failure> {
+pub(super) fn plan(
+    desired: &DesiredState,
+    file: &str,
+    current: &CurrentState,
+    caller: &str,
+) -> Result<Vec<Step>, Failure> {
     let mut planner = Planner::new(current);
     let mut steps = Vec::new();
-    for user in &wanted.users {
-        steps.push(planner.plan_user(user, caller).map_err(|reason| at(file, &user.name, reason))?);
+    for user in &desired.users {
+        steps.push(planner.plan_user(user, caller).map_err(|reason| invalid_entry(file, &user.name, reason))?);
     }
-    for bucket in &wanted.buckets {
-        steps.push(planner.plan_bucket(bucket).map_err(|reason| at(file, &bucket.name, &reason))?);
+    for bucket in &desired.buckets {
+        steps.push(planner.plan_bucket(bucket).map_err(|reason| invalid_entry(file, &bucket.name, &reason))?);
     }
-    for group in &wanted.groups {
-        steps.push(planner.plan_group(group).map_err(|reason| at(file, &group.name, &reason))?);
+    for group in &desired.groups {
+        steps.push(planner.plan_group(group).map_err(|reason| invalid_entry(file, &group.name, &reason))?);
     }
-    for grant in &wanted.grants {
+    for grant in &desired.grants {
         steps.push(planner.plan_grant(grant, file)?);
     }
     Ok(steps)
@@ -38,7 +43,7 @@ pub(super) fn plan(wanted: &Wanted, file: &str, current: &Current, caller: &str)
 
 /// The state after the steps that are planned so far.
 struct Planner<'a> {
-    current: &'a Current,
+    current: &'a CurrentState,
     accounts: BTreeMap<String, Account>,
     /// Every bucket, with its number of grants.
     buckets: BTreeMap<String, u64>,
@@ -55,7 +60,7 @@ struct Account {
 }
 
 impl<'a> Planner<'a> {
-    fn new(current: &'a Current) -> Self {
+    fn new(current: &'a CurrentState) -> Self {
         let mut accounts = BTreeMap::new();
         for (name, user) in &current.users {
             accounts
@@ -78,7 +83,7 @@ impl<'a> Planner<'a> {
         self.accounts.get_mut(name).ok_or_else(|| format!("there is no user {name:?}"))
     }
 
-    fn plan_user(&mut self, user: &WantedUser, caller: &str) -> Result<Step, &'static str> {
+    fn plan_user(&mut self, user: &DesiredUser, caller: &str) -> Result<Step, &'static str> {
         let name = &user.name.value;
         let known = self.current.users.get(name);
         if user.enabled == Some(false) && name == caller {
@@ -104,7 +109,7 @@ impl<'a> Planner<'a> {
         Ok(Step::new(Kind::User, name, known.is_some(), changes))
     }
 
-    fn plan_bucket(&mut self, bucket: &WantedBucket) -> Result<Step, String> {
+    fn plan_bucket(&mut self, bucket: &DesiredBucket) -> Result<Step, String> {
         let name = &bucket.name.value;
         let known = self.current.buckets.get(name);
         let comes_with_user = known.is_none() && self.buckets.contains_key(name);
@@ -151,7 +156,7 @@ impl<'a> Planner<'a> {
         Ok(())
     }
 
-    fn plan_group(&mut self, group: &WantedGroup) -> Result<Step, String> {
+    fn plan_group(&mut self, group: &DesiredGroup) -> Result<Step, String> {
         let name = &group.name.value;
         let is_new = self.groups.insert(name.clone());
         if is_new && self.groups.len() as u64 > GROUPS_MAX {
@@ -172,8 +177,8 @@ impl<'a> Planner<'a> {
         Ok(Step::new(Kind::Group, name, !is_new, [(from != to).then_some(Change::Members { from, to })]))
     }
 
-    fn plan_grant(&mut self, grant: &WantedGrant, file: &str) -> Result<Step, Failure> {
-        let refuse = |reason: &str| Err(at(file, &grant.path, reason));
+    fn plan_grant(&mut self, grant: &DesiredGrant, file: &str) -> Result<Step, Failure> {
+        let refuse = |reason: &str| Err(invalid_entry(file, &grant.path, reason));
         let key = grant.key(file)?;
         let (from, to) = (self.current.grants.get(&key).copied().unwrap_or_default(), grant.rights);
         let (path, grantee) = key;
@@ -205,8 +210,8 @@ impl<'a> Planner<'a> {
     }
 }
 
-fn quota_change(from: Option<ByteCount>, wanted: Option<Quota>) -> Option<Change> {
-    let Quota(to) = wanted.filter(|wanted| wanted.0 != from)?;
+fn quota_change(from: Option<ByteCount>, desired: Option<Quota>) -> Option<Change> {
+    let Quota(to) = desired.filter(|desired| desired.0 != from)?;
     Some(Change::QuotaBytes { from: from.map(ByteCount::get), to: to.map(ByteCount::get) })
 }
 
@@ -225,7 +230,7 @@ mod tests {
             (name.to_owned(), wire::User { name: name.to_owned(), ..Default::default() }.try_into().unwrap())
         };
         let docs = wire::Bucket { owner: "ada".to_owned(), bucket_used_bytes: 5, ..Default::default() };
-        let current = Current {
+        let current = CurrentState {
             users: [user("ada"), user("bob")].into(),
             buckets: [("docs".to_owned(), docs.into())].into(),
             groups: [("team".to_owned(), ["ada".to_owned()].into())].into(),
@@ -233,7 +238,7 @@ mod tests {
             files: ["/docs/file".parse().unwrap()].into(),
             clusters: 2,
         };
-        plan(&Wanted::parse(text, "f")?, "f", &current, "ada")
+        plan(&DesiredState::parse(text, "f")?, "f", &current, "ada")
     }
 
     #[test]

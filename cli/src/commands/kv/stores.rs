@@ -76,7 +76,7 @@ pub(super) async fn create(context: &Context, args: CreateArgs) -> Result<(), Fa
     require_admin(&connection).await?;
     let store = match client.store_info(name).await {
         Ok(existing) => {
-            check_same(&existing, &options)?;
+            check_same_settings(&existing, &options)?;
             if args.dry_run {
                 return print_planned(console, name, &format!("keep store {name}, which has these settings"));
             }
@@ -100,7 +100,7 @@ pub(super) async fn create(context: &Context, args: CreateArgs) -> Result<(), Fa
 }
 
 /// Fails unless `existing` has the requested settings.
-fn check_same(existing: &StoreInfo, wanted: &StoreOptions) -> Result<(), Failure> {
+fn check_same_settings(existing: &StoreInfo, wanted: &StoreOptions) -> Result<(), Failure> {
     let differs = |wanted: &Option<String>, actual: &str| wanted.as_ref().is_some_and(|wanted| wanted != actual);
     let settings = [
         (existing.shards.len() != wanted.shards as usize, format!("--shards {}", existing.shards.len())),

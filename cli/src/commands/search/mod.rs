@@ -95,7 +95,7 @@ fn parse_criteria(context: &Context, args: &Args, text: &str) -> Result<(SearchQ
             .hint("give --newer the earlier time, for example --newer 30d --older 7d"));
     }
     let (size_min, size_max) = args.size.as_deref().map(human::size_range).transpose()?.unwrap_or_default();
-    let pattern = if context.is_literal() { common::glob::escape(text) } else { text.to_owned() };
+    let pattern = if context.is_glob_disabled() { common::glob::escape(text) } else { text.to_owned() };
     let name = match (args.regex, args.ignore_case) {
         (true, ignore_case) => Some(NameFilter::regex(text, ignore_case)?),
         (false, true) => Some(NameFilter::ignoring_case(&pattern)?),
@@ -116,7 +116,7 @@ fn show(context: &Context, args: &Args, entries: &[Entry], is_first: bool) -> Re
             console.raw(b"\0")?;
         }
     } else {
-        for line in list::lines(console, entries, args.long, true, is_first) {
+        for line in list::format_entries(console, entries, args.long, true, is_first) {
             console.line(&line)?;
         }
     }

@@ -6,12 +6,12 @@ use crate::connection::Connection;
 use crate::context::Context;
 use crate::output::failure::Failure;
 
-pub(super) struct Feed {
+pub(super) struct StatusFeed {
     context: Context,
     connection: Option<Connection>,
 }
 
-impl Feed {
+impl StatusFeed {
     pub(super) const fn new(context: Context) -> Self {
         Self { context, connection: None }
     }

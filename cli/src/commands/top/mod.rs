@@ -11,7 +11,7 @@ mod view;
 use crate::context::Context;
 use crate::output::console::Console;
 use crate::output::failure::Failure;
-use feed::Feed;
+use feed::StatusFeed;
 use view::{Line, Order};
 
 /// Shows a live view of health, load, space, nodes and repair.
@@ -36,7 +36,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     if console.is_screen() && !console.is_json() && !args.once {
         return screen::run(context).await;
     }
-    let report = Feed::new(context.clone()).status().await?;
+    let report = StatusFeed::new(context.clone()).status().await?;
     if console.is_json() {
         return console.document(&report.to_json(&[]));
     }

@@ -20,7 +20,7 @@ use ratatui::{DefaultTerminal, Frame};
 use tokio::sync::mpsc;
 use unicode_width::UnicodeWidthStr;
 
-use super::feed::Feed;
+use super::feed::StatusFeed;
 use super::throughput::{History, Throughput};
 use super::view::{self, Cell, Line, Order};
 use crate::context::Context;
@@ -42,19 +42,19 @@ pub(super) async fn run(context: &Context) -> Result<(), Failure> {
     let clock = &context.seams.clock;
     // Discards warnings, which would otherwise garble the screen.
     let silent = Console::to_writers(&context.options, Box::new(io::sink()), Box::new(io::sink()));
-    let feed = Feed::new(Context { console: silent, ..context.clone() });
+    let feed = StatusFeed::new(Context { console: silent, ..context.clone() });
     let mut updates = pin!(stream::unfold((feed, Duration::ZERO), |(mut feed, wait)| async move {
         clock.sleep(wait).await;
         Some((feed.status().await, (feed, PERIOD)))
     }));
     let mut terminal = Terminal::open()?;
-    let mut keys = keys();
+    let mut keys = spawn_key_reader();
     let mut screen = Screen { has_colour: context.console.has_colour(), since: clock.now(), ..Screen::default() };
     loop {
         terminal.0.draw(|frame| screen.draw(frame, clock.now())).map_err(|error| Failure::output(&error))?;
         tokio::select! {
             key = keys.recv() => match key {
-                Some(Ok(key)) => match screen.press(key) {
+                Some(Ok(key)) => match screen.handle_key(key) {
                     KeyAction::Quit => return Ok(()),
                     KeyAction::Interrupt => return Err(Failure::interrupted()),
                     KeyAction::Other => {}
@@ -90,7 +90,7 @@ impl Drop for Terminal {
 
 /// Reads the keyboard on a separate thread, because reading blocks. Events other than key presses only trigger a
 /// redraw.
-fn keys() -> mpsc::Receiver<io::Result<Option<KeyEvent>>> {
+fn spawn_key_reader() -> mpsc::Receiver<io::Result<Option<KeyEvent>>> {
     let (sender, keys) = mpsc::channel(KEYS_MAX);
     let next = || match event::poll(KEY_WAIT_MAX)? {
         true => event::read().map(Some),
@@ -155,7 +155,7 @@ impl Screen {
         Ok(())
     }
 
-    fn press(&mut self, key: Option<KeyEvent>) -> KeyAction {
+    fn handle_key(&mut self, key: Option<KeyEvent>) -> KeyAction {
         let Some(key) = key else {
             return KeyAction::Other;
         };
@@ -179,7 +179,7 @@ impl Screen {
 
     fn draw(&mut self, frame: &mut Frame<'_>, now: Instant) {
         let head = self.head(now, frame.area().width.into());
-        let rows = [Constraint::Length(number(head.len())), Constraint::Min(0), Constraint::Length(1)];
+        let rows = [Constraint::Length(saturating_u16(head.len())), Constraint::Min(0), Constraint::Length(1)];
         let [top, middle, bottom] = Layout::vertical(rows).areas(frame.area());
         self.draw_lines(frame, top, &head, 0);
         if let Some(report) = &self.report {
@@ -214,7 +214,7 @@ impl Screen {
         let span = |cell: &Cell| Span::styled(human::plain(&cell.text), self.style(cell.colour));
         let shown = lines.iter().take(area.height.into());
         let rows: Vec<Row<'_>> = shown.map(|line| line.iter().map(span).collect()).collect();
-        frame.render_widget(Paragraph::new(rows).scroll((0, number(left))), area);
+        frame.render_widget(Paragraph::new(rows).scroll((0, saturating_u16(left))), area);
     }
 
     fn style(&self, colour: Option<Colour>) -> Style {
@@ -231,7 +231,7 @@ impl Screen {
 }
 
 /// Converts a line or column count to the terminal's `u16`, saturating.
-fn number(count: usize) -> u16 {
+fn saturating_u16(count: usize) -> u16 {
     u16::try_from(count).unwrap_or(u16::MAX)
 }
 
@@ -250,7 +250,7 @@ mod tests {
     }
 
     /// Renders the screen at `now` on a terminal of this size.
-    fn shown(screen: &mut Screen, (width, height): (u16, u16), now: Instant) -> String {
+    fn render(screen: &mut Screen, (width, height): (u16, u16), now: Instant) -> String {
         let mut terminal = Terminal::new(TestBackend::new(width, height)).unwrap();
         terminal.draw(|frame| screen.draw(frame, now)).unwrap();
         let cells = terminal.backend().buffer().content();
@@ -259,7 +259,7 @@ mod tests {
     }
 
     /// An installation with the load figures that administrators see.
-    fn loaded() -> Installation {
+    fn installation_with_load() -> Installation {
         let mut installation = installation();
         let cluster = &mut installation.clusters[0];
         let load = |cpu_permille| Load {
@@ -282,17 +282,17 @@ mod tests {
     }
 
     fn press(screen: &mut Screen, code: KeyCode) -> KeyAction {
-        screen.press(Some(KeyEvent::new(code, KeyModifiers::NONE)))
+        screen.handle_key(Some(KeyEvent::new(code, KeyModifiers::NONE)))
     }
 
     #[test]
     fn small_terminal_shows_the_key_figures() {
         let mut screen = Screen::default();
-        screen.update(Ok(loaded().into()), at(1)).unwrap();
-        let mut more = loaded();
+        screen.update(Ok(installation_with_load().into()), at(1)).unwrap();
+        let mut more = installation_with_load();
         (more.size, more.files) = (ByteCount::mib(21), 13);
         screen.update(Ok(more.into()), at(3)).unwrap();
-        let text = shown(&mut screen, (80, 24), at(3));
+        let text = render(&mut screen, (80, 24), at(3));
         let lines: Vec<String> =
             text.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect();
         for line in [
@@ -310,41 +310,41 @@ mod tests {
             assert!(lines.iter().any(|shown| shown == line), "{line} in\n{text}");
         }
         assert!(lines.join(" ").contains("60 MiB to copy, 10 MiB/s, 6.0s left"), "{text}");
-        let wide = shown(&mut screen, (100, 24), at(3)).split_whitespace().collect::<Vec<_>>().join(" ");
+        let wide = render(&mut screen, (100, 24), at(3)).split_whitespace().collect::<Vec<_>>().join(" ");
         assert!(wide.contains("30% 95% 3 MiB 7 disk ok 11% 8 MiB 2.0 ms /disks/1"), "{wide}");
         // Scrolls to the lines that did not fit.
         press(&mut screen, KeyCode::End);
-        let end = shown(&mut screen, (80, 10), at(3));
+        let end = render(&mut screen, (80, 10), at(3));
         assert!(end.contains("alpha-3 ") && !end.contains("CLUSTER"), "{end}");
         for size in [(1, 1), (10, 2), (20, 5), (300, 100)] {
-            shown(&mut screen, size, at(3));
+            render(&mut screen, size, at(3));
         }
     }
 
     #[test]
     fn nodes_are_sorted_and_scrolled() {
         let mut screen = Screen::default();
-        screen.update(Ok(loaded().into()), at(1)).unwrap();
+        screen.update(Ok(installation_with_load().into()), at(1)).unwrap();
         let first = |text: &str| {
             let nodes = ["alpha-1 ", "alpha-2 ", "alpha-3 "];
             let (_, below) = text.split_once("NODE").unwrap();
             nodes.into_iter().min_by_key(|name| below.find(name).unwrap_or(usize::MAX)).unwrap().trim_end().to_owned()
         };
-        assert_eq!(first(&shown(&mut screen, (100, 40), at(1))), "alpha-1");
+        assert_eq!(first(&render(&mut screen, (100, 40), at(1))), "alpha-1");
         press(&mut screen, KeyCode::Char('s'));
         press(&mut screen, KeyCode::Char('s'));
-        assert_eq!(first(&shown(&mut screen, (100, 40), at(1))), "alpha-2", "by CPU");
+        assert_eq!(first(&render(&mut screen, (100, 40), at(1))), "alpha-2", "by CPU");
         press(&mut screen, KeyCode::Down);
         press(&mut screen, KeyCode::Right);
-        shown(&mut screen, (100, 40), at(1));
+        render(&mut screen, (100, 40), at(1));
         assert_eq!((screen.top, screen.left), (0, 0), "everything fits");
         press(&mut screen, KeyCode::PageDown);
         press(&mut screen, KeyCode::Right);
-        shown(&mut screen, (40, 10), at(1));
+        render(&mut screen, (40, 10), at(1));
         assert!(screen.top > 0 && screen.left > 0);
         assert_eq!(press(&mut screen, KeyCode::Esc), KeyAction::Quit);
         let interrupt = KeyEvent::new(KeyCode::Char('c'), KeyModifiers::CONTROL);
-        assert_eq!(screen.press(Some(interrupt)), KeyAction::Interrupt);
+        assert_eq!(screen.handle_key(Some(interrupt)), KeyAction::Interrupt);
     }
 
     #[test]
@@ -352,19 +352,19 @@ mod tests {
         let mut screen = Screen { since: at(0), ..Screen::default() };
         press(&mut screen, KeyCode::End);
         press(&mut screen, KeyCode::Down);
-        assert!(shown(&mut screen, (80, 24), at(1)).starts_with("waiting for the supernodes\n"));
+        assert!(render(&mut screen, (80, 24), at(1)).starts_with("waiting for the supernodes\n"));
         let silent = || Failure::of(ErrorCode::Unreachable, "no server answers");
         screen.update(Err(silent()), at(12)).unwrap();
-        let text = shown(&mut screen, (80, 24), at(12));
+        let text = render(&mut screen, (80, 24), at(12));
         assert!(text.starts_with("no answer for 12s, trying again: no server answers\n"), "{text}");
         screen.update(Ok(installation().into()), at(13)).unwrap();
         screen.update(Err(silent()), at(25)).unwrap();
-        let text = shown(&mut screen, (80, 24), at(33));
+        let text = render(&mut screen, (80, 24), at(33));
         assert!(text.contains("healthy") && text.contains("no answer for 20s"), "{text}");
         // Only administrators see the load.
         assert!(text.contains("alpha-3 ") && !text.contains("CPU"), "{text}");
         screen.update(Ok(installation().into()), at(34)).unwrap();
-        assert!(!shown(&mut screen, (80, 24), at(34)).contains("no answer"));
+        assert!(!render(&mut screen, (80, 24), at(34)).contains("no answer"));
         assert!(screen.update(Err(Failure::of(ErrorCode::Denied, "no")), at(35)).is_err());
     }
 }

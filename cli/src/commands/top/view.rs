@@ -68,7 +68,7 @@ fn coloured(colour: Colour, text: impl Into<String>) -> Cell {
 /// One line with the health, the stored data and the current activity.
 pub(super) fn headline(report: &Report, throughput: Option<Throughput>) -> Line {
     let (health, _) = report.assess();
-    let mut text = format!("  {}", status::contents(&report.installation));
+    let mut text = format!("  {}", status::summarize_contents(&report.installation));
     if let Some(throughput) = throughput {
         text.push_str(&format!(", {throughput}"));
     }
@@ -85,11 +85,11 @@ pub(super) fn body(report: &Report, order: Order, width: usize) -> Vec<Line> {
         let marks = std::iter::once("  - ").chain(std::iter::repeat("    "));
         lines.extend(wrapped.into_iter().zip(marks).map(|(text, mark)| vec![plain(format!("{mark}{text}"))]));
     }
-    let sees_load = status::is_for_administrators(installation);
+    let sees_load = status::has_admin_details(installation);
     lines.push(Line::new());
-    lines.extend(table(clusters(installation, sees_load)));
+    lines.extend(table(cluster_table(installation, sees_load)));
     lines.push(Line::new());
-    lines.extend(table(nodes(installation, order, sees_load)));
+    lines.extend(table(node_table(installation, order, sees_load)));
     lines
 }
 
@@ -135,7 +135,7 @@ fn headings(first: &[&str], sees_load: bool, last: &[&str]) -> Line {
     [first, load, last].concat().into_iter().map(plain).collect()
 }
 
-fn clusters(installation: &Installation, sees_load: bool) -> Vec<Line> {
+fn cluster_table(installation: &Installation, sees_load: bool) -> Vec<Line> {
     let last: &[&str] = if sees_load { &["UPLOADS", "MISSING", "QUEUE"] } else { &[] };
     let mut rows = vec![headings(&["CLUSTER", "LEADER"], sees_load, last)];
     let leader = |leader: &Option<String>| match leader {
@@ -145,15 +145,15 @@ fn clusters(installation: &Installation, sees_load: bool) -> Vec<Line> {
     let mut names = vec![plain("names"), leader(&installation.names.leader)];
     if sees_load {
         names.extend(std::iter::repeat_n(plain(""), LOAD_HEADINGS.len() + last.len() - 1));
-        names.push(backlog(installation.requests_queued));
+        names.push(backlog_cell(installation.requests_queued));
     }
     rows.push(names);
     for cluster in &installation.clusters {
         let mut row = vec![plain(&cluster.name), leader(&cluster.leader)];
         if sees_load {
-            row.extend(load(&cluster.load));
+            row.extend(load_cells(&cluster.load));
             row.push(plain(cluster.uploads_open.to_string()));
-            row.extend([cluster.under_replicated_chunks, cluster.load.requests_queued].map(backlog));
+            row.extend([cluster.under_replicated_chunks, cluster.load.requests_queued].map(backlog_cell));
         }
         rows.push(row);
     }
@@ -161,19 +161,19 @@ fn clusters(installation: &Installation, sees_load: bool) -> Vec<Line> {
 }
 
 /// Formats a count that should be 0: under-replicated chunks, or queued requests.
-fn backlog(count: u64) -> Cell {
+fn backlog_cell(count: u64) -> Cell {
     match count {
         0 => plain("0"),
         _ => coloured(Colour::Yellow, count.to_string()),
     }
 }
 
-fn load(load: &Load) -> [Cell; 5] {
+fn load_cells(load: &Load) -> [Cell; 5] {
     [
-        used(load.used, load.capacity),
+        usage_cell(load.used, load.capacity),
         plain(load.free.to_string()),
-        busy(load.cpu_permille),
-        busy(load.memory_permille),
+        utilization_cell(load.cpu_permille),
+        utilization_cell(load.memory_permille),
         plain(load.in_flight.to_string()),
     ]
 }
@@ -185,23 +185,23 @@ const fn used_permille(used: ByteCount, capacity: ByteCount) -> u64 {
     }
 }
 
-fn used(used: ByteCount, capacity: ByteCount) -> Cell {
+fn usage_cell(used: ByteCount, capacity: ByteCount) -> Cell {
     let permille = used_permille(used, capacity);
     let colour = (permille > FULL_PERMILLE).then_some(Colour::Yellow);
     Cell { text: format!("{}%", permille / 10), colour }
 }
 
-fn busy(permille: u32) -> Cell {
+fn utilization_cell(permille: u32) -> Cell {
     let colour = (permille > BUSY_PERMILLE).then_some(Colour::Yellow);
     Cell { text: format!("{}%", permille / 10), colour }
 }
 
-fn nodes(installation: &Installation, order: Order, sees_load: bool) -> Vec<Line> {
+fn node_table(installation: &Installation, order: Order, sees_load: bool) -> Vec<Line> {
     let last: &[&str] = if sees_load { &["FSYNC", "QUEUE", "PATH"] } else { &[] };
     let mut rows = vec![headings(&["NODE", "CLUSTER", "STATE", "ROLE"], sees_load, last)];
     let names = &installation.names;
     for member in &names.members {
-        rows.push(node(&NodeInfo::of_supernode(member), &names.name, names.leader.as_ref()));
+        rows.push(node_row(&NodeInfo::of_supernode(member), &names.name, names.leader.as_ref()));
     }
     let mut all: Vec<(&ClusterState, &NodeInfo)> = installation
         .clusters
@@ -210,29 +210,29 @@ fn nodes(installation: &Installation, order: Order, sees_load: bool) -> Vec<Line
         .collect();
     all.sort_by_key(|(_, node)| std::cmp::Reverse(order.key(&node.load)));
     for (cluster, info) in all {
-        let mut row = node(info, &cluster.name, cluster.leader.as_ref());
+        let mut row = node_row(info, &cluster.name, cluster.leader.as_ref());
         if sees_load {
-            row.extend(load(&info.load));
-            row.extend([plain(""), backlog(info.load.requests_queued)]);
+            row.extend(load_cells(&info.load));
+            row.extend([plain(""), backlog_cell(info.load.requests_queued)]);
         }
         rows.push(row);
-        rows.extend(info.disks.iter().filter(|_| sees_load).map(disk));
+        rows.extend(info.disks.iter().filter(|_| sees_load).map(disk_row));
     }
     rows
 }
 
-fn node(node: &NodeInfo, cluster: &str, leader: Option<&String>) -> Line {
+fn node_row(node: &NodeInfo, cluster: &str, leader: Option<&String>) -> Line {
     let state = match (node.state, node.member.replication) {
         // The node serves data, but its replica of the metadata may lag.
         (NodeState::Live, Replication::UpToDate) => plain("live"),
-        (NodeState::Live, other) => coloured(Colour::Yellow, replication(other, &node.member)),
+        (NodeState::Live, other) => coloured(Colour::Yellow, describe_replication(other, &node.member)),
         (state @ (NodeState::Dead | NodeState::Gone), _) => coloured(Colour::Red, human::word(&state)),
         (state, _) => coloured(Colour::Yellow, human::word(&state)),
     };
     vec![plain(&node.member.name), plain(cluster), state, plain(node.member.role(leader))]
 }
 
-fn replication(replication: Replication, member: &Member) -> String {
+fn describe_replication(replication: Replication, member: &Member) -> String {
     match (replication, member.lag_entries) {
         (Replication::CatchingUp, Some(lag)) => format!("{lag} behind"),
         (other, _) => human::word(&other),
@@ -240,7 +240,7 @@ fn replication(replication: Replication, member: &Member) -> String {
 }
 
 /// Formats the row of a disk, which is shown below its node. The path comes last, because it may be long.
-fn disk(disk: &DiskInfo) -> Line {
+fn disk_row(disk: &DiskInfo) -> Line {
     let state = match (disk.draining, disk.refuses_because.is_empty()) {
         (true, _) if disk.copies == 0 => coloured(Colour::Yellow, "drained"),
         (true, _) => coloured(Colour::Yellow, "draining"),
@@ -253,7 +253,7 @@ fn disk(disk: &DiskInfo) -> Line {
         plain(""),
         state,
         plain(""),
-        used(disk.used, disk.capacity),
+        usage_cell(disk.used, disk.capacity),
         plain(disk.free.to_string()),
         plain(""),
         plain(""),

@@ -20,7 +20,7 @@ use crate::transfer::resume::ResumeStates;
 use crate::transfer::send::send_one;
 use crate::transfer::stdin::StdinOptions;
 use crate::transfer::upload_plan::Item;
-use crate::transfer::walk::{Found, Kind};
+use crate::transfer::walk::{Kind, LocalEntry};
 use crate::transfer::{attributes, symlink};
 use client::download::{DownloadOptions, DownloadReport};
 use client::names::DeleteOptions;
@@ -29,7 +29,7 @@ use client::{Client, Progress};
 
 /// The result of a step.
 #[derive(Debug, Default)]
-pub(crate) struct Applied {
+pub(crate) struct StepResult {
     /// The bytes that were sent or received.
     pub(crate) transferred: u64,
     pub(crate) download: Option<DownloadReport>,
@@ -46,7 +46,7 @@ pub(crate) struct Executor<'a> {
 }
 
 impl Executor<'_> {
-    pub(crate) async fn apply(&self, step: &Step, progress: Progress) -> Result<Applied, Failure> {
+    pub(crate) async fn apply(&self, step: &Step, progress: Progress) -> Result<StepResult, Failure> {
         let local = self.roots.local_path(step.difference.relative());
         let remote = self.roots.remote_path(step.difference.relative());
         match (step.action, self.roots.direction) {
@@ -57,10 +57,16 @@ impl Executor<'_> {
             (Action::Delete, Direction::Up) => self.delete_remote(step, &remote?).await?,
             (Action::Delete, Direction::Down) => self.delete_local(step, &local)?,
         }
-        Ok(Applied::default())
+        Ok(StepResult::default())
     }
 
-    async fn upload(&self, step: &Step, local: &Path, to: RemotePath, progress: Progress) -> Result<Applied, Failure> {
+    async fn upload(
+        &self,
+        step: &Step,
+        local: &Path,
+        to: RemotePath,
+        progress: Progress,
+    ) -> Result<StepResult, Failure> {
         let mut options = UploadOptions { progress, shutdown: self.context.shutdown.clone(), ..Default::default() };
         let details = if step.kind == Kind::Link {
             symlink::upload(self.client, local, &to, options).await?
@@ -70,7 +76,7 @@ impl Executor<'_> {
             let item = Item { local: Some(local.to_owned()), to, only_changes };
             Box::pin(send_one(self.client, &self.states, &item, StdinOptions::default(), options)).await?
         };
-        Ok(Applied { transferred: details.receipt.sent.get(), download: None })
+        Ok(StepResult { transferred: details.receipt.sent.get(), download: None })
     }
 
     async fn download(
@@ -79,7 +85,7 @@ impl Executor<'_> {
         from: &RemotePath,
         local: &Path,
         progress: Progress,
-    ) -> Result<Applied, Failure> {
+    ) -> Result<StepResult, Failure> {
         let shutdown = self.context.shutdown.clone();
         let options = DownloadOptions { resume: self.resume, progress, shutdown, ..DownloadOptions::default() };
         let report = if step.kind == Kind::Link {
@@ -99,7 +105,10 @@ impl Executor<'_> {
         if let Err(failure) = self.target.restore(local, &metadata) {
             self.context.console.warn(&failure.message);
         }
-        Ok(Applied { transferred: report.delivered.get().saturating_sub(report.resumed.get()), download: Some(report) })
+        Ok(StepResult {
+            transferred: report.delivered.get().saturating_sub(report.resumed.get()),
+            download: Some(report),
+        })
     }
 
     async fn write_remote_directory(&self, step: &Step, path: &RemotePath) -> Result<(), Failure> {
@@ -135,7 +144,7 @@ impl Executor<'_> {
         // differs only in case.
         if step.kind != Kind::Directory
             && let (Some(scanned), Ok(now)) = (&step.difference.local, path.symlink_metadata())
-            && *scanned != Found::new(step.kind, scanned.relative.clone(), &now)
+            && *scanned != LocalEntry::new(step.kind, scanned.relative.clone(), &now)
         {
             let message = format!("{} changed during the sync, and was not deleted", path.display());
             return Err(

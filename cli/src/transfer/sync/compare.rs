@@ -18,13 +18,13 @@ use proto::error::ErrorCode;
 use tokio::runtime::Handle;
 
 use super::roots::{Direction, Roots, is_below};
-use super::scan::{self, Pair, ScanOptions, Stored};
+use super::scan::{self, Pair, RemoteEntry, ScanOptions};
 use crate::context::Context;
 use crate::output::failure::Failure;
 use crate::output::progress::{ProgressDisplay, Reading};
-use crate::transfer::attributes::LeftOut;
-use crate::transfer::spool::{Spool, SpoolPlace};
-use crate::transfer::walk::{Found, Kind};
+use crate::transfer::attributes::SkippedCounts;
+use crate::transfer::spool::{Spool, SpoolStorage};
+use crate::transfer::walk::{Kind, LocalEntry};
 use client::Client;
 
 /// File systems that round timestamps have resolutions from 100 ns (NTFS) to 2 s (FAT).
@@ -54,9 +54,9 @@ pub(crate) enum Reason {
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Difference {
     #[prost(message, optional, tag = "1")]
-    pub(super) local: Option<Found>,
+    pub(super) local: Option<LocalEntry>,
     #[prost(message, optional, tag = "2")]
-    pub(super) remote: Option<Stored>,
+    pub(super) remote: Option<RemoteEntry>,
     #[prost(enumeration = "Reason", tag = "3")]
     pub(crate) reason: i32,
     /// The code, the message and the hint of a failure; otherwise empty.
@@ -72,10 +72,10 @@ impl Difference {
 
     /// The kinds in the source and in the destination.
     pub(crate) fn kinds(&self, direction: Direction) -> (Option<Kind>, Option<Kind>) {
-        direction.order(self.local.as_ref().map(Found::kind), self.remote.as_ref().map(Stored::kind))
+        direction.order(self.local.as_ref().map(LocalEntry::kind), self.remote.as_ref().map(RemoteEntry::kind))
     }
 
-    pub(super) fn failed(self, Failure { code, message, hint, .. }: Failure) -> Self {
+    pub(super) fn with_failure(self, Failure { code, message, hint, .. }: Failure) -> Self {
         Self { reason: Reason::Failed.into(), failure: vec![code.to_string(), message, hint], ..self }
     }
 
@@ -94,7 +94,7 @@ pub(crate) struct Comparison {
     /// The relative paths of the selected files and links in the source.
     pub(super) source_files: Spool<String>,
     pub(super) has_failures: bool,
-    pub(crate) left_out: LeftOut,
+    pub(crate) left_out: SkippedCounts,
 }
 
 /// Compares files of equal size by content if `checksum` is set, and otherwise by time.
@@ -133,9 +133,9 @@ impl Comparer {
     fn compare_all(
         &self,
         pairs: impl Iterator<Item = Result<Pair, Failure>>,
-        left_out: LeftOut,
+        left_out: SkippedCounts,
     ) -> Result<Comparison, Failure> {
-        let place = SpoolPlace::of(&self.context);
+        let place = SpoolStorage::from_context(&self.context);
         let (differences, source_files) = (Spool::new(&place), Spool::new(&place));
         let mut all = Comparison { differences, unchanged: 0, source_files, has_failures: false, left_out };
         let mut ignored = None::<String>;
@@ -160,7 +160,7 @@ impl Comparer {
                 Ok(Some(reason)) => all.differences.push(&Difference { reason: reason.into(), ..pair })?,
                 Err(failure) => {
                     all.has_failures = true;
-                    all.differences.push(&pair.failed(failure))?;
+                    all.differences.push(&pair.with_failure(failure))?;
                 }
             }
         }
@@ -168,7 +168,7 @@ impl Comparer {
     }
 
     fn compare(&self, pair: &Difference) -> Result<Option<Reason>, Failure> {
-        if let Some(failure) = pair.local.as_ref().and_then(Found::failure) {
+        if let Some(failure) = pair.local.as_ref().and_then(LocalEntry::failure) {
             return Err(failure);
         }
         // Include patterns select only files. Directories are created as those files need them.
@@ -189,7 +189,7 @@ impl Comparer {
         })
     }
 
-    fn compare_data(&self, local: &Found, remote: &Stored) -> Result<Option<Reason>, Failure> {
+    fn compare_data(&self, local: &LocalEntry, remote: &RemoteEntry) -> Result<Option<Reason>, Failure> {
         let Some(size) = local.size else { return Ok(None) };
         if size != remote.size {
             return Ok(Some(Reason::Size));
@@ -208,7 +208,7 @@ impl Comparer {
         Ok((!self.has_same_content(local, remote)?).then_some(Reason::Content))
     }
 
-    fn modes_differ(&self, local: &Found, remote: &Stored) -> bool {
+    fn modes_differ(&self, local: &LocalEntry, remote: &RemoteEntry) -> bool {
         let has_source_mode = self.roots.direction == Direction::Up || remote.mode.is_some();
         match local.kind() {
             Kind::File | Kind::Directory if self.options.preserve && has_source_mode => remote.mode != Some(local.mode),
@@ -217,7 +217,7 @@ impl Comparer {
         }
     }
 
-    fn has_same_content(&self, local: &Found, remote: &Stored) -> Result<bool, Failure> {
+    fn has_same_content(&self, local: &LocalEntry, remote: &RemoteEntry) -> Result<bool, Failure> {
         let path = self.roots.local_path(&local.relative);
         let hash = self.hash(&path, local.kind()).map_err(|error| Failure::local("cannot read", &path, &error))?;
         if let Some(digest) = &remote.digest {

@@ -12,8 +12,8 @@ use super::compare::{Comparison, Difference, Reason};
 use super::roots::{Direction, Roots, is_below};
 use crate::output::failure::Failure;
 use crate::transfer::name_collisions;
-use crate::transfer::parallel::{Expected, Job};
-use crate::transfer::spool::{Spool, SpoolPlace};
+use crate::transfer::parallel::{Job, TransferTotals};
+use crate::transfer::spool::{Spool, SpoolStorage};
 use crate::transfer::walk::Kind;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -90,7 +90,7 @@ impl Phase {
 #[derive(Debug)]
 pub(crate) struct Steps {
     pub(crate) phase: Phase,
-    pub(crate) expected: Arc<Expected>,
+    pub(crate) expected: Arc<TransferTotals>,
     differences: Spool<Difference>,
 }
 
@@ -104,11 +104,11 @@ impl Steps {
 }
 
 /// Returns the phases that have steps, in order. With `delete`, entries that the source lacks are deleted.
-pub(crate) fn make(
+pub(crate) fn build_phases(
     roots: &Roots,
     comparison: &Comparison,
     delete: bool,
-    place: &SpoolPlace,
+    place: &SpoolStorage,
 ) -> Result<Vec<Steps>, Failure> {
     let phases = Phase::ALL.map(|phase| Steps { phase, expected: Arc::default(), differences: Spool::new(place) });
     let deletes = delete && !comparison.has_failures;
@@ -119,7 +119,7 @@ pub(crate) fn make(
     planner.close_directories("")?;
     let mut phases = planner.phases;
     phases.retain(|steps| steps.differences.count() > 0);
-    phases.iter().for_each(|steps| steps.expected.complete());
+    phases.iter().for_each(|steps| steps.expected.mark_complete());
     if comparison.source_files.count() == 0 && phases.iter().any(|steps| steps.phase.deletes()) {
         let (source, destination) = roots.ordered_names("");
         let message = format!("refusing to delete the content of {destination}: {source} has no selected files");
@@ -216,7 +216,7 @@ impl Planner<'_> {
     fn refuse(&mut self, difference: Difference, why: &str, hint: &str) -> Result<(), Failure> {
         self.refused = Some(difference.relative().to_owned());
         let message = format!("{} cannot be replaced: {why}", self.roots.ordered_names(difference.relative()).1);
-        self.write(difference.failed(Failure::of(ErrorCode::Exists, message).hint(hint)))
+        self.write(difference.with_failure(Failure::of(ErrorCode::Exists, message).hint(hint)))
     }
 
     fn push(&self, phase: Phase, difference: Difference) -> Result<(), Failure> {

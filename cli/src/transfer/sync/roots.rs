@@ -10,7 +10,7 @@ use proto::error::ErrorCode;
 use crate::output::failure::Failure;
 use crate::transfer::destination::{self, DestinationKind};
 use crate::transfer::remote::Remote;
-use crate::transfer::walk::{RENAME_HINT, own_name};
+use crate::transfer::walk::{RENAME_HINT, base_name};
 use crate::transfer::{local_target, rights, symlink};
 use client::Client;
 use client::access::Rights;
@@ -67,10 +67,10 @@ impl Roots {
 
     async fn find_up(client: &Client, local: &Path, to: &Remote) -> Result<Self, Failure> {
         let found = local.metadata().map_err(|error| Failure::local("cannot read", local, &error))?;
-        let remote = if to.directory { to.path.join(&own_name(local)?)? } else { to.path.clone() };
+        let remote = if to.directory { to.path.join(&base_name(local)?)? } else { to.path.clone() };
         destination::check_remote(client, &remote, !found.is_dir()).await?;
         let remote_entry = destination::find(client, &remote).await?;
-        if remote_entry.is_none() && rights::is_blind(client, &remote, Rights::WRITE).await? {
+        if remote_entry.is_none() && rights::has_right_without_stat(client, &remote, Rights::WRITE).await? {
             let message = format!("comparing files with {remote} needs the right list");
             return Err(Failure::of(ErrorCode::Denied, message).at(remote.as_str()));
         }
@@ -81,16 +81,16 @@ impl Roots {
         let remote = from.path.clone();
         let entry = client.stat(&remote).await.map_err(|error| Failure::from(error).at(remote.as_str()))?;
         if symlink::is_link(&entry) {
-            return Err(symlink::not_a_source(&remote));
+            return Err(symlink::link_source_error(&remote));
         }
         if from.directory && entry.is_file() {
             return Err(destination::not_a_directory(remote.as_str()));
         }
         let mut local = PathBuf::from(to);
-        if destination::meaning(to, false)? == DestinationKind::Into {
+        if destination::classify(to, false)? == DestinationKind::Into {
             local.extend(remote.name());
             if local.is_symlink() {
-                return Err(local_target::not_followed(&local));
+                return Err(local_target::link_not_followed(&local));
             }
         }
         destination::check_local(&local, DestinationKind::As, entry.is_file())?;

@@ -14,12 +14,12 @@ use super::roots::{Direction, Roots};
 use crate::context::Context;
 use crate::output::failure::Failure;
 use crate::output::progress::ProgressDisplay;
-use crate::transfer::attributes::{self, LeftOut};
+use crate::transfer::attributes::{self, SkippedCounts};
 use crate::transfer::glob::Selection;
-use crate::transfer::parallel::Expected;
+use crate::transfer::parallel::TransferTotals;
 use crate::transfer::sorter::{Sorted, Sorter};
-use crate::transfer::spool::SpoolPlace;
-use crate::transfer::walk::{Found, Kind, Links, Walk};
+use crate::transfer::spool::SpoolStorage;
+use crate::transfer::walk::{Kind, Links, LocalEntry, Walk};
 use crate::transfer::{destination, resume, symlink, upload_plan};
 use client::Client;
 use client::names::{Entry, ListOptions};
@@ -40,7 +40,7 @@ pub(crate) struct ScanOptions {
 
 /// A remote entry.
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct Stored {
+pub(crate) struct RemoteEntry {
     #[prost(string, tag = "1")]
     pub(super) relative: String,
     #[prost(enumeration = "Kind", tag = "2")]
@@ -64,7 +64,7 @@ pub(crate) struct Stored {
     pub(super) digest: Option<Vec<u8>>,
 }
 
-impl Stored {
+impl RemoteEntry {
     fn new(kind: Kind, relative: &str, entry: &Entry) -> Self {
         Self {
             relative: relative.to_owned(),
@@ -87,7 +87,7 @@ pub(super) fn modified_nanos(entry: &Entry) -> i64 {
 }
 
 /// The entries at one path. At least one exists.
-pub(super) type Pair = (Option<Found>, Option<Stored>);
+pub(super) type Pair = (Option<LocalEntry>, Option<RemoteEntry>);
 
 /// Sorts `a/b` before `a.b`. Neither the local walk nor the remote listing has this order.
 fn sort_key(relative: &str) -> impl Iterator<Item = u8> {
@@ -100,13 +100,13 @@ pub(super) async fn run(
     client: &Client,
     roots: &Roots,
     options: &ScanOptions,
-) -> Result<(impl Iterator<Item = Result<Pair, Failure>> + use<>, LeftOut), Failure> {
+) -> Result<(impl Iterator<Item = Result<Pair, Failure>> + use<>, SkippedCounts), Failure> {
     let scan = Arc::new(Scan {
         context: context.clone(),
         roots: roots.clone(),
         selection: Selection::new(&options.include, &options.exclude)?,
         preserve: options.preserve,
-        found: Expected::default(),
+        found: TransferTotals::default(),
     });
     let (shown, walked) = (Arc::clone(&scan), Arc::clone(&scan));
     let _display = ProgressDisplay::start(&context.console, &context.seams.clock, move || shown.found.reading());
@@ -116,7 +116,7 @@ pub(super) async fn run(
     Ok((pairs(local, remote), roots.direction.order(local_left_out, remote_left_out).0))
 }
 
-fn pairs(local: Sorted<Found>, remote: Sorted<Stored>) -> impl Iterator<Item = Result<Pair, Failure>> {
+fn pairs(local: Sorted<LocalEntry>, remote: Sorted<RemoteEntry>) -> impl Iterator<Item = Result<Pair, Failure>> {
     let (mut local, mut remote) = (local.peekable(), remote.peekable());
     std::iter::from_fn(move || {
         let order = match (local.peek(), remote.peek()) {
@@ -135,15 +135,15 @@ struct Scan {
     selection: Selection,
     preserve: bool,
     /// Counts the entries of both sides.
-    found: Expected,
+    found: TransferTotals,
 }
 
 impl Scan {
-    fn walk(&self) -> Result<(Sorted<Found>, LeftOut), Failure> {
-        let (root, place) = (&self.roots.local, &SpoolPlace::of(&self.context));
-        let states = resume::directory(&self.context).and_then(|states| upload_plan::below(root, &states));
-        let (mut sorter, mut left_out) = (Sorter::new(place), LeftOut::default());
-        let mut see = |mut found: Found| {
+    fn walk(&self) -> Result<(Sorted<LocalEntry>, SkippedCounts), Failure> {
+        let (root, place) = (&self.roots.local, &SpoolStorage::from_context(&self.context));
+        let states = resume::directory(&self.context).and_then(|states| upload_plan::relative_path(root, &states));
+        let (mut sorter, mut left_out) = (Sorter::new(place), SkippedCounts::default());
+        let mut see = |mut found: LocalEntry| {
             if self.context.shutdown.is_triggered() {
                 return Err(Failure::interrupted());
             }
@@ -159,24 +159,25 @@ impl Scan {
                 let links = if self.preserve { Links::Keep } else { Links::Skip };
                 left_out = Walk { root, selection: &self.selection, links, reports_all: true, place }.run(&mut see)?;
             }
-            Some(found) => see(Found::new(Kind::File, String::new(), found))?,
+            Some(found) => see(LocalEntry::new(Kind::File, String::new(), found))?,
             None => {}
         }
         Ok((sorter.sorted()?, left_out))
     }
 
-    async fn list(&self, client: &Client) -> Result<(Sorted<Stored>, LeftOut), Failure> {
-        let (mut sorter, mut left_out) = (Sorter::new(&SpoolPlace::of(&self.context)), LeftOut::default());
+    async fn list(&self, client: &Client) -> Result<(Sorted<RemoteEntry>, SkippedCounts), Failure> {
+        let (mut sorter, mut left_out) =
+            (Sorter::new(&SpoolStorage::from_context(&self.context)), SkippedCounts::default());
         let mut see = |relative: &str, entry: &Entry| {
             let (kind, is_selected) = match symlink::is_link(entry) {
-                true => (Kind::Link, self.preserve && self.selection.takes(relative)),
-                false if entry.is_file() => (Kind::File, self.selection.takes(relative)),
+                true => (Kind::Link, self.preserve && self.selection.selects(relative)),
+                false if entry.is_file() => (Kind::File, self.selection.selects(relative)),
                 false => (Kind::Directory, !self.selection.excludes_directory(relative)),
             };
             left_out.symbolic_links += u64::from(kind == Kind::Link && !self.preserve);
             let kind = if is_selected || relative.is_empty() { kind } else { Kind::Skipped };
             self.found.add(None);
-            sorter.push(sort_key(relative).collect::<Vec<u8>>(), &Stored::new(kind, relative, entry))
+            sorter.push(sort_key(relative).collect::<Vec<u8>>(), &RemoteEntry::new(kind, relative, entry))
         };
         let (root, entry) = (&self.roots.remote, self.roots.remote_entry.as_ref());
         entry.map(|entry| see("", entry)).transpose()?;

@@ -25,8 +25,8 @@ pub use writer::{ChunkBuffer, ChunkWriter, StoredChunk};
 
 use super::failed_upload::{self, FailedUpload};
 use super::plan_cache::PlanCache;
-use super::seal::{self, Sealed};
-use super::send::{Sending, StoredChunks};
+use super::seal::{self, SealOutcome};
+use super::send::{ChunkSender, StoredChunks};
 use super::session::{OpenedUpload, UploadOutcome};
 use super::{Checkpoint, UploadReceipt, plans, resend};
 use crate::client::Client;
@@ -132,7 +132,7 @@ impl ChunkedUpload {
     /// Returns a writer for the next `length` bytes, or for an unknown number of bytes if `length` is `None`.
     pub fn writer(&self, length: Option<u64>) -> ChunkWriter {
         let (first, end) = (self.index_at(self.offset), length.map(|length| self.offset.saturating_add(length)));
-        let sending = self.sending(end.or(self.header.options.size), (0..first).collect());
+        let sending = self.start_sender(end.or(self.header.options.size), (0..first).collect());
         ChunkWriter { sending, index: first, incomplete: self.chunks.stored.get(&first).cloned() }
     }
 
@@ -172,7 +172,8 @@ impl ChunkedUpload {
             let content = content.ok_or_else(|| {
                 refusal(Kind::Conflict, ErrorCode::UploadOffset, "the upload is incomplete or has ended")
             })?;
-            let (sending, session) = (self.sending(Some(content.size), (0..content.chunks).collect()), &self.session);
+            let (sending, session) =
+                (self.start_sender(Some(content.size), (0..content.chunks).collect()), &self.session);
             match resend::seal_until_done(&sending, &mut self.chunks, content, None).await {
                 Ok(publication) => {
                     if resumable {
@@ -222,11 +223,11 @@ impl ChunkedUpload {
         (offset / self.session.chunk_bytes).min(proto::CHUNKS_PER_VERSION_MAX.into()) as u32
     }
 
-    fn sending(&self, size: Option<u64>, stored: BTreeSet<u32>) -> Sending {
+    fn start_sender(&self, size: Option<u64>, stored: BTreeSet<u32>) -> ChunkSender {
         let plans =
             plans::start(&self.session, PlanCache::new(self.session.chunk_bytes, size, PLANS_AHEAD_MAX, stored));
         let session = Arc::clone(&self.session);
-        Sending {
+        ChunkSender {
             session,
             plans,
             progress: Progress::new(),
@@ -246,9 +247,9 @@ async fn is_published(session: &Arc<OpenedUpload>, outcome: UploadOutcome) -> Re
         UploadOutcome::Open => match plans::register(session).await {
             Err(error) if error.error_code() == ErrorCode::UploadEnded => {
                 match seal::ask_outcome(session, OUTCOME_WAIT).await? {
-                    Some(Sealed::Published(_)) => return Ok(true),
-                    Some(Sealed::Refused { message, .. }) => message,
-                    Some(Sealed::Abandoned | Sealed::Need(_)) => "it has expired".to_owned(),
+                    Some(SealOutcome::Published(_)) => return Ok(true),
+                    Some(SealOutcome::Refused { message, .. }) => message,
+                    Some(SealOutcome::Abandoned | SealOutcome::Need(_)) => "it has expired".to_owned(),
                     None => {
                         return Err(refusal(Kind::Retry, ErrorCode::OutcomePending, "the upload is being published"));
                     }

@@ -13,8 +13,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
 use crate::routing::Router;
-use crate::upload::send::Stored;
-use crate::upload::session::{self, Expected, Opened, OpenedUpload, UploadOutcome};
+use crate::upload::send::AckedChunk;
+use crate::upload::session::{self, OpenOutcome, OpenedUpload, UploadHints, UploadOutcome};
 use crate::upload::source::chunk::ChunkEnd;
 use crate::upload::{Condition, UploadKey, UploadOptions};
 
@@ -64,7 +64,7 @@ impl Header {
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, Error> {
-        serde_json::from_slice(bytes).map_err(|_| unreadable())
+        serde_json::from_slice(bytes).map_err(|_| unreadable_state_error())
     }
 
     pub(super) fn upload_options(&self) -> UploadOptions {
@@ -77,11 +77,11 @@ impl Header {
 
     pub(super) async fn open(&self, router: &Arc<Router>) -> Result<(Arc<OpenedUpload>, UploadOutcome), Error> {
         let ChunkedOptions { size, chunk_bytes_max, .. } = self.options;
-        let expected = Expected { size, chunk_bytes_max: Some(chunk_bytes_max), ..Expected::default() };
-        let path = self.path.parse().map_err(|_| unreadable())?;
+        let expected = UploadHints { size, chunk_bytes_max: Some(chunk_bytes_max), ..UploadHints::default() };
+        let path = self.path.parse().map_err(|_| unreadable_state_error())?;
         match session::open(router, self.key, &path, expected, &self.upload_options()).await {
-            Ok(Opened::InCluster(session, outcome)) => Ok((session, outcome)),
-            Ok(Opened::Inline(_)) => Err(unreadable()),
+            Ok(OpenOutcome::InCluster(session, outcome)) => Ok((session, outcome)),
+            Ok(OpenOutcome::Inline(_)) => Err(unreadable_state_error()),
             Err(error) if error.error_code() == ErrorCode::KeyExpired => {
                 Err(Error::NotResumable("it is too old".to_owned()))
             }
@@ -99,19 +99,19 @@ struct SavedChunk {
     single: Vec<u8>,
 }
 
-pub(super) fn encode_chunk(chunk: &Stored) -> Bytes {
+pub(super) fn encode_chunk(chunk: &AckedChunk) -> Bytes {
     let single = chunk.end.single.map(|digest| digest.bytes().to_vec()).unwrap_or_default();
     SavedChunk { receipt: Some((&chunk.receipt).into()), single }.encode_to_vec().into()
 }
 
-pub(super) fn decode_chunk(bytes: &[u8]) -> Result<Stored, Error> {
-    let saved = SavedChunk::decode(bytes).map_err(|_| unreadable())?;
-    let receipt = Receipt::try_from(&saved.receipt.unwrap_or_default()).map_err(|_| unreadable())?;
+pub(super) fn decode_chunk(bytes: &[u8]) -> Result<AckedChunk, Error> {
+    let saved = SavedChunk::decode(bytes).map_err(|_| unreadable_state_error())?;
+    let receipt = Receipt::try_from(&saved.receipt.unwrap_or_default()).map_err(|_| unreadable_state_error())?;
     let single = Digest::try_from(saved.single.as_slice()).ok();
     let end = ChunkEnd { length: receipt.statement.length, digest: receipt.statement.digest, single };
-    Ok(Stored { receipt, end, is_sent: false })
+    Ok(AckedChunk { receipt, end, is_sent: false })
 }
 
-fn unreadable() -> Error {
+fn unreadable_state_error() -> Error {
     Error::NotResumable("its saved state is unreadable".to_owned())
 }

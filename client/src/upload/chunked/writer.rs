@@ -10,23 +10,23 @@ use crate::buffer::{Buffer, FRAME_BYTES};
 use crate::download::CopyReader;
 use crate::error::Error;
 use crate::progress::Progress;
-use crate::task::blocking;
+use crate::task::run_blocking;
 use crate::upload::read_back;
-use crate::upload::send::{Sending, Stored};
+use crate::upload::send::{AckedChunk, ChunkSender};
 use crate::upload::source::chunk::{BufferedChunk, ChunkEnd, ChunkSource};
 use crate::upload::source::queue::ChunkJob;
 
 /// Provides the buffers for consecutive chunks. The upload does not expire while its writer exists.
 pub struct ChunkWriter {
-    pub(super) sending: Sending,
+    pub(super) sending: ChunkSender,
     pub(super) index: u32,
     /// The part of the chunk at `index` that is already stored.
-    pub(super) incomplete: Option<Stored>,
+    pub(super) incomplete: Option<AckedChunk>,
 }
 
 /// A chunk that is being filled. Only a writer's last chunk may be stored before it is full.
 pub struct ChunkBuffer {
-    sending: Sending,
+    sending: ChunkSender,
     index: u32,
     length: usize,
     frames: Vec<Bytes>,
@@ -34,7 +34,7 @@ pub struct ChunkBuffer {
 }
 
 /// The proof that a chunk is stored durably.
-pub struct StoredChunk(pub(super) Stored);
+pub struct StoredChunk(pub(super) AckedChunk);
 
 impl ChunkWriter {
     /// The capacity of each buffer.
@@ -78,7 +78,7 @@ impl ChunkBuffer {
     pub fn extend(&mut self, mut bytes: &[u8]) {
         while !bytes.is_empty() {
             let buffer = self.last.get_or_insert_with(|| self.sending.session.router.buffers.lease());
-            let (_, free) = buffer.space().split_at_mut(self.length % FRAME_BYTES);
+            let (_, free) = buffer.as_mut_slice().split_at_mut(self.length % FRAME_BYTES);
             let (fitting, rest) = bytes.split_at(bytes.len().min(free.len()));
             free.split_at_mut(fitting.len()).0.copy_from_slice(fitting);
             (self.length, bytes) = (self.length + fitting.len(), rest);
@@ -105,7 +105,7 @@ impl ChunkBuffer {
                 frames.iter().for_each(|frame| hasher.update(frame));
                 Ok(BufferedChunk::complete(frames, ChunkEnd::of(offset, length as u64, &hasher)))
             };
-            let source = ChunkSource::Held(Arc::new(blocking(hash).await?));
+            let source = ChunkSource::Held(Arc::new(run_blocking(hash).await?));
             sending.send(&ChunkJob { index, source }).await.map(StoredChunk)
         })
     }

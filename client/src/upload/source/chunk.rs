@@ -11,10 +11,10 @@ use common::ids::Digest;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
 
-use super::repeatable::Repeatable;
-use crate::buffer::{Buffers, FRAME_BYTES, IN_PLACE_BYTES_MAX};
+use super::repeatable::SeekableSource;
+use crate::buffer::{BufferPool, FRAME_BYTES, IN_PLACE_BYTES_MAX};
 use crate::error::Error;
-use crate::task::{TaskHandle, blocking};
+use crate::task::{TaskHandle, run_blocking};
 
 /// The number of frames of one chunk that are read and hashed ahead of the connection.
 const FRAMES_AHEAD_MAX: usize = 2;
@@ -40,38 +40,46 @@ impl ChunkEnd {
 #[derive(Clone)]
 pub(crate) enum ChunkSource {
     /// A part of a source that can be read again.
-    Part { source: Arc<Repeatable>, offset: u64, length: u64, buffers: Buffers },
+    Part { source: Arc<SeekableSource>, offset: u64, length: u64, buffers: BufferPool },
     /// A part of a stream. It stays in memory from the first read until the chunk is acknowledged.
     Held(Arc<BufferedChunk>),
 }
 
 /// A chunk of a stream, held in memory.
 pub(crate) struct BufferedChunk {
-    state: watch::Receiver<Held>,
+    state: watch::Receiver<BufferedFrames>,
     /// The error that stopped the stream's reader within this chunk.
-    failure: Failure,
+    failure: ErrorSlot,
     _permit: Option<OwnedSemaphorePermit>,
 }
 
 /// The frames of a stream's chunk that have been read so far.
 #[derive(Default)]
-pub(crate) struct Held {
+pub(crate) struct BufferedFrames {
     pub(crate) frames: Vec<Bytes>,
     pub(crate) end: Option<ChunkEnd>,
 }
 
 /// The error of a stream's reader, set before the reader stops. The first task to notice that the reader has stopped
 /// takes the error.
-pub(crate) type Failure = Arc<Mutex<Option<Error>>>;
+pub(crate) type ErrorSlot = Arc<Mutex<Option<Error>>>;
 
 impl BufferedChunk {
-    pub(crate) fn new(state: watch::Receiver<Held>, failure: Failure, permit: OwnedSemaphorePermit) -> Self {
+    pub(crate) fn new(
+        state: watch::Receiver<BufferedFrames>,
+        failure: ErrorSlot,
+        permit: OwnedSemaphorePermit,
+    ) -> Self {
         Self { state, failure, _permit: Some(permit) }
     }
 
     /// A chunk that has been read completely. The caller bounds the memory of such chunks.
     pub(crate) fn complete(frames: Vec<Bytes>, end: ChunkEnd) -> Self {
-        Self { state: watch::channel(Held { frames, end: Some(end) }).1, failure: Failure::default(), _permit: None }
+        Self {
+            state: watch::channel(BufferedFrames { frames, end: Some(end) }).1,
+            failure: ErrorSlot::default(),
+            _permit: None,
+        }
     }
 }
 
@@ -106,7 +114,7 @@ impl ChunkSource {
             return read_frame(source, offset, length, buffers);
         }
         let (source, buffers) = (Arc::clone(source), buffers.clone());
-        blocking(move || read_frame(&source, offset, length, &buffers)).await
+        run_blocking(move || read_frame(&source, offset, length, &buffers)).await
     }
 
     /// The length, if it is known before the chunk is read.
@@ -118,22 +126,22 @@ impl ChunkSource {
     }
 
     /// Reads the whole chunk without sending it, and returns its length and digests.
-    pub(crate) async fn examine(&self) -> Result<ChunkEnd, Error> {
+    pub(crate) async fn compute_digests(&self) -> Result<ChunkEnd, Error> {
         let mut reader = self.open();
         while reader.next().await?.is_some() {}
         reader.end()
     }
 }
 
-pub(crate) enum Step {
+pub(crate) enum ReadEvent {
     Frame(Bytes),
     End(ChunkEnd),
 }
 
 /// One pass over a chunk.
 pub(crate) enum ChunkReader {
-    Part { frames: mpsc::Receiver<Result<Step, Error>>, reader: TaskHandle, end: Option<ChunkEnd> },
-    Held { state: watch::Receiver<Held>, chunk: Arc<BufferedChunk>, next: usize },
+    Part { frames: mpsc::Receiver<Result<ReadEvent, Error>>, reader: TaskHandle, end: Option<ChunkEnd> },
+    Held { state: watch::Receiver<BufferedFrames>, chunk: Arc<BufferedChunk>, next: usize },
 }
 
 impl ChunkReader {
@@ -141,13 +149,13 @@ impl ChunkReader {
     pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, Error> {
         match self {
             ChunkReader::Part { frames, reader, end } => match frames.recv().await {
-                Some(Ok(Step::Frame(frame))) => Ok(Some(frame)),
-                Some(Ok(Step::End(found))) => {
+                Some(Ok(ReadEvent::Frame(frame))) => Ok(Some(frame)),
+                Some(Ok(ReadEvent::End(found))) => {
                     *end = Some(found);
                     Ok(None)
                 }
                 Some(Err(error)) => Err(error),
-                None => Err(reader.reason().await),
+                None => Err(reader.exit_reason().await),
             },
             ChunkReader::Held { state, chunk, next } => {
                 let ready = state
@@ -177,36 +185,41 @@ fn reader_gone() -> Error {
 }
 
 /// Reads a chunk that fits in one frame.
-fn read_frame(source: &Repeatable, offset: u64, length: u64, buffers: &Buffers) -> Result<(Bytes, ChunkEnd), Error> {
+fn read_frame(
+    source: &SeekableSource,
+    offset: u64,
+    length: u64,
+    buffers: &BufferPool,
+) -> Result<(Bytes, ChunkEnd), Error> {
     let mut hasher = ChunkHasher::new(offset);
-    let frame = source.frame(offset, usize::try_from(length).unwrap_or(FRAME_BYTES), buffers)?;
+    let frame = source.read_frame(offset, usize::try_from(length).unwrap_or(FRAME_BYTES), buffers)?;
     hasher.update(&frame);
     Ok((frame, ChunkEnd::of(offset, length, &hasher)))
 }
 
 /// Reads the chunk on a blocking thread until it is complete or the receiver is dropped.
 fn read_part(
-    source: &Repeatable,
+    source: &SeekableSource,
     offset: u64,
     length: u64,
-    buffers: &Buffers,
-    sender: &mpsc::Sender<Result<Step, Error>>,
+    buffers: &BufferPool,
+    sender: &mpsc::Sender<Result<ReadEvent, Error>>,
 ) {
     let mut hasher = ChunkHasher::new(offset);
     let mut done = 0;
     while done < length {
         let wanted = usize::try_from(length - done).unwrap_or(FRAME_BYTES).min(FRAME_BYTES);
-        let step = source.frame(offset + done, wanted, buffers);
+        let step = source.read_frame(offset + done, wanted, buffers);
         if let Ok(frame) = &step {
             hasher.update(frame);
             done += frame.len() as u64;
         }
         let failed = step.is_err();
-        if sender.blocking_send(step.map(Step::Frame)).is_err() || failed {
+        if sender.blocking_send(step.map(ReadEvent::Frame)).is_err() || failed {
             return;
         }
     }
     let end = ChunkEnd::of(offset, length, &hasher);
     // A dropped receiver does not need the digest.
-    let _ = sender.blocking_send(Ok(Step::End(end)));
+    let _ = sender.blocking_send(Ok(ReadEvent::End(end)));
 }

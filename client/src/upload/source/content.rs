@@ -18,7 +18,7 @@ pub(crate) struct Content {
 
 impl Content {
     /// Combines the chunks in `ends`, which are in order. `None` if their lengths or digests do not form a file.
-    pub(crate) fn of_chunks(ends: &[ChunkEnd]) -> Option<Self> {
+    pub(crate) fn from_chunks(ends: &[ChunkEnd]) -> Option<Self> {
         let digest = match ends {
             [] => digest::empty(),
             [only] => only.single?,
@@ -29,17 +29,17 @@ impl Content {
     }
 
     /// Reads `input` to its end without sending it.
-    pub(crate) async fn of_input(session: &OpenedUpload, input: Input) -> Result<Self, Error> {
+    pub(crate) async fn from_input(session: &OpenedUpload, input: Input) -> Result<Self, Error> {
         let mut jobs = input.chunks(session, 1)?;
         let mut ends = Vec::new();
         while let Some(job) = jobs.next().await {
-            ends.push(job?.source.examine().await?);
+            ends.push(job?.source.compute_digests().await?);
         }
-        Self::of_chunks(&ends).ok_or_else(|| Error::protocol("chunk lengths that do not form a file"))
+        Self::from_chunks(&ends).ok_or_else(|| Error::protocol("chunk lengths that do not form a file"))
     }
 
     /// Whether the version of `entry` has this content.
-    pub(crate) fn is_of(&self, entry: &Entry) -> bool {
+    pub(crate) fn matches_entry(&self, entry: &Entry) -> bool {
         (entry.size().get(), entry.digest()) == (self.size, Some(self.digest))
     }
 }

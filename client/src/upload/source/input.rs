@@ -9,12 +9,12 @@ use common::units::ByteCount;
 use tokio::io::AsyncRead;
 
 use super::queue::{self, ChunkQueue};
-use super::repeatable::{Opened, Repeatable};
+use super::repeatable::{OpenedFile, SeekableSource};
 use super::stamp::SourceStamp;
 use super::stream;
 use crate::error::Error;
-use crate::task::blocking;
-use crate::upload::session::{Expected, OpenedUpload};
+use crate::task::run_blocking;
+use crate::upload::session::{OpenedUpload, UploadHints};
 
 /// The largest upload that is restarted if the supernodes lose its session. The session of a larger upload cannot be
 /// lost this way, because the supernodes commit that session when the upload is opened.
@@ -26,7 +26,7 @@ pub struct Source(Origin);
 enum Origin {
     File(PathBuf),
     Stream(Pin<Box<dyn AsyncRead + Send>>),
-    Repeatable(Repeatable),
+    Repeatable(SeekableSource),
 }
 
 impl Source {
@@ -46,12 +46,12 @@ impl Source {
 
     /// Bytes in memory.
     pub fn bytes(bytes: impl Into<Bytes>) -> Self {
-        Self(Origin::Repeatable(Repeatable::Bytes(bytes.into())))
+        Self(Origin::Repeatable(SeekableSource::Bytes(bytes.into())))
     }
 
     /// Generates `size` incompressible bytes for benchmarks. The same `seed` always produces the same bytes.
     pub const fn generated(size: ByteCount, seed: u64) -> Self {
-        Self(Origin::Repeatable(Repeatable::Generated { size: size.get(), seed }))
+        Self(Origin::Repeatable(SeekableSource::Generated { size: size.get(), seed }))
     }
 }
 
@@ -67,16 +67,16 @@ impl std::fmt::Debug for Source {
 
 /// An opened source.
 pub(crate) enum Input {
-    Repeatable(Arc<Repeatable>),
+    Repeatable(Arc<SeekableSource>),
     Stream(Pin<Box<dyn AsyncRead + Send>>),
 }
 
 impl Input {
     pub(crate) async fn open(source: Source) -> Result<Self, Error> {
         let repeatable = match source.0 {
-            Origin::File(path) => match blocking(move || Repeatable::open(path)).await? {
-                Opened::Seekable(file) => file,
-                Opened::InOrder(file) => return Ok(Input::Stream(Box::pin(tokio::fs::File::from_std(file)))),
+            Origin::File(path) => match run_blocking(move || SeekableSource::open(path)).await? {
+                OpenedFile::Seekable(file) => file,
+                OpenedFile::InOrder(file) => return Ok(Input::Stream(Box::pin(tokio::fs::File::from_std(file)))),
             },
             Origin::Stream(input) => return Ok(Input::Stream(input)),
             Origin::Repeatable(source) => source,
@@ -85,13 +85,13 @@ impl Input {
     }
 
     /// The content's size and whether it can be resent, for the request that opens the upload.
-    pub(crate) fn expected(&self) -> Expected {
+    pub(crate) fn upload_hints(&self) -> UploadHints {
         let size = self.repeatable().map(|source| source.size());
-        Expected { size, repeatable: self.again().is_some(), ..Expected::default() }
+        UploadHints { size, repeatable: self.clone_for_restart().is_some(), ..UploadHints::default() }
     }
 
     /// The source, if it can be read any number of times.
-    pub(crate) fn repeatable(&self) -> Option<Arc<Repeatable>> {
+    pub(crate) fn repeatable(&self) -> Option<Arc<SeekableSource>> {
         match self {
             Input::Repeatable(source) => Some(Arc::clone(source)),
             Input::Stream(_) => None,
@@ -104,7 +104,7 @@ impl Input {
     }
 
     /// Returns the same input for a restart of the upload. `None` if the input cannot be read again or is too large.
-    pub(crate) fn again(&self) -> Option<Self> {
+    pub(crate) fn clone_for_restart(&self) -> Option<Self> {
         self.repeatable().filter(|source| source.size() <= REPEATED_BYTES_MAX).map(Input::Repeatable)
     }
 
@@ -112,8 +112,8 @@ impl Input {
     pub(crate) fn chunks(self, session: &OpenedUpload, chunks_held_max: usize) -> Result<ChunkQueue, Error> {
         Ok(match self {
             Input::Repeatable(source) => {
-                let count = queue::chunks_of(source.size(), session.chunk_bytes)?;
-                queue::parts(&source, session, 0..count)
+                let count = queue::chunk_count(source.size(), session.chunk_bytes)?;
+                queue::from_indices(&source, session, 0..count)
             }
             Input::Stream(input) => stream::split(input, session, chunks_held_max),
         })

@@ -7,7 +7,7 @@ use proto::CHUNKS_PER_VERSION_MAX;
 use tokio::sync::mpsc;
 
 use super::chunk::ChunkSource;
-use super::repeatable::Repeatable;
+use super::repeatable::SeekableSource;
 use crate::error::Error;
 use crate::task::TaskHandle;
 use crate::upload::session::OpenedUpload;
@@ -28,7 +28,7 @@ pub(crate) enum ChunkQueue {
 
 impl ChunkQueue {
     /// Creates a queue that receives its chunks from the task `announce`.
-    pub(crate) fn announced<F: Future<Output = ()> + Send + 'static>(
+    pub(crate) fn from_producer<F: Future<Output = ()> + Send + 'static>(
         announce: impl FnOnce(mpsc::Sender<Result<ChunkJob, Error>>) -> F,
     ) -> Self {
         let (sender, announced) = mpsc::channel(1);
@@ -49,8 +49,8 @@ impl ChunkQueue {
 }
 
 /// Creates a queue of the chunks of `source` that have these `indices`.
-pub(crate) fn parts(
-    source: &Arc<Repeatable>,
+pub(crate) fn from_indices(
+    source: &Arc<SeekableSource>,
     session: &OpenedUpload,
     indices: impl Iterator<Item = u32>,
 ) -> ChunkQueue {
@@ -65,7 +65,7 @@ pub(crate) fn parts(
 }
 
 /// The number of chunks that `size` bytes need.
-pub(crate) fn chunks_of(size: u64, chunk_bytes: u64) -> Result<u32, Error> {
+pub(crate) fn chunk_count(size: u64, chunk_bytes: u64) -> Result<u32, Error> {
     let chunks = u32::try_from(size.div_ceil(chunk_bytes)).unwrap_or(u32::MAX);
     if chunks <= CHUNKS_PER_VERSION_MAX {
         return Ok(chunks);

@@ -18,11 +18,11 @@ use parking_lot::Mutex;
 use rustix::fs::OFlags;
 
 use super::stamp::{Change, FileState, SourceStamp};
-use crate::buffer::{Buffers, FRAME_BYTES};
+use crate::buffer::{BufferPool, FRAME_BYTES};
 use crate::error::Error;
-use crate::task::blocking;
+use crate::task::run_blocking;
 
-pub(crate) enum Repeatable {
+pub(crate) enum SeekableSource {
     File {
         file: File,
         path: PathBuf,
@@ -39,16 +39,16 @@ pub(crate) enum Repeatable {
 }
 
 /// A file that was opened for an upload.
-pub(crate) enum Opened {
+pub(crate) enum OpenedFile {
     /// The file can be read at any offset.
-    Seekable(Repeatable),
+    Seekable(SeekableSource),
     /// The file system reports a wrong length, so the file is read once, sequentially, to its end.
     InOrder(File),
 }
 
-impl Repeatable {
+impl SeekableSource {
     /// Opens a regular file. May block on disk I/O, but does not block if `path` is a pipe without a writer.
-    pub(crate) fn open(path: PathBuf) -> Result<Opened, Error> {
+    pub(crate) fn open(path: PathBuf) -> Result<OpenedFile, Error> {
         let file = OpenOptions::new()
             .read(true)
             .custom_flags(OFlags::NONBLOCK.bits().cast_signed())
@@ -65,9 +65,9 @@ impl Repeatable {
         }
         rustix::fs::fcntl_setfl(&file, OFlags::empty()).map_err(|error| cannot_read(error.into()))?;
         if !has_stated_length(&file, metadata.len()).map_err(cannot_read)? {
-            return Ok(Opened::InOrder(file));
+            return Ok(OpenedFile::InOrder(file));
         }
-        Ok(Opened::Seekable(Self::File {
+        Ok(OpenedFile::Seekable(Self::File {
             file,
             path,
             extent: AtomicU64::new(metadata.len()),
@@ -78,15 +78,15 @@ impl Repeatable {
     /// The number of bytes to upload.
     pub(crate) fn size(&self) -> u64 {
         match self {
-            Repeatable::File { extent, .. } => extent.load(Ordering::Relaxed),
-            Repeatable::Bytes(bytes) => bytes.len() as u64,
-            Repeatable::Generated { size, .. } => *size,
+            SeekableSource::File { extent, .. } => extent.load(Ordering::Relaxed),
+            SeekableSource::Bytes(bytes) => bytes.len() as u64,
+            SeekableSource::Generated { size, .. } => *size,
         }
     }
 
     /// Extends the upload to the new length of the file.
     pub(crate) fn grow_to(&self, size: u64) {
-        if let Repeatable::File { extent, .. } = self {
+        if let SeekableSource::File { extent, .. } = self {
             extent.store(size, Ordering::Relaxed);
         }
     }
@@ -94,28 +94,28 @@ impl Repeatable {
     /// The identity and state of the file; `None` for any other source.
     pub(crate) fn stamp(&self) -> Option<SourceStamp> {
         match self {
-            Repeatable::File { seen, .. } => Some(seen.lock().stamp),
-            Repeatable::Bytes(_) | Repeatable::Generated { .. } => None,
+            SeekableSource::File { seen, .. } => Some(seen.lock().stamp),
+            SeekableSource::Bytes(_) | SeekableSource::Generated { .. } => None,
         }
     }
 
     /// Reads `length` bytes at `offset`, but no more than [`FRAME_BYTES`]. May block on disk I/O.
-    pub(crate) fn frame(&self, offset: u64, length: usize, buffers: &Buffers) -> Result<Bytes, Error> {
+    pub(crate) fn read_frame(&self, offset: u64, length: usize, buffers: &BufferPool) -> Result<Bytes, Error> {
         let length = length.min(FRAME_BYTES);
         match self {
-            Repeatable::Bytes(bytes) => {
+            SeekableSource::Bytes(bytes) => {
                 let start = usize::try_from(offset).unwrap_or(usize::MAX).min(bytes.len());
                 Ok(bytes.slice(start..start.saturating_add(length).min(bytes.len())))
             }
-            Repeatable::File { file, path, .. } => {
+            SeekableSource::File { file, path, .. } => {
                 let mut buffer = buffers.lease();
-                let space = buffer.space().get_mut(..length).unwrap_or_default();
+                let space = buffer.as_mut_slice().get_mut(..length).unwrap_or_default();
                 read_whole(file, path, offset, space)?;
                 Ok(buffer.freeze(length))
             }
-            Repeatable::Generated { seed, .. } => {
+            SeekableSource::Generated { seed, .. } => {
                 let mut buffer = buffers.lease();
-                generate(*seed, offset, buffer.space().get_mut(..length).unwrap_or_default());
+                generate(*seed, offset, buffer.as_mut_slice().get_mut(..length).unwrap_or_default());
                 Ok(buffer.freeze(length))
             }
         }
@@ -123,7 +123,7 @@ impl Repeatable {
 
     /// Whether a read may block on a disk.
     pub(crate) const fn is_on_disk(&self) -> bool {
-        matches!(self, Repeatable::File { .. })
+        matches!(self, SeekableSource::File { .. })
     }
 
     /// Compares the file with its last accepted state. Returns the change and the current state.
@@ -132,11 +132,11 @@ impl Repeatable {
             return Ok(None);
         }
         let source = Arc::clone(self);
-        blocking(move || source.change_now()).await
+        run_blocking(move || source.detect_change_blocking()).await
     }
 
-    fn change_now(&self) -> Result<Option<(Change, FileState)>, Error> {
-        let Repeatable::File { file, path, seen, .. } = self else {
+    fn detect_change_blocking(&self) -> Result<Option<(Change, FileState)>, Error> {
+        let SeekableSource::File { file, path, seen, .. } = self else {
             return Ok(None);
         };
         let metadata = file.metadata().map_err(|error| Error::local("read", path, error))?;
@@ -145,17 +145,17 @@ impl Repeatable {
     }
 
     /// Makes `now` the state that later checks compare with.
-    pub(crate) fn accept(&self, now: FileState) {
-        if let Repeatable::File { seen, .. } = self {
+    pub(crate) fn set_baseline(&self, now: FileState) {
+        if let SeekableSource::File { seen, .. } = self {
             *seen.lock() = now;
         }
     }
 
     /// The error for a file whose content changed.
-    pub(crate) fn changed(&self) -> Error {
+    pub(crate) fn changed_error(&self) -> Error {
         let path = match self {
-            Repeatable::File { path, .. } => path.clone(),
-            Repeatable::Bytes(_) | Repeatable::Generated { .. } => PathBuf::from("the input"),
+            SeekableSource::File { path, .. } => path.clone(),
+            SeekableSource::Bytes(_) | SeekableSource::Generated { .. } => PathBuf::from("the input"),
         };
         Error::SourceChanged { path }
     }
@@ -200,23 +200,23 @@ mod tests {
 
     #[test]
     fn generated_bytes_are_the_same_at_the_same_offset() {
-        let source = Repeatable::Generated { size: 4096, seed: 9 };
-        let buffers = Buffers::default();
-        let whole = source.frame(0, 4096, &buffers).unwrap();
-        let tail = source.frame(1024, 100, &buffers).unwrap();
+        let source = SeekableSource::Generated { size: 4096, seed: 9 };
+        let buffers = BufferPool::default();
+        let whole = source.read_frame(0, 4096, &buffers).unwrap();
+        let tail = source.read_frame(1024, 100, &buffers).unwrap();
         assert_eq!(whole.slice(1024..1124), tail);
         assert_ne!(whole.slice(0..1024), whole.slice(1024..2048));
     }
 
-    fn opened(path: &Path) -> Arc<Repeatable> {
-        match Repeatable::open(path.to_owned()).unwrap() {
-            Opened::Seekable(source) => Arc::new(source),
-            Opened::InOrder(_) => panic!("{} reports a correct length", path.display()),
+    fn opened(path: &Path) -> Arc<SeekableSource> {
+        match SeekableSource::open(path.to_owned()).unwrap() {
+            OpenedFile::Seekable(source) => Arc::new(source),
+            OpenedFile::InOrder(_) => panic!("{} reports a correct length", path.display()),
         }
     }
 
-    fn change(source: &Repeatable) -> Change {
-        source.change_now().unwrap().unwrap().0
+    fn change(source: &SeekableSource) -> Change {
+        source.detect_change_blocking().unwrap().unwrap().0
     }
 
     #[test]
@@ -225,11 +225,11 @@ mod tests {
         let path = directory.path().join("f");
         std::fs::write(&path, b"one two").unwrap();
         let source = opened(&path);
-        let buffers = Buffers::default();
-        assert_eq!(source.frame(4, 3, &buffers).unwrap(), b"two"[..]);
+        let buffers = BufferPool::default();
+        assert_eq!(source.read_frame(4, 3, &buffers).unwrap(), b"two"[..]);
         assert_eq!(change(&source), Change::None);
         std::fs::write(&path, b"one").unwrap();
-        assert!(matches!(source.frame(4, 3, &buffers), Err(Error::SourceChanged { .. })));
+        assert!(matches!(source.read_frame(4, 3, &buffers), Err(Error::SourceChanged { .. })));
         assert_eq!(change(&source), Change::Content);
     }
 
@@ -249,8 +249,8 @@ mod tests {
         common::disk::rename_durably(&other, &directory.path().join("h")).unwrap();
         std::fs::remove_file(&path).unwrap();
         assert_eq!(change(&source), Change::Touched);
-        let (_, now) = source.change_now().unwrap().unwrap();
-        source.accept(now);
+        let (_, now) = source.detect_change_blocking().unwrap().unwrap();
+        source.set_baseline(now);
         assert_eq!(change(&source), Change::None);
         std::io::Write::write_all(&mut &writer, b"er").unwrap();
         assert_eq!(change(&source), Change::Grown);
@@ -259,8 +259,8 @@ mod tests {
     #[test]
     fn file_with_a_wrong_stated_length_is_read_sequentially() {
         for path in ["/proc/cpuinfo", "/proc/self/status"] {
-            let opened = Repeatable::open(PathBuf::from(path)).unwrap();
-            assert!(matches!(opened, Opened::InOrder(_)), "{path}");
+            let opened = SeekableSource::open(PathBuf::from(path)).unwrap();
+            assert!(matches!(opened, OpenedFile::InOrder(_)), "{path}");
         }
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("f");
@@ -277,7 +277,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("pipe");
         rustix::fs::mknodat(rustix::fs::CWD, &path, rustix::fs::FileType::Fifo, rustix::fs::Mode::RWXU, 0).unwrap();
-        assert!(matches!(Repeatable::open(path), Err(Error::Invalid(_))));
+        assert!(matches!(SeekableSource::open(path), Err(Error::Invalid(_))));
     }
 
     #[test]
@@ -289,6 +289,6 @@ mod tests {
         let other = directory.path().join("g");
         std::fs::write(&other, b"newer").unwrap();
         common::disk::rename_durably(&other, &path).unwrap();
-        assert_eq!(source.frame(0, 3, &Buffers::default()).unwrap(), b"old"[..]);
+        assert_eq!(source.read_frame(0, 3, &BufferPool::default()).unwrap(), b"old"[..]);
     }
 }

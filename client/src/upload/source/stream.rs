@@ -13,11 +13,11 @@ use proto::CHUNKS_PER_VERSION_MAX;
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::sync::{Semaphore, mpsc, watch};
 
-use super::chunk::{BufferedChunk, ChunkEnd, ChunkSource, Failure, Held};
+use super::chunk::{BufferedChunk, BufferedFrames, ChunkEnd, ChunkSource, ErrorSlot};
 use super::queue::{ChunkJob, ChunkQueue};
-use crate::buffer::{Buffers, FRAME_BYTES};
+use crate::buffer::{BufferPool, FRAME_BYTES};
 use crate::error::Error;
-use crate::task::blocking;
+use crate::task::run_blocking;
 use crate::upload::session::OpenedUpload;
 
 /// The chunks of `input`.
@@ -27,16 +27,16 @@ pub(crate) fn split(
     chunks_held_max: usize,
 ) -> ChunkQueue {
     let (chunk_bytes, buffers) = (session.chunk_bytes, session.buffers.clone());
-    ChunkQueue::announced(move |announce| announce_chunks(input, chunk_bytes, chunks_held_max, buffers, announce))
+    ChunkQueue::from_producer(move |announce| produce_chunks(input, chunk_bytes, chunks_held_max, buffers, announce))
 }
 
 /// Reads `input` to its end and sends its chunks to `announce`. An error in the middle of a chunk is stored in that
 /// chunk. Any other error is sent to `announce`.
-async fn announce_chunks(
+async fn produce_chunks(
     mut input: Pin<Box<dyn AsyncRead + Send>>,
     chunk_bytes: u64,
     chunks_held_max: usize,
-    buffers: Buffers,
+    buffers: BufferPool,
     announce: mpsc::Sender<Result<ChunkJob, Error>>,
 ) {
     let permits = Arc::new(Semaphore::new(chunks_held_max.max(1)));
@@ -58,8 +58,8 @@ async fn announce_chunks(
                 return;
             }
         };
-        let (sender, state) = watch::channel(Held::default());
-        let failure = Failure::default();
+        let (sender, state) = watch::channel(BufferedFrames::default());
+        let failure = ErrorSlot::default();
         let chunk = BufferedChunk::new(state, Arc::clone(&failure), permit);
         let source = ChunkSource::Held(Arc::new(chunk));
         if announce.send(Ok(ChunkJob { index, source })).await.is_err() {
@@ -79,12 +79,12 @@ async fn announce_chunks(
 }
 
 /// Reads a chunk of `length` bytes at `offset` in the file. Returns `false` if the input ends too early.
-pub(crate) async fn hold(
+pub(crate) async fn buffer_chunk(
     input: &mut Pin<Box<dyn AsyncRead + Send>>,
-    buffers: &Buffers,
+    buffers: &BufferPool,
     offset: u64,
     length: u64,
-    held: &watch::Sender<Held>,
+    held: &watch::Sender<BufferedFrames>,
 ) -> Result<bool, Error> {
     match read_frame(input, buffers, length).await? {
         Some(first) => read_rest(input, buffers, first, offset, length, held).await,
@@ -95,11 +95,11 @@ pub(crate) async fn hold(
 /// Reads the rest of a chunk after its frame `first`. Returns `false` if the input has ended.
 async fn read_rest(
     input: &mut Pin<Box<dyn AsyncRead + Send>>,
-    buffers: &Buffers,
+    buffers: &BufferPool,
     first: Bytes,
     offset: u64,
     chunk_bytes: u64,
-    held: &watch::Sender<Held>,
+    held: &watch::Sender<BufferedFrames>,
 ) -> Result<bool, Error> {
     let mut hasher = ChunkHasher::new(offset);
     let mut length = 0;
@@ -107,7 +107,7 @@ async fn read_rest(
     while let Some(frame) = next {
         length += frame.len() as u64;
         held.send_modify(|held| held.frames.push(frame.clone()));
-        let hashing = blocking(move || {
+        let hashing = run_blocking(move || {
             hasher.update(&frame);
             Ok(hasher)
         });
@@ -123,14 +123,14 @@ async fn read_rest(
 /// at the end of the input, or if `left` is 0.
 async fn read_frame(
     input: &mut Pin<Box<dyn AsyncRead + Send>>,
-    buffers: &Buffers,
+    buffers: &BufferPool,
     left: u64,
 ) -> Result<Option<Bytes>, Error> {
     let wanted = usize::try_from(left).unwrap_or(FRAME_BYTES).min(FRAME_BYTES);
     let mut buffer = buffers.lease();
     let mut filled = 0;
     while filled < wanted {
-        let space = buffer.space().get_mut(filled..wanted).unwrap_or_default();
+        let space = buffer.as_mut_slice().get_mut(filled..wanted).unwrap_or_default();
         match input.read(space).await.map_err(|error| Error::local("read", "the input", error))? {
             0 => break,
             count => filled += count,

@@ -59,24 +59,24 @@ pub(crate) enum GetFault {
 
 /// A stored chunk.
 #[derive(Clone)]
-pub(crate) enum Kept {
+pub(crate) enum StoredContent {
     Bytes(Bytes),
     /// Only the length is stored; the content reads as zeros.
     Zeros(u64),
 }
 
-impl Kept {
+impl StoredContent {
     fn length(&self) -> u64 {
         match self {
-            Kept::Bytes(bytes) => bytes.len() as u64,
-            Kept::Zeros(length) => *length,
+            StoredContent::Bytes(bytes) => bytes.len() as u64,
+            StoredContent::Zeros(length) => *length,
         }
     }
 
     fn part(&self, from: u64, to: u64) -> Vec<u8> {
         match self {
-            Kept::Bytes(bytes) => bytes[from as usize..to as usize].to_vec(),
-            Kept::Zeros(_) => vec![0; (to - from) as usize],
+            StoredContent::Bytes(bytes) => bytes[from as usize..to as usize].to_vec(),
+            StoredContent::Zeros(_) => vec![0; (to - from) as usize],
         }
     }
 }
@@ -92,8 +92,8 @@ pub(crate) struct Node {
     pub(crate) number: u64,
     pub(crate) address: String,
     world: Arc<World>,
-    chunks: Mutex<BTreeMap<AttemptId, Kept>>,
-    lost: Mutex<BTreeMap<AttemptId, Kept>>,
+    chunks: Mutex<BTreeMap<AttemptId, StoredContent>>,
+    lost: Mutex<BTreeMap<AttemptId, StoredContent>>,
     pub(crate) put_faults: Mutex<VecDeque<PutFault>>,
     pub(crate) get_fault: Mutex<Option<GetFault>>,
     /// The indices of the blocks that are damaged in every chunk. A get fails when it reaches a damaged block.
@@ -140,7 +140,7 @@ impl Node {
                 serving.connections.fetch_add(1, Ordering::SeqCst);
                 let (node, tls, stop) = (Arc::clone(&serving), tls.current(), stop.clone());
                 tokio::spawn(async move {
-                    node.hang().await;
+                    node.block_if_hung().await;
                     let Ok(stream) = TlsAcceptor::from(tls).accept(stream).await else {
                         return;
                     };
@@ -155,7 +155,7 @@ impl Node {
     }
 
     /// Never returns if the node hangs.
-    async fn hang(&self) {
+    async fn block_if_hung(&self) {
         if self.hangs.load(Ordering::SeqCst) {
             std::future::pending::<()>().await;
         }
@@ -167,7 +167,7 @@ impl Node {
     }
 
     /// Makes the node store only chunk lengths from now on. The content then reads as zeros.
-    pub(crate) fn keep_nothing(&self) {
+    pub(crate) fn store_lengths_only(&self) {
         self.forgetful.store(true, Ordering::SeqCst);
     }
 
@@ -185,11 +185,11 @@ impl Node {
         kept.map(|kept| kept.part(0, kept.length()))
     }
 
-    pub(crate) fn take(&self, attempt: AttemptId) -> Option<Kept> {
+    pub(crate) fn take_chunk(&self, attempt: AttemptId) -> Option<StoredContent> {
         self.chunks.lock().remove(&attempt)
     }
 
-    pub(crate) fn give(&self, attempt: AttemptId, content: Option<Kept>) {
+    pub(crate) fn restore_chunk(&self, attempt: AttemptId, content: Option<StoredContent>) {
         self.chunks.lock().extend(content.map(|content| (attempt, content)));
     }
 
@@ -203,7 +203,7 @@ impl Node {
             return Ok(());
         }
         while let Some(frame) = reader.next().await? {
-            self.hang().await;
+            self.block_if_hung().await;
             let more = match frame.frame_type {
                 FrameType::PutBegin => self.put(&frame, &mut reader, &mut writer).await?,
                 FrameType::Get => self.get(&frame, &mut writer).await?,
@@ -273,7 +273,7 @@ impl Node {
             Some(PutFault::Refuse(kind)) => Some(fail(self.number, kind)),
             Some(PutFault::BreakAfter(_)) => return Ok(false),
             Some(PutFault::OtherIndex | PutFault::OneCopy | PutFault::AnswerAfter(_)) | None => {
-                self.expired(&begin.grant).or_else(|| {
+                self.expiry_failure(&begin.grant).or_else(|| {
                     let delegate = self.delegate_of(begin.attempt)?;
                     let node = &self.world.nodes.get()?[delegate as usize - 1];
                     let is_down = node.down.load(Ordering::SeqCst);
@@ -309,7 +309,7 @@ impl Node {
         Ok(writer.flush().await?)
     }
 
-    fn expired(&self, grant: &[u8]) -> Option<Failure> {
+    fn expiry_failure(&self, grant: &[u8]) -> Option<Failure> {
         let number = u64::from_be_bytes(grant[..8].try_into().unwrap());
         (number < self.world.state().grants_valid_from)
             .then(|| Failure::new(NodeId::new(self.number), Kind::Stale, ErrorCode::GrantExpired, "expired"))
@@ -323,7 +323,7 @@ impl Node {
         let granted = self.world.state().lengths.get(&begin.attempt).copied();
         assert!(granted.is_none_or(|granted| end.length <= granted), "the chunk is longer than planned");
         assert_eq!(intake.hasher.finish(), end.digest, "the digest must match the sent bytes");
-        let content = intake.kept.map_or(Kept::Zeros(intake.length), |kept| Kept::Bytes(kept.into()));
+        let content = intake.kept.map_or(StoredContent::Zeros(intake.length), |kept| StoredContent::Bytes(kept.into()));
         self.puts.fetch_add(1, Ordering::SeqCst);
         let nodes = self.world.nodes.get().unwrap();
         let copies = self.world.state().copies;
@@ -360,7 +360,7 @@ impl Node {
         let asked: GetRequest = first.decode()?;
         self.gets.fetch_add(1, Ordering::SeqCst);
         let found = self.chunks.lock().get(&asked.attempt).cloned();
-        let refusal = self.expired(&asked.grant).or_else(|| {
+        let refusal = self.expiry_failure(&asked.grant).or_else(|| {
             let missing = Failure::new(NodeId::new(self.number), Kind::NotFound, "E_NO_CHUNK".into(), "not here");
             found.is_none().then_some(missing)
         });

@@ -28,7 +28,7 @@ pub(crate) struct Member {
 }
 
 impl Member {
-    async fn leader<R, T>(
+    async fn answer_as_leader<R, T>(
         &self,
         call: &'static str,
         request: Request<R>,
@@ -231,12 +231,12 @@ impl Files for Member {
     }
 
     async fn plan_chunks(&self, request: Request<PlanChunksRequest>) -> Answer<PlanChunksReply> {
-        self.leader("plan chunks", request, |state, asked| plan(state, &asked)).await
+        self.answer_as_leader("plan chunks", request, |state, asked| plan(state, &asked)).await
     }
 
     async fn seal(&self, request: Request<SealRequest>) -> Answer<SealReply> {
         let world = Arc::clone(&self.world);
-        self.leader("seal", request, |state, asked| seal(&world, state, &asked)).await
+        self.answer_as_leader("seal", request, |state, asked| seal(&world, state, &asked)).await
     }
 
     async fn locate_chunk(&self, request: Request<LocateChunkRequest>) -> Answer<ChunkLocation> {
@@ -254,11 +254,11 @@ impl Files for Member {
             }
             Ok(outcome_of(state, asked.upload_id))
         };
-        self.leader("get outcome", request, outcome).await
+        self.answer_as_leader("get outcome", request, outcome).await
     }
 
     async fn abandon(&self, request: Request<AbandonRequest>) -> Answer<AbandonReply> {
-        self.leader("abandon", request, |_, _| Ok(AbandonReply {})).await
+        self.answer_as_leader("abandon", request, |_, _| Ok(AbandonReply {})).await
     }
 
     async fn get_manifest(&self, request: Request<GetManifestRequest>) -> Answer<GetManifestReply> {
@@ -271,6 +271,6 @@ impl Files for Member {
             state.reported.extend(asked.read_grants);
             Ok(ReportCopiesReply {})
         };
-        self.leader("report copies", request, report).await
+        self.answer_as_leader("report copies", request, report).await
     }
 }

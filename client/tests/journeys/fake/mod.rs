@@ -82,7 +82,7 @@ impl Fake {
             let node = Node::start(number, Arc::clone(&world), tls, all.child()).await;
             let routes =
                 Routes::new().with(FilesServer::new(files::Member { world: Arc::clone(&world), me: fake_nodes.len() }));
-            let (control, stop) = control(&node_identity, routes, &all).await;
+            let (control, stop) = start_control_server(&node_identity, routes, &all).await;
             world.state().members.push(control);
             world.state().data.push(node.address.clone());
             member_stops.push(stop);
@@ -94,7 +94,7 @@ impl Fake {
             let routes = Routes::new().with(NamesServer::new(names::Supernode { world: Arc::clone(&world), me }));
             let routes = routes.with(TrashServer::new(trash::Trash(Arc::clone(&world))));
             let routes = routes.with(AccessServer::new(access::Access(Arc::clone(&world))));
-            let (address, stop) = control(&supernode_identity, routes, &all).await;
+            let (address, stop) = start_control_server(&supernode_identity, routes, &all).await;
             world.state().supernodes.push(address);
             supernode_stops.push(stop);
         }
@@ -140,7 +140,7 @@ impl Fake {
     }
 }
 
-async fn control(identity: &Identity, routes: Routes, all: &Shutdown) -> (String, Shutdown) {
+async fn start_control_server(identity: &Identity, routes: Routes, all: &Shutdown) -> (String, Shutdown) {
     let tls = Reloadable::new(identity.server_config(ALPN_CONTROL).unwrap());
     let listener = Network::tcp(None).bind("127.0.0.1:0").await.unwrap();
     let address = listener.address();

@@ -19,7 +19,7 @@ use proto::names::v1::{
 use tonic::{Request, Response, Status};
 
 use super::accounts::Account;
-use super::world::{State, Upload, World, key_of, not_found};
+use super::world::{State, Upload, World, idempotency_key, not_found};
 
 type Answer<T> = Result<Response<T>, Status>;
 
@@ -32,7 +32,7 @@ pub(crate) struct Supernode {
 
 impl Supernode {
     /// Answers a call that any supernode can serve. The caller must be logged in.
-    async fn any<R, T>(
+    async fn answer_as_member<R, T>(
         &self,
         call: &'static str,
         request: Request<R>,
@@ -47,7 +47,7 @@ impl Supernode {
     }
 
     /// Answers a call that only the leader can serve.
-    async fn leader<R, T>(
+    async fn answer_as_leader<R, T>(
         &self,
         call: &'static str,
         request: Request<R>,
@@ -66,9 +66,9 @@ impl Supernode {
             return Err(RpcError::not_leader(leader).into());
         }
         // Upload requests carry their idempotency keys in the message, not in a header.
-        let key = (!call.ends_with("upload") && call != "put files").then(|| key_of(call, request.metadata()));
-        let once = |state: &mut State, asked| state.once(key, |state| work(state, asked));
-        self.any(call, request, once).await
+        let key = (!call.ends_with("upload") && call != "put files").then(|| idempotency_key(call, request.metadata()));
+        let once = |state: &mut State, asked| state.deduplicate(key, |state| work(state, asked));
+        self.answer_as_member(call, request, once).await
     }
 }
 
@@ -131,41 +131,41 @@ impl Names for Supernode {
     }
 
     async fn who_am_i(&self, request: Request<WhoAmIRequest>) -> Answer<User> {
-        self.any("whoami", request, |state, _| Ok(state.account("")?.user.clone())).await
+        self.answer_as_member("whoami", request, |state, _| Ok(state.account("")?.user.clone())).await
     }
 
     async fn create_user(&self, request: Request<CreateUserRequest>) -> Answer<User> {
-        self.leader("create user", request, State::create_user).await
+        self.answer_as_leader("create user", request, State::create_user).await
     }
 
     async fn list_users(&self, request: Request<ListUsersRequest>) -> Answer<ListUsersReply> {
         let users = |state: &mut State| state.accounts.iter().map(|account| account.user.clone()).collect();
-        self.any("list users", request, |state, _| Ok(ListUsersReply { users: users(state) })).await
+        self.answer_as_member("list users", request, |state, _| Ok(ListUsersReply { users: users(state) })).await
     }
 
     async fn set_password(&self, request: Request<SetPasswordRequest>) -> Answer<User> {
-        self.leader("set password", request, |state, asked| {
+        self.answer_as_leader("set password", request, |state, asked| {
             state.change_user(&asked.user, |account| account.password = asked.password)
         })
         .await
     }
 
     async fn set_user_enabled(&self, request: Request<SetUserEnabledRequest>) -> Answer<User> {
-        self.leader("enable user", request, |state, asked| {
+        self.answer_as_leader("enable user", request, |state, asked| {
             state.change_user(&asked.user, |account| account.user.enabled = asked.enabled)
         })
         .await
     }
 
     async fn set_role(&self, request: Request<SetRoleRequest>) -> Answer<User> {
-        self.leader("set role", request, |state, asked| {
+        self.answer_as_leader("set role", request, |state, asked| {
             state.change_user(&asked.user, |account| account.user.role = asked.role)
         })
         .await
     }
 
     async fn set_quota(&self, request: Request<SetQuotaRequest>) -> Answer<User> {
-        self.leader("set quota", request, |state, asked| {
+        self.answer_as_leader("set quota", request, |state, asked| {
             state.change_user(&asked.user, |account| account.user.quota_bytes = asked.quota_bytes)
         })
         .await
@@ -173,11 +173,12 @@ impl Names for Supernode {
 
     async fn list_buckets(&self, request: Request<ListBucketsRequest>) -> Answer<ListBucketsReply> {
         let buckets = |state: &mut State| state.accounts.iter().map(Account::bucket).collect();
-        self.any("list buckets", request, |state, _| Ok(ListBucketsReply { buckets: buckets(state) })).await
+        self.answer_as_member("list buckets", request, |state, _| Ok(ListBucketsReply { buckets: buckets(state) }))
+            .await
     }
 
     async fn set_bucket(&self, request: Request<SetBucketRequest>) -> Answer<Bucket> {
-        self.leader("set bucket", request, |state, asked| {
+        self.answer_as_leader("set bucket", request, |state, asked| {
             let account = state.account(&asked.name)?;
             account.copies = asked.copies;
             Ok(account.bucket())
@@ -186,7 +187,7 @@ impl Names for Supernode {
     }
 
     async fn logout(&self, request: Request<LogoutRequest>) -> Answer<User> {
-        self.leader("logout", request, |state, asked| Ok(state.account(&asked.user)?.user.clone())).await
+        self.answer_as_leader("logout", request, |state, asked| Ok(state.account(&asked.user)?.user.clone())).await
     }
 
     async fn open_upload(&self, request: Request<OpenUploadRequest>) -> Answer<UploadSession> {
@@ -212,18 +213,18 @@ impl Names for Supernode {
             );
             session(state, id)
         };
-        self.leader("open upload", request, open).await
+        self.answer_as_leader("open upload", request, open).await
     }
 
     async fn put_files(
         &self,
         request: Request<proto::names::v1::PutFilesRequest>,
     ) -> Answer<proto::names::v1::PutFilesReply> {
-        self.leader("put files", request, State::put_files).await
+        self.answer_as_leader("put files", request, State::put_files).await
     }
 
     async fn get_upload(&self, request: Request<GetUploadRequest>) -> Answer<UploadStatus> {
-        self.any("get upload", request, |state, asked| state.status_of(asked.upload_id)).await
+        self.answer_as_member("get upload", request, |state, asked| state.status_of(asked.upload_id)).await
     }
 
     async fn abort_upload(&self, request: Request<AbortUploadRequest>) -> Answer<UploadStatus> {
@@ -234,7 +235,7 @@ impl Names for Supernode {
             }
             state.status_of(asked.upload_id)
         };
-        self.leader("abort upload", request, abort).await
+        self.answer_as_leader("abort upload", request, abort).await
     }
 
     async fn resolve(&self, request: Request<ResolveRequest>) -> Answer<ResolveReply> {
@@ -257,11 +258,11 @@ impl Names for Supernode {
                 content: None,
             })
         };
-        self.any("resolve", request, resolve).await
+        self.answer_as_member("resolve", request, resolve).await
     }
 
     async fn stat(&self, request: Request<StatRequest>) -> Answer<Entry> {
-        self.any("stat", request, |state, asked| state.entry(&asked.path)).await
+        self.answer_as_member("stat", request, |state, asked| state.entry(&asked.path)).await
     }
 
     async fn report_cache_use(&self, _: Request<ReportCacheUseRequest>) -> Answer<ReportCacheUseReply> {
@@ -314,7 +315,7 @@ impl Names for Supernode {
                 next_page_token: after.get(1).filter(|_| after.len() > 2).cloned().unwrap_or_default(),
             })
         };
-        self.any("list", request, list).await
+        self.answer_as_member("list", request, list).await
     }
 
     async fn search(&self, request: Request<SearchRequest>) -> Answer<SearchReply> {
@@ -325,7 +326,7 @@ impl Names for Supernode {
                 next_page_token: String::new(),
             })
         };
-        self.any("search", request, search).await
+        self.answer_as_member("search", request, search).await
     }
 
     async fn make_directory(&self, request: Request<MakeDirectoryRequest>) -> Answer<Entry> {
@@ -336,7 +337,7 @@ impl Names for Supernode {
             }
             state.entry(&asked.path)
         };
-        self.leader("make directory", request, make).await
+        self.answer_as_leader("make directory", request, make).await
     }
 
     async fn rename(&self, request: Request<RenameRequest>) -> Answer<Entry> {
@@ -351,7 +352,7 @@ impl Names for Supernode {
             state.files.insert(asked.to.clone(), file);
             state.entry(&asked.to)
         };
-        self.leader("rename", request, rename).await
+        self.answer_as_leader("rename", request, rename).await
     }
 
     async fn delete(&self, request: Request<DeleteRequest>) -> Answer<DeleteReply> {
@@ -376,7 +377,7 @@ impl Names for Supernode {
             state.trash.extend(kept.map(|version| (number, asked.path.clone(), version)));
             Ok(DeleteReply { files: 1, bytes })
         };
-        self.leader("delete", request, delete).await
+        self.answer_as_leader("delete", request, delete).await
     }
 
     async fn retire_cluster(
@@ -384,7 +385,7 @@ impl Names for Supernode {
         request: Request<proto::names::v1::RetireClusterRequest>,
     ) -> Answer<proto::names::v1::RetireClusterReply> {
         let retire = |_: &mut State, _| Ok(proto::names::v1::RetireClusterReply {});
-        self.leader("retire cluster", request, retire).await
+        self.answer_as_leader("retire cluster", request, retire).await
     }
 
     async fn set_repair(
@@ -392,7 +393,7 @@ impl Names for Supernode {
         request: Request<proto::names::v1::SetRepairRequest>,
     ) -> Answer<proto::names::v1::SetRepairReply> {
         let set = |_: &mut State, _| Ok(proto::names::v1::SetRepairReply {});
-        self.leader("set repair", request, set).await
+        self.answer_as_leader("set repair", request, set).await
     }
 
     async fn order_node(
@@ -400,7 +401,7 @@ impl Names for Supernode {
         request: Request<proto::names::v1::OrderNodeRequest>,
     ) -> Answer<proto::names::v1::OrderNodeReply> {
         let order = |_: &mut State, _| Ok(proto::names::v1::OrderNodeReply::default());
-        self.leader("order node", request, order).await
+        self.answer_as_leader("order node", request, order).await
     }
 
     async fn status(&self, request: Request<StatusRequest>) -> Answer<StatusReply> {
@@ -417,6 +418,6 @@ impl Names for Supernode {
                 ..StatusReply::default()
             })
         };
-        self.any("status", request, status).await
+        self.answer_as_member("status", request, status).await
     }
 }

@@ -9,7 +9,7 @@ use proto::trash::v1::trash_server::Trash as Service;
 use proto::trash::v1::{EmptyReply, EmptyRequest, Item, ListReply, ListRequest, RestoreRequest};
 use tonic::{Request, Response, Status};
 
-use super::world::{State, World, key_of, not_found};
+use super::world::{State, World, idempotency_key, not_found};
 
 type Answer<T> = Result<Response<T>, Status>;
 
@@ -51,7 +51,7 @@ impl Service for Trash {
     }
 
     async fn restore(&self, request: Request<RestoreRequest>) -> Answer<Entry> {
-        let key = key_of("restore", request.metadata());
+        let key = idempotency_key("restore", request.metadata());
         let asked = request.into_inner();
         let restore = |state: &mut State| {
             let at = state.trash.iter().position(|(id, ..)| *id == asked.trash_id);
@@ -64,7 +64,7 @@ impl Service for Trash {
             state.files.insert(to.clone(), version);
             state.entry(&to)
         };
-        self.0.answer("restore", |state| state.once(Some(key), restore)).await
+        self.0.answer("restore", |state| state.deduplicate(Some(key), restore)).await
     }
 
     async fn empty(&self, request: Request<EmptyRequest>) -> Answer<EmptyReply> {

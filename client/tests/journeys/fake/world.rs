@@ -182,7 +182,7 @@ impl World {
     }
 
     /// Adds a fault for the next call of this name. Several faults form a queue.
-    pub(crate) fn script(&self, call: &'static str, fault: Fault) {
+    pub(crate) fn inject(&self, call: &'static str, fault: Fault) {
         self.state().script.entry(call).or_default().push_back(fault);
     }
 
@@ -223,7 +223,7 @@ pub(crate) fn not_found(what: &str) -> RpcError {
 }
 
 /// Returns the idempotency key of a mutating call. Panics if the call has no key.
-pub(crate) fn key_of(call: &str, metadata: &MetadataMap) -> String {
+pub(crate) fn idempotency_key(call: &str, metadata: &MetadataMap) -> String {
     let text = |name| Some(metadata.get(name)?.to_str().unwrap().to_owned());
     let born: Option<u64> = text(IDEMPOTENCY_BORN_HEADER).map(|born| born.parse().unwrap());
     assert!(born.is_some_and(|born| born >= 5_000), "{call}: key creation time {born:?} is missing or too early");
@@ -232,7 +232,7 @@ pub(crate) fn key_of(call: &str, metadata: &MetadataMap) -> String {
 
 impl State {
     /// Returns the stored reply for `key`, or runs `work` if there is none.
-    pub(crate) fn once<T: Message + Default>(
+    pub(crate) fn deduplicate<T: Message + Default>(
         &mut self,
         key: Option<String>,
         work: impl FnOnce(&mut State) -> Result<T, RpcError>,

@@ -18,7 +18,7 @@ type Page = Arc<[u8]>;
 /// All files of a disk.
 #[derive(Clone, Default)]
 pub(super) struct Medium {
-    nodes: BTreeMap<u64, Node>,
+    nodes: BTreeMap<u64, Inode>,
     entries: BTreeMap<String, u64>,
     /// Changes of directory entries since the last sync of the directory, oldest first.
     unsettled: Vec<Change>,
@@ -41,7 +41,7 @@ enum ChangeKind {
 }
 
 #[derive(Clone, Default)]
-pub(super) struct Node {
+pub(super) struct Inode {
     pages: BTreeMap<u64, Page>,
     length: u64,
     /// Pages that count as used, whether written or only allocated.
@@ -64,19 +64,19 @@ impl Medium {
         self.entries.get(name).copied()
     }
 
-    pub(super) fn find(&self, name: &str) -> Option<&Node> {
+    pub(super) fn find(&self, name: &str) -> Option<&Inode> {
         self.nodes.get(self.entries.get(name)?)
     }
 
-    pub(super) fn node_mut(&mut self, id: u64) -> Option<&mut Node> {
+    pub(super) fn node_mut(&mut self, id: u64) -> Option<&mut Inode> {
         self.nodes.get_mut(&id)
     }
 
     pub(super) fn create(&mut self, name: &str) -> u64 {
         self.next += 1;
-        self.nodes.insert(self.next, Node::default());
+        self.nodes.insert(self.next, Inode::default());
         self.entries.insert(name.to_owned(), self.next);
-        self.changed(ChangeKind::Created { name: name.to_owned(), id: self.next });
+        self.record_change(ChangeKind::Created { name: name.to_owned(), id: self.next });
         self.next
     }
 
@@ -85,9 +85,9 @@ impl Medium {
         let Some(id) = self.entries.remove(name) else {
             return false;
         };
-        self.unlink(id, true);
+        self.set_unlinked(id, true);
         let name = name.to_owned();
-        self.changed(ChangeKind::Removed { name, id });
+        self.record_change(ChangeKind::Removed { name, id });
         true
     }
 
@@ -97,17 +97,17 @@ impl Medium {
         };
         let replaced = self.entries.insert(to.to_owned(), id);
         if let Some(replaced) = replaced {
-            self.unlink(replaced, true);
+            self.set_unlinked(replaced, true);
         }
-        self.changed(ChangeKind::Renamed { from: from.to_owned(), to: to.to_owned(), id, replaced });
+        self.record_change(ChangeKind::Renamed { from: from.to_owned(), to: to.to_owned(), id, replaced });
         true
     }
 
-    fn changed(&mut self, kind: ChangeKind) {
+    fn record_change(&mut self, kind: ChangeKind) {
         self.unsettled.push(Change { kind, lost: false });
     }
 
-    fn unlink(&mut self, id: u64, unlinked: bool) {
+    fn set_unlinked(&mut self, id: u64, unlinked: bool) {
         if let Some(node) = self.nodes.get_mut(&id) {
             node.unlinked = unlinked;
         }
@@ -118,7 +118,7 @@ impl Medium {
     }
 
     /// Records a failed sync of the directory.
-    pub(super) fn lose_entries(&mut self) {
+    pub(super) fn fail_directory_sync(&mut self) {
         self.unsettled.iter_mut().for_each(|change| change.lost = true);
     }
 
@@ -131,7 +131,7 @@ impl Medium {
             }
             ChangeKind::Removed { name, id } => {
                 self.entries.entry(name).or_insert(id);
-                self.unlink(id, false);
+                self.set_unlinked(id, false);
             }
             ChangeKind::Renamed { from, to, id, replaced } => {
                 if self.entries.get(&to) == Some(&id) {
@@ -140,13 +140,13 @@ impl Medium {
                 }
                 if let Some(replaced) = replaced {
                     self.entries.entry(to).or_insert(replaced);
-                    self.unlink(replaced, false);
+                    self.set_unlinked(replaced, false);
                 }
             }
         }
     }
 
-    pub(super) fn allocated(&self) -> u64 {
+    pub(super) fn allocated_bytes(&self) -> u64 {
         let linked = self.nodes.values().filter(|node| !node.unlinked);
         linked.map(|node| node.allocated.len() as u64 * PAGE).sum()
     }
@@ -181,7 +181,7 @@ impl Medium {
     }
 }
 
-impl Node {
+impl Inode {
     pub(super) const fn length(&self) -> u64 {
         self.length
     }
@@ -242,7 +242,7 @@ impl Node {
     }
 
     /// How many bytes of new space a write to this range would use.
-    pub(super) fn missing(&self, offset: u64, length: u64) -> u64 {
+    pub(super) fn unallocated_bytes(&self, offset: u64, length: u64) -> u64 {
         pages_touched(offset, length).filter(|number| !self.allocated.contains(number)).count() as u64 * PAGE
     }
 
@@ -269,13 +269,13 @@ impl Node {
         self.length = self.length.min(length);
     }
 
-    pub(super) fn settle(&mut self) {
+    pub(super) fn persist(&mut self) {
         self.before.clear();
         self.durable_length = self.length;
     }
 
     /// Records a failed sync: the pages are clean in the cache, but not on the medium.
-    pub(super) fn lose(&mut self) {
+    pub(super) fn fail_sync(&mut self) {
         self.lost.append(&mut self.before);
     }
 

@@ -133,7 +133,7 @@ pub struct Node {
     /// The runtime that runs the member. `None` means the test's own runtime.
     pub threads: Option<Handle>,
     listener: Option<Box<dyn Listen>>,
-    running: Option<Running>,
+    running: Option<RunningMember>,
 }
 
 async fn listen() -> Box<dyn Listen> {
@@ -141,7 +141,7 @@ async fn listen() -> Box<dyn Listen> {
     Network::tcp(None).bind(&address).await.unwrap()
 }
 
-struct Running {
+struct RunningMember {
     group: Group<Counters>,
     shutdown: Shutdown,
     server: tokio::task::JoinHandle<()>,
@@ -193,7 +193,7 @@ impl Node {
 
     pub async fn try_start(&mut self) -> Result<(), Error> {
         let (group, shutdown, server) = self.serve(self.machine.clone()).await?;
-        self.running = Some(Running { group, shutdown, server });
+        self.running = Some(RunningMember { group, shutdown, server });
         Ok(())
     }
 

@@ -32,7 +32,7 @@ fn member(name: &str, service: &Value, file: &Path) -> Member {
 
     assert_eq!(service["volumes"], json!([format!("./installation/{name}:/var/lib/dbfs")]));
     let host = text(&service["networks"]["default"]["ipv4_address"]);
-    let founds = args.founds(name);
+    let founds = args.should_found_group(name);
     // In a container, the advertised address is derived from the routing table. This machine may have no such route.
     let announced = |listen: &str| listen.replace("0.0.0.0", &host);
     if matches!(command, Command::Supernode(_)) {

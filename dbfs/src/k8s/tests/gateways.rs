@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::pods::{Pod, text};
-use super::{address_of, command_of, configuration, list, named, port_of, selected};
+use super::{address_of, command_of, configuration, find_object, list, port_of, select_pods};
 use crate::command_line::Command;
 
 pub(super) fn check_process(pod: &Pod, pods: &[Pod], all: &[Value]) {
@@ -15,7 +15,7 @@ pub(super) fn check_process(pod: &Pod, pods: &[Pod], all: &[Value]) {
     assert_eq!(own.s3.listen, format!("0.0.0.0:{}", port_of(pod, "s3")));
     let supernodes = pods.iter().filter(|other| other.set == "supernode");
     assert_eq!(own.supernodes, supernodes.map(|other| address_of(other, all)).collect::<Vec<_>>());
-    assert!(["web", "s3"].iter().all(|port| admits(named(all, "NetworkPolicy", "dbfs"), pod, port)));
+    assert!(["web", "s3"].iter().all(|port| admits(find_object(all, "NetworkPolicy", "dbfs"), pod, port)));
 
     let (issuer, service) = (&pod.spec["initContainers"][0], format!("gateway.{}.svc", pod.namespace));
     assert!(matches!(command_of(issuer), Command::Cert(_)) && own.allowed_hosts.contains(&service));
@@ -29,13 +29,13 @@ pub(super) fn check_ingress(ingress: &Value, all: &[Value], pods: &[Pod]) {
     let rule = &ingress["spec"]["rules"][0];
     assert_eq!(ingress["spec"]["tls"][0]["hosts"][0], rule["host"]);
     let backend = &rule["http"]["paths"][0]["backend"]["service"];
-    let service = &named(all, "Service", &text(&backend["name"]))["spec"];
+    let service = &find_object(all, "Service", &text(&backend["name"]))["spec"];
     let port = list(&service["ports"]).iter().find(|port| port["name"] == backend["port"]["name"]).unwrap();
-    let (port, pod) = (text(&port["targetPort"]), selected(&service["selector"], pods).next().unwrap());
+    let (port, pod) = (text(&port["targetPort"]), select_pods(&service["selector"], pods).next().unwrap());
     let own = configuration(pod, all).gateway;
     let url = if port == "s3" { own.s3.public_url } else { own.public_url };
     assert_eq!(url, format!("https://{}", text(&rule["host"])));
-    assert!(admits(named(all, "NetworkPolicy", &text(&ingress["metadata"]["name"])), pod, &port));
+    assert!(admits(find_object(all, "NetworkPolicy", &text(&ingress["metadata"]["name"])), pod, &port));
 }
 
 fn admits(policy: &Value, pod: &Pod, port: &str) -> bool {

@@ -85,7 +85,7 @@ fn the_objects_of_each_installation_fit_together() {
             match document["kind"].as_str().unwrap() {
                 "Service" => check_service(document, &pods),
                 "PodDisruptionBudget" => {
-                    let sets: BTreeSet<&str> = selected(&document["spec"]["selector"]["matchLabels"], &pods)
+                    let sets: BTreeSet<&str> = select_pods(&document["spec"]["selector"]["matchLabels"], &pods)
                         .map(|pod| pod.set.as_str())
                         .collect();
                     assert_eq!(sets.len(), 1, "a disruption budget must cover exactly one group: {document}");
@@ -98,8 +98,8 @@ fn the_objects_of_each_installation_fit_together() {
             }
         }
         pods.iter().for_each(|pod| check_pod(pod, &all));
-        let policy = named(&all, "NetworkPolicy", "dbfs");
-        assert_eq!(selected(&policy["spec"]["podSelector"]["matchLabels"], &pods).count(), pods.len());
+        let policy = find_object(&all, "NetworkPolicy", "dbfs");
+        assert_eq!(select_pods(&policy["spec"]["podSelector"]["matchLabels"], &pods).count(), pods.len());
     }
 }
 
@@ -123,10 +123,10 @@ fn the_overlay_for_monitoring_has_all_rules_and_dashboards() {
         paths.map(|path| (path.file_stem().unwrap().display().to_string(), std::fs::read_to_string(path).unwrap()))
     };
     for (name, rules) in files("monitoring/rules") {
-        assert_eq!(named(&all, "PrometheusRule", &format!("dbfs-{name}"))["spec"], documents(&rules)[0]);
+        assert_eq!(find_object(&all, "PrometheusRule", &format!("dbfs-{name}"))["spec"], documents(&rules)[0]);
     }
     for (name, dashboard) in files("monitoring/dashboards") {
-        let map = named(&all, "ConfigMap", &format!("dbfs-dashboard-{name}"));
+        let map = find_object(&all, "ConfigMap", &format!("dbfs-dashboard-{name}"));
         assert_eq!(map["data"][format!("dbfs-{name}.json")], dashboard);
         assert_eq!(map["metadata"]["labels"]["grafana_dashboard"], "1");
     }
@@ -151,13 +151,13 @@ fn documented_jobs_understand_their_arguments() {
 }
 
 /// The pods with these labels.
-fn selected<'a>(labels: &'a Value, pods: &'a [Pod]) -> impl Iterator<Item = &'a Pod> {
+fn select_pods<'a>(labels: &'a Value, pods: &'a [Pod]) -> impl Iterator<Item = &'a Pod> {
     let labels = labels.as_object().unwrap();
     pods.iter().filter(move |pod| labels.iter().all(|(key, value)| pod.labels[key] == *value))
 }
 
 fn check_service(service: &Value, pods: &[Pod]) {
-    let behind: Vec<&Pod> = selected(&service["spec"]["selector"], pods).collect();
+    let behind: Vec<&Pod> = select_pods(&service["spec"]["selector"], pods).collect();
     assert!(!behind.is_empty(), "no pod is behind {service}");
     for port in list(&service["spec"]["ports"]) {
         for pod in &behind {
@@ -184,7 +184,7 @@ fn check_stateful_set(set: &Value, all: &[Value]) {
         (labels, Some("kubernetes.io/hostname"))
     );
     // A pod needs its DNS name to become ready, so the name must be published before the pod is ready.
-    let service = named(all, "Service", &text(&spec["serviceName"]));
+    let service = find_object(all, "Service", &text(&spec["serviceName"]));
     assert_eq!((&service["spec"]["selector"], service["spec"]["clusterIP"].as_str()), (labels, Some("None")));
     assert_eq!(service["spec"]["publishNotReadyAddresses"], true);
     assert_eq!(spec["podManagementPolicy"], "Parallel", "the first pod waits for the others");
@@ -200,7 +200,7 @@ fn check_stateful_set(set: &Value, all: &[Value]) {
 /// cert-manager writes the CA secret with its own key names, which the pods must map to DBFS's file names.
 fn check_authority(certificate: &Value, all: &[Value], pods: &[Pod]) {
     let spec = &certificate["spec"];
-    named(all, "Issuer", &text(&spec["issuerRef"]["name"]));
+    find_object(all, "Issuer", &text(&spec["issuerRef"]["name"]));
     assert!(spec["isCA"] == true && spec["privateKey"]["rotationPolicy"] == "Never");
     for pod in pods {
         let volume = list(&pod.spec["volumes"]).iter().find(|volume| volume["name"] == "ca").unwrap();
@@ -211,7 +211,7 @@ fn check_authority(certificate: &Value, all: &[Value], pods: &[Pod]) {
     }
 }
 
-fn named<'a>(all: &'a [Value], kind: &str, name: &str) -> &'a Value {
+fn find_object<'a>(all: &'a [Value], kind: &str, name: &str) -> &'a Value {
     let found = all.iter().find(|one| one["kind"] == kind && one["metadata"]["name"] == name);
     found.unwrap_or_else(|| panic!("there is no {kind} {name}"))
 }
@@ -235,7 +235,7 @@ fn quantity(value: &Value) -> u64 {
 /// Checks the pod's volumes, its references to other objects, and the `restricted` Pod Security Standard.
 fn check_pod(pod: &Pod, all: &[Value]) {
     let spec = &pod.spec;
-    let account = named(all, "ServiceAccount", &text(&spec["serviceAccountName"]));
+    let account = find_object(all, "ServiceAccount", &text(&spec["serviceAccountName"]));
     assert!(account["automountServiceAccountToken"] == false && spec["automountServiceAccountToken"] == false);
     assert_eq!(spec["securityContext"]["runAsNonRoot"], true);
     assert_eq!(spec["securityContext"]["seccompProfile"]["type"], "RuntimeDefault");
@@ -255,7 +255,7 @@ fn check_pod(pod: &Pod, all: &[Value]) {
     for volume in list(&spec["volumes"]) {
         volumes.insert(text(&volume["name"]));
         if let Some(map) = volume["configMap"]["name"].as_str() {
-            named(all, "ConfigMap", map);
+            find_object(all, "ConfigMap", map);
         }
         // The operator creates these secrets by hand, as described in docs/install/kubernetes.md.
         if let Some(secret) = volume["secret"]["secretName"].as_str() {
@@ -280,7 +280,7 @@ fn command_of(container: &Value) -> Command {
 /// The configuration with which the process in `pod` starts.
 fn configuration(pod: &Pod, all: &[Value]) -> Config {
     let volume = list(&pod.spec["volumes"]).iter().find(|volume| volume["name"] == "config").unwrap();
-    let map = named(all, "ConfigMap", &text(&volume["configMap"]["name"]));
+    let map = find_object(all, "ConfigMap", &text(&volume["configMap"]["name"]));
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), text(&map["data"]["config.yaml"])).unwrap();
     let variables = list(&pod.spec["containers"][0]["env"]);
@@ -351,7 +351,7 @@ fn check_process(pod: &Pod, pods: &[Pod], all: &[Value]) {
     assert_eq!((own.name.as_str(), own.host.as_str()), (pod.name.as_str(), HOST));
     check_founder(pod, &own);
     check_identity(pod, &own);
-    let set = named(all, "StatefulSet", &pod.set);
+    let set = find_object(all, "StatefulSet", &pod.set);
     let domain = format!("{}.{}", pod.name, text(&set["spec"]["serviceName"]));
     for (port, listen, advertise) in &own.ports {
         let number = port_of(pod, port);
@@ -383,14 +383,14 @@ fn check_process(pod: &Pod, pods: &[Pod], all: &[Value]) {
 
 /// The control address of `pod` as seen from its own namespace.
 fn address_of(pod: &Pod, all: &[Value]) -> String {
-    let service = text(&named(all, "StatefulSet", &pod.set)["spec"]["serviceName"]);
+    let service = text(&find_object(all, "StatefulSet", &pod.set)["spec"]["serviceName"]);
     format!("{}.{service}:{}", pod.name, port_of(pod, "control"))
 }
 
 /// Only the first pod founds the group.
 fn check_founder(pod: &Pod, own: &Process) {
     let founds = match command_of(&pod.spec["containers"][0]) {
-        Command::Supernode(args) | Command::Chunkserver(args) => args.founds(&own.name),
+        Command::Supernode(args) | Command::Chunkserver(args) => args.should_found_group(&own.name),
         other => panic!("{other:?}"),
     };
     assert_eq!(founds, pod.ordinal == 0, "{}", pod.name);

@@ -13,7 +13,7 @@ use dbfs_tests::{Isolation, dbfs_binary, http_get, isolate, skip, until};
 use serde_json::{Value, json};
 
 use super::pods::{Pod, pods, text};
-use super::{kustomize, list, named, port_of, repository, to_text};
+use super::{find_object, kustomize, list, port_of, repository, to_text};
 
 const IMAGE: &str = "localhost/dbfs-test:latest";
 const NETWORK: &str = "dbfs-test";
@@ -136,7 +136,7 @@ impl Podman {
         if let Some(map) = volume["configMap"]["name"].as_str() {
             let directory = self.disk.path().join(map);
             fs::create_dir_all(&directory).unwrap();
-            let data = &named(&self.documents, "ConfigMap", map)["data"]["config.yaml"];
+            let data = &find_object(&self.documents, "ConfigMap", map)["data"]["config.yaml"];
             fs::write(directory.join("config.yaml"), text(data)).unwrap();
             return directory;
         }
@@ -179,7 +179,7 @@ impl Podman {
             .map(|volume| json!({ "name": volume["name"], "hostPath": { "path": self.volume(pod, volume) } }));
         spec["volumes"] = volumes.collect();
         let names = self.pods.iter().filter(|other| other.set != "gateway").map(|other| {
-            let service = text(&named(&self.documents, "StatefulSet", &other.set)["spec"]["serviceName"]);
+            let service = text(&find_object(&self.documents, "StatefulSet", &other.set)["spec"]["serviceName"]);
             let short = format!("{}.{service}", other.name);
             json!({ "ip": self.address(other), "hostnames": [short, format!("{short}.{}.svc", other.namespace)] })
         });
@@ -239,7 +239,7 @@ impl Drop for Podman {
 }
 
 #[test]
-fn the_pods_of_dev_keep_a_file_through_the_loss_of_each() {
+fn file_survives_the_loss_of_each_dev_pod() {
     match isolate("podman runc kubectl iptables", 3) {
         Isolation::Inside => {}
         Isolation::Passed => return,

@@ -41,7 +41,7 @@ impl Logins {
         exchange: &Exchange,
         signature: &Signature,
     ) -> Result<(Caller, hmac::Key)> {
-        let (id, now) = (id_of(signature), exchange.gateway.seams.clock.now());
+        let (id, now) = (cache_key(signature), exchange.gateway.seams.clock.now());
         if id.0.len() + id.1.len() > CREDENTIAL_BYTES_MAX {
             return Err(Error::new(Code::InvalidAccessKeyId, "the credential is too long"));
         }
@@ -63,15 +63,15 @@ impl Logins {
                 login
             }
         };
-        Ok((Caller::of_login(exchange.clone(), &login.token, login.user.clone())?, login.signing_key.clone()))
+        Ok((Caller::from_login(exchange.clone(), &login.token, login.user.clone())?, login.signing_key.clone()))
     }
 
     pub(in crate::s3) fn forget(&self, signature: &Signature) {
-        self.0.remove(&id_of(signature));
+        self.0.remove(&cache_key(signature));
     }
 }
 
-fn id_of(signature: &Signature) -> (String, String) {
+fn cache_key(signature: &Signature) -> (String, String) {
     (signature.access_key_id.clone(), signature.scope.clone())
 }
 

@@ -20,22 +20,22 @@ use common::time::WallTime;
 
 pub(super) use chain::ChunkSeed;
 pub(super) use logins::Logins;
-pub(super) use signed::{Signature, Signed};
+pub(super) use signed::{Signature, SignedRequest};
 
 use super::address::Address;
 use super::error::{Error, Result};
 
-impl Signed {
+impl SignedRequest {
     pub(super) fn parse(request: &Parts, address: &Address, now: WallTime) -> Result<Self> {
         let now = (now.as_millis() / 1000).cast_signed();
         let authorization = request.headers.get(header::AUTHORIZATION).map(|it| it.to_str().unwrap_or_default());
         match (authorization, address.parameter("X-Amz-Signature"), address.parameter("Signature")) {
             (None, None, None) => Err(Error::denied("anonymous access is not allowed")),
-            (None, Some(_), None) => v4::presigned(request, address, now),
-            (None, None, Some(_)) => v2::presigned(request, address, now),
+            (None, Some(_), None) => v4::parse_presigned(request, address, now),
+            (None, None, Some(_)) => v2::parse_presigned(request, address, now),
             (Some(text), None, None) => match text.split_once(' ') {
-                Some((chain::ALGORITHM, fields)) => v4::in_header(request, address, fields, now),
-                Some(("AWS", fields)) => v2::in_header(request, address, fields, now),
+                Some((chain::ALGORITHM, fields)) => v4::parse_header(request, address, fields, now),
+                Some(("AWS", fields)) => v2::parse_header(request, address, fields, now),
                 _ => Err(Error::argument("unsupported authorization type; use AWS4-HMAC-SHA256")),
             },
             _ => Err(Error::argument("the request has more than one signature")),
@@ -45,7 +45,7 @@ impl Signed {
 
 impl Signature {
     /// The signature of a form, which signs only its policy.
-    pub(super) fn of_form<'a>(field: impl Fn(&str) -> Option<&'a str>) -> Result<Self> {
+    pub(super) fn from_form<'a>(field: impl Fn(&str) -> Option<&'a str>) -> Result<Self> {
         let Some(policy) = field("policy") else { return Err(Error::denied("anonymous access is not allowed")) };
         let require = |name| field(name).ok_or_else(|| Error::argument(format!("the form has no field {name}")));
         let strings_to_sign = vec![policy.as_bytes().to_vec()];

@@ -25,7 +25,7 @@ pub(in crate::s3) struct Signature {
 }
 
 /// A request whose signature has a valid time and covers all of the request's `x-amz-*` headers.
-pub(in crate::s3) struct Signed {
+pub(in crate::s3) struct SignedRequest {
     pub(in crate::s3) signature: Signature,
     /// Includes the `x-amz-*` parameters of a presigned URL, which stand for headers.
     pub(in crate::s3) headers: HeaderMap,
@@ -36,7 +36,7 @@ pub(in crate::s3) struct Signed {
 }
 
 /// The headers of a presigned request, with its `x-amz-*` parameters except those in `skipped`.
-pub(super) fn with_parameters(request: &Parts, address: &Address, skipped: &[&str]) -> Result<HeaderMap> {
+pub(super) fn presigned_headers(request: &Parts, address: &Address, skipped: &[&str]) -> Result<HeaderMap> {
     let mut headers = request.headers.clone();
     for (name, value) in &address.query {
         let name = name.to_ascii_lowercase();
@@ -51,7 +51,7 @@ pub(super) fn with_parameters(request: &Parts, address: &Address, skipped: &[&st
 }
 
 /// The values of the header `name`, each trimmed, and joined by commas.
-pub(super) fn joined(headers: &HeaderMap, name: &str) -> Vec<u8> {
+pub(super) fn join_header_values(headers: &HeaderMap, name: &str) -> Vec<u8> {
     headers.get_all(name).iter().map(|value| value.as_bytes().trim_ascii()).collect::<Vec<_>>().join(&b',')
 }
 

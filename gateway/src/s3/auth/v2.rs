@@ -5,8 +5,8 @@ use axum::http::request::Parts;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 
-use super::signed::{EXPIRES_SECONDS_MAX, SKEW_SECONDS_MAX, Signature, Signed};
-use super::signed::{check_skew, expired, joined, parse_http_date, with_parameters};
+use super::signed::{EXPIRES_SECONDS_MAX, SKEW_SECONDS_MAX, Signature, SignedRequest};
+use super::signed::{check_skew, expired, join_header_values, parse_http_date, presigned_headers};
 use crate::s3::address::Address;
 use crate::s3::error::{Error, Result};
 
@@ -34,30 +34,42 @@ const UNSIGNED: [&str; 19] = [
     "upload-id-marker",
 ];
 
-pub(super) fn in_header(request: &Parts, address: &Address, fields: &str, now: i64) -> Result<Signed> {
+pub(super) fn parse_header(request: &Parts, address: &Address, fields: &str, now: i64) -> Result<SignedRequest> {
     let (id, value) = fields.split_once(':').ok_or_else(|| Error::argument("the Authorization header is malformed"))?;
     let headers = request.headers.clone();
     let has_own_date = headers.contains_key("x-amz-date");
-    let date = joined(&headers, if has_own_date { "x-amz-date" } else { "date" });
+    let date = join_header_values(&headers, if has_own_date { "x-amz-date" } else { "date" });
     check_skew(parse_http_date(&date), now)?;
-    Ok(signed(request, address, headers, if has_own_date { b"" } else { &date }, (id, value)))
+    Ok(build_signed_request(request, address, headers, if has_own_date { b"" } else { &date }, (id, value)))
 }
 
-pub(super) fn presigned(request: &Parts, address: &Address, now: i64) -> Result<Signed> {
+pub(super) fn parse_presigned(request: &Parts, address: &Address, now: i64) -> Result<SignedRequest> {
     let field = |name| address.parameter(name).ok_or_else(|| Error::denied(format!("the URL has no {name}")));
     let (id, value, expires) = (field("AWSAccessKeyId")?, field("Signature")?, field("Expires")?);
     if !expires.parse().is_ok_and(|end| (now..=now + EXPIRES_SECONDS_MAX + SKEW_SECONDS_MAX).contains(&end)) {
         return Err(expired());
     }
-    Ok(signed(request, address, with_parameters(request, address, &[])?, expires.as_bytes(), (id, value)))
+    Ok(build_signed_request(
+        request,
+        address,
+        presigned_headers(request, address, &[])?,
+        expires.as_bytes(),
+        (id, value),
+    ))
 }
 
-fn signed(request: &Parts, address: &Address, headers: HeaderMap, date: &[u8], (id, value): (&str, &str)) -> Signed {
-    let mut lines = vec![request.method.as_str().into(), joined(&headers, "content-md5")];
-    lines.extend([joined(&headers, "content-type"), date.to_vec()]);
+fn build_signed_request(
+    request: &Parts,
+    address: &Address,
+    headers: HeaderMap,
+    date: &[u8],
+    (id, value): (&str, &str),
+) -> SignedRequest {
+    let mut lines = vec![request.method.as_str().into(), join_header_values(&headers, "content-md5")];
+    lines.extend([join_header_values(&headers, "content-type"), date.to_vec()]);
     let mut names: Vec<&str> = headers.keys().map(|name| name.as_str()).filter(|it| it.starts_with("x-amz-")).collect();
     names.sort_unstable();
-    lines.extend(names.into_iter().map(|name| [name.as_bytes(), b":", &joined(&headers, name)].concat()));
+    lines.extend(names.into_iter().map(|name| [name.as_bytes(), b":", &join_header_values(&headers, name)].concat()));
 
     let is_signed = |name: &str| !UNSIGNED.contains(&name) && !name.to_ascii_lowercase().starts_with("x-amz-");
     let mut query: Vec<_> = address.query.iter().filter(|(name, _)| is_signed(name)).collect();
@@ -76,7 +88,12 @@ fn signed(request: &Parts, address: &Address, headers: HeaderMap, date: &[u8], (
     });
     let signature = signature(id, value, texts.collect());
     let payload_hash = headers.get("x-amz-content-sha256").and_then(|value| value.to_str().ok());
-    Signed { signature, payload_hash: payload_hash.unwrap_or("UNSIGNED-PAYLOAD").to_owned(), headers, seed: None }
+    SignedRequest {
+        signature,
+        payload_hash: payload_hash.unwrap_or("UNSIGNED-PAYLOAD").to_owned(),
+        headers,
+        seed: None,
+    }
 }
 
 pub(super) fn signature(id: &str, value: &str, strings_to_sign: Vec<Vec<u8>>) -> Signature {

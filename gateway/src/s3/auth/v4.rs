@@ -8,8 +8,8 @@ use time::macros::format_description;
 use time::{OffsetDateTime, PrimitiveDateTime};
 
 use super::chain::{ALGORITHM, ChunkSeed, sha256_hex};
-use super::signed::{EXPIRES_SECONDS_MAX, SKEW_SECONDS_MAX, Signature, Signed};
-use super::signed::{check_skew, expired, joined, parse_http_date, with_parameters};
+use super::signed::{EXPIRES_SECONDS_MAX, SKEW_SECONDS_MAX, Signature, SignedRequest};
+use super::signed::{check_skew, expired, join_header_values, parse_http_date, presigned_headers};
 use crate::s3::address::{Address, decode, encode, encode_path};
 use crate::s3::error::{Error, Result};
 
@@ -27,7 +27,7 @@ struct Fields<'a> {
     payload_hash: String,
 }
 
-pub(super) fn in_header(request: &Parts, address: &Address, fields: &str, now: i64) -> Result<Signed> {
+pub(super) fn parse_header(request: &Parts, address: &Address, fields: &str, now: i64) -> Result<SignedRequest> {
     let field = |name: &str| {
         let found = fields.split(',').find_map(|field| field.trim().strip_prefix(name)?.strip_prefix('='));
         found.ok_or_else(|| malformed(&format!("it has no {name}")))
@@ -35,7 +35,7 @@ pub(super) fn in_header(request: &Parts, address: &Address, fields: &str, now: i
     let headers = &request.headers;
     let time = match headers.get("x-amz-date") {
         Some(time) => parse_time(time.to_str().unwrap_or_default()),
-        None => parse_http_date(&joined(headers, "date")),
+        None => parse_http_date(&join_header_values(headers, "date")),
     };
     let fields = Fields {
         credential: field("Credential")?,
@@ -44,10 +44,10 @@ pub(super) fn in_header(request: &Parts, address: &Address, fields: &str, now: i
         time: check_skew(time, now)?,
         payload_hash: payload_hash(headers).unwrap_or_else(|| sha256_hex(b"")),
     };
-    signed(request, address, fields, headers.clone())
+    build_signed_request(request, address, fields, headers.clone())
 }
 
-pub(super) fn presigned(request: &Parts, address: &Address, now: i64) -> Result<Signed> {
+pub(super) fn parse_presigned(request: &Parts, address: &Address, now: i64) -> Result<SignedRequest> {
     let invalid = |name| Error::new(Code::AuthorizationQueryParametersError, format!("{name} is missing or invalid"));
     let field = |name| address.parameter(name).ok_or_else(|| invalid(name));
     if field("X-Amz-Algorithm")? != ALGORITHM {
@@ -59,16 +59,26 @@ pub(super) fn presigned(request: &Parts, address: &Address, now: i64) -> Result<
     if !(1..=EXPIRES_SECONDS_MAX).contains(&seconds) || !(-SKEW_SECONDS_MAX..=seconds).contains(&age) {
         return Err(expired());
     }
-    let (headers, signed_headers) = (with_parameters(request, address, &CREDENTIALS)?, field("X-Amz-SignedHeaders")?);
+    let (headers, signed_headers) = (presigned_headers(request, address, &CREDENTIALS)?, field("X-Amz-SignedHeaders")?);
     let is_hash_signed = signed_headers.split(';').any(|name| name == PAYLOAD_HASH)
         || address.query.iter().any(|(name, _)| name.eq_ignore_ascii_case(PAYLOAD_HASH));
     let payload_hash =
         payload_hash(&headers).filter(|_| is_hash_signed).unwrap_or_else(|| "UNSIGNED-PAYLOAD".to_owned());
     let (credential, signature) = (field("X-Amz-Credential")?, field("X-Amz-Signature")?);
-    signed(request, address, Fields { credential, signed_headers, signature, time, payload_hash }, headers)
+    build_signed_request(
+        request,
+        address,
+        Fields { credential, signed_headers, signature, time, payload_hash },
+        headers,
+    )
 }
 
-fn signed(request: &Parts, address: &Address, fields: Fields<'_>, headers: HeaderMap) -> Result<Signed> {
+fn build_signed_request(
+    request: &Parts,
+    address: &Address,
+    fields: Fields<'_>,
+    headers: HeaderMap,
+) -> Result<SignedRequest> {
     let names: Vec<&str> = fields.signed_headers.split(';').collect();
     let present = request.headers.keys().map(|name| name.as_str());
     let mut required = present.filter(|name| name.starts_with("x-amz-") && *name != PAYLOAD_HASH).chain(["host"]);
@@ -82,7 +92,7 @@ fn signed(request: &Parts, address: &Address, fields: Fields<'_>, headers: Heade
     }
     let mut rest = format!("{}\n", canonical_query(address)).into_bytes();
     for name in &names {
-        let value = joined(&request.headers, name);
+        let value = join_header_values(&request.headers, name);
         let words: Vec<&[u8]> = value.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty()).collect();
         rest.extend([name.as_bytes(), b":", &words.join(&b' '), b"\n"].concat());
     }
@@ -96,7 +106,7 @@ fn signed(request: &Parts, address: &Address, fields: Fields<'_>, headers: Heade
         signature.strings_to_sign.push(format!("{ALGORITHM}\n{prefix}\n{}", sha256_hex(&canonical)).into_bytes());
     }
     let seed = ChunkSeed { prefix, previous: hex::encode(&signature.value) };
-    Ok(Signed { signature, headers, payload_hash: fields.payload_hash, seed: Some(seed) })
+    Ok(SignedRequest { signature, headers, payload_hash: fields.payload_hash, seed: Some(seed) })
 }
 
 pub(super) fn signature(credential: &str, value: &str, strings_to_sign: Vec<Vec<u8>>) -> Result<Signature> {

@@ -51,7 +51,7 @@ const fn crc(algorithm: Algorithm) -> Option<(CrcAlgorithm, usize)> {
     }
 }
 
-fn of_crc(algorithm: Algorithm, value: u64) -> Checksum {
+fn from_crc(algorithm: Algorithm, value: u64) -> Checksum {
     let skipped = 8 - crc(algorithm).map_or(0, |(_, length)| length);
     let value: Vec<u8> = value.to_be_bytes().into_iter().skip(skipped).collect();
     Checksum { algorithm: algorithm.into(), value: value.into(), composite: false }
@@ -76,7 +76,7 @@ impl Hasher {
 
     pub(in crate::s3) fn finish(self) -> Checksum {
         match self.1 {
-            State::Crc(state) => of_crc(self.0, state.finalize()),
+            State::Crc(state) => from_crc(self.0, state.finalize()),
             State::Sha(state) => {
                 Checksum { algorithm: self.0.into(), value: state.finish().as_ref().to_vec().into(), composite: false }
             }
@@ -90,7 +90,7 @@ pub(in crate::s3) const fn is_combinable(algorithm: Algorithm) -> bool {
 }
 
 /// Computes an object's checksum from the size and checksum of each part. `kind` gives only the algorithm and type.
-pub(in crate::s3) fn of_parts<'a>(kind: &Checksum, parts: impl Iterator<Item = (u64, &'a [u8])>) -> Checksum {
+pub(in crate::s3) fn combine_parts<'a>(kind: &Checksum, parts: impl Iterator<Item = (u64, &'a [u8])>) -> Checksum {
     let Some((crc, _)) = crc(kind.algorithm()).filter(|_| !kind.composite) else {
         let mut hasher = Hasher::new(kind.algorithm());
         parts.for_each(|(_, value)| hasher.update(value));
@@ -98,7 +98,7 @@ pub(in crate::s3) fn of_parts<'a>(kind: &Checksum, parts: impl Iterator<Item = (
     };
     let number = |value: &[u8]| value.iter().fold(0, |number, byte| number << 8 | u64::from(*byte));
     let parts = parts.filter(|(size, _)| *size > 0);
-    of_crc(
+    from_crc(
         kind.algorithm(),
         parts.fold(0, |all, (size, value)| crc_fast::checksum_combine(crc, all, number(value), size)),
     )
@@ -135,7 +135,7 @@ pub(in crate::s3) fn algorithm(checksum: &Checksum) -> dto::ChecksumAlgorithm {
 }
 
 /// The checksum that the request's headers give.
-pub(in crate::s3) fn in_headers(call: &Call) -> Result<Option<Checksum>> {
+pub(in crate::s3) fn from_headers(call: &Call) -> Result<Option<Checksum>> {
     let names = call.headers.keys().filter_map(|name| name.as_str().strip_prefix(HEADER_PREFIX));
     let mut names = names.filter(|name| !["algorithm", "mode", "type"].contains(name));
     let Some(algorithm) = names.next().map(parse_algorithm).transpose()? else { return Ok(None) };
@@ -180,7 +180,7 @@ mod tests {
                 (checksum(algorithm, b"123456789"), parts.map(|part| checksum(algorithm, part).value));
             assert_eq!(hex::encode(&whole.value), check);
             let sizes = parts.iter().map(|part| part.len() as u64);
-            assert_eq!(of_parts(&whole, sizes.zip(values.iter().map(AsRef::as_ref))), whole);
+            assert_eq!(combine_parts(&whole, sizes.zip(values.iter().map(AsRef::as_ref))), whole);
         }
     }
 }

@@ -41,14 +41,14 @@ impl Decoder {
     /// Returns `None` after the final chunk and the trailer. Must not be called again after that.
     pub(super) async fn next(&mut self) -> Result<Option<Bytes>> {
         if let Some(chunk) = self.chunk.take_if(|chunk| chunk.bytes_left == 0) {
-            if !self.line().await?.ok_or_else(incomplete)?.is_empty() {
+            if !self.read_line().await?.ok_or_else(incomplete)?.is_empty() {
                 return Err(malformed());
             }
             self.verify(chunk)?;
         }
         let mut chunk = match self.chunk.take() {
             Some(chunk) => chunk,
-            None => self.header().await?,
+            None => self.read_chunk_header().await?,
         };
         if chunk.bytes_left == 0 {
             self.verify(chunk)?;
@@ -70,8 +70,8 @@ impl Decoder {
         self.trailers.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
     }
 
-    async fn header(&mut self) -> Result<Chunk> {
-        let line = self.line().await?.ok_or_else(incomplete)?;
+    async fn read_chunk_header(&mut self) -> Result<Chunk> {
+        let line = self.read_line().await?.ok_or_else(incomplete)?;
         let (size, signature) = line.split_once(";chunk-signature=").unwrap_or((&line, ""));
         let bytes_left = u64::from_str_radix(size, 16).map_err(|_| malformed())?;
         Ok(Chunk { bytes_left, signature: signature.to_owned(), hasher: digest::Context::new(&digest::SHA256) })
@@ -85,7 +85,7 @@ impl Decoder {
     /// Reads to the end of the body and skips empty lines, because clients differ in where they send them.
     async fn read_trailer(&mut self) -> Result<()> {
         let (mut lines, mut signed, mut signature) = (0, String::new(), String::new());
-        while let Some(line) = self.line().await? {
+        while let Some(line) = self.read_line().await? {
             lines += 1;
             match line.split_once(':').map(|(name, value)| (name.trim().to_ascii_lowercase(), value.trim())) {
                 _ if lines > TRAILER_LINES_MAX => return Err(malformed()),
@@ -106,7 +106,7 @@ impl Decoder {
     }
 
     /// The next line without its line break; `None` at the end of the body.
-    async fn line(&mut self) -> Result<Option<String>> {
+    async fn read_line(&mut self) -> Result<Option<String>> {
         let mut line = Vec::new();
         while self.fill().await? {
             match self.unread.get_u8() {

@@ -24,7 +24,7 @@ use s3s::crypto::{Checksum as _, Md5};
 pub(super) use pieces::Pieces;
 use pieces::incomplete;
 
-use super::auth::Signed;
+use super::auth::SignedRequest;
 use super::call::Call;
 use super::error::{Error, Result};
 use crate::exchange::Exchange;
@@ -46,7 +46,7 @@ enum Source {
 
 /// The digests that a body must have, and the checksum to compute.
 #[derive(Default)]
-pub(super) struct Expected {
+pub(super) struct ExpectedDigests {
     md5: Option<Vec<u8>>,
     pub(super) algorithm: Option<ChecksumAlgorithm>,
     checksum: Option<Vec<u8>>,
@@ -58,8 +58,8 @@ pub(super) struct Expected {
 pub(super) struct Verdict(Arc<Mutex<Option<Result<Digests>>>>);
 
 impl Payload {
-    pub(super) fn new(signed: &Signed, signing_key: hmac::Key, body: Body) -> Result<Self> {
-        let mut payload = Self::plain(body.size_hint().exact(), pieces::of_request(body));
+    pub(super) fn new(signed: &SignedRequest, signing_key: hmac::Key, body: Body) -> Result<Self> {
+        let mut payload = Self::plain(body.size_hint().exact(), pieces::from_body(body));
         let seed = match signed.payload_hash.as_str() {
             "UNSIGNED-PAYLOAD" => return Ok(payload),
             "STREAMING-UNSIGNED-PAYLOAD-TRAILER" => None,
@@ -86,7 +86,7 @@ impl Payload {
     }
 
     /// Returns a body whose last read fails if the content does not match `expected`.
-    pub(super) fn verified(self, exchange: &Exchange, expected: Expected) -> (RequestBody, Verdict) {
+    pub(super) fn into_verifying_body(self, exchange: &Exchange, expected: ExpectedDigests) -> (RequestBody, Verdict) {
         let (length, verdict) = (self.length, Verdict::default());
         let verifier = Verifier {
             received: 0,
@@ -110,16 +110,16 @@ impl Payload {
     }
 }
 
-impl Expected {
+impl ExpectedDigests {
     /// Reads Content-MD5 and, if `with_checksum` is set, the checksum headers.
-    pub(super) fn of(call: &Call, with_checksum: bool) -> Result<Self> {
+    pub(super) fn from_headers(call: &Call, with_checksum: bool) -> Result<Self> {
         let md5 = call.header("content-md5").map(|text| BASE64_STANDARD.decode(text).ok().filter(|it| it.len() == 16));
         let invalid = || Error::new(Code::InvalidDigest, "Content-MD5 is not a base64-encoded MD5 digest");
         let mut expected = Self { md5: md5.map(|md5| md5.ok_or_else(invalid)).transpose()?, ..Self::default() };
         if !with_checksum {
             return Ok(expected);
         }
-        if let Some(Checksum { value, algorithm, .. }) = checksum::in_headers(call)? {
+        if let Some(Checksum { value, algorithm, .. }) = checksum::from_headers(call)? {
             (expected.algorithm, expected.checksum) = (algorithm.try_into().ok(), Some(value.into()));
         } else if let Some(trailer) = call.header("x-amz-trailer") {
             let name = trailer.to_ascii_lowercase();
@@ -132,7 +132,7 @@ impl Expected {
     }
 
     /// Requests a checksum of the body, with no expected value to compare it with.
-    pub(super) fn computing(algorithm: Option<ChecksumAlgorithm>) -> Self {
+    pub(super) fn compute_only(algorithm: Option<ChecksumAlgorithm>) -> Self {
         Self { algorithm, ..Self::default() }
     }
 }
@@ -148,7 +148,7 @@ impl Verdict {
 
 struct Verifier {
     payload: Payload,
-    expected: Expected,
+    expected: ExpectedDigests,
     received: u64,
     md5: Md5,
     sha256: Option<digest::Context>,

@@ -10,7 +10,7 @@ use crate::s3::error::{Error, Result};
 
 pub(in crate::s3) type Pieces = BoxStream<'static, Result<Bytes>>;
 
-pub(super) fn of_request(body: Body) -> Pieces {
+pub(super) fn from_body(body: Body) -> Pieces {
     body.into_data_stream().map_err(|_| incomplete()).boxed()
 }
 

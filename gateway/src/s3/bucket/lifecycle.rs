@@ -38,14 +38,14 @@ pub(in crate::s3) async fn put(
     if rules.iter().map(|rule| &rule.id).collect::<BTreeSet<_>>().len() < rules.len() {
         return Err(Error::argument("two rules have the same ID"));
     }
-    call.change(Action::SetLifecycle(LifecycleRules { rules })).await.map(|_| Default::default())
+    call.apply_change(Action::SetLifecycle(LifecycleRules { rules })).await.map(|_| Default::default())
 }
 
 pub(in crate::s3) async fn delete(
     call: &Call,
     _: dto::DeleteBucketLifecycleInput,
 ) -> Result<dto::DeleteBucketLifecycleOutput> {
-    call.change(Action::SetLifecycle(LifecycleRules::default())).await.map(|_| Default::default())
+    call.apply_change(Action::SetLifecycle(LifecycleRules::default())).await.map(|_| Default::default())
 }
 
 fn from_xml(number: usize, rule: dto::LifecycleRule) -> Result<LifecycleRule> {

@@ -41,7 +41,7 @@ pub(super) async fn list(call: &Call, input: dto::ListBucketsInput) -> Result<dt
 pub(super) async fn create(call: &Call, input: dto::CreateBucketInput) -> Result<dto::CreateBucketOutput> {
     let (name, object_lock) = (&input.bucket, call.is_true("x-amz-bucket-object-lock-enabled"));
     let created = if s3s::path::check_bucket_name(name) && !name.contains(".-") && !name.contains("-.") {
-        call.change(Action::CreateBucket(CreateBucket { object_lock })).await.map(drop)
+        call.apply_change(Action::CreateBucket(CreateBucket { object_lock })).await.map(drop)
     } else {
         Err(Error::new(Code::InvalidBucketName, "a new bucket's name must be a DNS name of 3 to 63 characters"))
     };

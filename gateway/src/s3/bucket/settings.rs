@@ -33,7 +33,7 @@ pub(in crate::s3) async fn put_versioning(
         Some(Status::SUSPENDED) => VersioningState::Suspended,
         _ => return Err(Error::xml("the status must be Enabled or Suspended")),
     };
-    call.change(Action::SetVersioning(state.into())).await.map(|_| Default::default())
+    call.apply_change(Action::SetVersioning(state.into())).await.map(|_| Default::default())
 }
 
 pub(in crate::s3) async fn get_encryption(
@@ -66,12 +66,12 @@ pub(in crate::s3) async fn put_encryption(
         return Err(Error::unsupported("encryption other than AES256"));
     }
     call.require_encryption().await?;
-    call.change(Action::SetRequiresEncryption(true)).await.map(|_| Default::default())
+    call.apply_change(Action::SetRequiresEncryption(true)).await.map(|_| Default::default())
 }
 
 pub(in crate::s3) async fn delete_encryption(
     call: &Call,
     _: dto::DeleteBucketEncryptionInput,
 ) -> Result<dto::DeleteBucketEncryptionOutput> {
-    call.change(Action::SetRequiresEncryption(false)).await.map(|_| Default::default())
+    call.apply_change(Action::SetRequiresEncryption(false)).await.map(|_| Default::default())
 }

@@ -6,7 +6,7 @@ use proto::objects::v1::ListPartsRequest;
 use s3s::dto::{self, ObjectAttributes as Name, TimestampFormat};
 use s3s::xml;
 
-use super::{Found, format_time, set_header, xml_response};
+use super::{ObjectInfo, format_time, set_header, xml_response};
 use crate::s3::body::checksum::{self, with_checksum};
 use crate::s3::call::Call;
 use crate::s3::error::{Error, Result};
@@ -53,7 +53,7 @@ pub(in crate::s3) async fn get(call: &Call) -> Result<Response> {
     xml_response(headers, &Document { etag: wants(Name::ETAG).then(|| found.etag()), others })
 }
 
-async fn parts(call: &Call, found: &Found) -> Result<dto::GetObjectAttributesParts> {
+async fn parts(call: &Call, found: &ObjectInfo) -> Result<dto::GetObjectAttributesParts> {
     let number = |name| call.header(name).map(str::parse::<i32>).transpose().map_err(Error::argument);
     let (marker, limit) =
         (number("x-amz-part-number-marker")?.unwrap_or(0).max(0), page_size(number("x-amz-max-parts")?)?);

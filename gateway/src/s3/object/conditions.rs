@@ -5,7 +5,7 @@ use common::ids::VersionId;
 use s3s::S3ErrorCode as Code;
 use s3s::dto::{Timestamp, TimestampFormat};
 
-use super::{Found, millis_of};
+use super::{ObjectInfo, millis_of};
 use crate::s3::call::Call;
 use crate::s3::error::{Error, Result};
 
@@ -15,16 +15,16 @@ pub(in crate::s3) fn matches(list: &str, etag: &str) -> bool {
 }
 
 /// Returns `None` for a date that is missing or invalid, which HTTP says to ignore.
-pub(in crate::s3) fn seconds_in(call: &Call, header: &str) -> Option<u64> {
+pub(in crate::s3) fn date_header_seconds(call: &Call, header: &str) -> Option<u64> {
     Timestamp::parse(TimestampFormat::HttpDate, call.header(header)?).ok().map(|time| millis_of(&time) / 1000)
 }
 
 /// Evaluates the four conditional headers whose names begin with `prefix`. Returns false if the client already has this
 /// version.
-pub(in crate::s3) fn is_wanted(call: &Call, prefix: &str, found: &Found) -> Result<bool> {
+pub(in crate::s3) fn check_read(call: &Call, prefix: &str, found: &ObjectInfo) -> Result<bool> {
     let (etag, modified) = (found.etag(), found.entry.modified_wall_millis / 1000);
     let compare = |by_tag: &str, by_time: &str| {
-        let of_time = || seconds_in(call, &format!("{prefix}{by_time}")).map(|since| modified <= since);
+        let of_time = || date_header_seconds(call, &format!("{prefix}{by_time}")).map(|since| modified <= since);
         call.header(&format!("{prefix}{by_tag}")).map(|list| matches(list, &etag)).or_else(of_time)
     };
     if compare("if-match", "if-unmodified-since") == Some(false) {
@@ -34,7 +34,7 @@ pub(in crate::s3) fn is_wanted(call: &Call, prefix: &str, found: &Found) -> Resu
 }
 
 /// Turns If-Match and If-None-Match into a condition on the version, which the supernodes check at publication (P2).
-pub(in crate::s3) async fn of_write(call: &Call) -> Result<Condition> {
+pub(in crate::s3) async fn for_write(call: &Call) -> Result<Condition> {
     let (required, excluded) = (call.header("if-match"), call.header("if-none-match"));
     match (required, excluded) {
         (None, None) => return Ok(Condition::Any),

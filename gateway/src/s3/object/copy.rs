@@ -11,10 +11,10 @@ use proto::objects::v1::{Change, CopyObject, Description, GetObjectRequest, Pair
 use s3s::{S3ErrorCode as Code, dto, xml};
 use tokio::sync::Semaphore;
 
-use super::{Found, Stored, conditions, description, get, set_header, store_object, timestamp};
+use super::{ObjectInfo, StoredObject, conditions, description, get, set_header, store_object, timestamp};
 use crate::s3::address::{decode, parse_query};
 use crate::s3::body::checksum::{self, with_checksum};
-use crate::s3::body::{Expected, Payload};
+use crate::s3::body::{ExpectedDigests, Payload};
 use crate::s3::call::{Call, parse_version};
 use crate::s3::error::{Error, Result};
 
@@ -23,7 +23,7 @@ const WINDOW_BYTES: u64 = 4 << 20;
 /// The version that the header `x-amz-copy-source` names.
 pub(in crate::s3) struct CopySource {
     request: GetObjectRequest,
-    pub(in crate::s3) found: Found,
+    pub(in crate::s3) found: ObjectInfo,
 }
 
 impl CopySource {
@@ -37,9 +37,9 @@ impl CopySource {
         let version = parse_query(query)?.into_iter().find(|(name, _)| name == "versionId");
         let version = version.map(|(_, id)| parse_version(&id)).transpose()?;
         let request = GetObjectRequest { bucket: bucket.to_owned(), key: key.to_owned(), version, read_offset: None };
-        let found = Found::get(call, request.clone()).await;
+        let found = ObjectInfo::get(call, request.clone()).await;
         let found = found.map_err(|error| error.recode(Code::MethodNotAllowed, Code::InvalidRequest))?;
-        if !conditions::is_wanted(call, "x-amz-copy-source-", &found)? {
+        if !conditions::check_read(call, "x-amz-copy-source-", &found)? {
             return Err(Error::precondition());
         }
         Ok(Self { request, found })
@@ -48,17 +48,17 @@ impl CopySource {
     /// Starts to read `range` of the source.
     pub(in crate::s3) async fn read(&self, call: &Call, range: Range<u64>) -> Result<Payload> {
         let (version, read_offset) = (Some(self.found.entry.version), Some(range.start));
-        let found = Found::get(call, GetObjectRequest { version, read_offset, ..self.request.clone() }).await;
-        let content = found.map_err(replaced)?.content.unwrap_or_default();
+        let found = ObjectInfo::get(call, GetObjectRequest { version, read_offset, ..self.request.clone() }).await;
+        let content = found.map_err(map_source_changed)?.content.unwrap_or_default();
         let length = range.end - range.start;
         let pieces = get::read(call, content, range, WINDOW_BYTES).await?.into_data_stream();
         Ok(Payload::plain(Some(length), pieces.map_err(Error::internal).boxed()))
     }
 
     /// The response headers for a copy that was `stored`.
-    pub(in crate::s3) fn headers(&self, stored: &Stored) -> HeaderMap {
+    pub(in crate::s3) fn headers(&self, stored: &StoredObject) -> HeaderMap {
         let mut headers =
-            Stored { digests: Default::default(), version_id: stored.version_id.clone(), ..*stored }.headers();
+            StoredObject { digests: Default::default(), version_id: stored.version_id.clone(), ..*stored }.headers();
         headers.remove("etag");
         if let Some(id) = self.found.version_id() {
             set_header(&mut headers, "x-amz-copy-source-version-id", id);
@@ -68,15 +68,15 @@ impl CopySource {
 }
 
 /// Makes `error` retryable if the source was replaced or deleted after its lookup. A retry sees the source's new state.
-fn replaced(error: Error) -> Error {
+fn map_source_changed(error: Error) -> Error {
     error.recode(Code::NoSuchVersion, Code::SlowDown)
 }
 
 pub(in crate::s3) async fn copy(call: &Call, streams: &Semaphore) -> Result<Response> {
-    let (mut description, settings) = description::of_request(call).await?;
+    let (mut description, settings) = description::from_request(call).await?;
     let source = CopySource::find(call).await?;
     inherit(call, &source, &mut description)?;
-    let Found { entry, attributes, .. } = &source.found;
+    let ObjectInfo { entry, attributes, .. } = &source.found;
     let kept_algorithm = source.found.checksum().map(|it| it.algorithm());
     let algorithm = checksum::requested_algorithm(call)?.or(kept_algorithm);
     let (stored, etag, parts, modified) = if source.request.bucket == call.address.bucket && algorithm == kept_algorithm
@@ -87,16 +87,17 @@ pub(in crate::s3) async fn copy(call: &Call, streams: &Semaphore) -> Result<Resp
             source_version: entry.version,
             description: Some(description),
         };
-        let condition = conditions::of_write(call).await?;
-        let change = Change { condition: Some(condition.into()), ..call.change_of(Action::CopyObject(copy))? };
+        let condition = conditions::for_write(call).await?;
+        let change = Change { condition: Some(condition.into()), ..call.build_change(Action::CopyObject(copy))? };
         let outcome = call.caller.objects().change(change).await?;
         let version_id = outcome.versioned.then(|| outcome.version.to_string());
-        let stored = Stored { digests: attributes.digests.clone().unwrap_or_default(), version_id, encrypted };
+        let stored = StoredObject { digests: attributes.digests.clone().unwrap_or_default(), version_id, encrypted };
         (stored, source.found.etag(), attributes.parts, outcome.modified_wall_millis)
     } else {
         let _permit = streams.acquire().await.map_err(Error::internal)?;
         let payload = source.read(call, 0..entry.size).await?;
-        let stored = store_object(call, description, settings.versioning(), payload, Expected::computing(algorithm));
+        let stored =
+            store_object(call, description, settings.versioning(), payload, ExpectedDigests::compute_only(algorithm));
         let stored = stored.await?;
         let etag = stored.etag();
         (stored, etag, 0, call.caller.exchange.gateway.seams.clock.wall().as_millis())

@@ -5,7 +5,7 @@ use proto::objects::v1::change::Action;
 use proto::objects::v1::{Change, GetObjectRequest, Outcome, Unit};
 use s3s::{S3ErrorCode as Code, dto};
 
-use super::{Found, conditions, millis_of};
+use super::{ObjectInfo, conditions, millis_of};
 use crate::s3::call::{Call, parse_version, version_id};
 use crate::s3::error::{Error, Result};
 
@@ -13,14 +13,14 @@ const KEYS_MAX: usize = 1000;
 
 /// The state that an object must have to be deleted.
 #[derive(Default, PartialEq)]
-struct Required {
+struct DeleteCondition {
     etag: Option<String>,
     size: Option<i64>,
     modified_seconds: Option<u64>,
 }
 
-impl Required {
-    fn is_any(&self) -> bool {
+impl DeleteCondition {
+    fn is_wildcard(&self) -> bool {
         *self == Self { etag: Some("*".to_owned()), ..Self::default() }
     }
 }
@@ -28,15 +28,15 @@ impl Required {
 pub(in crate::s3) async fn one(call: &Call, _: dto::DeleteObjectInput) -> Result<dto::DeleteObjectOutput> {
     const TIME: &str = "x-amz-if-match-last-modified-time";
     let invalid = || Error::argument("a condition of the request is invalid");
-    let required = Required {
+    let required = DeleteCondition {
         etag: call.header("if-match").map(str::to_owned),
         size: call.header("x-amz-if-match-size").map(|size| size.parse().map_err(|_| invalid())).transpose()?,
         modified_seconds: call
             .header(TIME)
-            .map(|_| conditions::seconds_in(call, TIME).ok_or_else(invalid))
+            .map(|_| conditions::date_header_seconds(call, TIME).ok_or_else(invalid))
             .transpose()?,
     };
-    let change = with_condition(call, call.change_of(Action::Delete(Unit {}))?, &required).await?;
+    let change = with_condition(call, call.build_change(Action::Delete(Unit {}))?, &required).await?;
     let by_version = change.version.is_some();
     let outcome = tolerate_missing(call.caller.objects().change(change).await)?;
     let version_id = (outcome.delete_marker || by_version && outcome.version != 0)
@@ -86,8 +86,8 @@ async fn prepare(call: &Call, object: &dto::ObjectIdentifier) -> Result<Change> 
         return Err(Error::new(Code::KeyTooLongError, "the key is too long"));
     }
     let version = object.version_id.as_deref().filter(|id| !id.is_empty()).map(parse_version).transpose()?;
-    let change = Change { key: object.key.clone(), version, ..call.change_of(Action::Delete(Unit {}))? };
-    let required = Required {
+    let change = Change { key: object.key.clone(), version, ..call.build_change(Action::Delete(Unit {}))? };
+    let required = DeleteCondition {
         etag: object.e_tag.as_ref().map(|etag| etag.value().to_owned()),
         size: object.size,
         modified_seconds: object.last_modified_time.as_ref().map(|time| millis_of(time) / 1000),
@@ -96,14 +96,14 @@ async fn prepare(call: &Call, object: &dto::ObjectIdentifier) -> Result<Change> 
 }
 
 /// Checks `required`, and makes the change apply only to the state that was checked.
-async fn with_condition(call: &Call, mut change: Change, required: &Required) -> Result<Change> {
-    if *required == Required::default() {
+async fn with_condition(call: &Call, mut change: Change, required: &DeleteCondition) -> Result<Change> {
+    if *required == DeleteCondition::default() {
         return Ok(change);
     }
     let request =
         GetObjectRequest { bucket: call.bucket(), key: change.key.clone(), version: change.version, read_offset: None };
-    let found = match Found::get(call, request).await {
-        Err(error) if error.delete_marker.is_some() && change.version.is_none() && !required.is_any() => {
+    let found = match ObjectInfo::get(call, request).await {
+        Err(error) if error.delete_marker.is_some() && change.version.is_none() && !required.is_wildcard() => {
             return Err(Error::precondition());
         }
         Err(error) if matches!(error.code, Code::NoSuchKey | Code::NoSuchVersion | Code::MethodNotAllowed) => {

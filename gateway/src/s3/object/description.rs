@@ -5,7 +5,7 @@ use axum::http::HeaderMap;
 use proto::objects::v1::{Attributes, BucketSettings, Description, Pair};
 use s3s::dto::TimestampFormat;
 
-use super::{Found, format_time, lock, set_header, tags};
+use super::{ObjectInfo, format_time, lock, set_header, tags};
 use crate::s3::call::Call;
 use crate::s3::error::{Error, Result};
 use crate::s3::guard::ENCRYPTION;
@@ -18,28 +18,28 @@ pub(in crate::s3) const STORED_HEADERS: [&str; 6] =
     ["cache-control", "content-disposition", "content-encoding", "content-language", CONTENT_TYPE, "expires"];
 
 /// Describes the version that the request writes. Also returns the settings of its bucket.
-pub(in crate::s3) async fn of_request(call: &Call) -> Result<(Description, BucketSettings)> {
+pub(in crate::s3) async fn from_request(call: &Call) -> Result<(Description, BucketSettings)> {
     let settings = call.settings().await?.settings.unwrap_or_default();
     let encrypted = settings.requires_encryption || call.header(ENCRYPTION).is_some_and(|value| !value.is_empty());
     if encrypted {
         call.require_encryption().await?;
     }
-    let (retention, legal_hold) = lock::in_headers(call, &settings)?;
+    let (retention, legal_hold) = lock::from_headers(call, &settings)?;
     let mut metadata = media_type::metadata(call.header(CONTENT_TYPE));
     for name in call.headers.keys() {
         if let Some(key) = name.as_str().strip_prefix(METADATA_PREFIX) {
             if key.starts_with(proto::metadata::PREFIX) {
                 return Err(Error::argument(format!("the metadata key {key} is reserved")));
             }
-            metadata.insert(key.to_owned(), text_of(&call.headers, name.as_str()));
+            metadata.insert(key.to_owned(), header_text(&call.headers, name.as_str()));
         }
     }
     let headers = STORED_HEADERS.into_iter().filter_map(|name| {
-        let value = text_of(&call.headers, name);
+        let value = header_text(&call.headers, name);
         let value = if name == "content-encoding" { without_chunking(&value) } else { value };
         (!value.is_empty()).then(|| Pair::new(name, value))
     });
-    let tags = tags::in_header(call.header("x-amz-tagging").unwrap_or_default())?;
+    let tags = tags::parse_header(call.header("x-amz-tagging").unwrap_or_default())?;
     let attributes =
         Attributes { headers: headers.collect(), tags, retention, legal_hold, encrypted, ..Default::default() };
     let metadata = metadata.into_iter().map(|(name, value)| Pair::new(name, value)).collect();
@@ -47,7 +47,7 @@ pub(in crate::s3) async fn of_request(call: &Call) -> Result<(Description, Bucke
 }
 
 /// Joins repeated headers. Values that are not UTF-8 are read as Latin-1, as HTTP once specified.
-fn text_of(headers: &HeaderMap, name: &str) -> String {
+fn header_text(headers: &HeaderMap, name: &str) -> String {
     let bytes = headers.get_all(name).iter().map(|value| value.as_bytes()).collect::<Vec<_>>().join(&b',');
     String::from_utf8(bytes).unwrap_or_else(|error| error.as_bytes().iter().copied().map(char::from).collect())
 }
@@ -59,14 +59,14 @@ fn without_chunking(encodings: &str) -> String {
 }
 
 /// Adds the headers that describe `found`.
-pub(in crate::s3) fn add_headers(found: &Found, headers: &mut HeaderMap) {
-    let Found { entry, attributes, .. } = found;
+pub(in crate::s3) fn add_headers(found: &ObjectInfo, headers: &mut HeaderMap) {
+    let ObjectInfo { entry, attributes, .. } = found;
     let is_from_s3 = attributes.digests.is_some();
     let guessed = client::names::Entry::try_from(entry.clone()).ok().filter(|_| !is_from_s3);
     set_header(
         headers,
         CONTENT_TYPE,
-        guessed.map_or("binary/octet-stream".into(), |it| media_type::of(&it).to_string()),
+        guessed.map_or("binary/octet-stream".into(), |it| media_type::for_entry(&it).to_string()),
     );
     for Pair { name, value } in attributes.headers.iter().filter(|pair| STORED_HEADERS.contains(&pair.name.as_str())) {
         set_header(headers, name, value);

@@ -12,7 +12,7 @@ use proto::objects::v1::{Checksum, GetObjectRequest, ListPartsRequest};
 use s3s::S3ErrorCode as Code;
 use s3s::dto::{self, TimestampFormat};
 
-use super::{Found, conditions, description, format_time, set_header};
+use super::{ObjectInfo, conditions, description, format_time, set_header};
 use crate::s3::body::checksum;
 use crate::s3::call::{Call, parse_part_number};
 use crate::s3::error::{Error, Result};
@@ -23,10 +23,11 @@ pub(in crate::s3) async fn get(call: &Call, with_body: bool) -> Result<Response>
     let asked = call.header("range").and_then(|text| dto::Range::parse(text).ok());
     let first = if let Some(dto::Range::Int { first, .. }) = asked { first } else { 0 };
     let (bucket, key, version) = (call.bucket(), call.key(), call.version()?);
-    let found = Found::get(call, GetObjectRequest { bucket, key, version, read_offset: with_body.then_some(first) });
+    let found =
+        ObjectInfo::get(call, GetObjectRequest { bucket, key, version, read_offset: with_body.then_some(first) });
     let mut found = found.await?;
     let mut headers = headers_of(call, &found)?;
-    if !conditions::is_wanted(call, "", &found)? {
+    if !conditions::check_read(call, "", &found)? {
         return Ok((StatusCode::NOT_MODIFIED, headers).into_response());
     }
     let size = found.entry.size;
@@ -58,7 +59,7 @@ pub(in crate::s3) async fn get(call: &Call, with_body: bool) -> Result<Response>
     Ok((status, headers, body).into_response())
 }
 
-fn headers_of(call: &Call, found: &Found) -> Result<HeaderMap> {
+fn headers_of(call: &Call, found: &ObjectInfo) -> Result<HeaderMap> {
     let mut headers = HeaderMap::new();
     description::add_headers(found, &mut headers);
     set_header(&mut headers, "etag", format!("\"{}\"", found.etag()));
@@ -83,7 +84,7 @@ fn headers_of(call: &Call, found: &Found) -> Result<HeaderMap> {
 /// The range and the checksum of the part `number`. An object that was not uploaded in parts has only part 1.
 async fn part(
     call: &Call,
-    found: &Found,
+    found: &ObjectInfo,
     number: &str,
     headers: &mut HeaderMap,
 ) -> Result<(Option<Range<u64>>, Option<Checksum>)> {

@@ -48,29 +48,32 @@ fn retention(call: &Call, mode: Option<&str>, until: Option<&Timestamp>) -> Resu
 }
 
 /// The retention and the legal hold that the headers of a write ask for.
-pub(super) fn in_headers(call: &Call, settings: &BucketSettings) -> Result<(Option<Retention>, bool)> {
+pub(super) fn from_headers(call: &Call, settings: &BucketSettings) -> Result<(Option<Retention>, bool)> {
     let as_argument = |error: Error| error.recode(Code::MalformedXML, Code::InvalidArgument);
     let until = call.header(UNTIL).map(|text| Timestamp::parse(TimestampFormat::DateTime, text));
     let until = until.transpose().map_err(|_| Error::argument(format!("{UNTIL} is not an ISO 8601 time")))?;
     let retention = retention(call, call.header(MODE), until.as_ref()).map_err(as_argument)?;
     let legal_hold = parse_hold(call.header(LEGAL_HOLD).or(Some("OFF"))).map_err(as_argument)?;
     if (retention.is_some() || legal_hold) && settings.object_lock.is_none() {
-        return Err(without_lock());
+        return Err(lock_not_enabled());
     }
     Ok((retention, legal_hold))
 }
 
-fn without_lock() -> Error {
+fn lock_not_enabled() -> Error {
     Error::request("the bucket does not have object lock")
 }
 
 async fn lock_of(call: &Call) -> Result<Attributes> {
     let found = call.object().await?;
-    found.settings.object_lock.map(|_| found.attributes).ok_or_else(without_lock)
+    found.settings.object_lock.map(|_| found.attributes).ok_or_else(lock_not_enabled)
 }
 
 async fn change(call: &Call, action: Action) -> Result<()> {
-    call.change(action).await.map(drop).map_err(|error| error.recode(Code::InvalidBucketState, Code::InvalidRequest))
+    call.apply_change(action)
+        .await
+        .map(drop)
+        .map_err(|error| error.recode(Code::InvalidBucketState, Code::InvalidRequest))
 }
 
 pub(in crate::s3) async fn get_retention(
@@ -135,7 +138,7 @@ pub(in crate::s3) async fn put_configuration(
         return Err(Error::xml("ObjectLockEnabled must be Enabled"));
     }
     let default_retention = asked.rule.and_then(|rule| rule.default_retention).map(default_retention).transpose()?;
-    call.change(Action::SetObjectLock(ObjectLock { default_retention })).await.map(|_| Default::default())
+    call.apply_change(Action::SetObjectLock(ObjectLock { default_retention })).await.map(|_| Default::default())
 }
 
 fn default_retention(asked: dto::DefaultRetention) -> Result<DefaultRetention> {

@@ -18,13 +18,13 @@ use time::OffsetDateTime;
 
 pub(super) use copy::{CopySource, copy, xml_response};
 pub(super) use get::get;
-pub(super) use put::{Stored, put, store, store_object};
+pub(super) use put::{StoredObject, put, store, store_object};
 
 use super::call::{Call, version_id};
 use super::error::{Error, Result};
 
 /// A version that is not a delete marker.
-pub(super) struct Found {
+pub(super) struct ObjectInfo {
     pub(super) entry: Entry,
     pub(super) attributes: Attributes,
     pub(super) settings: BucketSettings,
@@ -34,13 +34,13 @@ pub(super) struct Found {
 
 impl Call {
     /// The version that the request names, or the current one.
-    pub(super) async fn object(&self) -> Result<Found> {
+    pub(super) async fn object(&self) -> Result<ObjectInfo> {
         let (bucket, key) = (self.bucket(), self.key());
-        Found::get(self, wire::GetObjectRequest { bucket, key, version: self.version()?, read_offset: None }).await
+        ObjectInfo::get(self, wire::GetObjectRequest { bucket, key, version: self.version()?, read_offset: None }).await
     }
 }
 
-impl Found {
+impl ObjectInfo {
     pub(super) async fn get(call: &Call, request: wire::GetObjectRequest) -> Result<Self> {
         let by_version = request.version.is_some();
         let missing = if by_version { Code::NoSuchVersion } else { Code::NoSuchKey };

@@ -13,7 +13,7 @@ use s3s::S3ErrorCode as Code;
 use super::{conditions, description, set_header};
 use crate::memory::SMALL_BYTES_MAX;
 use crate::problem::Problem;
-use crate::s3::body::{Expected, Payload, checksum};
+use crate::s3::body::{ExpectedDigests, Payload, checksum};
 use crate::s3::call::Call;
 use crate::s3::error::{Error, Result};
 use crate::s3::guard::ENCRYPTION;
@@ -22,14 +22,14 @@ use crate::transfer::upload::{self, AbortGuard};
 /// S3's limit for one request.
 const PAYLOAD_BYTES_MAX: u64 = 5 << 30;
 
-pub(in crate::s3) struct Stored {
+pub(in crate::s3) struct StoredObject {
     pub(in crate::s3) digests: Digests,
     /// Set if the bucket has versioning enabled.
     pub(in crate::s3) version_id: Option<String>,
     pub(in crate::s3) encrypted: bool,
 }
 
-impl Stored {
+impl StoredObject {
     pub(in crate::s3) fn etag(&self) -> String {
         hex::encode(&self.digests.md5)
     }
@@ -51,7 +51,8 @@ impl Stored {
 }
 
 pub(in crate::s3) async fn put(call: &Call, payload: Payload) -> Result<Response> {
-    let (expected, (description, settings)) = (Expected::of(call, true)?, description::of_request(call).await?);
+    let (expected, (description, settings)) =
+        (ExpectedDigests::from_headers(call, true)?, description::from_request(call).await?);
     let stored = store_object(call, description, settings.versioning(), payload, expected).await?;
     Ok(stored.headers().into_response())
 }
@@ -62,15 +63,15 @@ pub(in crate::s3) async fn store_object(
     Description { metadata, attributes }: Description,
     versioning: VersioningState,
     payload: Payload,
-    expected: Expected,
-) -> Result<Stored> {
+    expected: ExpectedDigests,
+) -> Result<StoredObject> {
     let (condition, encrypted) =
-        (conditions::of_write(call).await?, attributes.as_ref().is_some_and(|it| it.encrypted));
+        (conditions::for_write(call).await?, attributes.as_ref().is_some_and(|it| it.encrypted));
     let metadata = metadata.into_iter().map(|pair| (pair.name, pair.value)).collect();
     let write = Write { key: call.key(), attributes, ..Write::default() };
     let (version, digests) = store(call, write, metadata, condition, payload, expected).await?;
     let version_id = (versioning == VersioningState::Enabled).then(|| version.to_string());
-    Ok(Stored { digests, version_id, encrypted })
+    Ok(StoredObject { digests, version_id, encrypted })
 }
 
 /// Returns the new version and its digests.
@@ -80,11 +81,11 @@ pub(in crate::s3) async fn store(
     mut metadata: BTreeMap<String, String>,
     condition: Condition,
     payload: Payload,
-    expected: Expected,
+    expected: ExpectedDigests,
 ) -> Result<(u64, Digests)> {
     let caller = &call.caller;
     let path = path_of_key(&call.address.bucket, &write.key).map_err(Problem::from)?;
-    let (mut body, verdict) = payload.verified(&caller.exchange, expected);
+    let (mut body, verdict) = payload.into_verifying_body(&caller.exchange, expected);
     body.limit(PAYLOAD_BYTES_MAX)?;
     if let Some(length) = body.length.filter(|length| *length <= SMALL_BYTES_MAX) {
         let _memory = caller.reserve(length).await?;

@@ -14,9 +14,9 @@ const KEY_CHARS_MAX: usize = 128;
 const VALUE_CHARS_MAX: usize = 256;
 
 /// Parses the header `x-amz-tagging`.
-pub(in crate::s3) fn in_header(text: &str) -> Result<Vec<Pair>> {
+pub(in crate::s3) fn parse_header(text: &str) -> Result<Vec<Pair>> {
     let pairs = parse_query(text)?.into_iter().map(|(name, value)| Pair::new(name, value));
-    checked(pairs.collect(), TAGS_PER_OBJECT_MAX)
+    validate_and_sort(pairs.collect(), TAGS_PER_OBJECT_MAX)
 }
 
 pub(in crate::s3) fn from_xml(tags: Vec<dto::Tag>) -> Vec<Pair> {
@@ -28,7 +28,7 @@ pub(in crate::s3) fn to_xml(tags: Vec<Pair>) -> Vec<dto::Tag> {
 }
 
 /// Returns the tags in order of key.
-fn checked(mut tags: Vec<Pair>, count_max: usize) -> Result<Vec<Pair>> {
+fn validate_and_sort(mut tags: Vec<Pair>, count_max: usize) -> Result<Vec<Pair>> {
     let count = tags.len();
     tags.sort_by(|left, right| left.name.cmp(&right.name));
     tags.dedup_by(|left, right| left.name == right.name);
@@ -51,7 +51,7 @@ fn version_of(outcome: &Outcome) -> Option<String> {
     outcome.versioned.then(|| outcome.version.to_string())
 }
 
-pub(in crate::s3) async fn get_of_object(
+pub(in crate::s3) async fn get_for_object(
     call: &Call,
     _: dto::GetObjectTaggingInput,
 ) -> Result<dto::GetObjectTaggingOutput> {
@@ -59,22 +59,26 @@ pub(in crate::s3) async fn get_of_object(
     Ok(dto::GetObjectTaggingOutput { version_id: found.version_id(), tag_set: to_xml(found.attributes.tags) })
 }
 
-pub(in crate::s3) async fn put_of_object(
+pub(in crate::s3) async fn put_for_object(
     call: &Call,
     input: dto::PutObjectTaggingInput,
 ) -> Result<dto::PutObjectTaggingOutput> {
-    let tags = checked(from_xml(input.tagging.tag_set), TAGS_PER_OBJECT_MAX)?;
-    Ok(dto::PutObjectTaggingOutput { version_id: version_of(&call.change(Action::SetTags(Tags { tags })).await?) })
+    let tags = validate_and_sort(from_xml(input.tagging.tag_set), TAGS_PER_OBJECT_MAX)?;
+    Ok(dto::PutObjectTaggingOutput {
+        version_id: version_of(&call.apply_change(Action::SetTags(Tags { tags })).await?),
+    })
 }
 
-pub(in crate::s3) async fn delete_of_object(
+pub(in crate::s3) async fn delete_for_object(
     call: &Call,
     _: dto::DeleteObjectTaggingInput,
 ) -> Result<dto::DeleteObjectTaggingOutput> {
-    Ok(dto::DeleteObjectTaggingOutput { version_id: version_of(&call.change(Action::SetTags(Tags::default())).await?) })
+    Ok(dto::DeleteObjectTaggingOutput {
+        version_id: version_of(&call.apply_change(Action::SetTags(Tags::default())).await?),
+    })
 }
 
-pub(in crate::s3) async fn get_of_bucket(
+pub(in crate::s3) async fn get_for_bucket(
     call: &Call,
     _: dto::GetBucketTaggingInput,
 ) -> Result<dto::GetBucketTaggingOutput> {
@@ -84,17 +88,17 @@ pub(in crate::s3) async fn get_of_bucket(
     }
 }
 
-pub(in crate::s3) async fn put_of_bucket(
+pub(in crate::s3) async fn put_for_bucket(
     call: &Call,
     input: dto::PutBucketTaggingInput,
 ) -> Result<dto::PutBucketTaggingOutput> {
-    let tags = checked(from_xml(input.tagging.tag_set), TAGS_PER_BUCKET_MAX)?;
-    call.change(Action::SetBucketTags(Tags { tags })).await.map(|_| Default::default())
+    let tags = validate_and_sort(from_xml(input.tagging.tag_set), TAGS_PER_BUCKET_MAX)?;
+    call.apply_change(Action::SetBucketTags(Tags { tags })).await.map(|_| Default::default())
 }
 
-pub(in crate::s3) async fn delete_of_bucket(
+pub(in crate::s3) async fn delete_for_bucket(
     call: &Call,
     _: dto::DeleteBucketTaggingInput,
 ) -> Result<dto::DeleteBucketTaggingOutput> {
-    call.change(Action::SetBucketTags(Tags::default())).await.map(|_| Default::default())
+    call.apply_change(Action::SetBucketTags(Tags::default())).await.map(|_| Default::default())
 }

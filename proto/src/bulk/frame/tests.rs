@@ -44,7 +44,7 @@ async fn read_all(pieces: &[&[u8]]) -> Result<Vec<(FrameType, Vec<u8>)>, Error> 
 }
 
 #[tokio::test]
-async fn a_stream_may_be_cut_anywhere() {
+async fn stream_decodes_however_it_is_split() {
     let (first, second) = (vec![1; 100], vec![2; 33]);
     let bytes = stream(&first, &second).await;
     let expected = vec![
@@ -78,7 +78,7 @@ async fn a_stream_that_ends_early_is_truncated() {
 }
 
 #[tokio::test]
-async fn large_data_is_written_from_where_it_is() {
+async fn large_data_is_written_without_copying() {
     let data: Vec<u8> = (0..DATA_BYTES_MAX).map(|at| (at % 251) as u8).collect();
     let bytes = stream(&data, &data[..5]).await;
     let found = read_all(&[&bytes]).await.unwrap();

@@ -33,7 +33,7 @@ fn connect_with(deadlines: Deadlines) -> (Connection, Node) {
     let (near, far) = tokio::io::duplex(4 << 20);
     let (reading, writing) = tokio::io::split(far);
     let node = Node { reader: FrameReader::new(reading), writer: FrameWriter::new(writing) };
-    (Connection::over(Box::new(near), NodeId::new(4), deadlines), node)
+    (Connection::from_stream(Box::new(near), NodeId::new(4), deadlines), node)
 }
 
 fn attempt() -> AttemptId {
@@ -181,7 +181,7 @@ fn begin() -> PutBegin {
 }
 
 /// The result of a put that the node answers with `answer`, on a dedicated connection or in a pipeline.
-async fn written(answer: Receipt, pipelined: bool) -> Result<Receipt, Error> {
+async fn put_with_receipt(answer: Receipt, pipelined: bool) -> Result<Receipt, Error> {
     let (mut connection, mut node) = connect();
     let data = vec![5; 1000];
     let checksums = blocks::checksums(attempt(), 0, &data);
@@ -216,14 +216,14 @@ async fn writer_refuses_a_mismatched_receipt() {
     let digest = Digest::new([3; 32]);
     for pipelined in [false, true] {
         let good = receipt(attempt(), 1000, digest, 2);
-        assert_eq!(written(good.clone(), pipelined).await.unwrap(), good);
+        assert_eq!(put_with_receipt(good.clone(), pipelined).await.unwrap(), good);
         for wrong in [
             receipt(AttemptId::new(Epoch::new(1), 3), 1000, digest, 2),
             receipt(attempt(), 999, digest, 2),
             receipt(attempt(), 1000, Digest::new([4; 32]), 2),
             receipt(attempt(), 1000, digest, 0),
         ] {
-            let error = written(wrong, pipelined).await.unwrap_err();
+            let error = put_with_receipt(wrong, pipelined).await.unwrap_err();
             assert!(matches!(error, Error::Protocol { .. }), "{error}");
         }
     }
@@ -231,7 +231,7 @@ async fn writer_refuses_a_mismatched_receipt() {
 
 /// A late answer occurs, for example, if the node answers a put before it receives the abort of that put.
 #[tokio::test]
-async fn a_late_answer_is_not_taken_for_that_of_the_next_request() {
+async fn late_reply_to_an_earlier_request_is_ignored() {
     let (mut connection, mut node) = connect();
     connection.put(&begin()).unwrap().abort().await.unwrap();
     let begun = node.reader.next().await.unwrap().unwrap();
@@ -243,7 +243,7 @@ async fn a_late_answer_is_not_taken_for_that_of_the_next_request() {
     assert_eq!(found.unwrap(), content());
 }
 
-fn small(length: usize) -> SmallPut {
+fn small_put(length: usize) -> SmallPut {
     let data = Bytes::from(vec![5; length]);
     SmallPut { begin: begin(), checksums: blocks::checksums(attempt(), 0, &data), digest: Digest::new([3; 32]), data }
 }
@@ -259,7 +259,7 @@ async fn pipeline_limits_unanswered_puts() {
         let puts: Vec<_> = (0..2 * most)
             .map(|_| {
                 let pipeline = pipeline.clone();
-                tokio::spawn(async move { pipeline.put(small(length)).await })
+                tokio::spawn(async move { pipeline.put(small_put(length)).await })
             })
             .collect();
         let mut sent = 0;
@@ -276,7 +276,7 @@ async fn pipeline_times_out_without_answers() {
     let (connection, _node) = connect();
     let pipeline = Pipeline::start(connection);
     let clock = common::time::Clock::real();
-    let outcome = clock.timeout(Duration::from_secs(20), pipeline.put(small(1000))).await;
+    let outcome = clock.timeout(Duration::from_secs(20), pipeline.put(small_put(1000))).await;
     let error = outcome.expect("the put did not time out").unwrap_err();
     assert!(matches!(error, Error::Timeout { .. }), "{error}");
 }

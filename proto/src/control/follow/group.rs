@@ -98,17 +98,17 @@ impl RemoteGroup {
     }
 
     /// Records that a call failed at `at`, and that the group has not answered since `unanswered_since`.
-    pub(super) fn given_up(&self, unanswered_since: Instant, at: Instant) {
+    pub(super) fn record_timeout(&self, unanswered_since: Instant, at: Instant) {
         self.state.lock().given_up = Some(UnansweredCall { unanswered_since, at });
     }
 
     /// Records an answer which proves that the whole group works, not only one member.
-    pub(super) fn works(&self) {
+    pub(super) fn record_group_answer(&self) {
         self.state.lock().given_up = None;
     }
 
     /// Records that `address` answered and, if `led`, that it is the leader.
-    pub(super) fn answered(&self, address: &str, led: bool) {
+    pub(super) fn record_answer(&self, address: &str, led: bool) {
         let mut state = self.state.lock();
         state.failed.retain(|failed| failed != address);
         state.good = Some(address.to_owned());
@@ -118,7 +118,7 @@ impl RemoteGroup {
     }
 
     /// Records that `address` redirected to `leader`, or that it failed if `leader` is `None`.
-    pub(super) fn failed(&self, address: &str, leader: Option<&str>) {
+    pub(super) fn record_failure(&self, address: &str, leader: Option<&str>) {
         let mut state = self.state.lock();
         state.failed.retain(|failed| failed != address && Some(failed.as_str()) != leader);
         if let Some(leader) = leader {
@@ -158,14 +158,14 @@ mod tests {
         assert_eq!(group.order(true), ["seed"]);
         group.learn(&endpoints(&["a", "b", "c"], "b"));
         assert_eq!(group.order(true), ["b", "a", "c", "seed"]);
-        group.answered("c", false);
+        group.record_answer("c", false);
         assert_eq!(group.order(false), ["c", "b", "a", "seed"]);
-        group.failed("b", Some("a"));
+        group.record_failure("b", Some("a"));
         assert_eq!(group.order(true), ["a", "c", "b", "seed"]);
-        group.failed("a", None);
-        group.failed("c", None);
+        group.record_failure("a", None);
+        group.record_failure("c", None);
         assert_eq!(group.order(true), ["b", "seed", "a", "c"]);
-        group.failed("b", Some("a"));
+        group.record_failure("b", Some("a"));
         assert_eq!(group.order(true), ["a", "b", "seed", "c"]);
         // A reply without addresses changes nothing.
         group.learn(&endpoints(&[""], ""));
@@ -177,11 +177,11 @@ mod tests {
         let group = group();
         let at = |seconds| Instant::default() + Duration::from_secs(seconds);
         assert_eq!(group.unanswered_since(at(10)), at(10));
-        group.given_up(at(10), at(17));
+        group.record_timeout(at(10), at(17));
         assert_eq!(group.unanswered_since(at(18)), at(10));
         // A much later call starts its own time limit, and an answer clears the shared deadline.
         assert_eq!(group.unanswered_since(at(60)), at(60));
-        group.works();
+        group.record_group_answer();
         assert_eq!(group.unanswered_since(at(18)), at(18));
     }
 }

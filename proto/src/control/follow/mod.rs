@@ -165,7 +165,7 @@ impl GroupClient {
 
     /// If the last handshake with `address` showed a role other than `expected`, returns that role.
     pub fn other_role_at(&self, address: &str, expected: &Role) -> Option<Role> {
-        self.channels.shared(address, expected).ok()?.handshakes.other_role.lock().clone()
+        self.channels.get_or_open(address, expected).ok()?.handshakes.other_role.lock().clone()
     }
 
     /// Retries until a member answers or the time is up. `send` makes one attempt. `patience` is read again for each
@@ -190,38 +190,39 @@ impl GroupClient {
         loop {
             let Some(address) = retries.pick(&ask.group.order(ask.of_leader)) else {
                 let nobody = RpcError::new(Kind::Retry, ErrorCode::Transport, "no address is known");
-                return Err(retries.end(nobody));
+                return Err(retries.into_error(nobody));
             };
             let left = patience().limit(ask, is_slow).saturating_sub(self.clock.now().since(since));
             let time_limit = retries.time_limit(patience().call_timeout, left) + ask.server_wait;
             let error = match self.try_once(ask, &address, time_limit, &send).await {
                 Ok(value) => {
-                    ask.group.answered(&address, ask.of_leader);
+                    ask.group.record_answer(&address, ask.of_leader);
                     if ask.of_group {
-                        ask.group.works();
+                        ask.group.record_group_answer();
                     }
                     return Ok(value);
                 }
                 Err(Failure::Error(error)) => {
-                    is_slow = retries.names_silent_leader(&error) || (is_slow && error.code == ErrorCode::Transport);
+                    is_slow =
+                        retries.redirects_to_silent_leader(&error) || (is_slow && error.code == ErrorCode::Transport);
                     error
                 }
                 Err(Failure::Silence { lives }) => {
                     is_slow |= lives;
                     self.channels.forget(&address, &ask.group.role);
-                    retries.silent(&address, self.clock.now());
+                    retries.record_timeout(&address, self.clock.now());
                     RpcError::new(Kind::Retry, ErrorCode::Transport, format!("{address} does not answer"))
                 }
             };
             let now = self.clock.now();
-            let leader = retries.redirect(&address, &error, now);
+            let leader = retries.redirect_target(&address, &error, now);
             tracing::debug!(call = ask.call, %address, %error, code = %error.code, leader, "attempt failed");
             if matches!(error.kind, Kind::NotLeader | Kind::Retry) || error.code == ErrorCode::Untrusted {
-                ask.group.failed(&address, leader);
+                ask.group.record_failure(&address, leader);
             }
             if error.code == ErrorCode::Deadline {
                 // Give the next attempt more time.
-                retries.silent(&address, now);
+                retries.record_timeout(&address, now);
             }
             // Busy means that the member is up but cannot serve the request now: it is overloaded, or does not know the
             // ticket's key yet.
@@ -233,12 +234,12 @@ impl GroupClient {
             // redirect, which shows that the group has a leader again.
             let is_due =
                 |wait: &Duration| now.since(counted_from) + *wait < limit || (leader.is_some() && wait.is_zero());
-            let wait = retries.after(&address, &error, leader, &ask.group.order(false), &self.random);
+            let wait = retries.schedule_retry(&address, &error, leader, &ask.group.order(false), &self.random);
             let Some(wait) = wait.filter(is_due) else {
                 if ask.of_group && error.kind.is_passing() && !is_busy {
-                    ask.group.given_up(since, now);
+                    ask.group.record_timeout(since, now);
                 }
-                return Err(retries.end(error));
+                return Err(retries.into_error(error));
             };
             if is_busy {
                 since = now + wait;
@@ -258,10 +259,10 @@ impl GroupClient {
         F: Fn(MemberChannel) -> A,
         A: Future<Output = Result<Response<T>, Status>>,
     {
-        let pooled = self.channels.shared(address, &ask.group.role);
+        let pooled = self.channels.get_or_open(address, &ask.group.role);
         let pooled =
             pooled.map_err(|error| Failure::Error(RpcError::new(Kind::Fatal, ErrorCode::Tls, chain(&error))))?;
-        let connections = pooled.connections();
+        let connections = pooled.handshake_count();
         let member = MemberChannel { address: address.to_owned(), channel: pooled.channel.clone(), time_limit };
         match self.clock.timeout(time_limit, send(member)).await {
             Some(Ok(response)) => Ok(response.into_inner()),
@@ -270,7 +271,7 @@ impl GroupClient {
             Some(Err(status)) if !matches!(status.code(), Code::DeadlineExceeded | Code::Cancelled) => {
                 Err(Failure::Error(status.into()))
             }
-            _ => Err(Failure::Silence { lives: pooled.connections() > connections }),
+            _ => Err(Failure::Silence { lives: pooled.handshake_count() > connections }),
         }
     }
 }

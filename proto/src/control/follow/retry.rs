@@ -105,20 +105,20 @@ impl RetryState {
     }
 
     /// Records that `address` did not answer in time.
-    pub(super) fn silent(&mut self, address: &str, now: Instant) {
+    pub(super) fn record_timeout(&mut self, address: &str, now: Instant) {
         self.silences += 1;
         self.backed_off.retain(|(who, _)| who != address);
         self.backed_off.push((address.to_owned(), now + BACKED_OFF_FOR));
     }
 
     /// Whether `error` redirects to a member that has timed out during this call.
-    pub(super) fn names_silent_leader(&self, error: &RpcError) -> bool {
+    pub(super) fn redirects_to_silent_leader(&self, error: &RpcError) -> bool {
         self.backed_off.iter().any(|(who, _)| error.leader.as_ref() == Some(who))
     }
 
     /// Returns the leader that `error` redirects to. Returns `None` if `error` is not a redirect, if the member at
     /// `address` named itself, or if the leader timed out recently.
-    pub(super) fn redirect<'a>(&self, address: &str, error: &'a RpcError, now: Instant) -> Option<&'a str> {
+    pub(super) fn redirect_target<'a>(&self, address: &str, error: &'a RpcError, now: Instant) -> Option<&'a str> {
         let leader = error.leader.as_deref().filter(|_| error.kind == Kind::NotLeader)?;
         let backed_off = self.backed_off.iter().any(|(who, until)| who == leader && *until > now);
         (leader != address && !backed_off).then_some(leader)
@@ -126,7 +126,7 @@ impl RetryState {
 
     /// The wait before the next attempt, after `address` failed with `error` or redirected to `leader`; `None` if there
     /// must be no further attempt.
-    pub(super) fn after(
+    pub(super) fn schedule_retry(
         &mut self,
         address: &str,
         error: &RpcError,
@@ -172,7 +172,7 @@ impl RetryState {
         self.backoff.next(random, error.retry_after)
     }
 
-    pub(super) fn end(self, last: RpcError) -> CallError {
+    pub(super) fn into_error(self, last: RpcError) -> CallError {
         match (self.answer, self.untrusted) {
             (Some(answer), _) if last.code == ErrorCode::Untrusted => CallError::Answered(Box::new(answer)),
             // The only member that answered belongs to another group of supernodes. Report that rather than the silence

@@ -212,7 +212,7 @@ impl Installation {
             asked.lock().push(format!("{}@{}", member.address, halves as f64 / 2.0));
             let says = self.next(&member.address);
             if matches!(says, Slow) {
-                let pooled = self.client.channels.shared(&member.address, &self.group.role).unwrap();
+                let pooled = self.client.channels.get_or_open(&member.address, &self.group.role).unwrap();
                 pooled.handshakes.completed.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
             }
             async move {
@@ -254,7 +254,7 @@ async fn call_targets_and_outcome_match_each_situation() {
 
 /// A caller retries until its deadline, even if every connection is refused at once.
 #[tokio::test(start_paused = true)]
-async fn a_patient_caller_outlasts_a_restart_of_all_members() {
+async fn call_is_retried_across_a_restart_of_all_members() {
     let restarting = [&[Down; 24][..], &[Yes]].concat();
     let installation = Installation::new(None, [&restarting; 3]);
     let patient = Patience { give_up_after: PATIENCE.busy_give_up_after, ..PATIENCE };

@@ -9,8 +9,8 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 
 use super::change::authenticate;
+use crate::api::convert;
 use crate::api::serve::Call;
-use crate::api::show;
 use crate::audit_queue::BATCH_RECORDS_MAX;
 use crate::core::permission::{Action, check};
 use crate::core::refusal::Refusal;
@@ -24,7 +24,7 @@ pub(in crate::api) async fn read(
     request: wire::ReadAuditRequest,
 ) -> Result<wire::ReadAuditReply, RpcError> {
     let session = authenticate(&call).await?;
-    let path = (!request.path.is_empty()).then(|| show::path(&request.path)).transpose()?;
+    let path = (!request.path.is_empty()).then(|| convert::parse_path(&request.path)).transpose()?;
     let rows_max = call.context.config.limits.page_rows_max;
     let query = move |tables: &rusqlite::Connection| {
         check(session.caller(tables)?, Action::Administer("read the audit log"))?;
@@ -60,7 +60,7 @@ fn matches(filter: &wire::ReadAuditRequest, path: Option<&RemotePath>, record: &
 
 pub(in crate::api) async fn append(call: Call, request: AppendRequest) -> Result<AppendReply, RpcError> {
     call.require_supernode()?;
-    call.context.leading()?;
+    call.context.require_leader()?;
     if request.records.len() > BATCH_RECORDS_MAX {
         let message = format!("at most {BATCH_RECORDS_MAX} audit records in one request");
         return Err(Refusal::invalid(ErrorCode::TooMany, message).into());

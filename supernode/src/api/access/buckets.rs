@@ -7,16 +7,16 @@ use proto::names::v1::Bucket;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
 
-use super::change::{authenticate, commit, require_gateway_level, simple};
+use super::change::{authenticate, authenticate_and_commit, commit, require_gateway_level};
 use crate::api::serve::Call;
-use crate::api::set_bucket::bucket_named;
+use crate::api::set_bucket::read_bucket;
 use crate::core::refusal::Refusal;
 use crate::store::apply::bucket_is_releasing;
 
 pub(in crate::api) async fn create(call: Call, request: wire::CreateBucketRequest) -> Result<Bucket, RpcError> {
     let (session, wire::CreateBucketRequest { name, owner, quota_bytes }) = (authenticate(&call).await?, request);
     commit(&call, session, Change::CreateBucket(log::CreateBucket { name: name.clone(), owner, quota_bytes })).await?;
-    bucket_named(&call, session, name).await
+    read_bucket(&call, session, name).await
 }
 
 pub(in crate::api) async fn update(call: Call, request: wire::UpdateBucketRequest) -> Result<Bucket, RpcError> {
@@ -36,12 +36,12 @@ pub(in crate::api) async fn update(call: Call, request: wire::UpdateBucketReques
         allowed_extensions: allowed_extensions.map(|list| log::Extensions { extensions: list.extensions }),
     };
     commit(&call, session, Change::UpdateBucket(change)).await?;
-    bucket_named(&call, session, name).await
+    read_bucket(&call, session, name).await
 }
 
 pub(in crate::api) async fn delete(call: Call, request: wire::DeleteBucketRequest) -> Result<wire::Changed, RpcError> {
     let (session, context) = (authenticate(&call).await?, &call.context);
-    context.leading()?;
+    context.require_leader()?;
     let (name, now) = (request.name.clone(), context.now());
     let query = move |tables: &rusqlite::Connection| bucket_is_releasing(tables, session.caller(tables)?, &name, now);
     // If the bucket's files are still being released, return `Busy` without proposing the command. A refusal by the
@@ -51,5 +51,5 @@ pub(in crate::api) async fn delete(call: Call, request: wire::DeleteBucketReques
         let message = format!("the deleted files of bucket '{}' are still being released", request.name);
         return Err(Refusal::new(Kind::Busy, ErrorCode::Busy, message).into());
     }
-    simple(call, Change::DeleteBucket(request.name)).await
+    authenticate_and_commit(call, Change::DeleteBucket(request.name)).await
 }

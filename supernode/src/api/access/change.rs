@@ -10,12 +10,12 @@ use proto::names_log::v1::reply::Body as Reply;
 use crate::api::serve::Call;
 use crate::api::session::LoginSession;
 use crate::core::refusal::Refusal;
-use crate::names_group::unexpected;
+use crate::names_group::unexpected_reply;
 use crate::store::schema;
 
 /// Verifies the caller's token, and checks that the group has reached feature level 5.
 pub(super) async fn authenticate(call: &Call) -> Result<LoginSession, RpcError> {
-    let session = LoginSession::of(call).await?;
+    let session = LoginSession::authenticate(call).await?;
     require_level(call).await.map(|()| session)
 }
 
@@ -31,7 +31,7 @@ pub(super) async fn require_level(call: &Call) -> Result<(), RpcError> {
 
 /// Like [`authenticate`], for feature level 7.
 pub(super) async fn authenticate_at_gateway_level(call: &Call) -> Result<LoginSession, RpcError> {
-    let session = LoginSession::of(call).await?;
+    let session = LoginSession::authenticate(call).await?;
     require_gateway_level(call).await.map(|()| session)
 }
 
@@ -52,14 +52,14 @@ pub(in crate::api) async fn commit(
     change: Change,
 ) -> Result<log::AccessChanged, RpcError> {
     let context = &call.context;
-    context.leading()?;
+    context.require_leader()?;
     let command = log::ChangeAccess {
-        caller: Some(session.claim()),
+        caller: Some(session.to_log_caller()),
         wall_millis: context.clock.wall().as_millis(),
         change: Some(change),
     };
     let Reply::AccessChanged(reply) = session.propose(call, Command::ChangeAccess(command)).await? else {
-        return Err(unexpected());
+        return Err(unexpected_reply());
     };
     // This empty read forces a SQLite commit, which makes the change visible to `read_lagging`. Opening an upload uses
     // `read_lagging`, and must see the change.
@@ -68,6 +68,6 @@ pub(in crate::api) async fn commit(
 }
 
 /// Handles a call that only commits `change`.
-pub(super) async fn simple(call: Call, change: Change) -> Result<wire::Changed, RpcError> {
+pub(super) async fn authenticate_and_commit(call: Call, change: Change) -> Result<wire::Changed, RpcError> {
     Ok(wire::Changed { changed: commit(&call, authenticate(&call).await?, change).await?.changed })
 }

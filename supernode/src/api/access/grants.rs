@@ -8,10 +8,10 @@ use proto::names_log::v1::change_access::Change;
 use proto::rights::Rights;
 use rusqlite::Connection;
 
-use super::change::{authenticate, simple};
+use super::change::{authenticate, authenticate_and_commit};
 use super::keys;
+use crate::api::convert;
 use crate::api::serve::Call;
-use crate::api::show;
 use crate::core::page;
 use crate::core::refusal::Refusal;
 use crate::store::grant::{self, Grant};
@@ -22,7 +22,8 @@ const PAGE_GRANTS: usize = 1000;
 pub(in crate::api) async fn change(call: Call, request: wire::ChangeGrantRequest) -> Result<wire::Changed, RpcError> {
     let wire::ChangeGrantRequest { path, grantee, add, remove } = request;
     let wire::Grantee { name, group } = grantee.unwrap_or_default();
-    simple(call, Change::Grant(log::ChangeGrant { path, grantee: name, to_group: group, add, remove })).await
+    authenticate_and_commit(call, Change::Grant(log::ChangeGrant { path, grantee: name, to_group: group, add, remove }))
+        .await
 }
 
 pub(in crate::api) async fn list(
@@ -30,7 +31,7 @@ pub(in crate::api) async fn list(
     request: wire::ListGrantsRequest,
 ) -> Result<wire::ListGrantsReply, RpcError> {
     let session = authenticate(&call).await?;
-    let path = show::path(&request.path)?;
+    let path = convert::parse_path(&request.path)?;
     let position = page::position(&request.page_token)?;
     let query = move |tables: &Connection| {
         let after = position.as_deref().map_or(Ok(("", UserId::new(0))), parse_position)?;
@@ -43,19 +44,19 @@ pub(in crate::api) async fn list(
 }
 
 fn parse_position(position: &str) -> Result<(&str, UserId), Refusal> {
-    let (grantee, prefix) = position.split_once(' ').ok_or_else(page::not_a_token)?;
-    Ok((prefix, UserId::new(show::number(grantee.parse().map_err(|_| page::not_a_token())?)?)))
+    let (grantee, prefix) = position.split_once(' ').ok_or_else(page::invalid_token)?;
+    Ok((prefix, UserId::new(convert::check_number(grantee.parse().map_err(|_| page::invalid_token())?)?)))
 }
 
 pub(in crate::api) async fn explain(call: Call, request: wire::ExplainRequest) -> Result<wire::ExplainReply, RpcError> {
     let session = authenticate(&call).await?;
-    let (path, now) = (show::path(&request.path)?, call.context.now());
+    let (path, now) = (convert::parse_path(&request.path)?, call.context.now());
     let query = move |tables: &Connection| {
         let (mut user, mut subject) = session.user(tables)?;
         if !request.user.is_empty() && request.user != user.name {
             access::authorize(tables, subject, &path, Rights::MANAGE)?;
-            user = user::named(tables, &request.user)?;
-            subject = user.without_key();
+            user = user::require_by_name(tables, &request.user)?;
+            subject = user.unrestricted_caller();
         }
         let (_, rules) = access::rules(tables, subject, &path)?;
         let key = subject.key.map(|id| access_key::by_id(tables, id)).transpose()?.flatten();
@@ -66,7 +67,11 @@ pub(in crate::api) async fn explain(call: Call, request: wire::ExplainRequest) -
             admin: in_scope && user.admin,
             owner: in_scope && rules.owner == Some(user.id),
             disabled: !user.enabled,
-            grants: if in_scope { to_wire(tables, &grant::applying(tables, user.id, &path)?)? } else { Vec::new() },
+            grants: if in_scope {
+                to_wire(tables, &grant::applicable_to(tables, user.id, &path)?)?
+            } else {
+                Vec::new()
+            },
             key: key.map(|key| keys::to_wire(&key, &user, now)),
             user: user.name,
         })

@@ -6,7 +6,7 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
 use rusqlite::Connection;
 
-use super::change::{authenticate, simple};
+use super::change::{authenticate, authenticate_and_commit};
 use crate::api::serve::Call;
 use crate::core::page;
 use crate::core::permission::{Action, Caller, check};
@@ -21,15 +21,15 @@ pub(in crate::api) async fn remove_user(
     call: Call,
     request: wire::RemoveUserRequest,
 ) -> Result<wire::Changed, RpcError> {
-    simple(call, Change::RemoveUser(request.name)).await
+    authenticate_and_commit(call, Change::RemoveUser(request.name)).await
 }
 
 pub(in crate::api) async fn create(call: Call, request: wire::CreateGroupRequest) -> Result<wire::Changed, RpcError> {
-    simple(call, Change::CreateGroup(request.name)).await
+    authenticate_and_commit(call, Change::CreateGroup(request.name)).await
 }
 
 pub(in crate::api) async fn delete(call: Call, request: wire::DeleteGroupRequest) -> Result<wire::Changed, RpcError> {
-    simple(call, Change::DeleteGroup(request.name)).await
+    authenticate_and_commit(call, Change::DeleteGroup(request.name)).await
 }
 
 pub(in crate::api) async fn change_members(
@@ -37,7 +37,7 @@ pub(in crate::api) async fn change_members(
     request: wire::ChangeMembersRequest,
 ) -> Result<wire::Changed, RpcError> {
     let wire::ChangeMembersRequest { group, add, remove } = request;
-    simple(call, Change::Members(log::ChangeMembers { group, add, remove })).await
+    authenticate_and_commit(call, Change::Members(log::ChangeMembers { group, add, remove })).await
 }
 
 pub(in crate::api) async fn list(

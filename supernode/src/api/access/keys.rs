@@ -11,12 +11,12 @@ use proto::names_log::v1::change_access::Change;
 use rusqlite::Connection;
 use zeroize::Zeroizing;
 
-use super::change::{authenticate, commit, require_level, simple};
+use super::change::{authenticate, authenticate_and_commit, commit, require_level};
 use crate::api::serve::Call;
 use crate::api::session;
 use crate::core::key_id::AccessKeyId;
 use crate::core::refusal::Refusal;
-use crate::names_group::unexpected;
+use crate::names_group::unexpected_reply;
 use crate::store::access_key::{self, AccessKey};
 use crate::store::key::SEED_BYTES;
 use crate::store::user::{self, User};
@@ -32,7 +32,7 @@ pub(in crate::api) async fn create(
     let change = log::CreateKey { user: user.clone(), path, rights, lifetime_millis, key_id, secret };
     // For a retry, the reply names the key that the first attempt created.
     let created = commit(&call, session, Change::CreateKey(change)).await?;
-    let (id, now) = (created.key_id.and_then(AccessKeyId::of_login).ok_or_else(unexpected)?, context.now());
+    let (id, now) = (created.key_id.and_then(AccessKeyId::of_login).ok_or_else(unexpected_reply)?, context.now());
     let query = move |tables: &Connection| {
         let user = user::account(tables, session.caller(tables)?, &user)?;
         let key = access_key::by_id(tables, id)?.ok_or_else(Refusal::no_access_key)?;
@@ -52,7 +52,11 @@ pub(in crate::api) async fn list(call: Call, request: wire::ListKeysRequest) -> 
 }
 
 pub(in crate::api) async fn revoke(call: Call, request: wire::RevokeKeyRequest) -> Result<wire::Changed, RpcError> {
-    simple(call, Change::RevokeKey(AccessKeyId::parse(&request.access_key_id).map_or(0, AccessKeyId::login))).await
+    authenticate_and_commit(
+        call,
+        Change::RevokeKey(AccessKeyId::parse(&request.access_key_id).map_or(0, AccessKeyId::login)),
+    )
+    .await
 }
 
 /// Unlike password logins, this has no limit on failed attempts, because a secret of 256 random bits cannot be guessed.

@@ -8,8 +8,8 @@ use proto::names_log::v1::command::Body as Command;
 use rusqlite::Connection;
 
 use super::change::authenticate_at_gateway_level;
+use crate::api::convert;
 use crate::api::serve::Call;
-use crate::api::show;
 use crate::core::refusal::Refusal;
 use crate::store::apply::validate_progress;
 use crate::store::progress;
@@ -21,10 +21,11 @@ pub(in crate::api) async fn save(
     request: wire::SaveUploadProgressRequest,
 ) -> Result<wire::Changed, RpcError> {
     let session = authenticate_at_gateway_level(&call).await?;
-    call.context.leading()?;
+    call.context.require_leader()?;
     let wire::SaveUploadProgressRequest { upload_id, from_offset, to_offset, header, parts } = request;
     let parts = parts.into_iter().map(|part| log::ProgressPart { index: part.index, content: part.content }).collect();
-    let command = log::SaveProgress { caller: Some(session.claim()), upload_id, from_offset, to_offset, header, parts };
+    let command =
+        log::SaveProgress { caller: Some(session.to_log_caller()), upload_id, from_offset, to_offset, header, parts };
     validate_progress(&command)?;
     session.propose(&call, Command::SaveProgress(command)).await?;
     Ok(wire::Changed { changed: true })
@@ -36,10 +37,10 @@ pub(in crate::api) async fn load(
 ) -> Result<wire::LoadUploadProgressReply, RpcError> {
     let session = authenticate_at_gateway_level(&call).await?;
     let id = UploadId::new(request.upload_id);
-    show::number(id.get()).map_err(|_| Refusal::no_upload(id))?;
+    convert::check_number(id.get()).map_err(|_| Refusal::no_upload(id))?;
     let query = move |tables: &Connection| {
         progress::authorize(tables, session.caller(tables)?, id)?;
-        let stored = progress::of(tables, id)?.ok_or_else(|| Refusal::no_upload(id))?;
+        let stored = progress::of_upload(tables, id)?.ok_or_else(|| Refusal::no_upload(id))?;
         progress::check_offset(stored.offset, request.if_offset.unwrap_or(stored.offset))?;
         let rows = progress::parts(tables, id, request.first_part, PAGE_PARTS_MAX + 1)?;
         let mut parts = rows.into_iter().map(|(index, content)| wire::ProgressPart { index, content: content.into() });

@@ -16,8 +16,8 @@ use crate::api::serve::Call;
 use crate::api::session::{self, LoginSession};
 use crate::core::key_id::AccessKeyId;
 use crate::core::refusal::Refusal;
-use crate::names_group::{split_refusal, unexpected};
-use crate::store::apply::kept_reply;
+use crate::names_group::{split_refusal, unexpected_reply};
+use crate::store::apply::stored_reply;
 use crate::store::key::SEED_BYTES;
 use crate::store::share::{self, Share};
 use crate::store::user::User;
@@ -30,7 +30,7 @@ pub(in crate::api) async fn create(call: Call, request: wire::CreateShareRequest
     let change = log::CreateShare { path, lifetime_millis, max_downloads, upload, secret_digest, key_id, key_secret };
     // For a retry, the reply names the link that the first attempt created.
     let created = commit(&call, session, Change::CreateShare(change)).await?;
-    committed(&call, created.key_id.ok_or_else(unexpected)?).await
+    read_share(&call, created.key_id.ok_or_else(unexpected_reply)?).await
 }
 
 pub(in crate::api) async fn list(
@@ -45,7 +45,9 @@ pub(in crate::api) async fn list(
 
 pub(in crate::api) async fn revoke(call: Call, request: wire::RevokeShareRequest) -> Result<wire::Changed, RpcError> {
     let session = authenticate_at_gateway_level(&call).await?;
-    Ok(wire::Changed { changed: commit(&call, session, Change::RevokeShare(login_of(&request.id))).await?.changed })
+    Ok(wire::Changed {
+        changed: commit(&call, session, Change::RevokeShare(parse_share_id(&request.id))).await?.changed,
+    })
 }
 
 /// Failed attempts cause no commit. They are not limited, because the secret cannot be guessed.
@@ -57,10 +59,10 @@ pub(in crate::api) async fn open(
     require_gateway_level(&call).await?;
     let (context, now) = (&call.context, call.context.now());
     if request.count_download {
-        context.leading()?;
+        context.require_leader()?;
     }
     let query = move |tables: &Connection| {
-        let share = share::by_secret(tables, login_of(&request.id), &request.secret)?;
+        let share = share::by_secret(tables, parse_share_id(&request.id), &request.secret)?;
         let user = share.creator(tables)?;
         Ok((split_refusal(share.check_usable(tables, &user, now))?, share, user))
     };
@@ -79,7 +81,7 @@ pub(in crate::api) async fn open(
 }
 
 async fn count_download(call: &Call, link: LoginSession, usable: Result<(), Refusal>) -> Result<wire::Share, RpcError> {
-    let (id, caller) = (link.principal.login, Some(link.claim()));
+    let (id, caller) = (link.principal.login, Some(link.to_log_caller()));
     let command =
         Command::ChangeAccess(log::ChangeAccess { caller, wall_millis: 0, change: Some(Change::CountDownload(id)) });
     let dedupe = call.key.map(|key| key.dedupe(link.principal, &command));
@@ -87,7 +89,7 @@ async fn count_download(call: &Call, link: LoginSession, usable: Result<(), Refu
         // Do not refuse a retry that has a stored reply. Its own first attempt may have used up the link's last allowed
         // download (P4).
         let asked = dedupe.clone();
-        let query = move |tables: &Connection| asked.map_or(Ok(None), |asked| kept_reply(tables, &asked));
+        let query = move |tables: &Connection| asked.map_or(Ok(None), |asked| stored_reply(tables, &asked));
         if call.context.read_local(query).await?.is_none() {
             return Err(call.trail.refuse(refusal));
         }
@@ -95,22 +97,22 @@ async fn count_download(call: &Call, link: LoginSession, usable: Result<(), Refu
     match call.propose(command, dedupe).await {
         Err(error) if error.code == ErrorCode::TokenRevoked => Err(Refusal::no_share().into()),
         Err(error) => Err(error),
-        Ok(_) => committed(call, id).await,
+        Ok(_) => read_share(call, id).await,
     }
 }
 
 /// Reads a link that this leader has just changed.
-async fn committed(call: &Call, id: u64) -> Result<wire::Share, RpcError> {
+async fn read_share(call: &Call, id: u64) -> Result<wire::Share, RpcError> {
     let now = call.context.now();
     let query = move |tables: &Connection| {
-        let share = share::of_login(tables, id)?.ok_or_else(Refusal::no_share)?;
+        let share = share::by_login(tables, id)?.ok_or_else(Refusal::no_share)?;
         Ok(to_wire(&share, &share.creator(tables)?, now))
     };
     call.context.read_local(query).await
 }
 
 /// Returns 0 for a malformed id. No link has the id 0.
-fn login_of(id: &str) -> u64 {
+fn parse_share_id(id: &str) -> u64 {
     AccessKeyId::parse(id).map_or(0, AccessKeyId::login)
 }
 

@@ -10,7 +10,7 @@ use crate::api::resolve;
 use crate::api::serve::Call;
 use crate::core::refusal::Refusal;
 use crate::encryption_status::all_servers_encrypt;
-use crate::store::objects::history::{self, Selected};
+use crate::store::objects::history::{self, SelectedVersion};
 use crate::store::objects::slot::Slot;
 use crate::store::objects::{access, settings};
 use crate::store::read::objects::Object;
@@ -29,17 +29,17 @@ pub(in crate::api) async fn object(
         let (bucket, slot) = (&permit.bucket, Slot::of_key(tables, &permit.bucket, &key)?);
         let selected = history::select(tables, bucket.id, &slot, version)?.ok_or_else(|| Refusal::no_path(&path))?;
         let object = match &selected {
-            Selected::Current(row) => Object::current(tables, key, slot.path(), row.id)?,
-            Selected::Earlier(row, _) | Selected::Marker(row) => {
+            SelectedVersion::Current(row) => Object::current(tables, key, slot.path(), row.id)?,
+            SelectedVersion::Earlier(row, _) | SelectedVersion::Marker(row) => {
                 let newest = history::newest(tables, bucket.id, &key)?.filter(|_| slot.current.is_none());
-                Object::earlier(tables, bucket, row.clone(), newest.is_some_and(|it| it.version == row.version))?
+                Object::from_history(tables, bucket, row.clone(), newest.is_some_and(|it| it.version == row.version))?
             }
         };
         let content = match (selected.into_version(), read_offset) {
             (Some(row), Some(_)) => Some(locate(tables, &permit, &path, &row, read_offset)?),
             _ => None,
         };
-        Ok((object, content, settings::of(tables, bucket.id)?))
+        Ok((object, content, settings::of_bucket(tables, bucket.id)?))
     };
     let (object, content, settings) = call.read(query).await?;
     let content = content.map(|found| resolve::reply(&call, session, found, true)).transpose()?;
@@ -55,11 +55,11 @@ pub(in crate::api) async fn bucket_settings(
     let query = move |tables: &Connection| {
         let caller = session.caller(tables)?;
         let bucket = match with_rules {
-            true => access::manage_bucket(tables, caller, &bucket)?.bucket,
-            false => access::enter_bucket(tables, caller, &bucket, Rights::ALL)?.bucket,
+            true => access::authorize_manage(tables, caller, &bucket)?.bucket,
+            false => access::authorize_in_bucket(tables, caller, &bucket, Rights::ALL)?.bucket,
         };
         Ok(wire::GetBucketSettingsReply {
-            settings: Some(settings::of(tables, bucket.id)?),
+            settings: Some(settings::of_bucket(tables, bucket.id)?),
             rules: with_rules.then(|| settings::configuration(tables, bucket.id)).transpose()?.map(|it| it.rules.0),
             owner: user::by_id(tables, bucket.owner)?.map(|owner| owner.name).unwrap_or_default(),
             encrypted: false,
@@ -67,7 +67,7 @@ pub(in crate::api) async fn bucket_settings(
     };
     let mut reply = call.read(query).await?;
     if with_encryption {
-        call.context.leading()?;
+        call.context.require_leader()?;
         reply.encrypted = all_servers_encrypt(&call.context).await?;
     }
     Ok(reply)

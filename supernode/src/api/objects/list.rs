@@ -11,7 +11,7 @@ use crate::api::serve::Call;
 use crate::core::refusal::Refusal;
 use crate::store::objects::access;
 use crate::store::objects::extents::{self, Extent};
-use crate::store::objects::history::{self, Selected};
+use crate::store::objects::history::{self, SelectedVersion};
 use crate::store::objects::multipart::{self, Multipart};
 use crate::store::objects::slot::Slot;
 use crate::store::read::objects::list;
@@ -67,7 +67,7 @@ pub(in crate::api) async fn parts(
         let bucket = access::authorize(tables, session.caller(tables)?, &path, needs)?.bucket;
         let (id, upload) = if completed {
             let selected = history::select(tables, bucket.id, &Slot::of_key(tables, &bucket, &key)?, Some(id))?;
-            (selected.and_then(Selected::into_version).ok_or_else(|| Refusal::no_path(&path))?.id, None)
+            (selected.and_then(SelectedVersion::into_version).ok_or_else(|| Refusal::no_path(&path))?.id, None)
         } else {
             (VersionId::new(id), Some(describe(tables, multipart::find(tables, bucket.id, &key, id)?)?))
         };

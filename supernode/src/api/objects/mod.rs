@@ -8,9 +8,9 @@ pub(super) mod list;
 use proto::error::{ErrorCode, RpcError};
 use proto::objects::v1 as wire;
 
+use super::convert;
 use super::serve::Call;
 use super::session::LoginSession;
-use super::show;
 use crate::core::refusal::Refusal;
 use crate::store::read::objects::Object;
 use crate::store::schema;
@@ -19,7 +19,7 @@ pub(super) const FEATURES: &str = "the S3 API, versions and server-side copies";
 
 /// Verifies the caller's token, and checks that the group has reached feature level 11.
 async fn authenticate(call: &Call) -> Result<LoginSession, RpcError> {
-    let session = LoginSession::of(call).await?;
+    let session = LoginSession::authenticate(call).await?;
     require_level(call).await.map(|()| session)
 }
 
@@ -35,6 +35,6 @@ async fn require_level(call: &Call) -> Result<(), RpcError> {
 
 fn to_wire(object: Object) -> wire::Object {
     let (delete_marker, Object { key, version, entry, attributes, latest, .. }) = (object.is_marker(), object);
-    let entry = proto::names::v1::Entry { version: version.get(), ..show::entry(entry) };
+    let entry = proto::names::v1::Entry { version: version.get(), ..convert::entry(entry) };
     wire::Object { key, entry: Some(entry), attributes: Some(attributes), delete_marker, latest }
 }

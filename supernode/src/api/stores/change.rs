@@ -11,12 +11,12 @@ use crate::api::access::change::commit;
 use crate::api::serve::Call;
 use crate::api::session::LoginSession;
 use crate::context::Context;
-use crate::names_group::unexpected;
+use crate::names_group::unexpected_reply;
 use crate::store::apply::validate_store;
 use crate::store::{bucket, schema};
 
 pub(in crate::api) async fn create(call: Call, request: wire::CreateStoreRequest) -> Result<wire::Store, RpcError> {
-    let (session, context) = (LoginSession::of(&call).await?, &call.context);
+    let (session, context) = (LoginSession::authenticate(&call).await?, &call.context);
     session.require_admin(context, "create key-value stores").await?;
     let wire::CreateStoreRequest { name, owner, cluster, shards, replicas, quota_bytes } = request;
     let store_id = (context.random.number() & NUMBER_MAX).max(1);
@@ -31,21 +31,21 @@ pub(in crate::api) async fn create(call: Call, request: wire::CreateStoreRequest
         command.cluster_id = placement::choose(context, cluster, shards, replicas).await?.bytes().to_vec().into();
     }
     commit(&call, session, Change::CreateStore(command)).await?;
-    list::read(&call, session, name).await?.pop().ok_or_else(unexpected)
+    list::read(&call, session, name).await?.pop().ok_or_else(unexpected_reply)
 }
 
 pub(in crate::api) async fn update(call: Call, request: wire::UpdateStoreRequest) -> Result<wire::Store, RpcError> {
-    let (session, wire::UpdateStoreRequest { name, quota_bytes }) = (LoginSession::of(&call).await?, request);
+    let (session, wire::UpdateStoreRequest { name, quota_bytes }) = (LoginSession::authenticate(&call).await?, request);
     require_level(&call.context)?;
     commit(&call, session, Change::UpdateStore(log::UpdateStore { name: name.clone(), quota_bytes })).await?;
-    list::read(&call, session, name).await?.pop().ok_or_else(unexpected)
+    list::read(&call, session, name).await?.pop().ok_or_else(unexpected_reply)
 }
 
 pub(in crate::api) async fn delete(
     call: Call,
     request: wire::DropStoreRequest,
 ) -> Result<wire::DropStoreReply, RpcError> {
-    let session = LoginSession::of(&call).await?;
+    let session = LoginSession::authenticate(&call).await?;
     require_level(&call.context)?;
     commit(&call, session, Change::DropStore(request.name)).await?;
     Ok(wire::DropStoreReply {})

@@ -16,8 +16,8 @@ pub(in crate::api) async fn handle(
     call: Call,
     request: wire::ListStoresRequest,
 ) -> Result<wire::ListStoresReply, RpcError> {
-    let session = LoginSession::of(&call).await?;
-    call.context.leading()?;
+    let session = LoginSession::authenticate(&call).await?;
+    call.context.require_leader()?;
     Ok(wire::ListStoresReply { stores: read(&call, session, request.name).await? })
 }
 
@@ -35,15 +35,15 @@ pub(super) async fn read(call: &Call, session: LoginSession, name: String) -> Re
                 definition: Some(store.definition()),
                 owner: user::by_id(tables, store.owner)?.map(|owner| owner.name).unwrap_or_default(),
                 cluster: cluster::by_number(tables, store.cluster)?.map(|cluster| cluster.name).unwrap_or_default(),
-                status: status.next().map(|status| conceal(status, caller, rights)),
+                status: status.next().map(|status| redact(status, caller, rights)),
             })
         };
-        visible(tables, caller, &name)?.into_iter().map(show).collect()
+        visible_stores(tables, caller, &name)?.into_iter().map(show).collect()
     };
     call.read(query).await
 }
 
-fn visible(tables: &Connection, caller: Caller, name: &str) -> Result<Vec<(KvStore, Rights)>, ApplyError> {
+fn visible_stores(tables: &Connection, caller: Caller, name: &str) -> Result<Vec<(KvStore, Rights)>, ApplyError> {
     if !name.is_empty() {
         return Ok(vec![super::find(tables, caller, name)?]);
     }
@@ -56,7 +56,7 @@ fn visible(tables: &Connection, caller: Caller, name: &str) -> Result<Vec<(KvSto
 }
 
 /// Hides the usage from callers who may not list the keys. Hides node errors from non-administrators.
-fn conceal(mut status: wire::StoreStatus, caller: Caller, rights: Rights) -> wire::StoreStatus {
+fn redact(mut status: wire::StoreStatus, caller: Caller, rights: Rights) -> wire::StoreStatus {
     for shard in &mut status.shards {
         if !rights.contains(Rights::LIST) {
             (shard.keys, shard.bytes) = (0, 0);

@@ -21,7 +21,7 @@ use crate::store::{access, share};
 /// The effective rights of `caller` in `store`.
 fn rights(tables: &Connection, caller: Caller, store: &KvStore) -> rusqlite::Result<Rights> {
     // A share link gives no rights in a store: the link may be left over from a deleted bucket of the same name.
-    if caller.key.map(|key| share::of_login(tables, key.login())).transpose()?.flatten().is_some() {
+    if caller.key.map(|key| share::by_login(tables, key.login())).transpose()?.flatten().is_some() {
         return Ok(Rights::NONE);
     }
     access::rights(tables, caller, &RemotePath::root().join(&store.name).map_err(unreadable)?)
@@ -37,5 +37,5 @@ fn find(tables: &Connection, caller: Caller, name: &str) -> Result<(KvStore, Rig
         }
     }
     let (missing, sees_all) = (Refusal::no_store(name), caller.admin && caller.key.is_none());
-    Err(if sees_all { missing } else { missing.denial(&format!("/{name}")) }.into())
+    Err(if sees_all { missing } else { missing.mark_denied(&format!("/{name}")) }.into())
 }

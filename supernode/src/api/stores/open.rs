@@ -21,14 +21,14 @@ pub(in crate::api) async fn handle(
     call: Call,
     request: wire::OpenStoreRequest,
 ) -> Result<wire::OpenStoreReply, RpcError> {
-    let (session, context) = (LoginSession::of(&call).await?, &call.context);
+    let (session, context) = (LoginSession::authenticate(&call).await?, &call.context);
     let query = move |tables: &Connection| {
         let caller = session.caller(tables)?;
         let name = if request.name.is_empty() { store_of_key(tables, caller)? } else { request.name };
         let (store, rights) = super::find(tables, caller, &name)?;
         let cluster = cluster::by_number(tables, store.cluster)?.filter(|cluster| !cluster.retired);
         let key = caller.key.map(|id| access_key::by_id(tables, id)).transpose()?.flatten();
-        Ok((store, rights, cluster.ok_or_else(|| lost(&name))?, key))
+        Ok((store, rights, cluster.ok_or_else(|| store_lost_error(&name))?, key))
     };
     let (store, rights, cluster, key) = call.read(query).await?;
     let now = context.now();
@@ -55,7 +55,7 @@ fn store_of_key(tables: &Connection, caller: Caller) -> Result<String, ApplyErro
     Ok(scope.bucket().ok_or_else(unlimited)?.to_owned())
 }
 
-fn lost(name: &str) -> Refusal {
+fn store_lost_error(name: &str) -> Refusal {
     Refusal::new(Kind::Conflict, ErrorCode::ClusterRetired, format!("store '{name}' is lost: its cluster was retired"))
         .hint(format!("delete it with `dbfs kv drop {name}`, then restore it from a backup"))
 }

@@ -9,7 +9,7 @@ use crate::context::Context;
 use crate::core::refusal::Refusal;
 use crate::core::store_placement::{self, Candidate, Report, STARTUP_MAX};
 use crate::store::kv_store;
-use crate::store::replication::condition::{self, Condition};
+use crate::store::replication::condition::{self, ClusterCondition};
 
 /// Checks the cluster named `wanted`, or chooses among all clusters if `wanted` is empty.
 pub(super) async fn choose(
@@ -18,7 +18,7 @@ pub(super) async fn choose(
     shards: u32,
     replicas: u32,
 ) -> Result<ClusterId, RpcError> {
-    let (ours, policy) = (context.leading()?, context.policy());
+    let (ours, policy) = (context.require_leader()?, context.policy());
     let (mut clusters, stores) =
         context.read_local(|tables| Ok((condition::all(tables)?, kv_store::all(tables)?))).await?;
     clusters.retain(|cluster| wanted.is_empty() || cluster.name == wanted);
@@ -26,7 +26,7 @@ pub(super) async fn choose(
         return Err(Refusal::no_cluster(&wanted).into());
     }
     let reports = context.reports.all(policy);
-    let candidate = |cluster: Condition| {
+    let candidate = |cluster: ClusterCondition| {
         let recent = reports.get(&cluster.id).filter(|report| report.age <= policy.silence_max);
         let own = stores.iter().filter(|store| store.cluster == cluster.number);
         let waited = recent.map_or_else(|| context.reports.silence(ours, cluster.id), |report| report.reporting_for);

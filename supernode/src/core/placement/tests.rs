@@ -84,7 +84,7 @@ fn a_cluster_that_starts_is_not_full() {
     let starting = Candidate { capacity_bytes: 0, free_bytes: 0, ..idle(0) };
     let refused = choose(std::slice::from_ref(&starting), Some(1), POLICY, &Random::seeded(1)).unwrap_err();
     assert_eq!(refused.kind(), Kind::Retry);
-    assert!(refuses_because(&starting, POLICY).is_some_and(|reason| reason.contains("not reported")));
+    assert!(refusal_reason(&starting, POLICY).is_some_and(|reason| reason.contains("not reported")));
 }
 
 #[test]
@@ -95,9 +95,9 @@ fn a_single_cluster_is_chosen() {
 #[test]
 fn ineligible_cluster_has_a_refusal_reason() {
     let mut cluster = idle(0);
-    assert_eq!(refuses_because(&cluster, POLICY), None);
+    assert_eq!(refusal_reason(&cluster, POLICY), None);
     cluster.free_bytes = 100 * GIB;
-    assert!(refuses_because(&cluster, POLICY).is_some_and(|reason| reason.contains("full") && !reason.contains("iB")));
+    assert!(refusal_reason(&cluster, POLICY).is_some_and(|reason| reason.contains("full") && !reason.contains("iB")));
     cluster.accepts_files = false;
-    assert!(refuses_because(&cluster, POLICY).is_some_and(|reason| reason.contains("without giving a reason")));
+    assert!(refusal_reason(&cluster, POLICY).is_some_and(|reason| reason.contains("without giving a reason")));
 }

@@ -6,7 +6,7 @@ use common::ids::UploadId;
 use common::lifecycle::Session as State;
 use proto::names_log::v1 as log;
 
-use super::opening::{self, Found};
+use super::opening::{self, SessionLookup};
 use super::{ApplyContext, ApplyError, open_upload};
 use crate::core::refusal::Refusal;
 use crate::store::session::{self, End, UploadSession};
@@ -16,9 +16,9 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::AbortUpload) -> Result<
     let holder = user::holder(at.tables, command.caller.unwrap_or_default())?;
     let id = UploadId::new(command.upload_id);
     let (found, has_row) = match opening::find(at, id, command.opening.as_ref())? {
-        Found::Recorded(session) => (Some(session), true),
-        Found::Unrecorded(session) => (Some(session), false),
-        Found::KeyTaken | Found::Lost | Found::Nothing => (None, false),
+        SessionLookup::Recorded(session) => (Some(session), true),
+        SessionLookup::Unrecorded(session) => (Some(session), false),
+        SessionLookup::KeyTaken | SessionLookup::Lost | SessionLookup::Nothing => (None, false),
     };
     holder.check_upload(id, found.as_ref().map(UploadSession::opener))?;
     let mut session = found.ok_or_else(|| Refusal::no_upload(id))?;

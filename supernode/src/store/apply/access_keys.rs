@@ -12,7 +12,7 @@ use service::row::{self, TableRow};
 use zeroize::Zeroizing;
 
 use super::context::{ApplyContext, ApplyError};
-use super::grants::{check_scope, parse_path, parse_rights};
+use super::grants::{check_scope, parse_rights, parse_scope_path};
 use crate::core::key_id::AccessKeyId;
 use crate::core::permission::{Action, Caller, check};
 use crate::core::refusal::Refusal;
@@ -31,15 +31,15 @@ pub(super) fn create(
     wall_millis: u64,
 ) -> Result<AccessKeyId, ApplyError> {
     let user = user::account(at.tables, caller, &command.user)?;
-    let (path, rights) = (parse_path(&command.path)?, parse_rights(command.rights)?);
+    let (path, rights) = (parse_scope_path(&command.path)?, parse_rights(command.rights)?);
     if command.lifetime_millis == Some(0) {
         return Err(Refusal::invalid(ErrorCode::Invalid, "the lifetime of an access key must be above zero").into());
     }
     if !path.is_root() {
         // A key that could not be used anywhere is probably a mistake.
-        let is_usable = access::has_any_below(at.tables, user.without_key(), &path, Rights::ALL)?;
+        let is_usable = access::has_any_below(at.tables, user.unrestricted_caller(), &path, Rights::ALL)?;
         let needs = if is_usable { Rights::NONE } else { rights };
-        check_scope(at, &access::authorize(at.tables, user.without_key(), &path, needs)?.bucket, &path)?;
+        check_scope(at, &access::authorize(at.tables, user.unrestricted_caller(), &path, needs)?.bucket, &path)?;
     }
     if access_key::of_user(at.tables, user.id)?.len() as u64 >= KEYS_PER_USER_MAX {
         let message = format!("user '{}' already has {KEYS_PER_USER_MAX} access keys", user.name);
@@ -57,7 +57,7 @@ pub(super) fn insert(
     command: &log::CreateKey,
     wall_millis: u64,
 ) -> Result<AccessKeyId, ApplyError> {
-    let (path, rights) = (parse_path(&command.path)?, parse_rights(command.rights)?);
+    let (path, rights) = (parse_scope_path(&command.path)?, parse_rights(command.rights)?);
     let unusable =
         || Refusal::new(Kind::Conflict, ErrorCode::Exists, "the generated key is unusable").hint("try again");
     let id = AccessKeyId::of_login(command.key_id).ok_or_else(unusable)?;
@@ -87,7 +87,7 @@ pub(super) fn revoke(at: ApplyContext<'_>, caller: Caller, id: u64) -> Result<()
 /// user already has many revocations, because reaching the limit on revocations would end all of the user's logins.
 /// Running transfers then stop when their short-lived tickets expire.
 pub(super) fn revoke_share_key(at: ApplyContext<'_>, key: &AccessKey) -> rusqlite::Result<()> {
-    if !revocation::is_half_full(at.tables, key.user, at.now)? {
+    if !revocation::has_used_half_of_limit(at.tables, key.user, at.now)? {
         revocation::end_login(at.tables, key.user, key.id.login(), at.now + REVOCATION_KEPT, at.now)?;
     }
     access_key::remove(at.tables, key.id)

@@ -41,14 +41,14 @@ pub(super) fn describe(
         Command::SetUserEnabled(it) => (it.caller, account("user.disable", it.user_id, "")?),
         Command::SetQuota(it) => (it.caller, account("user.quota", it.user_id, &quota(it.quota_bytes))?),
         Command::Logout(it) => (it.caller, account("logout", it.user_id, it.login_id.map_or("all logins", |_| ""))?),
-        Command::SetBucket(it) => (it.caller, of_bucket("bucket.set", &it.name, &format!("copies={}", it.copies))),
+        Command::SetBucket(it) => (it.caller, bucket_event("bucket.set", &it.name, &format!("copies={}", it.copies))),
         Command::RetireCluster(it) => (it.caller, event("cluster.retire", "", &format!("cluster:{}", it.name), "")),
-        Command::ChangeAccess(it) => (it.caller, of_access(at, it)?),
-        Command::ChangeReplication(it) => (it.caller, it.change.as_ref().map(of_replication).unwrap_or_default()),
-        Command::ChangeTiers(it) => (it.caller, of_tiers(it)),
+        Command::ChangeAccess(it) => (it.caller, describe_access(at, it)?),
+        Command::ChangeReplication(it) => (it.caller, it.change.as_ref().map(describe_replication).unwrap_or_default()),
+        Command::ChangeTiers(it) => (it.caller, describe_tiers(it)),
         Command::OpenUpload(it) => (it.caller, event("upload", &it.path, "", "")),
         Command::PutFile(log::PutFile { upload: Some(it), content, .. }) => {
-            (it.caller, of_upload(&it.path, content.len() as u64))
+            (it.caller, upload_event(&it.path, content.len() as u64))
         }
         Command::MakeDirectory(it) => (it.caller, event("mkdir", &it.path, "", "")),
         Command::Rename(it) => (it.caller, event("move", &it.from, &it.to, "")),
@@ -85,11 +85,11 @@ pub(super) fn describe(
         | Command::AppendAudit(_)
         | Command::TrimAudit(_) => return Ok(None),
     };
-    caller.map(|caller| attribute(at, caller, source, record)).transpose()
+    caller.map(|caller| add_caller(at, caller, source, record)).transpose()
 }
 
 /// Adds the caller and the request to `record`.
-pub(super) fn attribute(
+pub(super) fn add_caller(
     at: ApplyContext<'_>,
     caller: log::Caller,
     source: Option<Source>,
@@ -116,7 +116,7 @@ pub(super) fn finish(
 
 /// Records the publication of an upload. Call this before ending the session, because ending it deletes the stored
 /// audit `Source`.
-pub(super) fn publication(
+pub(super) fn record_publication(
     at: ApplyContext<'_>,
     session: &UploadSession,
     item: &log::PublishItem,
@@ -127,13 +127,13 @@ pub(super) fn publication(
     }
     let opened = match item.opening.as_ref().and_then(|opening| opening.upload.as_ref()) {
         Some(upload) => upload.source.clone(),
-        None => audit::kept_source(at.tables, session.id)?,
+        None => audit::load_source(at.tables, session.id)?,
     };
     let record = Record {
         source: Some(Source { wall_millis: item.modified_wall_millis, ..opened.unwrap_or_default() }),
         user: user_name(at, session.user.get())?,
         access_key_id: key_id(session.login),
-        ..of_upload(&session.path, item.size)
+        ..upload_event(&session.path, item.size)
     };
     store(at, record, outcome.as_ref().err())
 }
@@ -146,21 +146,23 @@ pub(super) fn store(at: ApplyContext<'_>, record: Record, error: Option<&ApplyEr
     }
 }
 
-fn of_access(at: ApplyContext<'_>, command: &log::ChangeAccess) -> rusqlite::Result<Record> {
-    let mut record = command.change.as_ref().map(of_change).unwrap_or_default();
+fn describe_access(at: ApplyContext<'_>, command: &log::ChangeAccess) -> rusqlite::Result<Record> {
+    let mut record = command.change.as_ref().map(describe_change).unwrap_or_default();
     if let Some(Change::RevokeKey(id) | Change::RevokeShare(id) | Change::CountDownload(id)) = command.change {
         record.path = access_key::of_login(at.tables, id)?.map(|key| key.path).unwrap_or_default();
     }
     Ok(record)
 }
 
-fn of_change(change: &Change) -> Record {
+fn describe_change(change: &Change) -> Record {
     let of_group = |action, name: &str, detail: &str| event(action, "", &format!("group:{name}"), detail);
     let rights = |bits| Rights::from_known_bits(bits).to_string();
     match change {
-        Change::CreateBucket(it) => {
-            of_bucket("bucket.create", &it.name, &words([pair("owner", &it.owner), Some(quota(it.quota_bytes))]))
-        }
+        Change::CreateBucket(it) => bucket_event(
+            "bucket.create",
+            &it.name,
+            &join_words([pair("owner", &it.owner), Some(quota(it.quota_bytes))]),
+        ),
         Change::UpdateBucket(it) => {
             let owner = it.owner.as_ref().and_then(|owner| pair("owner", owner));
             let size = it.max_file_size.map(|size| limit("max_file_size", size.bytes));
@@ -169,28 +171,28 @@ fn of_change(change: &Change) -> Record {
                 list => format!("allowed_extensions={}", list.join(",")),
             });
             let audit_reads = it.audit_reads.map(|on| format!("audit_reads={on}"));
-            of_bucket(
+            bucket_event(
                 "bucket.set",
                 &it.name,
-                &words([owner, it.sets_quota.then(|| quota(it.quota_bytes)), audit_reads, size, extensions]),
+                &join_words([owner, it.sets_quota.then(|| quota(it.quota_bytes)), audit_reads, size, extensions]),
             )
         }
-        Change::DeleteBucket(name) => of_bucket("bucket.delete", name, ""),
+        Change::DeleteBucket(name) => bucket_event("bucket.delete", name, ""),
         Change::CreateStore(it) => {
             let layout = format!("shards={} replicas={}", it.shards, it.replicas);
-            of_bucket(
+            bucket_event(
                 "kv.create",
                 &it.name,
-                &words([pair("owner", &it.owner), Some(layout), Some(quota(it.quota_bytes))]),
+                &join_words([pair("owner", &it.owner), Some(layout), Some(quota(it.quota_bytes))]),
             )
         }
-        Change::UpdateStore(it) => of_bucket("kv.set", &it.name, &quota(it.quota_bytes)),
-        Change::DropStore(name) => of_bucket("kv.drop", name, ""),
+        Change::UpdateStore(it) => bucket_event("kv.set", &it.name, &quota(it.quota_bytes)),
+        Change::DropStore(name) => bucket_event("kv.drop", name, ""),
         Change::RemoveUser(name) => event("user.remove", "", &format!("user:{name}"), ""),
         Change::CreateGroup(name) => of_group("group.create", name, ""),
         Change::DeleteGroup(name) => of_group("group.delete", name, ""),
         Change::Members(it) => {
-            let detail = words([pair("add", &it.add.join(",")), pair("remove", &it.remove.join(","))]);
+            let detail = join_words([pair("add", &it.add.join(",")), pair("remove", &it.remove.join(","))]);
             of_group("group.members", &it.group, &detail)
         }
         Change::Grant(it) => {
@@ -205,7 +207,7 @@ fn of_change(change: &Change) -> Record {
         }
         Change::CreateKey(it) => {
             let lifetime = it.lifetime_millis.map(|millis| format!("lifetime={}s", millis / 1000));
-            let detail = words([Some(rights(it.rights)), pair("user", &it.user), lifetime]);
+            let detail = join_words([Some(rights(it.rights)), pair("user", &it.user), lifetime]);
             event("key.create", &it.path, &format!("key:{}", key_id(it.key_id)), &detail)
         }
         Change::CreateShare(it) => {
@@ -219,13 +221,13 @@ fn of_change(change: &Change) -> Record {
     }
 }
 
-fn of_replication(change: &ReplicationChange) -> Record {
+fn describe_replication(change: &ReplicationChange) -> Record {
     let of_cluster = |action, name: &str, detail| event(action, "", &format!("cluster:{name}"), detail);
     match change {
         ReplicationChange::Policy(it) => {
             let clusters = it.clusters.map(|count| format!("clusters={count}"));
             let ack = it.sync.and_then(|sync| pair("cluster_ack", if sync { "sync" } else { "async" }));
-            of_bucket("bucket.set", &it.bucket, &words([clusters, ack]))
+            bucket_event("bucket.set", &it.bucket, &join_words([clusters, ack]))
         }
         ReplicationChange::Drain(name) => of_cluster("cluster.drain", name, ""),
         ReplicationChange::CancelDrain(name) => of_cluster("cluster.drain", name, "cancel"),
@@ -241,7 +243,7 @@ fn of_replication(change: &ReplicationChange) -> Record {
     }
 }
 
-fn of_tiers(command: &log::ChangeTiers) -> Record {
+fn describe_tiers(command: &log::ChangeTiers) -> Record {
     let of_tier = |action, name: &str| event(action, "", &format!("tier:{name}"), "");
     match command.change.as_ref().and_then(|change| change.change.as_ref()) {
         None => Record::default(),
@@ -252,7 +254,7 @@ fn of_tiers(command: &log::ChangeTiers) -> Record {
             let tier = it.tier.as_deref().and_then(|name| pair("tier", if name.is_empty() { "none" } else { name }));
             let mode = it.moves.and_then(|moves| pair("tier_mode", if moves { "move" } else { "mirror" }));
             let after = it.after_millis.map(|millis| format!("tier_after={millis}ms"));
-            of_bucket("bucket.set", &it.bucket, &words([tier, mode, after]))
+            bucket_event("bucket.set", &it.bucket, &join_words([tier, mode, after]))
         }
     }
 }
@@ -267,11 +269,11 @@ pub(super) fn event(action: &str, path: &str, target: &str, detail: &str) -> Rec
     }
 }
 
-fn of_bucket(action: &str, name: &str, detail: &str) -> Record {
+fn bucket_event(action: &str, name: &str, detail: &str) -> Record {
     event(action, &format!("/{name}"), "", detail)
 }
 
-fn of_upload(path: &str, size_bytes: u64) -> Record {
+fn upload_event(path: &str, size_bytes: u64) -> Record {
     event("upload", path, "", &format!("size={size_bytes}"))
 }
 
@@ -287,7 +289,7 @@ fn pair(name: &str, value: &str) -> Option<String> {
     (!value.is_empty()).then(|| format!("{name}={value}"))
 }
 
-fn words<const N: usize>(words: [Option<String>; N]) -> String {
+fn join_words<const N: usize>(words: [Option<String>; N]) -> String {
     words.into_iter().flatten().collect::<Vec<_>>().join(" ")
 }
 

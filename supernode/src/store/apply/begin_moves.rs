@@ -19,7 +19,7 @@ use super::open_upload::open_internal;
 use super::{ApplyContext, ApplyError, cluster};
 use crate::core::refusal::Refusal;
 use crate::store::cluster::Cluster;
-use crate::store::moves::{self, Unfinished};
+use crate::store::moves::{self, UnfinishedMove};
 use crate::store::replication::policy;
 use crate::store::session::{self, End};
 use crate::store::{bucket, content, counter, version};
@@ -55,7 +55,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::BeginMoves) -> Result<l
             continue;
         }
         excess = excess.saturating_sub(earlier.size_bytes);
-        if end_if_late(at, earlier, Duration::from_millis(command.lease_millis))? {
+        if abort_if_overdue(at, earlier, Duration::from_millis(command.lease_millis))? {
             begun.push(begin(at, &cluster, earlier.version)?);
         }
     }
@@ -76,7 +76,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::BeginMoves) -> Result<l
 
 /// Aborts the upload of a move if it has been open for `lease`. Returns true if the upload was aborted or had already
 /// ended.
-fn end_if_late(at: ApplyContext<'_>, earlier: Unfinished, lease: Duration) -> rusqlite::Result<bool> {
+fn abort_if_overdue(at: ApplyContext<'_>, earlier: UnfinishedMove, lease: Duration) -> rusqlite::Result<bool> {
     match session::by_id(at.tables, earlier.upload)?.filter(|session| session.state == State::Open) {
         Some(open) if at.now < open.opened + lease => Ok(false),
         Some(late) => session::end(at.tables, &late, &End::Aborted { recorded: false }, at.now).map(|()| true),

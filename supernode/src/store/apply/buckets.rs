@@ -23,7 +23,7 @@ use crate::store::objects::{history, multipart};
 use crate::store::restrictions::{self, Restrictions};
 use crate::store::schema::{ROOT, has_objects};
 use crate::store::subtree_totals::SubtreeTotals;
-use crate::store::user::{self, Change, User};
+use crate::store::user::{self, UsageDelta, User};
 use crate::store::{counter, grant, kv_store, trash, tree};
 
 pub(super) fn create(
@@ -70,7 +70,7 @@ pub(super) fn update(at: ApplyContext<'_>, caller: Caller, command: &log::Update
         let hint = "only its owner can be changed here; set its quota with `dbfs kv set`";
         return Err(Refusal::store_bucket(&bucket.name).hint(hint).into());
     }
-    let owner = command.owner.as_ref().map(|name| user::named(at.tables, name)).transpose()?;
+    let owner = command.owner.as_ref().map(|name| user::require_by_name(at.tables, name)).transpose()?;
     if let Some(owner) = owner.filter(|owner| owner.id != bucket.owner) {
         check_bucket_count(at, &owner)?;
         owner.quota(0).admit(details.used_bytes)?;
@@ -178,7 +178,7 @@ fn check_bucket_count(at: ApplyContext<'_>, owner: &User) -> Result<(), ApplyErr
 /// Adds a bucket's totals to those of `owner`, or subtracts them if `sign` is -1.
 fn charge(at: ApplyContext<'_>, owner: UserId, details: Details, sign: i64) -> rusqlite::Result<()> {
     let (used, entries) = (sign * row::amount(details.used_bytes)?, sign * row::amount(details.entries)?);
-    user::change(at.tables, owner, Change { used, entries, ..Change::default() })
+    user::adjust_usage(at.tables, owner, UsageDelta { used, entries, ..UsageDelta::default() })
 }
 
 fn set_details(

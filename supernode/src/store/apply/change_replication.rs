@@ -12,7 +12,7 @@ use crate::core::permission::{Action, check};
 use crate::core::refusal::Refusal;
 use crate::core::replication::ClusterPolicy;
 use crate::store::cluster::{self, ClusterNumber};
-use crate::store::replication::condition::{self, Condition};
+use crate::store::replication::condition::{self, ClusterCondition};
 use crate::store::replication::{backlog, policy, scan};
 use crate::store::{bucket, cluster_link, counter, kv_store};
 
@@ -20,10 +20,10 @@ use crate::store::{bucket, cluster_link, counter, kv_store};
 const BYTES_PER_SECOND_MIN: u64 = 1 << 20;
 
 /// A change that has passed its checks.
-pub(crate) enum Validated {
+pub(crate) enum ValidatedChange {
     Unchanged,
     Policy(BucketId, ClusterPolicy),
-    Drain(Condition),
+    Drain(ClusterCondition),
     Retire(ClusterNumber),
     Limit(u64),
     Link { ends: [ClusterNumber; 2], is_linked: bool },
@@ -33,26 +33,26 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::ChangeReplication) -> R
     check(caller(at, command.caller)?, Action::Administer("change the replication between clusters"))?;
     let change = command.change.as_ref().ok_or_else(|| Refusal::invalid(ErrorCode::Invalid, "the command is empty"))?;
     match validate(at.tables, change)? {
-        Validated::Unchanged => {}
-        Validated::Policy(bucket, to) => {
+        ValidatedChange::Unchanged => {}
+        ValidatedChange::Policy(bucket, to) => {
             if policy::of(at.tables, bucket)?.clusters != to.clusters {
                 scan::restart(at.tables)?;
             }
             policy::set(at.tables, bucket, to)?;
         }
-        Validated::Drain(to) => {
+        ValidatedChange::Drain(to) => {
             condition::set(at.tables, &to)?;
             scan::restart(at.tables)?;
         }
-        Validated::Retire(number) => cluster::retire(at.tables, number)?,
-        Validated::Limit(rate) => counter::COPY_RATE_MAX.set(at.tables, rate)?,
-        Validated::Link { ends, is_linked } => cluster_link::set(at.tables, ends, is_linked)?,
+        ValidatedChange::Retire(number) => cluster::retire(at.tables, number)?,
+        ValidatedChange::Limit(rate) => counter::COPY_RATE_MAX.set(at.tables, rate)?,
+        ValidatedChange::Link { ends, is_linked } => cluster_link::set(at.tables, ends, is_linked)?,
     }
     Ok(log::Done {})
 }
 
 /// Checks `change` without writing anything.
-pub(crate) fn validate(tables: &Connection, change: &Change) -> Result<Validated, ApplyError> {
+pub(crate) fn validate(tables: &Connection, change: &Change) -> Result<ValidatedChange, ApplyError> {
     let clusters = condition::all(tables)?;
     let staying = clusters.iter().filter(|one| !one.draining).count();
     let named = |name: &str| match clusters.iter().find(|one| one.name == name) {
@@ -62,12 +62,12 @@ pub(crate) fn validate(tables: &Connection, change: &Change) -> Result<Validated
     };
     match change {
         Change::Policy(wanted) => validate_policy(tables, wanted, staying),
-        Change::Drain(name) if named(name)?.draining => Ok(Validated::Unchanged),
+        Change::Drain(name) if named(name)?.draining => Ok(ValidatedChange::Unchanged),
         Change::Drain(name) => validate_drain(tables, named(name)?, staying.saturating_sub(1)),
-        Change::CancelDrain(name) if !named(name)?.draining => Ok(Validated::Unchanged),
-        Change::CancelDrain(name) => Ok(Validated::Drain(Condition { draining: false, ..named(name)? })),
+        Change::CancelDrain(name) if !named(name)?.draining => Ok(ValidatedChange::Unchanged),
+        Change::CancelDrain(name) => Ok(ValidatedChange::Drain(ClusterCondition { draining: false, ..named(name)? })),
         Change::RetireDrained(name) if cluster::by_name(tables, name)?.is_some_and(|row| row.retired) => {
-            Ok(Validated::Unchanged)
+            Ok(ValidatedChange::Unchanged)
         }
         Change::RetireDrained(name) => {
             let found = named(name)?;
@@ -77,16 +77,16 @@ pub(crate) fn validate(tables: &Connection, change: &Change) -> Result<Validated
             if !found.draining || has_files {
                 return Err(Refusal::cluster_alive(name).into());
             }
-            Ok(Validated::Retire(found.number))
+            Ok(ValidatedChange::Retire(found.number))
         }
         Change::Link(link) if link.first == link.second => {
             Err(Refusal::invalid(ErrorCode::Invalid, "a link needs two different clusters").into())
         }
         Change::Link(link) => {
             let ends = [named(&link.first)?.number, named(&link.second)?.number];
-            Ok(Validated::Link { ends, is_linked: !link.unlink })
+            Ok(ValidatedChange::Link { ends, is_linked: !link.unlink })
         }
-        Change::BytesPerSecondMax(rate @ (0 | BYTES_PER_SECOND_MIN..=NUMBER_MAX)) => Ok(Validated::Limit(*rate)),
+        Change::BytesPerSecondMax(rate @ (0 | BYTES_PER_SECOND_MIN..=NUMBER_MAX)) => Ok(ValidatedChange::Limit(*rate)),
         Change::BytesPerSecondMax(_) => {
             Err(Refusal::invalid(ErrorCode::Limit, "the limit must be at least 1 MiB and below 8 EiB per second")
                 .into())
@@ -98,7 +98,7 @@ fn validate_policy(
     tables: &Connection,
     wanted: &log::SetClusterPolicy,
     staying: usize,
-) -> Result<Validated, ApplyError> {
+) -> Result<ValidatedChange, ApplyError> {
     let bucket = bucket::by_name(tables, &wanted.bucket)?.ok_or_else(|| Refusal::no_bucket(&wanted.bucket))?;
     let current = policy::of(tables, bucket.id)?;
     let (clusters, most) = (wanted.clusters.unwrap_or(current.clusters), staying.max(1));
@@ -110,18 +110,22 @@ fn validate_policy(
         let hint = "`dbfs status` lists the clusters; draining clusters do not count";
         return Err(Refusal::invalid(ErrorCode::Clusters, message).hint(hint).into());
     }
-    Ok(Validated::Policy(bucket.id, ClusterPolicy { clusters, sync: wanted.sync.unwrap_or(current.sync) }))
+    Ok(ValidatedChange::Policy(bucket.id, ClusterPolicy { clusters, sync: wanted.sync.unwrap_or(current.sync) }))
 }
 
-fn validate_drain(tables: &Connection, cluster: Condition, remaining: usize) -> Result<Validated, ApplyError> {
+fn validate_drain(
+    tables: &Connection,
+    cluster: ClusterCondition,
+    remaining: usize,
+) -> Result<ValidatedChange, ApplyError> {
     kv_store::require_none_in(tables, cluster.number, &cluster.name)?;
-    let (why, hint) = match policy::widest(tables)? {
+    let (why, hint) = match policy::max_required_clusters(tables)? {
         _ if remaining == 0 => ("no other cluster can take its files".to_owned(), "add a cluster first"),
         Some((bucket, needed)) if remaining < needed as usize => (
             format!("bucket {bucket} needs {needed} clusters, and only {remaining} would remain"),
             "add a cluster first, or lower the number with `dbfs bucket set NAME --clusters N`",
         ),
-        _ => return Ok(Validated::Drain(Condition { draining: true, ..cluster })),
+        _ => return Ok(ValidatedChange::Drain(ClusterCondition { draining: true, ..cluster })),
     };
     let message = format!("cannot drain cluster {}: {why}", cluster.name);
     Err(Refusal::new(Kind::Conflict, ErrorCode::NotEnoughClusters, message).hint(hint).into())

@@ -22,7 +22,7 @@ const TIERS_MAX: usize = 16;
 const AFTER_MILLIS_MAX: u64 = 36_500 * 86_400_000;
 
 /// A change that has passed its checks.
-enum Validated {
+enum ValidatedChange {
     Unchanged,
     Add(Tier),
     Remove(Tier),
@@ -33,18 +33,18 @@ enum Validated {
 pub(super) fn apply(at: ApplyContext<'_>, command: &log::ChangeTiers) -> Result<log::Done, ApplyError> {
     check(caller(at, command.caller)?, Action::Administer("change tiers"))?;
     let tables = at.tables;
-    match validated(tables, command)? {
-        Validated::Unchanged => {}
-        Validated::Add(tier) => {
+    match validate_change(tables, command)? {
+        ValidatedChange::Unchanged => {}
+        ValidatedChange::Add(tier) => {
             tiers::set(tables, &tier)?;
             TIER_ADDED.set(tables, at.now.as_millis())?;
         }
-        Validated::Remove(tier) => {
+        ValidatedChange::Remove(tier) => {
             tiers::clear_policies(tables, tier.id)?;
             tiers::set(tables, &Tier { removing: true, ..tier })?;
         }
-        Validated::Verify(tier) => tiers::set(tables, &Tier { verify_order: TIER_VERIFY.next(tables)?, ..tier })?,
-        Validated::Policy(bucket, policy) => tiers::set_policy(tables, bucket, policy)?,
+        ValidatedChange::Verify(tier) => tiers::set(tables, &Tier { verify_order: TIER_VERIFY.next(tables)?, ..tier })?,
+        ValidatedChange::Policy(bucket, policy) => tiers::set_policy(tables, bucket, policy)?,
     }
     Ok(log::Done {})
 }
@@ -61,30 +61,29 @@ pub(super) fn forget(at: ApplyContext<'_>, command: &log::ForgetTier) -> Result<
 
 /// Checks `command` without writing anything.
 pub(crate) fn validate(tables: &Connection, command: &log::ChangeTiers) -> Result<(), ApplyError> {
-    validated(tables, command).map(drop)
+    validate_change(tables, command).map(drop)
 }
 
-fn validated(tables: &Connection, command: &log::ChangeTiers) -> Result<Validated, ApplyError> {
+fn validate_change(tables: &Connection, command: &log::ChangeTiers) -> Result<ValidatedChange, ApplyError> {
     match command.change.as_ref().and_then(|change| change.change.as_ref()) {
         None => Err(invalid("the request names no change")),
         Some(Change::Add(add)) => validate_add(tables, command, add),
-        Some(Change::Remove(name)) => {
-            named(tables, name).map(|tier| if tier.removing { Validated::Unchanged } else { Validated::Remove(tier) })
-        }
-        Some(Change::Verify(name)) => named(tables, name).map(Validated::Verify),
+        Some(Change::Remove(name)) => find_tier(tables, name)
+            .map(|tier| if tier.removing { ValidatedChange::Unchanged } else { ValidatedChange::Remove(tier) }),
+        Some(Change::Verify(name)) => find_tier(tables, name).map(ValidatedChange::Verify),
         Some(Change::Policy(wanted)) => validate_policy(tables, wanted),
     }
 }
 
-fn validate_add(tables: &Connection, command: &log::ChangeTiers, add: &AddTier) -> Result<Validated, ApplyError> {
+fn validate_add(tables: &Connection, command: &log::ChangeTiers, add: &AddTier) -> Result<ValidatedChange, ApplyError> {
     check_name_of("tier", &add.name).map_err(|reason| invalid(&reason))?;
     if add.name == "none" {
         return Err(invalid("a tier cannot be named `none`"));
     }
     let (all, location) = (tiers::all(tables)?, Encoded(add.location.clone().unwrap_or_default()));
     match all.iter().find(|tier| tier.name == add.name) {
-        Some(known) if known.location == location && !known.removing => Ok(Validated::Unchanged),
-        Some(known) if add.replace => Ok(Validated::Add(Tier { location, removing: false, ..known.clone() })),
+        Some(known) if known.location == location && !known.removing => Ok(ValidatedChange::Unchanged),
+        Some(known) if add.replace => Ok(ValidatedChange::Add(Tier { location, removing: false, ..known.clone() })),
         Some(known) => {
             let state = if known.removing { "is being removed" } else { "exists with other settings" };
             Err(Refusal::new(Kind::Conflict, ErrorCode::TierExists, format!("tier {} {state}", add.name)).into())
@@ -97,20 +96,22 @@ fn validate_add(tables: &Connection, command: &log::ChangeTiers, add: &AddTier) 
             let secret = command.secret.as_ref().try_into().ok().filter(|_| is_new_id);
             let secret = secret.ok_or_else(|| invalid("the new tier needs an id and a secret"))?;
             let (id, name) = (command.tier_id, add.name.clone());
-            Ok(Validated::Add(Tier { id, name, location, secret, removing: false, verify_order: 0 }))
+            Ok(ValidatedChange::Add(Tier { id, name, location, secret, removing: false, verify_order: 0 }))
         }
     }
 }
 
-fn validate_policy(tables: &Connection, wanted: &SetPolicy) -> Result<Validated, ApplyError> {
+fn validate_policy(tables: &Connection, wanted: &SetPolicy) -> Result<ValidatedChange, ApplyError> {
     let bucket = bucket::by_name(tables, &wanted.bucket)?.ok_or_else(|| Refusal::no_bucket(&wanted.bucket))?;
     kv_store::require_file_bucket(tables, &bucket)?;
     let current = tiers::policy(tables, bucket.id)?;
     let tier = match wanted.tier.as_deref() {
         None => current.map(|policy| policy.tier),
         Some("") => None,
-        Some(name) if named(tables, name)?.removing => return Err(invalid(&format!("tier {name} is being removed"))),
-        Some(name) => Some(named(tables, name)?.id),
+        Some(name) if find_tier(tables, name)?.removing => {
+            return Err(invalid(&format!("tier {name} is being removed")));
+        }
+        Some(name) => Some(find_tier(tables, name)?.id),
     };
     let moves = wanted.moves.or(current.map(|policy| policy.moves)).unwrap_or(false);
     let after_millis = wanted.after_millis.or(current.map(|policy| policy.after_millis)).filter(|_| moves).unwrap_or(0);
@@ -124,10 +125,10 @@ fn validate_policy(tables: &Connection, wanted: &SetPolicy) -> Result<Validated,
         return Err(invalid("the delay must be at most 100 years"));
     }
     let policy = tier.map(|tier| Policy { bucket: bucket.id, tier, moves, after_millis });
-    Ok(if policy == current { Validated::Unchanged } else { Validated::Policy(bucket.id, policy) })
+    Ok(if policy == current { ValidatedChange::Unchanged } else { ValidatedChange::Policy(bucket.id, policy) })
 }
 
-fn named(tables: &Connection, name: &str) -> Result<Tier, ApplyError> {
+fn find_tier(tables: &Connection, name: &str) -> Result<Tier, ApplyError> {
     let missing = || Refusal::new(Kind::NotFound, ErrorCode::TierNotFound, format!("there is no tier {name:?}"));
     Ok(tiers::by_name(tables, name)?.ok_or_else(missing)?)
 }

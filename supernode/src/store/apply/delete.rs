@@ -42,7 +42,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::Delete) -> Result<log::
             editor.check_movable(&slot, version)?;
             if is_permanent {
                 editor.discard_current(&slot, version)?;
-                editor.end_history(&slot)?;
+                editor.mark_deleted(&slot)?;
             } else {
                 editor.delete(&slot)?;
             }

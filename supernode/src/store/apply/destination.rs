@@ -6,7 +6,7 @@ use proto::objects::v1::Write;
 use proto::objects::{KEY_BYTES_MAX, PARTS_MAX};
 use proto::rights::Rights;
 
-use super::{ApplyContext, ApplyError, check_more_entries, path};
+use super::{ApplyContext, ApplyError, check_more_entries, parse_path};
 use crate::core::permission::Caller;
 use crate::core::publication::{Condition, Publication, Target, check_blind_condition, check_publication};
 use crate::core::quota::Quota;
@@ -38,15 +38,19 @@ pub(super) struct NewVersion<'a> {
 
 impl NewVersion<'_> {
     /// The destination of an upload.
-    pub(super) fn of_upload(&self, at: ApplyContext<'_>, write: Option<&Write>) -> Result<Destination, ApplyError> {
+    pub(super) fn resolve_destination(
+        &self,
+        at: ApplyContext<'_>,
+        write: Option<&Write>,
+    ) -> Result<Destination, ApplyError> {
         let Some(write) = write else {
-            return self.at_path(at).map(Destination::File);
+            return self.resolve_path(at).map(Destination::File);
         };
         if key_access::key_path(&self.permit.bucket.name, &write.key)? != *self.path {
             return Err(Refusal::invalid(ErrorCode::Path, "the upload's path is not the path of its key").into());
         }
         let Some(id) = write.multipart_id else {
-            return self.at_key(at, &write.key).map(Destination::File);
+            return self.resolve_key(at, &write.key).map(Destination::File);
         };
         if !(1..=PARTS_MAX).contains(&write.part_number) {
             return Err(Refusal::invalid(ErrorCode::Part, format!("part numbers are 1 to {PARTS_MAX}")).into());
@@ -56,19 +60,19 @@ impl NewVersion<'_> {
         Ok(Destination::Part(Box::new(upload), write.part_number))
     }
 
-    pub(super) fn at_path(&self, at: ApplyContext<'_>) -> Result<Slot, ApplyError> {
+    pub(super) fn resolve_path(&self, at: ApplyContext<'_>) -> Result<Slot, ApplyError> {
         let found = tree::lookup(at.tables, &self.permit.bucket, self.path)?;
-        self.check(at, found.target(), found.missing())?;
+        self.check(at, found.target(), found.new_entry_count())?;
         Ok(Slot::of_path(at.tables, self.path, found)?.ok_or_else(|| Refusal::is_a_directory(self.path.as_str()))?)
     }
 
-    pub(super) fn at_key(&self, at: ApplyContext<'_>, key: &str) -> Result<Slot, ApplyError> {
+    pub(super) fn resolve_key(&self, at: ApplyContext<'_>, key: &str) -> Result<Slot, ApplyError> {
         if key.len() > KEY_BYTES_MAX {
             return Err(Refusal::invalid(ErrorCode::Path, format!("a key has at most {KEY_BYTES_MAX} bytes")).into());
         }
         let slot = Slot::of_key(at.tables, &self.permit.bucket, key)?;
         if let Some(blocker) = slot.blocker_path() {
-            key_access::authorize(at.tables, self.caller, &path(blocker)?, Rights::WRITE)?;
+            key_access::authorize(at.tables, self.caller, &parse_path(blocker)?, Rights::WRITE)?;
         }
         self.check(at, slot.target(), slot.parents.len() + 1)?;
         Ok(slot)

@@ -19,7 +19,7 @@ use crate::core::attributes::{self, CommandTime};
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
 use crate::store::bucket::Bucket;
-use crate::store::objects::history::{self, Record, Selected};
+use crate::store::objects::history::{self, Record, SelectedVersion};
 use crate::store::objects::settings;
 use crate::store::objects::slot::{self, Slot};
 use crate::store::trash::{self, Origin, TrashRetention};
@@ -44,10 +44,10 @@ impl<'a> Editor<'a> {
         trash_keep_millis: u64,
     ) -> rusqlite::Result<Self> {
         let trash = TrashRetention { now: at.now, keep: Duration::from_millis(trash_keep_millis) };
-        Ok(Self { at, settings: settings::of(at.tables, bucket.id)?, bucket, user, wall_millis, trash })
+        Ok(Self { at, settings: settings::of_bucket(at.tables, bucket.id)?, bucket, user, wall_millis, trash })
     }
 
-    pub(super) const fn moment(&self) -> CommandTime {
+    pub(super) const fn command_time(&self) -> CommandTime {
         CommandTime { now: self.at.now, wall_millis: self.wall_millis }
     }
 
@@ -56,12 +56,13 @@ impl<'a> Editor<'a> {
     }
 
     /// Builds the metadata column of a new version. Without attributes, the encoding matches feature levels below 11.
-    pub(super) fn describe(
+    pub(super) fn build_metadata(
         &self,
         entries: Vec<log::Metadata>,
         asked: Option<Attributes>,
     ) -> Result<Encoded<log::MetadataList>, Refusal> {
-        let attributes = attributes::of_new_version(asked.unwrap_or_default(), &self.settings, self.moment())?;
+        let attributes =
+            attributes::prepare_for_new_version(asked.unwrap_or_default(), &self.settings, self.command_time())?;
         let attributes = Some(attributes).filter(|attributes| *attributes != Attributes::default());
         Ok(Encoded(log::MetadataList { entries, attributes, write: None }))
     }
@@ -84,13 +85,13 @@ impl<'a> Editor<'a> {
     /// Inserts the row of a new version, and charges it to the bucket's owner.
     pub(super) fn insert(&self, row: &Version) -> rusqlite::Result<()> {
         row.insert(self.at.tables)?;
-        user::change(self.at.tables, self.bucket.owner, row.totals()?)
+        user::adjust_usage(self.at.tables, self.bucket.owner, row.totals()?)
     }
 
     /// Creates the missing parents of `slot` and removes its current version. Returns its directory.
     pub(super) fn vacate(&self, slot: &Slot) -> rusqlite::Result<DirectoryId> {
         let directory = slot.make_parents(self.at.tables, &self.bucket, self.wall_millis)?;
-        self.retire(slot)?;
+        self.displace_current(slot)?;
         Ok(directory)
     }
 
@@ -101,13 +102,13 @@ impl<'a> Editor<'a> {
 
     /// Deletes the current version of `slot`, if there is one. Returns the delete marker, if the bucket gets one.
     pub(super) fn delete(&self, slot: &Slot) -> rusqlite::Result<Option<VersionId>> {
-        self.retire(slot)?;
+        self.displace_current(slot)?;
         self.keeps_history().then(|| self.add_marker(slot)).transpose()
     }
 
     /// Adds a delete marker if the key of `slot` has a history. Call this after the current version was moved away or
     /// deleted permanently.
-    pub(super) fn end_history(&self, slot: &Slot) -> rusqlite::Result<()> {
+    pub(super) fn mark_deleted(&self, slot: &Slot) -> rusqlite::Result<()> {
         if self.keeps_history() && history::newest(self.at.tables, self.bucket.id, &slot.key)?.is_some() {
             self.add_marker(slot)?;
         }
@@ -116,11 +117,11 @@ impl<'a> Editor<'a> {
 
     /// Moves one version to the trash, or drops a delete marker. If the removed entry was the key's latest, the next
     /// newest entry takes its place.
-    pub(super) fn remove(&self, slot: &Slot, selected: &Selected) -> rusqlite::Result<()> {
+    pub(super) fn remove(&self, slot: &Slot, selected: &SelectedVersion) -> rusqlite::Result<()> {
         let tables = self.at.tables;
         let was_latest = match selected {
-            Selected::Current(row) => self.discard_current(slot, row.id).map(|()| true)?,
-            Selected::Earlier(record, _) | Selected::Marker(record) => {
+            SelectedVersion::Current(row) => self.discard_current(slot, row.id).map(|()| true)?,
+            SelectedVersion::Earlier(record, _) | SelectedVersion::Marker(record) => {
                 let newest = history::newest(tables, self.bucket.id, &slot.key)?;
                 self.discard_earlier(slot, record)?;
                 record.marker && slot.current.is_none() && newest.is_some_and(|it| it.version == record.version)
@@ -159,7 +160,7 @@ impl<'a> Editor<'a> {
     }
 
     /// Moves the current version to the history or the trash, to make room for a newer version or a delete marker.
-    fn retire(&self, slot: &Slot) -> rusqlite::Result<()> {
+    fn displace_current(&self, slot: &Slot) -> rusqlite::Result<()> {
         let tables = self.at.tables;
         // While versioning is suspended, each new version or marker replaces the key's null version.
         let is_suspended = self.settings.versioning() == VersioningState::Suspended;
@@ -175,16 +176,16 @@ impl<'a> Editor<'a> {
             return self.discard_current(slot, id);
         }
         tree::unlink(tables, slot.above, &slot.name)?;
-        history::push(tables, Record { versioned, marker: false, ..self.record(slot, id) })
+        history::push(tables, Record { versioned, marker: false, ..self.marker_record(slot, id) })
     }
 
     fn add_marker(&self, slot: &Slot) -> rusqlite::Result<VersionId> {
         let id = open_upload::next_id(self.at)?.version();
-        history::push(self.at.tables, self.record(slot, id)).map(|()| id)
+        history::push(self.at.tables, self.marker_record(slot, id)).map(|()| id)
     }
 
     /// The row of a delete marker.
-    fn record(&self, slot: &Slot, version: VersionId) -> Record {
+    fn marker_record(&self, slot: &Slot, version: VersionId) -> Record {
         Record {
             bucket: self.bucket.id,
             key: slot.key.clone(),

@@ -28,7 +28,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::ExpireTrash) -> Result<
                 work.release(at, id)?;
                 trash::remove(at.tables, item.id)?;
             }
-            Content::Directory(id) => work.empty(at, &item, id)?,
+            Content::Directory(id) => work.empty_directory(at, &item, id)?,
         }
     }
     let more = work.left == 0 && trash::due(at.tables, at.now)?.is_some();
@@ -49,7 +49,7 @@ impl Work {
         Ok(())
     }
 
-    fn empty(&mut self, at: ApplyContext<'_>, item: &Item, directory: DirectoryId) -> rusqlite::Result<()> {
+    fn empty_directory(&mut self, at: ApplyContext<'_>, item: &Item, directory: DirectoryId) -> rusqlite::Result<()> {
         let files: Vec<(String, VersionId)> = row::all(
             at.tables,
             "SELECT name, version_id FROM files WHERE directory_id = ?1 ORDER BY name LIMIT ?2",

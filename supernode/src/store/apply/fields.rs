@@ -36,7 +36,7 @@ pub(super) fn authorized_path(
     needs: Rights,
 ) -> Result<(RemotePath, Permit), ApplyError> {
     let caller = caller(at, claimed)?;
-    let path = path(text)?;
+    let path = parse_path(text)?;
     let permit = access::authorize(at.tables, caller, &path, needs)?;
     Ok((path, permit))
 }
@@ -54,7 +54,7 @@ pub(super) fn check_more_entries(at: ApplyContext<'_>, entries: u64, more: usize
     Err(Refusal::too_many_entries(entries, at.entries_max).into())
 }
 
-pub(super) fn path(text: &str) -> Result<RemotePath, Refusal> {
+pub(super) fn parse_path(text: &str) -> Result<RemotePath, Refusal> {
     let path: RemotePath = text.parse().map_err(|error| Refusal::invalid(ErrorCode::Path, error))?;
     let depth = path.components().count();
     if depth > PATH_DEPTH_MAX {
@@ -68,13 +68,13 @@ pub(super) fn path(text: &str) -> Result<RemotePath, Refusal> {
 
 /// The registered cluster with this id.
 pub(super) fn cluster(at: ApplyContext<'_>, id: &[u8]) -> Result<Cluster, ApplyError> {
-    Ok(by_id(at.tables, cluster_id(id)?)?.ok_or_else(Refusal::unknown_cluster)?)
+    Ok(by_id(at.tables, parse_cluster_id(id)?)?.ok_or_else(Refusal::unknown_cluster)?)
 }
 
-pub(super) fn cluster_id(bytes: &[u8]) -> Result<ClusterId, Refusal> {
+pub(super) fn parse_cluster_id(bytes: &[u8]) -> Result<ClusterId, Refusal> {
     ClusterId::try_from(bytes).map_err(|error| Refusal::invalid(ErrorCode::ClusterId, error))
 }
 
-pub(super) fn key(bytes: &[u8]) -> Result<IdempotencyKey, Refusal> {
+pub(super) fn parse_key(bytes: &[u8]) -> Result<IdempotencyKey, Refusal> {
     IdempotencyKey::try_from(bytes).map_err(|error| Refusal::invalid(ErrorCode::Key, error))
 }

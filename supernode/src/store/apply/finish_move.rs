@@ -29,11 +29,11 @@ pub(super) fn apply(
     }
     let upload =
         HeldUpload { id: session.id.version(), bucket: row.bucket, size_bytes: row.size_bytes, digest: row.digest };
-    if replicate::hold(at, session, upload)? {
+    if replicate::hold_for_copies(at, session, upload)? {
         return Ok(Progress::Held);
     }
     version::set_cluster(at.tables, row.id, session.cluster)?;
     moves::finish(at.tables, row.id)?;
     content::remove(at.tables, row.id)?;
-    replicate::published(at, session.id, row.id)
+    replicate::record_copies(at, session.id, row.id)
 }

@@ -135,7 +135,7 @@ impl TestGroup {
 
     /// Stores a file inline. Returns `ok`, or the code of the refusal.
     pub(crate) fn try_put(&mut self, user: &str, path: &str, size: usize) -> String {
-        let command = self.putting(user, path, &vec![1; size]);
+        let command = self.put_command(user, path, &vec![1; size]);
         self.code(Command::PutFile(command))
     }
 
@@ -150,7 +150,7 @@ impl TestGroup {
     }
 
     /// The `Forget` command for `uploads` that a leader with [`WINDOW_MILLIS`] proposes now.
-    pub(crate) fn forgetting(&self, uploads: &[u64], closed_up_to: u64, keys_limit: u32) -> Command {
+    pub(crate) fn forget_command(&self, uploads: &[u64], closed_up_to: u64, keys_limit: u32) -> Command {
         Command::Forget(log::Forget {
             keys_refused_before_millis: self.now.saturating_sub(WINDOW_MILLIS),
             upload_ids: uploads.to_vec(),
@@ -159,7 +159,7 @@ impl TestGroup {
         })
     }
 
-    pub(crate) fn opening(&mut self, user: &str, path: &str) -> log::OpenUpload {
+    pub(crate) fn open_command(&mut self, user: &str, path: &str) -> log::OpenUpload {
         self.keys += 1;
         log::OpenUpload {
             caller: Some(self.caller(user)),
@@ -186,11 +186,11 @@ impl TestGroup {
     }
 
     pub(crate) fn open(&mut self, user: &str, path: &str) -> UploadId {
-        let opening = self.opening(user, path);
+        let opening = self.open_command(user, path);
         self.open_with(opening).unwrap()
     }
 
-    pub(crate) fn publishing(&self, id: UploadId, size: u64) -> log::Publish {
+    pub(crate) fn publish_command(&self, id: UploadId, size: u64) -> log::Publish {
         log::Publish {
             cluster_id: ALPHA.to_vec().into(),
             generation: 1,
@@ -207,8 +207,8 @@ impl TestGroup {
     }
 
     /// The command that stores `content` inline at `path`.
-    pub(crate) fn putting(&mut self, user: &str, path: &str, content: &[u8]) -> log::PutFile {
-        let upload = log::OpenUpload { cluster_id: Vec::new().into(), ..self.opening(user, path) };
+    pub(crate) fn put_command(&mut self, user: &str, path: &str, content: &[u8]) -> log::PutFile {
+        let upload = log::OpenUpload { cluster_id: Vec::new().into(), ..self.open_command(user, path) };
         log::PutFile {
             upload: Some(upload),
             content: content.to_vec().into(),
@@ -222,7 +222,7 @@ impl TestGroup {
 
     /// Stores a small file inline.
     pub(crate) fn put_small(&mut self, user: &str, path: &str, content: &[u8]) -> VersionId {
-        let command = self.putting(user, path, content);
+        let command = self.put_command(user, path, content);
         match self.run(Command::PutFile(command)).unwrap() {
             Reply::Upload(upload) => UploadId::new(upload.upload_id).version(),
             other => panic!("{other:?}"),
@@ -230,7 +230,7 @@ impl TestGroup {
     }
 
     /// A session that exists only in its leader's memory.
-    pub(crate) fn unrecorded(&mut self, upload: log::OpenUpload) -> log::Opening {
+    pub(crate) fn open_in_memory(&mut self, upload: log::OpenUpload) -> log::Opening {
         let command = log::ReserveUploads { count: 1, closed_up_to: 0 };
         match self.run(Command::ReserveUploads(command)) {
             Ok(Reply::Reserved(reserved)) => {
@@ -242,19 +242,19 @@ impl TestGroup {
 
     /// Like [`TestGroup::publish`], but for a command that carries `opening`.
     pub(crate) fn publish_opening(&mut self, opening: &log::Opening) -> String {
-        let mut command = self.publishing(UploadId::new(opening.upload_id), 100);
+        let mut command = self.publish_command(UploadId::new(opening.upload_id), 100);
         command.items[0].opening = Some(opening.clone());
-        self.outcome(command)
+        self.run_publish(command)
     }
 
     /// Returns `ok`, or the code of the refusal.
     pub(crate) fn publish(&mut self, id: UploadId, size: u64) -> String {
-        let command = self.publishing(id, size);
-        self.outcome(command)
+        let command = self.publish_command(id, size);
+        self.run_publish(command)
     }
 
     /// Returns `ok`, or the code of the refusal of the first item.
-    pub(crate) fn outcome(&mut self, command: log::Publish) -> String {
+    pub(crate) fn run_publish(&mut self, command: log::Publish) -> String {
         match self.run(Command::Publish(command)) {
             Ok(Reply::Outcomes(all)) if all.outcomes[0].published => "ok".to_owned(),
             Ok(Reply::Outcomes(all)) => all.outcomes[0].refused_code.clone(),

@@ -16,7 +16,7 @@ use crate::store::{access, bucket, kv_store, user};
 
 /// Returns whether the grant has changed.
 pub(super) fn change(at: ApplyContext<'_>, caller: Caller, command: &log::ChangeGrant) -> Result<bool, ApplyError> {
-    let path = parse_path(&command.path)?;
+    let path = parse_scope_path(&command.path)?;
     if path.is_root() {
         return Err(Refusal::invalid(ErrorCode::Path, "rights are granted on a bucket or directory, not on /").into());
     }
@@ -24,7 +24,7 @@ pub(super) fn change(at: ApplyContext<'_>, caller: Caller, command: &log::Change
     let permit = access::authorize(at.tables, caller, &path, Rights::MANAGE)?;
     let grantee = match command.to_group {
         true => groups::id_of(at, &command.grantee)?,
-        false => user::named(at.tables, &command.grantee)?.id,
+        false => user::require_by_name(at.tables, &command.grantee)?.id,
     };
     let (prefix, bucket) = (grant::prefix_of(&path), permit.bucket);
     let before = grant::find(at.tables, &prefix, grantee)?.map_or(Rights::NONE, |grant| grant.rights);
@@ -54,12 +54,12 @@ pub(super) fn check_scope(at: ApplyContext<'_>, bucket: &Bucket, path: &RemotePa
 }
 
 /// Parses the path of a grant or access key.
-pub(super) fn parse_path(text: &str) -> Result<RemotePath, Refusal> {
+pub(super) fn parse_scope_path(text: &str) -> Result<RemotePath, Refusal> {
     if text.len() > GRANT_PATH_BYTES_MAX {
         let message = format!("the path of a grant or access key may have at most {GRANT_PATH_BYTES_MAX} bytes");
         return Err(Refusal::invalid(ErrorCode::Path, message));
     }
-    fields::path(text)
+    fields::parse_path(text)
 }
 
 /// Parses a set of at least one right.

@@ -52,7 +52,7 @@ pub(super) fn change_members(
     wanted.extend(command.add.iter().map(|name| (name, true)));
     let mut changes = Vec::new();
     for (name, joins) in wanted {
-        let user = user::named(at.tables, name)?.id;
+        let user = user::require_by_name(at.tables, name)?.id;
         if group::has_member(at.tables, group, user)? == joins {
             continue;
         }

@@ -29,7 +29,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: log::MakeDirectory) -> Result
         PathLookup::BelowFile(file) => return Err(Refusal::not_a_directory(&file).into()),
         PathLookup::Nothing { above, missing } => {
             check_entries(at, bucket.owner, missing.len() + weight as usize - 1)?;
-            tree::make(at.tables, bucket.id, above, &missing, command.wall_millis)?
+            tree::create_directories(at.tables, bucket.id, above, &missing, command.wall_millis)?
         }
     };
     if !metadata.entries.is_empty() {

@@ -94,7 +94,10 @@ mod set_user_enabled;
 mod shares;
 
 use context::reply;
-use fields::{account, authorized_path, caller, check_entries, check_more_entries, cluster, cluster_id, key, path};
+use fields::{
+    account, authorized_path, caller, check_entries, check_more_entries, cluster, parse_cluster_id, parse_key,
+    parse_path,
+};
 
 pub(crate) use buckets::is_releasing as bucket_is_releasing;
 pub(crate) use change_replication::validate as validate_replication_change;
@@ -104,7 +107,7 @@ pub(crate) use forget::may_be_forgotten;
 pub(crate) use kv_stores::validate as validate_store;
 pub(crate) use lease_copies::is_needed as needs_lease;
 pub(crate) use open_upload::precheck as precheck_upload;
-pub(crate) use requests::{kept_reply, keys_refused_before, replies_before};
+pub(crate) use requests::{has_replies_before, keys_refused_before, stored_reply};
 pub(crate) use save_progress::validate as validate_progress;
 
 #[cfg(test)]

@@ -13,39 +13,39 @@ use crate::core::refusal::Refusal;
 
 /// Checks every integer field of `command`. Errors: `Invalid` if a value is too large.
 pub(super) fn check(command: &log::Command) -> Result<(), Refusal> {
-    let mut largest = Largest::default();
+    let mut largest = LargestNumber::default();
     if let Some(log::Dedupe { user_id, key: _, key_born_millis, command_digest: _ }) = &command.dedupe {
-        largest.see(None, &[*user_id, *key_born_millis]);
+        largest.observe(None, &[*user_id, *key_born_millis]);
     }
     if let Some(body) = &command.body {
-        largest.body(body);
+        largest.visit_body(body);
     }
     match largest.0 <= NUMBER_MAX {
         true => Ok(()),
-        false => Err(Refusal::number(largest.0)),
+        false => Err(Refusal::number_too_large(largest.0)),
     }
 }
 
 /// The largest number found. Time windows and limits are excluded because they are never stored: they are only
 /// compared, or clamped where they are used.
 #[derive(Default)]
-struct Largest(u64);
+struct LargestNumber(u64);
 
-impl Largest {
-    fn see(&mut self, caller: Option<log::Caller>, numbers: &[u64]) {
+impl LargestNumber {
+    fn observe(&mut self, caller: Option<log::Caller>, numbers: &[u64]) {
         let log::Caller { user_id, token_generation, login_id } = caller.unwrap_or_default();
         let of_caller = user_id.max(token_generation).max(login_id);
         self.0 = numbers.iter().copied().fold(self.0.max(of_caller), u64::max);
     }
 
-    fn opening(&mut self, opening: Option<&log::Opening>) {
+    fn visit_opening(&mut self, opening: Option<&log::Opening>) {
         if let Some(log::Opening { upload_id, upload, generation }) = opening {
-            self.see(None, &[*upload_id, *generation]);
-            upload.iter().for_each(|upload| self.open_upload(upload));
+            self.observe(None, &[*upload_id, *generation]);
+            upload.iter().for_each(|upload| self.visit_open_upload(upload));
         }
     }
 
-    fn open_upload(&mut self, upload: &log::OpenUpload) {
+    fn visit_open_upload(&mut self, upload: &log::OpenUpload) {
         let log::OpenUpload {
             caller,
             idempotency_key: _,
@@ -65,10 +65,10 @@ impl Largest {
         // An oversized `size_hint` is refused by a separate check, with a different error.
         let size = size_hint.filter(|size| *size <= NUMBER_MAX).unwrap_or(0);
         let version = condition.and_then(|condition| condition.if_version);
-        self.see(*caller, &[*key_born_millis, size, version.unwrap_or(0)]);
+        self.observe(*caller, &[*key_born_millis, size, version.unwrap_or(0)]);
     }
 
-    fn publish(&mut self, publish: &log::Publish) {
+    fn visit_publish(&mut self, publish: &log::Publish) {
         let log::Publish {
             cluster_id: _,
             generation,
@@ -77,20 +77,20 @@ impl Largest {
             outcomes_recorded: _,
             trash_keep_millis: _,
         } = publish;
-        self.see(None, &[*generation]);
+        self.observe(None, &[*generation]);
         for item in items {
             // `publish.rs` checks the integer fields of each item.
             let log::PublishItem { upload_id: _, size: _, digest: _, modified_wall_millis: _, opening } = item;
-            self.opening(opening.as_ref());
+            self.visit_opening(opening.as_ref());
         }
     }
 
-    fn progress(&mut self, progress: &log::SaveProgress) {
+    fn visit_progress(&mut self, progress: &log::SaveProgress) {
         let log::SaveProgress { caller, upload_id, from_offset: _, to_offset, header: _, parts: _ } = progress;
-        self.see(*caller, &[*upload_id, *to_offset]);
+        self.observe(*caller, &[*upload_id, *to_offset]);
     }
 
-    fn body(&mut self, body: &Command) {
+    fn visit_body(&mut self, body: &Command) {
         match body {
             Command::CreateUser(_)
             | Command::SetPassword(_)
@@ -99,8 +99,8 @@ impl Largest {
             | Command::SetQuota(_)
             | Command::Logout(_)
             | Command::SetBucket(_)
-            | Command::RotateSigningKey(_) => self.account(body),
-            Command::OpenUpload(upload) => self.open_upload(upload),
+            | Command::RotateSigningKey(_) => self.visit_account(body),
+            Command::OpenUpload(upload) => self.visit_open_upload(upload),
             Command::PutFile(log::PutFile {
                 upload,
                 content: _,
@@ -110,17 +110,17 @@ impl Largest {
                 copies: _,
                 inline_bytes_max: _,
             }) => {
-                self.see(None, &[*modified_wall_millis]);
-                upload.iter().for_each(|upload| self.open_upload(upload));
+                self.observe(None, &[*modified_wall_millis]);
+                upload.iter().for_each(|upload| self.visit_open_upload(upload));
             }
-            Command::SaveProgress(progress) => self.progress(progress),
-            Command::Publish(publish) => self.publish(publish),
+            Command::SaveProgress(progress) => self.visit_progress(progress),
+            Command::Publish(publish) => self.visit_publish(publish),
             Command::AbortUpload(log::AbortUpload { caller, upload_id, opening }) => {
-                self.see(*caller, &[*upload_id]);
-                self.opening(opening.as_ref());
+                self.observe(*caller, &[*upload_id]);
+                self.visit_opening(opening.as_ref());
             }
             Command::RecordUploads(log::RecordUploads { openings }) => {
-                openings.iter().for_each(|opening| self.opening(Some(opening)));
+                openings.iter().for_each(|opening| self.visit_opening(Some(opening)));
             }
             Command::Forget(log::Forget {
                 // The stored value is capped at the time at which the command is applied.
@@ -129,21 +129,23 @@ impl Largest {
                 keys_limit: _,
                 closed_up_to,
             }) => {
-                self.see(None, upload_ids);
-                self.see(None, &[*closed_up_to]);
+                self.observe(None, upload_ids);
+                self.observe(None, &[*closed_up_to]);
             }
-            Command::ReserveUploads(log::ReserveUploads { count: _, closed_up_to }) => self.see(None, &[*closed_up_to]),
-            Command::ChangeAccess(command) => self.access(command),
+            Command::ReserveUploads(log::ReserveUploads { count: _, closed_up_to }) => {
+                self.observe(None, &[*closed_up_to])
+            }
+            Command::ChangeAccess(command) => self.visit_access(command),
             Command::ChangeTiers(log::ChangeTiers { caller, change: _, tier_id, secret: _ }) => {
-                self.see(*caller, &[*tier_id])
+                self.observe(*caller, &[*tier_id])
             }
             // The ids in the changes are only compared, or clamped where they are looked up.
-            Command::ChangeObjects(command) => self.see(command.caller, &[command.wall_millis]),
-            Command::ExpireObjects(command) => self.see(None, &[command.bucket_id, command.wall_millis]),
-            Command::ForgetTier(log::ForgetTier { tier_id, policy_revision: _ }) => self.see(None, &[*tier_id]),
-            Command::ForgetStores(log::ForgetStores { cluster_id: _, store_ids }) => self.see(None, store_ids),
+            Command::ChangeObjects(command) => self.observe(command.caller, &[command.wall_millis]),
+            Command::ExpireObjects(command) => self.observe(None, &[command.bucket_id, command.wall_millis]),
+            Command::ForgetTier(log::ForgetTier { tier_id, policy_revision: _ }) => self.observe(None, &[*tier_id]),
+            Command::ForgetStores(log::ForgetStores { cluster_id: _, store_ids }) => self.observe(None, store_ids),
             // `change_replication.rs` checks the limit, and `location.rs` checks the ids of damaged files.
-            Command::ChangeReplication(log::ChangeReplication { caller, change: _ }) => self.see(*caller, &[]),
+            Command::ChangeReplication(log::ChangeReplication { caller, change: _ }) => self.observe(*caller, &[]),
             Command::PlanCopies(log::PlanCopies { conditions: _, scan_limit: _ })
             | Command::LeaseCopies(log::LeaseCopies { cluster_id: _, running: _ })
             | Command::CloseUploads(log::CloseUploads {})
@@ -158,15 +160,17 @@ impl Largest {
                 // `abandoned_uploads.rs` checks each id before the lookup.
                 upload_ids: _,
             }) => {}
-            Command::RetireCluster(log::RetireCluster { caller, name: _ }) => self.see(*caller, &[]),
+            Command::RetireCluster(log::RetireCluster { caller, name: _ }) => self.observe(*caller, &[]),
             Command::MakeDirectory(_)
             | Command::Rename(_)
             | Command::Delete(_)
             | Command::RestoreTrash(_)
-            | Command::EmptyTrash(_) => self.tree(body),
-            Command::Recovery(log::Recovery { cluster_id: _, step }) => self.see(None, super::recovery::numbers(step)),
+            | Command::EmptyTrash(_) => self.visit_tree(body),
+            Command::Recovery(log::Recovery { cluster_id: _, step }) => {
+                self.observe(None, super::recovery::numbers(step))
+            }
             Command::ReleasesRecorded(log::ReleasesRecorded { cluster_id: _, sequence }) => {
-                self.see(None, &[*sequence])
+                self.observe(None, &[*sequence])
             }
             // The node ids of members are stored inside a message, not as numbers.
             Command::RegisterCluster(log::RegisterCluster {
@@ -175,11 +179,11 @@ impl Largest {
                 generation,
                 site: _,
                 members: _,
-            }) => self.see(None, &[*generation]),
+            }) => self.observe(None, &[*generation]),
         }
     }
 
-    fn access(&mut self, command: &log::ChangeAccess) {
+    fn visit_access(&mut self, command: &log::ChangeAccess) {
         let log::ChangeAccess { caller, wall_millis, change } = command;
         let limit = change.as_ref().and_then(|change| match change {
             Change::CreateBucket(log::CreateBucket { name: _, owner: _, quota_bytes }) => *quota_bytes,
@@ -213,10 +217,10 @@ impl Largest {
             | Change::Members(_)
             | Change::Grant(_) => None,
         });
-        self.see(*caller, &[*wall_millis, limit.unwrap_or(0)]);
+        self.observe(*caller, &[*wall_millis, limit.unwrap_or(0)]);
     }
 
-    fn account(&mut self, body: &Command) {
+    fn visit_account(&mut self, body: &Command) {
         match body {
             Command::CreateUser(log::CreateUser {
                 caller,
@@ -226,33 +230,33 @@ impl Largest {
                 quota_bytes,
                 wall_millis,
                 bootstrap: _,
-            }) => self.see(*caller, &[quota_bytes.unwrap_or(0), *wall_millis]),
+            }) => self.observe(*caller, &[quota_bytes.unwrap_or(0), *wall_millis]),
             Command::SetPassword(log::SetPassword { caller, user_id, password_hash: _ })
             | Command::SetRole(log::SetRole { caller, user_id, admin: _ })
             | Command::SetUserEnabled(log::SetUserEnabled { caller, user_id, enabled: _ }) => {
-                self.see(*caller, &[*user_id])
+                self.observe(*caller, &[*user_id])
             }
             Command::SetQuota(log::SetQuota { caller, user_id, quota_bytes }) => {
-                self.see(*caller, &[*user_id, quota_bytes.unwrap_or(0)])
+                self.observe(*caller, &[*user_id, quota_bytes.unwrap_or(0)])
             }
             Command::Logout(log::Logout { caller, user_id, login_id, expires_millis }) => {
-                self.see(*caller, &[*user_id, login_id.unwrap_or(0), *expires_millis])
+                self.observe(*caller, &[*user_id, login_id.unwrap_or(0), *expires_millis])
             }
-            Command::SetBucket(log::SetBucket { caller, name: _, copies: _ }) => self.see(*caller, &[]),
+            Command::SetBucket(log::SetBucket { caller, name: _, copies: _ }) => self.observe(*caller, &[]),
             Command::RotateSigningKey(log::RotateSigningKey { seed: _, replaces }) => {
-                self.see(None, &[replaces.unwrap_or(0)])
+                self.observe(None, &[replaces.unwrap_or(0)])
             }
             _ => {}
         }
     }
 
-    fn tree(&mut self, body: &Command) {
+    fn visit_tree(&mut self, body: &Command) {
         match body {
             Command::MakeDirectory(log::MakeDirectory { caller, path: _, wall_millis, metadata: _ }) => {
-                self.see(*caller, &[*wall_millis])
+                self.observe(*caller, &[*wall_millis])
             }
             Command::Rename(log::Rename { caller, from: _, to: _, replace: _, trash_keep_millis: _, wall_millis }) => {
-                self.see(*caller, &[*wall_millis])
+                self.observe(*caller, &[*wall_millis])
             }
             Command::Delete(log::Delete {
                 caller,
@@ -262,12 +266,12 @@ impl Largest {
                 trash_keep_millis: _,
                 wall_millis,
                 permanent: _,
-            }) => self.see(*caller, &[if_version.unwrap_or(0), *wall_millis]),
+            }) => self.observe(*caller, &[if_version.unwrap_or(0), *wall_millis]),
             Command::RestoreTrash(log::RestoreTrash { caller, trash_id, to: _, wall_millis, part: _ }) => {
-                self.see(*caller, &[*trash_id, *wall_millis])
+                self.observe(*caller, &[*trash_id, *wall_millis])
             }
             Command::EmptyTrash(log::EmptyTrash { caller, path: _, trash_ids, parts: _ }) => {
-                self.see(*caller, trash_ids)
+                self.observe(*caller, trash_ids)
             }
             _ => {}
         }

@@ -15,7 +15,7 @@ use proto::ticket::Principal;
 use service::row::Encoded;
 
 use super::destination::NewVersion;
-use super::{ApplyContext, ApplyError, cluster_id, key, path, requests};
+use super::{ApplyContext, ApplyError, parse_cluster_id, parse_key, parse_path, requests};
 use crate::core::dedupe;
 use crate::core::limits::VERSION_BYTES_MAX;
 use crate::core::permission::Caller;
@@ -35,9 +35,9 @@ use crate::store::user::{self, User};
 
 pub(super) fn apply(at: ApplyContext<'_>, command: log::OpenUpload) -> Result<log::UploadState, ApplyError> {
     let (user, caller) = user::caller(at.tables, command.caller)?;
-    let key = key(&command.idempotency_key)?;
+    let key = parse_key(&command.idempotency_key)?;
     if let Some(found) = session::by_key(at.tables, caller.id, key)? {
-        return repeat(at, caller, &found, &command);
+        return answer_retry(at, caller, &found, &command);
     }
     admit_key(at, &command)??;
     let terms = check_opening(at, &user, caller, &command)?;
@@ -49,7 +49,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: log::OpenUpload) -> Result<lo
         ..new_session(at, id, caller.id, key, (cluster.number, cluster.generation), &command)
     };
     session::insert(at.tables, &session)?;
-    audit::keep_source(at.tables, id, command.source)?;
+    audit::save_source(at.tables, id, command.source)?;
     Ok(session.reply(Some(cluster.id), terms, true))
 }
 
@@ -128,7 +128,7 @@ fn terms(permit: &Permit, quota: Quota, policy: ClusterPolicy) -> UploadTerms {
 /// already has a session. Errors: the refusal that the command would get.
 pub(crate) fn precheck(at: ApplyContext<'_>, command: &log::OpenUpload) -> Result<Option<UploadTerms>, ApplyError> {
     let (user, caller) = user::caller(at.tables, command.caller)?;
-    if session::by_key(at.tables, caller.id, key(&command.idempotency_key)?)?.is_some() {
+    if session::by_key(at.tables, caller.id, parse_key(&command.idempotency_key)?)?.is_some() {
         return Ok(None);
     }
     admit_key(at, command)??;
@@ -148,7 +148,7 @@ fn check_opening(
     caller: Caller,
     command: &log::OpenUpload,
 ) -> Result<UploadTerms, ApplyError> {
-    let path = path(&command.path)?;
+    let path = parse_path(&command.path)?;
     let permit = access::authorize(at.tables, caller, &path, Rights::WRITE)?;
     let bucket = &permit.bucket;
     if user.uploads_open >= command.open_per_user_max {
@@ -189,7 +189,7 @@ fn check_opening(
     };
     let quota = permit.quota(at.tables, &owner, 0)?;
     NewVersion { caller, permit: &permit, path: &path, condition, size_bytes, quota, entries: owner.entries }
-        .of_upload(at, command.write.as_ref())?;
+        .resolve_destination(at, command.write.as_ref())?;
     let policy = policy::of(at.tables, bucket.id)?;
     if !policy::is_attainable(at.tables, policy)? {
         return Err(Refusal::not_enough_clusters(policy.clusters, "too few clusters accept files").into());
@@ -209,13 +209,13 @@ fn condition(upload: &log::OpenUpload) -> Condition {
 fn chosen_cluster(at: ApplyContext<'_>, command: &log::OpenUpload) -> Result<Cluster, ApplyError> {
     let found = match command.cluster_id.is_empty() {
         true => None,
-        false => cluster::by_id(at.tables, cluster_id(&command.cluster_id)?)?,
+        false => cluster::by_id(at.tables, parse_cluster_id(&command.cluster_id)?)?,
     };
     Ok(found.filter(|cluster| !cluster.retired).ok_or_else(Refusal::no_available_cluster)?)
 }
 
 /// The reply to a retry whose key has already opened the session `found`.
-pub(super) fn repeat(
+pub(super) fn answer_retry(
     at: ApplyContext<'_>,
     caller: Caller,
     found: &UploadSession,
@@ -235,10 +235,10 @@ pub(super) fn repeat(
 }
 
 fn renewed_terms(at: ApplyContext<'_>, caller: Caller, session: &UploadSession) -> Result<UploadTerms, ApplyError> {
-    let path = path(&session.path)?;
+    let path = parse_path(&session.path)?;
     let permit = access::authorize(at.tables, caller, &path, Rights::WRITE)?;
     let owner = user::by_id(at.tables, permit.bucket.owner)?.ok_or_else(|| Refusal::no_path(&path))?;
-    let quota = permit.quota(at.tables, &owner, session.reserved_at(owner.id))?;
+    let quota = permit.quota(at.tables, &owner, session.bytes_reserved_for(owner.id))?;
     Ok(terms(&permit, quota, policy::of(at.tables, permit.bucket.id)?))
 }
 

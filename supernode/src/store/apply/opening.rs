@@ -9,7 +9,7 @@ use common::ids::{ClusterGeneration, UploadId, UserId};
 use proto::names_log::v1 as log;
 use proto::rights::Rights;
 
-use super::{ApplyContext, ApplyError, cluster_id, key, open_upload, path};
+use super::{ApplyContext, ApplyError, open_upload, parse_cluster_id, parse_key, parse_path};
 use crate::store::access;
 use crate::store::audit;
 use crate::store::cluster;
@@ -21,7 +21,7 @@ use crate::store::{lost, user};
 const NUMBERS_PER_COMMAND_MAX: u64 = 10_000;
 
 /// The state of the session with a given upload id.
-pub(super) enum Found {
+pub(super) enum SessionLookup {
     /// The session has a row.
     Recorded(UploadSession),
     /// The session has no row, but the command carries the `Opening` from which the row can be created.
@@ -34,31 +34,35 @@ pub(super) enum Found {
 }
 
 /// Finds a session, or builds it from `opening`. Writes nothing.
-pub(super) fn find(at: ApplyContext<'_>, id: UploadId, opening: Option<&log::Opening>) -> Result<Found, ApplyError> {
+pub(super) fn find(
+    at: ApplyContext<'_>,
+    id: UploadId,
+    opening: Option<&log::Opening>,
+) -> Result<SessionLookup, ApplyError> {
     if let Some(session) = session::by_id(at.tables, id)? {
-        return Ok(Found::Recorded(session));
+        return Ok(SessionLookup::Recorded(session));
     }
     if lost::contains(at.tables, id)? {
-        return Ok(Found::Lost);
+        return Ok(SessionLookup::Lost);
     }
     let Some((opening, upload)) = opening
         .filter(|opening| opening.upload_id == id.get())
         .and_then(|opening| Some((opening, opening.upload.as_ref()?)))
     else {
-        return Ok(Found::Nothing);
+        return Ok(SessionLookup::Nothing);
     };
     let user = UserId::new(upload.caller.unwrap_or_default().user_id);
-    let key = key(&upload.idempotency_key)?;
+    let key = parse_key(&upload.idempotency_key)?;
     // An expired key counts as taken, because it may have opened a session that is already deleted.
     if open_upload::admit_key(at, upload)?.is_err() || session::by_key(at.tables, user, key)?.is_some() {
-        return Ok(Found::KeyTaken);
+        return Ok(SessionLookup::KeyTaken);
     }
-    let Some(number) = cluster::number_of(at.tables, cluster_id(&upload.cluster_id)?)? else {
-        return Ok(Found::Nothing);
+    let Some(number) = cluster::number_of(at.tables, parse_cluster_id(&upload.cluster_id)?)? else {
+        return Ok(SessionLookup::Nothing);
     };
     let cluster = (number, ClusterGeneration::new(opening.generation));
     let session = open_upload::new_session(at, id, user, key, cluster, upload);
-    Ok(Found::Unrecorded(session))
+    Ok(SessionLookup::Unrecorded(session))
 }
 
 /// Inserts rows for long-lived sessions, with their reservations.
@@ -66,14 +70,14 @@ pub(super) fn record(at: ApplyContext<'_>, command: &log::RecordUploads) -> Resu
     for opening in &command.openings {
         let id = UploadId::new(opening.upload_id);
         match find(at, id, Some(opening))? {
-            Found::Unrecorded(session) => {
+            SessionLookup::Unrecorded(session) => {
                 let reserved_bytes = opening.upload.as_ref().map_or(0, open_upload::reservation);
                 let session = UploadSession { reserved_bytes, charged_to: owner(at, &session)?, ..session };
                 session::insert(at.tables, &session)?;
-                audit::keep_source(at.tables, id, opening.upload.as_ref().and_then(|upload| upload.source.clone()))?;
+                audit::save_source(at.tables, id, opening.upload.as_ref().and_then(|upload| upload.source.clone()))?;
             }
-            Found::KeyTaken => lost::add(at.tables, id.get(), id.get(), at.now)?,
-            Found::Recorded(_) | Found::Lost | Found::Nothing => {}
+            SessionLookup::KeyTaken => lost::add(at.tables, id.get(), id.get(), at.now)?,
+            SessionLookup::Recorded(_) | SessionLookup::Lost | SessionLookup::Nothing => {}
         }
     }
     Ok(log::Done {})
@@ -85,7 +89,7 @@ fn owner(at: ApplyContext<'_>, session: &UploadSession) -> Result<UserId, ApplyE
         return Ok(session.user);
     };
     let caller = user.caller(at.tables, session.login)?;
-    let permit = path(&session.path)
+    let permit = parse_path(&session.path)
         .map_err(ApplyError::from)
         .and_then(|path| access::authorize(at.tables, caller, &path, Rights::WRITE));
     match permit {

@@ -2,7 +2,7 @@
 use proto::names_log::v1 as log;
 
 use super::ApplyContext;
-use crate::store::replication::condition::{self, Condition};
+use crate::store::replication::condition::{self, ClusterCondition};
 use crate::store::replication::location::{self, Location};
 use crate::store::replication::reconcile::Reconciler;
 use crate::store::replication::scan;
@@ -25,7 +25,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::PlanCopies) -> rusqlite
                 damaged.push(found.version);
             }
         }
-        condition::set(at.tables, &Condition { reports: seen.reports, weight: seen.weight, ..known })?;
+        condition::set(at.tables, &ClusterCondition { reports: seen.reports, weight: seen.weight, ..known })?;
     }
     let reconciler = Reconciler::new(at.tables, at.now)?;
     damaged.into_iter().try_for_each(|version| reconciler.reconcile(version).map(drop))?;

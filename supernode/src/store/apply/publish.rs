@@ -16,9 +16,9 @@ use service::row::{Encoded, NUMBER_MAX};
 use super::audit_record;
 use super::destination::{Destination, NewVersion};
 use super::editor::Editor;
-use super::opening::{self, Found};
+use super::opening::{self, SessionLookup};
 use super::replicate::{self, Progress};
-use super::{ApplyContext, ApplyError, cluster, finish_move, path};
+use super::{ApplyContext, ApplyError, cluster, finish_move, parse_path};
 use crate::core::limits::VERSION_BYTES_MAX;
 use crate::core::refusal::Refusal;
 use crate::store::access;
@@ -69,7 +69,7 @@ fn state_lost(upload: u64, last: u64) -> Refusal {
 
 /// The error for a late duplicate request. The row is gone, so the cluster's log must have recorded the outcome. The
 /// answer is never "refused", because the version may have been published and released since.
-fn forgotten(id: UploadId) -> Refusal {
+fn session_forgotten(id: UploadId) -> Refusal {
     Refusal::new(
         Kind::Stale,
         ErrorCode::UploadForgotten,
@@ -95,24 +95,26 @@ fn publish_item(
         Err(stop) => return Err(stop),
     };
     let (session, has_row) = match found {
-        Found::Recorded(session) => (session, true),
-        Found::Unrecorded(session) => (session, false),
-        Found::KeyTaken => {
+        SessionLookup::Recorded(session) => (session, true),
+        SessionLookup::Unrecorded(session) => (session, false),
+        SessionLookup::KeyTaken => {
             lost::add(at.tables, id.get(), id.get(), at.now)?;
             return Ok(session_lost(item.upload_id));
         }
-        Found::Lost => return Ok(session_lost(item.upload_id)),
-        Found::Nothing if version::by_id(at.tables, id.version())?.is_some() => {
+        SessionLookup::Lost => return Ok(session_lost(item.upload_id)),
+        SessionLookup::Nothing if version::by_id(at.tables, id.version())?.is_some() => {
             return Ok(published(item.upload_id));
         }
         // A restored cluster is asking again about a copy or a move that was already published.
-        Found::Nothing if at.level >= SIXTH && recovery::is_referenced(at.tables, cluster.number, id.version())? => {
+        SessionLookup::Nothing
+            if at.level >= SIXTH && recovery::is_referenced(at.tables, cluster.number, id.version())? =>
+        {
             return Ok(published(item.upload_id));
         }
         // The upload must have had a row that has since been deleted. If it had never had a row, the request would
         // carry its `Opening`.
-        Found::Nothing if item.opening.is_none() => return Ok(undecided(id, &forgotten(id))),
-        Found::Nothing => {
+        SessionLookup::Nothing if item.opening.is_none() => return Ok(undecided(id, &session_forgotten(id))),
+        SessionLookup::Nothing => {
             return Ok(refused(item.upload_id, ErrorCode::UploadUnknown, "there is no such upload"));
         }
     };
@@ -146,7 +148,7 @@ fn decide(
         Ok(Progress::Held) => return keep_open(at, session, has_row, item),
         outcome => outcome.map(drop),
     };
-    audit_record::publication(at, session, item, &outcome)?;
+    audit_record::record_publication(at, session, item, &outcome)?;
     match outcome {
         Ok(()) => {
             end(&End::Published { recorded: false })?;
@@ -172,7 +174,7 @@ fn keep_open(
     if !has_row {
         session::insert(at.tables, session)?;
         let source = item.opening.as_ref().and_then(|opening| opening.upload.as_ref()?.source.clone());
-        audit::keep_source(at.tables, session.id, source)?;
+        audit::save_source(at.tables, session.id, source)?;
     }
     let message = "the upload waits for its copies in other clusters";
     Ok(undecided(session.id, &Refusal::new(Kind::Retry, ErrorCode::Replicating, message)))
@@ -203,11 +205,11 @@ fn publish_open(
     }
     let (id, plan) = (session.id.version(), plan(at, session, item, trash_keep_millis)?);
     let upload = HeldUpload { id, bucket: plan.editor.bucket.id, size_bytes: item.size, digest: plan.digest };
-    if replicate::hold(at, session, upload)? {
+    if replicate::hold_for_copies(at, session, upload)? {
         return Ok(Progress::Held);
     }
     publish_version(session, item, plan)?;
-    replicate::published(at, session.id, id)
+    replicate::record_copies(at, session.id, id)
 }
 
 /// Decides whether `session` may publish the version that `item` describes. Writes nothing.
@@ -218,13 +220,13 @@ pub(super) fn plan<'a>(
     trash_keep_millis: u64,
 ) -> Result<Plan<'a>, ApplyError> {
     if item.modified_wall_millis > NUMBER_MAX {
-        return Err(Refusal::number(item.modified_wall_millis).into());
+        return Err(Refusal::number_too_large(item.modified_wall_millis).into());
     }
     if item.size > VERSION_BYTES_MAX {
         return Err(Refusal::too_large(item.size).into());
     }
     let digest = Digest::try_from(item.digest.as_ref()).map_err(|error| Refusal::invalid(ErrorCode::Digest, error))?;
-    let path = path(&session.path)?;
+    let path = parse_path(&session.path)?;
     let uploader = user::by_id(at.tables, session.user)?.filter(|user| user.enabled);
     let uploader = uploader
         .ok_or_else(|| Refusal::new(Kind::Denied, ErrorCode::Denied, "the user who began the upload is disabled"))?;
@@ -238,7 +240,7 @@ pub(super) fn plan<'a>(
     let permit = access::authorize(at.tables, caller, &path, Rights::WRITE)?;
     restrictions::of(at.tables, permit.bucket.id)?.check(&path, item.size)?;
     let owner = owner(at, &permit.bucket, uploader)?;
-    let reserved = if at.level >= FIFTH { session.reserved_at(owner.id) } else { session.reserved_bytes };
+    let reserved = if at.level >= FIFTH { session.bytes_reserved_for(owner.id) } else { session.reserved_bytes };
     let (condition, quota) = (session.condition(), permit.quota(at.tables, &owner, reserved)?);
     let log::MetadataList { entries, write, .. } = session.metadata.0.clone();
     let new = NewVersion {
@@ -250,11 +252,11 @@ pub(super) fn plan<'a>(
         quota,
         entries: owner.entries,
     };
-    let destination = new.of_upload(at, write.as_ref())?;
+    let destination = new.resolve_destination(at, write.as_ref())?;
     let editor = Editor::new(at, permit.bucket, session.user, item.modified_wall_millis, trash_keep_millis)?;
     let asked = write.and_then(|write| write.attributes);
     let metadata = match destination {
-        Destination::File(_) => editor.describe(entries, asked)?,
+        Destination::File(_) => editor.build_metadata(entries, asked)?,
         Destination::Part(..) => {
             let attributes = Attributes { digests: asked.and_then(|asked| asked.digests), ..Attributes::default() };
             Encoded(log::MetadataList { attributes: Some(attributes), ..log::MetadataList::default() })

@@ -8,9 +8,9 @@ use common::lifecycle::Session as State;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 
-use super::open_upload::{admit_key, new_session, next_id, repeat};
+use super::open_upload::{admit_key, answer_retry, new_session, next_id};
 use super::publish::{plan, publish_version};
-use super::{ApplyContext, ApplyError, key};
+use super::{ApplyContext, ApplyError, parse_key};
 use crate::core::refusal::Refusal;
 use crate::store::bucket::Bucket;
 use crate::store::cluster::ClusterNumber;
@@ -21,9 +21,9 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::PutFile) -> Result<log:
     let upload =
         command.upload.as_ref().ok_or_else(|| Refusal::invalid(ErrorCode::Key, "the command has no upload"))?;
     let (_, caller) = user::caller(at.tables, upload.caller)?;
-    let key = key(&upload.idempotency_key)?;
+    let key = parse_key(&upload.idempotency_key)?;
     if let Some(found) = session::by_key(at.tables, caller.id, key)? {
-        return repeat(at, caller, &found, upload);
+        return answer_retry(at, caller, &found, upload);
     }
     admit_key(at, upload)??;
     let no_cluster = (ClusterNumber::NONE, ClusterGeneration::default());

@@ -26,7 +26,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: log::Recovery) -> Result<log:
             let cluster = number()?;
             copies.versions.iter().try_for_each(|stored| recovery::adopt_copy(at.tables, cluster, stored))?;
         }
-        Some(Step::CopyAgain(versions)) => recovery::copy_again(at.tables, number()?, &versions.ids)?,
+        Some(Step::CopyAgain(versions)) => recovery::mark_damaged(at.tables, number()?, &versions.ids)?,
         Some(Step::Confirm(_)) => recovery::confirm(at.tables)?,
         None => {}
     }

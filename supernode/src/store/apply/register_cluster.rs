@@ -11,7 +11,7 @@ use proto::error::ErrorCode;
 use proto::names_log::v1::{self as log, MemberKey};
 use service::row::{Encoded, TableRow};
 
-use super::{ApplyContext, ApplyError, cluster_id};
+use super::{ApplyContext, ApplyError, parse_cluster_id};
 use crate::core::refusal::Refusal;
 use crate::store::cluster::{self, Cluster, ClusterNumber};
 use crate::store::counter;
@@ -28,7 +28,7 @@ const KEY_BYTES: usize = 32;
 const FORMER_KEY_LIFETIME: Duration = Duration::from_secs(600);
 
 pub(super) fn apply(at: ApplyContext<'_>, command: log::RegisterCluster) -> Result<log::Done, ApplyError> {
-    let id = cluster_id(&command.cluster_id)?;
+    let id = parse_cluster_id(&command.cluster_id)?;
     let generation = ClusterGeneration::new(command.generation);
     let mut members = command.members;
     members.truncate(MEMBERS_MAX);
@@ -37,7 +37,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: log::RegisterCluster) -> Resu
         let Encoded(known_members) = known.members;
         let members = match members.is_empty() {
             true => known_members,
-            false => log::MemberList { keys: keys(&known_members.keys, &members, at.now), members },
+            false => log::MemberList { keys: merge_keys(&known_members.keys, &members, at.now), members },
         };
         cluster::update(at.tables, known.number, generation, &command.site, members)?;
         return Ok(log::Done {});
@@ -54,7 +54,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: log::RegisterCluster) -> Resu
         name: command.name,
         generation,
         site: command.site,
-        members: Encoded(log::MemberList { keys: keys(&[], &members, at.now), members }),
+        members: Encoded(log::MemberList { keys: merge_keys(&[], &members, at.now), members }),
         releases_made: releases,
         releases_recorded: releases,
         retired: false,
@@ -65,7 +65,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: log::RegisterCluster) -> Resu
 }
 
 /// The keys of `members`, and the keys in `known` that are still valid at `now`.
-fn keys(known: &[log::MemberKey], members: &[log::Member], now: ClusterTime) -> Vec<log::MemberKey> {
+fn merge_keys(known: &[log::MemberKey], members: &[log::Member], now: ClusterTime) -> Vec<log::MemberKey> {
     let mut reported: BTreeSet<&Bytes> = members.iter().flat_map(|member| &member.public_keys).collect();
     reported.retain(|key| key.len() == KEY_BYTES);
     let until = (now + FORMER_KEY_LIFETIME).as_millis();

@@ -6,7 +6,7 @@ use proto::names_log::v1 as log;
 
 use super::{ApplyContext, ApplyError, cluster};
 use crate::core::refusal::Refusal;
-use crate::store::cluster::releases_recorded;
+use crate::store::cluster::acknowledge_releases;
 
 /// Maximum number of releases that one command deletes.
 const RELEASES_PER_COMMAND_MAX: u64 = 10_000;
@@ -28,7 +28,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::ReleasesRecorded) -> Re
     if command.sequence > cluster.releases_recorded {
         // The cluster repeats the sequence number in every heartbeat until all releases up to it are deleted.
         let most = cluster.releases_recorded.saturating_add(RELEASES_PER_COMMAND_MAX);
-        releases_recorded(at.tables, cluster.number, command.sequence.min(most))?;
+        acknowledge_releases(at.tables, cluster.number, command.sequence.min(most))?;
     }
     Ok(log::Done {})
 }

@@ -12,7 +12,7 @@ use crate::store::{bucket, grant, revocation, user};
 
 pub(super) fn apply(at: ApplyContext<'_>, caller: Caller, name: &str) -> Result<(), ApplyError> {
     check(caller, Action::Administer("remove users"))?;
-    let user = user::named(at.tables, name)?.id;
+    let user = user::require_by_name(at.tables, name)?.id;
     // Callers cannot remove themselves, which also ensures that an enabled administrator remains.
     if user == caller.id {
         let refusal = Refusal::invalid(ErrorCode::Invalid, "you cannot remove your own account");

@@ -9,7 +9,7 @@ use proto::names_log::v1 as log;
 use proto::rights::Rights;
 
 use super::editor::Editor;
-use super::{ApplyContext, ApplyError, caller, check_entries, path};
+use super::{ApplyContext, ApplyError, caller, check_entries, parse_path};
 use crate::core::refusal::Refusal;
 use crate::store::access;
 use crate::store::bucket::Bucket;
@@ -21,7 +21,7 @@ use crate::store::tree::{self, PathLookup};
 
 pub(super) fn apply(at: ApplyContext<'_>, command: &log::Rename) -> Result<log::Done, ApplyError> {
     let caller = caller(at, command.caller)?;
-    let (from, to) = (path(&command.from)?, path(&command.to)?);
+    let (from, to) = (parse_path(&command.from)?, parse_path(&command.to)?);
     // Both paths are checked before the reply reveals anything about either (P9).
     let bucket = access::authorize(at.tables, caller, &from, Rights::READ.union(Rights::DELETE))?.bucket;
     let target = access::authorize(at.tables, caller, &to, Rights::WRITE)?.bucket;
@@ -43,7 +43,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::Rename) -> Result<log::
     check_entries(at, bucket.owner, destination.parents.len())?;
     let editor = Editor::new(at, bucket, caller.id, command.wall_millis, command.trash_keep_millis)?;
     match moved {
-        Moved::Directory(id) => {
+        MovedEntry::Directory(id) => {
             subtree_totals::check_move(at.tables, id, &to)??;
             if editor.settings.object_lock.is_some() && subtree_totals::of(at.tables, id)?.files > 0 {
                 let message = format!("{from} cannot be moved as a whole, because its bucket has object lock");
@@ -54,36 +54,41 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::Rename) -> Result<log::
             let parent = destination.make_parents(at.tables, &editor.bucket, command.wall_millis)?;
             tree::move_directory(at.tables, id, parent, &destination.name)?;
         }
-        Moved::File(version) => {
+        MovedEntry::File(version) => {
             restrictions::of(at.tables, editor.bucket.id)?.check_name(&to)?;
             let source = Slot::of_path(at.tables, &from, source)?.ok_or_else(|| Refusal::no_path(&from))?;
             editor.check_movable(&source, version)?;
             let parent = editor.vacate(&destination)?;
             tree::unlink(at.tables, source.above, &source.name)?;
             destination.link(at.tables, parent, version)?;
-            editor.end_history(&source)?;
+            editor.mark_deleted(&source)?;
         }
     }
     Ok(log::Done {})
 }
 
 #[derive(Clone, Copy)]
-enum Moved {
+enum MovedEntry {
     File(VersionId),
     Directory(DirectoryId),
 }
 
-fn check_source(bucket: &Bucket, from: &RemotePath, to: &RemotePath, source: &PathLookup) -> Result<Moved, Refusal> {
+fn check_source(
+    bucket: &Bucket,
+    from: &RemotePath,
+    to: &RemotePath,
+    source: &PathLookup,
+) -> Result<MovedEntry, Refusal> {
     match source {
         PathLookup::Nothing { .. } | PathLookup::BelowFile(_) => Err(Refusal::no_path(from)),
-        PathLookup::File { version, .. } => Ok(Moved::File(*version)),
+        PathLookup::File { version, .. } => Ok(MovedEntry::File(*version)),
         PathLookup::Directory(id) if *id == bucket.directory => {
             Err(Refusal::invalid(ErrorCode::Bucket, format!("{from} is a bucket, which cannot be moved")))
         }
         PathLookup::Directory(_) if from.contains(to) => {
             Err(Refusal::invalid(ErrorCode::IntoItself, format!("{from} cannot be moved into itself")))
         }
-        PathLookup::Directory(id) => Ok(Moved::Directory(*id)),
+        PathLookup::Directory(id) => Ok(MovedEntry::Directory(*id)),
     }
 }
 
@@ -91,15 +96,15 @@ fn check_destination(
     at: ApplyContext<'_>,
     bucket: &Bucket,
     to: &RemotePath,
-    moved: Moved,
+    moved: MovedEntry,
     replace: bool,
 ) -> Result<Slot, ApplyError> {
     let exists = || Refusal::new(Kind::Conflict, ErrorCode::Exists, format!("{to} exists already"));
     let refusal = match (tree::lookup(at.tables, bucket, to)?, moved) {
         (PathLookup::BelowFile(file), _) => Refusal::not_a_directory(&file),
         (PathLookup::File { .. }, _) if !replace => exists().hint("set `replace` to overwrite it"),
-        (PathLookup::File { .. }, Moved::Directory(_)) => Refusal::not_a_directory(to.as_str()),
-        (PathLookup::Directory(_), Moved::File(_)) if replace => Refusal::is_a_directory(to.as_str()),
+        (PathLookup::File { .. }, MovedEntry::Directory(_)) => Refusal::not_a_directory(to.as_str()),
+        (PathLookup::Directory(_), MovedEntry::File(_)) if replace => Refusal::is_a_directory(to.as_str()),
         (found, _) => return Ok(Slot::of_path(at.tables, to, found)?.ok_or_else(exists)?),
     };
     Err(refusal.into())

@@ -10,7 +10,7 @@ use service::row::TableRow;
 
 use super::{ApplyContext, ApplyError};
 use crate::core::refusal::Refusal;
-use crate::store::replication::backlog::{self, Need, Task};
+use crate::store::replication::backlog::{self, Task, TaskKind};
 use crate::store::replication::held::{self, HeldUpload};
 use crate::store::replication::location::{self, Location};
 use crate::store::replication::policy;
@@ -31,7 +31,11 @@ pub(super) enum Progress {
 
 /// Whether the publication must wait for copies. If so, adds the upload to the backlog.
 /// Errors: the copies cannot be made.
-pub(super) fn hold(at: ApplyContext<'_>, session: &UploadSession, upload: HeldUpload) -> Result<bool, ApplyError> {
+pub(super) fn hold_for_copies(
+    at: ApplyContext<'_>,
+    session: &UploadSession,
+    upload: HeldUpload,
+) -> Result<bool, ApplyError> {
     let policy = policy::of(at.tables, upload.bucket)?;
     let earlier = held::find(at.tables, session.id)?;
     // Compare the bucket ids, because the bucket may have been deleted and recreated since the upload was first held.
@@ -39,7 +43,7 @@ pub(super) fn hold(at: ApplyContext<'_>, session: &UploadSession, upload: HeldUp
     if earlier.is_some() && !is_held {
         held::discard(at.tables, session.id)?;
     }
-    if !policy.holds_uploads() {
+    if !policy.waits_for_copies() {
         return Ok(false);
     }
     if !is_held {
@@ -49,7 +53,7 @@ pub(super) fn hold(at: ApplyContext<'_>, session: &UploadSession, upload: HeldUp
     }
     let reconciler = Reconciler::new(at.tables, at.now)?;
     let why = match reconciler.reconcile(upload.id)? {
-        None | Some(Task { need: Need::Release, .. }) => return Ok(false),
+        None | Some(Task { need: TaskKind::Release, .. }) => return Ok(false),
         Some(task) if !reconciler.accepts_copies(task.target) => "too few clusters accept files",
         Some(task) if task.failures >= FAILURES_MAX => "the copy to another cluster failed repeatedly",
         Some(_) => return Ok(true),
@@ -59,7 +63,11 @@ pub(super) fn hold(at: ApplyContext<'_>, session: &UploadSession, upload: HeldUp
 }
 
 /// Records the copies that `version` has or needs, now that `upload` has stored it in a cluster.
-pub(super) fn published(at: ApplyContext<'_>, upload: UploadId, version: VersionId) -> Result<Progress, ApplyError> {
+pub(super) fn record_copies(
+    at: ApplyContext<'_>,
+    upload: UploadId,
+    version: VersionId,
+) -> Result<Progress, ApplyError> {
     if at.level >= SIXTH {
         held::publish(at.tables, upload, version)?;
         Reconciler::new(at.tables, at.now)?.reconcile(version)?;

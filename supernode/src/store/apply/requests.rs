@@ -8,11 +8,11 @@ use proto::names_log::v1 as log;
 use rusqlite::Connection;
 use service::row::{self, Encoded, TableRow, amount, sql, unreadable};
 
-use super::{ApplyContext, ApplyError, Reply, key, reply};
+use super::{ApplyContext, ApplyError, Reply, parse_key, reply};
 use crate::core::dedupe;
 use crate::core::refusal::Refusal;
 use crate::store::counter;
-use crate::store::user::{self, Change};
+use crate::store::user::{self, UsageDelta};
 
 service::row! {
     /// A request with its stored reply.
@@ -40,7 +40,7 @@ pub(super) fn apply_once(
     asked: log::Dedupe,
     work: impl FnOnce() -> Result<Reply, ApplyError>,
 ) -> rusqlite::Result<log::Reply> {
-    match kept_reply(at.tables, &asked) {
+    match stored_reply(at.tables, &asked) {
         Ok(None) => {}
         Ok(Some(kept)) => return Ok(kept),
         Err(error) => return reply(Err(error)),
@@ -53,14 +53,14 @@ pub(super) fn apply_once(
     }
     let request = Request {
         user,
-        key: key(&asked.key).map_err(unreadable)?,
+        key: parse_key(&asked.key).map_err(unreadable)?,
         command_digest: asked.command_digest.to_vec(),
         reply: Encoded(reply(work())?),
         latest: born.max(at.now),
     };
     request.insert(at.tables)?;
     let replies = amount(REPLY_ROW_BYTES + request.reply.0.encoded_len() as u64)?;
-    user::change(at.tables, user, Change { replies, ..Change::default() })?;
+    user::adjust_usage(at.tables, user, UsageDelta { replies, ..UsageDelta::default() })?;
     forget_excess(at.tables, user)?;
     Ok(request.reply.0)
 }
@@ -75,7 +75,7 @@ fn forget_excess(tables: &Connection, user: UserId) -> rusqlite::Result<()> {
              RETURNING latest_millis, length(reply)",
             [sql(user)],
         )?;
-        user::change(tables, user, deleted(bytes)?)?;
+        user::adjust_usage(tables, user, deletion_change(bytes)?)?;
         row::execute(
             tables,
             "UPDATE users SET keys_refused_before_millis = max(keys_refused_before_millis, ?2 + 1) WHERE user_id = ?1",
@@ -86,8 +86,8 @@ fn forget_excess(tables: &Connection, user: UserId) -> rusqlite::Result<()> {
 }
 
 /// The change of a user's totals when a reply of `bytes` is deleted.
-fn deleted(bytes: u64) -> rusqlite::Result<Change> {
-    Ok(Change { replies: -amount(REPLY_ROW_BYTES + bytes)?, ..Change::default() })
+fn deletion_change(bytes: u64) -> rusqlite::Result<UsageDelta> {
+    Ok(UsageDelta { replies: -amount(REPLY_ROW_BYTES + bytes)?, ..UsageDelta::default() })
 }
 
 /// Keys created before this time are refused.
@@ -97,8 +97,8 @@ pub(crate) fn keys_refused_before(tables: &Connection) -> rusqlite::Result<Clust
 
 /// Returns the stored reply to this request, if there is one.
 /// Errors: the key is invalid, or was used for another request.
-pub(crate) fn kept_reply(tables: &Connection, asked: &log::Dedupe) -> Result<Option<log::Reply>, ApplyError> {
-    match find(tables, UserId::new(asked.user_id), key(&asked.key)?)? {
+pub(crate) fn stored_reply(tables: &Connection, asked: &log::Dedupe) -> Result<Option<log::Reply>, ApplyError> {
+    match find(tables, UserId::new(asked.user_id), parse_key(&asked.key)?)? {
         Some(known) if known.command_digest != asked.command_digest.as_ref() => Err(Refusal::key_reused().into()),
         known => Ok(known.map(|known| known.reply.0)),
     }
@@ -124,13 +124,13 @@ pub(super) fn forget(tables: &Connection, refused_before: ClusterTime, limit: u3
         (sql(refused_before), limit),
     )?;
     for (user, bytes) in &forgotten {
-        user::change(tables, *user, deleted(*bytes)?)?;
+        user::adjust_usage(tables, *user, deletion_change(*bytes)?)?;
     }
     Ok(forgotten.len())
 }
 
 /// Whether any stored reply has a key created before `refused_before`, and so could be deleted.
-pub(crate) fn replies_before(tables: &Connection, refused_before: ClusterTime) -> rusqlite::Result<bool> {
+pub(crate) fn has_replies_before(tables: &Connection, refused_before: ClusterTime) -> rusqlite::Result<bool> {
     let query = "SELECT EXISTS (SELECT 1 FROM requests WHERE latest_millis < ?1)";
     row::one(tables, query, [sql(refused_before)])
 }

@@ -9,7 +9,7 @@ use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use proto::rights::Rights;
 
-use super::{ApplyContext, ApplyError, caller, check_entries, path};
+use super::{ApplyContext, ApplyError, caller, check_entries, parse_path};
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
 use crate::store::access;
@@ -26,15 +26,15 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::RestoreTrash) -> Result
     let part = match command.part.is_empty() {
         true => None,
         false => {
-            let from = path(from)?;
+            let from = parse_path(from)?;
             Some(trash_part::find(at.tables, &item, &from)?.ok_or_else(|| Refusal::no_path(&from))?)
         }
     };
-    let to = path(if command.to.is_empty() { from } else { &command.to })?;
+    let to = parse_path(if command.to.is_empty() { from } else { &command.to })?;
     let bucket = access::authorize(at.tables, caller, &to, Rights::WRITE)?.bucket;
     if to.as_str() != from {
         // Restoring to another path needs the same rights as a move.
-        access::authorize(at.tables, caller, &path(from)?, Rights::READ.union(Rights::DELETE))?;
+        access::authorize(at.tables, caller, &parse_path(from)?, Rights::READ.union(Rights::DELETE))?;
     }
     if bucket.id != item.bucket {
         kv_store::require_file_bucket(at.tables, &bucket)?;
@@ -49,7 +49,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::RestoreTrash) -> Result
     let (above, mut missing) = match tree::lookup(at.tables, &bucket, &to)? {
         PathLookup::Nothing { above, missing } => (above, missing),
         PathLookup::BelowFile(file) => return Err(Refusal::not_a_directory(&file).into()),
-        PathLookup::File { .. } => return Err(exists(&to)),
+        PathLookup::File { .. } => return Err(already_exists(&to)),
         PathLookup::Directory(existing) => {
             let above = tree::parent_of(at.tables, existing)?;
             merge(at, content, existing, &to)?;
@@ -58,7 +58,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::RestoreTrash) -> Result
     };
     let name = missing.pop().unwrap_or_default();
     check_entries(at, bucket.owner, missing.len())?;
-    let parent = tree::make(at.tables, bucket.id, above, &missing, command.wall_millis)?;
+    let parent = tree::create_directories(at.tables, bucket.id, above, &missing, command.wall_millis)?;
     match content {
         Content::Version(id) => {
             match &part {
@@ -82,13 +82,13 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::RestoreTrash) -> Result
 fn visible_item(at: ApplyContext<'_>, caller: Caller, command: &log::RestoreTrash) -> Result<trash::Item, ApplyError> {
     let missing = || Refusal::no_trash(command.trash_id);
     let item = trash::restorable(at.tables, command.trash_id, at.now)?.ok_or_else(missing)?;
-    let wanted = match path(&command.part) {
+    let wanted = match parse_path(&command.part) {
         Ok(part) if trash_part::find(at.tables, &item, &part)?.is_some() => part,
         _ => item.original_path()?,
     };
     match access::rights(at.tables, caller, &wanted)?.contains(Rights::LIST) {
         true => Ok(item),
-        false => Err(missing().denial(wanted.as_str()).into()),
+        false => Err(missing().mark_denied(wanted.as_str()).into()),
     }
 }
 
@@ -101,11 +101,11 @@ fn merge(at: ApplyContext<'_>, content: Content, existing: DirectoryId, to: &Rem
         {
             Ok(Merge::plan(at.tables, id, existing, to)??.run(at.tables)?)
         }
-        Content::Directory(_) | Content::Version(_) => Err(exists(to)),
+        Content::Directory(_) | Content::Version(_) => Err(already_exists(to)),
     }
 }
 
-fn exists(path: &RemotePath) -> ApplyError {
+fn already_exists(path: &RemotePath) -> ApplyError {
     let refusal = Refusal::new(Kind::Conflict, ErrorCode::Exists, format!("{path} exists already"));
     refusal.hint("restore it under another path").into()
 }

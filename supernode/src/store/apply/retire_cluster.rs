@@ -36,9 +36,9 @@ pub(super) fn clear(at: ApplyContext<'_>, command: &log::SettleRetired) -> Resul
     let mut left = limit;
     for retired in cluster::all(at.tables)?.into_iter().filter(|cluster| cluster.retired) {
         let recorded = retired.releases_recorded;
-        let releases = cluster::releases_waiting(at.tables, retired.number, recorded, left)?;
+        let releases = cluster::pending_releases(at.tables, retired.number, recorded, left)?;
         if let Some((last, _)) = releases.last() {
-            cluster::releases_recorded(at.tables, retired.number, *last)?;
+            cluster::acknowledge_releases(at.tables, retired.number, *last)?;
         }
         left = left.saturating_sub(u32::try_from(releases.len()).unwrap_or(u32::MAX));
         let ended = session::ended_unrecorded(at.tables, retired.number, left)?;

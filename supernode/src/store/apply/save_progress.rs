@@ -29,7 +29,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::SaveProgress) -> Result
     if session.state != State::Open {
         return Err(Refusal::new(Kind::Conflict, ErrorCode::UploadEnded, format!("upload {upload} has ended")).into());
     }
-    let stored = progress::of(at.tables, upload)?.map(|progress| progress.offset);
+    let stored = progress::of_upload(at.tables, upload)?.map(|progress| progress.offset);
     progress::check_offset(stored.unwrap_or(0), command.from_offset)?;
     if progress::used_bytes(at.tables, user)? >= USER_BYTES_MAX {
         let refusal = Refusal::new(Kind::Full, ErrorCode::TooManyUploads, "you have too many resumable uploads");

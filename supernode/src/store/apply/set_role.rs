@@ -5,7 +5,7 @@ use common::ids::UserId;
 use proto::names_log::v1 as log;
 use service::row::{self, sql};
 
-use super::set_user_enabled::check_others_administer;
+use super::set_user_enabled::check_not_last_admin;
 use super::{ApplyContext, ApplyError, caller};
 use crate::core::permission::{Action, check};
 use crate::core::refusal::Refusal;
@@ -20,7 +20,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::SetRole) -> Result<log:
         return Ok(log::Done {});
     }
     if !command.admin {
-        check_others_administer(at, &target)?;
+        check_not_last_admin(at, &target)?;
         revocation::end_all(at.tables, target.id)?;
     }
     row::execute(at.tables, "UPDATE users SET admin = ?2 WHERE user_id = ?1", (sql(target.id), command.admin))?;

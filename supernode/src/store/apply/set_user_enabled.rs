@@ -21,7 +21,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::SetUserEnabled) -> Resu
         return Ok(log::Done {});
     }
     if !command.enabled {
-        check_others_administer(at, &target)?;
+        check_not_last_admin(at, &target)?;
     }
     row::execute(at.tables, "UPDATE users SET enabled = ?2 WHERE user_id = ?1", (sql(target.id), command.enabled))?;
     revocation::end_all(at.tables, target.id)?;
@@ -29,7 +29,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::SetUserEnabled) -> Resu
 }
 
 /// Refuses to disable or demote the last enabled administrator.
-pub(super) fn check_others_administer(at: ApplyContext<'_>, target: &User) -> Result<(), ApplyError> {
+pub(super) fn check_not_last_admin(at: ApplyContext<'_>, target: &User) -> Result<(), ApplyError> {
     if !target.admin || !target.enabled || enabled_administrators(at)? > 1 {
         return Ok(());
     }

@@ -61,7 +61,7 @@ fn check_terms(command: &log::CreateShare) -> Result<(), Refusal> {
 /// Returns the rights of the new link, if the caller has them. A link to a file does not get the `list` right, so that
 /// it does not expose a directory that later takes the file's place.
 fn authorize(at: ApplyContext<'_>, caller: Caller, command: &log::CreateShare) -> Result<Rights, ApplyError> {
-    let path = fields::path(&command.path)?;
+    let path = fields::parse_path(&command.path)?;
     if path.is_root() {
         return Err(Refusal::invalid(ErrorCode::Path, "/ cannot be shared: name a bucket, directory or file").into());
     }
@@ -81,7 +81,7 @@ fn authorize(at: ApplyContext<'_>, caller: Caller, command: &log::CreateShare) -
 
 fn lifetime_millis_max(at: ApplyContext<'_>, caller: Caller) -> Result<u64, ApplyError> {
     let Some(id) = caller.key else { return Ok(u64::MAX) };
-    if share::of_login(at.tables, id.login())?.is_some() {
+    if share::by_login(at.tables, id.login())?.is_some() {
         return Err(Refusal::new(Kind::Denied, ErrorCode::Denied, "a share link cannot create other links").into());
     }
     Ok(access_key::by_id(at.tables, id)?.and_then(|key| key.millis_left(at.now)).unwrap_or(u64::MAX))
@@ -103,16 +103,16 @@ fn keys_to_purge(at: ApplyContext<'_>, user: UserId) -> Result<Vec<AccessKeyId>,
 }
 
 pub(super) fn revoke(at: ApplyContext<'_>, caller: Caller, id: u64) -> Result<(), ApplyError> {
-    let share = share::of_login(at.tables, id)?.ok_or_else(Refusal::no_share)?;
+    let share = share::by_login(at.tables, id)?.ok_or_else(Refusal::no_share)?;
     if !caller.manages_share(share.key.user, share.row.parent) {
-        return Err(Refusal::no_share().denial(&share.key.path).into());
+        return Err(Refusal::no_share().mark_denied(&share.key.path).into());
     }
     Ok(access_keys::revoke_share_key(at, &share.key)?)
 }
 
 /// Counts a download through a link. The proposer has already verified the link's secret.
 pub(super) fn count_download(at: ApplyContext<'_>, id: u64) -> Result<(), ApplyError> {
-    let share = share::of_login(at.tables, id)?.ok_or_else(Refusal::no_share)?;
+    let share = share::by_login(at.tables, id)?.ok_or_else(Refusal::no_share)?;
     share.check_usable(at.tables, &share.creator(at.tables)?, at.now)?;
     Ok(row::execute(at.tables, "UPDATE shares SET downloads = downloads + 1 WHERE key_id = ?1", [sql(id)])?)
 }

@@ -46,7 +46,7 @@ pub(crate) fn authorize(
 }
 
 /// Checks that `caller` has one of the rights `wanted` somewhere in `bucket`.
-pub(crate) fn enter_bucket(
+pub(crate) fn authorize_in_bucket(
     tables: &Connection,
     caller: Caller,
     bucket: &str,
@@ -67,7 +67,7 @@ pub(crate) fn may_create_buckets(tables: &Connection, caller: Caller) -> rusqlit
 
 /// Checks that `caller` may change the settings of `bucket`. S3 clients expect an ordinary access key to allow this, so
 /// a key for `/` with every right except `manage` is accepted too. The key's user still needs `manage`.
-pub(crate) fn manage_bucket(tables: &Connection, caller: Caller, bucket: &str) -> Result<Permit, ApplyError> {
+pub(crate) fn authorize_manage(tables: &Connection, caller: Caller, bucket: &str) -> Result<Permit, ApplyError> {
     let is_full = has_at_root(tables, caller, Rights::ALL.without(Rights::MANAGE))?;
     let caller = if is_full { Caller { key: None, ..caller } } else { caller };
     authorize(tables, caller, &bucket_path(bucket)?, Rights::MANAGE)
@@ -79,7 +79,7 @@ fn has_at_root(tables: &Connection, caller: Caller, wanted: Rights) -> rusqlite:
 }
 
 pub(crate) fn denied(path: &RemotePath) -> Refusal {
-    Refusal::new(Kind::Denied, ErrorCode::Denied, format!("access to {path} is denied")).denial(path.as_str())
+    Refusal::new(Kind::Denied, ErrorCode::Denied, format!("access to {path} is denied")).mark_denied(path.as_str())
 }
 
 fn refusal(tables: &Connection, caller: Caller, path: &RemotePath) -> rusqlite::Result<Refusal> {

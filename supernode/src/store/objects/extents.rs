@@ -72,7 +72,7 @@ pub(crate) fn release(tables: &Connection, version: VersionId) -> rusqlite::Resu
         if !is_shared(tables, blob)? && row::first::<VersionId>(tables, statement, [sql(blob)])?.is_some() {
             let row = version::referenced(tables, blob)?;
             bucket::charge(tables, row.bucket, amount(row.size_bytes)?, 0)?;
-            trash::release_soon(tables, row.bucket, blob)?;
+            trash::schedule_release(tables, row.bucket, blob)?;
         }
     }
     Ok(())

@@ -31,14 +31,14 @@ service::row! {
 
 /// One of the versions of a key.
 #[derive(Clone, Debug)]
-pub(crate) enum Selected {
+pub(crate) enum SelectedVersion {
     Current(Version),
     Earlier(Record, Version),
     Marker(Record),
 }
 
-impl Selected {
-    pub(crate) fn of(tables: &Connection, record: Record) -> rusqlite::Result<Self> {
+impl SelectedVersion {
+    pub(crate) fn from_record(tables: &Connection, record: Record) -> rusqlite::Result<Self> {
         match record.marker {
             true => Ok(Self::Marker(record)),
             false => version::referenced(tables, record.version).map(|row| Self::Earlier(record, row)),
@@ -61,17 +61,17 @@ pub(crate) fn select(
     bucket: BucketId,
     slot: &Slot,
     wanted: Option<u64>,
-) -> rusqlite::Result<Option<Selected>> {
+) -> rusqlite::Result<Option<SelectedVersion>> {
     if let Some(current) = slot.current.map(|id| version::referenced(tables, id)).transpose()?
         && wanted.is_none_or(|id| id == current.id.get() || (id == NULL_VERSION && !current.is_versioned()))
     {
-        return Ok(Some(Selected::Current(current)));
+        return Ok(Some(SelectedVersion::Current(current)));
     }
     let record = match wanted {
         None => newest(tables, bucket, &slot.key)?.filter(|record| record.marker),
         Some(id) => find(tables, bucket, &slot.key, id)?,
     };
-    record.map(|record| Selected::of(tables, record)).transpose()
+    record.map(|record| SelectedVersion::from_record(tables, record)).transpose()
 }
 
 /// The row of `key` with the version `id`, which may be [`NULL_VERSION`].

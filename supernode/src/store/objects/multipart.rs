@@ -58,7 +58,7 @@ impl Multipart {
 
     pub(crate) fn discard_part(&self, tables: &Connection, blob: VersionId) -> rusqlite::Result<()> {
         version::transition(tables, blob, VersionEvent::Trash, 0)?;
-        trash::release_soon(tables, self.bucket, blob)
+        trash::schedule_release(tables, self.bucket, blob)
     }
 
     /// Deletes the upload and returns its parts, which the caller must keep or discard.
@@ -91,7 +91,7 @@ pub(crate) fn next(tables: &Connection, bucket: BucketId, key: &str, id: u64) ->
 }
 
 /// The upload that has been idle longest, if it has received no part since `since`.
-pub(crate) fn idle(tables: &Connection, since: ClusterTime) -> rusqlite::Result<Option<Multipart>> {
+pub(crate) fn longest_idle(tables: &Connection, since: ClusterTime) -> rusqlite::Result<Option<Multipart>> {
     let query = "SELECT * FROM multiparts WHERE touched_millis < ?1 ORDER BY touched_millis LIMIT 1";
     row::first(tables, query, [sql(since)])
 }

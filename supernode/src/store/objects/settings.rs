@@ -19,7 +19,7 @@ service::row! {
 }
 
 /// Reads only the settings, which are small.
-pub(crate) fn of(tables: &Connection, bucket: BucketId) -> rusqlite::Result<BucketSettings> {
+pub(crate) fn of_bucket(tables: &Connection, bucket: BucketId) -> rusqlite::Result<BucketSettings> {
     if !has_objects(tables)? {
         return Ok(BucketSettings::default());
     }

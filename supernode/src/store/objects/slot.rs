@@ -51,7 +51,7 @@ impl Slot {
             PathLookup::Directory(_) | PathLookup::BelowFile(_) => return Ok(None),
         };
         let (directory_path, name) = path.as_str().rsplit_once('/').unwrap_or_default();
-        let rest = if current.is_some() && has_objects(tables)? { rest_of(tables, above, name)? } else { None };
+        let rest = if current.is_some() && has_objects(tables)? { key_of_alias(tables, above, name)? } else { None };
         let mut key: Vec<&str> = directory_path.split('/').skip(2).collect();
         key.push(rest.as_deref().unwrap_or(name));
         let (key, name, directory_path) = (key.join("/"), name.to_owned(), directory_path.to_owned());
@@ -108,12 +108,12 @@ impl Slot {
         wall_millis: u64,
     ) -> rusqlite::Result<DirectoryId> {
         if let Some((version, name)) = self.blocker.zip(self.parents.first()) {
-            let rest = rest_of(tables, self.above, name)?.unwrap_or_else(|| name.clone());
+            let rest = key_of_alias(tables, self.above, name)?.unwrap_or_else(|| name.clone());
             let new_name = free_name(tables, self.above, &rest)?;
             tree::unlink(tables, self.above, name)?;
             link(tables, self.above, &new_name, &rest, version)?;
         }
-        tree::make(tables, bucket.id, self.above, &self.parents, wall_millis)
+        tree::create_directories(tables, bucket.id, self.above, &self.parents, wall_millis)
     }
 
     /// Creates the file in `directory`, which [`Slot::make_parents`] has returned. The name must be unused.
@@ -143,7 +143,7 @@ fn link(tables: &Connection, directory: DirectoryId, name: &str, rest: &str, id:
 /// The name and the version of the file whose key within `directory` is `rest`.
 fn find(tables: &Connection, directory: DirectoryId, rest: &str) -> rusqlite::Result<Option<(String, VersionId)>> {
     if let Some(version) = tree::file(tables, directory, rest)?
-        && rest_of(tables, directory, rest)?.is_none()
+        && key_of_alias(tables, directory, rest)?.is_none()
     {
         return Ok(Some((rest.to_owned(), version)));
     }
@@ -152,7 +152,7 @@ fn find(tables: &Connection, directory: DirectoryId, rest: &str) -> rusqlite::Re
     row::first(tables, query, (sql(directory), rest))
 }
 
-fn rest_of(tables: &Connection, directory: DirectoryId, name: &str) -> rusqlite::Result<Option<String>> {
+fn key_of_alias(tables: &Connection, directory: DirectoryId, name: &str) -> rusqlite::Result<Option<String>> {
     row::first(tables, "SELECT rest FROM aliases WHERE directory_id = ?1 AND name = ?2", (sql(directory), name))
 }
 

@@ -167,7 +167,7 @@ pub(crate) fn stat(connection: &Connection, caller: Caller, path: &RemotePath) -
         return Ok(Entry::of_root());
     }
     let (bucket, rules) = access::rules(connection, caller, path)?;
-    let (sees_entry, text) = (rules.reveal_entry(caller), path.as_str().to_owned());
+    let (sees_entry, text) = (rules.may_see_entry(caller), path.as_str().to_owned());
     if !sees_entry && !access::has_any_below(connection, caller, path, Rights::LIST)? {
         check(caller, Action::Path { path, rules, needs: Rights::LIST })?;
     }

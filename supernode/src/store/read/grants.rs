@@ -32,13 +32,13 @@ pub(crate) fn list(
     let held = grant::held_below(tables, caller.id, &base, Rights::ALL, LISTING_GRANTS_MAX + 1)?;
     access::check_listing_size(path, held.len())?;
     let scope = grant::prefix_of(&access::key_scope(tables, caller)?.0);
-    found.extend(held.into_iter().filter(|grant| grant.prefix.starts_with(&scope) && order(grant) > after));
-    found.sort_by(|one, other| order(one).cmp(&order(other)));
-    found.dedup_by(|one, other| order(one) == order(other));
+    found.extend(held.into_iter().filter(|grant| grant.prefix.starts_with(&scope) && sort_key(grant) > after));
+    found.sort_by(|one, other| sort_key(one).cmp(&sort_key(other)));
+    found.dedup_by(|one, other| sort_key(one) == sort_key(other));
     found.truncate(limit);
     Ok(found)
 }
 
-fn order(grant: &Grant) -> (&str, UserId) {
+fn sort_key(grant: &Grant) -> (&str, UserId) {
     (&grant.prefix, grant.grantee)
 }

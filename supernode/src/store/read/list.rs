@@ -58,7 +58,7 @@ impl Page {
     }
 
     /// Sets where the next page begins. `position` is `None` on the last page.
-    pub(super) fn continued_after(self, position: Option<&str>) -> Self {
+    pub(super) fn with_next_position(self, position: Option<&str>) -> Self {
         Self { token: position.map(page::token).unwrap_or_default(), ..self }
     }
 }
@@ -99,7 +99,7 @@ pub(super) fn listable(
 pub(crate) fn recursive(connection: &Connection, caller: Caller, asked: &Listing<'_>) -> Result<Page, ApplyError> {
     let mut page = Page::default();
     let position = walk_into(&mut page, connection, &start(connection, caller, asked.path)?, asked, |_| true)?;
-    Ok(page.continued_after(position.as_deref()))
+    Ok(page.with_next_position(position.as_deref()))
 }
 
 /// Walks from `start` and adds the files that `matches` accepts to `page`. `matches` sees paths relative to `start`.

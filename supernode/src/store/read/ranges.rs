@@ -72,7 +72,7 @@ impl<'a> RangeWalk<'a> {
         let mut partly_visible = HashSet::new();
         for NameRange { directory, first, last } in ranges {
             if !partly_visible.contains(&directory)
-                && let Some(base) = paths.of(directory)?
+                && let Some(base) = paths.path_of(directory)?
             {
                 // In a partly visible directory, read only the visible names instead of the directory's ranges.
                 let names = scope.start.visible.file_names_in(&base);
@@ -155,7 +155,7 @@ struct DirectoryPaths<'a> {
 impl DirectoryPaths<'_> {
     /// The path of `directory` within the scope, with a trailing slash; `None` if it is outside the scope, in the
     /// trash, or deleted.
-    fn of(&mut self, directory: DirectoryId) -> rusqlite::Result<Option<Rc<str>>> {
+    fn path_of(&mut self, directory: DirectoryId) -> rusqlite::Result<Option<Rc<str>>> {
         if let Some(known) = self.known.get(&directory) {
             return Ok(known.clone());
         }
@@ -164,7 +164,7 @@ impl DirectoryPaths<'_> {
         let Some((_, parent, name)) = found.filter(|(bucket, ..)| self.scope.buckets.contains(bucket)) else {
             return Ok(None);
         };
-        let path: Option<Rc<str>> = self.of(parent)?.map(|above| format!("{above}{name}/").into());
+        let path: Option<Rc<str>> = self.path_of(parent)?.map(|above| format!("{above}{name}/").into());
         self.bytes += PATH_OVERHEAD_BYTES + path.as_deref().map_or(0, str::len);
         self.known.insert(directory, path.clone());
         Ok(path)

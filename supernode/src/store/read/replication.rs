@@ -5,8 +5,8 @@ use rusqlite::Connection;
 
 use crate::store::cluster::{self, Cluster};
 use crate::store::counter;
-use crate::store::replication::backlog::{self, Need, Total};
-use crate::store::replication::condition::{self, Condition};
+use crate::store::replication::backlog::{self, TaskKind, Total};
+use crate::store::replication::condition::{self, ClusterCondition};
 use crate::store::replication::location::Location;
 use crate::store::replication::{policy, scan};
 use crate::store::schema::has_replication;
@@ -36,7 +36,7 @@ pub(crate) fn sources(tables: &Connection, mut locations: Vec<Location>) -> rusq
 
 #[derive(Clone, Debug)]
 pub(crate) struct Overview {
-    pub(crate) clusters: Vec<Condition>,
+    pub(crate) clusters: Vec<ClusterCondition>,
     pub(crate) totals: Vec<Total>,
     /// When the oldest pending copy was queued.
     pub(crate) oldest: Option<ClusterTime>,
@@ -67,19 +67,19 @@ impl Overview {
         self.replicated_buckets > 0
             || self.scanning
             || self.clusters.iter().any(|cluster| cluster.draining)
-            || self.totals.iter().any(|total| total.need != Need::Lost)
+            || self.totals.iter().any(|total| total.need != TaskKind::Lost)
     }
 
-    pub(crate) fn with_need(&self, need: Need) -> impl Iterator<Item = &Total> {
+    pub(crate) fn with_need(&self, need: TaskKind) -> impl Iterator<Item = &Total> {
         self.totals.iter().filter(move |total| total.need == need)
     }
 
-    pub(crate) fn files(&self, need: Need) -> u64 {
+    pub(crate) fn files(&self, need: TaskKind) -> u64 {
         self.with_need(need).map(|total| total.files).sum()
     }
 
     pub(crate) fn bytes_behind(&self) -> u64 {
-        self.with_need(Need::Copy).map(|total| total.bytes).sum()
+        self.with_need(TaskKind::Copy).map(|total| total.bytes).sum()
     }
 
     pub(crate) fn lag_millis(&self, now: ClusterTime) -> Option<u64> {

@@ -31,7 +31,7 @@ pub(crate) struct Resolved {
     pub(crate) version: VersionId,
     /// For a multipart version, the part that `holder` refers to.
     pub(crate) part: Option<Part>,
-    pub(crate) holder: Holder,
+    pub(crate) holder: ContentLocation,
     /// Whether the caller reads through a grant or an access key.
     pub(crate) delegated: bool,
     /// Whether the bucket records reads in the audit log.
@@ -48,7 +48,7 @@ pub(crate) struct Part {
 
 /// Where the content of a version is stored.
 #[derive(Clone, Debug)]
-pub(crate) enum Holder {
+pub(crate) enum ContentLocation {
     /// In these clusters, best first.
     Clusters(Vec<Source>),
     /// Inline in the names group. Holds the content.
@@ -131,8 +131,8 @@ pub(crate) fn locate(
     let part =
         extent.filter(|_| row.extent_count() > 1).map(|it| Part { blob, offset: it.start_bytes, size_bytes, digest });
     let holder = match cluster {
-        ClusterNumber::NONE => Holder::Names(content::of(connection, blob, size_bytes)?),
-        first => Holder::Clusters(sources(connection, location::of(connection, blob, first)?)?),
+        ClusterNumber::NONE => ContentLocation::Names(content::read_checked(connection, blob, size_bytes)?),
+        first => ContentLocation::Clusters(sources(connection, location::of(connection, blob, first)?)?),
     };
     let entry = of_version(connection, path.as_str().to_owned(), row.id)?.ok_or_else(|| Refusal::no_path(path))?;
     let audited = bucket::details(connection, permit.bucket.id)?.is_some_and(|details| details.audit_reads);

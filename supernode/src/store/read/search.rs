@@ -59,7 +59,7 @@ pub(crate) fn search(
     let first = Listing { budget: asked.budget.at_most(FIRST_WALK_ROWS), ..*asked };
     let position = match walk_into(&mut page, connection, start, &first, |entry| filter.matches(entry))? {
         Some(position) if page.has_room(asked.limit) => position,
-        position => return Ok(page.continued_after(position.as_deref())),
+        position => return Ok(page.with_next_position(position.as_deref())),
     };
     let texts = filter.pattern.texts_in_name();
     if let Some(text) = texts.first()
@@ -74,11 +74,11 @@ pub(crate) fn search(
                 page.push(Entry { path: join(asked.path, &entry.path), ..entry });
             }
         }
-        return Ok(page.continued_after(walk.position()));
+        return Ok(page.with_next_position(walk.position()));
     }
     let rest = Listing { position: Some(&position), ..asked.clone() };
     let position = walk_into(&mut page, connection, start, &rest, |entry| filter.matches(entry))?;
-    Ok(page.continued_after(position.as_deref()))
+    Ok(page.with_next_position(position.as_deref()))
 }
 
 /// Returns the scope of a walk from `start`, or `None` if the scope has too many buckets for an indexed search.

@@ -14,7 +14,7 @@ use super::resolve::resolve;
 use super::search::{Filter, search};
 use super::totals::{Total, below, installation};
 use super::trash;
-use super::uploads::{forgettable, get};
+use super::uploads::{get, prunable};
 use super::walk::{Budget, Start, Step, Walk};
 use crate::core::page;
 use crate::core::permission::Caller;
@@ -98,10 +98,10 @@ fn recursive_listings_are_in_order_of_path() {
 }
 
 #[test]
-fn heavy_pages_end_early() {
+fn page_ends_early_at_byte_limit() {
     let mut bench = TestGroup::new();
     for number in 0..300 {
-        let mut opening = bench.opening("ada", &format!("/ada/{number:03}"));
+        let mut opening = bench.open_command("ada", &format!("/ada/{number:03}"));
         opening.metadata = vec![proto::names_log::v1::Metadata { key: "note".to_owned(), value: "x".repeat(8_000) }];
         let id = bench.open_with(opening).unwrap();
         bench.publish(id, 1);
@@ -193,7 +193,7 @@ fn directories_keep_metadata() {
 }
 
 #[test]
-fn only_visible_buckets_are_listed_searched_or_guessed() {
+fn hidden_buckets_cannot_be_listed_searched_or_inferred() {
     let bench = bench_with_files();
     assert_eq!(list_all(&bench, "ada", "/", "", flat, 1), ["/ada"]);
     assert_eq!(list_all(&bench, "root", "/", "", flat, 1), ["/ada", "/bob", "/root"]);
@@ -398,7 +398,7 @@ fn only_old_sessions_with_a_recorded_outcome_can_be_forgotten() {
     bench.put("ada", "/ada/c");
     let at = |bench: &TestGroup, later: u64| {
         let before = (bench.now + later).saturating_sub(WINDOW_MILLIS);
-        forgettable(&bench.tables, ClusterTime::from_millis(before), 10).unwrap()
+        prunable(&bench.tables, ClusterTime::from_millis(before), 10).unwrap()
     };
     assert!(at(&bench, WINDOW_MILLIS + 60_001).is_empty(), "no outcome is recorded yet");
     session::set_recorded(&bench.tables, aborted).unwrap();

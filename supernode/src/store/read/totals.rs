@@ -39,7 +39,7 @@ pub(crate) fn installation(connection: &Connection) -> rusqlite::Result<Total> {
 
 /// Counts of files and users for the metrics.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Census {
+pub(crate) struct UsageStats {
     pub(crate) total: Total,
     /// Bytes of inline files.
     pub(crate) inline_bytes: u64,
@@ -79,9 +79,9 @@ pub(crate) fn access_totals(connection: &Connection) -> rusqlite::Result<Option<
 }
 
 /// Counts all users and files, and open uploads up to [`UPLOADS_COUNTED_MAX`].
-pub(crate) fn census(connection: &Connection) -> rusqlite::Result<Census> {
+pub(crate) fn usage_stats(connection: &Connection) -> rusqlite::Result<UsageStats> {
     let near_quota = "SELECT count(*) FROM users WHERE quota_bytes > 0 AND used_bytes > quota_bytes / 10 * 9";
-    Ok(Census {
+    Ok(UsageStats {
         total: installation(connection)?,
         inline_bytes: counter::INLINE_BYTES.get(connection)?,
         uploads_open: open_count(connection, UPLOADS_COUNTED_MAX)?,

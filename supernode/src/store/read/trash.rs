@@ -87,7 +87,7 @@ pub(crate) fn list(
                 continue;
             };
         let listed = describe(connection, item, content, part)?;
-        page.items.push(ListedItem { merges: asked.parts && merges(connection, &listed, content)?, ..listed });
+        page.items.push(ListedItem { merges: asked.parts && would_merge(connection, &listed, content)?, ..listed });
     }
     if !full {
         page.next = None;
@@ -144,7 +144,7 @@ pub(crate) fn children(
     let mut listed = Vec::new();
     for child in trash_part::children(connection, directory, after, limit)? {
         let part = describe(connection, item.clone(), child.content, Some(format!("{path}/{}", child.name)))?;
-        listed.push(ListedItem { merges: merges(connection, &part, child.content)?, ..part });
+        listed.push(ListedItem { merges: would_merge(connection, &part, child.content)?, ..part });
     }
     Ok(listed)
 }
@@ -162,7 +162,7 @@ fn describe(
     Ok(ListedItem { item, part, merges: false, version, size_bytes })
 }
 
-fn merges(connection: &Connection, listed: &ListedItem, content: Content) -> rusqlite::Result<bool> {
+fn would_merge(connection: &Connection, listed: &ListedItem, content: Content) -> rusqlite::Result<bool> {
     let Content::Directory(original) = content else {
         return Ok(false);
     };

@@ -15,7 +15,7 @@ use crate::store::cluster::ClusterNumber;
 use crate::store::replication::{backlog, held};
 use crate::store::schema;
 use crate::store::session::{self, UploadSession};
-use crate::store::user::Holder;
+use crate::store::user::TokenHolder;
 
 /// How long the upload of a copy or a move may be idle. It is longer than the lease of a move.
 const INTERNAL_IDLE_MILLIS_MAX: u64 = 20_000;
@@ -34,7 +34,7 @@ pub(crate) struct Upload {
 
 /// The upload `id`, if `holder` opened it or is an administrator.
 /// Errors: the same as for [`TokenHolder::check_upload`], whether or not the upload exists.
-pub(crate) fn get(connection: &Connection, holder: impl Into<Holder>, id: UploadId) -> Result<Upload, ApplyError> {
+pub(crate) fn get(connection: &Connection, holder: impl Into<TokenHolder>, id: UploadId) -> Result<Upload, ApplyError> {
     let found = session::by_id(connection, id)?;
     holder.into().check_upload(id, found.as_ref().map(UploadSession::opener))?;
     let session = found.ok_or_else(|| Refusal::no_upload(id))?;
@@ -47,7 +47,7 @@ pub(crate) fn get(connection: &Connection, holder: impl Into<Holder>, id: Upload
 
 /// Returns the sessions that can be deleted once idempotency keys created before `refused_before` are refused. Checks
 /// at most `limit` sessions, in order of end time.
-pub(crate) fn forgettable(
+pub(crate) fn prunable(
     connection: &Connection,
     refused_before: ClusterTime,
     limit: u32,

@@ -98,10 +98,10 @@ impl Budget {
     pub(super) fn take_row(&mut self) -> bool {
         let had_room = self.rows > 0;
         self.rows = self.rows.saturating_sub(1);
-        had_room && !self.is_over()
+        had_room && !self.is_exhausted()
     }
 
-    fn is_over(&self) -> bool {
+    fn is_exhausted(&self) -> bool {
         let deadline = self.deadline.as_ref();
         deadline.is_some_and(|(clock, until)| clock.now() >= *until)
     }
@@ -250,7 +250,7 @@ impl<'c> Walk<'c> {
 
     pub(crate) fn step(&mut self) -> rusqlite::Result<Step> {
         loop {
-            if self.moved && self.budget.is_over() {
+            if self.moved && self.budget.is_exhausted() {
                 return Ok(Step::Paused);
             }
             let Some(mut frame) = self.frames.pop() else {
@@ -266,9 +266,9 @@ impl<'c> Walk<'c> {
                 (Some(file), Some((directory, _))) => file.path < *directory,
             };
             let found = if file_first {
-                frame.files.pop_front().map(Found::File)
+                frame.files.pop_front().map(ChildEntry::File)
             } else {
-                frame.directories.pop_front().map(|(key, id)| Found::Directory(key, id))
+                frame.directories.pop_front().map(|(key, id)| ChildEntry::Directory(key, id))
             };
             let base = frame.base.clone();
             self.frames.push(frame);
@@ -279,8 +279,8 @@ impl<'c> Walk<'c> {
     }
 
     /// The step to return for `found`, if any. Enters directories.
-    fn visit(&mut self, base: &str, found: Found) -> Option<Step> {
-        let (Found::File(Entry { path: name, .. }) | Found::Directory(name, _)) = &found;
+    fn visit(&mut self, base: &str, found: ChildEntry) -> Option<Step> {
+        let (ChildEntry::File(Entry { path: name, .. }) | ChildEntry::Directory(name, _)) = &found;
         let path = format!("{base}{name}");
         let inside = path.starts_with(&self.prefix);
         if !inside && path > self.prefix {
@@ -297,8 +297,8 @@ impl<'c> Walk<'c> {
             return Some(Step::Unnameable(path.get(..shown).unwrap_or_default().to_owned()));
         }
         match found {
-            Found::File(file) => inside.then(|| Step::File(Box::new(Entry { path, ..file }))),
-            Found::Directory(_, id) => {
+            ChildEntry::File(file) => inside.then(|| Step::File(Box::new(Entry { path, ..file }))),
+            ChildEntry::Directory(_, id) => {
                 let shown = self.directories && inside;
                 let step = shown.then(|| Step::Directory(path.trim_end_matches('/').to_owned(), id));
                 self.budget.rows = self.budget.rows.saturating_sub(u32::from(shown));
@@ -374,7 +374,7 @@ fn files(connection: &Connection, directory: DirectoryId, bound: &Bound, limit: 
         .collect()
 }
 
-enum Found {
+enum ChildEntry {
     File(Entry),
     Directory(String, DirectoryId),
 }

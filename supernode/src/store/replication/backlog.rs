@@ -12,20 +12,20 @@ use crate::store::cluster::ClusterNumber;
 const RUNNING_MAX: usize = 32;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Need {
+pub(crate) enum TaskKind {
     Copy,
     /// A surplus location waits for its release.
     Release,
     /// Only retired clusters stored the version.
     Lost,
 }
-service::coded_column!(Need { Copy = 1, Release = 2, Lost = 3 });
+service::coded_column!(TaskKind { Copy = 1, Release = 2, Lost = 3 });
 
 service::row! {
     #[derive(Clone, Copy, Debug, PartialEq)]
     pub(crate) struct Task in backlog {
         pub(crate) version: VersionId = version_id,
-        pub(crate) need: Need,
+        pub(crate) need: TaskKind,
         /// This field and the next are [`ClusterNumber::NONE`] if there is no such cluster.
         pub(crate) source: ClusterNumber,
         pub(crate) target: ClusterNumber,
@@ -46,7 +46,7 @@ service::row! {
 service::row! {
     #[derive(Clone, Copy, Debug)]
     pub(crate) struct Total in backlog_totals {
-        pub(crate) need: Need,
+        pub(crate) need: TaskKind,
         pub(crate) source: ClusterNumber,
         pub(crate) target: ClusterNumber,
         pub(crate) files: u64,
@@ -118,6 +118,6 @@ pub(crate) fn oldest(tables: &Connection) -> rusqlite::Result<Option<ClusterTime
     row::first(
         tables,
         "SELECT since_millis FROM backlog WHERE need = ?1 ORDER BY since_millis LIMIT 1",
-        [sql(Need::Copy)],
+        [sql(TaskKind::Copy)],
     )
 }

@@ -12,7 +12,7 @@ use crate::store::cluster::ClusterNumber;
 service::row! {
     /// A cluster that is not retired, with columns from `clusters`.
     #[derive(Clone, Debug)]
-    pub(crate) struct Condition in cluster_conditions {
+    pub(crate) struct ClusterCondition in cluster_conditions {
         pub(crate) number: ClusterNumber = cluster,
         pub(crate) id: ClusterId = cluster_id,
         pub(crate) name: String,
@@ -25,21 +25,21 @@ service::row! {
     }
 }
 
-impl Condition {
+impl ClusterCondition {
     pub(crate) const fn accepts_copies(&self) -> bool {
         self.weight > 0 && !self.draining
     }
 }
 
 /// All clusters that are not retired.
-pub(crate) fn all(tables: &Connection) -> rusqlite::Result<Vec<Condition>> {
+pub(crate) fn all(tables: &Connection) -> rusqlite::Result<Vec<ClusterCondition>> {
     let query =
         "SELECT cluster, cluster_id, name, site, coalesce(reports, 1), coalesce(weight, 50), coalesce(draining, 0)
                  FROM clusters LEFT JOIN cluster_conditions USING (cluster) WHERE retired = 0 ORDER BY cluster";
     row::all(tables, query, [])
 }
 
-pub(crate) fn set(tables: &Connection, to: &Condition) -> rusqlite::Result<()> {
+pub(crate) fn set(tables: &Connection, to: &ClusterCondition) -> rusqlite::Result<()> {
     let statement =
         "INSERT OR REPLACE INTO cluster_conditions (cluster, reports, weight, draining) VALUES (?1, ?2, ?3, ?4)";
     row::execute(tables, statement, (sql(to.number), to.reports, to.weight, to.draining))

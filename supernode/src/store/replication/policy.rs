@@ -18,7 +18,7 @@ pub(crate) fn of(tables: &Connection, bucket: BucketId) -> rusqlite::Result<Clus
 
 /// Whether enough clusters accept files to publish an upload under `policy`.
 pub(crate) fn is_attainable(tables: &Connection, policy: ClusterPolicy) -> rusqlite::Result<bool> {
-    Ok(!policy.holds_uploads()
+    Ok(!policy.waits_for_copies()
         || condition::all(tables)?.iter().filter(|cluster| cluster.accepts_copies()).count()
             >= policy.clusters as usize)
 }
@@ -29,7 +29,7 @@ pub(crate) fn set(tables: &Connection, bucket: BucketId, policy: ClusterPolicy) 
 }
 
 /// Returns the name of the replicated bucket that needs the most clusters, and how many it needs.
-pub(crate) fn widest(tables: &Connection) -> rusqlite::Result<Option<(String, u32)>> {
+pub(crate) fn max_required_clusters(tables: &Connection) -> rusqlite::Result<Option<(String, u32)>> {
     let query = "SELECT name, clusters FROM bucket_policies CROSS JOIN buckets USING (bucket_id)
                  WHERE clusters > 1 ORDER BY clusters DESC, bucket_policies.bucket_id DESC LIMIT 1";
     row::first(tables, query, [])

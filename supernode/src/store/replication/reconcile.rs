@@ -4,11 +4,11 @@ use common::lifecycle::Session;
 use common::time::ClusterTime;
 use rusqlite::Connection;
 
-use super::backlog::{self, Need, Task};
-use super::condition::{self, Condition};
+use super::backlog::{self, Task, TaskKind};
+use super::condition::{self, ClusterCondition};
 use super::location::{self, Location};
 use super::{held, policy};
-use crate::core::replication::{Candidate, Content, NextStep, next_step};
+use crate::core::replication::{Candidate, CopyState, NextStep, next_step};
 use crate::store::cluster::ClusterNumber;
 use crate::store::counter::LOCATIONS_IN_DOUBT;
 use crate::store::session::{self, End};
@@ -37,14 +37,14 @@ impl StoredFile {
         Ok(Some(Self { bucket, size_bytes, digest, locations, held: first == ClusterNumber::NONE }))
     }
 
-    fn candidate<'a>(&self, cluster: &'a Condition) -> Candidate<'a, ClusterNumber> {
+    fn candidate<'a>(&self, cluster: &'a ClusterCondition) -> Candidate<'a, ClusterNumber> {
         let content = match self.locations.iter().find(|location| location.cluster == cluster.number) {
-            None => Content::Absent,
+            None => CopyState::Absent,
             // A damaged location of a held upload counts as intact, because it is replaced only after publication.
-            Some(location) if location.damaged && !self.held => Content::Damaged,
-            Some(_) => Content::Intact,
+            Some(location) if location.damaged && !self.held => CopyState::Damaged,
+            Some(_) => CopyState::Intact,
         };
-        let &Condition { number, reports, draining, weight, .. } = cluster;
+        let &ClusterCondition { number, reports, draining, weight, .. } = cluster;
         Candidate { id: number, site: &cluster.site, reports, draining, weight, content }
     }
 }
@@ -53,7 +53,7 @@ impl StoredFile {
 pub(crate) struct Reconciler<'a> {
     tables: &'a Connection,
     now: ClusterTime,
-    clusters: Vec<Condition>,
+    clusters: Vec<ClusterCondition>,
 }
 
 impl<'a> Reconciler<'a> {
@@ -77,7 +77,7 @@ impl<'a> Reconciler<'a> {
         let earlier = backlog::find(self.tables, id)?;
         let failures = earlier.map_or(0, |task| task.failures);
         let candidates: Vec<_> = self.clusters.iter().map(|cluster| file.candidate(cluster)).collect();
-        let step = next_step(&candidates, policy::of(self.tables, file.bucket)?.clusters, chance(id, failures));
+        let step = next_step(&candidates, policy::of(self.tables, file.bucket)?.clusters, placement_seed(id, failures));
         let releases = matches!(&step, NextStep::Release(surplus) if !surplus.is_empty());
         let step = if releases && LOCATIONS_IN_DOUBT.get(self.tables)? > 0 { NextStep::KeepSurplus } else { step };
         self.release_locations(id, &file, &step)?;
@@ -88,10 +88,10 @@ impl<'a> Reconciler<'a> {
         }
         let (need, source, target) = match step {
             NextStep::Release(_) => return backlog::remove(self.tables, id).map(|()| None),
-            NextStep::Copy { source, target } => (Need::Copy, source, target),
-            NextStep::NoTarget { source } => (Need::Copy, source, ClusterNumber::NONE),
-            NextStep::KeepSurplus => (Need::Release, ClusterNumber::NONE, ClusterNumber::NONE),
-            NextStep::Lost => (Need::Lost, ClusterNumber::NONE, ClusterNumber::NONE),
+            NextStep::Copy { source, target } => (TaskKind::Copy, source, target),
+            NextStep::NoTarget { source } => (TaskKind::Copy, source, ClusterNumber::NONE),
+            NextStep::KeepSurplus => (TaskKind::Release, ClusterNumber::NONE, ClusterNumber::NONE),
+            NextStep::Lost => (TaskKind::Lost, ClusterNumber::NONE, ClusterNumber::NONE),
         };
         let continued = earlier.filter(|task| task.need == need);
 
@@ -142,7 +142,7 @@ impl<'a> Reconciler<'a> {
 
 /// A pseudo-random number that is the same on every member. It changes after each failure, so that a retry may select
 /// another target.
-fn chance(id: VersionId, failures: u32) -> u64 {
+fn placement_seed(id: VersionId, failures: u32) -> u64 {
     let mut bytes = [0; 8];
     blake3::Hasher::new()
         .update(&id.get().to_le_bytes())

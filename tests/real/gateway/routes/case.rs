@@ -42,21 +42,21 @@ impl Case {
     }
 
     /// The request has taken effect if the number of occurrences of `marker` in the response to `probe` changes.
-    pub(super) fn seen_by(self, observer: Observer, probe: impl ToString, marker: &str) -> Self {
+    pub(super) fn with_probe(self, observer: Observer, probe: impl ToString, marker: &str) -> Self {
         Self { probe: Some((observer, probe.to_string())), marker: marker.to_owned(), ..self }
     }
 
-    pub(super) fn seen_in(self, list: &str, marker: &str) -> Self {
-        self.seen_by(Observer::Admin, format!("GET {list}"), marker)
+    pub(super) fn with_list_probe(self, list: &str, marker: &str) -> Self {
+        self.with_probe(Observer::Admin, format!("GET {list}"), marker)
     }
 
     /// The effect is that `/team/docs/NAME` appears or disappears.
-    pub(super) fn seen_at(self, name: &str) -> Self {
-        self.seen_in(&format!("stat?path=/team/docs/{name}"), "modified_millis")
+    pub(super) fn with_file_probe(self, name: &str) -> Self {
+        self.with_list_probe(&format!("stat?path=/team/docs/{name}"), "modified_millis")
     }
 
     pub(super) fn logs_out(self, observer: Observer) -> Self {
-        self.seen_by(observer, "GET session", "role")
+        self.with_probe(observer, "GET session", "role")
     }
 
     pub(super) fn ends_logins(&self) -> bool {

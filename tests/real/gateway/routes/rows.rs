@@ -38,22 +38,24 @@ const FILES: &[Row] = &[
     ("GET search", "f++ff+++", |_, _| read("search?pattern=report", "report.pdf")),
     ("GET stat", LIST, |_, _| read("stat?path=/team/docs/report.pdf", "digest")),
     ("GET placement", READ, |_, _| read("placement?path=/team/docs/report.pdf", "node_state")),
-    ("PUT files/{path}", WRITE, |_, name| change(format!("files{}", path(name))).body(json!(1)).seen_at(name)),
-    ("DELETE files/{path}", DELETE, |all, name| change(format!("files{}", file(all, name))).seen_at(name)),
-    ("POST directories", WRITE, |_, name| change("directories").body(json!({"path": path(name)})).seen_at(name)),
+    ("PUT files/{path}", WRITE, |_, name| change(format!("files{}", path(name))).body(json!(1)).with_file_probe(name)),
+    ("DELETE files/{path}", DELETE, |all, name| change(format!("files{}", file(all, name))).with_file_probe(name)),
+    ("POST directories", WRITE, |_, name| {
+        change("directories").body(json!({"path": path(name)})).with_file_probe(name)
+    }),
     ("POST move", DELETE, |all, name| {
-        change("move").body(json!({"from": file(all, name), "to": path(name) + ".moved"})).seen_at(name)
+        change("move").body(json!({"from": file(all, name), "to": path(name) + ".moved"})).with_file_probe(name)
     }),
     ("GET trash", LIST, |all, name| {
         trash(all, name);
         read("trash?path=/team/docs", name)
     }),
     ("POST trash/restore", DELETE, |all, name| {
-        change("trash/restore").body(json!({"id": trash(all, name)})).seen_at(name)
+        change("trash/restore").body(json!({"id": trash(all, name)})).with_file_probe(name)
     }),
     ("DELETE trash", DELETE, |all, name| {
         trash(all, name);
-        change("trash?path=/team/docs").seen_in("trash?path=/team", name)
+        change("trash?path=/team/docs").with_list_probe("trash?path=/team", name)
     }),
 ];
 
@@ -63,35 +65,35 @@ const UPLOADS: &[Row] = &[
     ("HEAD uploads/{id}", UPLOADER, |all, name| read(upload(all, name), "upload-offset: 0")),
     ("PATCH uploads/{id}", UPLOADER, |all, name| {
         let request = change(upload(all, name)).header("content-type", "application/offset+octet-stream");
-        request.header("upload-offset", 0).body(json!(1)).seen_at(name)
+        request.header("upload-offset", 0).body(json!(1)).with_file_probe(name)
     }),
     ("DELETE uploads/{id}", UPLOADER, |all, name| {
         let location = upload(all, name);
-        change(&location).seen_by(Owner, format!("HEAD {location}"), "upload-offset: 0")
+        change(&location).with_probe(Owner, format!("HEAD {location}"), "upload-offset: 0")
     }),
 ];
 
 const LINKS: &[Row] = &[
     ("POST shares", READ, |_, _| {
-        change("shares").body(json!({"path": "/team/docs"})).seen_by(Caller, "GET shares", "/team/docs")
+        change("shares").body(json!({"path": "/team/docs"})).with_probe(Caller, "GET shares", "/team/docs")
     }),
     ("POST shares", WRITE, |_, name| {
-        change("shares").body(json!({"path": path(name), "upload": true})).seen_by(Caller, "GET shares", name)
+        change("shares").body(json!({"path": path(name), "upload": true})).with_probe(Caller, "GET shares", name)
     }),
     ("GET shares", "ffffff+f", |all, name| read("shares", &link(all, &path(name), true).0)),
     ("GET shares", "DDDDDf++", |all, name| read("shares?user=alice", &link(all, &path(name), true).0)),
     ("DELETE shares/{id}", "NNNNNN++", |all, name| {
-        change(format!("shares/{}", link(all, &path(name), true).0)).seen_in("shares?user=alice", name)
+        change(format!("shares/{}", link(all, &path(name), true).0)).with_list_probe("shares?user=alice", name)
     }),
     // The link alone decides the outcome, whatever other credentials the request carries.
     ("GET /s/{secret}", ALL, |all, name| read(link(all, &file(all, name), false).1, CONTENT)),
     ("GET /s/{secret}", "NNNNNNNN", |all, name| read(link(all, &file(all, name), false).1 + "0", CONTENT)),
     ("GET /s/{secret}", "DDDDDDDD", |all, _| read(link(all, "/team/docs", true).1, CONTENT)),
     ("PUT /s/{secret}/{name}", ALL, |all, name| {
-        change(format!("{}/{name}", link(all, "/team/docs", true).1)).body(json!(1)).seen_at(name)
+        change(format!("{}/{name}", link(all, "/team/docs", true).1)).body(json!(1)).with_file_probe(name)
     }),
     ("PUT /s/{secret}/{name}", "DDDDDDDD", |all, name| {
-        change(format!("{}/{name}", link(all, "/team/docs", false).1)).body(json!(1)).seen_at(name)
+        change(format!("{}/{name}", link(all, "/team/docs", false).1)).body(json!(1)).with_file_probe(name)
     }),
 ];
 
@@ -101,30 +103,30 @@ const ACCOUNTS: &[Row] = &[
     ("DELETE session", LOGIN, |_, _| change("session").logs_out(Caller)),
     ("GET users", "fffff+++", |_, _| read("users", "alice")),
     ("POST users", ADMIN, |_, name| {
-        change("users").body(json!({"name": name, "password": PASSWORD})).seen_in("users", name)
+        change("users").body(json!({"name": name, "password": PASSWORD})).with_list_probe("users", name)
     }),
     ("PATCH users/{name}", ADMIN, |_, _| {
         change("users/alice").body(json!({"quota_bytes": 1 << 30, "password": PASSWORD})).logs_out(Owner)
     }),
     ("PATCH users/{name}", ADMIN, |all, name| {
         all.team.add_user(name);
-        change(format!("users/{name}")).body(json!({"role": "admin"})).seen_in("users", "admin")
+        change(format!("users/{name}")).body(json!({"role": "admin"})).with_list_probe("users", "admin")
     }),
     ("PATCH users/{name}", ACCOUNT, |_, _| change("users/alice").body(json!({"password": PASSWORD})).logs_out(Owner)),
     ("DELETE users/{name}/logins", ACCOUNT, |_, _| change("users/alice/logins").logs_out(Owner)),
     ("DELETE users/{name}", ADMIN, |all, name| {
         all.team.add_user(name);
         all.team.change(&format!("DELETE buckets/{name}"), Value::Null);
-        change(format!("users/{name}")).seen_in("users", name)
+        change(format!("users/{name}")).with_list_probe("users", name)
     }),
     ("GET keys", ACCOUNT, |_, _| read("keys?user=alice", "/team/docs")),
-    ("POST keys", LOGIN, |_, _| change("keys").body(json!({})).seen_by(Caller, "GET keys", "access_key_id")),
+    ("POST keys", LOGIN, |_, _| change("keys").body(json!({})).with_probe(Caller, "GET keys", "access_key_id")),
     ("POST keys", ACCOUNT, |_, name| {
-        change("keys").body(json!({"user": "alice", "path": path(name)})).seen_in("keys?user=alice", name)
+        change("keys").body(json!({"user": "alice", "path": path(name)})).with_list_probe("keys?user=alice", name)
     }),
     ("DELETE keys/{id}", "NNNNDD++", |all, name| {
         let key = all.team.change("POST keys", json!({"user": "alice", "path": path(name)}));
-        change(format!("keys/{}", key["access_key_id"].as_str().unwrap())).seen_in("keys?user=alice", name)
+        change(format!("keys/{}", key["access_key_id"].as_str().unwrap())).with_list_probe("keys?user=alice", name)
     }),
     ("GET audit", ADMIN, |_, _| read("audit?limit=1", "sequence")),
     ("GET status", "fffffff+", |_, _| read("status", "audit_bytes")),
@@ -137,23 +139,25 @@ const ACCOUNTS: &[Row] = &[
 
 const SHARING: &[Row] = &[
     ("GET buckets", "f+++++++", |_, _| read("buckets", "team")),
-    ("POST buckets", LOGIN, |_, name| change("buckets").body(json!({"name": name})).seen_in("buckets", name)),
+    ("POST buckets", LOGIN, |_, name| change("buckets").body(json!({"name": name})).with_list_probe("buckets", name)),
     ("POST buckets", ACCOUNT, |_, name| {
-        change("buckets").body(json!({"name": name, "owner": "alice"})).seen_in("buckets", name)
+        change("buckets").body(json!({"name": name, "owner": "alice"})).with_list_probe("buckets", name)
     }),
     ("PATCH buckets/{name}", ADMIN, |all, name| {
-        change(bucket(all, name)).body(json!({"allowed_extensions": [name]})).seen_in("buckets", name)
+        change(bucket(all, name)).body(json!({"allowed_extensions": [name]})).with_list_probe("buckets", name)
     }),
-    ("DELETE buckets/{name}", "NNNNDD++", |all, name| change(bucket(all, name)).seen_in("buckets", name)),
+    ("DELETE buckets/{name}", "NNNNDD++", |all, name| change(bucket(all, name)).with_list_probe("buckets", name)),
     ("GET groups", "ffffDD++", |_, _| read("groups", "staff")),
-    ("POST groups", ADMIN, |_, name| change("groups").body(json!({"name": name})).seen_in("groups", name)),
+    ("POST groups", ADMIN, |_, name| change("groups").body(json!({"name": name})).with_list_probe("groups", name)),
     ("PATCH groups/{name}", ADMIN, |all, name| {
-        change(group(all, name)).body(json!({"add": ["alice"]})).seen_in("groups", "alice")
+        change(group(all, name)).body(json!({"add": ["alice"]})).with_list_probe("groups", "alice")
     }),
-    ("DELETE groups/{name}", ADMIN, |all, name| change(group(all, name)).seen_in("groups", name)),
+    ("DELETE groups/{name}", ADMIN, |all, name| change(group(all, name)).with_list_probe("groups", name)),
     ("GET grants", "ff+fff++", |_, _| read("grants", "reader")),
     ("PATCH grants", MANAGE, |_, name| {
-        change("grants").body(json!({"path": path(name), "group": "staff", "add": ["read"]})).seen_in("grants", name)
+        change("grants")
+            .body(json!({"path": path(name), "group": "staff", "add": ["read"]}))
+            .with_list_probe("grants", name)
     }),
     ("GET grants/explain", ALL, |_, _| read("grants/explain?path=/team/docs", "\"grants\":")),
     ("GET grants/explain", MANAGE, |_, _| read("grants/explain?path=/team/docs&user=operator", "\"admin\":true")),
@@ -165,7 +169,7 @@ const VERSIONS: &[Row] = &[
     ("PATCH buckets/{name}/history", ACCOUNT, |_, name| {
         let limit = name.trim_start_matches("object");
         let body = json!({"keep_versions": limit.parse::<u32>().unwrap()});
-        change("buckets/team/history").body(body).seen_in("buckets/team/history", limit)
+        change("buckets/team/history").body(body).with_list_probe("buckets/team/history", limit)
     }),
     ("GET versions", LIST, |_, _| read("versions?path=/team/docs/report.pdf", "latest")),
     ("GET versions/deleted", "D++Df+++", |all, name| {
@@ -178,7 +182,7 @@ const VERSIONS: &[Row] = &[
     ("POST versions/restore", "NDDNN+++", |all, name| {
         change("versions/restore")
             .body(json!({"path": path(name), "version": deleted_version(all, name)}))
-            .seen_at(name)
+            .with_file_probe(name)
     }),
 ];
 

@@ -6,7 +6,7 @@ use client::kv::{KEY_BYTES_MAX, OPERATIONS_MAX, VALUE_BYTES_MAX};
 use dbfs_tests::{Installation, until};
 use redis::Commands;
 
-use super::raw::Raw;
+use super::raw::RawConnection;
 use crate::kv::setup::{create_key, create_store, resp_addresses, start};
 
 type Key = (String, String);
@@ -16,7 +16,7 @@ fn replies_match_redis_and_bad_requests_are_refused() {
     let mut installation = start(3, &[("DBFS__CHUNKSERVER__KV__TLS", "false")]);
     create_store(&installation, "data", 3, 3);
     let (addresses, key) = (resp_addresses(&installation, "data", 3), create_key(&installation, "data"));
-    let mut raw = Raw::log_in(&addresses[0], &key);
+    let mut raw = RawConnection::log_in(&addresses[0], &key);
     strings_and_numbers(&mut raw);
     expiry(&mut raw);
     transactions(&mut raw);
@@ -28,7 +28,7 @@ fn replies_match_redis_and_bad_requests_are_refused() {
     the_last_node_serves_stale_reads(&mut installation, &addresses, &key);
 }
 
-fn strings_and_numbers(raw: &mut Raw) {
+fn strings_and_numbers(raw: &mut RawConnection) {
     raw.check(&[
         ("GET a", "$-1"),
         ("SET a 1 XX", "$-1"),
@@ -57,7 +57,7 @@ fn strings_and_numbers(raw: &mut Raw) {
     ]);
 }
 
-fn expiry(raw: &mut Raw) {
+fn expiry(raw: &mut RawConnection) {
     raw.check(&[
         ("TTL t", ":-2"),
         ("SET t 1 EX 0", "-ERR invalid expire time"),
@@ -79,7 +79,7 @@ fn expiry(raw: &mut Raw) {
     until("the key to expire", || raw.call("GET t") == "$-1");
 }
 
-fn transactions(raw: &mut Raw) {
+fn transactions(raw: &mut RawConnection) {
     let (multi, queued) = (("MULTI", "+OK"), "+QUEUED");
     raw.check(&[multi, ("SET {m}a 1", queued), ("INCR {m}a", queued), ("EXEC", "*2 +OK :2")]);
     raw.check(&[multi, ("DEL {m}a", queued), ("GET", "-ERR wrong…"), ("EXEC", "-EXECABORT …")]);
@@ -88,7 +88,7 @@ fn transactions(raw: &mut Raw) {
 }
 
 fn connection_commands(address: &str, (id, secret): &Key) {
-    let mut raw = Raw::connect(address);
+    let mut raw = RawConnection::connect(address);
     raw.check(&[
         ("GET a", "-NOAUTH …"),
         ("CLUSTER SLOTS", "-NOAUTH …"),
@@ -113,7 +113,7 @@ fn connection_commands(address: &str, (id, secret): &Key) {
 fn bad_input_before_authentication(address: &str) {
     let endless_line = "a".repeat(20_000);
     for input in ["*1000000\r\n", "*2\r\n$4\r\nAUTH\r\n$100000\r\n", "*1\r\n$-5\r\n", "*x\r\n", &endless_line] {
-        let mut raw = Raw::connect(address);
+        let mut raw = RawConnection::connect(address);
         let reply = raw.send(input).reply();
         assert!(reply.starts_with("-ERR ") && raw.reply().is_empty(), "{input:.30}: {reply}");
     }
@@ -122,7 +122,7 @@ fn bad_input_before_authentication(address: &str) {
 fn bad_input_after_authentication(address: &str, key: &Key) {
     let (longest_key, largest) = ("k".repeat(KEY_BYTES_MAX), "v".repeat(VALUE_BYTES_MAX));
     let pairs = |count| (0..count).map(|number| format!(" many{number} v")).collect::<String>();
-    let mut raw = Raw::log_in(address, key);
+    let mut raw = RawConnection::log_in(address, key);
     raw.check(&[
         (&format!("SET {longest_key} {largest}"), "+OK"),
         (&format!("SET {longest_key} {largest}v"), "-ERR an argument has 1048577 bytes…"),
@@ -136,7 +136,7 @@ fn bad_input_after_authentication(address: &str, key: &Key) {
     ]);
     assert!(raw.send("*3\r\n$3\r\nSET\r\n$1\r\na\r\n$999999999999\r\n").reply().starts_with("-ERR an argument has"));
 
-    let mut raw = Raw::log_in(address, key);
+    let mut raw = RawConnection::log_in(address, key);
     assert!(raw.send("*1\r\n$2\r\nPING\r\n").reply().starts_with("-ERR Protocol error") && raw.reply().is_empty());
 }
 
@@ -158,12 +158,12 @@ fn rights_apply(installation: &Installation, address: &str, (id, secret): &Key) 
     create_store(installation, "other", 1, 1);
     // If an access key has no rights in a store, the reply must not reveal that the store exists.
     let hidden = "-ERR there is no key-value store 'other'";
-    Raw::connect(address).check(&[(&format!("AUTH {id}@other {secret}"), hidden), ("DBSIZE", "-NOAUTH …")]);
-    Raw::log_in(address, &create_key(installation, "other")).check(&[("GET many7", "$-1")]);
+    RawConnection::connect(address).check(&[(&format!("AUTH {id}@other {secret}"), hidden), ("DBSIZE", "-NOAUTH …")]);
+    RawConnection::log_in(address, &create_key(installation, "other")).check(&[("GET many7", "$-1")]);
 
     let created = installation.run(["key", "create", "--json", "--kv", "data", "--rights", "read"]).ok().json();
     let [id, secret] = ["access_key_id", "secret_access_key"].map(|name| created[name].as_str().unwrap().to_owned());
-    let mut reader = Raw::log_in(address, &(id.clone(), secret));
+    let mut reader = RawConnection::log_in(address, &(id.clone(), secret));
     reader.check(&[("SET many7 w", "-NOPERM …"), ("DEL many7", "-NOPERM …"), ("GET many7", "$1 v")]);
     installation.run(["key", "revoke", &id]).ok();
     until("the open connection to lose its rights", || {
@@ -173,7 +173,8 @@ fn rights_apply(installation: &Installation, address: &str, (id, secret): &Key) 
 }
 
 fn the_last_node_serves_stale_reads(installation: &mut Installation, addresses: &[String], key: &Key) {
-    let mut connections: Vec<Raw> = addresses.iter().map(|address| Raw::log_in(address, key)).collect();
+    let mut connections: Vec<RawConnection> =
+        addresses.iter().map(|address| RawConnection::log_in(address, key)).collect();
     for raw in &mut connections {
         raw.check(&[("READONLY", "+OK")]);
         until("the replica to catch up", || raw.call("GET many7") == "$1 v");

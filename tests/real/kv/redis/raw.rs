@@ -4,9 +4,9 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-pub(super) struct Raw(BufReader<TcpStream>);
+pub(super) struct RawConnection(BufReader<TcpStream>);
 
-impl Raw {
+impl RawConnection {
     pub(super) fn connect(address: &str) -> Self {
         let stream = TcpStream::connect(address).unwrap();
         stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();

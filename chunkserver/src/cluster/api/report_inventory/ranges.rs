@@ -17,7 +17,7 @@ use crate::cluster::store::{disk, replica_range};
 use crate::replica_sum::ReplicaSum;
 
 /// The ranges that a request names.
-struct Listed {
+struct ListedRanges {
     node: NodeId,
     disk: DiskId,
     /// The first attempt of the range that precedes `ranges`.
@@ -25,7 +25,7 @@ struct Listed {
     ranges: Vec<(AttemptId, ReplicaSum)>,
 }
 
-impl TryFrom<&wire::InventoryRequest> for Listed {
+impl TryFrom<&wire::InventoryRequest> for ListedRanges {
     type Error = ParseIdError;
     fn try_from(request: &wire::InventoryRequest) -> Result<Self, ParseIdError> {
         let range = |range: &wire::ReplicaRange| {
@@ -47,10 +47,10 @@ pub(super) async fn compare(
     leadership: &Leadership,
     request: &wire::InventoryRequest,
 ) -> Result<wire::InventoryReply, RpcError> {
-    let listed = Listed::try_from(request);
+    let listed = ListedRanges::try_from(request);
     let listed = listed.map_err(|error| RpcError::new(Kind::Invalid, ErrorCode::Invalid, error.to_string()))?;
     let compare = move |tables: &Connection| match disk::find_present(tables, listed.node, listed.disk)? {
-        Some(disk) => replica_range::equal(tables, disk, listed.after, &listed.ranges),
+        Some(disk) => replica_range::matching_ranges(tables, disk, listed.after, &listed.ranges),
         None => Ok(Vec::new()),
     };
     let equal_ranges = cluster.read(compare).await?;

@@ -3,7 +3,7 @@ use crate::cluster::store::schema;
 use super::*;
 
 /// Compares all rows, and returns the inconsistencies.
-fn found(tables: &Connection) -> Vec<String> {
+fn find_inconsistencies(tables: &Connection) -> Vec<String> {
     let (mut at, mut found) = (START, Vec::new());
     loop {
         let compared = compare(tables, at).unwrap();
@@ -29,7 +29,7 @@ fn rows_that_contradict_each_other_are_found() {
         INSERT INTO replicas VALUES (x'00000000000000000000000000000001', 1, 1, 2, 1), (x'00000000000000000000000000000002', 1, 1, 2, 1);
     ";
     tables.execute_batch(fill).unwrap();
-    let found = found(&tables);
+    let found = find_inconsistencies(&tables);
     assert_eq!(found.len(), 2, "{found:?}");
     assert!(found[0].starts_with("version 1 lists chunk 0"), "{found:?}");
     assert!(found[1].ends_with("has 1 stored copies, but its counter says 2"), "{found:?}");

@@ -17,7 +17,7 @@ fn domains(nodes: &[(u64, u64)]) -> BTreeMap<NodeId, Domain> {
     (1..).zip(nodes).map(domain).collect()
 }
 
-fn sound(disk: &DiskUse) -> Copy {
+fn healthy_copy(disk: &DiskUse) -> Copy {
     Copy {
         disk: disk.disk,
         node: disk.node,
@@ -38,7 +38,7 @@ fn put(balance: &mut Balance<'_>, disks: &[i64], length: u64) -> Chunk {
     let mut place = |disk: &i64| {
         let used = balance.disks.get_mut(disk).unwrap();
         used.bytes += length;
-        sound(used)
+        healthy_copy(used)
     };
     Chunk { copies: disks.iter().map(&mut place).collect(), length }
 }
@@ -58,7 +58,7 @@ fn settle(balance: &mut Balance<'_>, chunks: &mut [Chunk], mut check: impl FnMut
                 if let Some((gone, to)) = balance.place(copies) {
                     let old = chunk.clone();
                     let at = chunk.copies.iter().position(|copy| copy.disk == gone).unwrap();
-                    chunk.copies[at] = sound(&balance.disks[&to]);
+                    chunk.copies[at] = healthy_copy(&balance.disks[&to]);
                     check(&old, chunk);
                     moves += 1;
                     assert!(moves < 100_000, "rebalancing does not terminate");
@@ -89,7 +89,7 @@ fn rebalancing_onto_a_new_node_converges() {
     let mut chunks: Vec<Chunk> = (0..240).map(|at| put(&mut balance, &[1 + at % 3, 1 + (at + 1) % 3], 5)).collect();
     assert!(uneven_bytes(&balance.disks) > 500);
     assert!(settle(&mut balance, &mut chunks, |_, _| {}) > 100);
-    let shares: Vec<u64> = balance.disks.values().map(DiskUse::share).collect();
+    let shares: Vec<u64> = balance.disks.values().map(DiskUse::used_share).collect();
     let (least, most) = (shares.iter().min().unwrap(), shares.iter().max().unwrap());
     assert!(most - least <= TOLERANCE, "{shares:?}");
     assert_eq!(settle(&mut balance, &mut chunks, |_, _| {}), 0);

@@ -43,11 +43,11 @@ fn candidate(domain: &Domain, free_bytes: u64) -> Candidate {
 fn damaged_copy_is_not_counted_and_is_dropped_once_replaced() {
     let damaged = copy(2, 1, Replica::Suspect, ReplicaAvailability::Sound);
     let copies = [sound(1), damaged];
-    assert_eq!(missing(&copies, 2), 1);
+    assert_eq!(missing_copies(&copies, 2), 1);
     assert!(!may_drop(&copies, &damaged, 2));
     assert!(may_hold(&copies, NodeId::new(2)), "its node may hold a newer generation");
     let copies = [sound(1), damaged, copy(2, 2, Replica::Stored, ReplicaAvailability::Sound)];
-    assert_eq!(missing(&copies, 2), 0);
+    assert_eq!(missing_copies(&copies, 2), 0);
     assert_eq!(surplus(&copies, 2, |_| None, |_| 0), [damaged]);
 }
 
@@ -55,7 +55,7 @@ fn damaged_copy_is_not_counted_and_is_dropped_once_replaced() {
 fn copy_in_progress_is_not_replanned_and_makes_no_copy_surplus() {
     let coming = copy(3, 2, Replica::Writing, ReplicaAvailability::Sound);
     let copies = [sound(1), copy(2, 1, Replica::Stored, ReplicaAvailability::Draining), coming];
-    assert_eq!(missing(&copies, 2), 0);
+    assert_eq!(missing_copies(&copies, 2), 0);
     assert_eq!(surplus(&copies, 2, |_| None, |_| 0), []);
     assert!(!may_drop(&copies, &coming, 1));
 }
@@ -63,7 +63,7 @@ fn copy_in_progress_is_not_replanned_and_makes_no_copy_surplus() {
 #[test]
 fn copy_on_a_silent_node_does_not_allow_dropping_another() {
     let copies = [sound(1), sound(2), copy(3, 1, Replica::Stored, ReplicaAvailability::Silent)];
-    assert_eq!(missing(&copies, 3), 0);
+    assert_eq!(missing_copies(&copies, 3), 0);
     assert!(!may_drop(&copies, &copies[0], 2));
     assert!(may_drop(&copies, &copies[2], 2));
 }
@@ -72,14 +72,14 @@ fn copy_on_a_silent_node_does_not_allow_dropping_another() {
 fn draining_copy_is_surplus_if_no_other_node_can_hold_it() {
     let drained = copy(3, 1, Replica::Stored, ReplicaAvailability::Draining);
     let copies = [sound(1), sound(2), drained];
-    assert!(!may_drop(&copies, &drained, attainable(3, 3)), "a third node could have one");
-    assert_eq!(surplus(&copies, attainable(3, 2), |_| None, |_| 0), [drained]);
-    assert!(!may_drop(&copies[1..], &drained, attainable(3, 1)), "two copies must remain");
-    assert!(may_drop(&copies[1..], &drained, attainable(1, 1)), "one copy is all that is wanted");
+    assert!(!may_drop(&copies, &drained, attainable_copies(3, 3)), "a third node could have one");
+    assert_eq!(surplus(&copies, attainable_copies(3, 2), |_| None, |_| 0), [drained]);
+    assert!(!may_drop(&copies[1..], &drained, attainable_copies(3, 1)), "two copies must remain");
+    assert!(may_drop(&copies[1..], &drained, attainable_copies(1, 1)), "one copy is all that is wanted");
     assert!(may_hold(&[drained], drained.node), "on another disk of the node");
     let failing = copy(3, 1, Replica::Stored, ReplicaAvailability::Doubtful);
     assert!(!may_hold(&[failing], failing.node), "the log still counts the failing copy, and would refuse another");
-    assert_eq!(missing(&[sound(1), failing], 2), 1);
+    assert_eq!(missing_copies(&[sound(1), failing], 2), 1);
 }
 
 #[test]
@@ -102,7 +102,7 @@ struct NodeSetup {
     copy: Option<Replica>,
 }
 
-fn place() -> impl Strategy<Value = NodeSetup> {
+fn node_setup() -> impl Strategy<Value = NodeSetup> {
     let states = [Node::Live, Node::Live, Node::Live, Node::Suspect, Node::Dead, Node::Draining, Node::Joining];
     let copies = [None, None, Some(Replica::Stored), Some(Replica::Stored), Some(Replica::Suspect)];
     (
@@ -126,7 +126,7 @@ fn place() -> impl Strategy<Value = NodeSetup> {
 proptest! {
     #[test]
     fn repair_restores_copies_and_drops_only_surplus_ones(
-        places in proptest::collection::vec(place(), 1..12),
+        places in proptest::collection::vec(node_setup(), 1..12),
         wanted in 1..4_u32,
     ) {
         let domains: BTreeMap<NodeId, Domain> = (1..)
@@ -153,11 +153,11 @@ proptest! {
         let possible = count(&possible);
 
         let mut generation = 1;
-        while missing(&copies, wanted) > 0 && copies.iter().any(Copy::is_source) {
+        while missing_copies(&copies, wanted) > 0 && copies.iter().any(Copy::is_source) {
             let suiting: Vec<NodeId> = candidates
                 .iter()
                 .map(|one| one.domain.node)
-                .filter(|node| suits(*node, &copies, LENGTH, &candidates, &sets, of))
+                .filter(|node| is_best_target(*node, &copies, LENGTH, &candidates, &sets, of))
                 .collect();
             let Some(target) = suiting.first() else { break };
             prop_assert!(!holders(&copies).contains(target), "two copies on one node");

@@ -63,7 +63,7 @@ impl Case {
     }
 
     fn evaluate(&self) -> Result<Verdict, Refusal> {
-        let terms = Terms {
+        let terms = SealRequirements {
             number: ClusterUploadSeq::new(5),
             version: VersionId::new(6),
             chunk_bytes: CHUNK,
@@ -77,7 +77,7 @@ impl Case {
         evaluate(&terms, &claim)
     }
 
-    fn need(&self) -> Vec<u32> {
+    fn chunks_to_resend(&self) -> Vec<u32> {
         match self.evaluate() {
             Ok(Verdict::NeedChunks(need)) => need,
             other => panic!("{other:?}"),
@@ -166,22 +166,22 @@ fn seal_requests_under_replicated_chunks_again() {
     case.disks.insert((NodeId::new(2), disk(2)), false);
     let last = case.receipts[2].statement;
     case.receipts[2] = signed(last, &[1, 3]);
-    assert_eq!(case.need(), [0, 1]);
+    assert_eq!(case.chunks_to_resend(), [0, 1]);
     case.copies_min = 1;
     assert!(matches!(case.evaluate(), Ok(Verdict::Sealable(_))));
 
     // Node 2 came back with an empty disk.
     let mut case = Case::new(4096);
     case.disks.remove(&(NodeId::new(2), disk(2)));
-    assert_eq!(case.need(), [0]);
+    assert_eq!(case.chunks_to_resend(), [0]);
 
     // Two copies on one node count as one.
     let mut case = Case::new(4096);
     case.receipts[0] = receipt(0, &[7; 4096], &[1, 1]);
-    assert_eq!(case.need(), [0]);
+    assert_eq!(case.chunks_to_resend(), [0]);
 
     // A copy whose key is no longer known does not count.
     let mut case = Case::new(4096);
     case.keys = DataPlaneKeys::new(vec![key(2)]);
-    assert_eq!(case.need(), [0]);
+    assert_eq!(case.chunks_to_resend(), [0]);
 }

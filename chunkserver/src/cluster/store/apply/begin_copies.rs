@@ -36,15 +36,15 @@ fn begin(
     let Some(chunk) = chunk::find(at.tables, attempt)?.filter(|chunk| chunk.state.may_be_named()) else {
         return Ok(None);
     };
-    let copies = topology.copies(&replica::of(at.tables, attempt)?);
-    let may_begin = topology.may_take(node) && redundancy::may_hold(&copies, node);
+    let copies = topology.copies(&replica::of_attempt(at.tables, attempt)?);
+    let may_begin = topology.accepts_copies(node) && redundancy::may_hold(&copies, node);
     let stays = |disk: &i64| topology.disks.get(disk).is_some_and(|row| !row.drain_ordered);
-    let Some(disk) = disk::find_taking(at.tables, node, disk_id)?.filter(|disk| may_begin && stays(disk)) else {
+    let Some(disk) = disk::find_undrained(at.tables, node, disk_id)?.filter(|disk| may_begin && stays(disk)) else {
         return Ok(None);
     };
     let generation = Generation::new(Generation::FIRST.get() + counter::GENERATION.next(at.tables)?);
     let row = ReplicaRow { attempt, disk, generation, state: Replica::Writing, role: Role::Whole };
     replica::insert_all(at.tables, &[row])?;
-    disk::count(at.tables, disk, 1, amount(chunk.length)?)?;
+    disk::adjust_counters(at.tables, disk, 1, amount(chunk.length)?)?;
     Ok(Some(generation))
 }

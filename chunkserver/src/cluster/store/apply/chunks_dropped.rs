@@ -31,7 +31,7 @@ pub(super) fn delete_if_no_replica(
     attempt: AttemptId,
     done: &mut log::ReclaimedReply,
 ) -> rusqlite::Result<()> {
-    if !replica::of(at.tables, attempt)?.is_empty() {
+    if !replica::of_attempt(at.tables, attempt)?.is_empty() {
         return Ok(());
     }
     let chunk = chunk::find(at.tables, attempt)?;
@@ -40,7 +40,7 @@ pub(super) fn delete_if_no_replica(
     };
     row::execute(at.tables, "DELETE FROM chunks WHERE attempt = ?1", [sql(attempt)])?;
     done.dropped += 1;
-    for (version, index) in manifest::names_of(at.tables, &chunk)? {
+    for (version, index) in manifest::references_to(at.tables, &chunk)? {
         done.versions_gone += manifest::remove(at.tables, version, index, at.now)?;
     }
     Ok(())

@@ -20,7 +20,7 @@ pub(crate) struct ApplyContext<'a> {
 
 impl ApplyContext<'_> {
     /// Returns the time `millis` from now, capped at the latest time that the tables can store.
-    pub(super) fn later(self, millis: u64) -> ClusterTime {
+    pub(super) fn deadline_after(self, millis: u64) -> ClusterTime {
         (self.now + Duration::from_millis(millis)).min(ClusterTime::from_millis(NUMBER_MAX))
     }
 }

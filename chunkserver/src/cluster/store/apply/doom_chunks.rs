@@ -23,7 +23,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::DoomChunks) -> rusqlite
     if node::is_reclaim_held(at.tables, None)? {
         return Ok(done);
     }
-    let due = at.later(command.drop_delay_millis);
+    let due = at.deadline_after(command.drop_delay_millis);
     for attempt in id_list::decode(&command.attempts) {
         let chunk = chunk::find(at.tables, attempt)?;
         let Some(chunk) = chunk.filter(|chunk| chunk.state == Chunk::Marked && chunk.deadline <= at.now) else {
@@ -50,22 +50,22 @@ fn spare(at: ApplyContext<'_>, chunk: &ChunkRow, done: &mut log::ReclaimedReply)
         chunk::set_state(at.tables, chunk.attempt, next, ClusterTime::default())?;
         done.spared += 1;
     }
-    for (version, index) in manifest::names_of(at.tables, chunk)? {
+    for (version, index) in manifest::references_to(at.tables, chunk)? {
         if !version::holds_chunks(at.tables, version)? {
             done.versions_gone += manifest::remove(at.tables, version, index, at.now)?;
         }
     }
-    manifest::settle_copies(at.tables, chunk)
+    manifest::recompute_copies(at.tables, chunk)
 }
 
 fn order_drops(tables: &Connection, chunk: &ChunkRow, due: ClusterTime) -> rusqlite::Result<()> {
-    if chunk.is_short() {
+    if chunk.is_under_replicated() {
         counter::SHORT_CHUNKS.add(tables, -1)?;
     }
-    for copy in replica::of(tables, chunk.attempt)? {
+    for copy in replica::of_attempt(tables, chunk.attempt)? {
         if let Ok(next) = copy.state.next(ReplicaEvent::Leave) {
             replica::set_state(tables, &copy, next)?;
-            disk::count(tables, copy.disk, -1, -amount(chunk.length)?)?;
+            disk::adjust_counters(tables, copy.disk, -1, -amount(chunk.length)?)?;
         }
         drop_order::add(tables, &copy, Reason::Useless, due)?;
     }

@@ -15,7 +15,7 @@ use crate::id_list;
 
 /// Returns the number of copies ordered to be dropped.
 pub(super) fn apply(at: ApplyContext<'_>, command: &log::DropSurplus) -> rusqlite::Result<u32> {
-    let (node, due) = (NodeId::new(command.node_id), at.later(command.drop_delay_millis));
+    let (node, due) = (NodeId::new(command.node_id), at.deadline_after(command.drop_delay_millis));
     if node::is_reclaim_held(at.tables, Some(node))? {
         return Ok(0);
     }
@@ -26,12 +26,13 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::DropSurplus) -> rusqlit
             continue;
         };
         let chunk = chunk::find(at.tables, row.attempt)?.filter(|chunk| chunk.state.may_be_named());
-        let copies = topology.copies(&replica::of(at.tables, row.attempt)?);
+        let copies = topology.copies(&replica::of_attempt(at.tables, row.attempt)?);
         let is_named = |copy: &&Copy| copy.disk == row.disk && copy.generation == row.generation;
         let named = copies.iter().find(is_named);
-        let may_drop =
-            chunk.zip(named).is_some_and(|(chunk, copy)| may_drop(&copies, copy, topology.attainable(chunk.copies)));
-        if may_drop && chunk::move_replica(at.tables, &row, ReplicaEvent::Leave)?.is_some() {
+        let may_drop = chunk
+            .zip(named)
+            .is_some_and(|(chunk, copy)| may_drop(&copies, copy, topology.attainable_copies(chunk.copies)));
+        if may_drop && chunk::transition_replica(at.tables, &row, ReplicaEvent::Leave)?.is_some() {
             drop_order::add(at.tables, &row, Reason::Surplus, due)?;
             dropped += 1;
         }

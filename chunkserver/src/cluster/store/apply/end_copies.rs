@@ -24,7 +24,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::EndCopies) -> rusqlite:
 fn end(at: ApplyContext<'_>, node: NodeId, copy: ReplicaId, event: ReplicaEvent) -> rusqlite::Result<()> {
     let row = replica::at_node(at.tables, node, copy)?.filter(|row| row.state == Replica::Writing);
     if let Some(row) = row
-        && chunk::move_replica(at.tables, &row, event)? == Some(Replica::Leaving)
+        && chunk::transition_replica(at.tables, &row, event)? == Some(Replica::Leaving)
     {
         drop_order::add(at.tables, &row, Reason::Useless, at.now)?;
     }

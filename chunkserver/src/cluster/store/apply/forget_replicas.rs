@@ -26,12 +26,12 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::ForgetReplicas) -> rusq
         return Ok(done);
     };
     if state != Node::Gone {
-        forget_useless(at, node, command, &mut done)?;
+        forget_unneeded(at, node, command, &mut done)?;
         return Ok(done);
     }
     let mut left = command.replicas_max;
-    for disk in disk::of(at.tables, node)? {
-        for row in replica::on(at.tables, disk, left)? {
+    for disk in disk::of_node(at.tables, node)? {
+        for row in replica::on_disk(at.tables, disk, left)? {
             forget(at, &row, &mut done)?;
             left -= 1;
         }
@@ -39,11 +39,11 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::ForgetReplicas) -> rusq
             return Ok(done);
         }
     }
-    disk::delete_of(at.tables, node)?;
+    disk::delete_for_node(at.tables, node)?;
     Ok(done)
 }
 
-fn forget_useless(
+fn forget_unneeded(
     at: ApplyContext<'_>,
     node: NodeId,
     command: &log::ForgetReplicas,
@@ -52,28 +52,29 @@ fn forget_useless(
     let topology = ClusterTopology::read(at.tables)?;
     for id in id_list::decode(&command.replicas) {
         if let Some(row) = replica::at_node(at.tables, node, id)?
-            && is_useless(at.tables, &topology, &row)?
+            && is_unneeded(at.tables, &topology, &row)?
         {
             forget(at, &row, done)?;
         }
     }
-    for disk in disk::of(at.tables, node)? {
+    for disk in disk::of_node(at.tables, node)? {
         disk::delete_if_forgotten(at.tables, disk)?;
     }
     Ok(())
 }
 
 /// Whether the replica `row` is on an absent disk, and its chunk either has enough other copies or is in no version.
-pub(crate) fn is_useless(tables: &Connection, topology: &ClusterTopology, row: &ReplicaRow) -> rusqlite::Result<bool> {
-    let copies = topology.copies(&replica::of(tables, row.attempt)?);
+pub(crate) fn is_unneeded(tables: &Connection, topology: &ClusterTopology, row: &ReplicaRow) -> rusqlite::Result<bool> {
+    let copies = topology.copies(&replica::of_attempt(tables, row.attempt)?);
     let is_away = |copy: &Copy| copy.disk == row.disk && copy.availability == ReplicaAvailability::Away;
     let chunk = chunk::find(tables, row.attempt)?.filter(|chunk| chunk.state.may_be_named());
-    Ok(copies.iter().any(is_away) && chunk.is_none_or(|chunk| has_enough(&copies, topology.attainable(chunk.copies))))
+    Ok(copies.iter().any(is_away)
+        && chunk.is_none_or(|chunk| has_enough(&copies, topology.attainable_copies(chunk.copies))))
 }
 
 fn forget(at: ApplyContext<'_>, row: &ReplicaRow, done: &mut log::ReclaimedReply) -> rusqlite::Result<()> {
     // Update the counters as if the replica had been dropped.
-    chunk::move_replica(at.tables, row, ReplicaEvent::Leave)?;
+    chunk::transition_replica(at.tables, row, ReplicaEvent::Leave)?;
     replica::delete(at.tables, row)?;
     delete_if_no_replica(at, row.attempt, done)
 }

@@ -11,7 +11,7 @@ use crate::cluster::store::{counter, upload};
 
 pub(super) fn apply(at: ApplyContext<'_>, command: &log::ForgetUploads) -> rusqlite::Result<u32> {
     let before = ClusterTime::from_millis(command.ended_before_millis);
-    let (mut forgotten, mut highest) = (0, upload::forgotten(at.tables)?);
+    let (mut forgotten, mut highest) = (0, upload::highest_forgotten_id(at.tables)?);
     for upload in command.upload_ids.iter().copied().map(UploadId::new) {
         if upload::forget(at.tables, upload, before)? {
             let version = "DELETE FROM versions WHERE version = ?1 AND state = 6";

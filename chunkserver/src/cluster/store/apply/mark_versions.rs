@@ -16,7 +16,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::MarkVersions) -> rusqli
     if node::is_reclaim_held(at.tables, None)? {
         return Ok(done);
     }
-    let deadline = at.later(command.undo_window_millis);
+    let deadline = at.deadline_after(command.undo_window_millis);
     let mut left = command.chunks_max;
     for version in command.versions.iter().copied().map(VersionId::new) {
         if left == 0 {
@@ -56,7 +56,7 @@ fn mark(
             found => {
                 done.versions_gone += manifest::remove(at.tables, version, index, at.now)?;
                 if let Some(chunk) = found {
-                    manifest::settle_copies(at.tables, &chunk)?;
+                    manifest::recompute_copies(at.tables, &chunk)?;
                 }
             }
         }

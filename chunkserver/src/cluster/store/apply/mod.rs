@@ -56,7 +56,7 @@ mod suspect_replicas;
 mod tier_step;
 
 pub(crate) use context::ApplyContext;
-pub(crate) use forget_replicas::is_useless;
+pub(crate) use forget_replicas::is_unneeded;
 pub(crate) use move_nodes::event_of;
 pub(crate) use tier_step::may_release;
 
@@ -73,7 +73,7 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::Command) -> rusqlite::R
         C::TouchUploads(it) => done(upload::touch(at.tables, &it.upload_ids, at.now)?),
         C::Seal(it) => Reply::Sealed(seal::apply(at, it)?),
         C::AbandonUploads(it) => Reply::Abandoned(abandon_uploads::apply(at, it)?),
-        C::AbandonsReported(it) => done(upload::abandons_reported(at.tables, &it.upload_ids)?),
+        C::AbandonsReported(it) => done(upload::mark_abandons_reported(at.tables, &it.upload_ids)?),
         C::ForgetUploads(it) => Reply::Rows(forget_uploads::apply(at, it)?),
         C::PublishOutcomes(it) => Reply::Contradictions(publish_outcomes::apply(at, it)?),
         C::ReleaseVersions(it) => Reply::Released(release_versions::apply(at, it)?),
@@ -91,7 +91,7 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::Command) -> rusqlite::R
         C::ForgetReplicas(it) => Reply::Reclaimed(forget_replicas::apply(at, it)?),
         C::SetRepair(it) => done(counter::set_repair(at.tables, it, at.now, at.level)?),
         C::BindNamesGroup(it) => done(names_group::bind(at.tables, it)?),
-        C::FollowNames(it) => done(recovery::follow_names(at.tables, it)?),
+        C::FollowNames(it) => done(recovery::follow_names_timeline(at.tables, it)?),
         C::AdoptReplicas(it) => done(recovery::adopt_replicas(at.tables, it)?),
         C::ConfirmRecovery(_) => done(service::recovery::confirm(at.tables)?),
         C::PlaceStore(it) => done(kv_placement::put(at.tables, at.level, it)?),

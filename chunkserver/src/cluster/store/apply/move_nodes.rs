@@ -21,7 +21,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &MoveNodes) -> rusqlite::Resu
         let (Some(event), Some(row)) = (event_of(to), node::find(at.tables, NodeId::new(one.node_id))?) else {
             continue;
         };
-        if event == NodeEvent::Empty && disk::kept_on(at.tables, row.node)? > 0 {
+        if event == NodeEvent::Empty && disk::count_replicas_on(at.tables, row.node)? > 0 {
             continue;
         }
         let drain_ordered = match event {
@@ -30,7 +30,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &MoveNodes) -> rusqlite::Resu
             _ => row.drain_ordered,
         };
         let state = row.state.next(event).unwrap_or(row.state);
-        let next = NodeRow { drain_ordered, ..row.clone() }.moved_to(state, at.now);
+        let next = NodeRow { drain_ordered, ..row.clone() }.with_state(state, at.now);
         if next != row {
             node::put(at.tables, &next)?;
         }

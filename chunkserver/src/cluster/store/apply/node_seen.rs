@@ -8,7 +8,7 @@ use proto::cluster_log::v1 as log;
 
 use super::ApplyContext;
 use crate::cluster::store::disk;
-use crate::cluster::store::node::{self, NodeRow, Unplanned};
+use crate::cluster::store::node::{self, NodeRow, UnplannedChunks};
 
 pub(super) fn apply(at: ApplyContext<'_>, command: &log::NodeSeen) -> rusqlite::Result<()> {
     let node = NodeId::new(command.node_id);
@@ -34,9 +34,9 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::NodeSeen) -> rusqlite::
         state: known.as_ref().map_or(Node::Joining, |row| row.state),
         changed: known.as_ref().map_or(at.now, |row| row.changed),
         drain_ordered: known.as_ref().is_some_and(|row| row.drain_ordered),
-        unplanned: known.map_or(Unplanned::Nothing, |row| row.unplanned),
+        unplanned: known.map_or(UnplannedChunks::Nothing, |row| row.unplanned),
     };
-    node::put(at.tables, &row.moved_to(state, at.now))?;
+    node::put(at.tables, &row.with_state(state, at.now))?;
     let disks = command.disk_ids.iter().filter_map(|id| DiskId::try_from(id.as_ref()).ok());
     disk::record(at.tables, node, &disks.collect(), at.now)
 }

@@ -18,7 +18,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::OpenUpload) -> rusqlite
     if let Some(row) = upload::find(at.tables, upload)? {
         return reply(if row.state.may_be_written() { Opened::Open } else { Opened::Ended }, row.number);
     }
-    if upload <= upload::forgotten(at.tables)? {
+    if upload <= upload::highest_forgotten_id(at.tables)? {
         return reply(Opened::Forgotten, ClusterUploadSeq::default());
     }
     if counter::UPLOADS_OPEN.get(at.tables)? >= command.open_max {

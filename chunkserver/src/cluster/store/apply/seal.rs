@@ -25,7 +25,7 @@ use crate::cluster::store::{counter, disk, node};
 /// A field has a wrong length or value: a bug of the proposer.
 struct Malformed;
 
-struct NamedChunk {
+struct ManifestEntry {
     attempt: AttemptId,
     length: u64,
     digest: Digest,
@@ -36,7 +36,7 @@ struct NamedChunk {
 
 pub(super) fn apply(at: ApplyContext<'_>, command: &log::Seal) -> rusqlite::Result<log::SealedReply> {
     let reply = |result: Sealed, need| Ok(log::SealedReply { result: result.into(), need });
-    let (row, is_new) = match find(at, command)? {
+    let (row, is_new) = match sealed_upload_row(at, command)? {
         Ok(found) => found,
         Err(result) => return reply(result, Vec::new()),
     };
@@ -48,7 +48,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::Seal) -> rusqlite::Resu
     let mut need = Vec::new();
     let mut attempts = BTreeSet::new();
     for (index, chunk) in (0_u32..).zip(&command.chunks) {
-        match name(at.tables, &mut disks, chunk)? {
+        match resolve_entry(at.tables, &mut disks, chunk)? {
             Ok(Some(one)) if attempts.insert(one.attempt) => named.push(one),
             // An attempt may appear only once: inserting its row twice would fail, and so stop every member.
             Ok(Some(_)) | Err(Malformed) => return reply(Sealed::Malformed, Vec::new()),
@@ -86,11 +86,11 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::Seal) -> rusqlite::Resu
 }
 
 /// Returns the upload's row in its sealed state, and whether the row is new.
-fn find(at: ApplyContext<'_>, command: &log::Seal) -> rusqlite::Result<Result<(UploadRow, bool), Sealed>> {
+fn sealed_upload_row(at: ApplyContext<'_>, command: &log::Seal) -> rusqlite::Result<Result<(UploadRow, bool), Sealed>> {
     let (upload, number) = (UploadId::new(command.upload_id), ClusterUploadSeq::new(command.upload_number));
     let state = UploadEvent::Seal.target();
     let Some(row) = upload::find(at.tables, upload)? else {
-        let may_begin = upload > upload::forgotten(at.tables)? && upload::is_reserved(at.tables, number)?;
+        let may_begin = upload > upload::highest_forgotten_id(at.tables)? && upload::is_reserved(at.tables, number)?;
         return Ok(match command.chunk_bytes {
             Some(chunk_bytes) if may_begin => {
                 Ok((UploadRow { number, upload, state, chunk_bytes, heard: at.now, ended: None }, true))
@@ -103,7 +103,7 @@ fn find(at: ApplyContext<'_>, command: &log::Seal) -> rusqlite::Result<Result<(U
         Upload::Open => Err(Sealed::Unknown),
         Upload::Sealed => {
             let version = version::find(at.tables, upload.version())?;
-            let is_same = version.is_none_or(|row| row.is_content(command.size, &command.digest));
+            let is_same = version.is_none_or(|row| row.matches_content(command.size, &command.digest));
             Err(if is_same { Sealed::Before } else { Sealed::Otherwise })
         }
         Upload::Abandoned => Err(Sealed::Abandoned),
@@ -111,17 +111,17 @@ fn find(at: ApplyContext<'_>, command: &log::Seal) -> rusqlite::Result<Result<(U
 }
 
 /// Returns the manifest entry for `chunk`, or `None` if a manifest may not reference the chunk.
-fn name(
+fn resolve_entry(
     tables: &Connection,
     disks: &mut BTreeMap<(NodeId, DiskId), Option<i64>>,
     chunk: &log::SealedChunk,
-) -> rusqlite::Result<Result<Option<NamedChunk>, Malformed>> {
+) -> rusqlite::Result<Result<Option<ManifestEntry>, Malformed>> {
     let (Ok(attempt), Ok(digest)) =
         (AttemptId::try_from(chunk.attempt.as_ref()), Digest::try_from(chunk.digest.as_ref()))
     else {
         return Ok(Err(Malformed));
     };
-    let mut one = NamedChunk { attempt, length: chunk.length, digest, disks: Vec::new(), shared: None };
+    let mut one = ManifestEntry { attempt, length: chunk.length, digest, disks: Vec::new(), shared: None };
     if let Some(known) = chunk::find(tables, attempt)? {
         let same = known.length == chunk.length && known.digest == digest;
         one.shared = Some(known);
@@ -136,7 +136,7 @@ fn name(
             Some(known) => *known,
             None => {
                 let may_gain = node::find(tables, key.0)?.is_some_and(|node| node.state.may_gain_copies());
-                let found = if may_gain { disk::find_taking(tables, key.0, key.1)? } else { None };
+                let found = if may_gain { disk::find_undrained(tables, key.0, key.1)? } else { None };
                 disks.insert(key, found);
                 found
             }
@@ -150,7 +150,12 @@ fn name(
     Ok(Ok((!one.disks.is_empty()).then_some(one)))
 }
 
-fn insert_chunks(tables: &Connection, version: VersionId, copies: u32, named: &[NamedChunk]) -> rusqlite::Result<()> {
+fn insert_chunks(
+    tables: &Connection,
+    version: VersionId,
+    copies: u32,
+    named: &[ManifestEntry],
+) -> rusqlite::Result<()> {
     let mut per_disk: BTreeMap<i64, (i64, i64)> = BTreeMap::new();
     let mut replicas = Vec::new();
     let (mut count, mut bytes, mut short) = (0, 0_u64, 0);
@@ -158,7 +163,7 @@ fn insert_chunks(tables: &Connection, version: VersionId, copies: u32, named: &[
         let attempt = one.attempt;
         ManifestRow { version, index, attempt, shared: one.shared.is_some() }.insert(tables)?;
         if let Some(known) = one.shared {
-            if copies > known.copies && !known.is_moved() {
+            if copies > known.copies && !known.is_moved_to_tier() {
                 chunk::set_copies(tables, &known, copies)?;
             }
             continue;
@@ -184,11 +189,11 @@ fn insert_chunks(tables: &Connection, version: VersionId, copies: u32, named: &[
         }
         count += 1;
         bytes = bytes.saturating_add(one.length);
-        short += i64::from(chunk.is_short());
+        short += i64::from(chunk.is_under_replicated());
     }
     replica::insert_all(tables, &replicas)?;
     for (disk, (count, bytes)) in per_disk {
-        disk::count(tables, disk, count, bytes)?;
+        disk::adjust_counters(tables, disk, count, bytes)?;
     }
     counter::CHUNKS.add(tables, count)?;
     counter::CHUNK_BYTES.add(tables, amount(bytes)?)?;

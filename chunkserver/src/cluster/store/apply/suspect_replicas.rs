@@ -12,7 +12,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::SuspectReplicas) -> rus
     let mut moved = 0;
     for id in id_list::decode(&command.replicas) {
         if let Some(row) = replica::at_node(at.tables, NodeId::new(command.node_id), id)?
-            && chunk::move_replica(at.tables, &row, ReplicaEvent::Suspect)?.is_some()
+            && chunk::transition_replica(at.tables, &row, ReplicaEvent::Suspect)?.is_some()
         {
             moved += 1;
         }

@@ -17,7 +17,7 @@ use super::ApplyContext;
 use crate::cluster::core::redundancy::has_enough;
 use crate::cluster::store::drop_order::Reason;
 use crate::cluster::store::tiering::chunks::{self, Task, TierChunk};
-use crate::cluster::store::tiering::objects::{self, ObjectRow, ObjectState, Stray};
+use crate::cluster::store::tiering::objects::{self, ObjectRow, ObjectState, StrayReason};
 use crate::cluster::store::tiering::queue;
 use crate::cluster::store::tiering::summary::{self, Summary, TierRow};
 use crate::cluster::store::topology::ClusterTopology;
@@ -28,7 +28,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::Step) -> rusqlite::Resu
     let tables = at.tables;
     match command.step.as_ref().filter(|_| at.level >= schema::SIXTH) {
         None => {}
-        Some(Step::Define(definitions)) => define(tables, definitions)?,
+        Some(Step::Define(definitions)) => define_tiers(tables, definitions)?,
         Some(Step::Scan(limit)) => queue::scan(tables, *limit)?,
         Some(Step::Assign(it)) => it.versions.iter().try_for_each(|version| assign(at, version))?,
         Some(Step::BeginObject(tier)) => {
@@ -36,7 +36,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::Step) -> rusqlite::Resu
             return Ok(Reply::Object(if is_open { objects::begin(tables, *tier)? } else { 0 }));
         }
         Some(Step::EndObject(it)) => end_object(at, it)?,
-        Some(Step::Verified(it)) => verified(at, it)?,
+        Some(Step::Verified(it)) => record_verification(at, it)?,
         Some(Step::Recall(it)) => {
             for row in with_task(tables, it, Task::Recall)? {
                 chunks::set(tables, recall(tables, row)?)?;
@@ -63,7 +63,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::Step) -> rusqlite::Resu
     Ok(Reply::Done(Done {}))
 }
 
-fn define(tables: &Connection, definitions: &Definitions) -> rusqlite::Result<()> {
+fn define_tiers(tables: &Connection, definitions: &Definitions) -> rusqlite::Result<()> {
     let known = Summary::read(tables)?;
     for tier in known.tiers.iter().filter(|tier| known.is_unused(tier)) {
         if definitions.tiers.iter().all(|definition| definition.id != tier.id) {
@@ -87,7 +87,7 @@ fn assign(at: ApplyContext<'_>, assignment: &log::Assignment) -> rusqlite::Resul
     if wanted != 0 && summary::find(tables, wanted)?.is_none_or(|tier| tier.definition.0.removing) {
         return Ok(());
     }
-    let move_at = assignment.move_in_millis.map(|millis| at.later(millis));
+    let move_at = assignment.move_in_millis.map(|millis| at.deadline_after(millis));
     for (_, attempt) in manifest::attempts(tables, version, 0, u32::MAX)? {
         let known = chunks::find(tables, attempt)?;
         if (known.is_some() || wanted != 0)
@@ -106,7 +106,7 @@ fn assign(at: ApplyContext<'_>, assignment: &log::Assignment) -> rusqlite::Resul
 fn end_object(at: ApplyContext<'_>, command: &log::EndObject) -> rusqlite::Result<()> {
     let (tables, tier) = (at.tables, command.tier_id);
     let Some(read @ log::Verified { object: number, .. }) = &command.verified else { return Ok(()) };
-    let is_lost = objects::stray(tables, *number)? == Some(Stray::Lost);
+    let is_lost = objects::classify_stray(tables, *number)? == Some(StrayReason::Lost);
     let is_begun = |object: ObjectRow| object.state == ObjectState::Writing && object.tier == tier;
     if summary::find(tables, tier)?.is_none() || !(is_lost || objects::find(tables, *number)?.is_some_and(is_begun)) {
         return Ok(());
@@ -122,7 +122,7 @@ fn end_object(at: ApplyContext<'_>, command: &log::EndObject) -> rusqlite::Resul
         // Prefer an intact record, and then the newer one. Of two damaged records, the older has probably been deleted.
         let is_better = row.object == 0 || (!record.damaged, *number) > (!row.damaged, row.object);
         if is_better && row.object != *number && (is_lost || row.wanted == tier) {
-            objects::shrink(tables, row.object, at.now)?;
+            objects::release_reference(tables, row.object, at.now)?;
             chunks::set(tables, TierChunk { tier, object: *number, position: record.position, ..row })?;
             count += 1;
         }
@@ -133,14 +133,16 @@ fn end_object(at: ApplyContext<'_>, command: &log::EndObject) -> rusqlite::Resul
     let (state, shrunk) = (ObjectState::Stored, (count as usize != read.records.len()).then_some(at.now));
     let (number, encrypted, bytes) = (*number, command.encrypted, command.bytes);
     objects::set(tables, ObjectRow { number, tier, state, encrypted, bytes, chunks: count, shrunk })?;
-    verified(at, read)
+    record_verification(at, read)
 }
 
-fn verified(at: ApplyContext<'_>, command: &log::Verified) -> rusqlite::Result<()> {
+fn record_verification(at: ApplyContext<'_>, command: &log::Verified) -> rusqlite::Result<()> {
     let (tables, is_held) = (at.tables, summary::is_held(at.tables)?);
     for record in &command.records {
         let Ok(attempt) = AttemptId::try_from(record.attempt.as_ref()) else { continue };
-        let Some(row) = chunks::record(tables, attempt)?.filter(|row| row.object == command.object) else { continue };
+        let Some(row) = chunks::find_with_record(tables, attempt)?.filter(|row| row.object == command.object) else {
+            continue;
+        };
         let mut next = TierChunk { damaged: record.damaged, ..row };
         let is_due = row.tier == row.wanted && row.move_at.is_some_and(|time| time <= at.now);
         if record.damaged && row.moved {
@@ -159,9 +161,9 @@ fn verified(at: ApplyContext<'_>, command: &log::Verified) -> rusqlite::Result<(
 fn drop_replicas(at: ApplyContext<'_>, attempt: AttemptId, delay_millis: u64) -> rusqlite::Result<()> {
     chunk::find(at.tables, attempt)?.map_or(Ok(()), |chunk| chunk::set_copies(at.tables, &chunk, 0))?;
     // A replica that is still being written becomes surplus later.
-    for row in replica::of(at.tables, attempt)?.iter().filter(|row| row.state.may_be_read()) {
-        if chunk::move_replica(at.tables, row, ReplicaEvent::Leave)?.is_some() {
-            drop_order::add(at.tables, row, Reason::Surplus, at.later(delay_millis))?;
+    for row in replica::of_attempt(at.tables, attempt)?.iter().filter(|row| row.state.may_be_read()) {
+        if chunk::transition_replica(at.tables, row, ReplicaEvent::Leave)?.is_some() {
+            drop_order::add(at.tables, row, Reason::Surplus, at.deadline_after(delay_millis))?;
         }
     }
     Ok(())
@@ -193,10 +195,11 @@ pub(crate) fn may_release(
     topology: &ClusterTopology,
     attempt: AttemptId,
 ) -> rusqlite::Result<bool> {
-    let copies = topology.copies(&replica::of(tables, attempt)?);
+    let copies = topology.copies(&replica::of_attempt(tables, attempt)?);
     // A cluster with reduced durability may have a single node.
     let nodes = u32::try_from(topology.nodes.values().filter(|row| row.state != common::lifecycle::Node::Gone).count());
-    let wanted = |chunk: chunk::ChunkRow| topology.attainable(chunk.copies).min(nodes.unwrap_or(u32::MAX)).max(1);
+    let wanted =
+        |chunk: chunk::ChunkRow| topology.attainable_copies(chunk.copies).min(nodes.unwrap_or(u32::MAX)).max(1);
     Ok(chunk::find(tables, attempt)?.is_some_and(|chunk| has_enough(&copies, wanted(chunk))))
 }
 

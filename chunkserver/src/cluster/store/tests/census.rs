@@ -10,7 +10,7 @@ use proto::cluster_log::v1::SuspectReplicas;
 use proto::cluster_log::v1::command::Command as C;
 use service::row::{self, sql};
 
-use super::log::{Log, chunk, number, open, replica_bytes, seal_wanting};
+use super::log::{Log, chunk, number, open, replica_bytes, seal_with_copies};
 use super::reclaim::{self, ATTEMPTS, UPLOADS};
 use crate::cluster::store::replica::ReplicaRow;
 use crate::cluster::store::{counter, disk};
@@ -85,7 +85,7 @@ proptest! {
                 Step::SealOne(upload, attempts, copies) => {
                     if let Some(number) = number(&log.apply(open(upload, 100))) {
                         let chunks = attempts.iter().map(|sequence| chunk(*sequence, &[1])).collect();
-                        log.apply(seal_wanting(copies, upload, number, chunks));
+                        log.apply(seal_with_copies(copies, upload, number, chunks));
                     }
                 }
                 Step::Suspect(node_id, attempts) => {

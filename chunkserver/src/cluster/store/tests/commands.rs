@@ -12,8 +12,8 @@ use wire::reply::Reply;
 use wire::sealed_reply::Result as Sealed;
 
 use super::log::{
-    Log, abandon, abandoned, attempt, chunk, need, not_opened, number, open, replica as first_copy, replica_bytes,
-    seal, sealed,
+    Log, abandon, abandoned, attempt, chunk, need_chunks, not_opened, number, open, replica as first_copy,
+    replica_bytes, seal, sealed,
 };
 use crate::cluster::store::apply::{ApplyContext, apply};
 use crate::cluster::store::replica::ReplicaRow;
@@ -34,13 +34,13 @@ fn opening_twice_gives_the_same_number() {
     assert_eq!(log.apply(open(9, 2)), not_opened(Opened::TooMany));
     let row = upload::find(&log.connection, UploadId::new(7)).unwrap().unwrap();
     assert_eq!(row.heard, ClusterTime::from_millis(1_000));
-    assert_eq!(upload::find_number(&log.connection, first).unwrap(), Some(row));
+    assert_eq!(upload::find_by_number(&log.connection, first).unwrap(), Some(row));
 }
 
 #[test]
 fn sealed_and_abandoned_exclude_each_other() {
     let mut log = Log::with_nodes(2);
-    assert_eq!(log.sealed(1, &[1]), sealed(Sealed::Now));
+    assert_eq!(log.open_and_seal(1, &[1]), sealed(Sealed::Now));
     assert_eq!(log.apply(abandon(&[1], None)), abandoned(&[]));
     assert_eq!(log.version_state(1), Some(Version::Sealed));
 
@@ -72,7 +72,7 @@ fn upload_inactivity_is_rechecked_when_abandon_is_applied() {
     log.open(2);
     log.now = 5_000;
     log.apply(C::TouchUploads(wire::TouchUploads { upload_ids: vec![2] }));
-    let silent = upload::silent(&log.connection, ClusterTime::from_millis(4_000), 10).unwrap();
+    let silent = upload::inactive_since(&log.connection, ClusterTime::from_millis(4_000), 10).unwrap();
     assert_eq!(silent, [UploadId::new(1)]);
     // The client of upload 1 becomes active after the leader plans to abandon the upload, but before the command is
     // applied.
@@ -97,10 +97,10 @@ fn repeated_seal_is_idempotent() {
 
     let row = version::find(&log.connection, VersionId::new(1)).unwrap().unwrap();
     assert_eq!((row.size, row.chunk_count, row.chunk_bytes), (20, 2, 4096));
-    let placed = manifest::placed(&log.connection, VersionId::new(1), 0, 10).unwrap();
+    let placed = manifest::placed_chunks(&log.connection, VersionId::new(1), 0, 10).unwrap();
     assert_eq!(placed.len(), 2);
     assert!(placed.iter().all(|one| one.replicas.len() == 2));
-    assert_eq!(manifest::placed(&log.connection, VersionId::new(1), 1, 10).unwrap().len(), 1);
+    assert_eq!(manifest::placed_chunks(&log.connection, VersionId::new(1), 1, 10).unwrap().len(), 1);
     assert_eq!(log.counter(counter::CHUNKS), 2);
     assert_eq!(log.counter(counter::CHUNK_BYTES), 20);
     let disks = disk::all(&log.connection).unwrap();
@@ -134,7 +134,7 @@ fn a_seal_records_an_upload_that_only_its_leader_knew() {
     log.apply(abandon(&[9], None));
     assert_eq!(log.apply(new(9, 5, 3)), sealed(Sealed::Abandoned));
     assert_eq!(log.open(10).get(), 12);
-    assert_eq!(upload::highest(&log.connection).unwrap(), UploadId::new(10));
+    assert_eq!(upload::highest_id(&log.connection).unwrap(), UploadId::new(10));
 }
 
 #[test]
@@ -160,10 +160,10 @@ fn recorded_upload_keeps_its_reserved_number() {
 #[test]
 fn copies_on_unknown_or_absent_disks_are_asked_for_again() {
     let mut log = Log::with_nodes(3);
-    log.seen(3, &[9]);
+    log.apply_heartbeat(3, &[9]);
     let number = log.open(1);
     let chunks = vec![chunk(1, &[1, 2]), chunk(2, &[1, 3]), chunk(3, &[1, 8])];
-    let need = need(&[1, 2]);
+    let need = need_chunks(&[1, 2]);
     assert_eq!(log.apply(seal(1, number, chunks)), need);
     assert_eq!(log.version_state(1), None);
     let bad = wire::SealedChunk { digest: vec![1; 3].into(), ..chunk(1, &[1, 2]) };
@@ -177,14 +177,14 @@ fn copies_on_unknown_or_absent_disks_are_asked_for_again() {
 #[test]
 fn outcomes_are_recorded_once_and_contradictions_counted() {
     let mut log = Log::with_nodes(2);
-    log.sealed(1, &[1]);
-    log.sealed(2, &[2]);
+    log.open_and_seal(1, &[1]);
+    log.open_and_seal(2, &[2]);
     let undecided = version::undecided(&log.connection, 10).unwrap();
     assert_eq!(undecided.len(), 2);
-    assert_eq!(log.outcome(1, true), Reply::Contradictions(0));
-    assert_eq!(log.outcome(1, true), Reply::Contradictions(0));
-    assert_eq!(log.outcome(2, false), Reply::Contradictions(0));
-    assert_eq!(log.outcome(1, false), Reply::Contradictions(1));
+    assert_eq!(log.record_outcome(1, true), Reply::Contradictions(0));
+    assert_eq!(log.record_outcome(1, true), Reply::Contradictions(0));
+    assert_eq!(log.record_outcome(2, false), Reply::Contradictions(0));
+    assert_eq!(log.record_outcome(1, false), Reply::Contradictions(1));
     assert_eq!(log.version_state(1), Some(Version::Published));
     let refused = version::find(&log.connection, VersionId::new(2)).unwrap().unwrap();
     assert_eq!(refused.state, Version::Refused);
@@ -199,10 +199,10 @@ fn outcomes_are_recorded_once_and_contradictions_counted() {
 #[test]
 fn releases_are_recorded_without_gaps() {
     let mut log = Log::with_nodes(2);
-    log.sealed(1, &[1]);
-    log.sealed(2, &[2]);
-    log.outcome(1, true);
-    log.outcome(2, true);
+    log.open_and_seal(1, &[1]);
+    log.open_and_seal(2, &[2]);
+    log.record_outcome(1, true);
+    log.record_outcome(2, true);
     let recorded = |reply: Reply| match reply {
         Reply::Released(released) => released.recorded,
         other => panic!("{other:?}"),
@@ -217,8 +217,8 @@ fn releases_are_recorded_without_gaps() {
 #[test]
 fn released_version_is_reclaimed_in_stages() {
     let mut log = Log::with_nodes(2);
-    log.sealed(1, &[1, 2, 3]);
-    log.outcome(1, true);
+    log.open_and_seal(1, &[1, 2, 3]);
+    log.record_outcome(1, true);
     log.release(&[(1, 1)]);
     assert_eq!(version::to_mark(&log.connection, 10).unwrap(), [VersionId::new(1)]);
     assert_eq!(log.mark(1, 2).marked, 2);
@@ -231,14 +231,14 @@ fn released_version_is_reclaimed_in_stages() {
     assert_eq!(chunks::marked_past_deadline(&log.connection, now, 10).unwrap().len(), 3);
     assert_eq!(log.doom(&[1, 2, 3]).doomed, 3);
     assert_eq!(log.doom(&[1, 2, 3]).doomed, 0);
-    assert!(log.orders(1).is_empty(), "reads may still run");
+    assert!(log.drop_orders(1).is_empty(), "reads may still run");
     log.now += 50;
-    assert_eq!(log.orders(1).len(), 3);
-    assert_eq!(log.dropped(1, &[1, 2, 3]).dropped, 0);
-    assert!(log.orders(1).is_empty());
-    assert_eq!(log.dropped(2, &[1, 2]).dropped, 2);
+    assert_eq!(log.drop_orders(1).len(), 3);
+    assert_eq!(log.report_dropped(1, &[1, 2, 3]).dropped, 0);
+    assert!(log.drop_orders(1).is_empty());
+    assert_eq!(log.report_dropped(2, &[1, 2]).dropped, 2);
     assert_eq!(log.version_state(1), Some(Version::Released));
-    let last = log.dropped(2, &[3, 3]);
+    let last = log.report_dropped(2, &[3, 3]);
     assert_eq!((last.dropped, last.versions_gone), (1, 1));
     assert_eq!(log.version_state(1), Some(Version::Gone));
     assert_eq!(log.chunk_state(1), None);
@@ -250,20 +250,20 @@ fn released_version_is_reclaimed_in_stages() {
 #[test]
 fn live_chunk_is_kept_when_a_node_reports_it_dropped() {
     let mut log = Log::with_nodes(2);
-    log.sealed(1, &[1]);
-    log.outcome(1, true);
-    assert_eq!(log.dropped(1, &[1]), ReclaimedReply::default());
+    log.open_and_seal(1, &[1]);
+    log.record_outcome(1, true);
+    assert_eq!(log.report_dropped(1, &[1]), ReclaimedReply::default());
     assert_eq!(log.doom(&[1]), ReclaimedReply::default());
-    assert_eq!(replica::of(&log.connection, attempt(1)).unwrap().len(), 2);
+    assert_eq!(replica::of_attempt(&log.connection, attempt(1)).unwrap().len(), 2);
 }
 
 #[test]
 fn a_shared_chunk_outlives_the_version_that_made_it() {
     let mut log = Log::with_nodes(2);
-    log.sealed(1, &[1, 2]);
-    log.outcome(1, true);
-    log.sealed(2, &[1, 3]);
-    log.outcome(2, true);
+    log.open_and_seal(1, &[1, 2]);
+    log.record_outcome(1, true);
+    log.open_and_seal(2, &[1, 3]);
+    log.record_outcome(2, true);
     assert_eq!(log.counter(counter::CHUNKS), 3);
     log.release(&[(1, 1)]);
     assert_eq!(log.mark(1, 10).marked, 1);
@@ -271,9 +271,9 @@ fn a_shared_chunk_outlives_the_version_that_made_it() {
     log.now += 100;
     assert_eq!(log.doom(&[1, 2]).doomed, 1);
     log.now += 50;
-    log.dropped(1, &[2]);
-    assert_eq!(log.dropped(2, &[2]).versions_gone, 1);
-    let shared = manifest::placed(&log.connection, VersionId::new(2), 0, 10).unwrap();
+    log.report_dropped(1, &[2]);
+    assert_eq!(log.report_dropped(2, &[2]).versions_gone, 1);
+    let shared = manifest::placed_chunks(&log.connection, VersionId::new(2), 0, 10).unwrap();
     assert_eq!(shared.len(), 2);
     log.release(&[(2, 2)]);
     assert_eq!(log.mark(2, 10).marked, 2);
@@ -282,11 +282,11 @@ fn a_shared_chunk_outlives_the_version_that_made_it() {
 #[test]
 fn seal_that_references_a_marked_chunk_keeps_it_live() {
     let mut log = Log::with_nodes(2);
-    log.sealed(1, &[1]);
-    log.outcome(1, false);
+    log.open_and_seal(1, &[1]);
+    log.record_outcome(1, false);
     log.mark(1, 10);
     assert_eq!(log.chunk_state(1), Some(Chunk::Marked));
-    assert_eq!(log.sealed(2, &[1]), sealed(Sealed::Now));
+    assert_eq!(log.open_and_seal(2, &[1]), sealed(Sealed::Now));
     log.now += 100;
     let done = log.doom(&[1]);
     assert_eq!((done.spared, done.doomed, done.versions_gone), (1, 0, 1));
@@ -297,26 +297,26 @@ fn seal_that_references_a_marked_chunk_keeps_it_live() {
 #[test]
 fn a_seal_that_names_a_doomed_chunk_is_refused() {
     let mut log = Log::with_nodes(2);
-    log.sealed(1, &[1]);
-    log.outcome(1, false);
+    log.open_and_seal(1, &[1]);
+    log.record_outcome(1, false);
     log.mark(1, 10);
     log.now += 100;
     log.doom(&[1]);
-    assert_eq!(log.sealed(2, &[1]), need(&[0]));
+    assert_eq!(log.open_and_seal(2, &[1]), need_chunks(&[0]));
 }
 
 #[test]
 fn known_chunk_with_another_length_or_digest_is_requested_again() {
     let mut log = Log::with_nodes(2);
-    log.sealed(1, &[1]);
-    log.outcome(1, true);
+    log.open_and_seal(1, &[1]);
+    log.record_outcome(1, true);
     let number = log.open(2);
     let other = [
         wire::SealedChunk { length: 11, ..chunk(1, &[1, 2]) },
         wire::SealedChunk { digest: vec![9; 32].into(), ..chunk(1, &[1, 2]) },
     ];
     for named in other {
-        assert_eq!(log.apply(seal(2, number, vec![named])), need(&[0]));
+        assert_eq!(log.apply(seal(2, number, vec![named])), need_chunks(&[0]));
     }
     assert_eq!(log.apply(seal(2, number, vec![chunk(1, &[1, 2])])), sealed(Sealed::Now));
 }
@@ -325,8 +325,8 @@ fn known_chunk_with_another_length_or_digest_is_requested_again() {
 #[test]
 fn unplanned_chunks_on_two_nodes_suspend_reclaim_until_accepted() {
     let mut log = Log::with_nodes(3);
-    log.sealed(1, &[1]);
-    log.outcome(1, false);
+    log.open_and_seal(1, &[1]);
+    log.record_outcome(1, false);
     log.mark(1, 10);
     log.now += 100;
     let hold = |log: &mut Log, node_id| log.apply(C::HoldReclaim(wire::HoldReclaim { node_id }));
@@ -336,17 +336,21 @@ fn unplanned_chunks_on_two_nodes_suspend_reclaim_until_accepted() {
     hold(&mut log, 1);
     hold(&mut log, 3);
     assert_eq!(log.doom(&[1]), ReclaimedReply::default());
-    log.sealed(2, &[2]);
-    log.outcome(2, false);
+    log.open_and_seal(2, &[2]);
+    log.record_outcome(2, false);
     assert_eq!(log.mark(2, 10), ReclaimedReply::default());
     accept(&mut log);
     hold(&mut log, 1);
     assert_eq!(log.doom(&[1]).doomed, 1, "an operator knows of these chunks");
     log.now += 50;
     hold(&mut log, 2);
-    assert_eq!((log.orders(1), log.orders(2)), (vec![first_copy(1)], Vec::new()), "only node 2 suspends its drops");
-    log.seen(2, &[2]);
-    assert!(log.orders(2).is_empty());
+    assert_eq!(
+        (log.drop_orders(1), log.drop_orders(2)),
+        (vec![first_copy(1)], Vec::new()),
+        "only node 2 suspends its drops"
+    );
+    log.apply_heartbeat(2, &[2]);
+    assert!(log.drop_orders(2).is_empty());
 }
 
 #[test]
@@ -356,27 +360,28 @@ fn node_states_follow_the_transition_table() {
     assert_eq!(log.move_node(1, wire::NodeMove::Suspect), Some(Node::Suspect));
     assert_eq!(log.move_node(1, wire::NodeMove::Die), Some(Node::Dead));
     assert_eq!(log.move_node(9, wire::NodeMove::Die), None);
-    assert_eq!(log.seen(1, &[1, 2]), Some(Node::Joining));
+    assert_eq!(log.apply_heartbeat(1, &[1, 2]), Some(Node::Joining));
     assert_eq!(log.move_node(1, wire::NodeMove::Admit), Some(Node::Live));
     let present = |log: &Log, disk| {
         disk::find_present(&log.connection, NodeId::new(1), DiskId::new([disk; 16])).unwrap().is_some()
     };
     assert!(present(&log, 1) && present(&log, 2));
-    log.seen(1, &[2]);
+    log.apply_heartbeat(1, &[2]);
     assert!(!present(&log, 1) && present(&log, 2));
 }
 
 #[test]
 fn damaged_copies_do_not_count_any_more() {
     let mut log = Log::with_nodes(2);
-    log.sealed(1, &[1]);
+    log.open_and_seal(1, &[1]);
     let command = C::SuspectReplicas(wire::SuspectReplicas {
         node_id: 2,
         replicas: vec![replica_bytes(1), replica_bytes(7), vec![0xff; 24].into()],
     });
     assert_eq!(log.apply(command.clone()), Reply::Rows(1));
     assert_eq!(log.apply(command), Reply::Rows(0));
-    let states: Vec<_> = replica::of(&log.connection, attempt(1)).unwrap().iter().map(|copy| copy.state).collect();
+    let states: Vec<_> =
+        replica::of_attempt(&log.connection, attempt(1)).unwrap().iter().map(|copy| copy.state).collect();
     assert_eq!(states, [Replica::Stored, Replica::Suspect]);
     assert_eq!(log.counter(counter::SHORT_CHUNKS), 1);
 }
@@ -386,23 +391,23 @@ fn damaged_copies_do_not_count_any_more() {
 #[test]
 fn replica_report_affects_only_its_generation() {
     let mut log = Log::with_nodes(2);
-    log.sealed(1, &[1]);
-    let copies = |log: &Log| replica::of(&log.connection, attempt(1)).unwrap();
+    log.open_and_seal(1, &[1]);
+    let copies = |log: &Log| replica::of_attempt(&log.connection, attempt(1)).unwrap();
     let first = copies(&log)[0];
     let second = ReplicaRow { generation: Generation::new(2), ..first };
     second.insert(&log.connection).unwrap();
     let suspect = |replicas| C::SuspectReplicas(wire::SuspectReplicas { node_id: 1, replicas });
     assert_eq!(log.apply(suspect(vec![replica_bytes(1)])), Reply::Rows(1));
     assert_eq!(copies(&log)[..2], [ReplicaRow { state: Replica::Suspect, ..first }, second]);
-    log.outcome(1, false);
+    log.record_outcome(1, false);
     log.mark(1, 10);
     log.now += 100;
     log.doom(&[1]);
     log.now += 100;
-    assert_eq!(log.orders(1), [first.id(), second.id()]);
-    log.dropped(1, &[1]);
-    log.dropped(1, &[1]);
-    assert_eq!(log.orders(1), [second.id()]);
+    assert_eq!(log.drop_orders(1), [first.id(), second.id()]);
+    log.report_dropped(1, &[1]);
+    log.report_dropped(1, &[1]);
+    assert_eq!(log.drop_orders(1), [second.id()]);
     assert_eq!(copies(&log)[0], ReplicaRow { state: Replica::Leaving, ..second });
 }
 
@@ -415,7 +420,7 @@ fn key_rotation_removes_the_oldest_keys() {
     let rows = key::all(&log.connection).unwrap();
     let ids: Vec<u64> = rows.iter().map(|row| row.id.get()).collect();
     assert_eq!(ids, [4, 3]);
-    assert_eq!(key::usable(&rows).current().map(|key| key.id().get()), Some(4));
+    assert_eq!(key::to_data_plane_keys(&rows).current().map(|key| key.id().get()), Some(4));
     let short = C::RotateKeys(wire::RotateKeys { secret: vec![1; 5].into(), kept_max: 2 });
     log.apply(short);
     assert_eq!(key::all(&log.connection).unwrap().len(), 2);
@@ -427,14 +432,14 @@ fn ended_uploads_are_forgotten_once_the_supernodes_acknowledge_them() {
     let mut log = Log::with_nodes(2);
     log.open(1);
     log.apply(abandon(&[1], None));
-    log.sealed(2, &[]);
-    log.outcome(2, false);
+    log.open_and_seal(2, &[]);
+    log.record_outcome(2, false);
     assert_eq!(log.mark(2, 10).versions_gone, 1);
     let forget = C::ForgetUploads(wire::ForgetUploads { ended_before_millis: 10_000, upload_ids: vec![1, 2, 3] });
     assert_eq!(log.apply(forget.clone()), Reply::Rows(0));
     log.apply(C::AbandonsReported(wire::AbandonsReported { upload_ids: vec![1] }));
     log.apply(C::PublishOutcomes(wire::PublishOutcomes { outcomes: Vec::new(), acknowledged: vec![2] }));
-    log.sealed(4, &[7]);
+    log.open_and_seal(4, &[7]);
     assert_eq!(log.apply(forget), Reply::Rows(2));
     assert_eq!(log.version_state(2), None);
     assert_eq!(log.counter(counter::UPLOAD_NUMBER), 3);
@@ -454,7 +459,7 @@ fn a_forgotten_upload_is_never_begun_again() {
         })
     };
     assert_eq!(log.apply(late_seal(5, 1)), sealed(Sealed::Now));
-    log.outcome(5, false);
+    log.record_outcome(5, false);
     assert_eq!(log.mark(5, 10).marked, 1);
     log.apply(abandon(&[6], None));
     log.apply(C::AbandonsReported(wire::AbandonsReported { upload_ids: vec![6] }));
@@ -466,7 +471,7 @@ fn a_forgotten_upload_is_never_begun_again() {
     assert_eq!(log.apply(open(6, 100)), not_opened(Opened::Forgotten));
     assert_eq!(log.apply(late_seal(6, 2)), sealed(Sealed::Unknown));
     assert_eq!(log.apply(open(4, 100)), not_opened(Opened::Forgotten));
-    assert_eq!(upload::highest(&log.connection).unwrap(), UploadId::new(6));
+    assert_eq!(upload::highest_id(&log.connection).unwrap(), UploadId::new(6));
     // Uploads that still have a row can continue, and so can uploads with a higher id.
     assert_eq!(log.open(3), open_before);
     assert_eq!(log.apply(late_seal(7, 3)), sealed(Sealed::Now));

@@ -24,7 +24,7 @@ const NAMES_OF_ROWS: [&str; 10] =
 const UNREAD: [(&str, &str); 4] =
     [("drops", "due_millis"), ("drops", "surplus"), ("replica_sums", "replicas"), ("replica_sums", "hashes")];
 
-fn full() -> Log {
+fn populated_log() -> Log {
     let mut log = Log::with_nodes(2);
     log.apply(C::RotateKeys(wire::RotateKeys { secret: vec![5; 32].into(), kept_max: 2 }));
     log.apply(C::BindNamesGroup(wire::BindNamesGroup { group_id: vec![6; 16].into() }));
@@ -36,10 +36,10 @@ fn full() -> Log {
     }));
     log.open(1);
     log.apply(abandon(&[2], None));
-    log.sealed(3, &[1, 2]);
-    log.outcome(3, true);
-    log.sealed(4, &[3]);
-    log.outcome(4, false);
+    log.open_and_seal(3, &[1, 2]);
+    log.record_outcome(3, true);
+    log.open_and_seal(4, &[3]);
+    log.record_outcome(4, false);
     log.mark(4, 10);
     log.now += 1_000;
     log.doom(&[3]);
@@ -62,7 +62,7 @@ fn read_everything(connection: &Connection) -> rusqlite::Result<()> {
     let far = ClusterTime::from_millis(1 << 40);
     let found = node::all(connection)?;
     for disk in disk::all(connection)? {
-        replica_range::equal(connection, disk.disk, None, &[(AttemptId::MAX, ReplicaSum::default())])?;
+        replica_range::matching_ranges(connection, disk.disk, None, &[(AttemptId::MAX, ReplicaSum::default())])?;
     }
     let mut orders = Vec::new();
     let topology = ClusterTopology::read(connection)?;
@@ -84,10 +84,10 @@ fn read_everything(connection: &Connection) -> rusqlite::Result<()> {
         version::find(connection, VersionId::new(id))?;
     }
     let row = version::find(connection, VersionId::new(3))?.ok_or_else(missing)?;
-    let placed = manifest::placed(connection, row.version, 0, 10)?;
+    let placed = manifest::placed_chunks(connection, row.version, 0, 10)?;
     let whole = placed.len() == row.chunk_count as usize && placed.iter().all(|one| one.replicas.len() == 2);
     let doomed = chunk::find(connection, attempt(3))?.ok_or_else(missing)?;
-    if !whole || replica::of(connection, doomed.attempt)?.len() != 2 {
+    if !whole || replica::of_attempt(connection, doomed.attempt)?.len() != 2 {
         return Err(missing());
     }
     Ok(())
@@ -104,7 +104,7 @@ fn columns(connection: &Connection, of: &str) -> Vec<(String, String)> {
     rows.unwrap().collect::<rusqlite::Result<_>>().unwrap()
 }
 
-fn damaged_and_read(log: &Log, table: &str, column: &str, value: &str) {
+fn assert_damage_detected(log: &Log, table: &str, column: &str, value: &str) {
     log.connection.execute_batch("SAVEPOINT damage").unwrap();
     let statement = format!(
         "UPDATE {table} SET {column} = {value} WHERE rowid IN
@@ -123,17 +123,17 @@ fn damaged_and_read(log: &Log, table: &str, column: &str, value: &str) {
 
 #[test]
 fn damaged_rows_fail_their_readers() {
-    let log = full();
+    let log = populated_log();
     read_everything(&log.connection).unwrap();
     let blobs = columns(&log.connection, "BLOB");
     assert!(blobs.len() >= 8, "{blobs:?}");
     for (table, column) in &blobs {
-        damaged_and_read(&log, table, column, "x'ff'");
+        assert_damage_detected(&log, table, column, "x'ff'");
     }
     for (table, column) in columns(&log.connection, "INTEGER") {
         let unread = UNREAD.contains(&(table.as_str(), column.as_str()));
         if !unread && !NAMES_OF_ROWS.contains(&column.as_str()) {
-            damaged_and_read(&log, &table, &column, "-1");
+            assert_damage_detected(&log, &table, &column, "-1");
         }
     }
     log.connection.execute("UPDATE counters SET value = -1 WHERE name = 'chunks'", []).unwrap();

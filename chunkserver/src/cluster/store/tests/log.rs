@@ -47,13 +47,13 @@ impl Log {
     pub(super) fn with_nodes(count: u64) -> Self {
         let mut log = Self::new();
         for node in 1..=count {
-            log.seen(node, &[node as u8]);
+            log.apply_heartbeat(node, &[node as u8]);
         }
         log
     }
 
     /// Applies a heartbeat of `node`. Returns its state.
-    pub(super) fn seen(&mut self, node: u64, disks: &[u8]) -> Option<Node> {
+    pub(super) fn apply_heartbeat(&mut self, node: u64, disks: &[u8]) -> Option<Node> {
         self.apply(C::NodeSeen(wire::NodeSeen {
             node_id: node,
             name: format!("n{node}"),
@@ -82,13 +82,13 @@ impl Log {
     }
 
     /// Opens and seals `upload` with these attempts, on nodes 1 and 2.
-    pub(super) fn sealed(&mut self, upload: u64, attempts: &[u64]) -> Reply {
+    pub(super) fn open_and_seal(&mut self, upload: u64, attempts: &[u64]) -> Reply {
         let number = self.open(upload);
         let chunks = attempts.iter().map(|sequence| chunk(*sequence, &[1, 2])).collect();
         self.apply(seal(upload, number, chunks))
     }
 
-    pub(super) fn outcome(&mut self, upload: u64, published: bool) -> Reply {
+    pub(super) fn record_outcome(&mut self, upload: u64, published: bool) -> Reply {
         self.apply(C::PublishOutcomes(wire::PublishOutcomes {
             outcomes: vec![wire::Outcome {
                 upload_id: upload,
@@ -113,7 +113,7 @@ impl Log {
     }
 
     pub(super) fn mark_all(&mut self, versions: &[u64], chunks_max: u32) -> ReclaimedReply {
-        self.reclaimed(C::MarkVersions(wire::MarkVersions {
+        self.apply_reclaim(C::MarkVersions(wire::MarkVersions {
             versions: versions.to_vec(),
             chunks_max,
             undo_window_millis: 100,
@@ -121,21 +121,21 @@ impl Log {
     }
 
     pub(super) fn doom(&mut self, attempts: &[u64]) -> ReclaimedReply {
-        self.reclaimed(C::DoomChunks(wire::DoomChunks {
+        self.apply_reclaim(C::DoomChunks(wire::DoomChunks {
             attempts: attempts.iter().map(|sequence| attempt_bytes(*sequence)).collect(),
             drop_delay_millis: 50,
         }))
     }
 
     /// Reports the first generation of these attempts as dropped.
-    pub(super) fn dropped(&mut self, node: u64, attempts: &[u64]) -> ReclaimedReply {
-        self.reclaimed(C::ChunksDropped(wire::ChunksDropped {
+    pub(super) fn report_dropped(&mut self, node: u64, attempts: &[u64]) -> ReclaimedReply {
+        self.apply_reclaim(C::ChunksDropped(wire::ChunksDropped {
             node_id: node,
             replicas: attempts.iter().map(|sequence| replica_bytes(*sequence)).collect(),
         }))
     }
 
-    pub(super) fn reclaimed(&mut self, command: C) -> ReclaimedReply {
+    pub(super) fn apply_reclaim(&mut self, command: C) -> ReclaimedReply {
         match self.apply(command) {
             Reply::Reclaimed(done) => done,
             other => panic!("{other:?}"),
@@ -150,7 +150,7 @@ impl Log {
         chunks::find(&self.connection, attempt(sequence)).unwrap().map(|row| row.state)
     }
 
-    pub(super) fn orders(&self, node: u64) -> Vec<ReplicaId> {
+    pub(super) fn drop_orders(&self, node: u64) -> Vec<ReplicaId> {
         let now = ClusterTime::from_millis(self.now);
         let topology = ClusterTopology::read(&self.connection).unwrap();
         drop_order::due(&self.connection, NodeId::new(node), Some(&topology), now, 100).unwrap()
@@ -177,7 +177,7 @@ pub(super) fn sealed(result: Sealed) -> Reply {
     Reply::Sealed(wire::SealedReply { result: result.into(), need: Vec::new() })
 }
 
-pub(super) fn need(chunks: &[u32]) -> Reply {
+pub(super) fn need_chunks(chunks: &[u32]) -> Reply {
     Reply::Sealed(wire::SealedReply { result: Sealed::NeedChunks.into(), need: chunks.to_vec() })
 }
 
@@ -216,10 +216,15 @@ pub(super) fn chunk(sequence: u64, nodes: &[u64]) -> wire::SealedChunk {
 }
 
 pub(super) fn seal(upload: u64, number: ClusterUploadSeq, chunks: Vec<wire::SealedChunk>) -> C {
-    seal_wanting(2, upload, number, chunks)
+    seal_with_copies(2, upload, number, chunks)
 }
 
-pub(super) fn seal_wanting(copies: u32, upload: u64, number: ClusterUploadSeq, chunks: Vec<wire::SealedChunk>) -> C {
+pub(super) fn seal_with_copies(
+    copies: u32,
+    upload: u64,
+    number: ClusterUploadSeq,
+    chunks: Vec<wire::SealedChunk>,
+) -> C {
     C::Seal(wire::Seal {
         upload_id: upload,
         upload_number: number.get(),

@@ -62,7 +62,7 @@ fn plan(connection: &Connection, sql: &str) -> Vec<String> {
 }
 
 /// Returns how many instructions of SQLite's virtual machine it takes to apply `command`.
-fn steps(log: &mut Log, command: C) -> u64 {
+fn count_vm_steps(log: &mut Log, command: C) -> u64 {
     let count = Arc::new(AtomicU64::new(0));
     let counting = Arc::clone(&count);
     let count_one = move || {
@@ -80,14 +80,14 @@ fn steps(log: &mut Log, command: C) -> u64 {
 fn costs(size: u64) -> Vec<(&'static str, u64)> {
     let mut log = Log::with_nodes(3);
     for upload in 1..=size {
-        log.sealed(upload, &[upload]);
-        log.outcome(upload, false);
+        log.open_and_seal(upload, &[upload]);
+        log.record_outcome(upload, false);
         log.mark(upload, 10);
         log.apply(abandon(&[10_000 + upload], None));
     }
     log.now += 1_000;
     log.doom(&(1..=size).collect::<Vec<_>>());
-    log.sealed(20_000, &[20_000]);
+    log.open_and_seal(20_000, &[20_000]);
     let opened = 30_001;
     let number = super::log::number(&log.apply(open(opened, u64::MAX >> 1))).unwrap();
     log.move_node(2, wire::NodeMove::Suspect);
@@ -169,7 +169,7 @@ fn costs(size: u64) -> Vec<(&'static str, u64)> {
         ("hold reclaim", C::HoldReclaim(wire::HoldReclaim { node_id: 1 })),
     ];
     let all = commands.into_iter().chain(more);
-    all.map(|(name, command)| (name, steps(&mut log, command))).collect()
+    all.map(|(name, command)| (name, count_vm_steps(&mut log, command))).collect()
 }
 
 #[test]

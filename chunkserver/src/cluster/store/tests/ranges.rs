@@ -20,7 +20,7 @@ fn range_matches_only_with_equal_replicas_and_no_skipped_range() {
     let disk = disk::all(&log.connection).unwrap()[0].disk;
     let compare = |after: Option<u64>, ranges: &[&[u64]]| {
         let ranges: Vec<_> = ranges.iter().map(range).collect();
-        replica_range::equal(&log.connection, disk, after.map(first), &ranges).unwrap()
+        replica_range::matching_ranges(&log.connection, disk, after.map(first), &ranges).unwrap()
     };
     assert_eq!(compare(None, &[&[5, 6], &[2000], &[9000]]), [0, 1, 2]);
     assert_eq!(compare(Some(5), &[&[2000], &[9000]]), [0, 1], "the list starts after the first range");

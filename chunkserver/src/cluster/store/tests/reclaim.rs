@@ -58,7 +58,7 @@ pub(super) fn execute(log: &mut Log, released: &mut u64, step: Step) {
             }
         }
         Step::Outcome(upload, published) => {
-            log.outcome(upload, published);
+            log.record_outcome(upload, published);
         }
         Step::Release(version) => {
             *released += 1;
@@ -79,18 +79,18 @@ pub(super) fn execute(log: &mut Log, released: &mut u64, step: Step) {
             log.doom(&due.iter().map(|attempt| attempt.sequence()).collect::<Vec<_>>());
         }
         Step::Dropped(node, attempts) => {
-            log.dropped(node, &attempts);
+            log.report_dropped(node, &attempts);
         }
         Step::Execute(node) => {
-            let orders = log.orders(node);
-            log.dropped(node, &orders.iter().map(|replica| replica.attempt().sequence()).collect::<Vec<_>>());
+            let orders = log.drop_orders(node);
+            log.report_dropped(node, &orders.iter().map(|replica| replica.attempt().sequence()).collect::<Vec<_>>());
         }
         Step::Wait(millis) => log.now += millis,
     }
 }
 
 /// Returns the sealed, published and trashed versions, read directly from the table.
-fn in_force(log: &Log) -> Vec<(u32, u32)> {
+fn retained_versions(log: &Log) -> Vec<(u32, u32)> {
     let mut query = log
         .connection
         .prepare("SELECT version, chunk_count FROM versions WHERE state IN (1, 2, 4) ORDER BY version")
@@ -107,7 +107,7 @@ fn versions_are_marked_together() {
         let number = log.open(upload);
         let chunks = (0..2).map(|at| chunk(upload * 10 + at, &[1, 2])).collect();
         log.apply(seal(upload, number, chunks));
-        log.outcome(upload, false);
+        log.record_outcome(upload, false);
     }
     let all: Vec<u64> = version::to_mark(&log.connection, 100).unwrap().iter().map(|version| version.get()).collect();
     assert_eq!(all.len(), 6);
@@ -122,7 +122,7 @@ fn versions_are_marked_together() {
 #[test]
 fn every_disk_of_a_node_gets_its_share_of_orders() {
     let mut log = Log::with_nodes(2);
-    log.seen(1, &[1, 9]);
+    log.apply_heartbeat(1, &[1, 9]);
     let number = log.open(1);
     let chunks = (1..=8).map(|sequence| {
         let mut chunk = chunk(sequence, &[1, 2]);
@@ -133,7 +133,7 @@ fn every_disk_of_a_node_gets_its_share_of_orders() {
     });
     let chunks = chunks.collect();
     log.apply(seal(1, number, chunks));
-    log.outcome(1, false);
+    log.record_outcome(1, false);
     log.mark(1, 100);
     log.now += 1000;
     log.doom(&[1, 2, 3, 4, 5, 6, 7, 8]);
@@ -164,13 +164,13 @@ fn batch_lookup_finds_dense_and_sparse_attempts() {
 
 proptest! {
     #[test]
-    fn versions_in_force_keep_all_chunks_and_replicas(steps in proptest::collection::vec(step(), 1..120)) {
+    fn retained_versions_keep_all_chunks_and_replicas(steps in proptest::collection::vec(step(), 1..120)) {
         let mut log = Log::with_nodes(2);
         let mut released = 0;
         for step in steps {
             execute(&mut log, &mut released, step);
-            for (version, count) in in_force(&log) {
-                let placed = manifest::placed(&log.connection, common::ids::VersionId::new(version.into()), 0, 100).unwrap();
+            for (version, count) in retained_versions(&log) {
+                let placed = manifest::placed_chunks(&log.connection, common::ids::VersionId::new(version.into()), 0, 100).unwrap();
                 prop_assert_eq!(placed.len() as u32, count, "version {} has a hole", version);
                 for one in placed {
                     prop_assert!(matches!(one.chunk.state, Chunk::Live | Chunk::Marked));
@@ -189,7 +189,7 @@ proptest! {
             execute(&mut log, &mut released, step);
         }
         for upload in 1..=UPLOADS {
-            log.outcome(upload, false);
+            log.record_outcome(upload, false);
             released += 1;
             log.release(&[(released, upload)]);
             log.apply(abandon(&[upload], None));
@@ -205,7 +205,7 @@ proptest! {
             execute(&mut log, &mut released, Step::Execute(1));
             execute(&mut log, &mut released, Step::Execute(2));
         }
-        prop_assert_eq!(in_force(&log), Vec::new());
+        prop_assert_eq!(retained_versions(&log), Vec::new());
         for table in ["chunks", "replicas", "manifest", "drops"] {
             let left: u32 = log.connection.query_row(&format!("SELECT count(*) FROM {table}"), [], |row| row.get(0)).unwrap();
             prop_assert_eq!(left, 0, "rows left in {}", table);
@@ -214,7 +214,7 @@ proptest! {
             prop_assert_eq!(log.counter(counter), 0, "{:?}", counter);
         }
         prop_assert!(disk::all(&log.connection).unwrap().iter().all(|disk| disk.replicas == 0));
-        prop_assert!(upload::silent(&log.connection, ClusterTime::from_millis(u64::MAX >> 1), 10).unwrap().is_empty());
-        prop_assert!(replica::of(&log.connection, common::ids::AttemptId::default()).unwrap().is_empty());
+        prop_assert!(upload::inactive_since(&log.connection, ClusterTime::from_millis(u64::MAX >> 1), 10).unwrap().is_empty());
+        prop_assert!(replica::of_attempt(&log.connection, common::ids::AttemptId::default()).unwrap().is_empty());
     }
 }

@@ -6,8 +6,8 @@ use proto::cluster_log::v1 as wire;
 use wire::command::Command as C;
 use wire::reply::Reply;
 
-use super::log::{Log, attempt, attempt_bytes, chunk as sealed_chunk, replica, replica_bytes, seal_wanting};
-use crate::cluster::repair::chunk_copies::{deficit, with_copies};
+use super::log::{Log, attempt, attempt_bytes, chunk as sealed_chunk, replica, replica_bytes, seal_with_copies};
+use crate::cluster::repair::chunk_copies::{deficit, read_with_copies};
 use crate::cluster::store::topology::ClusterTopology;
 use crate::cluster::store::{chunk, counter, disk, replica as replicas};
 
@@ -32,7 +32,7 @@ pub(super) fn drop_surplus(log: &mut Log, node: u64, copy: ReplicaId) -> Reply {
 
 /// Node and state of each copy.
 pub(super) fn copies(log: &Log, sequence: u64) -> Vec<(i64, Replica)> {
-    let rows = replicas::of(&log.connection, attempt(sequence)).unwrap();
+    let rows = replicas::of_attempt(&log.connection, attempt(sequence)).unwrap();
     rows.iter().map(|row| (row.disk, row.state)).collect()
 }
 
@@ -43,10 +43,10 @@ pub(super) fn copy(sequence: u64, generation: u64) -> ReplicaId {
 #[test]
 fn lost_copy_is_replaced_and_dropped_when_its_node_returns() {
     let mut log = Log::with_nodes(4);
-    log.sealed(1, &[1]);
+    log.open_and_seal(1, &[1]);
     log.move_node(2, wire::NodeMove::Suspect);
     log.move_node(2, wire::NodeMove::Die);
-    let short = |log: &Log| chunk::short(&log.connection, None, 9).unwrap();
+    let short = |log: &Log| chunk::under_replicated(&log.connection, None, 9).unwrap();
     assert!(short(&log).is_empty(), "the log has both copies; the survey finds the lost disk");
 
     let generation = begin(&mut log, 3, 1);
@@ -59,27 +59,27 @@ fn lost_copy_is_replaced_and_dropped_when_its_node_returns() {
     end(&mut log, 3, copy(1, generation), true);
     end(&mut log, 3, copy(1, generation), false);
     assert_eq!(copies(&log, 1), [(1, Replica::Stored), (2, Replica::Stored), (3, Replica::Stored)]);
-    assert_eq!(chunk::surplus(&log.connection, None, 9).unwrap(), [attempt(1)]);
+    assert_eq!(chunk::over_replicated(&log.connection, None, 9).unwrap(), [attempt(1)]);
 
-    assert_eq!(log.seen(2, &[2]), Some(Node::Joining));
-    assert_eq!(log.seen(2, &[2]), Some(Node::Joining));
+    assert_eq!(log.apply_heartbeat(2, &[2]), Some(Node::Joining));
+    assert_eq!(log.apply_heartbeat(2, &[2]), Some(Node::Joining));
     assert_eq!(drop_surplus(&mut log, 3, copy(1, generation)), Reply::Rows(0), "the returned copy does not count yet");
     assert_eq!(log.move_node(2, wire::NodeMove::Admit), Some(Node::Live));
     assert_eq!(drop_surplus(&mut log, 2, replica(1)), Reply::Rows(1));
     assert_eq!(drop_surplus(&mut log, 1, replica(1)), Reply::Rows(0), "two are left");
-    assert!(log.orders(2).is_empty(), "the drop is delayed so that reads in progress can finish");
+    assert!(log.drop_orders(2).is_empty(), "the drop is delayed so that reads in progress can finish");
     log.now += 10;
-    assert_eq!(log.orders(2), [replica(1)]);
-    log.dropped(2, &[1]);
+    assert_eq!(log.drop_orders(2), [replica(1)]);
+    log.report_dropped(2, &[1]);
     assert_eq!(copies(&log, 1), [(1, Replica::Stored), (3, Replica::Stored)]);
-    assert!(chunk::surplus(&log.connection, None, 9).unwrap().is_empty());
+    assert!(chunk::over_replicated(&log.connection, None, 9).unwrap().is_empty());
 }
 
 /// The other copies may be lost before the order to drop the surplus copy is due.
 #[test]
 fn surplus_copy_is_kept_as_repair_source_if_other_copies_are_lost() {
     let mut log = Log::with_nodes(3);
-    log.sealed(1, &[1]);
+    log.open_and_seal(1, &[1]);
     let third = begin(&mut log, 3, 1);
     end(&mut log, 3, copy(1, third), true);
     assert_eq!(drop_surplus(&mut log, 3, copy(1, third)), Reply::Rows(1));
@@ -88,29 +88,29 @@ fn surplus_copy_is_kept_as_repair_source_if_other_copies_are_lost() {
         log.move_node(node, wire::NodeMove::Die);
     }
     log.now += 10;
-    assert!(log.orders(3).is_empty(), "it is the only copy");
+    assert!(log.drop_orders(3).is_empty(), "it is the only copy");
     let topology = ClusterTopology::read(&log.connection).unwrap();
-    let (chunk, found) = with_copies(&log.connection, &topology, attempt(1)).unwrap().unwrap();
+    let (chunk, found) = read_with_copies(&log.connection, &topology, attempt(1)).unwrap().unwrap();
     let deficit = deficit(&topology, &found, chunk.copies, chunk.length);
     assert!(deficit.copies == 0 && deficit.has_source && deficit.missing == 2, "{deficit:?}");
     let again = begin(&mut log, 3, 1);
     end(&mut log, 3, copy(1, again), true);
-    assert!(log.orders(3).is_empty(), "one copy is not enough");
-    log.seen(1, &[1]);
-    assert!(log.orders(3).is_empty(), "its disks were not compared yet");
+    assert!(log.drop_orders(3).is_empty(), "one copy is not enough");
+    log.apply_heartbeat(1, &[1]);
+    assert!(log.drop_orders(3).is_empty(), "its disks were not compared yet");
     log.move_node(1, wire::NodeMove::Admit);
-    assert_eq!(log.orders(3), [copy(1, third)]);
+    assert_eq!(log.drop_orders(3), [copy(1, third)]);
 }
 
 /// A chunk that no version names is dropped, regardless of earlier plans for its copies.
 #[test]
 fn surplus_copy_of_a_doomed_chunk_is_dropped_even_if_it_is_the_last() {
     let mut log = Log::with_nodes(3);
-    log.sealed(1, &[1]);
+    log.open_and_seal(1, &[1]);
     let third = begin(&mut log, 3, 1);
     end(&mut log, 3, copy(1, third), true);
     assert_eq!(drop_surplus(&mut log, 3, copy(1, third)), Reply::Rows(1));
-    log.outcome(1, false);
+    log.record_outcome(1, false);
     log.mark(1, 10);
     log.now += 100;
     log.doom(&[1]);
@@ -119,22 +119,22 @@ fn surplus_copy_of_a_doomed_chunk_is_dropped_even_if_it_is_the_last() {
         log.move_node(node, wire::NodeMove::Die);
     }
     log.now += 100;
-    assert_eq!(log.orders(3), [copy(1, third)]);
+    assert_eq!(log.drop_orders(3), [copy(1, third)]);
 }
 
 #[test]
 fn damaged_copy_can_be_replaced_on_the_same_node() {
     let mut log = Log::with_nodes(2);
-    log.sealed(1, &[1]);
+    log.open_and_seal(1, &[1]);
     let suspect = wire::SuspectReplicas { node_id: 2, replicas: vec![replica_bytes(1)] };
     log.apply(C::SuspectReplicas(suspect));
-    assert_eq!(chunk::short(&log.connection, None, 9).unwrap(), [attempt(1)]);
+    assert_eq!(chunk::under_replicated(&log.connection, None, 9).unwrap(), [attempt(1)]);
     assert_eq!(log.counter(counter::SHORT_CHUNKS), 1);
     assert_eq!(drop_surplus(&mut log, 2, replica(1)), Reply::Rows(0), "the damaged copy is not replaced yet");
 
     let failed = begin(&mut log, 2, 1);
     end(&mut log, 2, copy(1, failed), false);
-    assert_eq!(log.orders(2), [copy(1, failed)], "partial data of the failed copy is dropped");
+    assert_eq!(log.drop_orders(2), [copy(1, failed)], "partial data of the failed copy is dropped");
     let made = begin(&mut log, 2, 1);
     assert!(made > failed);
     end(&mut log, 2, copy(1, failed), true);
@@ -143,7 +143,7 @@ fn damaged_copy_can_be_replaced_on_the_same_node() {
     assert_eq!(log.counter(counter::SHORT_CHUNKS), 0);
     assert_eq!(drop_surplus(&mut log, 2, replica(1)), Reply::Rows(1));
     log.now += 10;
-    assert_eq!(log.orders(2), [copy(1, failed), replica(1)]);
+    assert_eq!(log.drop_orders(2), [copy(1, failed), replica(1)]);
 }
 
 /// A disk is drained once no replica is assigned to it, and stays drained until the order is cancelled.
@@ -154,9 +154,9 @@ fn a_drained_disk_gains_no_copies() {
         let order = wire::DrainDisk { node_id: 2, disk_id: vec![2; 16].into(), ordered };
         assert!(matches!(log.apply(C::DrainDisk(order)), Reply::Done(_)));
     };
-    log.sealed(1, &[1]);
+    log.open_and_seal(1, &[1]);
     drain(&mut log, true);
-    log.sealed(2, &[2]);
+    log.open_and_seal(2, &[2]);
     assert_eq!(copies(&log, 2).len(), 2, "an upload that began before the drain continues");
     for sequence in [1, 2] {
         assert_eq!(drop_surplus(&mut log, 2, replica(sequence)), Reply::Rows(0), "nothing replaces it yet");
@@ -166,25 +166,25 @@ fn a_drained_disk_gains_no_copies() {
         assert_eq!(drop_surplus(&mut log, 2, replica(sequence)), Reply::Rows(1));
     }
     let need = |reply| matches!(reply, Reply::Sealed(sealed) if sealed.need == [0]);
-    assert!(need(log.sealed(3, &[3])));
+    assert!(need(log.open_and_seal(3, &[3])));
     drain(&mut log, false);
-    assert!(!need(log.sealed(4, &[4])));
+    assert!(!need(log.open_and_seal(4, &[4])));
 }
 
 /// A node can be drained even in a cluster of three nodes with replication factor 3.
 #[test]
-fn a_drain_ends_where_too_few_nodes_are_left_for_all_copies() {
+fn drain_completes_with_fewer_nodes_than_the_replication_factor() {
     let mut log = Log::with_nodes(3);
     let number = log.open(1);
-    log.apply(seal_wanting(3, 1, number, vec![sealed_chunk(1, &[1, 2, 3])]));
+    log.apply(seal_with_copies(3, 1, number, vec![sealed_chunk(1, &[1, 2, 3])]));
     assert_eq!(drop_surplus(&mut log, 3, replica(1)), Reply::Rows(0), "every copy is wanted");
     log.move_node(3, wire::NodeMove::Drain);
     log.move_node(2, wire::NodeMove::Suspect);
     assert_eq!(drop_surplus(&mut log, 3, replica(1)), Reply::Rows(0), "only one other copy is on a live node");
-    log.seen(2, &[2]);
+    log.apply_heartbeat(2, &[2]);
     assert_eq!(drop_surplus(&mut log, 3, replica(1)), Reply::Rows(1));
     log.now += 10;
-    assert_eq!(log.orders(3), [replica(1)]);
+    assert_eq!(log.drop_orders(3), [replica(1)]);
     assert_eq!(log.move_node(3, wire::NodeMove::Empty), Some(Node::Drained));
 }
 
@@ -192,17 +192,17 @@ fn a_drain_ends_where_too_few_nodes_are_left_for_all_copies() {
 #[test]
 fn rows_of_a_lost_disk_are_deleted_once_their_chunks_are_repaired() {
     let mut log = Log::with_nodes(3);
-    log.sealed(1, &[1, 2]);
+    log.open_and_seal(1, &[1, 2]);
     let forget = |log: &mut Log| {
         let replicas = vec![replica_bytes(1), replica_bytes(2)];
-        log.reclaimed(C::ForgetReplicas(wire::ForgetReplicas { node_id: 2, replicas_max: 9, replicas }));
+        log.apply_reclaim(C::ForgetReplicas(wire::ForgetReplicas { node_id: 2, replicas_max: 9, replicas }));
     };
     let disks = |log: &Log| disk::all(&log.connection).unwrap().len();
     let made = begin(&mut log, 3, 1);
     end(&mut log, 3, copy(1, made), true);
     forget(&mut log);
     assert_eq!(copies(&log, 1).len(), 3, "the disk is there");
-    log.seen(2, &[]);
+    log.apply_heartbeat(2, &[]);
     forget(&mut log);
     assert_eq!(copies(&log, 1), [(1, Replica::Stored), (3, Replica::Stored)]);
     assert_eq!(copies(&log, 2), [(1, Replica::Stored), (2, Replica::Stored)], "the other chunk has one copy left");
@@ -216,9 +216,9 @@ fn rows_of_a_lost_disk_are_deleted_once_their_chunks_are_repaired() {
 #[test]
 fn unreferenced_chunk_is_not_copied_and_its_copies_are_dropped() {
     let mut log = Log::with_nodes(3);
-    log.sealed(1, &[1]);
+    log.open_and_seal(1, &[1]);
     let generation = begin(&mut log, 3, 1);
-    log.outcome(1, false);
+    log.record_outcome(1, false);
     log.mark(1, 10);
     log.now += 100;
     log.doom(&[1]);
@@ -226,7 +226,7 @@ fn unreferenced_chunk_is_not_copied_and_its_copies_are_dropped() {
     end(&mut log, 3, copy(1, generation), true);
     assert_eq!(copies(&log, 1), [1, 2, 3].map(|disk| (disk, Replica::Leaving)));
     log.now += 1_000;
-    assert_eq!(log.orders(3), [copy(1, generation)]);
+    assert_eq!(log.drop_orders(3), [copy(1, generation)]);
     assert_eq!(counter::losses_accepted(&log.connection).unwrap().as_millis(), 0);
     let set = |paused, accept_losses, rebalance_paused| {
         let (scrub_paused, scrub_now) = (rebalance_paused, accept_losses);
@@ -251,13 +251,13 @@ fn unreferenced_chunk_is_not_copied_and_its_copies_are_dropped() {
 
 /// If versions with different replication factors share a chunk, the highest factor among the kept versions applies.
 #[test]
-fn a_shared_chunk_has_the_most_copies_that_a_version_wants() {
+fn shared_chunk_uses_the_highest_replication_factor() {
     let mut log = Log::with_nodes(3);
     let wanted = |log: &Log| chunk::find(&log.connection, attempt(1)).unwrap().unwrap().copies;
     for (upload, copies, expected) in [(1, 1, 1), (2, 3, 3), (3, 2, 3)] {
         let number = log.open(upload);
-        log.apply(seal_wanting(copies, upload, number, vec![sealed_chunk(1, &[1, 2])]));
-        log.outcome(upload, true);
+        log.apply(seal_with_copies(copies, upload, number, vec![sealed_chunk(1, &[1, 2])]));
+        log.record_outcome(upload, true);
         assert_eq!(wanted(&log), expected);
     }
     assert_eq!(log.counter(counter::SHORT_CHUNKS), 1);
@@ -267,5 +267,9 @@ fn a_shared_chunk_has_the_most_copies_that_a_version_wants() {
     log.release(&[(2, 3)]);
     log.mark(3, 10);
     assert_eq!(wanted(&log), 1);
-    assert_eq!(chunk::surplus(&log.connection, None, 9).unwrap(), [attempt(1)], "one of the two copies is surplus");
+    assert_eq!(
+        chunk::over_replicated(&log.connection, None, 9).unwrap(),
+        [attempt(1)],
+        "one of the two copies is surplus"
+    );
 }

@@ -16,9 +16,9 @@ use proto::cluster_log::v1 as wire;
 use wire::NodeMove;
 use wire::command::Command as C;
 
-use super::log::{Log, attempt, chunk as sealed_chunk, seal_wanting};
+use super::log::{Log, attempt, chunk as sealed_chunk, seal_with_copies};
 use super::repair::{begin, copy, drop_surplus, end};
-use crate::cluster::core::redundancy::{has_enough, missing, surplus};
+use crate::cluster::core::redundancy::{has_enough, missing_copies, surplus};
 use crate::cluster::store::node::NodeRow;
 use crate::cluster::store::replica::{self, ReplicaRow};
 use crate::cluster::store::topology::ClusterTopology;
@@ -33,7 +33,7 @@ const WANTED: [u32; 3] = [2, 3, 4];
 enum Step {
     BeginCopy(u64, u64),
     /// The copy succeeds, fails, or succeeds after the leader has given up on it.
-    EndCopy(u64, u64, Ending),
+    EndCopy(u64, u64, CopyOutcome),
     DropSurplus(u64, u64),
     /// The node receives its drop orders.
     Order(u64),
@@ -57,7 +57,7 @@ enum Step {
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Ending {
+enum CopyOutcome {
     Stored,
     Failed,
     GivenUp,
@@ -66,7 +66,12 @@ enum Ending {
 fn step() -> impl Strategy<Value = Step> {
     let node = || 1..=NODES;
     let both = || (1..=NODES, 1..=WANTED.len() as u64);
-    let ending = proptest::sample::select(vec![Ending::Stored, Ending::Stored, Ending::Failed, Ending::GivenUp]);
+    let ending = proptest::sample::select(vec![
+        CopyOutcome::Stored,
+        CopyOutcome::Stored,
+        CopyOutcome::Failed,
+        CopyOutcome::GivenUp,
+    ]);
     prop_oneof![
         6 => both().prop_map(|(node, chunk)| Step::BeginCopy(node, chunk)),
         6 => (both(), ending).prop_map(|((node, chunk), ending)| Step::EndCopy(node, chunk, ending)),
@@ -102,7 +107,7 @@ impl World {
         let mut disks = BTreeMap::new();
         for (number, wanted) in (1..).zip(WANTED) {
             let upload = log.open(number);
-            log.apply(seal_wanting(wanted, number, upload, vec![sealed_chunk(number, &[1, 2])]));
+            log.apply(seal_with_copies(wanted, number, upload, vec![sealed_chunk(number, &[1, 2])]));
             disks.extend([1, 2].map(|node| ((node, ReplicaId::first(attempt(number))), true)));
         }
         Self { log, disks, ordered: BTreeMap::new() }
@@ -110,21 +115,21 @@ impl World {
 
     /// The rows of a chunk's replicas. Each disk has the same number as its node.
     fn rows(&self, chunk: u64) -> Vec<(u64, ReplicaRow)> {
-        let rows = replica::of(&self.log.connection, attempt(chunk)).unwrap();
+        let rows = replica::of_attempt(&self.log.connection, attempt(chunk)).unwrap();
         rows.into_iter().map(|row| (row.disk.cast_unsigned(), row)).collect()
     }
 
-    fn is_named(&self, number: u64) -> bool {
+    fn is_referenced(&self, number: u64) -> bool {
         let row = chunk::find(&self.log.connection, attempt(number)).unwrap();
         row.is_some_and(|row| row.state.may_be_named())
     }
 
-    fn is(&self, node: u64, states: &[Node]) -> bool {
+    fn is_in_state(&self, node: u64, states: &[Node]) -> bool {
         self.log.node_state(node).is_some_and(|state| states.contains(&state))
     }
 
     /// Whether the nodes other than `node` can hold two copies. If not, an order to drain or retire `node` is refused.
-    fn can_do_without(&self, node: u64) -> bool {
+    fn can_remove(&self, node: u64) -> bool {
         let topology = ClusterTopology::read(&self.log.connection).unwrap();
         let stays = |row: &&NodeRow| row.node.get() != node && !row.drain_ordered && row.state != Node::Gone;
         topology.nodes.values().filter(stays).count() >= 2
@@ -137,13 +142,13 @@ impl World {
         let is_safe = |(holder, row): &(u64, ReplicaRow)| {
             let is_good = self.disks.get(&(*holder, row.id())) == Some(&true);
             let stays = row.state == Replica::Stored && !ordered.contains(&row.id());
-            *holder != node && is_good && stays && !self.is(*holder, &[Node::Gone])
+            *holder != node && is_good && stays && !self.is_in_state(*holder, &[Node::Gone])
         };
-        chunks.all(|chunk| !self.is_named(chunk) || self.rows(chunk).iter().any(is_safe))
+        chunks.all(|chunk| !self.is_referenced(chunk) || self.rows(chunk).iter().any(is_safe))
     }
 
     /// Whether the log counts a damaged copy of the chunk as good.
-    fn is_deceived(&self, chunk: u64) -> bool {
+    fn has_undetected_damage(&self, chunk: u64) -> bool {
         let is_bad = |(node, row): &(u64, ReplicaRow)| {
             row.state == Replica::Stored && self.disks.get(&(*node, row.id())) == Some(&false)
         };
@@ -159,13 +164,13 @@ impl World {
     }
 
     /// Simulates an inventory.
-    fn compare(&mut self, node: u64) {
+    fn run_inventory(&mut self, node: u64) {
         self.suspect(node, |found| found.is_none());
         let topology = ClusterTopology::read(&self.log.connection).unwrap();
         for number in 1..=WANTED.len() as u64 {
             let rows = self.rows(number);
             let copies = topology.copies(&rows.iter().map(|(_, row)| *row).collect::<Vec<_>>());
-            if !self.is_named(number) || has_enough(&copies, 2) {
+            if !self.is_referenced(number) || has_enough(&copies, 2) {
                 let is_known = |id: &ReplicaId| rows.iter().any(|(holder, row)| *holder == node && row.id() == *id);
                 self.disks.retain(|(holder, id), _| *holder != node || id.attempt() != attempt(number) || is_known(id));
             }
@@ -173,23 +178,23 @@ impl World {
         self.log.move_node(node, NodeMove::Admit);
     }
 
-    fn end_copies(&mut self, node: u64, number: u64, ending: Ending) {
+    fn end_copies(&mut self, node: u64, number: u64, ending: CopyOutcome) {
         let writing = self.rows(number).into_iter().filter(|(_, row)| row.state == Replica::Writing);
         for (_, row) in writing.filter(|(holder, _)| *holder == node).collect::<Vec<_>>() {
             let is_source = |((holder, id), is_good): (&(u64, ReplicaId), &bool)| {
-                *is_good && id.attempt() == row.attempt && !self.is(*holder, &[Node::Dead, Node::Gone])
+                *is_good && id.attempt() == row.attempt && !self.is_in_state(*holder, &[Node::Dead, Node::Gone])
             };
-            let is_made = !matches!(ending, Ending::Failed) && self.disks.iter().any(is_source);
+            let is_made = !matches!(ending, CopyOutcome::Failed) && self.disks.iter().any(is_source);
             if is_made {
                 self.disks.insert((node, row.id()), true);
             }
-            end(&mut self.log, node, row.id(), is_made && matches!(ending, Ending::Stored));
+            end(&mut self.log, node, row.id(), is_made && matches!(ending, CopyOutcome::Stored));
             // The node's report arrives late.
             end(&mut self.log, node, row.id(), is_made);
         }
     }
 
-    fn hear_orders(&mut self, node: u64) {
+    fn receive_orders(&mut self, node: u64) {
         self.log.now += 10;
         let now = common::time::ClusterTime::from_millis(self.log.now);
         let topology = ClusterTopology::read(&self.log.connection).unwrap();
@@ -213,9 +218,9 @@ impl World {
         self.log.apply(C::ForgetReplicas(wire::ForgetReplicas { node_id: node, replicas_max: 99, replicas }));
     }
 
-    fn take(&mut self, step: Step) {
+    fn apply_step(&mut self, step: Step) {
         let all = || 1..=WANTED.len() as u64;
-        let is_up = |world: &Self, node| !world.is(node, &[Node::Dead, Node::Gone]);
+        let is_up = |world: &Self, node| !world.is_in_state(node, &[Node::Dead, Node::Gone]);
         match step {
             Step::BeginCopy(node, number) => drop(begin(&mut self.log, node, number)),
             Step::EndCopy(node, number, ending) => self.end_copies(node, number, ending),
@@ -224,29 +229,31 @@ impl World {
                     drop_surplus(&mut self.log, node, row.id());
                 }
             }
-            Step::Order(node) if is_up(self, node) => self.hear_orders(node),
+            Step::Order(node) if is_up(self, node) => self.receive_orders(node),
             Step::Drop(node) if is_up(self, node) => self.execute_orders(node),
             Step::Fall(node) => {
-                let silent = if self.is(node, &[Node::Suspect]) { NodeMove::Die } else { NodeMove::Suspect };
+                let silent = if self.is_in_state(node, &[Node::Suspect]) { NodeMove::Die } else { NodeMove::Suspect };
                 self.log.move_node(node, silent);
             }
-            Step::Return(node) => drop(self.log.seen(node, &[node as u8])),
-            Step::Compare(node) if is_up(self, node) => self.compare(node),
-            Step::Empty(node) if self.is(node, &[Node::Dead]) && self.survives(node, all()) => {
+            Step::Return(node) => drop(self.log.apply_heartbeat(node, &[node as u8])),
+            Step::Compare(node) if is_up(self, node) => self.run_inventory(node),
+            Step::Empty(node) if self.is_in_state(node, &[Node::Dead]) && self.survives(node, all()) => {
                 self.disks.retain(|(holder, _), _| *holder != node);
             }
-            Step::Damage(node, number) if self.survives(node, [number].into_iter()) && !self.is_deceived(number) => {
+            Step::Damage(node, number)
+                if self.survives(node, [number].into_iter()) && !self.has_undetected_damage(number) =>
+            {
                 let there =
                     self.disks.iter_mut().find(|((holder, id), _)| *holder == node && id.attempt() == attempt(number));
                 there.into_iter().for_each(|(_, is_good)| *is_good = false);
             }
             Step::ReportDamage(node) if is_up(self, node) => self.suspect(node, |found| found == Some(&false)),
-            Step::Drain(node) if self.can_do_without(node) => {
+            Step::Drain(node) if self.can_remove(node) => {
                 self.log.move_node(node, NodeMove::Drain);
             }
             Step::Keep(node) => drop(self.log.move_node(node, NodeMove::Keep)),
             Step::Drained(node) => drop(self.log.move_node(node, NodeMove::Empty)),
-            Step::Retire(node) if self.can_do_without(node) && self.survives(node, all()) => self.retire(node),
+            Step::Retire(node) if self.can_remove(node) && self.survives(node, all()) => self.retire(node),
             Step::Forget(node) => self.forget_if_dead(node),
             Step::Delete(number) => self.delete(number),
             _ => {}
@@ -261,13 +268,13 @@ impl World {
     }
 
     fn forget_if_dead(&mut self, node: u64) {
-        if self.is(node, &[Node::Dead]) {
+        if self.is_in_state(node, &[Node::Dead]) {
             self.forget(node);
         }
     }
 
     fn delete(&mut self, number: u64) {
-        self.log.outcome(number, false);
+        self.log.record_outcome(number, false);
         self.log.mark(number, 10);
         self.log.now += 100;
         self.log.doom(&[number]);
@@ -275,58 +282,58 @@ impl World {
 
     /// Checks that every chunk that a version names has a good copy.
     fn check(&self, step: Step) {
-        for number in (1..=WANTED.len() as u64).filter(|number| self.is_named(*number)) {
+        for number in (1..=WANTED.len() as u64).filter(|number| self.is_referenced(*number)) {
             let is_good = |((_, id), is_good): (&(u64, ReplicaId), &bool)| *is_good && id.attempt() == attempt(number);
             assert!(self.disks.iter().any(is_good), "{step:?} took the last good copy of chunk {number}");
         }
     }
 
     /// Brings back all nodes that are not retired, and runs repair as the survey would plan it.
-    fn come_to_rest(&mut self) {
+    fn converge(&mut self) {
         let nodes = || (1..=NODES).collect::<Vec<_>>();
         let chunks = || (1..=WANTED.len() as u64).collect::<Vec<_>>();
-        let present: Vec<u64> = nodes().into_iter().filter(|node| !self.is(*node, &[Node::Gone])).collect();
+        let present: Vec<u64> = nodes().into_iter().filter(|node| !self.is_in_state(*node, &[Node::Gone])).collect();
         for node in present.iter().copied() {
-            self.log.seen(node, &[node as u8]);
+            self.log.apply_heartbeat(node, &[node as u8]);
             self.execute_orders(node);
-            self.compare(node);
+            self.run_inventory(node);
             self.suspect(node, |found| found == Some(&false));
-            chunks().into_iter().for_each(|number| self.end_copies(node, number, Ending::Failed));
+            chunks().into_iter().for_each(|number| self.end_copies(node, number, CopyOutcome::Failed));
         }
         for _ in 0..8 {
-            for number in chunks().into_iter().filter(|number| self.is_named(*number)).collect::<Vec<_>>() {
+            for number in chunks().into_iter().filter(|number| self.is_referenced(*number)).collect::<Vec<_>>() {
                 for node in nodes() {
-                    let (copies, wanted, _) = self.judged(number);
-                    if missing(&copies, wanted) > 0 && begin(&mut self.log, node, number) > 0 {
-                        self.end_copies(node, number, Ending::Stored);
+                    let (copies, wanted, _) = self.replication_state(number);
+                    if missing_copies(&copies, wanted) > 0 && begin(&mut self.log, node, number) > 0 {
+                        self.end_copies(node, number, CopyOutcome::Stored);
                     }
                 }
-                let (copies, _, attainable) = self.judged(number);
+                let (copies, _, attainable) = self.replication_state(number);
                 for gone in surplus(&copies, attainable, |_| None, |_| 0) {
                     drop_surplus(&mut self.log, gone.node.get(), copy(number, gone.generation.get()));
                 }
             }
             for node in present.iter().copied() {
                 self.log.now += 100;
-                self.hear_orders(node);
+                self.receive_orders(node);
                 self.execute_orders(node);
-                self.compare(node);
+                self.run_inventory(node);
                 self.log.move_node(node, NodeMove::Empty);
             }
         }
     }
 
     /// The copies of a chunk, its replication factor, and the attainable number of copies.
-    fn judged(&self, number: u64) -> (Vec<crate::cluster::core::redundancy::Copy>, u32, u32) {
+    fn replication_state(&self, number: u64) -> (Vec<crate::cluster::core::redundancy::Copy>, u32, u32) {
         let topology = ClusterTopology::read(&self.log.connection).unwrap();
         let rows: Vec<ReplicaRow> = self.rows(number).into_iter().map(|(_, row)| row).collect();
         let wanted = chunk::find(&self.log.connection, attempt(number)).unwrap().unwrap().copies;
-        (topology.copies(&rows), wanted, topology.attainable(wanted))
+        (topology.copies(&rows), wanted, topology.attainable_copies(wanted))
     }
 
-    fn check_rest(&self) {
+    fn check_converged(&self) {
         let topology = ClusterTopology::read(&self.log.connection).unwrap();
-        let staying: BTreeSet<u64> = topology.staying().map(NodeId::get).collect();
+        let staying: BTreeSet<u64> = topology.eligible_nodes().map(NodeId::get).collect();
         for number in 1..=WANTED.len() as u64 {
             let there: BTreeSet<u64> = self
                 .disks
@@ -335,13 +342,13 @@ impl World {
                 .map(|((node, _), is_good)| if *is_good { *node } else { 0 })
                 .collect();
             let rows: BTreeSet<u64> = self.rows(number).into_iter().map(|(node, _)| node).collect();
-            let wanted = if self.is_named(number) { WANTED[number as usize - 1] as usize } else { 0 };
+            let wanted = if self.is_referenced(number) { WANTED[number as usize - 1] as usize } else { 0 };
             let held = there.intersection(&staying).count();
             assert_eq!(held, wanted.min(staying.len()), "copies of chunk {number} on {staying:?}: {there:?}");
             assert_eq!(there, rows, "the disks and the log disagree about chunk {number}");
             assert!(there.is_subset(&staying), "chunk {number} keeps a node from being drained");
         }
-        let is_draining = |node: &u64| self.is(*node, &[Node::Draining]);
+        let is_draining = |node: &u64| self.is_in_state(*node, &[Node::Draining]);
         assert!(!(1..=NODES).any(|node| is_draining(&node)), "a drain does not end");
     }
 }
@@ -353,10 +360,10 @@ proptest! {
     ) {
         let mut world = World::new();
         for step in steps {
-            world.take(step);
+            world.apply_step(step);
             world.check(step);
         }
-        world.come_to_rest();
-        world.check_rest();
+        world.converge();
+        world.check_converged();
     }
 }

@@ -5,11 +5,11 @@ use proto::tier::v1::{Definition, Definitions};
 use proto::tier_log::v1::{self as wire, step::Step};
 use service::recovery;
 
-use super::log::{Log, attempt, attempt_bytes, chunk as sealed_chunk, seal_wanting};
+use super::log::{Log, attempt, attempt_bytes, chunk as sealed_chunk, seal_with_copies};
 use crate::cluster::store::chunk;
 use crate::cluster::store::tiering::chunks::{self, TierChunk};
 use crate::cluster::store::tiering::objects::{self, ObjectState};
-use crate::tiering::node::Described;
+use crate::tiering::node::ChunkDescriptor;
 
 const TIER: u64 = 7;
 
@@ -34,12 +34,12 @@ fn verified(object: u64, damaged: bool) -> wire::Verified {
 }
 
 /// Returns a log in which one chunk is due to be moved, and the upload of object 1 has begun.
-fn moving() -> Log {
+fn log_with_pending_move() -> Log {
     let mut log = Log::with_nodes(2);
     let tiers = vec![Definition { id: TIER, ..Definition::default() }];
     log.step(Step::Define(Definitions { tiers, policy_revision: 1 }));
-    log.sealed(1, &[1]);
-    log.outcome(1, true);
+    log.open_and_seal(1, &[1]);
+    log.record_outcome(1, true);
     let versions = vec![wire::Assignment { version: 1, tier_id: Some(TIER), move_in_millis: Some(0) }];
     log.step(Step::Assign(wire::Assign { versions }));
     assert_eq!(log.step(Step::BeginObject(TIER)), Reply::Object(1));
@@ -49,12 +49,12 @@ fn moving() -> Log {
 #[test]
 fn object_is_either_doomed_or_used_whichever_is_committed_first() {
     let doom = || Step::Doom(wire::Objects { objects: vec![1] });
-    let mut log = moving();
+    let mut log = log_with_pending_move();
     log.step(doom());
     log.end_object(1, false);
-    assert!(log.tier_chunk().object == 0 && log.orders(1).is_empty());
+    assert!(log.tier_chunk().object == 0 && log.drop_orders(1).is_empty());
 
-    let mut log = moving();
+    let mut log = log_with_pending_move();
     log.end_object(1, false);
     log.step(doom());
     assert_eq!(objects::find(&log.connection, 1).unwrap().unwrap().state, ObjectState::Stored);
@@ -62,16 +62,16 @@ fn object_is_either_doomed_or_used_whichever_is_committed_first() {
 
 #[test]
 fn damage_found_after_a_move_withholds_the_drop_orders() {
-    let mut log = moving();
+    let mut log = log_with_pending_move();
     log.end_object(1, false);
-    assert_eq!(log.orders(1).len(), 1);
+    assert_eq!(log.drop_orders(1).len(), 1);
     log.step(Step::Verified(verified(1, true)));
-    assert_eq!(log.orders(1), []);
+    assert_eq!(log.drop_orders(1), []);
 }
 
 #[test]
 fn object_of_a_lost_history_replaces_a_missing_one_even_if_its_read_fails() {
-    let mut log = moving();
+    let mut log = log_with_pending_move();
     log.end_object(1, false);
     recovery::TIMELINE.set(&log.connection, 100).unwrap();
     log.step(Step::Verified(verified(1, true)));
@@ -81,10 +81,10 @@ fn object_of_a_lost_history_replaces_a_missing_one_even_if_its_read_fails() {
 
 #[test]
 fn recalled_chunk_gets_the_replication_factor_of_the_update_that_kept_it() {
-    let mut log = moving();
+    let mut log = log_with_pending_move();
     let number = log.open(2);
-    log.apply(seal_wanting(3, 2, number, vec![sealed_chunk(1, &[])]));
-    log.outcome(2, true);
+    log.apply(seal_with_copies(3, 2, number, vec![sealed_chunk(1, &[])]));
+    log.record_outcome(2, true);
     log.end_object(1, false);
     log.step(Step::Verified(verified(1, true)));
     assert_eq!(chunk::find(&log.connection, attempt(1)).unwrap().unwrap().copies, 3);
@@ -92,10 +92,10 @@ fn recalled_chunk_gets_the_replication_factor_of_the_update_that_kept_it() {
 
 #[test]
 fn newest_version_decides_when_a_shared_chunk_moves() {
-    let mut log = moving();
+    let mut log = log_with_pending_move();
     let number = log.open(2);
-    log.apply(seal_wanting(2, 2, number, vec![sealed_chunk(1, &[])]));
-    log.outcome(2, true);
+    log.apply(seal_with_copies(2, 2, number, vec![sealed_chunk(1, &[])]));
+    log.record_outcome(2, true);
     let assign = |(version, millis)| wire::Assignment { version, tier_id: Some(TIER), move_in_millis: Some(millis) };
     log.step(Step::Assign(wire::Assign { versions: [(2, 60_000), (1, 0)].map(assign).to_vec() }));
     log.end_object(1, false);
@@ -104,14 +104,14 @@ fn newest_version_decides_when_a_shared_chunk_moves() {
 
 #[test]
 fn kept_chunk_can_be_read_from_a_tier_after_its_first_version_is_forgotten() {
-    let mut log = moving();
+    let mut log = log_with_pending_move();
     let number = log.open(2);
-    log.apply(seal_wanting(2, 2, number, vec![sealed_chunk(1, &[])]));
-    log.outcome(2, true);
+    log.apply(seal_with_copies(2, 2, number, vec![sealed_chunk(1, &[])]));
+    log.record_outcome(2, true);
     log.release(&[(1, 1)]);
     log.mark(1, 10);
     log.apply(C::PublishOutcomes(PublishOutcomes { outcomes: Vec::new(), acknowledged: vec![1] }));
     let forget = ForgetUploads { ended_before_millis: log.now + 1, upload_ids: vec![1] };
     assert_eq!(log.apply(C::ForgetUploads(forget)), Reply::Rows(1));
-    assert!(Described::find(&log.connection, attempt(1)).unwrap().is_some());
+    assert!(ChunkDescriptor::find(&log.connection, attempt(1)).unwrap().is_some());
 }

@@ -84,7 +84,7 @@ pub(crate) fn find(tables: &Connection, attempt: AttemptId) -> rusqlite::Result<
 }
 
 /// Like [`find`], but only for a chunk that has a record in a tier.
-pub(crate) fn record(tables: &Connection, attempt: AttemptId) -> rusqlite::Result<Option<TierChunk>> {
+pub(crate) fn find_with_record(tables: &Connection, attempt: AttemptId) -> rusqlite::Result<Option<TierChunk>> {
     Ok(find(tables, attempt)?.filter(|chunk| chunk.object != 0))
 }
 
@@ -106,7 +106,7 @@ pub(crate) fn with_task(
 }
 
 /// The chunks that wait for their move to `tier`, the earliest first.
-pub(crate) fn to_move(tables: &Connection, tier: u64, limit: u32) -> rusqlite::Result<Vec<TierChunk>> {
+pub(crate) fn pending_moves(tables: &Connection, tier: u64, limit: u32) -> rusqlite::Result<Vec<TierChunk>> {
     let query = "SELECT * FROM tier_chunks WHERE task = 2 AND wanted = ?1 ORDER BY move_millis LIMIT ?2";
     row::all(tables, query, (sql(tier), limit))
 }
@@ -128,6 +128,6 @@ pub(in crate::cluster::store) fn forget(
     now: ClusterTime,
 ) -> rusqlite::Result<()> {
     let Some(chunk) = find(tables, attempt)? else { return Ok(()) };
-    objects::shrink(tables, chunk.object, now)?;
+    objects::release_reference(tables, chunk.object, now)?;
     set(tables, TierChunk { wanted: 0, object: 0, ..chunk })
 }

@@ -35,7 +35,7 @@ service::row! {
 
 /// Why an object exists in a tier although it has no row.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Stray {
+pub(crate) enum StrayReason {
     /// The object's row may have been lost in a rebuild. The object may hold the only copies of its chunks.
     Lost,
     /// The object's deletion was committed, but a delayed request wrote the object afterwards.
@@ -49,12 +49,16 @@ pub(crate) fn find(tables: &Connection, number: u64) -> rusqlite::Result<Option<
 }
 
 /// Returns `None` if the object has a row.
-pub(crate) fn stray(tables: &Connection, number: u64) -> rusqlite::Result<Option<Stray>> {
+pub(crate) fn classify_stray(tables: &Connection, number: u64) -> rusqlite::Result<Option<StrayReason>> {
     let timeline = TIMELINE.get(tables)?;
     if number == 0 || number > TIER_OBJECT.get(tables)?.max(timeline) {
-        return Ok(Some(Stray::Foreign));
+        return Ok(Some(StrayReason::Foreign));
     }
-    Ok(find(tables, number)?.is_none().then_some(if number <= timeline { Stray::Lost } else { Stray::Deleted }))
+    Ok(find(tables, number)?.is_none().then_some(if number <= timeline {
+        StrayReason::Lost
+    } else {
+        StrayReason::Deleted
+    }))
 }
 
 /// The objects of `tier` after the number `after`, in any state.
@@ -64,13 +68,18 @@ pub(crate) fn page(tables: &Connection, tier: u64, after: u64, limit: u32) -> ru
 }
 
 /// The objects of `tier` that no chunk refers to, in any state.
-pub(crate) fn empty(tables: &Connection, tier: u64, limit: u32) -> rusqlite::Result<Vec<ObjectRow>> {
+pub(crate) fn unreferenced(tables: &Connection, tier: u64, limit: u32) -> rusqlite::Result<Vec<ObjectRow>> {
     let query = "SELECT * FROM tier_objects WHERE tier = ?1 AND chunks = 0 ORDER BY object LIMIT ?2";
     row::all(tables, query, (sql(tier), limit))
 }
 
 /// The objects of `tier` that have had unused records since `time` or earlier.
-pub(crate) fn shrunk_by(tables: &Connection, tier: u64, time: ClusterTime, limit: u32) -> rusqlite::Result<Vec<u64>> {
+pub(crate) fn with_garbage_since(
+    tables: &Connection,
+    tier: u64,
+    time: ClusterTime,
+    limit: u32,
+) -> rusqlite::Result<Vec<u64>> {
     let query =
         "SELECT object FROM tier_objects WHERE tier = ?1 AND shrunk_millis <= ?2 ORDER BY shrunk_millis LIMIT ?3";
     row::all(tables, query, (sql(tier), sql(time), limit))
@@ -101,7 +110,11 @@ pub(in crate::cluster::store) fn delete(tables: &Connection, number: u64) -> rus
 }
 
 /// Records that one chunk fewer refers to the object. Does nothing for the number 0.
-pub(in crate::cluster::store) fn shrink(tables: &Connection, number: u64, now: ClusterTime) -> rusqlite::Result<()> {
+pub(in crate::cluster::store) fn release_reference(
+    tables: &Connection,
+    number: u64,
+    now: ClusterTime,
+) -> rusqlite::Result<()> {
     let statement =
         "UPDATE tier_objects SET chunks = chunks - 1, shrunk_millis = coalesce(shrunk_millis, ?2) WHERE object = ?1";
     row::execute(tables, statement, (sql(number), sql(now)))

@@ -80,8 +80,9 @@ impl Summary {
         let (mut next_moves, mut unencrypted) = (Vec::new(), Vec::new());
         for tier in &tiers {
             unencrypted.extend(objects::unencrypted(tables, tier.id, 1)?.first().map(|_| tier.id));
-            next_moves
-                .extend(chunks::to_move(tables, tier.id, 1)?.iter().filter_map(|it| Some((tier.id, it.move_at?))));
+            next_moves.extend(
+                chunks::pending_moves(tables, tier.id, 1)?.iter().filter_map(|it| Some((tier.id, it.move_at?))),
+            );
         }
         Ok(Self {
             tiers,

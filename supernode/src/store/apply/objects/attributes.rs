@@ -7,13 +7,13 @@ use proto::objects::v1::{Attributes, Outcome, Retention, SetDigests, Tags};
 use proto::rights::Rights;
 use service::row::NUMBER_MAX;
 
-use super::request::{Authorized, Request, outcome_of};
+use super::request::{AuthorizedPath, Request, outcome_of};
 use crate::core::attributes::{change_retention, check_size, require_object_lock};
 use crate::core::metadata::entry_weight;
 use crate::core::permission::{Action, check};
 use crate::core::refusal::Refusal;
 use crate::store::apply::{ApplyError, check_entries};
-use crate::store::objects::history::{self, Selected};
+use crate::store::objects::history::{self, SelectedVersion};
 use crate::store::objects::slot::Slot;
 use crate::store::{session, version};
 
@@ -27,9 +27,9 @@ pub(super) fn set_tags(request: Request<'_>, tags: &Tags) -> Result<Outcome, App
 pub(super) fn set_retention(request: Request<'_>, new: Option<Retention>) -> Result<Outcome, ApplyError> {
     let target = request.authorize(Rights::WRITE)?;
     require_object_lock(&target.editor.settings)?;
-    let bypass = request.bypasses(&target.path)?;
+    let bypass = request.bypasses_governance(&target.path)?;
     change(request, &target, |attributes| {
-        attributes.retention = change_retention(attributes, new, target.editor.moment(), bypass)?;
+        attributes.retention = change_retention(attributes, new, target.editor.command_time(), bypass)?;
         Ok(())
     })
 }
@@ -45,7 +45,7 @@ pub(super) fn set_legal_hold(request: Request<'_>, on: bool) -> Result<Outcome, 
 
 fn change(
     Request { at, change, .. }: Request<'_>,
-    Authorized { path, permit, .. }: &Authorized<'_>,
+    AuthorizedPath { path, permit, .. }: &AuthorizedPath<'_>,
     edit: impl FnOnce(&mut Attributes) -> Result<(), Refusal>,
 ) -> Result<Outcome, ApplyError> {
     // The caller must be allowed to see the entry, because the outcome reveals which versions exist (P9).
@@ -54,7 +54,7 @@ fn change(
     }
     let slot = Slot::of_key(at.tables, &permit.bucket, &change.key)?;
     let found = history::select(at.tables, permit.bucket.id, &slot, change.version)?;
-    let row = found.and_then(Selected::into_version).ok_or_else(|| Refusal::no_path(path))?;
+    let row = found.and_then(SelectedVersion::into_version).ok_or_else(|| Refusal::no_path(path))?;
     let mut metadata = row.metadata.0.clone();
     edit(metadata.attributes.get_or_insert_default())?;
     let [before, after] = [&row.metadata.0, &metadata].map(|it| entry_weight(it.encoded_len() as u64));

@@ -6,7 +6,7 @@ use proto::objects::path_of_key;
 use proto::objects::v1::change::Action;
 use proto::objects::v1::{Change, Outcome, VersioningState};
 
-use crate::store::apply::audit_record::{attribute, event, limit, store};
+use crate::store::apply::audit_record::{add_caller, event, limit, store};
 use crate::store::apply::{ApplyContext, ApplyError};
 use crate::store::objects::slot::Slot;
 
@@ -19,11 +19,11 @@ pub(super) fn record(
     let Some(record) = describe(change).filter(|_| !result.as_ref().is_ok_and(|outcome| outcome.more)) else {
         return Ok(());
     };
-    let record = attribute(at, command.caller.unwrap_or_default(), command.source.clone(), record)?;
+    let record = add_caller(at, command.caller.unwrap_or_default(), command.source.clone(), record)?;
     store(at, record, result.as_ref().err())
 }
 
-pub(super) fn expiry(at: ApplyContext<'_>, slot: &Slot, version: u64, wall_millis: u64) -> rusqlite::Result<()> {
+pub(super) fn record_expiry(at: ApplyContext<'_>, slot: &Slot, version: u64, wall_millis: u64) -> rusqlite::Result<()> {
     let source = Some(Source { wall_millis, ..Source::default() });
     store(at, Record { source, ..event("expire", &slot.path(), "", &format!("version={version}")) }, None)
 }

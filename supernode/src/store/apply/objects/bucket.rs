@@ -27,7 +27,7 @@ const ROWS_PER_STEP: u32 = 500;
 
 pub(super) fn create(request: Request<'_>, object_lock: bool) -> Result<Outcome, ApplyError> {
     let Request { at, command, change, .. } = request;
-    let caller = unrestricted(request)?;
+    let caller = authorize_bucket_change(request)?;
     let new = log::CreateBucket { name: change.bucket.clone(), ..log::CreateBucket::default() };
     buckets::create(at, caller, &new, command.wall_millis)?;
     if !object_lock {
@@ -40,7 +40,7 @@ pub(super) fn create(request: Request<'_>, object_lock: bool) -> Result<Outcome,
 }
 
 /// Checks that the caller may create and delete buckets. Returns the caller without the limits of their access key.
-fn unrestricted(Request { at, caller, change, .. }: Request<'_>) -> Result<Caller, ApplyError> {
+fn authorize_bucket_change(Request { at, caller, change, .. }: Request<'_>) -> Result<Caller, ApplyError> {
     let path = access::bucket_path(&change.bucket)?;
     if !access::may_create_buckets(at.tables, caller)? {
         return Err(access::denied(&path).hint("use an access key for / with the default rights").into());
@@ -50,7 +50,7 @@ fn unrestricted(Request { at, caller, change, .. }: Request<'_>) -> Result<Calle
 
 pub(super) fn configure(request: Request<'_>, edit: impl FnOnce(&mut Configuration)) -> Result<Outcome, ApplyError> {
     let Request { at, caller, change, .. } = request;
-    let bucket = access::manage_bucket(at.tables, caller, &change.bucket)?.bucket;
+    let bucket = access::authorize_manage(at.tables, caller, &change.bucket)?.bucket;
     kv_store::require_file_bucket(at.tables, &bucket)?;
     let mut configuration = settings::configuration(at.tables, bucket.id)?;
     let before = configuration.settings.0;
@@ -79,7 +79,7 @@ pub(super) fn delete(request: Request<'_>) -> Result<Outcome, ApplyError> {
     let Request { at, caller, change, .. } = request;
     let path = access::bucket_path(&change.bucket)?;
     let bucket = access::authorize(at.tables, caller, &path, Rights::DELETE)?.bucket;
-    if !unrestricted(request)?.controls(bucket.owner) {
+    if !authorize_bucket_change(request)?.controls(bucket.owner) {
         return Err(access::denied(&path).into());
     }
     kv_store::require_file_bucket(at.tables, &bucket)?;

@@ -7,15 +7,15 @@ use proto::objects::v1::{Attributes, CopyFile, CopyObject, Outcome};
 use proto::rights::Rights;
 use service::row::TableRow;
 
-use super::request::{Authorized, Request, outcome_of};
+use super::request::{AuthorizedPath, Request, outcome_of};
 use crate::core::metadata::Metadata;
 use crate::core::refusal::Refusal;
 use crate::store::access;
-use crate::store::apply::{ApplyError, open_upload, path};
+use crate::store::apply::{ApplyError, open_upload, parse_path};
 use crate::store::cluster::ClusterNumber;
 use crate::store::objects::access as key_access;
 use crate::store::objects::extents::{self, Extent};
-use crate::store::objects::history::{self, Selected};
+use crate::store::objects::history::{self, SelectedVersion};
 use crate::store::objects::slot::Slot;
 use crate::store::read::resolve::find_version;
 use crate::store::version::Version;
@@ -28,19 +28,19 @@ pub(super) fn by_key(request: Request<'_>, copy: &CopyObject) -> Result<Outcome,
     let bucket = &target.permit.bucket;
     let source = Slot::of_key(at.tables, bucket, &copy.source_key)?;
     let source = history::select(at.tables, bucket.id, &source, Some(copy.source_version))?;
-    let source = source.and_then(Selected::into_version).ok_or_else(|| Refusal::no_path(&from))?;
-    let slot = request.new_version(&target, source.size_bytes, source.size_bytes)?.at_key(at, &change.key)?;
+    let source = source.and_then(SelectedVersion::into_version).ok_or_else(|| Refusal::no_path(&from))?;
+    let slot = request.new_version(&target, source.size_bytes, source.size_bytes)?.resolve_key(at, &change.key)?;
     let description = copy.description.clone().unwrap_or_default();
-    let entries = Metadata::of_pairs(description.metadata)?.into_log();
+    let entries = Metadata::from_pairs(description.metadata)?.into_log();
     store(&target, &slot, &source, entries, description.attributes.unwrap_or_default())
 }
 
 pub(super) fn by_path(request: Request<'_>, copy: &CopyFile) -> Result<Outcome, ApplyError> {
     let Request { at, caller, .. } = request;
-    let (from, to) = (path(&copy.from)?, path(&copy.to)?);
+    let (from, to) = (parse_path(&copy.from)?, parse_path(&copy.to)?);
     // Both paths are checked before the reply reveals anything about either (P9).
     let of_source = access::authorize(at.tables, caller, &from, Rights::READ)?;
-    let target = request.authorized(to.clone(), access::authorize(at.tables, caller, &to, Rights::WRITE)?)?;
+    let target = request.with_permit(to.clone(), access::authorize(at.tables, caller, &to, Rights::WRITE)?)?;
     if of_source.bucket.id != target.permit.bucket.id {
         return Err(
             Refusal::invalid(ErrorCode::OtherBucket, format!("{from} and {to} are in different buckets")).into()
@@ -51,9 +51,9 @@ pub(super) fn by_path(request: Request<'_>, copy: &CopyFile) -> Result<Outcome, 
     // A restored version returns to its key, even if that key has to be stored under an alias path.
     let slot = match history::by_version(at.tables, source.id)?.filter(|_| from == to) {
         Some(record) if !proto::objects::is_name(proto::objects::split_key(&record.key).1) => {
-            new.at_key(at, &record.key)?
+            new.resolve_key(at, &record.key)?
         }
-        _ => new.at_path(at)?,
+        _ => new.resolve_path(at)?,
     };
     let Attributes { headers, tags, .. } = source.attributes();
     store(
@@ -66,7 +66,7 @@ pub(super) fn by_path(request: Request<'_>, copy: &CopyFile) -> Result<Outcome, 
 }
 
 fn store(
-    Authorized { editor, .. }: &Authorized<'_>,
+    AuthorizedPath { editor, .. }: &AuthorizedPath<'_>,
     slot: &Slot,
     source: &Version,
     entries: Vec<log::Metadata>,
@@ -74,7 +74,7 @@ fn store(
 ) -> Result<Outcome, ApplyError> {
     let (tables, of_source) = (editor.at.tables, source.attributes());
     let digests = asked.digests.clone().or(of_source.digests);
-    let mut metadata = editor.describe(entries, Some(Attributes { digests, ..asked }))?;
+    let mut metadata = editor.build_metadata(entries, Some(Attributes { digests, ..asked }))?;
     let attributes = metadata.0.attributes.get_or_insert_default();
     (attributes.parts, attributes.extents) = (of_source.parts, of_source.extents.max(1));
     let id = open_upload::next_id(editor.at)?.version();

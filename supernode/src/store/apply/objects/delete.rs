@@ -3,16 +3,16 @@
 use proto::objects::v1::{Outcome, VersioningState};
 use proto::rights::Rights;
 
-use super::request::{Authorized, Request};
+use super::request::{AuthorizedPath, Request};
 use crate::core::publication::{Condition, check_condition};
 use crate::core::refusal::Refusal;
 use crate::store::apply::{ApplyError, check_entries};
-use crate::store::objects::history::{self, Selected};
+use crate::store::objects::history::{self, SelectedVersion};
 use crate::store::objects::slot::Slot;
 
 pub(super) fn apply(request: Request<'_>) -> Result<Outcome, ApplyError> {
     let (Request { at, change, .. }, condition) = (request, request.condition());
-    let Authorized { path, permit, editor } = request.authorize(Rights::DELETE)?;
+    let AuthorizedPath { path, permit, editor } = request.authorize(Rights::DELETE)?;
     if condition != Condition::default() && !permit.sees_entry {
         return Err(Refusal::needs_rights(path.as_str(), Rights::READ).into());
     }
@@ -22,11 +22,11 @@ pub(super) fn apply(request: Request<'_>) -> Result<Outcome, ApplyError> {
             return Ok(Outcome::default());
         };
         let removed = match &selected {
-            Selected::Current(row) | Selected::Earlier(_, row) => {
-                editor.check_unlocked(&slot, row, request.bypasses(&path)?)?;
+            SelectedVersion::Current(row) | SelectedVersion::Earlier(_, row) => {
+                editor.check_unlocked(&slot, row, request.bypasses_governance(&path)?)?;
                 (row.id.get(), row.is_versioned(), false)
             }
-            Selected::Marker(record) => (record.version.get(), record.versioned, true),
+            SelectedVersion::Marker(record) => (record.version.get(), record.versioned, true),
         };
         editor.remove(&slot, &selected)?;
         removed

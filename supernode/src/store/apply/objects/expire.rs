@@ -8,7 +8,7 @@ use super::audit;
 use crate::store::apply::editor::Editor;
 use crate::store::apply::{ApplyContext, ApplyError};
 use crate::store::bucket;
-use crate::store::objects::history::{self, Selected};
+use crate::store::objects::history::{self, SelectedVersion};
 use crate::store::objects::slot::Slot;
 use crate::store::objects::{multipart, settings};
 
@@ -30,7 +30,7 @@ pub(in crate::store::apply) fn apply(
     for expired in &command.versions {
         let slot = Slot::of_key(at.tables, &editor.bucket, &expired.key)?;
         if expire(&editor, &slot, expired)? {
-            audit::expiry(at, &slot, expired.version, command.wall_millis)?;
+            audit::record_expiry(at, &slot, expired.version, command.wall_millis)?;
             worked.count += 1;
         }
     }
@@ -44,14 +44,14 @@ fn expire(editor: &Editor<'_>, slot: &Slot, expired: &log::ExpiredVersion) -> ru
         return Ok(false);
     };
     let is_due = match &selected {
-        Selected::Current(_) if expired.latest => {
+        SelectedVersion::Current(_) if expired.latest => {
             editor.delete(slot)?;
             return editor.prune(slot, None).map(|()| true);
         }
-        Selected::Current(_) => false,
-        Selected::Earlier(_, row) => !expired.latest && editor.check_unlocked(slot, row, false).is_ok(),
+        SelectedVersion::Current(_) => false,
+        SelectedVersion::Earlier(_, row) => !expired.latest && editor.check_unlocked(slot, row, false).is_ok(),
         // Removing the latest marker would bring an older version back.
-        Selected::Marker(record) => {
+        SelectedVersion::Marker(record) => {
             slot.current.is_some()
                 || history::newest(tables, bucket, &slot.key)?.is_some_and(|it| it.version != record.version)
                 || history::before(tables, bucket, &slot.key, record.sequence)?.is_none()

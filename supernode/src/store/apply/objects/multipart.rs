@@ -23,11 +23,11 @@ use crate::store::version::{self, Version};
 
 pub(super) fn create(request: Request<'_>, description: &Description) -> Result<Outcome, ApplyError> {
     let (Request { at, change, .. }, target) = (request, request.authorize(Rights::WRITE)?);
-    request.new_version(&target, 0, 0)?.at_key(at, &change.key)?;
+    request.new_version(&target, 0, 0)?.resolve_key(at, &change.key)?;
     let (editor, attributes) = (&target.editor, description.attributes.clone());
     // This call only checks the attributes. Defaults are filled in when the version is published.
-    editor.describe(Vec::new(), attributes.clone())?;
-    let entries = Metadata::of_pairs(description.metadata.clone())?.into_log();
+    editor.build_metadata(Vec::new(), attributes.clone())?;
+    let entries = Metadata::from_pairs(description.metadata.clone())?.into_log();
     let upload = Multipart {
         id: open_upload::next_id(at)?.version(),
         bucket: editor.bucket.id,
@@ -53,10 +53,10 @@ pub(super) fn complete(request: Request<'_>, complete: &CompleteMultipart) -> Re
     let upload = multipart::find(tables, editor.bucket.id, &change.key, complete.multipart_id)?;
     let parts = choose_parts(tables, &upload, &complete.parts)?;
     let size_bytes = parts.values().map(|part| part.size_bytes).sum();
-    let slot = request.new_version(&target, size_bytes, 0)?.at_key(at, &change.key)?;
+    let slot = request.new_version(&target, size_bytes, 0)?.resolve_key(at, &change.key)?;
     let log::MetadataList { entries, attributes, .. } = upload.metadata.0.clone();
     let attributes = Attributes { digests: complete.digests.clone(), ..attributes.unwrap_or_default() };
-    let mut metadata = editor.describe(entries, Some(attributes))?;
+    let mut metadata = editor.build_metadata(entries, Some(attributes))?;
     let attributes = metadata.0.attributes.get_or_insert_default();
     (attributes.parts, attributes.extents) = (parts.len() as u32, parts.len() as u32);
 

@@ -27,7 +27,7 @@ pub(super) struct Request<'a> {
 }
 
 /// A path at which the caller has the rights that a change needs.
-pub(super) struct Authorized<'a> {
+pub(super) struct AuthorizedPath<'a> {
     pub(super) path: RemotePath,
     pub(super) permit: Permit,
     pub(super) editor: Editor<'a>,
@@ -35,20 +35,20 @@ pub(super) struct Authorized<'a> {
 
 impl<'a> Request<'a> {
     /// Checks that the caller has the rights `needs` at the change's key.
-    pub(super) fn authorize(self, needs: Rights) -> Result<Authorized<'a>, ApplyError> {
+    pub(super) fn authorize(self, needs: Rights) -> Result<AuthorizedPath<'a>, ApplyError> {
         let path = key_access::key_path(&self.change.bucket, &self.change.key)?;
         let permit = key_access::authorize(self.at.tables, self.caller, &path, needs)?;
-        self.authorized(path, permit)
+        self.with_permit(path, permit)
     }
 
-    pub(super) fn authorized(self, path: RemotePath, permit: Permit) -> Result<Authorized<'a>, ApplyError> {
+    pub(super) fn with_permit(self, path: RemotePath, permit: Permit) -> Result<AuthorizedPath<'a>, ApplyError> {
         let log::ChangeObjects { wall_millis, trash_keep_millis, .. } = *self.command;
         let editor = Editor::new(self.at, permit.bucket.clone(), self.caller.id, wall_millis, trash_keep_millis)?;
-        Ok(Authorized { path, permit, editor })
+        Ok(AuthorizedPath { path, permit, editor })
     }
 
     /// Whether the change overrides a retention in governance mode.
-    pub(super) fn bypasses(self, path: &RemotePath) -> rusqlite::Result<bool> {
+    pub(super) fn bypasses_governance(self, path: &RemotePath) -> rusqlite::Result<bool> {
         Ok(self.change.bypass_governance && access::rights(self.at.tables, self.caller, path)?.contains(Rights::MANAGE))
     }
 
@@ -61,7 +61,7 @@ impl<'a> Request<'a> {
     /// Checks the bucket's restrictions for a file of `size_bytes`, of which `new_bytes` are not charged yet.
     pub(super) fn new_version<'b>(
         self,
-        Authorized { path, permit, .. }: &'b Authorized<'_>,
+        AuthorizedPath { path, permit, .. }: &'b AuthorizedPath<'_>,
         size_bytes: u64,
         new_bytes: u64,
     ) -> Result<NewVersion<'b>, ApplyError> {

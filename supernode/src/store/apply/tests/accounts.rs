@@ -59,7 +59,7 @@ fn only_administrators_set_the_replication_factor() {
         Command::SetBucket(log::SetBucket { caller, name, copies })
     };
     let opened = |bench: &mut TestGroup, path: &str| {
-        let opening = bench.opening("ada", path);
+        let opening = bench.open_command("ada", path);
         let at = ApplyContext {
             tables: &bench.tables,
             level: crate::store::schema::LATEST,
@@ -129,7 +129,7 @@ fn password_change_revokes_old_tokens() {
     let by_ada = password(&bench, "ada", ada);
     assert_eq!(bench.code(by_ada), "ok");
     assert_eq!(bench.user("ada").password_hash, "another");
-    let mut opening = bench.opening("ada", "/ada/x");
+    let mut opening = bench.open_command("ada", "/ada/x");
     opening.caller = Some(old);
     assert_eq!(bench.code(Command::OpenUpload(opening)), "E_TOKEN_REVOKED");
     assert_eq!(bench.make_directory("ada", "/ada/d"), "ok");
@@ -215,12 +215,12 @@ fn revoked_login_can_see_and_abort_only_its_own_uploads() {
     let mut bench = TestGroup::new();
     let lost = bench.caller("ada");
     let own = bench.open("ada", "/ada/x");
-    let continued = bench.opening("ada", "/ada/y");
+    let continued = bench.open_command("ada", "/ada/y");
     let taken_over = bench.open_with(continued.clone()).unwrap();
     let by_root = password(&bench, "root", lost.user_id);
     assert_eq!(bench.code(by_root), "ok");
     let next = log::Caller { login_id: 2, ..bench.caller("ada") };
-    let opening = log::OpenUpload { caller: Some(next), ..bench.opening("ada", "/ada/z") };
+    let opening = log::OpenUpload { caller: Some(next), ..bench.open_command("ada", "/ada/z") };
     let later = bench.open_with(opening).unwrap();
     let again = log::OpenUpload { caller: Some(next), ..continued };
     assert_eq!(bench.open_with(again).unwrap(), taken_over);
@@ -315,7 +315,7 @@ fn a_request_with_a_key_is_applied_once() {
     assert_eq!(bench.count("files"), 2);
     // Once the reply is deleted, its key is refused, and the command is not applied.
     bench.now += WINDOW_MILLIS + 60_001;
-    let forget = bench.forgetting(&[], 0, 10);
+    let forget = bench.forget_command(&[], 0, 10);
     bench.run(forget).unwrap();
     assert_eq!(bench.count("requests"), 0);
     assert_eq!(bench.apply(asked).refusal.unwrap().code, "E_KEY_EXPIRED");
@@ -330,7 +330,7 @@ fn leaders_with_different_windows_apply_a_key_once() {
     let asked = keyed_delete(&bench, "/ada/x", bench.now);
     assert!(bench.apply(asked.clone()).refusal.is_none());
     bench.put("ada", "/ada/x");
-    let opening = bench.opening("ada", "/ada/z");
+    let opening = bench.open_command("ada", "/ada/z");
     let upload = bench.open_with(opening.clone()).unwrap();
     bench.abort("ada", upload).unwrap();
     session::set_recorded(&bench.tables, upload).unwrap();
@@ -400,7 +400,7 @@ fn the_replies_to_one_user_take_a_bounded_space() {
     };
     assert_eq!(bench.apply(command).refusal, None);
     bench.now += WINDOW_MILLIS + 60_001;
-    let forget = bench.forgetting(&[], 0, 1000);
+    let forget = bench.forget_command(&[], 0, 1000);
     bench.run(forget).unwrap();
     assert_eq!(bench.count("requests"), 0);
     bench.check_accounts();
@@ -453,7 +453,7 @@ fn disabled_user_can_still_learn_upload_outcomes() {
 fn uploads_that_fail_are_bounded_and_forgotten_in_any_order() {
     let mut bench = TestGroup::new();
     let open = |bench: &mut TestGroup| {
-        let mut opening = bench.opening("ada", "/ada/x");
+        let mut opening = bench.open_command("ada", "/ada/x");
         opening.failed_per_user_max = Some(3);
         opening.metadata = vec![log::Metadata { key: "k".to_owned(), value: "v".repeat(8000) }];
         bench.open_with(opening).map_err(|refusal| refusal.code().to_owned())
@@ -482,13 +482,13 @@ fn uploads_that_fail_are_bounded_and_forgotten_in_any_order() {
     bench.run(Command::AbandonedUploads(recorded)).unwrap();
     let forgettable = |bench: &TestGroup| {
         let before = ClusterTime::from_millis(bench.now.saturating_sub(WINDOW_MILLIS));
-        uploads::forgettable(&bench.tables, before, 10).unwrap()
+        uploads::prunable(&bench.tables, before, 10).unwrap()
     };
     assert!(forgettable(&bench).is_empty());
     bench.now += WINDOW_MILLIS + 60_001;
     assert_eq!(forgettable(&bench), ended);
     let ids: Vec<u64> = ended.iter().map(|id| id.get()).collect();
-    let forget = bench.forgetting(&ids, ended[1].get(), 0);
+    let forget = bench.forget_command(&ids, ended[1].get(), 0);
     bench.run(forget).unwrap();
     bench.check_accounts();
     assert!(open(&mut bench).is_ok());

@@ -19,7 +19,7 @@ fn changes_and_denials_are_recorded_once_and_in_order() {
     let mut group = TestGroup::new();
     let start = counter::AUDIT.get(&group.tables).unwrap();
     group.try_put("bob", "/ada/small", 1);
-    let small = group.putting("bob", "/ada/small", b"x");
+    let small = group.put_command("bob", "/ada/small", b"x");
     let large = group.open("ada", "/ada/large");
     for _retry in 0..2 {
         group.grant("ada", "/ada", "bob", Rights::WRITE);

@@ -66,30 +66,30 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 #[derive(Default)]
-struct Opened(Vec<(UploadId, Option<log::Opening>)>);
+struct OpenedUploads(Vec<(UploadId, Option<log::Opening>)>);
 
-fn take(bench: &mut TestGroup, opened: &mut Opened, step: &Step) {
+fn apply_step(bench: &mut TestGroup, opened: &mut OpenedUploads, step: &Step) {
     match step {
         Step::Put(path, size) => {
-            let opening = bench.opening("ada", path);
+            let opening = bench.open_command("ada", path);
             if let Ok(id) = bench.open_with(opening) {
                 bench.publish(id, *size);
             }
         }
         Step::Open(path, true) => {
-            let upload = bench.opening("ada", path);
-            let opening = bench.unrecorded(upload);
+            let upload = bench.open_command("ada", path);
+            let opening = bench.open_in_memory(upload);
             opened.0.push((UploadId::new(opening.upload_id), Some(opening)));
         }
         Step::Open(path, false) => {
-            let opening = bench.opening("ada", path);
+            let opening = bench.open_command("ada", path);
             if let Ok(id) = bench.open_with(opening) {
                 opened.0.push((id, None));
             }
         }
         Step::Publish(at) if *at < opened.0.len() => {
             let (id, opening) = opened.0.remove(*at);
-            let mut command = bench.publishing(id, 30);
+            let mut command = bench.publish_command(id, 30);
             command.items[0].opening = opening;
             bench.code(Command::Publish(command));
         }
@@ -138,10 +138,10 @@ fn take(bench: &mut TestGroup, opened: &mut Opened, step: &Step) {
         Step::Expire(limit) => {
             bench.code(Command::ExpireTrash(log::ExpireTrash { limit: *limit }));
         }
-        Step::Record => record(bench),
+        Step::Record => acknowledge_all(bench),
         Step::Forget => {
             let all: Vec<u64> = (1..100).collect();
-            let command = bench.forgetting(&all, 0, 10);
+            let command = bench.forget_command(&all, 0, 10);
             bench.code(command);
         }
     }
@@ -167,13 +167,13 @@ fn restore(bench: &mut TestGroup, at: usize, to: Option<&str>) {
     }
 }
 
-fn record(bench: &mut TestGroup) {
+fn acknowledge_all(bench: &mut TestGroup) {
     let made: i64 = bench.tables.query_row("SELECT releases_made FROM clusters", [], |row| row.get(0)).unwrap();
     let command = log::ReleasesRecorded { cluster_id: ALPHA.to_vec().into(), sequence: made as u64 };
     bench.code(Command::ReleasesRecorded(command));
 }
 
-fn listed(bench: &TestGroup) -> u64 {
+fn count_listed(bench: &TestGroup) -> u64 {
     let path = "/".parse().unwrap();
     let asked = Listing {
         path: &path,
@@ -191,13 +191,13 @@ fn listed(bench: &TestGroup) -> u64 {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
     #[test]
-    fn figures_equal_a_recount(steps in prop::collection::vec(step(), 1..40)) {
+    fn totals_equal_a_recount(steps in prop::collection::vec(step(), 1..40)) {
         let mut bench = TestGroup::new();
-        let mut opened = Opened::default();
+        let mut opened = OpenedUploads::default();
         for step in &steps {
-            take(&mut bench, &mut opened, step);
+            apply_step(&mut bench, &mut opened, step);
             bench.check_accounts();
-            prop_assert_eq!(installation(&bench.tables).unwrap().files, listed(&bench));
+            prop_assert_eq!(installation(&bench.tables).unwrap().files, count_listed(&bench));
         }
         // When everything is deleted and released, nothing is left.
         bench.delete("ada", "/ada/a", true);

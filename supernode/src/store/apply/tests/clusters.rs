@@ -18,7 +18,7 @@ fn register(name: &str, id: [u8; 16], generation: u64, control: &str) -> Command
     })
 }
 
-fn recorded(sequence: u64) -> Command {
+fn releases_recorded_command(sequence: u64) -> Command {
     Command::ReleasesRecorded(log::ReleasesRecorded { cluster_id: ALPHA.to_vec().into(), sequence })
 }
 
@@ -40,7 +40,7 @@ fn generations_only_grow_and_fence_earlier_sessions() {
     let id = bench.open("ada", "/ada/x");
     assert_eq!(bench.code(register("alpha", ALPHA, 2, "a:1")), "ok");
     assert_eq!(bench.code(register("alpha", ALPHA, 1, "a:1")), "E_GENERATION");
-    let mut command = bench.publishing(id, 1);
+    let mut command = bench.publish_command(id, 1);
     command.generation = 2;
     let reply = bench.run(Command::Publish(command)).unwrap();
     assert!(format!("{reply:?}").contains("E_GENERATION"), "{reply:?}");
@@ -58,14 +58,14 @@ fn releases_are_gapless_and_sent_until_recorded() {
     assert_eq!(bench.expire(2), (5, 3));
     let alpha = cluster::by_id(&bench.tables, ClusterId::new(ALPHA)).unwrap().unwrap();
     let waiting =
-        |bench: &TestGroup, after| cluster::releases_waiting(&bench.tables, alpha.number, after, 100).unwrap();
+        |bench: &TestGroup, after| cluster::pending_releases(&bench.tables, alpha.number, after, 100).unwrap();
     let expected: Vec<_> = (1..=5).zip(versions).collect();
     assert_eq!(waiting(&bench, 0), expected);
-    assert_eq!(bench.code(recorded(3)), "ok");
-    assert_eq!(bench.code(recorded(2)), "ok");
+    assert_eq!(bench.code(releases_recorded_command(3)), "ok");
+    assert_eq!(bench.code(releases_recorded_command(2)), "ok");
     assert_eq!(waiting(&bench, 0), expected[3..]);
-    assert_eq!(bench.code(recorded(6)), "E_STATE_LOST");
-    assert_eq!(bench.code(recorded(5)), "ok");
+    assert_eq!(bench.code(releases_recorded_command(6)), "E_STATE_LOST");
+    assert_eq!(bench.code(releases_recorded_command(5)), "ok");
     assert!(waiting(&bench, 0).is_empty());
     bench.put("ada", "/ada/again");
     assert_eq!(bench.delete("ada", "/ada/again", false), "ok");
@@ -115,9 +115,9 @@ fn retired_cluster_leaves_no_pending_work() {
     assert_eq!(bench.count("uploads WHERE recorded = 0"), 0, "a retired cluster's outcomes count as recorded");
     // A retired cluster is fenced and gets no files, and its versions can be deleted without leaving any rows behind.
     assert_eq!(bench.register("alpha", ALPHA).unwrap_err().code(), "E_CLUSTER_RETIRED");
-    let publishing = bench.publishing(left, 1);
+    let publishing = bench.publish_command(left, 1);
     assert_eq!(bench.code(Command::Publish(publishing)), "E_CLUSTER_RETIRED");
-    let opening = bench.opening("ada", "/ada/new");
+    let opening = bench.open_command("ada", "/ada/new");
     assert_eq!(bench.open_with(opening).unwrap_err().code(), "E_NO_CLUSTER");
     let all = log::Delete {
         caller: Some(bench.caller("ada")),

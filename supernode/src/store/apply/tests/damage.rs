@@ -58,9 +58,9 @@ const NAMES_OF_ROWS: [&str; 24] = [
 ];
 
 /// A names group with rows in every table.
-fn full() -> TestGroup {
+fn populated_group() -> TestGroup {
     let mut bench = TestGroup::new();
-    let mut opening = bench.opening("ada", "/ada/d/x");
+    let mut opening = bench.open_command("ada", "/ada/d/x");
     opening.metadata = vec![log::Metadata { key: "k".to_owned(), value: "v".to_owned() }];
     opening.condition = Some(log::Condition { if_absent: true, ..log::Condition::default() });
     opening.source = Some(Default::default());
@@ -110,8 +110,8 @@ fn full() -> TestGroup {
     let logout =
         log::Logout { caller: Some(bob), user_id: bob.user_id, login_id: Some(bob.login_id), expires_millis: 1 };
     bench.run(Command::Logout(logout)).unwrap();
-    let upload = bench.opening("ada", "/ada/lost");
-    bench.unrecorded(upload);
+    let upload = bench.open_command("ada", "/ada/lost");
+    bench.open_in_memory(upload);
     bench.run(Command::CloseUploads(log::CloseUploads {})).unwrap();
     fill_object_tables(&mut bench);
     let mut world = World::new(bench, 2);
@@ -167,7 +167,7 @@ fn read_gateway_tables(tables: &Connection) -> rusqlite::Result<()> {
         progress::used_bytes(tables, one.id)?;
     }
     for id in ids(tables, "SELECT upload_id FROM uploads") {
-        progress::of(tables, UploadId::new(id))?;
+        progress::of_upload(tables, UploadId::new(id))?;
     }
     bucket::all(tables, 100)?.iter().try_for_each(|bucket| restrictions::of(tables, bucket.id).map(drop))
 }
@@ -198,7 +198,7 @@ fn read_everything(tables: &Connection) -> Result<(), ApplyError> {
             limit: 100,
             budget: Budget::rows(1000),
         };
-        recursive(tables, one.without_key(), &listed)?;
+        recursive(tables, one.unrestricted_caller(), &listed)?;
     }
     read_gateway_tables(tables)?;
     read_object_tables(tables)?;
@@ -215,23 +215,23 @@ fn read_everything(tables: &Connection) -> Result<(), ApplyError> {
     audit::after(tables, 0, 100)?.try_for_each(|record| record.map(drop))?;
     revocation::after(tables, 0, 100)?;
     for one in cluster::all(tables)? {
-        cluster::releases_waiting(tables, one.number, 0, 10)?;
+        cluster::pending_releases(tables, one.number, 0, 10)?;
     }
     for id in ids(tables, "SELECT upload_id FROM uploads") {
         session::by_id(tables, UploadId::new(id))?;
-        audit::kept_source(tables, UploadId::new(id))?;
+        audit::load_source(tables, UploadId::new(id))?;
     }
     for id in ids(tables, "SELECT version_id FROM versions") {
         let row = version::by_id(tables, VersionId::new(id))?;
         if let Some(row) = row.filter(|row| row.cluster == ClusterNumber::NONE) {
-            content::of(tables, row.id, row.size_bytes)?;
+            content::read_checked(tables, row.id, row.size_bytes)?;
             moves::stored_as(tables, row.id)?;
         }
     }
     for id in ids(tables, "SELECT directory_id FROM directories") {
         subtree_totals::of(tables, DirectoryId::new(id))?;
     }
-    let root = user::by_id(tables, UserId::new(1))?.map(|root| root.without_key());
+    let root = user::by_id(tables, UserId::new(1))?.map(|root| root.unrestricted_caller());
     if let Some(root) = root {
         stat(tables, root, &"/ada/d".parse().unwrap())?;
     }
@@ -268,7 +268,7 @@ fn columns(tables: &Connection, of: &str) -> Vec<(String, String)> {
     rows.unwrap().collect::<rusqlite::Result<_>>().unwrap()
 }
 
-fn damaged_and_read(bench: &TestGroup, table: &str, column: &str, value: &str) {
+fn assert_damage_fails_read(bench: &TestGroup, table: &str, column: &str, value: &str) {
     let rows: i64 = bench.count(table);
     assert!(rows > 0, "nothing in {table}");
     bench.tables.execute_batch("SAVEPOINT damage").unwrap();
@@ -288,7 +288,7 @@ fn damaged_and_read(bench: &TestGroup, table: &str, column: &str, value: &str) {
 
 #[test]
 fn damaged_rows_fail_their_readers() {
-    let bench = full();
+    let bench = populated_group();
     read_everything(&bench.tables).unwrap();
     let blobs = columns(&bench.tables, "BLOB");
     assert!(blobs.len() >= 9, "{blobs:?}");
@@ -299,23 +299,23 @@ fn damaged_rows_fail_their_readers() {
     // Only gateways can decode the progress of uploads.
     for (table, column) in blobs.iter().filter(|(table, column)| !by_key(table, column) && !table.contains("progress"))
     {
-        damaged_and_read(&bench, table, column, "x'ff'");
+        assert_damage_fails_read(&bench, table, column, "x'ff'");
     }
     for (table, column) in columns(&bench.tables, "INTEGER") {
         // This column is only compared in SQL, and is never read.
         let unread = (table.as_str(), column.as_str()) == ("requests", "latest_millis");
         if !unread && !NAMES_OF_ROWS.contains(&column.as_str()) {
-            damaged_and_read(&bench, &table, &column, "-1");
+            assert_damage_fails_read(&bench, &table, &column, "-1");
         }
     }
 }
 
 #[test]
 fn numbers_too_large_for_the_tables_do_not_stop_the_member() {
-    let mut bench = full();
+    let mut bench = populated_group();
     let largest = u64::MAX;
     let ada = bench.caller("ada");
-    let mut opening = bench.opening("ada", "/ada/n");
+    let mut opening = bench.open_command("ada", "/ada/n");
     opening.condition = Some(log::Condition { if_version: Some(largest), ..log::Condition::default() });
     let commands = [
         Command::OpenUpload(opening),
@@ -349,8 +349,8 @@ fn numbers_too_large_for_the_tables_do_not_stop_the_member() {
     }
     // An invalid number in a batch does not block the other items.
     let id = bench.open("ada", "/ada/m");
-    let mut publishing = bench.publishing(id, 1);
-    publishing.items.extend(bench.publishing(UploadId::new(largest), 1).items);
+    let mut publishing = bench.publish_command(id, 1);
+    publishing.items.extend(bench.publish_command(UploadId::new(largest), 1).items);
     publishing.outcomes_recorded = vec![largest];
     assert_eq!(bench.code(Command::Publish(publishing)), "ok");
     assert_eq!(bench.state(id), common::lifecycle::Session::Published);

@@ -300,10 +300,10 @@ fn files_and_directories_of_a_user_are_limited() {
     assert_eq!(try_at(&mut bench, 12, make("/ada/a/b", 8000)), "E_TOO_MANY_ENTRIES");
     assert_eq!(try_at(&mut bench, 10, make("/ada/a/b/c", 0)), "ok");
     assert_eq!(bench.user("ada").entries, 3);
-    let opening = bench.opening("ada", "/ada/x/y");
+    let opening = bench.open_command("ada", "/ada/x/y");
     assert_eq!(try_at(&mut bench, 4, Command::OpenUpload(opening.clone())), "E_TOO_MANY_ENTRIES");
     let id = bench.open_with(opening).unwrap();
-    let publishing = Command::Publish(bench.publishing(id, 100));
+    let publishing = Command::Publish(bench.publish_command(id, 100));
     assert_eq!(try_at(&mut bench, 4, publishing), "ok", "only the upload is refused, not the command");
     assert_eq!(bench.state(id), common::lifecycle::Session::Refused);
     bench.put("ada", "/ada/f");

@@ -103,7 +103,7 @@ fn bucket_of_a_store_accepts_no_files_and_stays_hidden() {
         let (own, caller) = (format!("/{user}/file"), Some(group.caller(user)));
         group.put(user, &own);
         group.put(user, &own);
-        let opening = group.opening(user, "/db/file");
+        let opening = group.open_command(user, "/db/file");
         let restore = log::RestoreTrash { caller, trash_id, to: "/db/file".into(), ..Default::default() };
         let codes = [
             group.code(Command::OpenUpload(opening)),

@@ -137,10 +137,10 @@ impl Model {
 }
 
 /// Applies the operation to the tables and to the model. Returns whether each accepted it.
-fn both(bench: &mut TestGroup, model: &mut Model, operation: &Operation) -> (bool, bool) {
+fn apply_to_both(bench: &mut TestGroup, model: &mut Model, operation: &Operation) -> (bool, bool) {
     match operation {
         Operation::Put(path) => {
-            let opening = bench.opening("ada", path);
+            let opening = bench.open_command("ada", path);
             let done = bench.open_with(opening).map(|id| (id, bench.publish(id, 10)));
             let version = done.as_ref().map_or(0, |(id, _)| id.get());
             (done.is_ok_and(|(_, code)| code == "ok"), model.put(path, version))
@@ -192,7 +192,7 @@ proptest! {
         let mut bench = TestGroup::new();
         let mut model = Model::default();
         for operation in &operations {
-            let (tables, map) = both(&mut bench, &mut model, operation);
+            let (tables, map) = apply_to_both(&mut bench, &mut model, operation);
             prop_assert_eq!(tables, map, "{:?}", operation);
             bench.now += 500;
         }

@@ -7,7 +7,7 @@ use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
 
 use super::super::fixture::{ALPHA, KEEP_MILLIS, TestGroup};
-use crate::store::read::resolve::{Holder, resolve};
+use crate::store::read::resolve::{ContentLocation, resolve};
 use crate::store::{cluster, version};
 
 const LEASE_MILLIS: u64 = 500;
@@ -25,9 +25,9 @@ fn versions(moves: &[log::Move]) -> Vec<VersionId> {
 
 /// Publishes a move for which the cluster has sealed `content`. Returns `ok`, or the code of the refusal.
 fn finish(bench: &mut TestGroup, begun: &log::Move, content: &[u8]) -> String {
-    let mut command = bench.publishing(UploadId::new(begun.upload_id), content.len() as u64);
+    let mut command = bench.publish_command(UploadId::new(begun.upload_id), content.len() as u64);
     command.items[0].digest = blake3::hash(content).as_bytes().to_vec().into();
-    let outcome = bench.outcome(command);
+    let outcome = bench.run_publish(command);
     bench.check_accounts();
     outcome
 }
@@ -36,8 +36,8 @@ fn finish(bench: &mut TestGroup, begun: &log::Move, content: &[u8]) -> String {
 fn find(bench: &TestGroup, path: &str) -> (VersionId, Option<u64>) {
     let found = resolve(&bench.tables, bench.as_caller("ada"), &path.parse().unwrap(), None, None).unwrap();
     match found.holder {
-        Holder::Clusters(sources) => (found.version, Some(sources[0].stored_as.get())),
-        Holder::Names(_) => (found.version, None),
+        ContentLocation::Clusters(sources) => (found.version, Some(sources[0].stored_as.get())),
+        ContentLocation::Names(_) => (found.version, None),
     }
 }
 
@@ -46,7 +46,7 @@ fn release_trash(bench: &mut TestGroup) -> Vec<u64> {
     bench.expire(10);
     bench.check_accounts();
     let alpha = cluster::by_name(&bench.tables, "alpha").unwrap().unwrap().number;
-    cluster::releases_waiting(&bench.tables, alpha, 0, 10).unwrap().iter().map(|(_, version)| version.get()).collect()
+    cluster::pending_releases(&bench.tables, alpha, 0, 10).unwrap().iter().map(|(_, version)| version.get()).collect()
 }
 
 #[test]

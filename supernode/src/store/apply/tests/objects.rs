@@ -13,7 +13,7 @@ use super::super::fixture::{KEEP_MILLIS, TestGroup};
 use crate::core::expiry::Policy;
 use crate::store::read::objects::expired::Scan;
 use crate::store::read::objects::{Object, list};
-use crate::store::read::resolve::{Holder, resolve};
+use crate::store::read::resolve::{ContentLocation, resolve};
 use crate::store::{bucket, objects::settings};
 
 /// A change of `key` in the bucket `ada`.
@@ -40,7 +40,7 @@ impl TestGroup {
     }
 
     pub(super) fn put_key(&mut self, user: &str, key: &str, content: &[u8]) -> Result<u64, String> {
-        let mut command = self.putting(user, path_of_key("ada", key).unwrap().as_str(), content);
+        let mut command = self.put_command(user, path_of_key("ada", key).unwrap().as_str(), content);
         command.upload.as_mut().unwrap().write = Some(wire::Write { key: key.into(), ..Default::default() });
         match self.run(Command::PutFile(command)) {
             Ok(Reply::Upload(upload)) => Ok(upload.upload_id),
@@ -50,7 +50,7 @@ impl TestGroup {
 
     pub(super) fn put_part(&mut self, multipart: u64, part_number: u32, size: u64) -> u64 {
         let write = wire::Write { key: "big".into(), attributes: None, multipart_id: Some(multipart), part_number };
-        let opening = log::OpenUpload { write: Some(write), ..self.opening("ada", "/ada/big") };
+        let opening = log::OpenUpload { write: Some(write), ..self.open_command("ada", "/ada/big") };
         let id = self.open_with(opening).unwrap();
         assert_eq!(self.publish(id, size), "ok");
         id.get()
@@ -59,7 +59,7 @@ impl TestGroup {
     pub(super) fn read(&self, path: &str, version: Option<u64>) -> Option<Vec<u8>> {
         let found =
             resolve(&self.tables, self.as_caller("ada"), &path.parse().unwrap(), version.map(VersionId::new), None);
-        if let Holder::Names(content) = found.ok()?.holder { Some(content) } else { None }
+        if let ContentLocation::Names(content) = found.ok()?.holder { Some(content) } else { None }
     }
 
     fn versions(&self, user: &str) -> Vec<Object> {
@@ -109,7 +109,7 @@ fn shared_content_is_released_only_with_its_last_copy() {
     assert_eq!(group.user("ada").used_bytes, 300);
     for (path, used, releases) in [("/ada/source", 200, 0), ("/ada/one", 100, 0), ("/ada/two", 0, 1)] {
         let readable = resolve(&group.tables, group.as_caller("ada"), &path.parse().unwrap(), None, None).unwrap();
-        assert!(matches!(readable.holder, Holder::Clusters(sources) if sources.len() == 1));
+        assert!(matches!(readable.holder, ContentLocation::Clusters(sources) if sources.len() == 1));
         assert_eq!(group.delete("ada", path, false), "ok");
         group.empty_trash_fully();
         assert_eq!((group.user("ada").used_bytes, group.count("outbox")), (used, releases), "{path}");

@@ -22,19 +22,19 @@ fn record(opening: &log::Opening) -> Command {
 }
 
 fn forget(bench: &TestGroup, opening: &log::Opening, closed_up_to: u64) -> Command {
-    bench.forgetting(&[opening.upload_id], closed_up_to, 0)
+    bench.forget_command(&[opening.upload_id], closed_up_to, 0)
 }
 
 /// Simulates a leader change, which starts a new epoch.
-fn change_of_leader(bench: &mut TestGroup) {
+fn change_leader(bench: &mut TestGroup) {
     bench.run(Command::CloseUploads(log::CloseUploads {})).unwrap();
 }
 
 #[test]
 fn publishing_an_unrecorded_session_creates_its_row() {
     let mut bench = TestGroup::new();
-    let upload = bench.opening("ada", "/ada/docs/x");
-    let opening = bench.unrecorded(upload.clone());
+    let upload = bench.open_command("ada", "/ada/docs/x");
+    let opening = bench.open_in_memory(upload.clone());
     assert_eq!(bench.count("uploads"), 0);
     assert_eq!(bench.publish_opening(&opening), "ok");
     assert_eq!(bench.state(id(&opening)), Session::Published);
@@ -48,18 +48,18 @@ fn publishing_an_unrecorded_session_creates_its_row() {
 #[test]
 fn refusal_of_a_publication_is_its_final_outcome() {
     let mut bench = TestGroup::new();
-    let mut upload = bench.opening("ada", "/ada/x");
+    let mut upload = bench.open_command("ada", "/ada/x");
     upload.condition = Some(log::Condition { if_absent: true, ..log::Condition::default() });
-    let opening = bench.unrecorded(upload);
+    let opening = bench.open_in_memory(upload);
     bench.put("ada", "/ada/x");
     assert_eq!(bench.publish_opening(&opening), "E_EXISTS");
     bench.delete("ada", "/ada/x", false);
     assert_eq!(bench.publish_opening(&opening), "E_EXISTS", "decided once");
     assert_eq!(bench.state(id(&opening)), Session::Refused);
     // The bucket belongs to another user.
-    let mut upload = bench.opening("bob", "/bob/y");
+    let mut upload = bench.open_command("bob", "/bob/y");
     upload.path = "/ada/y".to_owned();
-    let opening = bench.unrecorded(upload);
+    let opening = bench.open_in_memory(upload);
     assert_eq!(bench.publish_opening(&opening), "E_NOT_FOUND");
     bench.check_accounts();
 }
@@ -68,10 +68,10 @@ fn refusal_of_a_publication_is_its_final_outcome() {
 fn unrecorded_session_is_lost_on_leader_change() {
     let mut bench = TestGroup::new();
     let before = bench.put("ada", "/ada/before");
-    let upload = bench.opening("ada", "/ada/x");
-    let gone = bench.unrecorded(upload.clone());
+    let upload = bench.open_command("ada", "/ada/x");
+    let gone = bench.open_in_memory(upload.clone());
     let recorded = bench.open("ada", "/ada/y");
-    change_of_leader(&mut bench);
+    change_leader(&mut bench);
     assert!(is_lost(&bench, &gone));
     // The session stays lost even if a late command from the previous leader carries its `Opening`.
     assert_eq!(bench.publish_opening(&gone), "E_SESSION_LOST");
@@ -83,11 +83,11 @@ fn unrecorded_session_is_lost_on_leader_change() {
     assert_eq!(bench.publish(recorded, 100), "ok");
     assert_eq!(bench.publish(before.upload(), 100), "ok");
     // The client opens the upload again under the same key.
-    let again = bench.unrecorded(upload);
+    let again = bench.open_in_memory(upload);
     assert_ne!(again.upload_id, gone.upload_id);
     assert_eq!(bench.publish_opening(&again), "ok");
-    change_of_leader(&mut bench);
-    change_of_leader(&mut bench);
+    change_leader(&mut bench);
+    change_leader(&mut bench);
     assert!(!is_lost(&bench, &again));
     assert_eq!(bench.publish_opening(&again), "ok");
     assert_eq!(bench.count("files"), 3);
@@ -97,13 +97,13 @@ fn unrecorded_session_is_lost_on_leader_change() {
 #[test]
 fn a_key_never_leads_to_two_versions() {
     let mut bench = TestGroup::new();
-    let upload = bench.opening("ada", "/ada/x");
-    let first = bench.unrecorded(upload.clone());
-    let second = bench.unrecorded(upload.clone());
+    let upload = bench.open_command("ada", "/ada/x");
+    let first = bench.open_in_memory(upload.clone());
+    let second = bench.open_in_memory(upload.clone());
     assert_eq!(bench.publish_opening(&first), "ok");
     assert_eq!(bench.publish_opening(&second), "E_SESSION_LOST");
     assert_eq!(bench.publish(id(&second), 100), "E_SESSION_LOST", "the loss is permanent");
-    let third = bench.unrecorded(upload);
+    let third = bench.open_in_memory(upload);
     bench.run(record(&third)).unwrap();
     assert!(is_lost(&bench, &third));
     assert_eq!(bench.count("versions"), 1);
@@ -113,13 +113,13 @@ fn a_key_never_leads_to_two_versions() {
 #[test]
 fn recorded_session_reserves_quota_and_survives_a_leader_change() {
     let mut bench = TestGroup::new();
-    let upload = bench.opening("root", "/ada/x");
-    let opening = bench.unrecorded(upload);
+    let upload = bench.open_command("root", "/ada/x");
+    let opening = bench.open_in_memory(upload);
     bench.run(record(&opening)).unwrap();
     assert_eq!((bench.user("ada").reserved_bytes, bench.user("root").uploads_open), (100, 1));
     bench.run(record(&opening)).unwrap();
     bench.check_accounts();
-    change_of_leader(&mut bench);
+    change_leader(&mut bench);
     assert_eq!(bench.publish_opening(&opening), "ok");
     bench.check_accounts();
 }
@@ -127,8 +127,8 @@ fn recorded_session_reserves_quota_and_survives_a_leader_change() {
 #[test]
 fn abort_of_an_unrecorded_session_is_committed() {
     let mut bench = TestGroup::new();
-    let upload = bench.opening("ada", "/ada/x");
-    let opening = bench.unrecorded(upload);
+    let upload = bench.open_command("ada", "/ada/x");
+    let opening = bench.open_in_memory(upload);
     let abort = |bench: &TestGroup, user: &str| {
         Command::AbortUpload(log::AbortUpload {
             caller: Some(bench.caller(user)),
@@ -151,10 +151,10 @@ fn abort_of_an_unrecorded_session_is_committed() {
 #[test]
 fn only_closed_sessions_are_forgotten() {
     let mut bench = TestGroup::new();
-    let upload = bench.opening("ada", "/ada/x");
-    let opening = bench.unrecorded(upload);
+    let upload = bench.open_command("ada", "/ada/x");
+    let opening = bench.open_in_memory(upload);
     bench.publish_opening(&opening);
-    let mut recorded = bench.publishing(id(&opening), 1);
+    let mut recorded = bench.publish_command(id(&opening), 1);
     recorded.items.clear();
     recorded.outcomes_recorded = vec![opening.upload_id];
     bench.run(Command::Publish(recorded)).unwrap();
@@ -165,7 +165,7 @@ fn only_closed_sessions_are_forgotten() {
     let command = forget(&bench, &opening, opening.upload_id);
     bench.run(command).unwrap();
     assert_eq!(bench.count("uploads"), 0);
-    change_of_leader(&mut bench);
+    change_leader(&mut bench);
     assert!(!is_lost(&bench, &opening));
     assert_eq!(counter::UPLOADS_CLOSED.get(&bench.tables).unwrap(), opening.upload_id);
     assert_eq!(bench.publish(id(&opening), 100), "ok", "the version is there");
@@ -174,13 +174,13 @@ fn only_closed_sessions_are_forgotten() {
 #[test]
 fn lost_numbers_are_eventually_forgotten() {
     let mut bench = TestGroup::new();
-    let upload = bench.opening("ada", "/ada/x");
-    let gone = bench.unrecorded(upload);
-    change_of_leader(&mut bench);
+    let upload = bench.open_command("ada", "/ada/x");
+    let gone = bench.open_in_memory(upload);
+    change_leader(&mut bench);
     let kept = u64::try_from(lost::KEPT.as_millis()).unwrap();
     for (later, rows) in [(kept, 1), (1, 0)] {
         bench.now += later;
-        let command = bench.forgetting(&[], 0, 0);
+        let command = bench.forget_command(&[], 0, 0);
         bench.run(command).unwrap();
         assert_eq!(bench.count("uploads_lost"), rows);
     }

@@ -9,7 +9,7 @@ use crate::store::apply::fixture::{TestGroup, WINDOW_MILLIS};
 use crate::store::{progress, session};
 
 /// Builds a command whose header and two parts, at the indexes `from` and `to`, each contain the single byte `to`.
-fn saving(group: &TestGroup, user: &str, id: UploadId, from: u8, to: u8) -> log::SaveProgress {
+fn save_command(group: &TestGroup, user: &str, id: UploadId, from: u8, to: u8) -> log::SaveProgress {
     log::SaveProgress {
         caller: Some(group.caller(user)),
         upload_id: id.get(),
@@ -21,7 +21,7 @@ fn saving(group: &TestGroup, user: &str, id: UploadId, from: u8, to: u8) -> log:
 }
 
 pub(super) fn save(group: &mut TestGroup, user: &str, id: UploadId, from: u8, to: u8) -> String {
-    group.code(Command::SaveProgress(saving(group, user, id, from, to)))
+    group.code(Command::SaveProgress(save_command(group, user, id, from, to)))
 }
 
 #[test]
@@ -34,11 +34,11 @@ fn progress_advances_from_its_offset_and_is_deleted_with_the_session() {
     assert_eq!(progress::used_bytes(&group.tables, group.user("ada").id).unwrap(), 4 * 33);
     group.publish(id, 2);
     assert_eq!(save(&mut group, "ada", id, 2, 3), "E_UPLOAD_ENDED");
-    let kept = progress::of(&group.tables, id).unwrap().unwrap();
+    let kept = progress::of_upload(&group.tables, id).unwrap().unwrap();
     assert_eq!((kept.offset, kept.header, group.count("progress_parts")), (2, vec![1], 0));
     session::set_recorded(&group.tables, id).unwrap();
     group.now += 2 * WINDOW_MILLIS;
-    group.run(group.forgetting(&[id.get()], id.get(), 0)).unwrap();
+    group.run(group.forget_command(&[id.get()], id.get(), 0)).unwrap();
     assert_eq!(["upload_progress", "progress_totals"].map(|table| group.count(table)), [0; 2]);
 }
 
@@ -58,7 +58,7 @@ fn progress_needs_the_same_user_and_the_current_write_right() {
 fn progress_is_bounded() {
     let mut group = TestGroup::new();
     let id = group.open("ada", "/ada/f");
-    let valid = saving(&group, "ada", id, 0, 0);
+    let valid = save_command(&group, "ada", id, 0, 0);
     let parts = |count, index, bytes| {
         let parts = vec![log::ProgressPart { index, content: vec![0; bytes].into() }; count];
         log::SaveProgress { parts, ..valid.clone() }

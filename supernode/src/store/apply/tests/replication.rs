@@ -13,7 +13,7 @@ use service::row;
 use super::super::fixture::{ALPHA, KEEP_MILLIS, TestGroup};
 use crate::store::cluster::{self, ClusterNumber};
 use crate::store::read::uploads::stranded;
-use crate::store::replication::backlog::{self, Need};
+use crate::store::replication::backlog::{self, TaskKind};
 use crate::store::replication::reconcile::StoredFile;
 use crate::store::replication::{condition, location, scan};
 use crate::store::{schema, version};
@@ -27,7 +27,7 @@ fn number(at: usize) -> ClusterNumber {
 
 /// A sealed upload in the cluster with this index.
 #[derive(Clone)]
-pub(super) struct Sealed(usize, log::Publish);
+pub(super) struct SealedUpload(usize, log::Publish);
 
 pub(super) struct World {
     pub(super) group: TestGroup,
@@ -67,30 +67,30 @@ impl World {
         }
     }
 
-    pub(super) fn upload(&mut self, at: usize, path: &str) -> Option<Sealed> {
-        let opening = log::OpenUpload { cluster_id: IDS[at].to_vec().into(), ..self.group.opening("ada", path) };
+    pub(super) fn upload(&mut self, at: usize, path: &str) -> Option<SealedUpload> {
+        let opening = log::OpenUpload { cluster_id: IDS[at].to_vec().into(), ..self.group.open_command("ada", path) };
         let id = self.group.open_with(opening).ok()?;
-        Some(Sealed(at, self.group.publishing(id, 100)))
+        Some(SealedUpload(at, self.group.publish_command(id, 100)))
     }
 
     /// A new leader of the cluster asks for work, and seals all its copies.
-    fn copy(&mut self, at: usize) -> Vec<Sealed> {
+    fn copy(&mut self, at: usize) -> Vec<SealedUpload> {
         let command = log::LeaseCopies { cluster_id: IDS[at].to_vec().into(), running: Vec::new() };
         self.group.run(Command::LeaseCopies(command)).unwrap();
         let seal = |task: backlog::Task| {
             let file = StoredFile::find(&self.group.tables, task.version).unwrap().unwrap();
-            let mut command = self.group.publishing(task.upload.unwrap(), file.size_bytes);
+            let mut command = self.group.publish_command(task.upload.unwrap(), file.size_bytes);
             command.items[0].digest = file.digest.bytes().to_vec().into();
-            Sealed(at, command)
+            SealedUpload(at, command)
         };
         backlog::running(&self.group.tables, number(at)).unwrap().into_iter().map(seal).collect()
     }
 
-    pub(super) fn publish(&mut self, Sealed(at, command): &Sealed) -> String {
+    pub(super) fn publish(&mut self, SealedUpload(at, command): &SealedUpload) -> String {
         if !self.is_member(number(*at)) {
             return "retired".to_owned();
         }
-        let outcome = self.group.outcome(log::Publish { cluster_id: IDS[*at].to_vec().into(), ..command.clone() });
+        let outcome = self.group.run_publish(log::Publish { cluster_id: IDS[*at].to_vec().into(), ..command.clone() });
         if outcome == "ok" && self.published.insert(command.items[0].upload_id) {
             self.stored.insert((number(*at), VersionId::new(command.items[0].upload_id)));
         }
@@ -133,7 +133,7 @@ impl World {
         self.check();
     }
 
-    fn disturb(&mut self, random: &Random, pending: &mut Vec<Sealed>) {
+    fn apply_random_event(&mut self, random: &Random, pending: &mut Vec<SealedUpload>) {
         let (at, path) = (random.below(3) as usize, format!("/ada/{}", random.below(4)));
         let chosen = random.below(pending.len().max(1) as u64) as usize;
         self.group.now += random.below(300);
@@ -169,7 +169,7 @@ fn random_histories_neither_lose_nor_leak_locations() {
     for _ in 0..20 {
         let (mut world, mut pending) = (World::new(TestGroup::new(), 3), Vec::new());
         for _ in 0..250 {
-            world.disturb(&random, &mut pending);
+            world.apply_random_event(&random, &mut pending);
             world.check();
         }
         NAMES.iter().for_each(|name| drop(world.change(Change::CancelDrain((*name).into()))));
@@ -183,7 +183,7 @@ fn random_histories_neither_lose_nor_leak_locations() {
                 locations.iter().filter(|it| world.is_member(it.cluster)).map(|it| it.damaged).collect();
             let need = backlog::find(tables, id).unwrap().map(|task| task.need);
             assert!(
-                matches!((need, &live[..]), (None, [false, false]) | (Some(Need::Lost), [])),
+                matches!((need, &live[..]), (None, [false, false]) | (Some(TaskKind::Lost), [])),
                 "{need:?} {locations:?}"
             );
             replicated += usize::from(need.is_none());
@@ -229,7 +229,7 @@ fn inline_file_of_a_sync_bucket_stays_inline_until_both_clusters_have_it() {
     let version = world.group.put_small("ada", "/ada/small", b"small");
     let begin = log::BeginMoves { cluster_id: ALPHA.to_vec().into(), ..Default::default() };
     let Ok(Reply::Moves(begun)) = world.group.run(Command::BeginMoves(begin)) else { panic!("refused") };
-    let mut moved = Sealed(0, world.group.publishing(UploadId::new(begun.moves[0].upload_id), 5));
+    let mut moved = SealedUpload(0, world.group.publish_command(UploadId::new(begun.moves[0].upload_id), 5));
     moved.1.items[0].digest = blake3::hash(b"small").as_bytes().to_vec().into();
     assert_eq!((world.publish(&moved).as_str(), world.group.count("contents")), ("E_REPLICATING", 1));
     world.settle(2);

@@ -23,7 +23,7 @@ fn size_limit_applies_at_opening_publication_and_inline() {
     group.put("ada", "/ada/old");
     let early = group.open("ada", "/ada/early");
     restrict(&mut group, Some(99), &[]);
-    let opening = group.opening("root", "/ada/f");
+    let opening = group.open_command("root", "/ada/f");
     assert_eq!(group.code(Command::OpenUpload(opening.clone())), "E_FILE_TOO_LARGE");
     let stream = group.open_with(log::OpenUpload { size_hint: None, ..opening }).unwrap();
     assert_eq!([early, stream].map(|id| group.publish(id, 100)), ["E_FILE_TOO_LARGE"; 2]);
@@ -40,7 +40,7 @@ fn extensions_apply_to_uploads_moves_and_restores_of_files() {
     restrict(&mut group, None, &[".PDF", "tar.gz"]);
     assert_eq!(group.publish(early, 1), refused);
     for name in ["pdf", "apdf", "a.pdf.exe", "a.pdf.", "a.gz", "star.gz", "a.pdf/b"] {
-        let opening = group.opening("ada", &format!("/ada/{name}"));
+        let opening = group.open_command("ada", &format!("/ada/{name}"));
         assert_eq!(group.try_put("ada", &opening.path, 1), refused, "{name}");
         assert_eq!(group.code(Command::OpenUpload(opening)), refused, "{name}");
     }

@@ -39,7 +39,7 @@ fn download(group: &mut TestGroup, user: &str, number: u64) -> String {
     group.change(&format!("{user}:{}", id(number)), Change::CountDownload(id(number)))
 }
 
-fn listed(group: &TestGroup, user: &str) -> usize {
+fn count_listed(group: &TestGroup, user: &str) -> usize {
     share::visible(&group.tables, group.as_caller(user), "", ClusterTime::from_millis(group.now)).unwrap().1.len()
 }
 
@@ -52,7 +52,7 @@ fn link_ends_at_its_download_limit_or_expiry() {
     assert_eq!([1, 1, 1, 2].map(|number| download(&mut group, "ada", number)), ["ok", "ok", "E_SHARE_ENDED", "ok"]);
     group.now += 2 * WINDOW_MILLIS;
     assert_eq!(download(&mut group, "ada", 2), "E_SHARE_ENDED");
-    assert_eq!(listed(&group, "ada"), 0);
+    assert_eq!(count_listed(&group, "ada"), 0);
 }
 
 #[test]
@@ -81,9 +81,9 @@ fn link_of_an_access_key_stays_within_the_key() {
     create(&mut group, "ada", link(1, "/ada/d/f"));
     let codes = ["/ada", "/ada/d", "/ada/d/f"].map(|path| create(&mut group, &key, link(2, path)));
     assert_eq!(codes, ["E_NOT_FOUND", "E_DENIED", "ok"]);
-    let expires = share::of_login(&group.tables, id(2)).unwrap().unwrap().key.expires;
+    let expires = share::by_login(&group.tables, id(2)).unwrap().unwrap().key.expires;
     assert_eq!(expires, Some(ClusterTime::from_millis(group.now + WINDOW_MILLIS)));
-    assert_eq!((listed(&group, &key), listed(&group, "ada")), (1, 2));
+    assert_eq!((count_listed(&group, &key), count_listed(&group, "ada")), (1, 2));
     assert_eq!(group.change(&key, Change::RevokeShare(id(1))), "E_SHARE_NOT_FOUND");
     assert_eq!(group.change("ada", Change::RevokeKey(group.caller(&key).login_id)), "ok");
     assert_eq!([1, 2].map(|number| download(&mut group, "ada", number)), ["ok", "E_TOKEN_REVOKED"]);

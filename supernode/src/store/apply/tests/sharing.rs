@@ -14,7 +14,7 @@ use crate::store::read::resolve::{resolve, resolve_moved};
 fn publication_and_renewal_check_the_grant_and_the_key_again() {
     let mut group = TestGroup::new();
     group.grant("ada", "/ada/in", "bob", Rights::WRITE);
-    let (finished, renewed) = (group.opening("bob", "/ada/in/done"), group.opening("bob", "/ada/in/open"));
+    let (finished, renewed) = (group.open_command("bob", "/ada/in/done"), group.open_command("bob", "/ada/in/open"));
     let [done, open] = [&finished, &renewed].map(|opening| group.open_with(opening.clone()).unwrap());
     assert_eq!(group.publish(done, 100), "ok");
     group.grant("ada", "/ada/in", "bob", Rights::NONE);
@@ -45,7 +45,7 @@ fn a_write_only_user_learns_neither_versions_nor_usage() {
     group.grant("ada", "/ada", "bob", Rights::WRITE);
     let mut open = |size, if_absent, if_version| {
         let condition = Some(log::Condition { if_absent, if_version, if_present: false });
-        let opening = log::OpenUpload { condition, size_hint: Some(size), ..group.opening("bob", "/ada/file") };
+        let opening = log::OpenUpload { condition, size_hint: Some(size), ..group.open_command("bob", "/ada/file") };
         group.run(Command::OpenUpload(opening))
     };
     assert_eq!(open(1, true, None).unwrap_err().message(), "/ada/file already exists");

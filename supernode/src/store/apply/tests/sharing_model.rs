@@ -57,14 +57,14 @@ impl Model {
     }
 
     /// Whether the actor may list `path` or something below it.
-    fn reaches(&self, actor: &Actor, path: &str) -> bool {
+    fn may_list_below(&self, actor: &Actor, path: &str) -> bool {
         let mut tops = self.grants.keys().map(|(top, _)| top.as_str()).chain([path, actor.scope]);
         path == "/" || tops.any(|top| within(top, path) && self.may(actor, top, Rights::LIST))
     }
 
-    fn shows(&self, actor: &Actor, path: &str) -> bool {
+    fn is_visible(&self, actor: &Actor, path: &str) -> bool {
         self.entries.get(path).is_some_and(|is_file| {
-            if *is_file { self.may(actor, path, Rights::LIST) } else { self.reaches(actor, path) }
+            if *is_file { self.may(actor, path, Rights::LIST) } else { self.may_list_below(actor, path) }
         })
     }
 
@@ -179,7 +179,7 @@ impl Run {
             after = page::position(&page.token).unwrap();
             let Some(position) = &after else { return Some(found) };
             let named = path.join(position.trim_end_matches('/')).unwrap();
-            assert!(self.model.reaches(actor, named.as_str()), "a token shows {named} to {}", actor.login);
+            assert!(self.model.may_list_below(actor, named.as_str()), "a token shows {named} to {}", actor.login);
         }
     }
 
@@ -192,11 +192,12 @@ impl Run {
             reads && model.is_file(at),
             "read: {case}"
         );
-        let is_shown = at == "/" || model.shows(actor, at);
+        let is_shown = at == "/" || model.is_visible(actor, at);
         assert_eq!(entry::stat(tables, caller, &path).is_ok(), reads || is_shown, "stat: {case}");
 
         let expected = |keep: &dyn Fn(&str) -> bool| {
-            let below = model.entries.keys().filter(|path| within(path, at) && model.shows(actor, path) && keep(path));
+            let below =
+                model.entries.keys().filter(|path| within(path, at) && model.is_visible(actor, path) && keep(path));
             (is_shown && !model.is_file(at)).then(|| below.cloned().collect::<Vec<_>>())
         };
         let children = expected(&|path| ancestors(path).last().unwrap_or("/") == at);

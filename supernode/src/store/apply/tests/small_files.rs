@@ -7,21 +7,21 @@ use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
 
 use super::super::fixture::{KEEP_MILLIS, TestGroup, WINDOW_MILLIS};
-use crate::store::read::resolve::{Holder, resolve};
+use crate::store::read::resolve::{ContentLocation, resolve};
 use crate::store::{content, counter, session, version};
 
 fn read(bench: &TestGroup, path: &str) -> Option<Vec<u8>> {
     let found = resolve(&bench.tables, bench.as_caller("ada"), &path.parse().unwrap(), None, None).ok()?;
     match found.holder {
-        Holder::Names(content) => Some(content),
-        Holder::Clusters(_) => None,
+        ContentLocation::Names(content) => Some(content),
+        ContentLocation::Clusters(_) => None,
     }
 }
 
 fn in_trash(bench: &TestGroup, id: VersionId) -> Vec<u8> {
     let row = version::by_id(&bench.tables, id).unwrap().unwrap();
     assert!(row.trash_id != 0);
-    content::of(&bench.tables, id, row.size_bytes).unwrap()
+    content::read_checked(&bench.tables, id, row.size_bytes).unwrap()
 }
 
 fn put(bench: &mut TestGroup, command: &log::PutFile) -> String {
@@ -55,7 +55,7 @@ fn inline_files_are_stored_read_replaced_restored_and_released() {
 #[test]
 fn a_repeated_command_stores_nothing_twice() {
     let mut bench = TestGroup::new();
-    let command = bench.putting("ada", "/ada/f", b"once");
+    let command = bench.put_command("ada", "/ada/f", b"once");
     for made in [true, false] {
         match bench.run(Command::PutFile(command.clone())).unwrap() {
             Reply::Upload(upload) => assert_eq!((upload.made, upload.cluster_id.len()), (made, 0)),
@@ -70,7 +70,7 @@ fn a_repeated_command_stores_nothing_twice() {
     assert_eq!(bench.open_with(opening).unwrap_err().code(), "E_KEY_REUSED");
     // Once the window has passed, the key is forgotten and refused.
     bench.now += 2 * WINDOW_MILLIS;
-    let forget = bench.forgetting(&[1], 1, 10);
+    let forget = bench.forget_command(&[1], 1, 10);
     bench.run(forget).unwrap();
     assert_eq!(bench.count("uploads"), 0);
     assert_eq!(put(&mut bench, &command), "E_KEY_EXPIRED");
@@ -80,7 +80,7 @@ fn a_repeated_command_stores_nothing_twice() {
 #[test]
 fn an_aborted_key_stores_nothing_later() {
     let mut bench = TestGroup::new();
-    let late = bench.putting("ada", "/ada/f", b"late");
+    let late = bench.put_command("ada", "/ada/f", b"late");
     let opened = bench.open_with(log::OpenUpload {
         cluster_id: super::super::fixture::ALPHA.to_vec().into(),
         ..late.upload.clone().unwrap()
@@ -97,19 +97,19 @@ fn inline_upload_checks_condition_permission_and_quota() {
     let mut bench = TestGroup::new();
     bench.put_small("ada", "/ada/f", b"here");
     let root = bench.caller("root");
-    let mut absent = bench.putting("ada", "/ada/f", b"x");
+    let mut absent = bench.put_command("ada", "/ada/f", b"x");
     absent.upload.as_mut().unwrap().condition = Some(log::Condition { if_absent: true, ..log::Condition::default() });
     assert_eq!(put(&mut bench, &absent), "E_EXISTS");
-    let foreign = bench.putting("bob", "/ada/g", b"x");
+    let foreign = bench.put_command("bob", "/ada/g", b"x");
     assert_eq!(put(&mut bench, &foreign), "E_NOT_FOUND");
-    let below = bench.putting("ada", "/ada/f/g", b"x");
+    let below = bench.put_command("ada", "/ada/f/g", b"x");
     assert_eq!(put(&mut bench, &below), "E_NOT_A_DIRECTORY");
     let ada = bench.caller("ada");
     let quota = log::SetQuota { caller: Some(root), user_id: ada.user_id, quota_bytes: Some(6) };
     bench.run(Command::SetQuota(quota)).unwrap();
-    let large = bench.putting("ada", "/ada/g", b"xxx");
+    let large = bench.put_command("ada", "/ada/g", b"xxx");
     assert_eq!(put(&mut bench, &large), "E_QUOTA");
-    let fits = bench.putting("ada", "/ada/g", b"xx");
+    let fits = bench.put_command("ada", "/ada/g", b"xx");
     assert_eq!(put(&mut bench, &fits), "ok");
     bench.check_accounts();
 }
@@ -117,7 +117,7 @@ fn inline_upload_checks_condition_permission_and_quota() {
 #[test]
 fn file_beyond_the_inline_limits_is_refused_as_not_inline() {
     let mut bench = TestGroup::new();
-    let mut command = bench.putting("ada", "/ada/f", b"1234");
+    let mut command = bench.put_command("ada", "/ada/f", b"1234");
     command.inline_bytes_max = 3;
     assert_eq!(put(&mut bench, &command), "E_NOT_INLINE");
     command.inline_bytes_max = 4;
@@ -125,7 +125,7 @@ fn file_beyond_the_inline_limits_is_refused_as_not_inline() {
     assert_eq!(put(&mut bench, &command), "E_NOT_INLINE", "the bucket wants two copies");
     command.copies = 2;
     assert_eq!(put(&mut bench, &command), "ok", "the refusals have left nothing under the key");
-    let more = bench.putting("ada", "/ada/g", b"");
+    let more = bench.put_command("ada", "/ada/g", b"");
     assert_eq!(put(&mut bench, &log::PutFile { inline_bytes_max: 4, ..more }), "ok");
     bench.check_accounts();
 }

@@ -10,25 +10,25 @@ use rusqlite::params;
 use crate::store::apply::fixture::{ALPHA, KEEP_MILLIS, TestGroup, WINDOW_MILLIS};
 use crate::store::{session, version};
 
-fn abandoned(id: UploadId) -> Command {
+fn abandon_command(id: UploadId) -> Command {
     Command::AbandonedUploads(log::AbandonedUploads { cluster_id: ALPHA.to_vec().into(), upload_ids: vec![id.get()] })
 }
 
-fn recorded(bench: &TestGroup, id: UploadId) -> Command {
-    let mut command = bench.publishing(id, 1);
+fn acknowledge_command(bench: &TestGroup, id: UploadId) -> Command {
+    let mut command = bench.publish_command(id, 1);
     command.items.clear();
     command.outcomes_recorded = vec![id.get()];
     Command::Publish(command)
 }
 
 fn forget(bench: &TestGroup, id: UploadId) -> Command {
-    bench.forgetting(&[id.get()], id.get(), 0)
+    bench.forget_command(&[id.get()], id.get(), 0)
 }
 
 #[test]
 fn the_same_key_finds_the_same_session() {
     let mut bench = TestGroup::new();
-    let opening = bench.opening("ada", "/ada/x");
+    let opening = bench.open_command("ada", "/ada/x");
     let first = bench.open_with(opening.clone()).unwrap();
     assert_eq!(bench.open_with(opening.clone()), Ok(first));
     assert_eq!(bench.publish(first, 100), "ok");
@@ -51,17 +51,17 @@ fn the_same_key_finds_the_same_session() {
 fn key_outside_its_time_window_cannot_open_a_new_upload() {
     let mut bench = TestGroup::new();
     bench.now = 500_000;
-    let refuse = bench.forgetting(&[], 0, 0);
+    let refuse = bench.forget_command(&[], 0, 0);
     bench.run(refuse).unwrap();
-    let mut old = bench.opening("ada", "/ada/x");
+    let mut old = bench.open_command("ada", "/ada/x");
     old.key_born_millis = bench.now - WINDOW_MILLIS - 1;
     assert_eq!(bench.code(Command::OpenUpload(old)), "E_KEY_EXPIRED");
-    let mut early = bench.opening("ada", "/ada/x");
+    let mut early = bench.open_command("ada", "/ada/x");
     early.key_born_millis = bench.now + 60_001;
     assert_eq!(bench.code(Command::OpenUpload(early)), "E_KEY_FROM_FUTURE");
     assert_eq!(bench.count("uploads"), 0);
     // An existing session is found however old its key is.
-    let opening = bench.opening("ada", "/ada/x");
+    let opening = bench.open_command("ada", "/ada/x");
     let id = bench.open_with(opening.clone()).unwrap();
     bench.now += 10 * WINDOW_MILLIS;
     assert_eq!(bench.open_with(opening), Ok(id));
@@ -74,7 +74,7 @@ fn an_upload_has_one_outcome() {
     let published = bench.open("ada", "/ada/a");
     assert_eq!(bench.publish(published, 100), "ok");
     assert_eq!(bench.abort("ada", published), Ok(Session::Published));
-    bench.run(abandoned(published)).unwrap();
+    bench.run(abandon_command(published)).unwrap();
     assert_eq!(bench.publish(published, 100), "ok");
     assert_eq!(bench.state(published), Session::Published);
     // An aborted upload is never published.
@@ -84,7 +84,7 @@ fn an_upload_has_one_outcome() {
     assert_eq!(bench.abort("ada", aborted), Ok(Session::Aborted));
     // A refused upload is never published, even after the reason for the refusal is gone.
     let absent = log::Condition { if_absent: true, ..log::Condition::default() };
-    let mut opening = bench.opening("ada", "/ada/c");
+    let mut opening = bench.open_command("ada", "/ada/c");
     opening.condition = Some(absent);
     let refused = bench.open_with(opening).unwrap();
     bench.put("ada", "/ada/c");
@@ -94,7 +94,7 @@ fn an_upload_has_one_outcome() {
     assert_eq!(bench.abort("ada", refused), Ok(Session::Refused));
     // An upload that the cluster abandons is aborted in the names group.
     let left = bench.open("ada", "/ada/d");
-    bench.run(abandoned(left)).unwrap();
+    bench.run(abandon_command(left)).unwrap();
     assert_eq!(bench.state(left), Session::Aborted);
     assert_eq!(bench.publish(left, 100), "E_UPLOAD_ABORTED");
     assert_eq!(bench.count("files"), 1);
@@ -106,7 +106,7 @@ fn conditions_are_rechecked_when_publish_is_applied() {
     let mut bench = TestGroup::new();
     let first = bench.put("ada", "/ada/x");
     let with = |bench: &mut TestGroup, version: VersionId| {
-        let mut opening = bench.opening("ada", "/ada/x");
+        let mut opening = bench.open_command("ada", "/ada/x");
         opening.condition = Some(log::Condition { if_version: Some(version.get()), ..log::Condition::default() });
         opening
     };
@@ -119,7 +119,7 @@ fn conditions_are_rechecked_when_publish_is_applied() {
     // A condition that already fails is reported before any data is sent.
     let opening = with(&mut bench, first);
     assert_eq!(bench.code(Command::OpenUpload(opening)), "E_VERSION");
-    let mut impossible = bench.opening("ada", "/ada/x");
+    let mut impossible = bench.open_command("ada", "/ada/x");
     impossible.condition = Some(log::Condition { if_absent: true, if_present: true, ..log::Condition::default() });
     assert_eq!(bench.code(Command::OpenUpload(impossible)), "E_CONDITION");
 }
@@ -155,7 +155,7 @@ fn upload_creates_parents_and_refuses_file_directory_conflicts() {
         ("/bob/x", "E_NOT_FOUND"),
         ("ada/x", "E_PATH"),
     ] {
-        let opening = bench.opening("ada", path);
+        let opening = bench.open_command("ada", path);
         assert_eq!(bench.code(Command::OpenUpload(opening)), code, "{path}");
     }
     // Conflicts that arise after the upload is opened are detected when it is published.
@@ -175,12 +175,12 @@ fn the_quota_counts_reservations_and_the_trash() {
     bench.tables.execute("UPDATE users SET quota_bytes = 250 WHERE name = 'ada'", []).unwrap();
     let first = bench.open("ada", "/ada/a");
     let second = bench.open("ada", "/ada/b");
-    let third = bench.opening("ada", "/ada/c");
+    let third = bench.open_command("ada", "/ada/c");
     assert_eq!(bench.code(Command::OpenUpload(third)), "E_QUOTA");
     // An upload may exceed its expected size if there is room, but may not use space reserved by another upload.
     assert_eq!(bench.publish(first, 151), "E_QUOTA");
     assert_eq!(bench.publish(second, 250), "ok");
-    let fourth = bench.opening("ada", "/ada/d");
+    let fourth = bench.open_command("ada", "/ada/d");
     assert_eq!(bench.code(Command::OpenUpload(fourth)), "E_QUOTA");
     assert_eq!(bench.delete("ada", "/ada/b", false), "ok");
     assert_eq!(bench.user("ada").used_bytes, 250);
@@ -191,7 +191,7 @@ fn the_quota_counts_reservations_and_the_trash() {
 }
 
 #[test]
-fn an_administrator_writes_into_the_owners_quota() {
+fn administrator_upload_is_charged_to_the_bucket_owner() {
     let mut bench = TestGroup::new();
     let id = bench.open("root", "/ada/x");
     assert_eq!((bench.user("ada").reserved_bytes, bench.user("root").uploads_open), (100, 1));
@@ -215,17 +215,17 @@ fn a_cluster_publishes_only_its_own_uploads() {
     let mut bench = TestGroup::new();
     bench.register("beta", [0xbe; 16]).unwrap();
     let id = bench.open("ada", "/ada/x");
-    let mut foreign = bench.publishing(id, 100);
+    let mut foreign = bench.publish_command(id, 100);
     foreign.cluster_id = vec![0xbe; 16].into();
     let Ok(Reply::Outcomes(all)) = bench.run(Command::Publish(foreign)) else {
         panic!("refused as a whole");
     };
     assert_eq!(all.outcomes[0].refused_code, "E_WRONG_CLUSTER");
     assert_eq!(bench.state(id), Session::Open);
-    let mut foreign = bench.publishing(id, 100);
+    let mut foreign = bench.publish_command(id, 100);
     foreign.cluster_id = vec![0xcc; 16].into();
     assert_eq!(bench.code(Command::Publish(foreign)), "E_CLUSTER_UNKNOWN");
-    let mut stale = bench.publishing(id, 100);
+    let mut stale = bench.publish_command(id, 100);
     stale.generation = 2;
     assert_eq!(bench.code(Command::Publish(stale)), "E_GENERATION");
     assert_eq!(bench.publish(id, 100), "ok");
@@ -240,7 +240,7 @@ fn cluster_can_abandon_and_acknowledge_only_its_own_uploads() {
     let giving_up = log::AbandonedUploads { cluster_id: vec![0xbe; 16].into(), upload_ids: vec![open.get()] };
     bench.run(Command::AbandonedUploads(giving_up)).unwrap();
     assert_eq!(bench.state(open), Session::Open);
-    let mut recording = bench.publishing(open, 1);
+    let mut recording = bench.publish_command(open, 1);
     recording.cluster_id = vec![0xbe; 16].into();
     recording.items.clear();
     recording.outcomes_recorded = vec![published.get()];
@@ -256,8 +256,8 @@ fn publish_batch_returns_an_outcome_per_upload() {
     let good = bench.open("ada", "/ada/a");
     let bad = bench.open("ada", "/ada/b");
     bench.abort("ada", bad).unwrap();
-    let mut both = bench.publishing(bad, 1);
-    both.items.extend(bench.publishing(good, 1).items);
+    let mut both = bench.publish_command(bad, 1);
+    both.items.extend(bench.publish_command(good, 1).items);
     let Ok(Reply::Outcomes(all)) = bench.run(Command::Publish(both)) else {
         panic!("refused as a whole");
     };
@@ -271,7 +271,7 @@ fn undecidable_uploads_do_not_block_the_rest_of_a_batch() {
     // The outcome was recorded, the row deleted, and the version released.
     let gone = bench.open("ada", "/ada/gone");
     bench.publish(gone, 1);
-    let command = recorded(&bench, gone);
+    let command = acknowledge_command(&bench, gone);
     bench.run(command).unwrap();
     bench.now += WINDOW_MILLIS + 60_001;
     let command = forget(&bench, gone);
@@ -282,16 +282,16 @@ fn undecidable_uploads_do_not_block_the_rest_of_a_batch() {
     let good: Vec<UploadId> = ["a", "b", "c"].map(|name| bench.open("ada", &format!("/ada/{name}"))).into();
     let never = UploadId::new(good[2].get() + 1);
     let largest = UploadId::new(i64::MAX as u64);
-    let mut command = bench.publishing(good[0], 1);
+    let mut command = bench.publish_command(good[0], 1);
     for id in [never, good[1], gone, largest, good[2]] {
-        command.items.extend(bench.publishing(id, 1).items);
+        command.items.extend(bench.publish_command(id, 1).items);
     }
     // An upload whose `Opening` is invalid.
-    let mut upload = bench.opening("ada", "/ada/d");
+    let mut upload = bench.open_command("ada", "/ada/d");
     upload.idempotency_key = vec![1].into();
-    let opening = bench.unrecorded(upload);
+    let opening = bench.open_in_memory(upload);
     let odd = UploadId::new(opening.upload_id);
-    command.items.extend(bench.publishing(odd, 1).items);
+    command.items.extend(bench.publish_command(odd, 1).items);
     command.items.last_mut().unwrap().opening = Some(opening);
     let Ok(Reply::Outcomes(all)) = bench.run(Command::Publish(command)) else {
         panic!("refused as a whole");
@@ -325,7 +325,7 @@ fn outcomes_are_kept_until_recorded_and_past_the_window() {
     };
     run_forget(&mut bench, begun + WINDOW_MILLIS);
     assert!(known(&bench), "its key may still be used, and nobody has recorded the outcome");
-    let command = recorded(&bench, id);
+    let command = acknowledge_command(&bench, id);
     bench.run(command).unwrap();
     run_forget(&mut bench, begun + WINDOW_MILLIS);
     assert!(known(&bench), "its key may still be used");
@@ -349,7 +349,7 @@ fn aborted_uploads_are_sent_until_the_cluster_knows() {
     let number = session::by_id(&bench.tables, id).unwrap().unwrap().cluster;
     let unrecorded = |bench: &TestGroup| session::aborted_unrecorded(&bench.tables, number, 10).unwrap();
     assert_eq!(unrecorded(&bench), [id]);
-    bench.run(abandoned(id)).unwrap();
+    bench.run(abandon_command(id)).unwrap();
     assert!(unrecorded(&bench).is_empty());
     // The cluster seals the upload before it learns of the abort. It asks to publish, is refused, and records the
     // refusal.
@@ -357,7 +357,7 @@ fn aborted_uploads_are_sent_until_the_cluster_knows() {
     bench.abort("ada", id).unwrap();
     assert_eq!(bench.publish(id, 100), "E_UPLOAD_ABORTED");
     assert_eq!(unrecorded(&bench), [id]);
-    let command = recorded(&bench, id);
+    let command = acknowledge_command(&bench, id);
     bench.run(command).unwrap();
     assert!(unrecorded(&bench).is_empty());
 }
@@ -366,7 +366,7 @@ fn aborted_uploads_are_sent_until_the_cluster_knows() {
 fn idle_sessions_expire() {
     let mut bench = TestGroup::new();
     let silent = bench.open("ada", "/ada/a");
-    let opening = bench.opening("ada", "/ada/b");
+    let opening = bench.open_command("ada", "/ada/b");
     let busy = bench.open_with(opening.clone()).unwrap();
     bench.now += 900;
     bench.open_with(opening).unwrap();
@@ -382,10 +382,10 @@ fn idle_sessions_expire() {
 
 /// A killed client's quota reservation is freed. If the client returns, it can still publish if there is room.
 #[test]
-fn idle_sessions_give_back_their_reservations() {
+fn idle_sessions_release_their_reservations() {
     let mut bench = TestGroup::new();
     let silent = bench.open("ada", "/ada/a");
-    let opening = bench.opening("ada", "/ada/b");
+    let opening = bench.open_command("ada", "/ada/b");
     bench.open_with(opening.clone()).unwrap();
     bench.now += 900;
     bench.open_with(opening).unwrap();
@@ -410,10 +410,10 @@ fn a_user_has_a_bounded_number_of_open_uploads() {
     for number in 0..3 {
         bench.open("ada", &format!("/ada/{number}"));
     }
-    let mut one_more = bench.opening("ada", "/ada/x");
+    let mut one_more = bench.open_command("ada", "/ada/x");
     one_more.open_per_user_max = 3;
     assert_eq!(bench.code(Command::OpenUpload(one_more)), "E_TOO_MANY_UPLOADS");
-    let mut huge = bench.opening("ada", "/ada/x");
+    let mut huge = bench.open_command("ada", "/ada/x");
     huge.size_hint = Some(u64::MAX);
     assert_eq!(bench.code(Command::OpenUpload(huge)), "E_TOO_LARGE");
 }

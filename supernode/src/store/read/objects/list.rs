@@ -53,9 +53,9 @@ fn visible_keys(
     bucket: &str,
     right: Rights,
 ) -> Result<(Bucket, KeyRanges), ApplyError> {
-    let permit = key_access::enter_bucket(tables, caller, bucket, right)?;
+    let permit = key_access::authorize_in_bucket(tables, caller, bucket, right)?;
     let visible = access::visible(tables, caller, &key_access::bucket_path(bucket)?, right)?;
-    Ok((permit.bucket, KeyRanges::of(&visible)))
+    Ok((permit.bucket, KeyRanges::from_visible(&visible)))
 }
 
 fn key_of_path(tables: &Connection, caller: Caller, path: &str) -> Result<(Bucket, KeyRanges), ApplyError> {
@@ -109,7 +109,7 @@ pub(crate) fn page(
             if !pager.admit(&key, Some(row.version.get())) {
                 break;
             }
-            objects.push(Object::earlier(tables, bucket, row, is_newest)?);
+            objects.push(Object::from_history(tables, bucket, row, is_newest)?);
         }
     }
     Ok(objects)

@@ -37,7 +37,7 @@ impl Object {
     }
 
     /// `is_newest` is true if the key has no current version, and no newer row in the history.
-    pub(crate) fn earlier(
+    pub(crate) fn from_history(
         tables: &Connection,
         bucket: &Bucket,
         row: Record,

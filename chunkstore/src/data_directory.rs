@@ -28,7 +28,7 @@ use super::disk_identity;
 use super::error::Error;
 use super::index::DiskNumber;
 use super::mounts::Mounts;
-use super::retry::Retry;
+use super::retry::RetryBackoff;
 
 /// A configured data directory that is not in use.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,9 +55,9 @@ pub(super) struct DataDirectory {
 }
 
 /// A guard that marks a directory as being encrypted. Dropping the guard clears the mark.
-pub(super) struct Conversion<'a>(&'a AtomicBool);
+pub(super) struct ConversionGuard<'a>(&'a AtomicBool);
 
-impl Drop for Conversion<'_> {
+impl Drop for ConversionGuard<'_> {
     fn drop(&mut self) {
         self.0.store(false, Ordering::SeqCst);
     }
@@ -76,7 +76,7 @@ pub(super) const NOT_RESPONDING: &str = "it is not responding; check the disk an
 
 struct Offline {
     reason: String,
-    retry: Retry,
+    retry: RetryBackoff,
     poisoned: bool,
     /// The last error, if it must prevent the store from starting.
     encryption_failure: Option<Error>,
@@ -86,7 +86,7 @@ impl DataDirectory {
     pub(super) fn new(number: DiskNumber, place: DiskOrigin, capacity: Option<ByteCount>) -> Arc<Self> {
         let offline = Offline {
             reason: NOT_RESPONDING.to_owned(),
-            retry: Retry::default(),
+            retry: RetryBackoff::default(),
             poisoned: false,
             encryption_failure: None,
         };
@@ -102,10 +102,10 @@ impl DataDirectory {
         })
     }
 
-    pub(super) fn begin_conversion(&self) -> Conversion<'_> {
+    pub(super) fn begin_conversion(&self) -> ConversionGuard<'_> {
         self.offline.lock().reason = "its files are being encrypted".to_owned();
         self.converting.store(true, Ordering::SeqCst);
-        Conversion(&self.converting)
+        ConversionGuard(&self.converting)
     }
 
     pub(super) fn is_converting(&self) -> bool {
@@ -150,7 +150,7 @@ impl DataDirectory {
         matches!(&self.place, DiskOrigin::Directory { path, .. } if path == directory)
     }
 
-    pub(super) fn fill(&self, handle: DiskHandle) -> &DiskHandle {
+    pub(super) fn attach(&self, handle: DiskHandle) -> &DiskHandle {
         self.handle.get_or_init(|| handle)
     }
 
@@ -181,14 +181,14 @@ impl DataDirectory {
         // Use a blocking thread, so that a hanging file system does not block the async runtime.
         let opening = tokio::task::spawn_blocking(move || {
             let disk = open_directory(&path, settings, &mounts)?;
-            Ok((disk, beside.map_or_else(ByteCount::default, |(other, bytes)| shared(&path, &other, bytes))))
+            Ok((disk, beside.map_or_else(ByteCount::default, |(other, bytes)| shared_reserve(&path, &other, bytes))))
         });
         opening.await.map_err(|_| Error::Closed)?
     }
 
     /// Takes the directory offline because of `error`, and returns the reason. `disk` is the directory's handle, if it
     /// was opened.
-    pub(super) fn leave(&self, disk: Option<&Disk>, error: Error) -> String {
+    pub(super) fn mark_offline(&self, disk: Option<&Disk>, error: Error) -> String {
         let reason = match &error {
             Error::Directory { reason, .. } => reason.clone(),
             Error::Encryption(error) => error.to_string(),
@@ -223,9 +223,9 @@ impl DataDirectory {
     }
 
     /// Whether an attempt to attach the disk is due. Schedules the next one if so.
-    pub(super) fn is_due(&self, now: Instant) -> bool {
+    pub(super) fn claim_retry(&self, now: Instant) -> bool {
         let mut offline = self.offline.lock();
-        self.handle.get().is_none() && !offline.poisoned && offline.retry.is_due(now)
+        self.handle.get().is_none() && !offline.poisoned && offline.retry.claim_retry(now)
     }
 
     pub(super) fn path(&self) -> String {
@@ -238,7 +238,7 @@ impl DataDirectory {
 
 /// Another component keeps `bytes` free in its directory `other`. Returns `bytes`, or 0 if `directory` is on a
 /// different file system. Each component of a node has its own reserve, so reserves on one file system add up (P11).
-fn shared(directory: &Path, other: &Path, bytes: ByteCount) -> ByteCount {
+fn shared_reserve(directory: &Path, other: &Path, bytes: ByteCount) -> ByteCount {
     let file_system = |path: &Path| path.metadata().ok().map(|found| found.dev());
     match (file_system(directory), file_system(other)) {
         (Some(one), Some(other)) if one != other => ByteCount::default(),
@@ -278,7 +278,7 @@ mod tests {
     fn directories_on_one_file_system_leave_both_reserves() {
         let (one, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let reserve = ByteCount::mib(7);
-        assert_eq!(shared(one.path(), other.path(), reserve), reserve);
-        assert_eq!(shared(one.path(), Path::new("/proc/self"), reserve), ByteCount::default());
+        assert_eq!(shared_reserve(one.path(), other.path(), reserve), reserve);
+        assert_eq!(shared_reserve(one.path(), Path::new("/proc/self"), reserve), ByteCount::default());
     }
 }

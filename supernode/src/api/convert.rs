@@ -27,22 +27,22 @@ use crate::store::user::User;
 
 /// Parses a path that a client sent.
 /// Errors: `Invalid`, with the reason.
-pub(super) fn path(text: &str) -> Result<RemotePath, Refusal> {
+pub(super) fn parse_path(text: &str) -> Result<RemotePath, Refusal> {
     text.parse().map_err(|error| Refusal::invalid(ErrorCode::Path, error))
 }
 
 /// Parses the id that a calling cluster sent.
 /// Errors: `Invalid`, with the reason.
-pub(super) fn cluster_id(bytes: &[u8]) -> Result<ClusterId, RpcError> {
+pub(super) fn parse_cluster_id(bytes: &[u8]) -> Result<ClusterId, RpcError> {
     Ok(ClusterId::try_from(bytes).map_err(|error| Refusal::invalid(ErrorCode::ClusterId, error))?)
 }
 
 /// Checks a number that a client sent.
 /// Errors: `Invalid`: larger than any number that the tables can hold.
-pub(super) fn number(number: u64) -> Result<u64, Refusal> {
+pub(super) fn check_number(number: u64) -> Result<u64, Refusal> {
     match number <= NUMBER_MAX {
         true => Ok(number),
-        false => Err(Refusal::number(number)),
+        false => Err(Refusal::number_too_large(number)),
     }
 }
 

@@ -92,10 +92,10 @@ mod tests {
     #[test]
     fn generated_files_have_their_digests() {
         let directory = tempfile::tempdir().unwrap();
-        let material = find(Path::new("/nowhere"), directory.path()).unwrap();
-        assert_eq!(material.digests.len(), GENERATED_FILES);
-        let (path, expected) = material.digests.iter().next().unwrap();
-        assert_eq!(digest(&material.root.join(path)).unwrap(), *expected);
+        let samples = find(Path::new("/nowhere"), directory.path()).unwrap();
+        assert_eq!(samples.digests.len(), GENERATED_FILES);
+        let (path, expected) = samples.digests.iter().next().unwrap();
+        assert_eq!(digest(&samples.root.join(path)).unwrap(), *expected);
         let large = directory.path().join("large");
         let expected = generate(&large, ByteCount::new((3 << 20) + 17), 1).unwrap();
         assert_eq!(std::fs::metadata(&large).unwrap().len(), (3 << 20) + 17);
@@ -111,7 +111,7 @@ mod tests {
             std::fs::create_dir_all(root.join(path).parent().unwrap()).unwrap();
             std::fs::write(root.join(path), path).unwrap();
         }
-        let material = find(root, root).unwrap();
-        assert_eq!(material.digests.keys().collect::<Vec<_>>(), ["b.txt", "src/a.rs"]);
+        let samples = find(root, root).unwrap();
+        assert_eq!(samples.digests.keys().collect::<Vec<_>>(), ["b.txt", "src/a.rs"]);
     }
 }

@@ -24,17 +24,17 @@ use crate::transfer::remote::Remote;
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(super) struct Wanted {
-    pub(super) users: Vec<WantedUser>,
-    pub(super) buckets: Vec<WantedBucket>,
-    pub(super) groups: Vec<WantedGroup>,
-    pub(super) grants: Vec<WantedGrant>,
+pub(super) struct DesiredState {
+    pub(super) users: Vec<DesiredUser>,
+    pub(super) buckets: Vec<DesiredBucket>,
+    pub(super) groups: Vec<DesiredGroup>,
+    pub(super) grants: Vec<DesiredGrant>,
 }
 
 /// A desired user. Fields that are `None` are left unchanged.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct WantedUser {
+pub(super) struct DesiredUser {
     pub(super) name: Spanned<String>,
     pub(super) role: Option<Role>,
     pub(super) quota: Option<Quota>,
@@ -49,7 +49,7 @@ pub(super) struct WantedUser {
 /// A desired bucket. Fields that are `None` are left unchanged.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct WantedBucket {
+pub(super) struct DesiredBucket {
     pub(super) name: Spanned<String>,
     pub(super) copies: Option<u32>,
     pub(super) clusters: Option<u32>,
@@ -61,7 +61,7 @@ pub(super) struct WantedBucket {
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct WantedGroup {
+pub(super) struct DesiredGroup {
     pub(super) name: Spanned<String>,
     /// The complete set of members; `None` leaves the members unchanged.
     pub(super) members: Option<BTreeSet<String>>,
@@ -69,7 +69,7 @@ pub(super) struct WantedGroup {
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct WantedGrant {
+pub(super) struct DesiredGrant {
     pub(super) path: Spanned<String>,
     user: Option<String>,
     group: Option<String>,
@@ -78,10 +78,10 @@ pub(super) struct WantedGrant {
     pub(super) rights: Rights,
 }
 
-impl WantedGrant {
+impl DesiredGrant {
     /// Validates the path and the grantee, which together identify the grant.
     pub(super) fn key(&self, file: &str) -> Result<(RemotePath, Grantee), Failure> {
-        let refuse = |reason: &str| at(file, &self.path, reason);
+        let refuse = |reason: &str| invalid_entry(file, &self.path, reason);
         let remote = self.path.value.parse::<Remote>().map_err(|failure| refuse(&failure.message))?;
         if remote.profile.is_some() {
             return Err(refuse("the path of a grant cannot name a profile"));
@@ -122,52 +122,56 @@ fn list_or_text<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Rights, D:
     deserializer.deserialize_any(RightsVisitor)
 }
 
-impl Wanted {
+impl DesiredState {
     /// Parses `text`. `file` is the file name used in messages.
     /// Errors: `E_CONFIG` with the line number, for invalid YAML, unknown keys, invalid values and contradictions.
     pub(super) fn parse(text: &str, file: &str) -> Result<Self, Failure> {
-        let wanted: Self = config::parse(text).map_err(|reason| invalid(format!("{file}: {reason}")))?;
-        check_distinct("user", file, wanted.users.iter().map(|user| &user.name))?;
-        check_distinct("bucket", file, wanted.buckets.iter().map(|bucket| &bucket.name))?;
-        check_distinct("group", file, wanted.groups.iter().map(|group| &group.name))?;
-        for user in &wanted.users {
-            check_name(&user.name.value).map_err(|reason| at(file, &user.name, &reason))?;
+        let desired: Self = config::parse(text).map_err(|reason| invalid(format!("{file}: {reason}")))?;
+        check_distinct("user", file, desired.users.iter().map(|user| &user.name))?;
+        check_distinct("bucket", file, desired.buckets.iter().map(|bucket| &bucket.name))?;
+        check_distinct("group", file, desired.groups.iter().map(|group| &group.name))?;
+        for user in &desired.users {
+            check_name(&user.name.value).map_err(|reason| invalid_entry(file, &user.name, &reason))?;
             check_quota(file, &user.name, user.quota)?;
             if user.generate_password && user.password_file.is_none() {
                 let reason = "generate_password needs password_file, which receives the password";
-                return Err(at(file, &user.name, reason));
+                return Err(invalid_entry(file, &user.name, reason));
             }
         }
-        for bucket in &wanted.buckets {
-            check_name_of("bucket", &bucket.name.value).map_err(|reason| at(file, &bucket.name, &reason))?;
+        for bucket in &desired.buckets {
+            check_name_of("bucket", &bucket.name.value).map_err(|reason| invalid_entry(file, &bucket.name, &reason))?;
             check_quota(file, &bucket.name, bucket.quota)?;
             if bucket.copies.is_some_and(|copies| !(1..=COPIES_MAX).contains(&copies)) {
-                return Err(at(file, &bucket.name, &format!("copies must be 1 to {COPIES_MAX}")));
+                return Err(invalid_entry(file, &bucket.name, &format!("copies must be 1 to {COPIES_MAX}")));
             }
         }
-        for group in &wanted.groups {
-            check_name_of("group", &group.name.value).map_err(|reason| at(file, &group.name, &reason))?;
+        for group in &desired.groups {
+            check_name_of("group", &group.name.value).map_err(|reason| invalid_entry(file, &group.name, &reason))?;
         }
         let mut lines = BTreeMap::new();
-        for grant in &wanted.grants {
+        for grant in &desired.grants {
             if let Some(first) = lines.insert(grant.key(file)?, grant.path.referenced.line()) {
-                return Err(at(file, &grant.path, &format!("the grant is listed at line {first} and again")));
+                return Err(invalid_entry(
+                    file,
+                    &grant.path,
+                    &format!("the grant is listed at line {first} and again"),
+                ));
             }
         }
-        Ok(wanted)
+        Ok(desired)
     }
 
     /// Whether the file needs the shared access feature: groups, grants, or a bucket's owner, quota or `audit_reads`.
     pub(super) fn uses_shared_access(&self) -> bool {
         let needs =
-            |bucket: &WantedBucket| bucket.owner.is_some() || bucket.quota.is_some() || bucket.audit_reads.is_some();
+            |bucket: &DesiredBucket| bucket.owner.is_some() || bucket.quota.is_some() || bucket.audit_reads.is_some();
         !self.groups.is_empty() || !self.grants.is_empty() || self.buckets.iter().any(needs)
     }
 }
 
 fn check_quota(file: &str, name: &Spanned<String>, quota: Option<Quota>) -> Result<(), Failure> {
     if quota.and_then(|quota| quota.0).is_some_and(|quota| quota.get() > QUOTA_BYTES_MAX) {
-        return Err(at(file, name, "the quota is too large; write none for no limit"));
+        return Err(invalid_entry(file, name, "the quota is too large; write none for no limit"));
     }
     Ok(())
 }
@@ -177,7 +181,7 @@ fn invalid(message: String) -> Failure {
 }
 
 /// The error for an invalid entry called `name`.
-pub(super) fn at(file: &str, name: &Spanned<String>, reason: &str) -> Failure {
+pub(super) fn invalid_entry(file: &str, name: &Spanned<String>, reason: &str) -> Failure {
     invalid(format!("{file}: {}: {reason} at line {}", name.value, name.referenced.line()))
 }
 
@@ -185,7 +189,7 @@ fn check_distinct<'a>(kind: &str, file: &str, names: impl Iterator<Item = &'a Sp
     let mut lines = BTreeMap::new();
     for name in names {
         if let Some(first) = lines.insert(&name.value, name.referenced.line()) {
-            return Err(at(file, name, &format!("the {kind} is listed at line {first} and again")));
+            return Err(invalid_entry(file, name, &format!("the {kind} is listed at line {first} and again")));
         }
     }
     Ok(())
@@ -216,13 +220,13 @@ mod tests {
             ("grants:\n- {path: /a, user: b, group: c, rights: read}", "either a user or a group"),
             ("\ngrants: [{path: /a, user: b, rights: []}, {path: /a/, user: b, rights: read}]", "and again"),
         ] {
-            let failure = Wanted::parse(text, "i.yaml").unwrap_err();
+            let failure = DesiredState::parse(text, "i.yaml").unwrap_err();
             let message = &failure.message;
             assert_eq!((failure.code.as_str(), failure.exit.number()), ("E_CONFIG", 2), "{message}");
             assert!(message.starts_with("i.yaml: ") && message.contains(said), "{message}");
             assert!(message.contains("line 2") && !message.contains('\n'), "{message}");
         }
-        let nothing = Wanted::parse("# nothing\n", "i.yaml").unwrap();
+        let nothing = DesiredState::parse("# nothing\n", "i.yaml").unwrap();
         assert!(nothing.users.is_empty() && nothing.buckets.is_empty());
     }
 
@@ -232,8 +236,8 @@ mod tests {
         let page = include_str!("../../../../docs/using.md");
         let (_, example) = page.split_once("cat > installation.yaml <<'EOF'\n").unwrap();
         let (example, _) = example.split_once("EOF\n").unwrap();
-        let wanted = Wanted::parse(example, "example").unwrap();
-        assert!(!wanted.users.is_empty() && !wanted.buckets.is_empty());
+        let desired = DesiredState::parse(example, "example").unwrap();
+        assert!(!desired.users.is_empty() && !desired.buckets.is_empty());
     }
 
     #[test]
@@ -243,7 +247,7 @@ mod tests {
             .to_owned();
         let read = |bytes: &[u8]| {
             let text = std::str::from_utf8(bytes).ok()?;
-            Wanted::parse(text, "file").ok().map(|_| text.to_owned())
+            DesiredState::parse(text, "file").ok().map(|_| text.to_owned())
         };
         let target =
             dbfs_tests::fuzz::Target::new("users and buckets", [example], |text| text.clone().into_bytes(), read);

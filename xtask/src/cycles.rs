@@ -21,24 +21,24 @@ pub(crate) fn check(tree: &Tree) -> Vec<String> {
 
 fn findings(mut graph: Graph<'_>) -> Vec<String> {
     let mut findings = Vec::new();
-    while let Some(circle) = shortest_circle(&graph) {
-        let mut finding = "circle: ".to_owned();
-        for (from, to) in circle.iter().zip(circle.iter().skip(1)) {
+    while let Some(cycle) = shortest_cycle(&graph) {
+        let mut finding = "cycle: ".to_owned();
+        for (from, to) in cycle.iter().zip(cycle.iter().skip(1)) {
             let line = graph.entry(from).or_default().remove(to).unwrap_or_default();
             finding += &format!("{from}:{line} -> ");
         }
-        findings.push(finding + circle.last().copied().unwrap_or_default());
+        findings.push(finding + cycle.last().copied().unwrap_or_default());
     }
     findings
 }
 
 /// The files of the shortest cycle, with the first file repeated at the end.
-fn shortest_circle<'a>(graph: &Graph<'a>) -> Option<Vec<&'a str>> {
-    graph.keys().filter_map(|file| way(graph, file, file)).min_by_key(Vec::len)
+fn shortest_cycle<'a>(graph: &Graph<'a>) -> Option<Vec<&'a str>> {
+    graph.keys().filter_map(|file| shortest_path(graph, file, file)).min_by_key(Vec::len)
 }
 
 /// The shortest chain of one or more imports that leads from `from` to `to`.
-fn way<'a>(graph: &Graph<'a>, from: &str, to: &str) -> Option<Vec<&'a str>> {
+fn shortest_path<'a>(graph: &Graph<'a>, from: &str, to: &str) -> Option<Vec<&'a str>> {
     let (&start, _) = graph.get_key_value(from)?;
     let mut ways = VecDeque::from([vec![start]]);
     let mut seen = BTreeSet::new();
@@ -69,7 +69,7 @@ fn graph(files: &[SourceFile]) -> Graph<'_> {
         for (module, (file, imports)) in &modules.0 {
             let imported = graph.entry(*file).or_default();
             for (path, line) in &imports.used {
-                if let Some(definer) = modules.definer(module, path, RE_EXPORTS_MAX)
+                if let Some(definer) = modules.defining_file(module, path, RE_EXPORTS_MAX)
                     && definer != *file
                 {
                     imported.entry(definer).or_insert(*line);
@@ -96,7 +96,7 @@ struct Modules<'a>(BTreeMap<Path, (&'a str, Imports)>);
 impl<'a> Modules<'a> {
     /// The file that defines the item at `path`, resolved from `module`. `None` for a module or an item of another
     /// crate.
-    fn definer(&self, module: &Path, path: &[String], re_exports_max: usize) -> Option<&'a str> {
+    fn defining_file(&self, module: &Path, path: &[String], re_exports_max: usize) -> Option<&'a str> {
         let mut at = module.clone();
         let mut is_rooted = false;
         for (index, segment) in path.iter().enumerate() {
@@ -115,7 +115,7 @@ impl<'a> Modules<'a> {
                         };
                         let rest = path.iter().skip(index + 1);
                         let whole: Path = bound.iter().chain(rest).cloned().collect();
-                        return self.definer(&at, &whole, re_exports_max.checked_sub(1)?);
+                        return self.defining_file(&at, &whole, re_exports_max.checked_sub(1)?);
                     }
                 }
             }
@@ -129,7 +129,7 @@ impl<'a> Modules<'a> {
 mod tests {
     use super::*;
 
-    fn found(files: &[(&str, &str)]) -> Vec<String> {
+    fn findings_for(files: &[(&str, &str)]) -> Vec<String> {
         let files: Vec<SourceFile> = files
             .iter()
             .map(|(path, text)| SourceFile { path: format!("x/src/{path}"), text: (*text).to_owned() })
@@ -141,27 +141,27 @@ mod tests {
     fn mutual_imports_are_reported_as_a_cycle() {
         let files =
             [("lib.rs", "mod a;\nmod b;"), ("a.rs", "\nuse crate::b::B;"), ("b.rs", "fn b() { super::a::f() }")];
-        assert_eq!(found(&files), ["circle: x/src/a.rs:2 -> x/src/b.rs:1 -> x/src/a.rs"]);
+        assert_eq!(findings_for(&files), ["cycle: x/src/a.rs:2 -> x/src/b.rs:1 -> x/src/a.rs"]);
     }
 
     #[test]
     fn a_re_export_leads_to_the_definition() {
         let parent = ("a/mod.rs", "mod b;\nmod c;\npub(crate) use b::B;\npub(crate) use c::C;");
-        assert!(found(&[parent, ("a/b.rs", ""), ("a/c.rs", "use super::B;")]).is_empty());
-        let circle = found(&[parent, ("a/b.rs", "use crate::a::C;"), ("a/c.rs", "use super::B;")]);
-        assert_eq!(circle, ["circle: x/src/a/b.rs:1 -> x/src/a/c.rs:1 -> x/src/a/b.rs"]);
+        assert!(findings_for(&[parent, ("a/b.rs", ""), ("a/c.rs", "use super::B;")]).is_empty());
+        let cycle = findings_for(&[parent, ("a/b.rs", "use crate::a::C;"), ("a/c.rs", "use super::B;")]);
+        assert_eq!(cycle, ["cycle: x/src/a/b.rs:1 -> x/src/a/c.rs:1 -> x/src/a/b.rs"]);
     }
 
     #[test]
     fn mutual_use_of_parent_and_child_modules_is_a_cycle() {
         let child = ("a/b.rs", "use super::A;");
-        assert!(found(&[("a.rs", "mod b;\npub struct A;"), child]).is_empty());
-        assert_eq!(found(&[("a.rs", "mod b;\npub struct A(b::B);"), child]).len(), 1);
+        assert!(findings_for(&[("a.rs", "mod b;\npub struct A;"), child]).is_empty());
+        assert_eq!(findings_for(&[("a.rs", "mod b;\npub struct A(b::B);"), child]).len(), 1);
     }
 
     #[test]
     fn tests_do_not_count() {
         let files = [("a.rs", "use crate::b::B;"), ("b.rs", "#[cfg(test)]\nmod tests {\nuse crate::a::A;")];
-        assert!(found(&files).is_empty());
+        assert!(findings_for(&files).is_empty());
     }
 }
