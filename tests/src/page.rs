@@ -13,6 +13,6 @@ pub fn check_page(name: &str, fresh: &str) {
     }
     let written = std::fs::read_to_string(file).unwrap_or_default();
     let differs = written.lines().zip(fresh.lines()).find(|(written, fresh)| written != fresh);
-    let how = "DBFS_WRITE_PAGES=1 cargo test -p dbfs-cli -p dbfs --lib --bins reference_page";
+    let how = "DBFS_WRITE_PAGES=1 cargo test --workspace --lib --bins reference_page";
     assert!(written == fresh, "docs/reference/{name} is out of date ({differs:?}); regenerate it: {how}");
 }
