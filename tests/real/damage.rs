@@ -64,8 +64,7 @@ impl DamageFixture {
         until(&format!("{victim} to recover or to report the damage"), || {
             let said = String::from_utf8_lossy(&std::fs::read(&log).unwrap()[known..]).into_owned();
             let process = self.installation.process(victim);
-            process.reap();
-            let is_running = process.is_running();
+            let is_running = !process.has_exited();
             // A member exits when it finds damage at run time. When restarted by its supervisor, the member checks
             // every page.
             let marks =

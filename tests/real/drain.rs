@@ -61,11 +61,7 @@ fn a_node_is_drained_under_load_switched_off_and_retired() {
         left.iter().all(|node| node["name"] != victim.as_str()).then_some(())
     });
     installation.restart(&victim, &[]);
-    until("the retired process to end", || {
-        let process = installation.process(&victim);
-        process.reap();
-        (!process.is_running()).then_some(())
-    });
+    until("the retired process to end", || installation.process(&victim).has_exited().then_some(()));
     let log = std::fs::read_to_string(&installation.process(&victim).log).unwrap();
     assert!(log.contains("was retired from the group permanently"), "{log}");
     rejoin_on_retained_volumes(&mut installation, &victim);

@@ -82,8 +82,7 @@ impl CrashFixture {
         restart_all(&mut self.installation, role, &[(VARIABLE, point)]);
         // Work left over from an earlier round may hit the fail point first. The next `run` restarts the dead process.
         until("the installation to be healthy, or a process to die", || {
-            self.installation.processes.iter_mut().for_each(dbfs_tests::Process::reap);
-            self.installation.processes.iter().any(|process| !process.is_running())
+            self.installation.processes.iter_mut().any(dbfs_tests::Process::has_exited)
                 || self.installation.status().is_some_and(|status| status["health"] == "healthy")
         });
         self.round += 1;
@@ -130,13 +129,7 @@ impl CrashFixture {
     fn wait_for_other_crash(&mut self, silent: &str, point: &str) {
         until(&format!("a process to reach {point}"), || {
             let others = self.installation.processes.iter_mut();
-            others
-                .filter(|process| process.name != silent)
-                .any(|process| {
-                    process.reap();
-                    !process.is_running()
-                })
-                .then_some(())
+            others.filter(|process| process.name != silent).any(dbfs_tests::Process::has_exited).then_some(())
         });
     }
 

@@ -90,11 +90,7 @@ fn a_rolling_restart_fails_no_command() {
         let ending = StopOnDrop(&is_over);
         for name in names {
             signal(installation.process(&name).pid.unwrap(), "TERM");
-            until(&format!("{name} to end"), || {
-                let process = installation.process(&name);
-                process.reap();
-                (!process.is_running()).then_some(())
-            });
+            until(&format!("{name} to end"), || installation.process(&name).has_exited().then_some(()));
             installation.restart(&name, &[]);
             installation.wait_until_healthy();
         }

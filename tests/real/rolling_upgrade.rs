@@ -5,8 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 
 use dbfs_tests::{
-    Installation, Process, Ran, Shape, Unavailable, dbfs_binary, digest_of, signal, skip_unavailable, until,
-    write_generated,
+    Installation, Ran, Shape, Unavailable, dbfs_binary, digest_of, signal, skip_unavailable, until, write_generated,
 };
 
 use crate::restart::{StopOnDrop, run_load};
@@ -94,12 +93,7 @@ fn upload_with_previous_release(installation: &Installation, previous: &Path) ->
 /// Stops the process `name` with SIGTERM and waits for it to exit.
 fn terminate(installation: &mut Installation, name: &str) {
     signal(installation.process(name).pid.unwrap(), "TERM");
-    until(&format!("{name} to end"), || has_exited(installation.process(name)).then_some(()));
-}
-
-fn has_exited(process: &mut Process) -> bool {
-    process.reap();
-    !process.is_running()
+    until(&format!("{name} to end"), || installation.process(name).has_exited().then_some(()));
 }
 
 /// Downgrades the process `name` to `previous`, which supports feature level `known`. The process must work if the
@@ -115,7 +109,7 @@ fn check_downgrade(installation: &mut Installation, name: &str, previous: &Path,
         installation.wait_until_healthy();
         return;
     }
-    until(&format!("{name} to refuse newer data"), || has_exited(installation.process(name)).then_some(()));
+    until(&format!("{name} to refuse newer data"), || installation.process(name).has_exited().then_some(()));
     let said = std::fs::read_to_string(&log).unwrap().split_off(before);
     assert!(said.contains("upgrade this member"), "{said}");
     installation.process(name).program = dbfs_binary();

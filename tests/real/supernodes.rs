@@ -107,11 +107,7 @@ fn admin_transfers_leadership_and_replaces_a_supernode() {
         members.iter().all(|member| member["name"] != victim.as_str()).then_some(())
     });
     installation.restart(&victim, &[]);
-    until("the retired process to end", || {
-        let process = installation.process(&victim);
-        process.reap();
-        (!process.is_running()).then_some(())
-    });
+    until("the retired process to end", || installation.process(&victim).has_exited().then_some(()));
     let log = std::fs::read_to_string(&installation.process(&victim).log).unwrap();
     assert!(log.contains("was retired from the group permanently"), "{log}");
     installation.wait_until_healthy();

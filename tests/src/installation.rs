@@ -359,8 +359,7 @@ impl Installation {
         let environment = self.environment_with(&[]);
         let mut started = 0;
         for process in &mut self.processes {
-            process.reap();
-            if !process.is_running() {
+            if process.has_exited() {
                 process.start(&environment);
                 started += 1;
             }

@@ -94,11 +94,12 @@ impl Process {
         self.child = Some(child);
     }
 
-    /// Reaps a process that this test started and that has ended.
-    pub fn reap(&mut self) {
+    /// Whether the process has exited. Reaps the process if this test started it.
+    pub fn has_exited(&mut self) -> bool {
         if let Some(child) = &mut self.child {
             let _ = child.try_wait();
         }
+        !self.is_running()
     }
 
     /// The peak resident set size so far, in bytes.

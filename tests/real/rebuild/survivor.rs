@@ -34,10 +34,7 @@ fn check_fence(installation: &mut Installation, group: &str, refusal: &str) {
     until("the former majority to be refused", || installation.run(["status"]).out.contains(refusal).then_some(()));
     installation.restart(&survivor, &[]);
     for name in [&first, &second] {
-        until("a former member to stop", || {
-            installation.process(name).reap();
-            (!installation.process(name).is_running()).then_some(())
-        });
+        until("a former member to stop", || installation.process(name).has_exited().then_some(()));
     }
     installation.start_missing();
     for name in [&first, &second] {

@@ -45,8 +45,7 @@ fn crash_at_every_step(kills_all: bool) {
         ran.ok();
         until(point, || {
             let process = sites.installation.process(&armed);
-            process.reap();
-            restarts > 0 || !process.is_running()
+            process.has_exited() || restarts > 0
         });
         if kills_all {
             sites.installation.kill_all();
@@ -97,11 +96,7 @@ fn copy_of_a_file_that_is_deleted_while_the_target_is_down_leaves_no_open_upload
     let target = format!("{}-1", other_cluster(sites.upload("/admin/file", CHUNK + 1)["cluster"].as_str().unwrap()));
     sites.installation.restart(&target, &[(VARIABLE, "replication.located")]);
     sites.run("bucket set admin --clusters 2").ok();
-    until("the target to die", || {
-        let process = sites.installation.process(&target);
-        process.reap();
-        !process.is_running()
-    });
+    until("the target to die", || sites.installation.process(&target).has_exited());
     sites.run("delete --yes /admin/file").ok();
     until("the source to reclaim the file", || {
         let status = sites.installation.status()?;
