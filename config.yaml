@@ -19,12 +19,12 @@ metrics:
 # The TCP connections of this process.
 network:
   # Congestion control algorithm, for example cubic, which uses less CPU than bbr on a local network. Unless the server
-  # runs as root, it must be listed in net.ipv4.tcp_allowed_congestion_control. Empty: the kernel's default. Client
-  # commands read DBFS_CONGESTION_CONTROL instead.
+  # runs as root, the algorithm must be listed in net.ipv4.tcp_allowed_congestion_control. Empty: the kernel's default.
+  # Client commands read DBFS_CONGESTION_CONTROL instead.
   congestion_control: ""
 
-# Encryption at rest, for supernodes and chunkservers. Set one of the two keys. At its next start, the server encrypts
-# its existing data, and from then on it does not start without the master key.
+# Encryption at rest, for supernodes and chunkservers. Set key_file or key_command. At its next start, the server
+# encrypts its existing data, and from then on it does not start without the master key.
 encryption:
   # File with the master keys, one per line, the current one first. `dbfs encryption create-key` writes one.
   key_file: ""
@@ -46,9 +46,9 @@ supernode:
   # Address to bind: host:port.
   listen: 127.0.0.1:7001
   # Address that other processes connect to. Empty: the bound address, or for 0.0.0.0 and [::] the local address from
-  # which this process reaches the seeds.
+  # which this process reaches the peers in `join`.
   advertise: ""
-  # Found a new names group if data_dir contains none, once all peers in `join` are running and report that they belong
+  # Create a new names group if data_dir contains none, once all peers in `join` are running and report that they belong
   # to no group. Set this on exactly one supernode.
   found: false
   # Addresses of the supernodes through which a new supernode joins.
@@ -94,7 +94,7 @@ supernode:
     interval: 6h
     # Number of scheduled backups that the directory keeps.
     keep: 8
-    # The name of a tier that gets a copy of each scheduled backup, and keeps as many. Empty: none.
+    # The name of a tier that gets a copy of each scheduled backup. `keep` applies there too. Empty: none.
     tier: ""
   # Choice of the cluster for new files.
   placement:
@@ -136,8 +136,8 @@ supernode:
     # Total size of inline files. Above 90 % of it, the oldest move to the clusters; at the limit, new files go there
     # directly.
     inline_total_bytes_max: 4 GiB
-    # Size of the audit log; at least 64 KiB. Permission changes, data changes, logins and reads, and denials each get a
-    # quarter. The oldest records are deleted first.
+    # Size of the audit log; at least 64 KiB. Four categories get a quarter each: permission changes; data changes;
+    # logins and reads; denials. The oldest records are deleted first.
     audit_bytes_max: 256 MiB
     # Largest chunk size of new uploads, and the size for streams: a power of two from 64 KiB to 64 MiB. A file has at
     # most 65,536 chunks. Stored files keep their chunk size. Use the same value on all supernodes: an upload fails if
@@ -173,13 +173,13 @@ chunkserver:
     # Bulk data plane: host:port.
     data: 127.0.0.1:7102
   # Addresses that other processes connect to. Empty: the bound address, or for 0.0.0.0 and [::] the local address
-  # from which this process reaches the seeds.
+  # from which this process reaches the servers in `join` or `supernodes`.
   advertise:
     # gRPC: host:port.
     control: ""
     # Bulk data plane: host:port.
     data: ""
-  # Found a new cluster if data_dir contains none, once all peers in `join` are running and report that they belong to
+  # Create a new cluster if data_dir contains none, once all peers in `join` are running and report that they belong to
   # no cluster. Set this on exactly one node of a cluster.
   found: false
   # Control addresses of the nodes through which a new node joins its cluster.
@@ -208,8 +208,8 @@ chunkserver:
     cached_chunk_bytes_max: 8 MiB
     # I/O operations that run at once per disk.
     io_threads_per_disk: 8
-    # A disk is treated as failed while an operation on it has taken longer than this. It accepts no writes, and its
-    # chunks are copied to other disks, until the operation returns.
+    # A disk is treated as failed while an operation on it has taken longer than this. Until the operation returns, the
+    # disk accepts no writes, and its chunks are copied to other disks.
     disk_hang_after: 10s
     # How often a disk's index is checkpointed if at least 1/16 of its records changed. Any smaller change is
     # checkpointed after ten periods. A longer period means a longer replay after a crash.
@@ -219,7 +219,8 @@ chunkserver:
   # Limits and deadlines of the bulk data plane (P10).
   data_plane:
     # Connections that have presented neither a valid grant nor a node certificate, including those still in the
-    # handshake. At the limit, each new connection evicts one from the address that has the most, idle ones first.
+    # handshake. At the limit, each new connection evicts one from the address with the most connections. Idle
+    # connections are evicted first.
     unauthenticated_connections_max: 256
     # Connections that have presented a valid grant. At the limit, a user with fewer connections evicts one from the
     # user who has the most; other connections are refused as busy.
@@ -268,7 +269,7 @@ chunkserver:
     hot_cache_bytes_max: 128 MiB
   # The read cache, which keeps chunks of other clusters and of S3 tiers.
   cache:
-    # Where the cached chunks are kept. Empty: cache under data_dir.
+    # Where the cached chunks are kept. Empty: the directory `cache` under data_dir.
     directory: ""
     # The disk budget. With 0, the node relays chunks without keeping them.
     bytes_max: 10 GiB
@@ -276,7 +277,7 @@ chunkserver:
     free_percent_min: 15
     # A chunk that has not been read for this long is deleted.
     unused_max: 7d
-    # How many links of the cluster graph a search follows.
+    # How many links between clusters the search for a chunk's nearest copy follows.
     hops_max: 8
   # The transfers to and from S3 tiers.
   tier:
@@ -329,7 +330,8 @@ chunkserver:
     upload_silence_max: 10m
     # Lifetime of a grant, which permits writing or reading one chunk (cluster time).
     grant_lifetime: 2m
-    # Time between marking an unreferenced chunk and dooming it, in which a mistake can be undone (cluster time).
+    # Time between marking an unreferenced chunk and dooming it (cluster time). The deletion can be undone until the
+    # chunk is doomed.
     mark_undo_window: 10m
     # Time between dooming a chunk and the first order to drop it. At least grant_lifetime, so that reads in progress
     # can finish (cluster time).
@@ -338,7 +340,7 @@ chunkserver:
     upload_memory: 7d
     # How often the leader looks for chunks to reclaim.
     reclaim_period: 5s
-    # How often a node reports to its leader the replicas that the leader has not settled yet. Every 24th report
+    # How often a node reports to its leader the replicas that the leader has not confirmed yet. Every 24th report
     # contains all replicas.
     inventory_period: 10m
     # Delay from a node's start or a leader change to the next such report. No surplus copy is dropped before then.
@@ -354,11 +356,11 @@ chunkserver:
   limits:
     # Control requests in progress; further ones are refused with Busy.
     requests_in_flight_max: 2048
-    # Concurrent seals that wait for their outcome.
+    # Concurrent seals (requests to finish an upload) that wait for their outcome.
     seals_waiting_max: 1024
     # Open uploads in this cluster.
     uploads_open_max: 100000
-    # Bytes that a user with a quota may have in unfinished uploads, beyond twice the quota. Further ones are refused
+    # Bytes that a user with a quota may have in unfinished uploads, beyond twice the quota. Further writes are refused
     # with Busy. For a user without a quota: bytes that may be resent, beyond 25 % of the free space.
     quota_spare_bytes: 8 MiB
     # Memory for cached manifests. They are immutable, so cached ones are always valid.
@@ -384,7 +386,7 @@ gateway:
   listen: 127.0.0.1:7080
   # The URL that users open and that share links contain, such as https://files.example.org. Empty: derived from listen.
   public_url: ""
-  # Names accepted in the Host header, in addition to that of public_url, localhost and IP addresses.
+  # Names accepted in the Host header, in addition to localhost, IP addresses and the host of public_url.
   allowed_hosts: []
   # Addresses or networks (10.0.0.0/8) of the proxies whose X-Forwarded-For header is trusted. Login limits and the audit
   # log then use the client's address instead of the proxy's.

@@ -35,9 +35,9 @@ codes! {
         meantime.", "check the path with `dbfs stat`; `dbfs upload` creates a file";
     AccessKeyNotFound, NotFound, "No access key has this id, or the key belongs to another user.",
         "`dbfs key list` shows your keys";
-    AccessLimit, Full, "A limit on buckets, groups, grants, access keys or share links is reached, or a listing depends on \
-        too many grants. The message names the limit.",
-        "remove those that are no longer needed; one grant to a group can replace many grants to users";
+    AccessLimit, Full, "A limit on buckets, groups, grants, access keys or share links is reached. A listing also \
+        fails if you hold too many grants below its path. The message names the limit.",
+        "remove the items that are no longer needed; one grant to a group can replace many grants to users";
     Address, Unavailable, "A configured address cannot be used: another process listens on it, or it does not \
         belong to this machine.", "find the process with `ss -ltnp`, or configure another address";
     AttemptConflict, Conflict, "A node already holds different data for this attempt to write a chunk, and rejected the new data. The client sends the chunk again as a new attempt.", "";
@@ -74,9 +74,12 @@ codes! {
     ChunkNotStored, Unavailable, "A chunk could not be stored on any of the assigned nodes, despite retries.", "check with `dbfs \
         status` that at least two live nodes of the cluster have free space";
     ClientVersion, Usage, "This small file is stored inline on the supernodes, and the client is too old to read inline files.", "upgrade the client to the servers' version";
-    Clusters, Usage, "A bucket needs at least one cluster, and at most as many as are neither retired nor draining.",
+    Clusters, Usage, "A bucket must use at least one cluster, and cannot use more clusters than exist. Retired and \
+        draining clusters do not count.",
         "`dbfs status` shows the clusters";
-    ClusterAlive, Conflict, "The cluster still reports to the supernodes, so it is not lost, and it is not drained.",
+    ClusterAlive, Conflict, "Only a lost or drained cluster can be retired. This cluster still reports to the \
+        supernodes and is not drained. A restore or recovery fails with this code if members of the Raft group are \
+        running.",
         "move its files to other clusters first: `dbfs cluster drain NAME --wait`";
     ClusterEpoch, Unavailable, "A former leader of a cluster sent a report to the supernodes. No action is needed.", "";
     ClusterExists, Conflict, "Another cluster is registered under this name. The cluster was probably bootstrapped twice.", "give the new cluster another name, or restore the data of the old one";
@@ -95,8 +98,9 @@ codes! {
     ConnectionsBusy, Unavailable, "The node has reached its connection limit.", "run the command later, \
         or with fewer files at once (-j)";
     Copies, Usage, "The requested number of copies is out of range.", "choose a number from 1 to 5";
-    CopiesLost, Unavailable, "Nodes fail faster than chunks can be sent again, or no copy of a stream's chunk \
-        can be read. The upload was aborted.", "`dbfs status` shows the missing nodes; run the command again \
+    CopiesLost, Unavailable, "The upload was aborted because copies of its chunks were lost. Either nodes failed \
+        faster than the client could resend the chunks, or a chunk has no readable copy and came from a stream, which \
+        cannot be read again.", "`dbfs status` shows the missing nodes; run the command again \
         once they are back";
     Corrupt, Integrity, "The content does not match its digest. No corrupt data was delivered. If it happens \
         again, stored data and metadata disagree.", "keep the cluster's data directories and report this";
@@ -117,7 +121,8 @@ codes! {
     DelegateConnections, Unavailable, "A node has reached its limit of connections to other nodes.", "run the \
         command again later";
     DelegateReceipt, Unavailable, "The receipt from the node that stores the second copy does not match the data that was sent. The client sends the chunk to other nodes.", "";
-    DelegateUnknown, Unavailable, "A node does not know the address of the node for the second copy yet. It learns the address with its next heartbeat.", "";
+    DelegateUnknown, Unavailable, "A node does not yet know the address of the node for the second copy. It learns \
+        the address with its next heartbeat.", "";
     DelegateUnreachable, Unavailable, "A node cannot reach the node for the second copy. The client sends the \
         chunk to other nodes.", "if it happens again, check the network between the nodes";
     Demo, Other, "A check in the demo failed. The message shows the expected and the actual result.", "run it with --keep to preserve its directory and logs";
@@ -136,8 +141,8 @@ codes! {
     DiskNotFound, NotFound, "The node has no disk in this directory.", "`dbfs node info` shows the disks of a node";
     DiskPending, Unavailable, "A node has not confirmed a change of its disks in time. The node may be stopped, or unable to use the directory.", "check `dbfs status` and the node's log, then run the command again";
     Durability, Usage, "With fewer than three nodes per cluster or fewer than three supernodes, DBFS cannot \
-        keep two copies and a majority while one machine is down.", "use --durability reduced if you accept \
-        that; receipts and `dbfs status` will show it";
+        keep two copies of each chunk and a Raft majority while one machine is down.", "use --durability reduced if \
+        you accept that; receipts and `dbfs status` will show it";
     EmptySource, Conflict, "The source of `dbfs sync --delete` has no selected files. Nothing was changed.",
         "check the source, its mount and the filters; to empty the destination, use `dbfs delete -r` or `rm -r`";
     Exists, Conflict, "Something already exists at the target.", "choose another name, or replace a file with \
@@ -151,8 +156,9 @@ codes! {
         an older version.", "upgrade every member; the group then enables the feature";
     FileTooLarge, Usage, "The file exceeds the bucket's size limit for one file. No file was created or replaced.",
         "`dbfs bucket list` shows the limit";
-    Fingerprint, Denied, "The server presents a CA certificate with an unexpected fingerprint. The installation was recreated, or the connection is being intercepted.", "compare it with `dbfs cert fingerprint` on a \
-        server before you continue";
+    Fingerprint, Denied, "The server presents a CA certificate with an unexpected fingerprint. The installation was \
+        recreated, or the connection is being intercepted.", "compare the fingerprint with `dbfs cert fingerprint` on \
+        a server before you continue";
     Generation, Conflict, "The cluster was rebuilt after the upload began.", "upload the file from the \
         beginning with --no-resume";
     GrantExpired, Unavailable, "The access grant for a chunk has expired. The client requests a new one.", "";
@@ -183,18 +189,19 @@ codes! {
     IsADirectory, Conflict, "The path is a directory, but the command needs a file.", "name a file in it, or \
         end the destination with / to put something into it";
     Key, Usage, "A request contains an invalid idempotency key. The sender runs an incompatible version.", "";
-    KeyExpired, Usage, "The upload began so long ago that the servers no longer know its key. They refuse a \
-        retry, because it could store the file twice.", "run the command again with --no-resume";
-    KeyFromFuture, Usage, "The upload's key is newer than the servers' clock. It is from another \
-        installation, or the installation was restored from an older state.", "run the command again with \
-        --no-resume";
-    KeyReused, Conflict, "The upload's key belongs to an upload to another path.", "run the command again \
+    KeyExpired, Usage, "The upload began so long ago that the servers no longer know its idempotency key. They refuse \
+        a retry, because it could store the file twice.", "run the command again with --no-resume";
+    KeyFromFuture, Usage, "The upload's idempotency key has a creation time that is ahead of the servers' clock. The \
+        key is from another installation, or the installation was restored from an older state.",
+        "run the command again with --no-resume";
+    KeyReused, Conflict, "The upload's idempotency key belongs to an upload to another path.", "run the command again \
         with --no-resume";
-    KeyUnknown, Unavailable, "The server does not know the key that signed the token yet.", "run the command \
+    KeyUnknown, Unavailable, "The server does not yet know the key that signed the token.", "run the command \
         again; if it still fails, log in again";
     KvBucket, Conflict, "The name belongs to a key-value store. A store holds no files, and bucket commands cannot \
         delete it.", "use `dbfs kv`, or choose a bucket";
-    KvCondition, Conflict, "The key exists or has another value, so the conditional write changed nothing.",
+    KvCondition, Conflict, "The key already exists or does not have the expected value, so the conditional write \
+        changed nothing.",
         "read the current value with `dbfs kv get`";
     KvCrossSlot, Usage, "The keys of an atomic batch belong to different hash slots.",
         "give them the same hash tag, as in {user1}.name and {user1}.mail";
@@ -213,7 +220,8 @@ codes! {
         "see the chunkserver's log";
     LocalFile, Other, "A local file cannot be read or written. The message names the file and the reason.",
         "";
-    LocalLink, Conflict, "A download did not follow a symbolic link, because it could write outside its destination.",
+    LocalLink, Conflict, "A download did not follow a symbolic link, because the link could lead out of the \
+        destination.",
         "remove the link, or name the path that it points to as the destination";
     Locked, Conflict, "The version is protected by object lock: its retention has not ended, or it has a legal hold.",
         "wait for the retention to end, or change the lock through the S3 API";
@@ -231,12 +239,14 @@ codes! {
     MasterKey, Usage, "The master key cannot be read, or is not the one that the data or backup is encrypted with. The \
         data is intact.", "supply that key with encryption.key_file or encryption.key_command, or with --key-file; a key \
         file can hold several keys";
-    Metadata, Usage, "The metadata has too many or too long keys or values, or misuses a reserved key (prefix dbfs.).", "use fewer or shorter --meta values";
+    Metadata, Usage, "The file's metadata has too many entries, a key or value is too long, or a reserved key is \
+        misused. Keys that begin with `dbfs.` are reserved.", "use fewer or shorter --meta values";
     Method, Usage, "The route does not support this HTTP method.",
         "/openapi.json lists the methods of each route";
     MultipartNotFound, NotFound, "The multipart upload does not exist. It may have been completed or aborted, or it has expired.",
         "start a new multipart upload";
-    NamesGroup, Unavailable, "A cluster belongs to another names group than this supernode. The supernode probably lost its data and founded a second group.",
+    NamesGroup, Unavailable, "A cluster is registered with a different names group (Raft group of supernodes). This \
+        supernode probably lost its data and founded a second group.",
         "stop the supernode, empty its data_dir, and start it with the other supernodes in `join`, or restore its data";
     NodesNeeded, Conflict, "The other nodes of the cluster are too few, or too full, to take over this node's data.",
         "add a node first";
@@ -260,8 +270,9 @@ codes! {
         one";
     NotEmpty, Conflict, "The directory is not empty, or the bucket still has files, history or trash.",
         "use -r to delete a directory with all its content";
-    NotEnoughClusters, Unavailable, "A bucket with synchronous replication has too few available clusters, so the \
-        upload stored nothing. A drain that would leave too few clusters fails with this code and exit status 6.",
+    NotEnoughClusters, Unavailable, "The upload stored nothing, because the bucket uses synchronous replication and \
+        too few clusters are available. `dbfs cluster drain` also fails with this code (exit status 6) if too few \
+        clusters would remain.",
         "start or add a cluster, or change --clusters or --cluster-ack with `dbfs bucket set`";
     NotEnoughNodes, Unavailable, "The cluster has too few live nodes with free space for the required \
         copies.", "`dbfs status` shows the nodes; start those that are down, or add some";
@@ -288,10 +299,11 @@ codes! {
         voters that are down";
     NoPlan, Unavailable, "The cluster found no node for a chunk. The client asks again.", "`dbfs status` \
         shows the nodes of the cluster";
-    NoProfile, Usage, "No profile has this name, or no profile exists yet.", "`dbfs up` starts one on this \
-        machine; `dbfs login HOST:PORT` connects to another";
-    NoRoute, Unavailable, "The home cluster cannot fetch the file. Either no copy is within its hop limit, or the \
-        clusters that have one do not answer.", "`dbfs cluster links` shows the graph, and `dbfs status` the clusters";
+    NoProfile, Usage, "No profile has this name, or no profile exists yet.", "`dbfs up` starts an installation on \
+        this machine; `dbfs login HOST:PORT` connects to an existing one";
+    NoRoute, Unavailable, "The client reads through its home cluster, which cannot fetch the file. Either no copy is \
+        within chunkserver.cache.hops_max links, or the clusters with a copy do not answer.", "`dbfs cluster links` \
+        shows the links, and `dbfs status` shows the clusters";
     NoSource, NotFound, "A chunk cannot be repaired, because no node has a copy of it.", "`dbfs heal status` \
         shows the damaged chunks";
     NoSpace, Full, "The disks of the cluster, or of the nodes that could store a copy, are full.", "delete \
@@ -305,8 +317,9 @@ codes! {
     OutcomePending, Unavailable, "The file is stored, but its cluster does not know yet whether the \
         supernodes published it.", "run the same command again: it checks the outcome";
     OutcomeUnknown, Unavailable, "The client could not learn whether an upload was published, or whether a write to a \
-        key-value store was applied. The change is either complete or absent.", "run the same upload again: it checks \
-        the outcome and does not store the file twice; read a key before you write it again";
+        key-value store was applied. The change took effect completely or not at all.", "run the same upload again: \
+        it checks the outcome and does not store the file twice; in a key-value store, read the key before you \
+        write it again";
     Output, Other, "The command cannot write to stdout.", "";
     OutputClosed, Ok, "The process that reads the output, such as `head`, exited first. The command exits silently.", "";
     OverReservation, Full, "The upload sent more bytes than the quota allowed when it began. \
@@ -321,7 +334,7 @@ codes! {
         "use larger parts";
     Password, Denied, "The user name or the password is wrong, the user is disabled, or a new password is too \
         short.", "check the name and the password, or choose a longer password";
-    Path, Usage, "The remote path is invalid. It begins with / and a bucket. Each component has 1 to 255 \
+    Path, Usage, "The remote path is invalid. A valid path begins with / and a bucket. Each component has 1 to 255 \
         bytes, is neither . nor .., and has no control characters.", "write /bucket/dir/name";
     Pattern, Usage, "The pattern is invalid. Patterns have *, ?, ** and [a-z]; a backslash escapes the next \
         character.", "";
@@ -363,7 +376,7 @@ codes! {
         "";
     Rights, Usage, "The request names no right, or an unknown one.",
         "use list, read, write, delete or manage, separated by commas";
-    Rotation, Conflict, "The CA of an installation is replaced in three steps, and one step was skipped. Nothing was \
+    Rotation, Conflict, "Replacing the CA of an installation takes three steps, and one step was skipped. Nothing was \
         changed.", "run the step that the message names; `dbfs cert rotate --help` shows them";
     Seal, Other, "A cluster could not finish an upload, because its log contradicts the request.", "report it \
         with the log of the cluster's leader";
@@ -409,7 +422,8 @@ codes! {
         others.", "";
     TokenExpired, Denied, "Your login has expired. Profiles that `dbfs up` created log in again \
         automatically.", "log in again with `dbfs login`";
-    TokenRevoked, Denied, "The login was revoked by a logout, a password change, or because its user was disabled or its access key was revoked.", "log in again with `dbfs login`";
+    TokenRevoked, Denied, "The login was revoked: the user logged out, the password was changed, the user was \
+        disabled, or the access key was revoked.", "log in again with `dbfs login`";
     TooLarge, Usage, "The request is larger than the servers accept.", "";
     TooMany, Usage, "The request contains too many items. The sender runs an incompatible version.", "";
     TooManyChunks, Usage, "The file is too large: a file has at most 65,536 chunks, which is 4 TiB with \
@@ -423,8 +437,9 @@ codes! {
     Transport, Unavailable, "A connection broke, or a server that is not DBFS answered. The command has \
         already retried.", "check `dbfs status`, then run the command again";
     Unauthenticated, Denied, "The request had no valid login.", "log in with `dbfs login`";
-    Unreachable, Unavailable, "No server answers. Servers that have just started refuse connections until most \
-        of them run.", "check the addresses, and that the servers run; `dbfs up` starts a local installation";
+    Unreachable, Unavailable, "No server answers. A server that has just started may refuse connections until a \
+        majority of its Raft group is running.", "check the addresses, and that the servers run; `dbfs up` starts a \
+        local installation";
     Untrusted, Denied, "The server did not present the expected certificate. It belongs to another installation, or the connection is being intercepted. No secrets were sent.", "compare \
         `dbfs cert fingerprint` on a server with the fingerprint that `dbfs login` shows";
     UploadAborted, Conflict, "The upload was aborted before it was published. No file was created.",
