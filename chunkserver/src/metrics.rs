@@ -20,8 +20,8 @@ server::metrics! {
         planned: IntCounter = "dbfs_chunks_planned_total",
         /// Bytes that updates did not send, because they kept the chunks of the replaced version.
         kept_bytes: IntCounter = "dbfs_update_kept_bytes_total",
-        /// Chunk requests that got an earlier attempt again, or were refused, because the user's write limit was
-        /// reached.
+        /// Requests to plan a chunk that hit the user's write limit. The leader reused an earlier attempt or refused
+        /// the request.
         over_quota: IntCounter = "dbfs_plans_over_quota_total",
         /// Versions sealed.
         sealed: IntCounter = "dbfs_versions_sealed_total",
@@ -44,13 +44,13 @@ server::metrics! {
         tier_written_bytes: IntCounter = "dbfs_tier_written_bytes_total",
         /// Bytes of chunks that this node has read from tiers, not counting verification.
         tier_read_bytes: IntCounter = "dbfs_tier_read_bytes_total",
-        /// Reads of a chunk from a bucket of a tier that failed.
+        /// Failed reads of a chunk from a tier's S3 bucket.
         tier_read_failures: IntCounter = "dbfs_tier_read_failures_total",
         /// Uploads abandoned.
         abandoned: IntCounter = "dbfs_uploads_abandoned_total",
         /// Chunks processed by reclamation, by step.
         reclaimed: IntCounterVec = "dbfs_chunks_reclaimed_total" ["step"],
-        /// Stored attempts that inventories found dead.
+        /// Orphans found by disk inventories. An orphan is stored data that no chunk references.
         orphans: IntCounter = "dbfs_orphans_found_total",
         /// Stored bytes that the scrubber has read and verified.
         scrubbed_bytes: IntCounter = "dbfs_scrubbed_bytes_total",
@@ -78,7 +78,7 @@ server::metrics! {
         hot: ReadGauge = "dbfs_chunks_hot",
         /// Bytes of the chunks waiting for repair.
         left_bytes: ReadGauge = "dbfs_repair_left_bytes",
-        /// Copies in progress.
+        /// Copy operations in progress.
         copying: ReadGauge = "dbfs_repair_copying",
         /// 1 while repair is suspended, for example by an administrator.
         held: ReadGauge = "dbfs_repair_held",
@@ -112,7 +112,7 @@ server::metrics! {
         records: ReadGauge = "dbfs_disk_chunks" ["disk"],
         /// Segment files on a disk.
         segments: ReadGauge = "dbfs_disk_segments" ["disk"],
-        /// Bytes of the segment files that hold no chunk any more. Most of them take no space.
+        /// Bytes within segment files that no longer belong to a chunk. Most of these bytes take no disk space.
         slack: ReadGauge = "dbfs_disk_slack_bytes" ["disk"],
         /// Time since the least recently verified chunk was verified.
         unverified: ReadGauge = "dbfs_disk_unverified_seconds" ["disk"],

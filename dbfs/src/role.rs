@@ -39,7 +39,7 @@ const RELOAD_PERIOD: Duration = Duration::from_secs(2);
 pub(crate) struct Args {
     #[command(flatten)]
     pub(crate) server: ServerArgs,
-    /// Found the group if all peers in `join` are running and belong to none. With =NAME, only if this process is NAME
+    /// Create the group if all peers in `join` are running and belong to none. With =NAME, only if this process is NAME
     #[arg(long, value_name = "NAME", require_equals = true, value_parser = NonEmptyStringValueParser::new())]
     found: Option<Option<String>>,
     /// If this member was decommissioned, rename its directories and exit. The next start joins as a new member

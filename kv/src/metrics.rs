@@ -47,7 +47,7 @@ server::metrics! {
         keys: ReadGauge = "dbfs_kv_keys" ["store"],
         /// Size of the store's keys and values.
         bytes: ReadGauge = "dbfs_kv_bytes" ["store"],
-        /// The fraction of its part of the quota that the fullest shard uses. Absent without a quota.
+        /// Size of the fullest shard, divided by that shard's part of the quota. Absent without a quota.
         fullest: ReadGauge = "dbfs_kv_fullest_shard_ratio" ["store"],
     }
 }

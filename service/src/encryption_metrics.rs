@@ -7,7 +7,7 @@ use server::metrics::{MetricTable, ReadGauge};
 server::metrics! {
     /// Encryption at rest
     pub struct EncryptionMetrics {
-        /// 1 if the server encrypts its data, with the id of its current master key. Otherwise 0, with `none`.
+        /// 1 if the server encrypts its data, otherwise 0. `key` is the id of the current master key, or `none`.
         encrypted: ReadGauge = "dbfs_encrypted" ["key"],
     }
 }

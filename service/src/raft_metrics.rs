@@ -23,11 +23,11 @@ server::metrics! {
         log_bytes: ReadCounter = "dbfs_raft_log_bytes_total",
         /// Length of the write-ahead log of the group's tables.
         wal_bytes: ReadGauge = "dbfs_raft_wal_bytes",
-        /// Times that queries were paused so that this write-ahead log could be reset.
+        /// Times that queries were paused so that the write-ahead log of the group's tables could be reset.
         reads_held: ReadCounter = "dbfs_raft_reads_held_total",
         /// Writes of the Raft log, each with an fsync.
         fsyncs: ReadCounter = "dbfs_raft_fsyncs_total",
-        /// Total time spent in these writes.
+        /// Total time spent in writes of the Raft log.
         fsync_seconds: ReadCounter = "dbfs_raft_fsync_seconds_total",
         /// Snapshots that other members received from the process.
         snapshots_sent: ReadCounter = "dbfs_raft_snapshots_sent_total",

@@ -108,7 +108,7 @@ server::metrics! {
         bytes_behind: ReadGauge = "dbfs_replication_bytes_behind",
         /// How long the oldest file has needed a copy in another cluster.
         lag: ReadGauge = "dbfs_replication_lag_seconds",
-        /// Files that only retired clusters stored.
+        /// Files that were stored only in clusters that are now retired.
         files_lost: ReadGauge = "dbfs_replication_files_lost",
     }
 }
@@ -120,7 +120,7 @@ server::metrics! {
         age: ReadGauge = "dbfs_backup_age_seconds",
         /// 1 if backups are scheduled and none has succeeded for twice the interval, otherwise 0.
         overdue: ReadGauge = "dbfs_backup_overdue",
-        /// Groups that keep data until an administrator confirms a recovery or restore.
+        /// Raft groups that reclaim no space until an administrator confirms a recovery or restore.
         unconfirmed: ReadGauge = "dbfs_recovery_unconfirmed_groups",
     }
 }

@@ -33,7 +33,7 @@ const NOT_EMPTY_HINT: &str = "use --force to delete its files, their history and
 pub(super) struct Args {
     /// The name of the bucket
     name: String,
-    /// First delete its files, their history, its unfinished multipart uploads and its trash permanently
+    /// Permanently delete the bucket's files, history, unfinished multipart uploads and trash first
     #[arg(long)]
     force: bool,
     /// Print what would be deleted

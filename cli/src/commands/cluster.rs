@@ -28,7 +28,8 @@ enum Verb {
     Links,
     /// Moves all files out of a cluster, so that it can be retired without loss (admin)
     Drain(DrainArgs),
-    /// Retires a lost or drained cluster permanently (admin). Replicated files get new copies; its other files are lost
+    /// Retires a lost or drained cluster permanently (admin). Replicated files get new copies; files stored only in
+    /// this cluster are lost
     Retire(RetireArgs),
     /// Makes a member a voter, replacing an automatically chosen voter (admin)
     AddVoter(MemberArgs),

@@ -28,7 +28,7 @@ use client::upload::Condition;
 /// The number of concurrent requests for server-side copies within a bucket.
 const REQUESTS_AT_ONCE: usize = 4;
 
-/// Copies remote files, and with -r directories.
+/// Copies remote files or directories (-r).
 #[derive(Clone, Debug, clap::Args)]
 #[command(override_usage = "dbfs cp [OPTIONS] <SRC>... <DST>")]
 #[command(after_help = "\

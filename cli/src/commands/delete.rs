@@ -30,7 +30,7 @@ use client::names::{DeleteOptions, Entry};
 /// The maximum number of matches listed in a prompt. The rest are only counted.
 const LINES_MAX: usize = 20;
 
-/// Deletes files, and with -r directories.
+/// Deletes files or directories (-r).
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "\
 Examples:

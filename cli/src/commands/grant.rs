@@ -26,7 +26,7 @@ Examples:
   dbfs grant explain /me/plans/2027.pdf --user bob
   dbfs grant remove /me/plans --group team
 
-Rights, of which none implies another:
+Rights (no right implies another):
   list      list and search names, also in the trash
   read      download files
   write     create and replace files, and create directories
@@ -65,7 +65,7 @@ enum Verb {
         #[arg(default_value = "/")]
         path: String,
     },
-    /// Shows a user's rights at a path, and the rule that decides each
+    /// Shows a user's rights at a path, and the rule that decides each right
     Explain {
         /// A remote path
         path: String,

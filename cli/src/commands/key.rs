@@ -67,7 +67,7 @@ struct CreateArgs {
     /// The key works only at and below this path
     #[arg(long, default_value = "/")]
     path: String,
-    /// The key works only in this key-value store, also as the user name and password of a Redis client
+    /// The key works only in this key-value store. Redis clients use the key id and secret as user name and password
     #[arg(long, value_name = "STORE", value_parser = parse_name, conflicts_with = "path")]
     kv: Option<String>,
     /// Comma-separated rights: list, read, write, delete, manage

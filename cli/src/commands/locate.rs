@@ -12,8 +12,8 @@ use crate::transfer::remote::Remote;
 /// Shows which cluster would serve a read of a file, and how many hops away it is.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "\
-Hops are counted from the home cluster. A client has one if its endpoint is a chunkserver: see --endpoints and \
-`dbfs login`. The command reads no data and caches nothing.")]
+Hops are counted from the home cluster. A client has a home cluster if its endpoint is a chunkserver: see \
+--endpoints and `dbfs login`. The command reads no data and caches nothing.")]
 pub struct Args {
     /// The remote file
     #[arg(value_name = "PATH")]

@@ -37,7 +37,7 @@ pub struct Args {
 enum Verb {
     /// Shows the files and bytes that wait for a copy, the age of the oldest, the rate and the ETA (admin)
     Status {
-        /// First wait until no file is behind
+        /// First wait until no file is behind (waiting for a copy)
         #[arg(long)]
         wait: bool,
         /// Also list the files that are behind or lost

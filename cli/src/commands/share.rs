@@ -29,7 +29,7 @@ Examples:
   dbfs share /me/inbox --upload
   dbfs share revoke DBFS0123456789ABCDEF
 
-A gateway serves the link. It works only while you have the rights that it gives."
+A gateway serves the link. The link works only while you have the rights that it gives."
 )]
 pub struct Args {
     #[command(subcommand)]

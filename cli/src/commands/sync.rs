@@ -26,7 +26,7 @@ use crate::transfer::sync::plan::{self, Action, Phase, Step, Steps};
 use crate::transfer::sync::roots::{Direction, Roots};
 use crate::transfer::sync::scan::ScanOptions;
 
-/// Mirrors a directory up or down, and skips unchanged files.
+/// Mirrors a directory to or from DBFS, and skips unchanged files.
 #[derive(Clone, Debug, clap::Args)]
 #[command(group = clap::ArgGroup::new("direction").required(true))]
 #[command(after_help = "\
@@ -63,7 +63,7 @@ pub struct Args {
     checksum: bool,
     #[command(flatten)]
     scan: ScanOptions,
-    /// The most files to transfer in parallel; fewer if they are large, and at most 64 downloads
+    /// Transfer up to this many files in parallel; fewer if they are large, and at most 64 downloads
     #[arg(short, long, value_name = "N", default_value_t = JOBS_DEFAULT,
           value_parser = clap::value_parser!(u64).range(1..=PARALLEL_MAX))]
     jobs: u64,

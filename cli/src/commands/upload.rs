@@ -63,7 +63,7 @@ pub struct Args {
     /// With -r: follow symbolic links instead of skipping them
     #[arg(long)]
     follow: bool,
-    /// Store permission bits, and with -r symbolic links
+    /// Store permission bits. With -r, also store symbolic links
     #[arg(long)]
     preserve: bool,
     /// Store this metadata with the file (repeatable)

@@ -40,7 +40,7 @@ enum Verb {
         /// A remote file or directory, which may have been deleted
         path: String,
     },
-    /// Makes a copy of an earlier version the current version; by default the newest earlier one
+    /// Copies an earlier version (by default the newest one), and makes the copy current
     Restore(Selection),
     /// Moves one version to the trash, or removes a delete marker
     #[command(visible_alias = "rm")]

@@ -36,7 +36,7 @@ pub(crate) struct TransferOptions {
     /// Transfer directories with all their content
     #[arg(short, long)]
     pub(crate) recursive: bool,
-    /// The most files to transfer in parallel; fewer if they are large, and at most 64 downloads
+    /// Transfer up to this many files in parallel; fewer if they are large, and at most 64 downloads
     #[arg(short, long, value_name = "N", default_value_t = JOBS_DEFAULT,
           value_parser = clap::value_parser!(u64).range(1..=PARALLEL_MAX))]
     jobs: u64,

@@ -37,7 +37,7 @@ pub(crate) struct Args {
     /// A backup, or a directory of backups to take the latest from
     #[arg(value_name = "DIR")]
     directory: PathBuf,
-    /// The configuration of a stopped server (repeatable). The first one of each group receives the backup
+    /// The configuration of a stopped server (repeatable). The first server of each group receives the backup
     #[arg(long, value_name = "FILE")]
     config: Vec<PathBuf>,
     /// The directory of an installation of `dbfs up`

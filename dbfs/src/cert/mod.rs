@@ -62,7 +62,7 @@ struct IssueArgs {
     /// Issue it for a chunkserver of this cluster
     #[arg(long, value_name = "CLUSTER")]
     chunkserver: Option<String>,
-    /// Issue it for a gateway. With --host, the gateway can also serve HTTPS with it
+    /// Issue it for a gateway. With --host, the gateway can also serve HTTPS with this identity
     #[arg(long)]
     gateway: bool,
     /// An additional host name or address for the certificate (repeatable)

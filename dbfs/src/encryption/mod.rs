@@ -26,7 +26,7 @@ pub(crate) struct Args {
 
 #[derive(Clone, Debug, clap::Subcommand)]
 enum Verb {
-    /// Writes a file with a new master key. An existing file is only checked
+    /// Writes a file with a new master key. An existing file is checked and left unchanged
     CreateKey(FileArgs),
     /// Adds a new current key to a key file, and keeps the earlier ones. Servers use it after a restart
     Rotate(FileArgs),

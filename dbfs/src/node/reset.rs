@@ -15,7 +15,7 @@ use crate::{config, role};
 #[command(after_help = "\
 Run this on the node's machine, as the user that runs the node. It reads the node's id from the disks in \
 store.directories. At its next start the node rejoins the cluster with that id, fetches the metadata from the other \
-nodes, and reconciles its disks with it. The other nodes must be running.
+nodes, and reconciles its disks with that metadata. The other nodes must be running.
 
 Example:
   dbfs node reset --keep-chunks --config /etc/dbfs/config.yaml")]

@@ -65,7 +65,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "TARGET")]
     to: PathBuf,
     /// Also write the trash and earlier versions to a local TARGET, as .trash/ID/BUCKET/PATH and
-    /// .history/VERSION/BUCKET/PATH. An installation always receives both, in its trash
+    /// .history/VERSION/BUCKET/PATH. If TARGET is an installation, both always go to its trash
     #[arg(long)]
     trash: bool,
     /// The file with the master keys of encrypted directories. Default: master.key in the directory of `dbfs up`

@@ -20,7 +20,7 @@ server::metrics! {
         gets: IntCounter = "dbfs_data_gets_total",
         /// Requests that failed, by kind.
         failures: IntCounterVec = "dbfs_data_failures_total" ["kind"],
-        /// Connections of slow peers that were closed to free memory for waiting requests.
+        /// Connections closed because the peer was slow and waiting requests needed the memory.
         slow_peers_ended: IntCounter = "dbfs_data_slow_peers_ended_total",
         /// Memory reserved for puts in progress.
         in_flight_bytes: IntGauge = "dbfs_data_in_flight_bytes",
