@@ -15,9 +15,9 @@ use crate::routing::rpc;
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
 #[non_exhaustive]
 pub struct OverlayStatus {
-    /// In order of names. Without links, all clusters are neighbours.
+    /// The links, sorted by cluster name. Without links, all clusters are neighbours.
     pub links: Vec<ClusterLink>,
-    /// One entry per cluster that reports. Empty if the caller is not an administrator.
+    /// One entry per cluster that reports to the supernodes. Empty if the caller is not an administrator.
     pub caches: Vec<CacheUsage>,
 }
 

@@ -42,7 +42,7 @@ fn cannot_write(path: &Path, source: std::io::Error) -> Error {
     Error::Io { action: "cannot write to", path: path.to_owned(), source }
 }
 
-/// An installation with the credentials of one user.
+/// The connection details of an installation, and the credentials of one user.
 #[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]

@@ -183,7 +183,7 @@ impl SharedCache {
         state.record_problem(format!("cannot add to the shared cache: {reason}"));
     }
 
-    /// Returns `None` if the cache fails, does not deliver `size` bytes in time, or the circuit breaker is open.
+    /// Returns `None` if the cache fails or does not deliver `size` bytes in time, or if the circuit breaker is open.
     async fn read(&self, command: &Cmd, size: u64) -> Option<Vec<u8>> {
         let link = self.link().await?;
         let limit = self.lookup_timeout(&link, size);

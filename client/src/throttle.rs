@@ -16,8 +16,8 @@ const TURN_WAIT_MAX: Duration = Duration::from_secs(8);
 /// The largest frame, in bytes.
 const FRAME_BYTES: u64 = 1 << 20;
 
-/// The number of chunks that may be in flight under the rate `limit`, so that each chunk makes progress before a node
-/// times out.
+/// The number of chunks that may be in flight under the rate `limit`. With more, a node could time out while a chunk
+/// waits for its turn.
 pub fn chunks_at_once(limit: Option<ByteCount>) -> usize {
     let Some(limit) = limit else {
         return usize::MAX;

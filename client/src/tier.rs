@@ -39,7 +39,7 @@ impl FromStr for TierMode {
     }
 }
 
-/// How a bucket uses a tier.
+/// How a DBFS bucket uses a tier.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[non_exhaustive]
 pub struct TierPolicy {
@@ -70,7 +70,7 @@ pub struct TierPolicyChange {
     pub after: Option<Duration>,
 }
 
-/// A tier and its content, summed over the clusters that report.
+/// The status of a tier. The figures are summed over the clusters that report to the supernodes.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[non_exhaustive]
 pub struct TierStatus {
@@ -82,7 +82,7 @@ pub struct TierStatus {
     pub replica_url: Option<String>,
     /// Whether the tier is being removed, and its data is being copied back to the nodes.
     pub removing: bool,
-    /// How many buckets use it.
+    /// How many DBFS buckets use the tier.
     pub buckets: u64,
     /// The objects that hold chunks.
     pub objects: u64,
@@ -176,7 +176,7 @@ impl Client {
         self.change_tiers(Change::Add(add), dry_run).await
     }
 
-    /// Detaches all buckets from a tier. The tier is listed until their data is back on the nodes.
+    /// Detaches all DBFS buckets from a tier. The tier stays listed until the buckets' data is back on the nodes.
     ///
     /// # Errors
     /// `Denied`, `NotFound`, `Invalid` if backups are copied to the tier.

@@ -27,7 +27,8 @@ pub struct ReplicationStatus {
     pub oldest_age: Option<Duration>,
     /// The number of files that were stored only in retired clusters. They do not count as behind.
     pub files_lost: u64,
-    /// The number of files with a surplus copy, which is kept until the clusters with the other copies report again.
+    /// The number of files with a surplus copy. That copy is kept until the clusters that hold the other copies report
+    /// to the supernodes again.
     pub files_surplus: u64,
     /// Whether existing files are being checked after a change. If so, the counts may still grow.
     pub scanning: bool,

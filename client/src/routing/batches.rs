@@ -1,7 +1,7 @@
-//! Batches concurrent calls to the supernodes into one request: small files, lookups and deletions. The overhead of a
+//! Batches concurrent lookups, deletions or small-file uploads into one request to the supernodes. The overhead of a
 //! request is several times the cost of one item.
 //!
-//! Invariant (P2): an item is sent in a request that starts after its call began, and gets its own outcome.
+//! Invariant (P2): a call never joins a request that has already started, and each call gets its own outcome.
 //!
 //! The client never waits for a batch to fill.
 //!

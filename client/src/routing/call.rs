@@ -1,7 +1,7 @@
 //! One control call to a group: adds the token and the idempotency key, and converts failures to client errors.
 //!
-//! A lost attempt may have been applied. Requests that change state therefore carry an idempotency key, by which the
-//! servers recognise a retry (P4): see [`Attempt::request_with_key`].
+//! A server may have applied an attempt even if no reply arrived. Requests that change state therefore carry an
+//! idempotency key, by which the servers recognise a retry (P4): see [`Attempt::request_with_key`].
 
 use std::sync::atomic::Ordering;
 

@@ -1,4 +1,4 @@
-//! A queue of one cluster's unreadable copies, which `report_copies` sends to the cluster.
+//! A queue of reports about unreadable chunk copies in one cluster. `report_copies` sends the reports to that cluster.
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -8,7 +8,7 @@ const GRANTS_MAX: usize = 64;
 /// The maximum number of queued grants.
 const WAITING_MAX: usize = 1024;
 
-/// The copies of one cluster that wait to be reported.
+/// The reports that have not yet been sent to one cluster.
 #[derive(Default)]
 pub(super) struct CopyReports(Mutex<PendingReports>);
 

@@ -57,7 +57,7 @@ impl Router {
         Ok(())
     }
 
-    /// Asks the chunkserver at `address`, or else at another configured address, for its cluster and the supernodes.
+    /// Asks a chunkserver for its cluster and the supernodes. Tries `address`, then the other configured addresses.
     async fn discover(&self, address: String, role: Role) -> Result<(), Error> {
         let mut entries = vec![address];
         let group = RemoteGroup::new("chunkservers", role, [&entries[..], &self.settings.supernodes].concat());

@@ -27,8 +27,8 @@ impl Router {
         Self { groups: router.groups.with_separate_deadlines(), login_pools: Some(Arc::new(pools)), ..router }
     }
 
-    /// A router for one request from `address`. It shares connections, buffers and knowledge about the servers, but no
-    /// state that belongs to a caller.
+    /// A router for one request from `address`. It shares this router's connections, buffers and knowledge about the
+    /// servers, but no state that belongs to a caller.
     pub(crate) fn for_forwarded_request(&self, token: Option<String>, address: IpAddr) -> Self {
         let (settings, queues) = (self.settings.clone(), RequestQueues::default());
         queues.small_file_bytes_max.store(self.small_file_bytes_max(), Ordering::Relaxed);

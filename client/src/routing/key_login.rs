@@ -1,6 +1,6 @@
 //! Logs in with an access key, and again when the supernodes reject the key's token.
 //!
-//! Invariant: concurrent calls that find the same token rejected share one login and its result.
+//! Invariant: if the same token is rejected in several concurrent calls, those calls share one login and its result.
 
 use std::sync::Arc;
 use std::time::Duration;

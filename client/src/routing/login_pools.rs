@@ -1,9 +1,9 @@
-//! The data connections of a gateway. Each login has its own pool, because a node charges a connection to the first
-//! login that uses it, and closes the connection when that login ends.
+//! The data connections of a gateway. Each login has its own pool, because a node counts a connection against the limit
+//! of the first login that uses it, and closes the connection when that login ends.
 //!
-//! Invariant (P10): idle pools are limited in number, in connections and in age. The gateway limits the number of
-//! transfers, and thus the number of pools in use. A pool is created only after a supernode has accepted the token and
-//! returned a cluster, so requests with invalid tokens cannot evict other pools.
+//! Invariant (P10): there are limits on the number of idle pools, their connections and their age. The gateway limits
+//! the number of transfers, and thus the number of pools in use. A pool is created only after a supernode has accepted
+//! the token and returned a cluster, so requests with invalid tokens cannot evict other pools.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -84,7 +84,7 @@ pub(crate) struct Router {
     pub(crate) throttle: Throttle,
     /// Whether a transfer has moved bytes. From then on the client tolerates longer outages.
     moving: AtomicBool,
-    /// The buffers of all transfers of this client except streams.
+    /// The buffers that this client's transfers share. Streams have their own.
     pub(crate) buffers: BufferPool,
     pub(crate) descriptors: DescriptorBudget,
 }

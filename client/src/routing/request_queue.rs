@@ -63,8 +63,8 @@ impl RequestQueues {
         Arc::clone(&self.calls)
     }
 
-    /// Like [`RequestQueues::begin_call`], but only if the call can bypass the queues: no other call is in progress, or
-    /// the supernodes do not support batches.
+    /// Like [`RequestQueues::begin_call`], but returns `None` unless the call can bypass the queues. It can if no other
+    /// call is in progress, or if the supernodes do not support batches.
     pub(super) fn try_begin_direct_call(&self) -> Option<Arc<()>> {
         (Arc::strong_count(&self.calls) == 1 || !self.takes_batches.load(Ordering::Relaxed)).then(|| self.begin_call())
     }
@@ -163,8 +163,8 @@ mod tests {
         assert_eq!(requests, [ITEMS_PER_REQUEST_MAX, 2, 1]);
     }
 
-    /// Returns a closure that adds a change of `bytes` bytes with a waiting caller. The closure returns whether a
-    /// sending task must be started.
+    /// Returns a closure that queues an item of length `bytes`, whose caller keeps waiting. The closure returns whether
+    /// a sending task must be started.
     fn adder(queue: &RequestQueue<String, ()>, bytes: usize) -> impl FnMut() -> bool {
         let mut awaited = Vec::new();
         move || {

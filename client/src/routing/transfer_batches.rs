@@ -1,4 +1,4 @@
-//! Batches the control calls of concurrent transfers of small files: open, plan, seal and manifest.
+//! Batches four control calls (open, plan, seal and manifest) when small files are transferred concurrently.
 //!
 //! A batch is only a first attempt. All four calls are idempotent, so an item without a reply is repeated as a single
 //! call, which retries, renews tickets and reports errors. This fallback also covers servers that do not support batch
@@ -25,7 +25,7 @@ type Replies<Q> = Result<Vec<Option<<Q as Batched>::Reply>>, Error>;
 
 /// A request type for which a batch RPC exists.
 pub(crate) trait Batched: Message + Sized + 'static {
-    /// The owner of the queue, which also identifies the servers.
+    /// The owner of the queue. The owner also determines which servers receive the batch.
     type Owner: Send + Sync;
     type Reply: Send;
 
@@ -84,8 +84,8 @@ impl Router {
     }
 }
 
-/// Disables retries. The call still follows redirects to the leader, but its failure does not shorten the retries of
-/// later calls.
+/// Disables retries. The call still follows redirects to the leader. Its failure does not count against the retry
+/// deadline that consecutive calls share.
 fn without_retries(spec: CallSpec<'_>) -> CallSpec<'_> {
     CallSpec { give_up_after: Some(Duration::ZERO), of_group: false, ..spec }
 }

@@ -1,7 +1,7 @@
 //! One connection to Redis: the URL, TLS, authentication, and the round-trip time.
 //!
 //! This file opens the socket itself, because the TLS support of the `redis` crate uses the process's default crypto
-//! provider.
+//! provider, which DBFS never installs.
 //!
 //! Invariant (P9): errors never quote the URL or the text of a reply. Both can contain the password.
 

@@ -3,7 +3,7 @@
 use common::units::CHUNK_BYTES_MAX;
 use proto::CHUNKS_PER_VERSION_MAX;
 
-/// An update switches to a larger chunk size above this number of chunks, which is well below the limit per version.
+/// If an update would need more chunks than this, it uses a larger chunk size. The limit per version is much higher.
 const KEPT_CHUNKS_MAX: u64 = CHUNKS_PER_VERSION_MAX as u64 / 4;
 
 /// The chunk size for a new file of `size` bytes. The chunk size and the number of chunks both grow with the square

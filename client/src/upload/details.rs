@@ -1,4 +1,4 @@
-//! Extends the receipt of an upload with its durability across clusters.
+//! Adds the version's durability across clusters to an upload receipt.
 //!
 //! Invariant (P1): the result reports synchronous replication only if the supernodes have confirmed that enough
 //! clusters store the version. The bucket's policy at the start of the upload is no proof, because the policy may

@@ -29,7 +29,7 @@ use crate::routing::Router;
 /// The timeout for asking a cluster for the details of an already published version.
 const DETAILS_WAIT: Duration = Duration::from_secs(5);
 
-/// The error of an upload that this call never opened.
+/// The error for a failure that occurred before the client opened the upload.
 pub(super) fn not_started_error(path: &RemotePath, error: Error) -> Error {
     Error::UploadFailed { path: path.clone(), upload: None, source: Box::new(error) }
 }
@@ -103,7 +103,7 @@ impl FailedUpload<'_> {
         Err(Error::UploadFailed { path, upload, source: Box::new(source) })
     }
 
-    /// Whether the failure is certain without an abort: the publication was refused, or no call has sealed the upload.
+    /// Whether publication is impossible even without an abort: it was refused, or no call has sealed the upload.
     fn cannot_be_published(&self, cause: &Error) -> bool {
         let is_refused = matches!(cause, Error::Refused { code, .. } if *code != ErrorCode::SessionLost);
         is_refused || (self.sealed.is_none() && self.options.key.is_none())
@@ -214,7 +214,7 @@ pub(crate) async fn abort_saved_upload(router: &Arc<Router>, state: &ResumeState
     }
 }
 
-/// Commits at the supernodes that `upload` will never be published.
+/// Commits an abort at the supernodes, so that `upload` will never be published.
 pub(crate) async fn abort(router: &Router, upload: UploadId) -> Result<(), Error> {
     let wait = router.settings.limits.outcome_wait_max;
     match session::abort(router, upload, wait).await? {

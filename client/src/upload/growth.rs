@@ -13,8 +13,8 @@ use super::source::repeatable::SeekableSource;
 use super::source::stamp::Change;
 use crate::error::Error;
 
-/// The maximum number of rounds of sending appended data. Data appended after the last round is not uploaded, because a
-/// file may grow faster than it is sent.
+/// The maximum number of rounds in which the client sends appended data. Data appended after the last round is not
+/// uploaded, because a file may grow faster than it is sent.
 const ROUNDS_MAX: u32 = 4;
 
 /// Sends the data that was appended since the file was opened.

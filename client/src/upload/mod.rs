@@ -226,7 +226,7 @@ async fn send_and_seal(
         plans::register(session).await?;
     }
     let base = base.filter(|base| (base.cluster, base.chunk_bytes) == (session.cluster_id, session.chunk_bytes));
-    // Chunks that exist in the previous version are planned only if they turn out to differ.
+    // If the previous version has a chunk at the same index, the new chunk is planned only if the two differ.
     let of_base = (0..).take(base.as_ref().map_or(0, |base| base.digests.len()));
     let skipped: BTreeSet<u32> = known.keys().copied().chain(of_base).collect();
     let sending = ChunkSender {

@@ -92,7 +92,8 @@ struct Planner {
     cache: PlanCache,
     inbox: mpsc::Receiver<PlannerMessage>,
     wants: Vec<PlanRequest>,
-    /// False after a full or partial refusal: the planner then requests only the chunks that senders wait for.
+    /// False if the leader did not plan all requested chunks. The planner then requests only the chunks that senders
+    /// wait for.
     may_plan_ahead: bool,
     /// One third of a grant's lifetime, clamped to the minimum and maximum interval. That suffices, because a
     /// cluster keeps an idle upload for at least a whole grant lifetime.

@@ -34,7 +34,7 @@ pub(super) enum PutError {
     SourceStalled,
     /// A node failed.
     Data(DataError),
-    /// The node does not answer, while the other node of the plan does.
+    /// This node does not answer, although the plan's other node does.
     Hung(NodeId),
     /// The receipt does not match the plan.
     Receipt(NodeId, &'static str),
@@ -80,9 +80,9 @@ pub(super) async fn put(
     }
 }
 
-/// Returns once a node of the plan hangs. Probes the nodes whenever no bytes have moved for a while, and doubles that
-/// interval after each probe. A probe's timeout is the time that the attempt has run so far, because restarting the
-/// attempt would cost about that much time.
+/// Returns once a node of the plan hangs. Probes the nodes whenever no bytes have moved for an interval, which doubles
+/// after each probe. A probe's timeout is the time that the attempt has run so far, because restarting the attempt
+/// would cost about that much time.
 async fn watch_for_hung_node(session: &OpenedUpload, plan: &Plan, connected: &OnceLock<Activity>) -> NodeId {
     let Some(delegate) = &plan.delegate else {
         return std::future::pending().await;

@@ -1,4 +1,4 @@
-//! If a chunk of a streamed upload loses a copy before the seal, reads the chunk back from a surviving copy.
+//! Reads a chunk of a streamed upload back from a surviving copy, if another copy is lost before the seal.
 //!
 //! A stream cannot be read twice. However, every acknowledged chunk had two copies, and one surviving copy is enough to
 //! resend the chunk.

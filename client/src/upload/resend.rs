@@ -17,7 +17,7 @@ use super::source::repeatable::SeekableSource;
 use super::{growth, read_back};
 use crate::error::Error;
 
-/// The maximum number of rounds of resending the chunks that a seal requests.
+/// The maximum number of rounds in which the cluster answers a seal by asking for chunks again.
 const ROUNDS_MAX: u32 = 8;
 /// The wait before unreachable copies are tried again.
 const COPIES_AGAIN_AFTER: Duration = Duration::from_secs(1);

@@ -93,8 +93,8 @@ impl ResumedUpload {
         }
     }
 
-    /// Returns the saved receipts if they belong to `session`. The session can differ from the saved one, because
-    /// another installation may treat the key as new and open a new session.
+    /// Returns the saved receipts if they belong to `session`. The session can differ from the saved one: if the upload
+    /// is resumed at another installation, that installation may treat the key as new and open a new session.
     pub(super) fn receipts_for(&self, session: &OpenedUpload) -> BTreeMap<u32, Receipt> {
         let same = self.upload == session.upload
             && self.cluster == session.cluster_id

@@ -71,8 +71,8 @@ pub(super) async fn seal(sending: &ChunkSender, chunks: &StoredChunks, content: 
     }
 }
 
-/// Asks for the outcome of the sealed upload until it is known or the time is up. There is no time limit while
-/// other clusters copy the upload, because the wait ends anyway: if copying fails, the supernodes refuse the upload.
+/// Asks for the outcome of the sealed upload for up to `outcome_wait_max`. The wait is extended as long as other
+/// clusters copy the upload. It cannot last forever: if copying fails, the supernodes refuse the upload.
 async fn wait_for_outcome(session: &OpenedUpload) -> Result<SealOutcome, Error> {
     let clock = &session.router.settings.seams.clock;
     let mut begun = clock.now();

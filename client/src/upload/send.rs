@@ -284,8 +284,8 @@ impl FailureAttribution {
                 Some(_) => (plan.nodes().collect(), false),
                 None => (vec![*node], true),
             },
-            // The address now belongs to another node (a new plan has the correct address), nothing listens there, or
-            // the server does not speak the protocol.
+            // The address is unusable: it now belongs to another node, nothing listens there, or the server does not
+            // speak the protocol. In the first case, a new plan has the correct address.
             DataError::WrongNode { node, .. } | DataError::Connect { node, .. } | DataError::Protocol { node, .. } => {
                 (vec![*node], true)
             }

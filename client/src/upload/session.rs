@@ -195,7 +195,7 @@ impl OpenedUpload {
         UploadOutcome::of(send_open(&self.router, &self.request).await?.status.unwrap_or_default())
     }
 
-    /// Reads the upload's status, without opening it again if the supernodes have lost it.
+    /// Reads the upload's status. Does not reopen the upload if the supernodes have lost its session.
     pub(super) fn status(&self) -> BoxFuture<'_, Result<names::UploadStatus, Error>> {
         let request = names::GetUploadRequest { upload_id: self.upload.get(), wait_millis: 0 };
         let spec = CallSpec::leader("get upload", self.router.supernodes());
@@ -221,7 +221,8 @@ impl OpenedUpload {
     }
 }
 
-/// Commits at the supernodes that `upload` will never be published, or returns its outcome if it has already ended.
+/// Commits an abort at the supernodes, so that `upload` will never be published. If the upload has already ended,
+/// returns its outcome instead.
 pub(super) async fn abort(router: &Router, upload: UploadId, give_up_after: Duration) -> Result<UploadOutcome, Error> {
     let request = names::AbortUploadRequest { upload_id: upload.get() };
     let spec = CallSpec { give_up_after: Some(give_up_after), ..CallSpec::leader("abort upload", router.supernodes()) };

@@ -1,4 +1,4 @@
-//! An upload whose caller supplies one chunk at a time, and so controls its memory.
+//! An upload whose caller supplies one chunk at a time. The caller thus controls how much memory the upload uses.
 //!
 //! A resumable upload saves the receipts of its chunks at the supernodes. Another process can then continue it without
 //! the earlier bytes. An incomplete last chunk is stored too, and is later read back, extended and stored again.
@@ -238,7 +238,7 @@ impl ChunkedUpload {
     }
 }
 
-/// Whether the upload is published. If it is still open, also keeps it from expiring.
+/// Returns whether the upload is published. The check also keeps an open upload from expiring.
 async fn is_published(session: &Arc<OpenedUpload>, outcome: UploadOutcome) -> Result<bool, Error> {
     let reason = match outcome {
         UploadOutcome::Published(_) => return Ok(true),
