@@ -30,7 +30,7 @@ use crate::rights::callers::Caller;
 use crate::rights::calls::login;
 use crate::stalls::median;
 
-/// Threads for the callers of a flood.
+/// The number of threads that send a flood's requests.
 const THREADS: usize = 2;
 /// Rounds per flood. Each round first measures without the flood, because the machine's other load varies.
 const ROUNDS: usize = 5;
@@ -153,8 +153,8 @@ fn percentile(sorted: &[Duration], percent: usize) -> Duration {
     sorted[sorted.len() * percent / 100]
 }
 
-/// A runtime for the callers of a flood. Its threads have the lowest priority, so that they take little CPU time from
-/// the servers.
+/// A runtime for the tasks that send a flood's requests. Its threads have the lowest priority, so that they take little
+/// CPU time from the servers.
 fn low_priority_runtime() -> Runtime {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     // On Linux the priority is that of the calling thread.

@@ -1,4 +1,4 @@
-//! The command-line options of a measurement, which follow the names of the measurements.
+//! The command-line options of a measurement. They come after the list of measurement names.
 
 use std::path::PathBuf;
 

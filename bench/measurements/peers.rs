@@ -17,7 +17,7 @@ use crate::workload::{Files, Timing, UniformFiles, median, time};
 
 pub(crate) const NAME: &str = "peers";
 
-/// The rows of each workload. rclone never calls fsync, so both download rows of a peer show the same timing.
+/// The table rows of each workload. rclone never calls fsync, so both download rows of a peer show the same timing.
 const OPERATIONS: [&str; 3] = ["up", "down", "down, `--no-fsync`"];
 
 /// Each list is separated by commas.

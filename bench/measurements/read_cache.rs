@@ -1,4 +1,4 @@
-//! Measures reads through the read cache against reads from replicas.
+//! Compares reads through the read cache with reads from replicas.
 
 use dbfs_tests::{Installation, S3Server, Shape, until};
 

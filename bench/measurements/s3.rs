@@ -1,4 +1,4 @@
-//! Compares the S3 API with MinIO and SeaweedFS, through rclone with the same options.
+//! Compares the S3 API with MinIO and SeaweedFS. The client is rclone, with the same options for every system.
 //!
 //! `rclone` must be in `PATH`. The columns of `minio` and `weed` are skipped if these programs are missing. Every round
 //! starts each system with empty directories, and only one system runs at a time. The driver only waits for rclone, so

@@ -138,7 +138,7 @@ async fn background_work_cost(work: &str) {
     for runs in [false, true].repeat(ROUNDS) {
         order(work, if runs { "start" } else { "pause" });
         // Start the client load before the background work ramps up. If the work was just paused, wait for its running
-        // copies to finish.
+        // copy operations to finish.
         reads().await;
         while !runs && repair().await.copying > 0 {
             clock.sleep(Duration::from_millis(100)).await;

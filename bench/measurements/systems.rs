@@ -82,7 +82,7 @@ pub(crate) fn print_version(program: impl AsRef<Path>, argument: &str) -> bool {
     output.is_ok()
 }
 
-/// Returns an installation of the binary `program`, and a caller that runs the same binary.
+/// Returns an installation of the binary `program`, and a `Caller` that runs client commands with the same binary.
 pub(crate) fn start_installation(program: &Path, shape: Shape, gateways: u32) -> (Installation, Caller) {
     let mut installation = Installation::nothing_yet(&[]);
     let caller = installation.caller().with_program(program);

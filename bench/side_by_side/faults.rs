@@ -39,7 +39,7 @@ enum Work {
     Read,
 }
 
-/// One load, before and during one fault.
+/// The results of one load, before and during one fault.
 #[derive(Debug, Serialize)]
 pub(crate) struct Row {
     fault: Fault,

@@ -1,5 +1,6 @@
 //! `cargo bench --bench side_by_side`: starts an installation of real processes, runs all workloads on it and on other
-//! file systems, measures the machine meanwhile, and prints a table. `docs/performance.md` says how to read it.
+//! file systems, measures the machine's limits in each round, and prints a table. `docs/performance.md` says how to
+//! read it.
 //!
 //! This program stops every process that it starts, even after a failure or Ctrl-C. The measurements are in the
 //! library, `bench/src/`.

@@ -38,9 +38,9 @@ pub struct Watch<'a> {
 }
 
 impl Watch<'_> {
-    /// Calls `operation` with 0, 1, 2 and so on. On the first error or `shutdown`, this function signals running
-    /// operations to stop and waits for them. It does not drop them, because a dropped upload could still publish its
-    /// file later. An error returned after `shutdown` may only mean that an operation was told to stop.
+    /// Calls `operation` with 0, 1, 2 and so on. When an operation fails or `shutdown` fires, this function signals
+    /// running operations to stop and waits for them. It does not drop them, because a dropped upload could still
+    /// publish its file later. An error returned after `shutdown` may only mean that an operation was told to stop.
     pub async fn run<F, Fut, E>(&self, shutdown: &Shutdown, load: Load, operation: F) -> Result<Sample, E>
     where
         F: Fn(u64, Shutdown) -> Fut,

@@ -28,8 +28,8 @@ pub struct Machine {
 }
 
 impl Machine {
-    /// Transfers `bytes` through the disk of `directory` and through the network, in each mode. Measures fsyncs and
-    /// round trips for `lasting` at each concurrency in `at_once`.
+    /// Transfers `bytes` through the disk of `directory` and through the network, in each mode. At each concurrency in
+    /// `at_once`, measures fsyncs and round trips for the duration `lasting`.
     pub async fn measure(
         seams: &Seams,
         directory: &Path,
@@ -55,7 +55,7 @@ impl Machine {
     }
 
     /// Returns the highest possible rate of `task`, in the task's unit. The limit assumes a system that stores two
-    /// copies on this disk, uses TLS, and fsyncs each change. Group commit can exceed the limit. Returns `None` for
+    /// replicas on this disk, uses TLS, and fsyncs each change. Group commit can exceed the limit. Returns `None` for
     /// lists and searches, because no measured resource limits them.
     pub(crate) fn limit(&self, task: Task) -> Option<f64> {
         let up = (self.direct_write / 2.0).min(self.tls_two_hops);

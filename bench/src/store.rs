@@ -1,4 +1,4 @@
-//! A file system under measurement: an installation of DBFS, driven by the client library, or a directory.
+//! A file system under measurement: either a directory, or a DBFS installation accessed through the client library.
 
 use std::fs::File;
 use std::io::{self, Read, Write};
@@ -41,7 +41,7 @@ enum Access {
     Directory(PathBuf),
 }
 
-/// The numbered files that the actions of one workload share, `per_directory` in each directory.
+/// The numbered files that the actions of one workload share. Each directory holds `per_directory` files.
 #[derive(Clone, Debug)]
 pub(crate) struct Files {
     pub(crate) place: String,

@@ -39,7 +39,7 @@ pub fn congestion_control(wanted: Option<&str>) -> String {
 pub enum Chain {
     /// From a client to a sink.
     OneHop,
-    /// From a client through one process to a sink, as an upload goes from node to node.
+    /// From a client through one relay to a sink, as an upload goes from node to node.
     TwoHops,
 }
 

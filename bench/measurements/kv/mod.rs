@@ -26,7 +26,7 @@ pub(crate) const NAME: &str = "kv";
 /// The numbers of shards and replicas for which [`Part::Unmerged`] and [`Part::Resp`] are also measured.
 const MAIN_SHAPE: (u32, u32) = (3, 3);
 const IDLE_REPLICAS: u32 = 16;
-/// The pause after a change. It lets leaders move to their preferred nodes and start-up work finish.
+/// The pause before each failover. Meanwhile, leaders move to their preferred nodes, and start-up work finishes.
 const SETTLE: Duration = Duration::from_secs(4);
 /// A group slows its heartbeats after 10 s without writes.
 const BECOME_IDLE: Duration = Duration::from_secs(15);

@@ -12,8 +12,8 @@
 //! # Format
 //!
 //! A chunk's *cache key* is the first 16 bytes of a BLAKE3 hash of the version id, the file's digest and the chunk
-//! index. The hash uses key derivation mode with the context `dbfs cache key 1`. The key takes the place of the attempt
-//! id in gets and in block checksums. For a chunk from the cluster's own tier, the key is the attempt id.
+//! index. The hash uses key derivation mode with the context `dbfs cache key 1`. The cache key takes the place of the
+//! attempt id in gets and in block checksums. For a chunk from the cluster's own tier, the cache key is the attempt id.
 //!
 //! Each chunk has one file, `KEY-RANDOM.cached`. A file with an invalid header or length is deleted at startup. A file
 //! with a damaged block is deleted when it is read. Sizes are in bytes, and integers are big endian.

@@ -5,7 +5,7 @@
 //!   again. Files are therefore never synced: checksums detect the effects of a power cut (P3).
 //! - A key is an attempt id, or is derived from a version's id and digest, so an entry can never be stale.
 //! - The cache stays within its budget, and shrinks when its file system gets full (P10, P11).
-//! - Each chunk is filled once, however many readers miss it. The readers read the file while the fill writes it.
+//! - Each chunk is filled once, even if many readers miss it. The readers read the file while the fill writes it.
 //!
 //! Each cached chunk is a separate file. The chunk store would be a slow cache: it serves only synced records, and
 //! would sync a tombstone for each eviction.
@@ -140,7 +140,7 @@ impl ReadCache {
         delete(std::slice::from_ref(entry));
     }
 
-    /// Loads the directory at the first call. Evicts entries that are unused or exceed the limit. Blocks.
+    /// Loads the directory at the first call. Evicts unused entries, and shrinks the cache to its limit. Blocks.
     pub(crate) fn maintain(&self) -> io::Result<()> {
         if !self.is_loaded.load(Ordering::Acquire) {
             self.load()?;
@@ -182,7 +182,7 @@ impl ReadCache {
     }
 }
 
-/// Deletes the files of removed entries. Readers that have opened one can finish.
+/// Deletes the files of removed entries. Readers that have already opened such a file can finish.
 fn delete(entries: &[Arc<Entry>]) {
     for entry in entries {
         if let Err(error) = fs::remove_file(&entry.path)

@@ -30,7 +30,7 @@ impl CacheWriter {
         Self { cache, entry, file: None, hasher, written: 0 }
     }
 
-    /// Appends whole blocks, or the rest of the chunk, and wakes the readers. Blocks.
+    /// Appends whole blocks, or the rest of the chunk, and wakes the readers. Does blocking I/O.
     pub(crate) fn append(&mut self, data: &[u8]) -> io::Result<()> {
         let Self { cache, entry, file, hasher, written } = self;
         let file = match file {

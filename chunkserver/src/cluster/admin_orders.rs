@@ -57,13 +57,13 @@ async fn set_repair(cluster: &Cluster, leadership: &Leadership, order: wire::Rep
     };
     cluster.commit(leadership.epoch, C::SetRepair(command)).await?;
     if order.cancel_copies {
-        // Taking this lock ensures that every later request to pick copies sees the pause.
+        // Taking this lock ensures that every later `LeaseCopies` request sees the pause.
         let _picking = leadership.repairs.picking.lock().await;
         let only_moves = order.paused != Some(true);
         let leased = leadership.repairs.queue.lock().leased(only_moves);
         for (node, copies) in leased {
             // End the copy operations as if their leases had expired. The node must then drop the unfinished replicas.
-            // The resulting tombstones make it reject writes that arrive late.
+            // The resulting tombstones make the node reject writes that arrive late.
             end_copies(cluster, leadership, node, &[], &copies).await?;
         }
     }
@@ -178,8 +178,8 @@ async fn execute_disk_order(
     Ok(())
 }
 
-/// Checks that the data on the node, or on one of its disks, fits elsewhere with two copies of each chunk. If a chunk's
-/// replication factor exceeds the number of remaining nodes, each of those nodes gets one copy.
+/// Checks that the data on the node, or on one of its disks, fits elsewhere with two replicas of each chunk. If a
+/// chunk's replication factor exceeds the number of remaining nodes, each of those nodes gets one replica.
 fn check_drain(
     leadership: &Leadership,
     topology: &ClusterTopology,

@@ -31,7 +31,8 @@ impl Cluster {
         })
     }
 
-    /// Commits a new timeline of the names group, and closes the gap that a rebuild leaves in the sequence of releases.
+    /// Commits a new timeline of the names group. Also closes any gap in the sequence of releases after this cluster or
+    /// the names group was rebuilt.
     pub(super) async fn follow_names_timeline(&self, epoch: Epoch, reply: &HeartbeatReply) -> Result<(), RpcError> {
         let HeartbeatReply { names_timeline, reclaim_paused, releases_forgotten, .. } = *reply;
         if names_timeline.max(self.group.timeline().get()) == 0 || self.group.level() < schema::FOURTH {

@@ -44,8 +44,8 @@ async fn answer(cluster: Arc<Cluster>, is_supernode: bool, request: ClusterReque
     if !is_snapshot && !leadership.is_all_compared(&*cluster.topology.view().await?) {
         return Err(busy("the cluster is still comparing its disks with its metadata"));
     }
-    // A tier may hold the only copies of chunks that were moved after the backup. Those chunks are found by the first
-    // audit, which compares the tier with the metadata.
+    // Chunks that were moved to a tier after the backup may exist only there. Wait for the first audit, which finds
+    // those chunks by comparing the tier with the metadata.
     let unaudited = overview.tiering.tiers.iter().find(|tier| !leadership.tiers.lock().audited.contains(&tier.id));
     if let Some(tier) = unaudited.filter(|_| !is_snapshot && overview.recovery_unconfirmed) {
         return Err(busy(&format!("the cluster is still comparing tier {} with its metadata", tier.definition.0.name)));

@@ -1,7 +1,7 @@
 //! `GetManifest`: a version's chunks and where to read each of them. Any member that has applied the version answers.
 //!
 //! Invariant (P3, P9): returns only pages of the version that the ticket names. Grants are made with the current key
-//! and expire by cluster time. At worst, a lagging member lists copies that no longer exist, and the reader detects
+//! and expire by cluster time. At worst, a lagging member lists replicas that no longer exist, and the reader detects
 //! that.
 
 use std::sync::Arc;
@@ -102,7 +102,7 @@ async fn load_page(cluster: &Cluster, version: VersionId, number: u32) -> Result
     };
     let readable = found.filter(|(row, _)| match row.state {
         // A read ticket proves that the names group has published the version, even if this cluster has not recorded
-        // it yet.
+        // the publication yet.
         Version::Sealed | Version::Published | Version::Trashed => true,
         Version::Refused | Version::Released | Version::Gone => false,
     });

@@ -2,7 +2,8 @@
 //!
 //! Invariants: the client sends only chunk indices, and the attempt ids come from the manifest of a version that the
 //! uploader may read (P9). A kept chunk has as many live copies as a new chunk needs (P1). The base may be released
-//! after this lookup, so the state machine checks again that no chunk is doomed (P6).
+//! after this lookup, so the state machine checks again that no chunk is doomed, that is, irreversibly due for deletion
+//! (P6).
 //!
 //! The client compares its digests with the base's manifest. The client's `Seal` request lists the indices to keep,
 //! with a read ticket for the base. If a chunk cannot be kept, the leader asks the client to send it, so no lock
@@ -31,7 +32,7 @@ use crate::cluster::store::manifest::{self, PlacedChunk};
 use crate::cluster::store::topology::ClusterTopology;
 use crate::cluster::store::{schema, version};
 
-/// Returns those of the `wanted` chunks that the upload can keep, by index.
+/// Returns the chunks in `wanted` that the upload can keep, keyed by chunk index.
 pub(super) async fn find(
     cluster: &Cluster,
     (upload, uploader): (&UploadTicket, UserId),

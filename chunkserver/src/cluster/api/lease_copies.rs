@@ -1,9 +1,9 @@
-//! `LeaseCopies`: a node with spare capacity asks for chunks to copy and reports finished copies (work stealing).
-//! Under-replicated chunks come first. Rebalancing moves are handed out only while no repair is waiting.
+//! `LeaseCopies`: a node with spare capacity asks for chunks to copy (work stealing), and reports its finished copy
+//! operations. Under-replicated chunks come first. Rebalancing moves are handed out only while no repair is waiting.
 //!
-//! Invariants: a copy and its generation are committed before the node learns of the copy (P7). A node gets a chunk
-//! only if the node is one of the best targets for that chunk. Otherwise the nodes that ask most often could
-//! concentrate a chunk's copies in one zone (P1). The grants for the sources are valid for this node only.
+//! Invariants: a new replica and its generation are committed before the node is told to create it (P7). A node gets a
+//! chunk only if the node is one of the best targets for that chunk. Otherwise the nodes that ask most often could
+//! concentrate a chunk's replicas in one zone (P1). The grants for the sources are valid for this node only.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,7 +30,7 @@ use crate::cluster::store::version;
 use crate::data_plane::copy;
 use crate::id_list;
 
-/// Limit on copies in one reply.
+/// Limit on copy operations in one reply.
 const COPIES_MAX: usize = 256;
 /// Limit on queued chunks examined per request.
 const EXAMINED_MAX: usize = 2048;
@@ -137,7 +137,7 @@ async fn pick_repairs(
     Ok(picks)
 }
 
-/// Picks rebalancing moves and extra copies of hot chunks that are planned for the disks of `node`.
+/// Picks rebalancing moves and extra replicas of hot chunks that are planned for the disks of `node`.
 async fn pick_moves(
     cluster: &Cluster,
     leadership: &Leadership,
@@ -201,7 +201,7 @@ fn writable_disks(leadership: &Leadership, topology: &ClusterTopology, node: Nod
         .collect()
 }
 
-/// Commits the planned copies and returns the sources and grants that the node needs to make them.
+/// Commits the planned replicas, and returns the sources and grants that the node needs to create them.
 async fn plan(
     cluster: &Cluster,
     leadership: &Leadership,
@@ -266,7 +266,7 @@ fn planned_copy(
     let sources = sources
         .into_iter()
         .map(|source| wire::CopySource { node_id: source.node.get(), grant: grant(source.node).seal(key).into() });
-    // As a last resort, the node reads the tier through its own data plane.
+    // If the chunk is in a tier, the last source is the node itself, whose data plane reads the tier.
     let from_tier = chunk
         .record
         .map(|_| wire::CopySource { node_id: node.get(), grant: CacheRead::tier_grant(grant(node).seal(key)).into() });

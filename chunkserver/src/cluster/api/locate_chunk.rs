@@ -2,8 +2,8 @@
 //!
 //! Invariant (P9): a caller can locate only chunks that were written for the upload that its ticket names. The receipt
 //! is the proof, because the nodes authenticate it. An unauthenticated receipt, or a receipt of another upload, gives
-//! no access. The cluster's own number for the upload (`ClusterUploadSeq`) need not match. That number can change with
-//! the leader, and chunks written before the change must stay readable.
+//! no access. The receipt need not have the cluster's current number for the upload (`ClusterUploadSeq`). That number
+//! can change with the leader, and chunks written before the change must stay readable.
 
 use std::sync::Arc;
 
@@ -41,8 +41,8 @@ pub(super) async fn locate_chunk(
     };
     let mut verified_copies = authenticated_by(&cluster.context.keys())?;
     if verified_copies.len() < receipt.copies.len() {
-        // The context has only the newest keys. Like `Seal`, this call may need older keys to verify the receipts of a
-        // long upload.
+        // `cluster.context` has only the newest keys. Like `Seal`, this call may need older keys to verify the receipts
+        // of a long upload.
         let rows = cluster.read_local(key::all).await?;
         verified_copies.extend(authenticated_by(&key::to_data_plane_keys(&rows))?);
     }

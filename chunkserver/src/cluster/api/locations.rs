@@ -116,7 +116,7 @@ fn read_rank(location: &wire::ReplicaLocation) -> u8 {
     }
 }
 
-/// Returns where a copy is, or `None` if it cannot be read there.
+/// Returns a replica's location, or `None` if the replica cannot be read there.
 fn location(topology: &ClusterTopology, disk: i64, state: Replica) -> Option<wire::ReplicaLocation> {
     let disk = topology.disks.get(&disk).filter(|disk| disk.present)?;
     let node = topology.nodes.get(&disk.node).filter(|node| node.state.may_be_read())?;
@@ -129,7 +129,7 @@ fn location(topology: &ClusterTopology, disk: i64, state: Replica) -> Option<wir
     Some(wire::ReplicaLocation { disk_id: disk.id.bytes().to_vec().into(), ..node_location(node, state) })
 }
 
-/// A location without a disk and a grant.
+/// A location that has neither a disk nor a grant.
 pub(crate) fn node_location(node: &NodeRow, state: wire::ReplicaState) -> wire::ReplicaLocation {
     wire::ReplicaLocation {
         node_id: node.node.get(),

@@ -176,7 +176,7 @@ struct Planner<'a> {
     upload: UploadId,
     /// The quota available to the upload; `None` means no limit.
     size_max: Option<u64>,
-    /// The owner of that quota. All writers to a bucket share its owner's allowance.
+    /// The user whose quota is charged. All writers to a bucket share the allowance of the bucket's owner.
     charged_to: UserId,
     /// The upload's replication factor.
     copies: u32,

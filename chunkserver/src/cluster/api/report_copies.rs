@@ -1,9 +1,9 @@
-//! `ReportCopies`: readers report copies that they could not read. The leader orders the owning nodes to verify those
-//! copies.
+//! `ReportCopies`: readers report replicas that they could not read. The leader orders the owning nodes to verify those
+//! replicas.
 //!
-//! Invariant (P9): a report changes nothing in the log. A copy counts as damaged only if its node detects the damage.
-//! The node then reports the damage in its heartbeat, as it does after any other read. A caller can report a copy only
-//! with a grant to read that copy.
+//! Invariant (P9): a report changes nothing in the log. A replica counts as damaged only if its node detects the
+//! damage. The node then reports the damage in its heartbeat, as it does after any other read. A caller can report a
+//! replica only with a grant to read that replica.
 
 use std::sync::Arc;
 
@@ -60,7 +60,7 @@ fn verify_grant(cluster: &Cluster, keys: &DataPlaneKeys, sealed: &[u8]) -> Resul
     }
 }
 
-/// Returns the copies that `node` must verify: those that readers reported and that the log records as stored on
+/// Returns the replicas that `node` must verify: those that readers reported and that the log records as stored on
 /// `node`.
 pub(super) async fn replicas_to_verify(
     cluster: &Cluster,
@@ -79,7 +79,7 @@ pub(super) async fn replicas_to_verify(
     let here = |disk: i64| topology.disks.get(&disk).is_some_and(|disk| disk.node == node);
     let counting = rows.await?.into_iter().flatten().filter(|row| row.state == Replica::Stored && here(row.disk));
     let replicas: Vec<ReplicaId> = counting.map(|row| row.id()).collect();
-    // Forget reports of copies that the log does not record as stored on `node`: the reader may have used an outdated
+    // Forget reports of replicas that the log does not record as stored on `node`: the reader may have used an outdated
     // manifest.
     let is_settled = |attempt: &_| replicas.iter().all(|replica| replica.attempt() != *attempt);
     let mut reported = leadership.reported.lock();

@@ -109,8 +109,9 @@ impl InventoryPage {
         let bounds = (self.after, self.through);
         let rows = replica::between(tables, disk, bounds, Replica::ALL, RECORDED_MAX)?;
         let is_cut = rows.len() == RECORDED_MAX as usize;
-        // The limit cannot hide all missing replicas. The node lists fewer than `RECORDED_MAX` replicas, so a result
-        // that reaches the limit contains at least one replica that the node did not list.
+        // If replicas are missing, this query finds at least one despite its limit. The node lists fewer than
+        // `RECORDED_MAX` replicas, so a result that reaches the limit contains at least one replica that the node did
+        // not list.
         let stored = replica::between(tables, disk, bounds, &[Replica::Stored], RECORDED_MAX)?;
         let missing = stored.iter().map(ReplicaRow::id).filter(|id| !self.listed.contains(id));
         Ok(Some(RecordedReplicas {
@@ -287,8 +288,8 @@ fn evaluate(
 }
 
 /// Returns the upload that `item` was written for. If a leader dies before it has committed an upload's number, the
-/// upload may continue under a new number. The lookup therefore falls back to the upload id: until the upload ends,
-/// this chunk may be the only copy of streamed data.
+/// upload may continue under a new number. The lookup therefore falls back to the upload id. The chunk must be kept
+/// until the upload ends, because it may be the only copy of streamed data.
 fn find_upload(connection: &Connection, item: &Item) -> rusqlite::Result<Option<UploadRow>> {
     match upload::find_by_number(connection, item.number)? {
         Some(row) => Ok(Some(row)),

@@ -35,8 +35,8 @@ pub(crate) async fn build(cluster: &Cluster, leadership: &Leadership) -> Result<
     let counted = cluster.overview.current().await?;
     let group = cluster.group.status();
     let refuses_because = write_refusal_reason(cluster, leadership, &topology);
-    // Read the reports after calling `write_refusal_reason`. With older reports than that function used, the status
-    // could say that the cluster accepts files and yet show no disk space.
+    // Read the reports after calling `write_refusal_reason`. Otherwise they could be older than the reports that it
+    // used, and the status could say that the cluster accepts files and yet show no disk space.
     let said = leadership.node_reports();
     // Read the findings of the repair scan (survey) before the repair queue. In the opposite order, a chunk could count
     // as examined but be missing from the backlog.

@@ -11,7 +11,7 @@ use proto::ticket::{self, Body, Principal, Purpose};
 
 use crate::cluster::Cluster;
 
-/// Whether files may be split into chunks of this length. The shortest is one leaf of BLAKE3's tree.
+/// Whether files may be split into chunks of this length. The minimum is 1 KiB, one leaf of BLAKE3's hash tree.
 pub(crate) fn is_chunk_size(bytes: u64) -> bool {
     bytes.is_power_of_two() && (1024..=CHUNK_BYTES_MAX).contains(&bytes)
 }

@@ -1,5 +1,5 @@
 //! Continuously checks, at a low rate, that the cluster's tables are consistent: manifests against chunks, and each
-//! chunk's copy count against its replicas.
+//! chunk's replica count against its replica rows.
 //!
 //! An inconsistency means a bug, or corruption that no checksum detected (P5). Inconsistencies are not repaired. They
 //! are counted, logged as errors and shown by `dbfs status`.

@@ -1,4 +1,4 @@
-//! Looks for supernodes of another names group at the known addresses.
+//! Probes the known addresses for foreign supernodes: those of another names group.
 //!
 //! Other calls keep using one working supernode, so they may never reach a foreign one. The probe also tells a foreign
 //! supernode that the cluster belongs to another group. That supernode then rejects clients.

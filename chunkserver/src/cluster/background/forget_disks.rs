@@ -1,7 +1,7 @@
 //! Deletes the rows of replicas on lost disks, if their chunks have enough other replicas.
 //!
-//! A disk counts as lost after it has been absent for `timings.forget_disk_after`. If it returns earlier, its copies
-//! count again. A row is kept as long as its chunk still needs that copy.
+//! A disk counts as lost after it has been absent for `timings.forget_disk_after`. If it returns earlier, its replicas
+//! count again. A row is kept as long as its chunk still needs that replica.
 
 use std::sync::Arc;
 use std::time::Duration;

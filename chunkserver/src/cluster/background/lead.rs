@@ -18,7 +18,7 @@ use crate::cluster::core::write_quota::QuotaLimits;
 use crate::cluster::leadership::Leadership;
 use crate::cluster::store;
 
-/// Longest wait before retrying after leader startup fails.
+/// Longest wait before a failed leader startup is retried.
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(1);
 /// Time that reclamation needs in addition to its configured delays, in heartbeat periods. Three messages each wait for
 /// a heartbeat: the release, the drop order and the node's report of the drop. Each configured delay is also rounded up

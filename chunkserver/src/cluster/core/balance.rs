@@ -1,9 +1,9 @@
-//! Plans moves of copies from full disks to empty ones, based on the used share of each disk's capacity.
+//! Plans how to move replicas from full disks to empty ones, based on the used share of each disk's capacity.
 //!
-//! Invariants (P1, P6): a move preserves a chunk's number of copies, nodes, hosts and zones. A move never increases the
-//! number of node pairs that hold the chunk but share no copy set. Each move reduces the difference between two disks
-//! and never reverses which of them is fuller, so rebalancing terminates. Under-replicated and over-replicated chunks
-//! are left to repair.
+//! Invariants (P1, P6): a move preserves a chunk's number of replicas, nodes, hosts and zones. A move never increases
+//! the number of node pairs that hold the chunk but share no copy set. Each move reduces the difference between two
+//! disks and never reverses which of them is fuller, so rebalancing terminates. Under-replicated and over-replicated
+//! chunks are left to repair.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +22,7 @@ pub(crate) struct DiskUse {
     /// The disk's number in the log.
     pub(crate) disk: i64,
     pub(crate) node: NodeId,
-    /// Bytes of the copies that will stay on the disk.
+    /// Bytes of the replicas that will stay on the disk.
     pub(crate) bytes: u64,
     /// Total usable capacity in bytes.
     pub(crate) room: u64,
@@ -47,7 +47,7 @@ pub(crate) struct ChunkCopies<'a> {
     pub(crate) copies: &'a [Copy],
     /// The replication factor.
     pub(crate) wanted: u32,
-    /// Bytes per copy.
+    /// Bytes per replica.
     pub(crate) length: u64,
 }
 
@@ -72,8 +72,8 @@ impl Balance<'_> {
         sources.into_iter().map(|one| one.disk).collect()
     }
 
-    /// Chooses a copy of the chunk to move and the emptiest eligible target disk, and updates the usage of both disks.
-    /// Returns the source and the target.
+    /// Chooses a replica of the chunk to move and the emptiest eligible target disk, and updates the usage of both
+    /// disks. Returns the source and the target.
     pub(crate) fn place(&mut self, chunk: ChunkCopies<'_>) -> Option<(i64, i64)> {
         let nodes = holders(chunk.copies);
         let is_settled = chunk.copies.iter().all(|copy| {
@@ -97,9 +97,9 @@ impl Balance<'_> {
         Some((given.disk, taken.disk))
     }
 
-    /// Checks that moving a copy to `target` keeps the chunk equally safe and improves the balance of the disks.
-    /// `nodes` are the nodes that hold the chunk now. [`surplus`] decides which old copy is dropped.
-    /// Returns the usage that the dropped copy's disk and `target` will have after the move.
+    /// Checks that moving a replica to `target` keeps the chunk equally safe and improves the balance of the disks.
+    /// `nodes` are the nodes that hold the chunk now. [`surplus`] decides which old replica is dropped. Returns the
+    /// usage that the dropped replica's disk and `target` will have after the move.
     fn plan_move_to(
         &self,
         target: &DiskUse,

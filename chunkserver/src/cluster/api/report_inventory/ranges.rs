@@ -20,7 +20,7 @@ use crate::replica_sum::ReplicaSum;
 struct ListedRanges {
     node: NodeId,
     disk: DiskId,
-    /// The first attempt of the range that precedes `ranges`.
+    /// The first attempt id of the range that precedes `ranges`.
     after: Option<AttemptId>,
     ranges: Vec<(AttemptId, ReplicaSum)>,
 }
