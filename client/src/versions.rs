@@ -57,7 +57,8 @@ pub struct FileVersion {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[non_exhaustive]
 pub struct Retention {
-    /// In compliance mode nobody can shorten the period. Otherwise a caller with the right `manage` can, through S3.
+    /// In compliance mode nobody can shorten the period. Otherwise a caller with the right `manage` can shorten it
+    /// through S3.
     pub compliance: bool,
     /// The end of the period.
     #[serde(rename = "until_millis")]
@@ -118,7 +119,7 @@ impl HistorySettings {
     /// The settings after `change`.
     ///
     /// # Errors
-    /// `Conflict` if a bucket with object lock would not have versioning.
+    /// `Conflict` if the change would leave the bucket with object lock but without versioning.
     pub fn with_change(self, change: HistoryChange) -> Result<Self, Error> {
         let object_lock = self.object_lock || change.enable_object_lock;
         let versioning = match change.versioning {
@@ -205,8 +206,8 @@ impl Client {
         Ok((reply.objects.into_iter().map(FileVersion::try_from).collect::<Result<_, _>>()?, next))
     }
 
-    /// Makes a copy of `version` the current version of the file at `path`, without moving its content. This also
-    /// undeletes a file. The history keeps all its entries.
+    /// Restores `version` of the file at `path`: a copy of it becomes the current version. No content is moved. This
+    /// also undeletes a file. The history keeps all its entries.
     ///
     /// # Errors
     /// `NotFound` if the file has no such version, `Denied`, `Full` if the copy exceeds a quota.
@@ -214,8 +215,8 @@ impl Client {
         self.copy(path, path, CopyOptions { version: Some(version), ..CopyOptions::default() }).await
     }
 
-    /// Moves a version of the file at `path` to the trash, or removes a delete marker. If it was the latest, the next
-    /// older one takes its place.
+    /// Moves a version of the file at `path` to the trash, or removes a delete marker. If that entry was the latest,
+    /// the next older entry takes its place.
     ///
     /// # Errors
     /// `NotFound` if the file has no such version, `Denied`, `Conflict` (`E_LOCKED`) if object lock protects it.

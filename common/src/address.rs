@@ -127,7 +127,7 @@ fn is_unspecified(host: &str) -> bool {
     }
 }
 
-/// The address that a process bound to `bound` announces to others: `advertise` if it is set, otherwise `bound`. If
+/// The address that a process announces to others: `advertise` if it is set, otherwise its listen address `bound`. If
 /// `bound` is the unspecified address, returns the local address from which the process reaches its `seeds`.
 ///
 /// # Errors

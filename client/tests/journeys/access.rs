@@ -1,4 +1,4 @@
-//! Access keys as credentials, and commands with partial rights. The tests in `tests/real` cover the servers'
+//! Tests access keys as credentials, and commands with partial rights. The tests in `tests/real` cover the servers'
 //! permission checks.
 
 use cli::options::{ACCESS_KEY_ID, Environment, SECRET_ACCESS_KEY};

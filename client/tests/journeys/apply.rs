@@ -1,4 +1,4 @@
-//! `dbfs apply` against the fake installation.
+//! Tests `dbfs apply` against the fake installation.
 
 use std::os::unix::fs::PermissionsExt;
 
@@ -63,7 +63,7 @@ unchanged  bucket me
         assert_eq!((root.password.len(), written), (24, format!("{}\n", root.password)));
         assert_eq!(std::fs::metadata(&generated).unwrap().permissions().mode() & 0o777, 0o600);
     }
-    // The second time nothing changes, and passwords are not needed any more.
+    // The second run changes nothing and needs no passwords.
     std::fs::remove_file(&generated).unwrap();
     std::fs::remove_file(user.local("ada.password")).unwrap();
     let before = count_changes(&user);

@@ -1,5 +1,5 @@
-//! Upload results are reliable. Success means that the version is stored as promised, and failure means that the
-//! version never appears.
+//! Tests that the result of an upload is reliable. Success means that the version is stored as promised, and failure
+//! means that the version never appears.
 
 use std::time::Duration;
 

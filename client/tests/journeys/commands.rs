@@ -204,7 +204,7 @@ async fn names_are_listed_searched_moved_and_deleted() {
     assert_eq!(user.dbfs(&["mv", "/me/c.log", "/me/d.log"]).await.succeeds(), "/me/c.log -> /me/d.log\n");
     user.dbfs(&["mkdir", "/me/logs"]).await.succeeds();
     assert_eq!(user.dbfs(&["mv", "/me/d.log", "/me/logs/"]).await.succeeds(), "/me/d.log -> /me/logs/d.log\n");
-    // The renames do not allow replacement, so a file that appears after the command's check is safe.
+    // The renames do not allow replacement, so they cannot overwrite a file that appears after the command's check.
     assert_eq!(user.fake.world.state().renames, [false, false]);
     user.dbfs(&["delete", "--if-match", "7", "/me/a.txt"]).await.fails(6, "E_CONFLICT");
     user.dbfs(&["delete", "/me/logs"]).await.fails(2, "E_USAGE");

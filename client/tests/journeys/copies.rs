@@ -1,4 +1,4 @@
-//! Copies and moves between buckets lose nothing, whatever fails.
+//! Tests that copying or moving files between buckets loses nothing, whatever fails.
 
 use std::time::Duration;
 

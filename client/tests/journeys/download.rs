@@ -288,7 +288,7 @@ async fn nodes_that_do_not_know_the_leaders_key_yet_are_waited_for() {
     let file = path("/me/f");
     let download = client.download(&file, memory.sink(), DownloadOptions::default());
     let heard = async {
-        // Waits for more requests than the client would send if the copies were corrupt.
+        // Waits until the client has retried beyond the point at which it gives up on corrupt copies.
         let asked = || fake.nodes.iter().map(|node| node.gets.load(Ordering::SeqCst)).sum::<usize>();
         while asked() < 12 {
             tokio::task::yield_now().await;
@@ -472,8 +472,8 @@ async fn interrupted_download_resumes_from_its_part_file() {
     assert_eq!(names_in(&fake), ["got"]);
 }
 
-/// A target has only one part file (its incomplete download), so an interrupted download may have left data of an older
-/// version or of another file in the part file.
+/// All downloads to one target use the same part file, which holds the incomplete download. After an interruption, the
+/// part file may therefore contain data of an older version or of another file.
 #[tokio::test]
 async fn stale_data_in_a_part_file_is_not_reused() {
     let (fake, client, mut bytes) = with_file(3, 4 * CHUNK).await;

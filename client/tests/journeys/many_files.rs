@@ -1,5 +1,5 @@
-//! Memory use stays flat (P10) for any number of files. Each file list in these tests is several times larger than the
-//! allowed memory growth.
+//! Tests that memory use stays flat (P10) for any number of files. Each file list in these tests is several times
+//! larger than the allowed memory growth.
 
 use std::io::Write;
 use std::sync::Arc;

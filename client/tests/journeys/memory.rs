@@ -1,5 +1,5 @@
-//! Memory use stays flat (P10) during uploads from a file or a stream, and during a download to a slow reader. Each
-//! transfer is much larger than its memory limit.
+//! Tests that memory use stays flat (P10) during uploads from a file or a stream, and during a download to a slow
+//! reader. Each transfer is much larger than its memory limit.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};

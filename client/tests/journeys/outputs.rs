@@ -1,4 +1,4 @@
-//! Outputs that fail: a reader that exits early, a full disk, closed standard streams.
+//! Tests commands whose output fails: a reader that exits early, a full disk, closed standard streams.
 
 use std::io::{Error, ErrorKind, Write};
 use std::sync::{Arc, Mutex};

@@ -25,7 +25,7 @@ const CHUNK: usize = 4 * BLOCK_BYTES;
 const NEVER: Duration = Duration::from_secs(3600);
 const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Two clusters that store the same file. The supernode of `first` resolves it.
+/// Two clusters that store the same file. The supernode of `first` resolves the file's path.
 struct Clusters {
     first: Fake,
     second: Fake,

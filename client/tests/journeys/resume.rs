@@ -1,5 +1,4 @@
-//! After an upload command is killed, running the command once more is enough to store the current content of the local
-//! file.
+//! Tests that one rerun of a killed upload command stores the current content of the local file.
 
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;

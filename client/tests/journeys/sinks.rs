@@ -1,5 +1,5 @@
-//! Downloads to targets that are not regular files or that have names of maximum length. Also checks which files a
-//! failed download leaves behind.
+//! Tests downloads to targets that are not regular files or that have names of maximum length. Also checks which files
+//! a failed download leaves behind.
 
 use std::os::unix::fs::{FileTypeExt, symlink};
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Uploads from unreliable sources: files with a wrong reported length, files that change during the upload, and
+//! Tests uploads from unreliable sources: files with a wrong reported length, files that change during the upload, and
 //! readers that panic. Also covers commands that receive a termination signal.
 
 use std::io::Write;

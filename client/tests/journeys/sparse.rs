@@ -1,4 +1,4 @@
-//! Downloads store runs of zeros as holes, regardless of the earlier content of the part file.
+//! Tests that downloads store runs of zeros as holes, regardless of the earlier content of the part file.
 
 use std::os::unix::fs::MetadataExt;
 

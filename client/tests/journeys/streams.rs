@@ -1,4 +1,4 @@
-//! Uploads of streams while nodes fail. A stream cannot be read again, so the client reads the surviving copies
+//! Tests uploads of streams while nodes fail. A stream cannot be read again, so the client reads the surviving copies
 //! instead.
 
 use std::sync::atomic::Ordering;

@@ -246,7 +246,7 @@ async fn everything_is_checked_before_anything_is_done() {
     }
 }
 
-/// Checks of many files use listings instead of one request per file.
+/// To check many files, a command uses listings instead of one request per file.
 #[tokio::test]
 async fn bulk_commands_need_few_stat_requests() {
     const FILES: usize = 100;
@@ -266,7 +266,7 @@ async fn bulk_commands_need_few_stat_requests() {
     assert!(ended.result.unwrap_err().message.contains("/me/to/070"));
     assert_eq!(user.fake.world.count("rename"), 0);
     user.dbfs(&["mv", "/me/from/*", "/me/new/"]).await.succeeds();
-    // An entry that matches several sources is listed only once, with the first of them.
+    // An entry that matches several sources is listed only once, with the first source that it matches.
     let sources = ["/me/new/070", "/me/new/*", "/me/new/00?"];
     let planned = user.dbfs(&[&["delete", "-n"], &sources[..]].concat()).await.succeeds();
     let planned: Vec<&str> = planned.lines().collect();
@@ -450,7 +450,7 @@ async fn recursive_transfer_keeps_empty_directories_mtime_and_execute_bit() {
     assert_eq!(std::fs::metadata(user.local("run")).unwrap().mode() & 0o111, 0);
 }
 
-/// The resume state files of uploads are skipped because they change during the upload and contain keys.
+/// The command skips the files that hold resume state, because they change while it runs and contain idempotency keys.
 #[tokio::test]
 async fn a_home_directory_is_uploaded_without_the_state_files_of_uploads() {
     let user = User::with_remote_files(&[]).await;

@@ -1,5 +1,5 @@
-//! Uploads under faults. An acknowledged upload exists exactly once, a failed upload never appears, and the client
-//! reports which of the two happened.
+//! Tests uploads under faults. An acknowledged upload exists exactly once, a failed upload never appears, and the
+//! client reports which of the two happened.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -125,9 +125,9 @@ async fn upload_fails_if_nodes_stay_busy_beyond_the_limit() {
     assert!(chain.contains("as the test asked"), "{chain}");
 }
 
-/// Transfers in progress wait longer for a cluster than a single call does. For example, a user with a quota may get
-/// `E_BUSY` until the cluster has freed the user's deleted files, or while the user is sealing other large files. A
-/// cluster also cannot validate tickets while no supernode answers.
+/// Transfers in progress wait longer for a cluster than a single call does. The cluster may be refusing only
+/// temporarily. For example, a user with a quota may get `E_BUSY` until the cluster has freed the user's deleted files,
+/// or while the user is sealing other large files. A cluster also cannot validate tickets while no supernode answers.
 #[tokio::test]
 async fn a_cluster_that_cannot_answer_now_is_waited_for() {
     let fake = Fake::start(1, 1).await;

@@ -207,8 +207,8 @@ struct FreeLists {
 }
 
 impl BufferPool {
-    /// Creates a pool whose buffers in use total at most `bytes_max`. The limit is raised if necessary to fit one
-    /// [`BufferSize::Bulk`] buffer.
+    /// Creates a pool that limits the total size of the buffers in use to `bytes_max`. The limit is raised if necessary
+    /// to fit one [`BufferSize::Bulk`] buffer.
     pub fn new(bytes_max: ByteCount) -> Self {
         let pages_max = usize::try_from(bytes_max.get()).unwrap_or(usize::MAX) / PAGE_BYTES;
         let pages =
@@ -234,7 +234,8 @@ impl BufferPool {
         Some(self.reuse_or_allocate(size, permit))
     }
 
-    /// Takes an empty buffer with room for `bytes`, or allocates one outside the pool. The caller bounds the memory.
+    /// Takes an empty buffer with room for `bytes`. If the pool cannot supply one now, allocates it outside the pool.
+    /// The caller bounds the memory.
     pub fn take_or_allocate(&self, bytes: usize) -> AlignedBuf {
         BufferSize::fitting(bytes).and_then(|size| self.try_take(size)).unwrap_or_else(|| AlignedBuf::unpooled(bytes))
     }

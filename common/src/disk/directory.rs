@@ -149,7 +149,8 @@ impl Driver for Directory {
         let lock = self.lock.lock().clone();
         self.workers.run(Operation::Sync, move || match lock {
             Some(directory) => directory.sync_all(),
-            // Returns the same error as for a full queue, because the sync never began and the disk is not at fault.
+            // The driver is closed. Returns the same error as for a full queue, because the sync never began and the
+            // disk is not at fault.
             None => Err(io::ErrorKind::WouldBlock.into()),
         })
     }
@@ -306,8 +307,8 @@ fn read_fully(file: &File, room: &mut [u8], offset: u64) -> io::Result<usize> {
     Ok(done)
 }
 
-/// The number of write buffers that had to be copied since the process started, because their memory was not
-/// page-aligned. Bulk transfers should not increase this count.
+/// The number of write buffers that this process has copied because their memory was not page-aligned. Bulk transfers
+/// should not increase this count.
 pub fn copied_parts() -> u64 {
     COPIED_PARTS.load(Ordering::Relaxed)
 }

@@ -3,7 +3,8 @@
 //! The file `NAME` is stored as `NAME.enc`, with the same length and offsets. Files without that suffix are hidden. The
 //! driver keeps the contract of [`super`], so its user needs no knowledge of encryption.
 //!
-//! The ciphertext depends on the file's name without `.new`, so a file may be renamed only from `NAME.new` to `NAME`.
+//! The ciphertext depends on the file's name, but not on a `.new` suffix. A file may therefore be renamed only from
+//! `NAME.new` to `NAME`.
 
 use std::io;
 use std::sync::Arc;

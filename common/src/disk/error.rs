@@ -101,8 +101,8 @@ pub(super) fn is_unsupported(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::EOPNOTSUPP | libc::ENOSYS))
 }
 
-/// Whether a read failed because of a bad sector. False for a lack of memory or permission, and if the whole device is
-/// gone.
+/// Whether a read failed because of a bad sector. False if the cause is a lack of memory, a lack of permission or the
+/// loss of the whole device.
 fn is_media_error(error: &io::Error) -> bool {
     matches!(
         error.raw_os_error(),

@@ -97,7 +97,8 @@ pub(super) struct Health {
 #[derive(Default)]
 struct State {
     current: DiskState,
-    /// The number of failures so far, so that a probe does not clear a failure that happened after the probe began.
+    /// The number of failures so far. This count keeps a probe from clearing a failure that happened after the probe
+    /// began.
     failures: u64,
     /// The error kind of the last out-of-space failure. A successful probe resets it.
     shortage: Option<io::ErrorKind>,

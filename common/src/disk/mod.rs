@@ -119,7 +119,7 @@ pub trait DriverFile: Send + Sync {
     fn sync(&self) -> Pending<io::Result<()>>;
     /// Reserves space for `length` bytes at `offset`, without changing the length of the file.
     fn allocate(&self, offset: u64, length: u64) -> Pending<io::Result<()>>;
-    /// Returns the blocks of a range to the file system; the range reads as zeros.
+    /// Frees the file system blocks of a range; the range reads as zeros.
     fn punch(&self, offset: u64, length: u64) -> Pending<io::Result<()>>;
     /// Truncates the file to `length` and frees any space preallocated past that point.
     fn truncate(&self, length: u64) -> Pending<io::Result<()>>;
@@ -524,7 +524,7 @@ pub fn write_durably(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
 }
 
 /// Like [`write_durably`], but calls `sync` and `rename` instead of [`sync_file`] and [`rename_durably`]. Use this for
-/// file systems that cannot make everything durable.
+/// file systems that may not support syncing a file or a directory.
 pub fn write_with(
     path: &Path,
     content: &[u8],

@@ -64,8 +64,8 @@ pub fn create_inheriting(directory: &Path, create: impl FnOnce() -> io::Result<(
     Ok(())
 }
 
-/// If this process runs as root, makes the owner of `directory` the owner of `file`. The caller must have just created
-/// `file` exclusively in that directory.
+/// If this process runs as root, gives `file` the same owner as `directory`. The caller must have just created `file`
+/// exclusively in that directory.
 ///
 /// # Errors
 /// The operating system's error.

@@ -1,7 +1,7 @@
 //! Reads the bytes of one chunk frame by frame, as often as the chunk must be sent.
 //!
-//! Invariant: the digest of a chunk is computed from exactly the frames that are sent. Blocking threads read files
-//! and compute hashes, at most [`FRAMES_AHEAD_MAX`] frames ahead of the connection (P10).
+//! Invariant: the digest of a chunk is computed from exactly the frames that are sent. Files are read and hashed on
+//! blocking threads, at most [`FRAMES_AHEAD_MAX`] frames ahead of the connection (P10).
 
 use std::sync::Arc;
 
@@ -179,7 +179,7 @@ impl ChunkReader {
     }
 }
 
-/// The error for a stream reader that ended within a chunk without an error of its own.
+/// The error for a stream reader that stopped in the middle of a chunk and reported no error.
 fn reader_gone() -> Error {
     Error::Panicked("the task that reads the input ended within a chunk".to_owned())
 }

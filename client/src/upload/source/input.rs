@@ -16,8 +16,8 @@ use crate::error::Error;
 use crate::task::run_blocking;
 use crate::upload::session::{OpenedUpload, UploadHints};
 
-/// The largest upload that is restarted if the supernodes lose its session. The session of a larger upload cannot be
-/// lost this way, because the supernodes commit that session when the upload is opened.
+/// The largest upload that is restarted if the supernodes lose its session. The supernodes cannot lose the session of a
+/// larger upload, because they commit that session when the upload is opened.
 const REPEATED_BYTES_MAX: u64 = 1 << 20;
 
 /// The content of an upload.

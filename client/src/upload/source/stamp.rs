@@ -37,7 +37,7 @@ pub(crate) struct FileState {
 /// How an open file changed since the last check.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Change {
-    /// Nothing.
+    /// The file is unchanged.
     None,
     /// The mode, links or name changed. A content change also looks like this if the modification time was set back.
     Touched,

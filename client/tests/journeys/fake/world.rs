@@ -40,7 +40,7 @@ pub(crate) struct State {
     pub(crate) data: Vec<String>,
     pub(crate) cluster_leader: usize,
     pub(crate) cluster: ClusterId,
-    /// The clusters that `resolve` returns; `None` for only this one.
+    /// The clusters that `resolve` returns; `None` means only the fake's own cluster.
     pub(crate) holders: Option<Vec<names::ClusterLocation>>,
     /// The cluster policy of every bucket. With synchronous replication, open uploads are reported as replicating.
     pub(crate) cluster_policy: Option<names::ClusterPolicy>,
