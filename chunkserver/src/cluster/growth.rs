@@ -1,5 +1,5 @@
-//! Classifies commands by their effect on the Raft group's disk space (P11). On a nearly full disk, only commands that
-//! free space are accepted.
+//! Classifies commands by their effect on the Raft group's disk space (P11). On a nearly full disk, the group accepts
+//! only commands that free space or add a bounded number of rows.
 
 use consensus::SpaceUse;
 use proto::cluster_log::v1::Command;

@@ -68,7 +68,7 @@ pub(crate) struct Cluster {
     pub(super) bound_to: OnceLock<ClusterId>,
     pub(crate) outcomes: OutcomeWaiters,
     pub(crate) exports: Exports,
-    /// Guards the tier objects that this node has failed to read since its last heartbeat.
+    /// Guards the list of tier objects that this node has failed to read since its last heartbeat.
     pub(crate) unreadable_objects: Mutex<SuspectObjects>,
     pub(crate) manifests: ManifestCache,
     pub(crate) dispatcher: Dispatcher,

@@ -65,11 +65,11 @@ pub(crate) struct Leadership {
     pub(crate) stores_dropped: Mutex<Vec<u64>>,
     /// Guards the state that the tiers' workers share with the request handlers.
     pub(crate) tiers: Mutex<TierHealth>,
-    /// Guards the copies that readers could not read.
+    /// Guards the list of replicas that readers could not read.
     pub(crate) reported: Mutex<ReportedCopies>,
-    /// Guards the disk space charged to each user.
+    /// Guards the accounts of the disk space charged to each user.
     pub(crate) write_quota: Mutex<WriteQuota>,
-    /// Upload numbers that are reserved but not assigned yet.
+    /// The upload numbers that are reserved but not assigned yet.
     pub(crate) numbers: ReservedNumbers,
     keys: RwLock<Arc<DataPlaneKeys>>,
 }
@@ -119,8 +119,8 @@ pub(crate) enum HeartbeatOrigin {
     Usual,
     /// Another process, after the previous one stopped sending heartbeats.
     Restarted,
-    /// Another process while the previous one is still alive, so one of the two runs on a copied data directory. The
-    /// new process's report was ignored.
+    /// Another process. The previous one is still alive, so one of the two runs on a copied data directory. The new
+    /// process's report was ignored.
     Rival,
 }
 

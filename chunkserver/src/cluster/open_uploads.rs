@@ -44,7 +44,7 @@ pub(crate) struct KnownUploads(Mutex<UploadsState>);
 
 struct UploadsState {
     open: OpenUploads<OpenUpload>,
-    /// Uploads up to this one may have rows that are not loaded here.
+    /// Uploads with ids up to this one may have rows that are not loaded here.
     rows_up_to: UploadId,
     /// Uploads above `rows_up_to` that ended in this leadership.
     ended: BTreeSet<UploadId>,

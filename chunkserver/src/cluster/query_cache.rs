@@ -1,8 +1,8 @@
 //! Caches the result of one query on the locally applied state, so that an idle cluster runs no queries.
 //!
 //! Invariant: on the leader, every commit that can change the state of a node or disk clears the topology cache. On
-//! followers the topology may be up to 500 ms old. Followers use it only to sort copies for readers, and readers verify
-//! the data.
+//! followers the topology may be up to 500 ms old. Followers use it only to sort replicas for readers, and readers
+//! verify the data.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -9,7 +9,7 @@ use crate::cluster::store::node::NodeRow;
 /// Numbers of copies, hosts and zones. For a version, each is the minimum over its chunks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Durability {
-    /// Copies on different nodes.
+    /// Number of copies on different nodes.
     pub(crate) copies: u32,
     /// Number of different machines that hold the copies.
     pub(crate) hosts: u32,

@@ -11,8 +11,9 @@ const FURTHER_COPIES: u32 = 2;
 /// Disks fuller than this, in millionths, get no extra copies.
 const SHARE_MAX: u64 = 800_000;
 
-/// Returns the disk for the next copy of a hot chunk with replication factor `wanted`: the emptiest disk of the least
-/// loaded node that has no copy in any state. Returns `None` if the chunk has enough copies or no disk is eligible.
+/// Returns the disk for the next copy of a hot chunk with replication factor `wanted`. Skips nodes that already have a
+/// copy, whatever its state, and chooses the emptiest disk of the least loaded remaining node. Returns `None` if the
+/// chunk has enough copies or no disk is eligible.
 pub(crate) fn place_hot_copy<'a>(
     copies: &[Copy],
     wanted: u32,

@@ -8,7 +8,7 @@
 //! - The attempt is in flight while its upload is open, even under a different sequence number.
 //! - If this cluster never reserved the upload's sequence number, the attempt proves that state was lost.
 //!
-//! Open uploads that exist only in the current leader's memory are not evaluated.
+//! An attempt is not evaluated if its upload is open and exists only in the current leader's memory.
 //!
 //! The leader reserves another 128 sequence numbers when 64 unused ones remain. Up to 192 numbers are therefore
 //! reserved in advance, and the check for lost state can miss the latest 192 uploads.

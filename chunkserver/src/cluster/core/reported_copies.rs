@@ -1,4 +1,4 @@
-//! Copies that readers reported as unreadable and that await verification by their nodes. Soft state of a leader.
+//! The replicas that readers reported as unreadable and that await verification by their nodes. Soft state of a leader.
 //!
 //! Invariant (P9, P10): a report can only trigger a verification. A user causes at most [`OF_USER_MAX`] verifications
 //! of intact copies per [`PERIOD`], and each copy is verified at most once in that time. A confirmed report does not
@@ -14,7 +14,7 @@ use common::time::Instant;
 const PERIOD: Duration = Duration::from_secs(600);
 /// Limit on verifications that one user may trigger per [`PERIOD`] (at most 4 GiB).
 const OF_USER_MAX: usize = 64;
-/// Reports that a leader remembers.
+/// Limit on the reports that a leader remembers.
 const REPORTS_MAX: usize = 4096;
 /// Limit on copies in one heartbeat reply.
 const ORDERS_MAX: usize = 64;
@@ -30,8 +30,8 @@ struct Report {
 }
 
 impl ReportedCopies {
-    /// Records that `by` could not read the copy of `attempt` at `node`. Returns whether this report triggers a
-    /// verification.
+    /// Records that the user `by` could not read the copy of `attempt` at `node`. Returns whether this report triggers
+    /// a verification.
     pub(crate) fn add(&mut self, by: UserId, node: NodeId, attempt: AttemptId, now: Instant) -> bool {
         self.0.retain(|_, report| now.since(report.at) < PERIOD);
         let of_user = self.0.values().filter(|report| report.by == by).count();

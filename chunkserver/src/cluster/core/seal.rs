@@ -1,8 +1,8 @@
 //! Decides whether an upload may be sealed with the receipts that its client presents.
 //!
 //! Invariant (P1, P3): a sealed version has no missing chunk, no foreign chunk and no chunk of the wrong length. The
-//! version's digest matches its chunks, and every chunk has enough copies on live nodes that still have the disk. The
-//! client is trusted only for the digest of a single-chunk file, which the leader cannot compute.
+//! version's digest matches its chunks, and every chunk has enough copies on live nodes. A copy counts only if its disk
+//! is still present. The client is trusted only for the digest of a single-chunk file, which the leader cannot compute.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +26,7 @@ pub(crate) struct SealRequirements<'a> {
     pub(crate) chunk_bytes: u64,
     /// The most bytes that the quota allows; `None` means no limit.
     pub(crate) size_max: Option<u64>,
-    /// Copies that every chunk needs on live nodes.
+    /// The number of copies that every chunk needs on live nodes.
     pub(crate) copies_min: usize,
     /// Keys with which nodes authenticate receipts.
     pub(crate) keys: &'a DataPlaneKeys,
@@ -228,8 +228,8 @@ fn copies_to_record(terms: &SealRequirements<'_>, receipt: &Receipt) -> Result<O
     Ok((counted >= terms.copies_min).then_some(recorded))
 }
 
-/// Checks the receipt of a chunk of `version`, and returns the copies that their nodes authenticated with one of
-/// `keys`. Skips copies whose key is no longer known.
+/// Checks the receipt of a chunk of `version`. Returns each copy that the storing node authenticated with one of
+/// `keys`. Skips copies that were authenticated with a key that is no longer known.
 /// Errors: the receipt is for another version, or a copy is not genuine.
 pub(crate) fn verified_copies(
     receipt: &Receipt,

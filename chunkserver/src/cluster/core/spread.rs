@@ -16,7 +16,8 @@ use super::balance::{ChunkCopies, DiskUse};
 use super::copy_sets::{CopySets, Domain};
 use super::redundancy::{ReplicaAvailability, holders};
 
-/// Moves fill a disk up to this share of its capacity, in millionths (90 %). The rest is left for repair and uploads.
+/// A move may fill a disk up to this share of its capacity, in millionths (90 %). The rest is left for repair and
+/// uploads.
 const SHARE_MAX: u64 = 900_000;
 
 /// The failure domains of the nodes that may hold copies.
@@ -55,11 +56,11 @@ struct Improvement {
 /// The result of planning the move of one chunk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Plan {
-    /// The chunk is not misplaced, or its copies are changing.
+    /// The chunk is not misplaced, or its set of replicas is changing.
     Stay,
     /// The chunk is misplaced, but no better node has room.
     NoRoom,
-    /// A copy moves between these disks.
+    /// A replica moves between these disks.
     Move { from: i64, to: i64 },
 }
 

@@ -37,7 +37,7 @@ const LAST_ATTEMPT: AttemptId = AttemptId::new(Epoch::new(u64::MAX), u64::MAX);
 /// Limits on written bytes, and how long they stay charged.
 #[derive(Clone, Copy, Default, Debug)]
 pub(crate) struct QuotaLimits {
-    /// Bytes allowed beyond twice the quota, for small quotas.
+    /// Bytes allowed beyond twice the quota. This margin matters if the quota is small.
     pub(crate) spare_bytes: u64,
     /// Delay between the end of an unsealed upload and the first order to drop its attempts.
     pub(crate) drop_delay: Duration,
@@ -123,7 +123,7 @@ struct Account {
     recent: VecDeque<ChargeBatch>,
 }
 
-/// Charges that expire at the same time.
+/// A group of charges that expire at the same time.
 #[derive(Debug)]
 struct ChargeBatch {
     until: Instant,
@@ -186,7 +186,8 @@ impl WriteQuota {
         self.accounts.entry(account).or_default().add(&attempt);
     }
 
-    /// Records that an upload was sealed with `size` bytes in the attempts `named`. Its other attempts can be dropped.
+    /// Records that an upload was sealed with `size` bytes. `named` holds the attempts that the seal uses. The upload's
+    /// other attempts can be dropped.
     pub(crate) fn record_seal(&mut self, upload: UploadId, named: &BTreeSet<AttemptId>, size: u64, now: Instant) {
         let Some(mut ended) = self.open.remove(&upload) else { return };
         let account = self.accounts.entry(ended.account).or_default();
@@ -288,7 +289,8 @@ impl Account {
         self.repeated_bytes -= if attempt.is_repeated { attempt.charge() } else { 0 };
     }
 
-    /// Records `sealed_bytes` and the available quota (`room`) until `now + span`. Removes expired entries.
+    /// Records `sealed_bytes` and the available quota (`room`), and keeps them at least until `now + span`. Removes
+    /// expired entries.
     fn record_usage(&mut self, sealed_bytes: u64, room: u64, now: Instant, span: Duration) {
         while self.recent.front().is_some_and(|first| first.until <= now) {
             self.recent.pop_front();

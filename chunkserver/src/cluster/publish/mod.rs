@@ -172,7 +172,7 @@ impl PublishBatch {
         leadership: &Leadership,
         answered: &mpsc::Sender<PublishResult>,
     ) -> Result<(), RpcError> {
-        // Reserving the slot before the request bounds the number of unrecorded answers.
+        // Reserve a slot for the answer before sending the request. This bounds the number of unrecorded answers.
         let Ok(place) = answered.reserve().await else {
             return Ok(());
         };

@@ -20,7 +20,7 @@ use crate::cluster::core::durability::{self, Spread};
 use crate::cluster::store::{manifest, version};
 use crate::config::SEAL_WAIT_MAX;
 
-/// A version that the current request has sealed itself.
+/// A version that was sealed by the current request.
 pub(in crate::cluster) struct SealedContent {
     pub(in crate::cluster) sealed: SealedVersion,
     pub(in crate::cluster) spread: Spread,
@@ -94,7 +94,7 @@ pub(in crate::cluster) async fn find(cluster: &Cluster, version: VersionId) -> R
     published_reply(cluster, version, row.modified, row.copies, spread).await.map(Some)
 }
 
-/// Builds the reply for a published version. Reads where its chunks are if `spread` is not given.
+/// Builds the reply for a published version. If `spread` is `None`, reads the chunk locations from the tables.
 async fn published_reply(
     cluster: &Cluster,
     version: VersionId,

@@ -48,11 +48,11 @@ pub(crate) struct PublishQueue {
 #[derive(Default)]
 struct Lists {
     waiting: BTreeMap<VersionId, SealedVersion>,
-    /// Sent to the names group, or decided and not recorded yet.
+    /// Versions that were sent to the names group, or whose outcome is known but not recorded yet.
     under_way: BTreeSet<VersionId>,
     /// Versions in `under_way` that wait for copies in other clusters, by the time at which they are sent again.
     held: BTreeMap<(Instant, VersionId), SealedVersion>,
-    /// Recorded here, but possibly not yet reported to the names group.
+    /// Versions whose outcome is recorded here, but possibly not yet reported to the names group.
     recorded: BTreeSet<VersionId>,
     /// The trace contexts of seals whose versions have not been passed to [`PublishQueue::finish`] yet.
     traces: BTreeMap<VersionId, TraceParent>,

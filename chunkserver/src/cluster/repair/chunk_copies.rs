@@ -1,5 +1,5 @@
-//! Operations on the copies of individual chunks: counting the missing ones (the deficit), ending a copy operation, and
-//! recording a lost copy.
+//! Operations on the replicas of individual chunks: counting the missing ones (the deficit), ending a copy operation,
+//! and recording a lost replica.
 
 use std::collections::BTreeSet;
 use std::ops::Deref;
@@ -23,7 +23,7 @@ use crate::cluster::store::topology::ClusterTopology;
 use crate::cluster::store::{manifest, replica, tiering};
 use crate::id_list;
 
-/// Commits which copies `node` has completed and which have failed.
+/// Commits the results of the copy operations that `node` has ended, successfully or not.
 pub(crate) async fn end_copies(
     cluster: &Cluster,
     leadership: &Leadership,
@@ -60,8 +60,8 @@ pub(crate) async fn drop_surplus(
     Ok(())
 }
 
-/// Commits that copies on the node `node_id` are damaged or have vanished. Returns whether any of them counted towards
-/// the replication factor until now.
+/// Records in the log that replicas on the node `node_id` are damaged or have vanished. Returns whether any of them
+/// counted towards the replication factor until now.
 pub(crate) async fn suspect_copies(
     cluster: &Cluster,
     leadership: &Leadership,
@@ -116,7 +116,7 @@ fn damage_of(
     }))
 }
 
-/// A chunk whose replication factor repair must maintain.
+/// A chunk that repair must keep at its replication factor.
 pub(crate) struct LiveChunk {
     row: ChunkRow,
     /// The chunk's record in a tier, if it has one.

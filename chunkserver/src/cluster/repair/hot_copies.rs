@@ -15,7 +15,7 @@ use crate::cluster::Cluster;
 use crate::cluster::core::hot::place_hot_copy;
 use crate::cluster::leadership::Leadership;
 
-/// A chunk gets extra copies only within this time after a report.
+/// A chunk gets extra copies only within this time after a node has reported it as hot.
 const STILL_HOT_FOR: Duration = Duration::from_secs(3);
 
 pub(crate) async fn plan((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)) -> Result<Step, RpcError> {

@@ -26,8 +26,8 @@ use crate::cluster::store::topology::ClusterTopology;
 const PERIOD: Duration = Duration::from_millis(500);
 /// Pause between two pages of a scan.
 const PAGE_PAUSE: Duration = Duration::from_millis(20);
-/// The pause after a scan is this duration times the number of pages read. Scans therefore run for only a small share
-/// of the time, whatever the size of the cluster.
+/// The pause after a scan is this duration multiplied by the number of pages read. Scans therefore run for only a small
+/// share of the time, whatever the size of the cluster.
 const REST_PER_PAGE: Duration = Duration::from_secs(1);
 
 /// A repeated scan of all chunks.

@@ -1,4 +1,4 @@
-//! Under-replicated chunks and copies in progress. Soft state of a leader.
+//! Under-replicated chunks, and the copy operations in progress. Soft state of a leader.
 //!
 //! The chunk with the fewest copies comes first, then the oldest. Nodes lease work when they have capacity (work
 //! stealing). If a node neither ends nor renews a lease in time, the chunk is queued again, with a delay that grows
@@ -41,7 +41,8 @@ pub(crate) struct ReplicaDeficit {
     pub(crate) needs_tier: bool,
     /// The replication factor.
     pub(crate) wanted: u32,
-    /// Copies to make. This exceeds `wanted - copies` if a copy is on a draining node. It is 0 for a rebalancing move.
+    /// The number of copies to make. This exceeds `wanted - copies` if a copy is on a draining node. It is 0 for a
+    /// rebalancing move.
     pub(crate) missing: u32,
     /// Nodes that may hold another copy.
     pub(crate) places: u32,
@@ -76,10 +77,10 @@ pub(crate) struct RepairQueue {
     /// Chunks whose missing copy is on a disk that may return soon. They are counted, but not copied yet.
     deferred: BTreeMap<AttemptId, ReplicaDeficit>,
     leases: BTreeMap<ReplicaId, Lease>,
-    /// Copies that have ended since [`RepairQueue::begin_adoption`]. Rows read in the meantime may still show them as
-    /// in progress.
+    /// Copy operations that have ended since [`RepairQueue::begin_adoption`]. Rows read in the meantime may still show
+    /// them as in progress.
     just_ended: BTreeSet<ReplicaId>,
-    /// When copies were made, and their bytes, for the rate.
+    /// The end time and the size of each recent copy operation. The copy rate is computed from these.
     recent: VecDeque<(Instant, u64)>,
 }
 
@@ -265,8 +266,8 @@ impl RepairQueue {
         self.just_ended.clear();
     }
 
-    /// Leases a copy that an earlier leader planned, unless the copy is already leased or has ended. `deficit` must
-    /// count this copy as in progress.
+    /// Leases a copy operation that an earlier leader planned, unless it is already leased or has ended. `deficit` must
+    /// count this operation as in progress.
     pub(crate) fn adopt(&mut self, copy: ReplicaId, node: NodeId, deficit: ReplicaDeficit, now: Instant) {
         if !self.leases.contains_key(&copy) && !self.just_ended.contains(&copy) {
             self.lease(
@@ -287,8 +288,8 @@ impl RepairQueue {
         }
     }
 
-    /// Records that a copy succeeded or failed. The result must already be committed. After a failure the chunk is
-    /// queued again.
+    /// Records that a copy operation succeeded or failed. The result must already be committed. After a failure the
+    /// chunk is queued again.
     pub(crate) fn finish_copy(&mut self, copy: ReplicaId, is_stored: bool, now: Instant) {
         let attempt = copy.attempt();
         self.just_ended.insert(copy);
@@ -311,12 +312,12 @@ impl RepairQueue {
         }
     }
 
-    /// Returns the copies whose leases have expired, by node.
+    /// Returns the copy operations whose leases have expired, by node.
     pub(crate) fn expired(&self, now: Instant) -> BTreeMap<NodeId, Vec<ReplicaId>> {
         self.leases_by_node(|lease| lease.until <= now)
     }
 
-    /// Returns the copies in progress by node: all of them, or only the rebalancing moves.
+    /// Returns the copy operations in progress by node: all of them, or only the rebalancing moves.
     pub(crate) fn leased(&self, only_moves: bool) -> BTreeMap<NodeId, Vec<ReplicaId>> {
         self.leases_by_node(|lease| !only_moves || lease.deficit.missing == 0)
     }

@@ -1,9 +1,9 @@
-//! Moves copies between disks, a bounded number of bytes at a time, while no chunk is under-replicated. First it moves
-//! copies of misplaced chunks to other failure domains. Then it moves copies from full disks to empty ones.
+//! Moves replicas between disks, a bounded number of bytes at a time, while no chunk is under-replicated. First it
+//! moves replicas of misplaced chunks to other failure domains. Then it moves replicas from full disks to empty ones.
 //!
-//! [`crate::cluster::core::spread`] and [`crate::cluster::core::balance`] choose the moves. A move is an ordinary copy,
-//! followed by an ordinary drop of the old copy. The state machine validates both steps (P1, P6). If the node or the
-//! leader fails during a move, the only cost is the bytes already transferred.
+//! [`crate::cluster::core::spread`] and [`crate::cluster::core::balance`] choose the moves. A move is an ordinary copy
+//! operation, followed by an ordinary drop of the old replica. The state machine validates both steps (P1, P6). If the
+//! node or the leader fails during a move, the only cost is the bytes already transferred.
 //!
 //! Placement affects only new data. Without rebalancing, a new node stays almost empty while the others are full. Moves
 //! keep the replicas spread over zones and hosts, so zones of very different size stay unevenly filled. Replicas move
@@ -42,7 +42,7 @@ const PERIOD: Duration = Duration::from_secs(1);
 const MOVING_BYTES_MAX: u64 = 1 << 30;
 /// A move that its node has not started within this time is planned again.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// Copies that could not be moved are examined again after this time, or when the cluster's disks change.
+/// Replicas that could not be moved are examined again after this time, or when the cluster's disks change.
 const LOOK_AGAIN: Duration = Duration::from_secs(600);
 
 /// The scan position on each full disk.

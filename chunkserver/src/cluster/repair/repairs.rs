@@ -39,7 +39,7 @@ pub(crate) struct Repairs {
 /// Results of the survey that are not in the queue.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Findings {
-    /// Chunks that may be under-replicated and have not been examined yet.
+    /// The number of chunks that may be under-replicated and have not been examined yet.
     pub(crate) unseen: u64,
     /// Whether the scan for chunks with too few stored replicas is complete, and `unreadable` includes its results.
     pub(crate) has_scanned: bool,
@@ -51,7 +51,7 @@ pub(crate) struct Findings {
     pub(crate) unreadable: Vec<AttemptId>,
     /// Versions that contain an unreadable chunk. The list may be truncated.
     pub(crate) damaged: Vec<VersionId>,
-    /// Rows of the tables that contradict each other.
+    /// The number of inconsistencies found between rows of the tables.
     pub(crate) contradictions: u64,
     /// The number of misplaced chunks, and the failure domains for which they were counted.
     pub(crate) misplaced: Option<(Domains, u64)>,

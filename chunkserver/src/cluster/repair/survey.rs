@@ -42,7 +42,7 @@ const SURPLUS_PERIOD: Duration = Duration::from_secs(600);
 /// repeated because uploads that began before the drain may have been sealed with copies on that disk. More copies may
 /// also have become droppable.
 const DRAIN_PERIOD: Duration = Duration::from_secs(2);
-/// Pause between two pages of queued chunks that are compared with the tables.
+/// Pause between pages when the survey compares the queued chunks with the tables.
 const REFRESH_PERIOD: Duration = Duration::from_secs(1);
 
 /// The set of chunks that a scan covers.
@@ -80,7 +80,7 @@ struct Survey {
     lost: BTreeMap<i64, LostDisk>,
     /// Chunks that may be under-replicated for a reason other than a lost disk.
     short: ScanSequence,
-    /// When the last scan for chunks that the queue missed began.
+    /// The start time of the last scan for chunks that the queue missed.
     short_since: Instant,
     /// Chunks that may have copies to drop.
     surplus: ScanSequence,
@@ -269,7 +269,7 @@ impl Survey {
         unseen.filter_map(|(disk, _)| topology.disks.get(disk)).map(|disk| disk.replicas).sum()
     }
 
-    /// Records which scans the list of unreadable chunks covers.
+    /// Records which scans are complete. The list of unreadable chunks includes their results.
     fn record_progress(&mut self, leadership: &Leadership) {
         let mut findings = leadership.repairs.findings.lock();
         findings.has_scanned = self.short.current().is_none();
@@ -403,8 +403,8 @@ async fn find_damaged(cluster: &Cluster, leadership: &Leadership) -> Result<(), 
     Ok(())
 }
 
-/// Ends the copies whose leases have expired, and adopts those that an earlier leader planned. Returns whether any
-/// lease had expired.
+/// Ends the copy operations whose leases have expired, and adopts those that an earlier leader planned. Returns whether
+/// any lease had expired.
 async fn settle_leases(
     cluster: &Cluster,
     leadership: &Leadership,

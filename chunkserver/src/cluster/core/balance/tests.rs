@@ -1,4 +1,4 @@
-//! Moves the copies of random clusters until nothing is left to move.
+//! Tests of rebalancing. They generate random clusters, and move replicas within each until nothing is left to move.
 
 use proptest::prelude::Strategy;
 use proptest::{prop_assert, proptest};

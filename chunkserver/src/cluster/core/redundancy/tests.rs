@@ -1,4 +1,5 @@
-//! Repairs and trims random chunks on random clusters until nothing is left to do.
+//! Tests of the redundancy rules. They place a chunk on a randomly generated cluster, then add missing replicas and
+//! drop surplus ones until nothing is left to do.
 
 use std::collections::BTreeMap;
 

@@ -180,7 +180,7 @@ fn seal_requests_under_replicated_chunks_again() {
     case.receipts[0] = receipt(0, &[7; 4096], &[1, 1]);
     assert_eq!(case.chunks_to_resend(), [0]);
 
-    // A copy whose key is no longer known does not count.
+    // A copy does not count if the key that authenticated it is no longer known.
     let mut case = Case::new(4096);
     case.keys = DataPlaneKeys::new(vec![key(2)]);
     assert_eq!(case.chunks_to_resend(), [0]);

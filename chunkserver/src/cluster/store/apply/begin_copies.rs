@@ -1,8 +1,8 @@
-//! Plans copies of chunks on the disks of one node. Returns the generation of each copy, or 0 if the current state no
-//! longer allows that copy.
+//! Plans new replicas on the disks of one node. Returns the generation of each replica, or 0 if the current state no
+//! longer allows that replica.
 //!
-//! Invariant (P7): every copy gets a generation that is higher than all earlier ones, so that an order to drop an
-//! earlier copy never affects the new copy.
+//! Invariant (P7): every new replica gets a generation that is higher than all earlier ones, so that an order to drop
+//! an earlier replica never affects the new one.
 
 use common::ids::{AttemptId, DiskId, Generation, NodeId};
 use common::lifecycle::Replica;

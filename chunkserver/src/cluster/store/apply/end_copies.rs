@@ -1,5 +1,5 @@
-//! Records the copies that a node has completed and those that have failed. Partial data of a failed copy is dropped.
-//! Ignores copies that have already ended.
+//! Records the copy operations that a node has completed and those that have failed. Partial data of a failed operation
+//! is dropped. Ignores operations that have already ended.
 
 use common::ids::{NodeId, ReplicaId};
 use common::lifecycle::{Replica, ReplicaEvent};

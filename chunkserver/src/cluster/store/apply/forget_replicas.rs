@@ -1,8 +1,8 @@
 //! Deletes the rows of lost replicas, a bounded number at a time.
 //!
-//! For a node that is gone, the command deletes all replicas and finally the disks. The node's row stays, so that the
-//! node is recognised if it returns. For a disk that has been absent for a long time, the command deletes only replicas
-//! that their chunks do not need. If that disk returns, the node reports the disk's content in an inventory.
+//! For a node that is gone, the command deletes all replica rows and finally the disk rows. The node's row stays, so
+//! that the node is recognised if it returns. For a disk that has been absent for a long time, the command deletes only
+//! replicas that their chunks do not need. If that disk returns, the node reports the disk's content in an inventory.
 //!
 //! Invariant (P6): this command checks against the current state that a chunk has enough other copies.
 
