@@ -1,5 +1,6 @@
 //! Fail points: named places at which a test can abort the process. A name consists of a transition from the state
-//! table ([`crate::lifecycle`]) and `before` or `after`, for example `upload.sealed:before` or `upload.sealed:after`.
+//! table ([`crate::lifecycle`]), followed by `:before` or `:after`, for example `upload.sealed:before` or
+//! `upload.sealed:after`.
 //!
 //! Fail points are armed only through the environment. With
 //! `DBFS_FAIL_POINTS="upload.sealed:before,version.published:after=3"`, the process aborts when it reaches the first

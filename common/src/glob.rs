@@ -66,7 +66,7 @@ impl Pattern {
         Ok(Self(PatternKind::Word { text: literal(text), in_path: text.contains('/') }))
     }
 
-    /// Whether the file at `path`, relative to the directory in which the search begins, matches.
+    /// Whether the file at `path` matches. The path is relative to the directory in which the search begins.
     pub fn matches(&self, path: &str) -> bool {
         match &self.0 {
             PatternKind::Word { text, in_path: false } => name_of(path).contains(text.as_str()),
@@ -146,7 +146,7 @@ impl Glob {
         })
     }
 
-    /// Whether `path`, relative to the directory in which the selection begins, matches.
+    /// Whether `path` matches. It is relative to the directory in which the selection begins.
     pub fn matches(&self, path: &str) -> bool {
         self.automaton.accepts(if self.whole_path { path } else { name_of(path) })
     }
@@ -294,7 +294,8 @@ fn parse_set(rest: &mut std::iter::Peekable<std::str::Chars<'_>>) -> Option<Part
 /// A bit set of positions in the pattern. Position `n` is before part `n`, and the last position is after all parts.
 type Positions = Vec<u64>;
 
-/// The compiled pattern. Characters that all parts treat alike form a class, and each class has one set of positions.
+/// The compiled pattern. Two characters are in the same class if no part of the pattern tells them apart. Each class
+/// has one set of positions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Automaton {
     /// The first code point of each class of characters, except the first class, which begins at zero.

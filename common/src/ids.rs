@@ -138,9 +138,9 @@ counter!(
     "node id"
 );
 counter!(
-    /// Identifies one leadership. The epoch is the log index of the `LeaderStarted` entry, which the leader commits
-    /// before it sends any order (instruction) to a node. Receivers refuse orders whose epoch is lower than the highest
-    /// they have seen (P7).
+    /// Identifies one period of leadership. The epoch is the log index of the `LeaderStarted` entry, which the leader
+    /// commits before it sends any order (instruction) to a node. Receivers refuse orders whose epoch is lower than the
+    /// highest they have seen (P7).
     Epoch,
     "epoch"
 );
@@ -164,7 +164,7 @@ counter!(
     "upload number"
 );
 counter!(
-    /// The immutable content of a file. It has the same number as the [`UploadId`] that created it.
+    /// Identifies a version, the immutable content of a file. The number equals the [`UploadId`] of its upload.
     VersionId,
     "version id"
 );
@@ -335,7 +335,7 @@ pub struct ReplicaId {
 }
 
 impl ReplicaId {
-    /// The copy `generation` of `attempt`.
+    /// The copy of `attempt` that has this `generation`.
     pub const fn new(attempt: AttemptId, generation: Generation) -> Self {
         Self { attempt, generation }
     }

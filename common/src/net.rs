@@ -351,8 +351,8 @@ impl Listen for TcpListen {
                     }
                     Err(error) if error.raw_os_error().is_some_and(|number| OUT_OF_DESCRIPTORS.contains(&number)) => {
                         self.record_exhaustion();
-                        // Without a free descriptor the pending connection cannot even be closed, and `accept` would
-                        // report it again and again.
+                        // Without a free descriptor the pending connection cannot be accepted, not even to close it,
+                        // and `accept` would report it again and again.
                         if self.spare.take().is_some() {
                             drop(self.listener.accept().await);
                         }
@@ -436,7 +436,7 @@ mod tests {
         assert!(listener.exhausted);
         listener.record_accept(descriptor - 1);
         assert!(!listener.exhausted);
-        // A listener that uses the reserve accepts probes while others refuse connections.
+        // A listener that uses the reserve accepts health probes while other listeners refuse connections.
         let last = i32::try_from(real - listener.reserved).unwrap();
         assert!(!listener.leaves_reserve_free(last, listener.reserved));
         listener.use_reserve();

@@ -63,9 +63,9 @@ pub fn check_private(path: &Path) -> Result<(), Exposed> {
     }
 }
 
-/// Checks that other users cannot read the files of a Raft group in `directory`, which include its key and password
-/// hashes. Access by the Unix group is allowed, because container platforms grant group access to every file of a
-/// volume. A directory without a key does not hold a Raft group yet, and passes.
+/// Checks that other users cannot read the files of a Raft group in `directory`. These files include password hashes
+/// and a private key. Access by the Unix group is allowed, because container platforms grant group access to every file
+/// of a volume. A directory without a key does not hold a Raft group yet, and passes.
 ///
 /// # Errors
 /// Others have access.
@@ -163,7 +163,7 @@ mod tests {
                 assert!(!FileAccess { mode, is_lent, ..file }.is_exposed(), "{mode:o}");
             }
         }
-        // On a disk, or where the mode can be changed, the same files are open to others.
+        // On a disk, or where the mode can be changed, files with the same modes count as exposed.
         for open in [FileAccess { is_in_memory: false, ..file }, FileAccess { is_read_only: false, ..file }] {
             assert!(open.is_exposed() && FileAccess { is_lent: true, ..open }.is_exposed());
             // Root may share a file through its group.

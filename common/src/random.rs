@@ -73,7 +73,7 @@ impl Random {
 
 const SPLITMIX_STEP: u64 = 0x9e37_79b9_7f4a_7c15;
 
-/// The number at `index` of the sequence that SplitMix64 (Steele, Lea, Flood 2014) generates from `seed`.
+/// The number at position `index` in the sequence that SplitMix64 (Steele, Lea, Flood 2014) generates from `seed`.
 pub const fn splitmix(seed: u64, index: u64) -> u64 {
     mix(seed.wrapping_add(index.wrapping_mul(SPLITMIX_STEP)))
 }

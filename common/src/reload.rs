@@ -1,8 +1,8 @@
 //! Reloads a process's certificates while it runs: on request (SIGHUP), and when the files change.
 //!
 //! Invariant: if the identity on disk is unusable, the process keeps its current identity. After a reload, new
-//! connections use the new identity. Existing connections continue until they reach their maximum age, so they close
-//! within an hour.
+//! connections use the new identity. Existing connections continue until they reach their maximum age, which is at most
+//! an hour.
 
 use std::path::Path;
 use std::time::Duration;

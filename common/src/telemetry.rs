@@ -23,7 +23,7 @@ const FIELD_CHARS_MAX: usize = 2000;
 /// Fields whose names begin with this prefix are not logged.
 const FOR_EXPORTERS: &str = "trace.";
 
-/// A layer that receives this process's spans in addition to the text log.
+/// A layer that receives this process's spans. It does not replace the text log.
 pub type Exporter = Box<dyn Layer<Registry> + Send + Sync>;
 
 /// Sends this process's logs to stderr. `filter` is a level (`info`) or directives (`info,dbfs_consensus=debug`); the

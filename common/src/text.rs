@@ -98,7 +98,8 @@ impl Secret {
         Self::read(&mut io::BufReader::new(std::fs::File::open(path)?))
     }
 
-    /// Reads the first line of `input`. Only UTF-16 input, which no terminal sends, is read to its end.
+    /// Reads the first line of `input`. Only UTF-16 input is read to its end. That cannot block on a terminal, because
+    /// no terminal sends UTF-16.
     ///
     /// # Errors
     /// The same as for [`read`].

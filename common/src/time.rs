@@ -22,7 +22,7 @@ pub use deprecated::{Moment, TimeSource};
 pub struct Instant(Duration);
 
 impl Instant {
-    /// The point `elapsed` after the clock's start.
+    /// The instant at which the clock has run for `elapsed`.
     pub const fn new(elapsed: Duration) -> Self {
         Self(elapsed)
     }
@@ -40,8 +40,8 @@ impl Add<Duration> for Instant {
     }
 }
 
-/// A group's replicated time in milliseconds. The leader advances this counter by its monotonic clock. The counter
-/// stands still while there is no leader. Never compare the times of two groups.
+/// A group's replicated time in milliseconds. The leader advances this counter according to its monotonic clock. The
+/// counter stands still while there is no leader. Never compare the times of two groups.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Debug, serde::Serialize, serde::Deserialize)]
 #[serde(transparent)]
 pub struct ClusterTime(u64);

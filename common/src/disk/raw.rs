@@ -101,7 +101,7 @@ fn fallocate(file: &File, mode: libc::c_int, offset: u64, length: u64) -> io::Re
 pub(super) fn space(path: &Path) -> io::Result<(u64, u64)> {
     let path = CString::new(path.as_os_str().as_bytes())?;
     let mut answer = std::mem::MaybeUninit::<libc::statvfs>::zeroed();
-    // SAFETY: the path ends with a zero byte and the answer has the right type and is writable.
+    // SAFETY: the path ends with a zero byte. `answer` is writable and has the right type.
     let outcome = unsafe { libc::statvfs(path.as_ptr(), answer.as_mut_ptr()) };
     if outcome != 0 {
         return Err(io::Error::last_os_error());

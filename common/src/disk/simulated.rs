@@ -110,7 +110,7 @@ impl SimulatedDisk {
         &self.0.name
     }
 
-    /// A handle for the current process.
+    /// A handle for the current simulated process.
     pub fn disk(&self) -> Disk {
         let life = self.0.state.lock().life;
         Disk::new(Arc::new(SimulatedDriver { shared: Arc::clone(&self.0), life }))
@@ -327,8 +327,8 @@ impl Shared {
         })
     }
 
-    /// Runs one operation that changes the disk. Calls `work` if the step succeeds and `failed` if a fault makes it
-    /// fail. If the power is cut at this step, a random choice decides whether `work` takes effect.
+    /// Runs one operation that changes the disk. If the step succeeds, calls `work`. If a fault makes it fail, calls
+    /// `failed`. If the power is cut at this step, a random choice decides whether `work` takes effect.
     fn run_mutation<T: Send + 'static>(
         self: &Arc<Self>,
         life: u64,

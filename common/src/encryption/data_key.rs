@@ -41,8 +41,8 @@ impl DataKey {
         Self(Zeroizing::new(Random::system().bytes()))
     }
 
-    /// Creates a key from its raw bytes. Use this for a key that needs no wrapping because it is stored in encrypted
-    /// tables.
+    /// Creates a key from its raw bytes. Use this for a key that is stored in encrypted tables and therefore needs no
+    /// wrapping.
     pub fn from_bytes(bytes: [u8; KEY_BYTES]) -> Self {
         Self(Zeroizing::new(bytes))
     }

@@ -23,7 +23,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// Whether the stored data is intact, and supplying the right master key resolves the error.
+    /// Whether the right master key would resolve the error. If so, the stored data is intact.
     pub const fn needs_master_key(&self) -> bool {
         !matches!(self, Error::DataKey { .. })
     }

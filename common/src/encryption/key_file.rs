@@ -5,8 +5,8 @@
 //! keys.
 //!
 //! The files are `data-key` and `data-key.copy`. Each is one page of text, padded with newlines: `dbfs data key`,
-//! `format: 1`, `key: <wrapped key>` and `check: <16 hex>`, the `crc64` of the preceding lines. In a Raft directory,
-//! `superseded-N/` and `rebuild.*/` use the key of their parent.
+//! `format: 1`, `key: <wrapped key>` and `check: <16 hex>`. The check value is the `crc64` of the preceding lines. In a
+//! Raft directory, `superseded-N/` and `rebuild.*/` use the key of their parent.
 
 use std::path::Path;
 

@@ -49,7 +49,7 @@ impl MasterKeys {
     /// The maximum length of a key file, or of the output of a key command.
     pub const TEXT_BYTES_MAX: usize = 64 << 10;
 
-    /// Returns the line of a key file for a new random key.
+    /// Generates a random key, formatted as a line of a key file.
     pub fn generate_line() -> Zeroizing<String> {
         Zeroizing::new(hex::encode(Zeroizing::new(Random::system().bytes::<KEY_BYTES>()).as_slice()))
     }

@@ -11,8 +11,8 @@ use crate::units::ByteCount;
 pub const MARGIN_BYTES: u64 = 1 << 20;
 
 /// Checks that an unencrypted `directory` has room for a copy of its largest file. A server checks all its directories
-/// before it converts any, because after the first conversion the operator can no longer run the server without a key
-/// to free space.
+/// before it converts any. If one lacks room, the operator can then still run the server without a key and free some
+/// space. That is impossible after the first conversion.
 ///
 /// # Errors
 /// There is too little space. An unreadable directory passes, because opening it reports a better error.

@@ -153,7 +153,7 @@ proptest! {
 
     #[test]
     fn the_automaton_agrees_with_the_reference(pattern in patterns(), path in paths(), pad in 0_usize..3) {
-        // Literals at the front shift the positions across the bounds of machine words.
+        // A literal prefix moves the pattern's positions across the word boundaries of the bit set.
         let pad = "a".repeat(pad * 62);
         // Leading and trailing slashes are covered by the example tests.
         let closed = if pattern.ends_with('/') { "a" } else { "" };

@@ -9,8 +9,8 @@ states! {
         /// and is repaired when copies are lost. The leader proposes `Mark` when no manifest appears to reference the
         /// chunk and its upload is not open.
         Live = 1 "live",
-        /// The same as live, but with a deadline in cluster time. After the deadline, `Doom` re-checks the manifests
-        /// and makes the chunk either doomed or live again.
+        /// The same as live, but with a deadline in cluster time. After the deadline, the `Doom` command re-checks the
+        /// manifests and makes the chunk either doomed or live again.
         Marked = 2 "marked",
         /// The chunk is readable only with grants issued earlier, and is not repaired. A seal that references it is
         /// refused, and the client sends the chunk again. This state cannot be undone. Nodes are ordered to drop the
@@ -25,7 +25,7 @@ states! {
 events! {
     /// The events that the cluster log applies to a chunk.
     ChunkEvent moves Chunk {
-        /// `Mark` with a deadline.
+        /// The `Mark` command set a deadline for the chunk.
         Mark: Live -> Marked "chunk.marked",
         /// `Doom` found that a manifest references the chunk, or that its upload is open.
         Spare: Marked -> Live "chunk.spared",

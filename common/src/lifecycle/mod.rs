@@ -1,9 +1,9 @@
 //! The state machines of sessions, uploads, versions, chunks, replicas and nodes, and the log that drives each.
 //!
-//! Each kind of object has one file with one state enum. Every variant documents whether it may be read, written, or
-//! chosen for new data, and which component changes it. The transition functions are pure and exhaustive. The Raft logs
-//! of the supernodes (*names log*) and of each cluster (*cluster log*) call them when they apply a command; the model
-//! in `tests/model` calls the same functions, so that code and model cannot diverge.
+//! Each kind of object has one file with one state enum. Every variant documents whether an object in that state may be
+//! read, written, or chosen for new data, and which component changes the state. The transition functions are pure and
+//! exhaustive. The Raft logs of the supernodes (*names log*) and of each cluster (*cluster log*) call them when they
+//! apply a command; the model in `tests/model` calls the same functions, so that code and model cannot diverge.
 //!
 //! Invariant: a transition that the table does not list returns an [`IllegalMove`] and never overwrites a state. A
 //! repeated transition is illegal too, but sets [`IllegalMove::repeated`]. The log then answers with the recorded

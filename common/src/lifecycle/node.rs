@@ -47,7 +47,7 @@ events! {
         Drain: Live -> Draining "node.draining",
         /// The operator cancels the drain.
         Keep: Draining | Drained -> Live "node.kept",
-        /// No chunk needs its copy on the draining node any more.
+        /// The copies on the draining node are no longer needed.
         Empty: Draining -> Drained "node.drained",
         /// The operator removes a drained or dead node.
         Leave: Dead | Drained -> Gone "node.gone",

@@ -8,12 +8,12 @@ states! {
         /// may write it. The cluster log marks it `Stored` when both nodes of the attempt have stored the chunk
         /// durably, or `Leaving` when the attempt fails.
         Writing = 1 "writing",
-        /// Durable. Readable, counts as a copy, may be the source of further copies. Not writable. Changed by the
-        /// cluster log.
+        /// Durable. Readable, counts as a copy, may be the source of further copies. Not writable. The cluster log
+        /// changes this state.
         Stored = 2 "stored",
         /// The copy failed a check, or its node is silent. It is read only as a last resort. It does not count as a
-        /// copy, so a replacement is made, and it is never dropped before the replacement exists. The cluster log marks
-        /// it `Stored` again once its digest is verified, or marks it `Leaving`.
+        /// copy, so a replacement is made. The suspect copy is never dropped before the replacement exists. The cluster
+        /// log marks it `Stored` again once its digest is verified, or marks it `Leaving`.
         Suspect = 3 "suspect",
         /// The copy is waiting to be dropped by its node. It never counts as a copy again, and readers get new grants
         /// for it only if its chunk is in a tier. It becomes `Tombstoned` when the node has fsynced a tombstone.

@@ -8,7 +8,7 @@ states! {
         /// quota reservation. The state ends with `Publish` from the cluster leader, or with `AbortUpload`. An abort
         /// comes from the client, or from the names group if the session has been silent for too long.
         Open = 1 "open",
-        /// The path was pointed at the version, which is now readable and no longer writable. Final.
+        /// The version became the path's current version. It is now readable and no longer writable. Final.
         Published = 2 "published",
         /// The precondition, permission check or quota check failed at publication. Never readable, not writable.
         /// Final.

@@ -1,4 +1,4 @@
-//! Checks the state tables as a whole: codes, fail points, and transitions that agree with their targets.
+//! Checks the state tables as a whole: their codes and fail points, and that each event leads to its target state.
 
 use std::collections::BTreeSet;
 

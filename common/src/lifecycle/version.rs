@@ -23,8 +23,8 @@ states! {
         Published = 2 "published",
         /// Never readable. No longer holds its chunks. The cluster log reclaims it.
         Refused = 3 "refused",
-        /// Readable only through the trash. Holds its chunks. The names log restores it, or releases it when its time
-        /// in the trash is over. The names group does not report this state to the cluster.
+        /// Readable only through the trash. Holds its chunks. The names log restores it on request, or releases it when
+        /// its time in the trash is over. The names group does not report this state to the cluster.
         Trashed = 4 "trashed",
         /// Not readable, except by earlier reads whose grants are still valid. No longer holds its chunks.
         /// Irreversible. The cluster log reclaims it.

@@ -1,5 +1,5 @@
-//! The installation's certificate authority (CA). It issues the identities of processes, and can be rotated with a
-//! period in which both the old and the new CA are trusted.
+//! The installation's certificate authority (CA). It issues the identities of processes. During a rotation, both the
+//! old and the new CA are trusted.
 //!
 //! The CA's directory has two files. `ca.pem` holds the certificates that every process and client trusts. The first
 //! certificate belongs to the signing key, which is in `ca.key`. During a rotation, `ca.key` holds both keys, with the
@@ -87,7 +87,7 @@ impl Authority {
     /// Reads `ca.pem` and `ca.key` in `directory`.
     ///
     /// # Errors
-    /// The files cannot be read, or hold no certificate and its key.
+    /// The files cannot be read, or hold no certificate with a matching key.
     pub fn open(directory: &Path) -> Result<Self, Error> {
         let (certificate_path, key_path) = (directory.join("ca.pem"), directory.join("ca.key"));
         check_private(&key_path)?;
@@ -105,7 +105,7 @@ impl Authority {
         &self.certificate_pem
     }
 
-    /// Only the certificate of the signing key.
+    /// The certificate of the signing key, without the other trusted certificates.
     pub fn own_certificate_pem(&self) -> String {
         self.signing_certificate().map(to_pem).unwrap_or_default()
     }

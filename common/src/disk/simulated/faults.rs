@@ -13,8 +13,8 @@ pub struct Faults {
     pub errors_at: Vec<u64>,
     /// Writes and allocations at these steps fail for lack of space.
     pub full_at: Vec<u64>,
-    /// Pairs of step and shift in bytes. A write at that step lands at its offset plus the shift, which is a multiple
-    /// of [`super::SECTOR_BYTES`].
+    /// Pairs of `(step, shift)`. A write at that step lands `shift` bytes past its offset. The shift is a multiple of
+    /// [`super::SECTOR_BYTES`].
     pub misdirected_at: Vec<(u64, u64)>,
     /// Syncs at these steps report success without making anything durable, as faulty hardware does.
     pub lying_syncs_at: Vec<u64>,
@@ -28,8 +28,8 @@ pub struct Faults {
     pub unreadable: Vec<(String, u64)>,
     /// The longest random delay before an operation returns. The operation still takes effect at once.
     pub delay_max: Duration,
-    /// Simulates a hung disk. Every call in this range takes effect, but returns only after the faults have been
-    /// replaced.
+    /// Simulates a hung disk. Every call in this range takes effect, but returns only after the test has replaced the
+    /// faults.
     pub calls_hanging: Range<u64>,
 }
 

@@ -2,9 +2,9 @@
 //!
 //! One map holds a file's current pages. A second map holds the durable content of the pages that changed since the
 //! last sync. A power cut keeps either the old or the new content of each sector in those pages. A failed sync moves
-//! its pages to a third map. Reads of these pages still return the current content from the cache, but no later sync
-//! makes that content durable unless it is written again. Directory entries work similarly: a power cut may undo the
-//! creations, removals and renames since the last directory sync, newest first.
+//! the second map's pages to a third map. Reads of these pages still return the current content from the cache, but no
+//! later sync makes that content durable unless it is written again. Directory entries work similarly: a power cut may
+//! undo the creations, removals and renames since the last directory sync, newest first.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
