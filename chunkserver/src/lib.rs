@@ -1,4 +1,4 @@
-//! A chunkserver: one process per machine of a cluster, which keeps chunks and takes part in the cluster's file layer.
+//! A chunkserver stores chunks and takes part in its cluster's file layer. Each machine runs one such process.
 //!
 //! **Owns**: the file layer of one cluster (manifests, replicas, nodes, clean-up), the chunk store on this machine's
 //! disks, the bulk data plane between clients and disks, the read cache, the transfers to S3 tiers, and the

@@ -23,7 +23,7 @@ use crate::cluster::Cluster;
 use crate::data_plane::server::DataPlane;
 use chunkstore::DiskUsage;
 
-/// Pause between the steps on a disk. It is shorter if `scrub_period` is short.
+/// The pause between two steps on a disk. It is shorter if `scrub_period` is short.
 const STEP_PERIOD: Duration = Duration::from_secs(10);
 /// Limit on records verified per step.
 const RECORDS_PER_STEP_MAX: u64 = 10_000;

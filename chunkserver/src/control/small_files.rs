@@ -40,7 +40,7 @@ const OUTCOME_WAIT_MILLIS: u32 = 5000;
 pub(crate) struct SmallFileMover {
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) plane: DataPlane,
-    /// Runs the data plane.
+    /// The runtime of the data plane.
     pub(crate) data: Handle,
 }
 
@@ -51,8 +51,8 @@ pub(crate) async fn run(mover: SmallFileMover) {
 impl SmallFileMover {
     async fn move_batch(&self) -> Result<Step, RpcError> {
         let cluster = &self.cluster;
-        // Do not move files to a cluster that may store only one copy. Such a move would weaken the durability that the
-        // supernodes acknowledged.
+        // Do not move files to a cluster that accepts writes with only one replica. Such a move would weaken the
+        // durability that the supernodes acknowledged.
         let is_durable = cluster.config.durability.copies_min() >= 2;
         let leadership =
             cluster.require_leadership().ok().filter(|ours| is_durable && ours.moves_wait.load(Ordering::Relaxed));

@@ -1,5 +1,5 @@
-//! Fetches from the names group the data that this node needs to validate tickets and grants: the time, the keys, and
-//! the revoked logins ([`crate::node::NamesView`]).
+//! Asks the names group for the data that this node needs to validate tickets and grants: the time, the keys, and the
+//! revoked logins ([`crate::node::NamesView`]).
 //!
 //! Every node fetches this data itself. Revocations therefore reach it, and stored data stays readable, even while its
 //! cluster is electing a leader or has lost its quorum.

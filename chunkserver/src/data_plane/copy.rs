@@ -2,9 +2,9 @@
 //! include a damaged replica on this node.
 //!
 //! Invariant (P1, P3): every block is verified against the client's checksum when it arrives, and again by the store.
-//! The copy counts only once it is durable and has been read back from the medium, because the leader may then drop the
-//! damaged replica that the copy replaces. Copies take their memory from the budget for puts from other nodes. In that
-//! budget all copies count as one principal, so they neither starve uploads nor wait for memory indefinitely.
+//! The copy is not complete until it is durable and has been read back from the medium, because the leader may then
+//! drop the damaged replica that the copy replaces. Copies take their memory from the budget for puts from other nodes.
+//! In that budget all copies count as one principal, so they neither starve uploads nor wait for memory indefinitely.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -172,7 +172,7 @@ async fn fetch(
     }
     let frame_bytes = usize::try_from(copy.length).map_or(DATA_BYTES_MAX, |length| length.min(DATA_BYTES_MAX));
     let mut get = connection.get(&copy.request(grant, offset)).await.map_err(of_peer)?;
-    // The store may keep every buffer until the last block has arrived.
+    // Do not wait for another buffer after the last block, because the store may still hold all of them.
     while writer.length() < copy.length {
         let mut buffer = window.take().await;
         let kind = if copy.length - writer.length() >= DATA_BYTES_MAX as u64 { Work::FullFrame } else { Work::Other };

@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 const PAUSE_SHARE: u32 = 6;
 /// Limit on the factor by which rising latency lengthens the pauses, so that copies progress under any load.
 const BACK_OFF_MAX: f64 = 3.0;
-/// Limit on one pause, because the peer of a copy expects progress.
+/// Limit on one pause, so that the node at the other end of the copy does not time out.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// Limit on the wait for a turn, because the running copy may be stuck on a hung disk.
 const TURN_WAIT_MAX: Duration = Duration::from_secs(2);
@@ -49,7 +49,7 @@ pub(crate) enum Work {
 struct DiskPace {
     /// Held by the one copy that may run while users are active.
     turn: tokio::sync::Mutex<()>,
-    /// Guards the times of full frames.
+    /// Guards the measured durations of full-frame steps.
     frames: Mutex<Option<FrameTimes>>,
 }
 

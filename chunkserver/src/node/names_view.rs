@@ -24,7 +24,7 @@ const RULES_LIFETIME: Duration = Duration::from_secs(8);
 #[derive(Clone)]
 pub struct NamesView {
     clock: Clock,
-    /// Guards the time, the keys and the ended logins of one answer together.
+    /// Guards the time, the keys and the ended logins together, so that they reflect the same answer.
     view: Arc<RwLock<View>>,
     checker: Arc<TicketVerifier>,
 }
@@ -96,8 +96,8 @@ impl NamesView {
         self.view.read().ended.newest
     }
 
-    /// Verifies a ticket at the names group's time, advanced by this node's monotonic clock. While the names group has
-    /// no leader, that time runs ahead, so that tickets expire early rather than late (P7).
+    /// Verifies a ticket against the time that the names group last reported, advanced by this node's monotonic clock.
+    /// While the names group has no leader, that time runs ahead, so that tickets expire early rather than late (P7).
     /// Errors: the ticket is forged, expired, signed with a key that is not known here (yet), or its login has ended.
     pub fn verify(&self, ticket: &[u8]) -> Result<Body, ticket::Error> {
         let view = self.view.read();
@@ -218,7 +218,7 @@ mod tests {
                 by_ticket
             })
         };
-        // Cached tickets are refused too.
+        // This call caches the tickets. The revocations below must apply to them nevertheless.
         assert_eq!(ended(), [false; 4]);
         let all_of_user = Revocation { sequence: 4, user_id: 7, login_id: None, generation: 2, expires_millis: 9_000 };
         view.learn(clock.now(), rules(0, &[all_of_user]));
@@ -256,7 +256,7 @@ mod tests {
         let (good, unknown) = ((true, Some(false)), (false, None));
         let found = || (view.verify(&ticket(one)).is_ok(), view.has_ended(&one));
         assert_eq!(found(), unknown);
-        // The revocations that are still to be fetched may affect the login.
+        // The login's state stays unknown while there are more revocations to fetch.
         view.learn(clock.now(), TicketRules { more: true, ..rules(0, &[]) });
         assert_eq!(found(), unknown);
         let asked = clock.now();

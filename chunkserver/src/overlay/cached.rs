@@ -28,7 +28,7 @@ const PATIENCE: Patience = Patience::of(Duration::from_millis(50));
 /// learns of the other nodes' chunks if one node hangs.
 const NODE_WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// The live nodes of the cluster, in their order of preference for a chunk.
+/// Ranks the cluster's live nodes as caches for the chunk `index`, best first.
 pub(super) fn cache_nodes<'a>(topology: &'a ClusterTopology, file: &File, index: u32) -> Vec<&'a NodeRow> {
     let mut nodes: Vec<&NodeRow> = topology.nodes.values().filter(|row| row.state.may_be_chosen()).collect();
     rank(file.key(index), &mut nodes, |row| row.node);

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use proto::names::v1::ClusterLink;
 
 /// Groups the clusters by their distance from `home`: element `n` holds those that are `n` hops away. Omits clusters
-/// that are unconnected or more than `hops_max` hops away. Without `links`, all `clusters` are neighbours.
+/// that are unconnected or more than `hops_max` hops away. If `links` is empty, all `clusters` are neighbours.
 pub(super) fn by_distance<'a>(
     home: &'a str,
     clusters: &[&'a str],

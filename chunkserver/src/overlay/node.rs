@@ -28,7 +28,7 @@ const GRAPH_AGE_MAX: Duration = Duration::from_secs(1);
 /// How long chunk searches avoid a cluster that did not answer.
 const AVOIDED_FOR: Duration = Duration::from_secs(10);
 const MAINTENANCE_PERIOD: Duration = Duration::from_secs(1);
-/// Shorter than a client's deadlines, so that the node tries another replica before the client gives up.
+/// These deadlines are shorter than a client's, so that the node tries another replica before the client gives up.
 const DEADLINES: Deadlines =
     Deadlines { connect: Duration::from_secs(3), frame: Duration::from_secs(10), answer: Duration::from_secs(10) };
 

@@ -111,7 +111,7 @@ impl Search<'_> {
         }
     }
 
-    /// Asks the caches of `peers` at once, until all chunks are found.
+    /// Asks the caches of `peers` concurrently. Stops waiting for replies once all chunks are found.
     async fn ask_caches(&mut self, peers: Vec<&Arc<Peer>>, hops: u32) {
         let (overlay, file) = (self.overlay, self.file);
         let missing: Vec<u32> = self.wanted.clone().filter(|index| !self.found.contains_key(index)).collect();

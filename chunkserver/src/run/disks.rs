@@ -36,7 +36,7 @@ pub(super) struct Node {
     /// The directories that are configured now.
     pub(super) disks: watch::Receiver<StoreConfig>,
     pub(super) seams: Seams,
-    /// Runs the data plane.
+    /// The runtime of the data plane.
     pub(super) data: Handle,
 }
 

@@ -27,8 +27,8 @@ pub struct RestoredNode {
     pub empty: Vec<String>,
 }
 
-/// Prepares a stopped node to rejoin its cluster, at its next start, as the node that owns its disks. With `dry_run`,
-/// only checks whether that is possible.
+/// Prepares a stopped node to rejoin its cluster at the next start, under the identity recorded on the disks. With
+/// `dry_run`, only checks whether that is possible.
 ///
 /// Errors: [`Error::Config`] if the disks cannot be read, are in use, or do not belong to exactly one node.
 /// [`Error::Group`] if [`restore_member`] fails.

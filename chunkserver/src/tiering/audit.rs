@@ -44,7 +44,7 @@ struct Pass {
 }
 
 impl Audit {
-    /// Schedules an audit, because an abandoned upload may complete after its object was deleted.
+    /// Schedules an audit, because S3 may complete an abandoned upload after the object was deleted.
     pub(super) fn expect_late_write(&mut self, cluster: &Cluster) {
         self.late_write = Some(cluster.clock.now() + LATE_WRITE_TIMEOUTS * cluster.config.tier.timeout.get());
     }

@@ -2,8 +2,8 @@
 //!
 //! The leader asks the supernodes for the policy of each version (`policies.rs`), and runs one worker per tier
 //! (`worker.rs`). A worker commits the intent to write an object, uploads it (`upload.rs`), reads it back
-//! (`verify.rs`), and commits the result. Only that commit drops replicas. `audit.rs` compares the bucket with the
-//! tables. Every node serves reads from a tier through its cache (`read.rs`).
+//! (`verify.rs`), and commits the result. Only the second commit drops replicas. `audit.rs` compares the bucket with
+//! the tables. Every node serves reads from a tier through its cache (`read.rs`).
 //!
 //! The tables and their invariants are in `cluster/store/tiering/`.
 //!
@@ -11,8 +11,8 @@
 //! may lose a chunk, leak an object or delay a client's upload.
 //!
 //! A chunk that was moved to a tier has a replication factor of 0. When the factor is raised again, ordinary repair
-//! fetches the chunk from the tier. Each object lists its chunks, so a cluster restored from a backup finds the objects
-//! written since that backup. Small chunks share objects, because S3 charges per request.
+//! fetches the chunk from the tier. Each object lists its chunks, so a cluster restored from a backup can adopt the
+//! objects written since that backup. Small chunks share objects, because S3 charges per request.
 //!
 //! Rejected alternatives: writing to S3 before the acknowledgement would make uploads fail whenever S3 does. An ETag
 //! does not prove that the server returns the right bytes. If every node uploaded objects, the leader would need leases

@@ -61,7 +61,7 @@ impl Tiering {
         })
     }
 
-    /// Returns the client for `definition`, and creates it if the definition has changed.
+    /// Returns the client for `definition`. Creates a client if none is cached or the definition has changed.
     pub(super) fn open(&self, definition: &Definition) -> Result<Arc<Tier>, RpcError> {
         let mut clients = self.clients.lock();
         if let Some(tier) = clients.get(&definition.id).filter(|tier| tier.definition == *definition) {
@@ -89,7 +89,7 @@ impl Tiering {
 }
 
 impl Tier {
-    /// The encryption key of an object, if it is encrypted.
+    /// The encryption key of an object, or `None` if the object is not encrypted.
     pub(super) fn key(&self, is_encrypted: bool) -> Option<&DataKey> {
         is_encrypted.then_some(&self.key)
     }
@@ -108,7 +108,7 @@ pub(super) fn file_name(number: u64) -> String {
 #[derive(Clone, Copy)]
 pub(crate) struct ChunkDescriptor {
     pub(super) chunk: Statement,
-    /// The length of every chunk of its file but the last.
+    /// The file's chunk size. Only the last chunk may be shorter.
     pub(super) chunk_bytes: u64,
 }
 

@@ -1,5 +1,5 @@
-//! The leader's work that needs no S3 request: it applies the tier policies of DBFS buckets to chunks, recalls chunks,
-//! and releases a chunk's record in a tier once it is no longer needed.
+//! The leader's work that needs no S3 request. The leader applies the tier policies of DBFS buckets to chunks, recalls
+//! chunks (restores their replicas), and releases unneeded chunk records in tiers.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! Streams one chunk from another cluster to the nodes that this cluster has planned for it.
 //!
-//! Invariant (P3): the put completes only if the bytes match the digest in the source's manifest. A file of one chunk
-//! is also compared with the supernodes' digest here. For longer files, the seal makes that comparison.
+//! Invariant (P3): the put completes only if the bytes match the digest in the source's manifest. If the file has only
+//! one chunk, the bytes must also match the supernodes' digest. For longer files, the seal checks that digest.
 use std::collections::VecDeque;
 use std::sync::Arc;
 

@@ -64,7 +64,7 @@ impl Links {
         copy.sources.iter().filter_map(|id| self.peers.get(id)).collect()
     }
 
-    /// Returns the manifest page of `copy` that holds only the chunk `index`. Its grants are fresh.
+    /// Fetches the manifest entry of chunk `index` from `source`, as a one-entry page with fresh grants.
     pub(super) async fn manifest(
         &self,
         source: &Peer,

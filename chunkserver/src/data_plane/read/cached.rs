@@ -32,7 +32,7 @@ pub(crate) trait TieredChunks: Send + Sync {
     fn open_granted(self: Arc<Self>, grant: Grant) -> Box<dyn CachedChunk>;
 }
 
-/// One get from the cache.
+/// One get request that the cache serves.
 pub(crate) trait CachedChunk: Send {
     fn principal(&self) -> Principal;
 

@@ -29,7 +29,7 @@ const STAYS_HOT_DIVISOR: u64 = 4;
 
 #[derive(Debug)]
 pub(crate) struct ReadHeat {
-    /// The minimum cost per second of a hot chunk; 0 disables detection.
+    /// The read cost, in bytes per second, that a chunk must reach to be hot; 0 disables detection.
     hot_from: ByteCount,
     /// Guards the read counts and the list of hot chunks together.
     state: Mutex<State>,

@@ -1,8 +1,8 @@
 //! Caches verified parts of hot chunks ([`super::heat`]) in memory. A hit needs no disk thread, no copying and no
 //! checksum verification.
 //!
-//! Invariant (P3, P10): the bytes of an attempt never change, so an entry is never stale. Readers still ask the store
-//! whether the node has the chunk. The memory is bounded, and is freed when chunks are no longer hot.
+//! Invariant (P3, P10): the bytes of an attempt never change, so an entry is never stale. The read path still asks the
+//! store whether the node has the chunk. The memory is bounded, and is freed when chunks are no longer hot.
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};

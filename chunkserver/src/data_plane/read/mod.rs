@@ -1,12 +1,12 @@
-//! Sends a chunk, or a range of it, to a client or node with a grant.
+//! Sends a chunk, or a range of it, to a client or node that presents a grant.
 //!
 //! **Invariants.** Only blocks that match their checksums leave this node (P3): the store verifies them and marks a
-//! damaged record as suspect. Nothing is sent after the grant has expired. A replica is dropped only after the maximum
-//! lifetime of a user grant has passed, so a read never loses bytes that it still needs (P7). Nothing is sent after the
-//! grant's login has ended either (P9). Memory for each part is reserved before the part is read, and is held until the
-//! part is sent. Users take turns to reserve memory. Read-ahead is limited to the few responses queued on a connection.
-//! A reader below the minimum rate loses its slot (P10). These invariants also hold for a get from the read cache, with
-//! the reader's ticket in place of a grant.
+//! damaged record as suspect. Nothing is sent after the grant has expired. The drop of a replica is delayed by at least
+//! the maximum lifetime of a user grant, so a read never loses bytes that it still needs (P7). Nothing is sent after
+//! the grant's login has ended either (P9). Memory for each part is reserved before the part is read, and is held until
+//! the part is sent. Users take turns to reserve memory. Read-ahead is limited to the few responses queued on a
+//! connection. A reader below the minimum rate loses its slot (P10). These invariants also hold for a get from the read
+//! cache, with the reader's ticket in place of a grant.
 
 pub(crate) mod cached;
 pub(crate) mod heat;
@@ -131,7 +131,7 @@ impl AdmittedGet {
     }
 }
 
-/// Sends a part within `left`, the reader's remaining time. Returns false if the connection is closed.
+/// Sends a part. The reader must accept it within the time `left`. Returns false if the connection is closed.
 async fn send_part(
     plane: &DataPlane,
     request: RequestNumber,

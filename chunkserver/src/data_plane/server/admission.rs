@@ -8,8 +8,8 @@
 //! requests (`awaited_peers.rs`).
 //!
 //! A get holds a slot for its whole duration. It reserves memory for one part at a time, until that part is written to
-//! its connection. Cache misses may use only a part of the slots and the memory, so that a slow cluster or tier cannot
-//! block the reads of stored chunks.
+//! its connection. Cache misses may use only a fraction of the slots and the memory, so that a slow cluster or tier
+//! cannot block the reads of stored chunks.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -65,7 +65,7 @@ impl MemoryBudget {
         self.room.exceeds_share(&principal, pages(count, size))
     }
 
-    /// Reserves `count` buffers of `size` for `principal`. Returns `None` if none become free within `wait_max`.
+    /// Reserves `count` buffers of `size` for `principal`. Returns `None` if they are not available within `wait_max`.
     pub(super) async fn admit(
         &self,
         principal: UserId,
@@ -95,7 +95,7 @@ pub(super) struct ReadBudget {
     cluster_misses: FairQueue<UserId>,
     tier_misses: FairQueue<UserId>,
     room: FairQueue<UserId>,
-    /// Peers that have not yet received the data read for them.
+    /// Peers that have not yet received the data that this node has read for them.
     pub(super) readers: AwaitedPeers,
 }
 

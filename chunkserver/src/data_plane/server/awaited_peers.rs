@@ -22,7 +22,7 @@ const DELAY_MAX: Duration = Duration::from_secs(4);
 /// How long a request waits before it evicts a slow peer, and between evictions.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// The peers that transfers in one budget are waiting for. Clones share the list.
+/// The peers that this node is waiting for. Each memory budget has its own list. Clones share the list.
 #[derive(Clone)]
 pub(crate) struct AwaitedPeers {
     /// Guards the last assigned wait id, and the peers keyed by wait id.

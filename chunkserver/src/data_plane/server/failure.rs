@@ -1,5 +1,5 @@
-//! Converts errors of this node into failure responses: the failed node, the error kind, a stable code, and one
-//! sentence.
+//! Converts errors of this node into failure responses. A response contains the failed node's id, the error kind, a
+//! stable code, and a one-sentence message.
 
 use common::error::{Kind, chain};
 use common::ids::NodeId;

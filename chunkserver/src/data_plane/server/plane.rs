@@ -57,14 +57,14 @@ pub struct Parts {
     pub is_node: NodeCheck,
     /// This node's view of the names group.
     pub names: NamesView,
-    /// The cluster's name, as certificates contain it.
+    /// The cluster's name, as it appears in certificates.
     pub cluster: String,
     pub network: Network,
     /// This node's certificate and trusted CAs, for connections to delegates ([`tls::ALPN_BULK`]).
     pub client_tls: Reloadable<ClientConfig>,
     pub clock: Clock,
     pub random: Random,
-    /// Bounds and deadlines, validated.
+    /// The validated limits and deadlines.
     pub settings: DataPlaneSettings,
     pub counters: DataPlaneCounters,
 }
@@ -197,7 +197,7 @@ impl DataPlane {
         &self.0.hot_cache
     }
 
-    /// Serves gets from the read cache too. Only the first call has an effect.
+    /// Lets the data plane also serve chunks from the read cache. Only the first call has an effect.
     pub(crate) fn enable_read_cache(&self, origins: CacheOrigins) {
         let _ = self.0.read_cache.set(origins);
     }
@@ -363,7 +363,7 @@ impl DataPlane {
         &budget.writers
     }
 
-    /// The peers that have not yet received the data read for them.
+    /// The peers that have not yet received the data that this node has read for them.
     pub(super) fn readers(&self) -> &AwaitedPeers {
         &self.0.gets.readers
     }

@@ -52,7 +52,7 @@ impl RequestProgress {
         self.0.writing.load(Ordering::Relaxed)
     }
 
-    /// Awaits `work`, and records progress whenever bytes move on `from`, the connection to a delegate.
+    /// Awaits `work`, and records progress whenever the connection to the delegate (`from`) transfers bytes.
     pub(crate) async fn relay_progress<T>(
         &self,
         from: &Activity,

@@ -1,8 +1,8 @@
 //! Receives a chunk. A primary receives it from a client, and a delegate receives it from the primary.
 //!
-//! **Owns** the path of a put through this node: [`admitted_put`] checks the grant and reserves memory,
-//! [`put_receiver`] takes the blocks as they arrive, then [`stream`] handles large chunks and [`small`] those that
-//! fit one frame. Every block goes to the local store and to the delegate at the same time, from the same memory.
+//! **Owns** the path of a put through this node: [`admitted_put`] checks the grant and reserves memory, and
+//! [`put_receiver`] takes the blocks as they arrive. [`stream`] then handles large chunks, and [`small`] handles chunks
+//! that fit one frame. Every block goes to the local store and to the delegate at the same time, from the same memory.
 //! [`local_replica`] is the replica at this node, [`receipt`] builds the receipt.
 //!
 //! **Invariants.** A receipt leaves this node only when every replica it names is on stable storage (P1). Each node

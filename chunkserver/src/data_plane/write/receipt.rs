@@ -45,8 +45,8 @@ pub(super) fn build(
     Ok(Receipt { statement, copies })
 }
 
-/// Returns the replica that `delegate` confirms for `statement`. If this node does not have the signing key yet, the
-/// signature is passed on unverified, and the cluster leader verifies it.
+/// Returns the replica that `delegate` confirms for `statement`. If this node does not yet have the key that the
+/// delegate signed with, it passes the signature on unverified. The cluster leader verifies the signature.
 fn confirmed_replica(
     statement: &Statement,
     delegate: &Receipt,

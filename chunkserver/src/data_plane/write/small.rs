@@ -17,7 +17,7 @@ use super::{receipt, with_finish_timeout};
 use crate::data_plane::server::failure;
 use crate::data_plane::server::{DataPlane, RequestProgress};
 
-/// Stores and forwards `blocks`, the whole chunk. Returns when every replica is durable.
+/// Stores and forwards `blocks`, which hold the whole chunk. Returns when every replica is durable.
 pub(super) async fn run(
     plane: &DataPlane,
     admitted: &AdmittedPut,
