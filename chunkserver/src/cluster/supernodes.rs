@@ -92,7 +92,7 @@ impl Supernodes {
         }
     }
 
-    /// The addresses at which a supernode of another names group answered last.
+    /// The addresses at which a supernode of another names group answered the latest probe.
     pub(crate) fn foreign(&self) -> Vec<String> {
         self.foreign.lock().clone()
     }

@@ -33,8 +33,8 @@ impl TierHealth {
     }
 }
 
-/// The numbers of objects that need a verification because a read has failed. Objects beyond the limit are ignored:
-/// the next failed read reports them again.
+/// The objects, identified by number, that must be verified because a read has failed. Objects beyond the limit are
+/// ignored: the next failed read reports them again.
 #[derive(Default)]
 pub(crate) struct SuspectObjects(BTreeSet<u64>);
 

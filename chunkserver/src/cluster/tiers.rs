@@ -1,4 +1,5 @@
-//! The tiers in the cluster's heartbeat: commits the supernodes' definitions, and reports on each tier.
+//! Handles tiers in the cluster's heartbeat: commits the tier definitions that the supernodes send, and reports on each
+//! tier.
 //!
 //! Invariant (P6): a tier that holds data is never forgotten, even if the supernodes no longer list it after a restore
 //! from a backup. Instead, the tier's chunks are copied back to the cluster's disks.

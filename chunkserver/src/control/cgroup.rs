@@ -4,8 +4,8 @@
 //! their parent. Membership and limits are read for every sample, because they can change while the process runs. A
 //! file that is missing or unreadable means that there is no limit.
 //!
-//! `sysinfo` is not used here because it reports no CPU quota. Thread counts need nothing from this file:
-//! `std::thread::available_parallelism` applies the quotas.
+//! `sysinfo` is not used here because it reports no CPU quota. Thread pools are sized without this module, because
+//! `std::thread::available_parallelism` already applies the quotas.
 
 use std::collections::BTreeMap;
 use std::path::{Component, Path, PathBuf};
@@ -57,7 +57,8 @@ impl Cgroups {
         Self { root: root.to_owned(), mounts, last_cpu: Default::default() }
     }
 
-    /// Returns the memory of each cgroup that has a limit. Caches that the kernel can reclaim do not count as used.
+    /// Returns the memory usage of each cgroup that has a limit. Caches that the kernel can reclaim do not count as
+    /// used.
     pub(super) fn memory(&self) -> Vec<Usage> {
         let Some(own) = self.membership("memory") else {
             return Vec::new();

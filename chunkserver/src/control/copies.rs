@@ -1,8 +1,8 @@
 //! Leases copy jobs from the leader and executes them (work stealing).
 //!
 //! The node asks for as much work as it has capacity for, and for less while it is busy. The leader never pushes work.
-//! A hung disk does not delay copies to other disks. Copies run on the data plane's threads. The node keeps reporting
-//! the result of each copy until the leader has committed that result. The node does not poll: heartbeat replies say
+//! A hung disk does not delay jobs on other disks. The jobs run on the data plane's threads. The node keeps reporting
+//! the result of each job until the leader has committed that result. The node does not poll: heartbeat replies say
 //! when there is work.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,11 +25,11 @@ use crate::data_plane::server::DataPlane;
 use crate::id_list;
 use chunkstore::record::RecordMeta;
 
-/// How often the leases of running copies are renewed. Well below the lease duration.
+/// How often the leases of running copy jobs are renewed. Well below the lease duration.
 const RENEW_PERIOD: Duration = Duration::from_secs(5);
-/// Limit on the copies leased by this node.
+/// Limit on the copy jobs leased by this node.
 const COPIES_MAX: u64 = 256;
-/// Limit on the total bytes of the leased copies. The limit is high enough that when one copy ends, the next is already
+/// Limit on the total bytes of the leased jobs. The limit is high enough that when one job ends, the next is already
 /// leased.
 const BYTES_MAX: u64 = 256 << 20;
 /// Even a busy node uses this share of `COPIES_MAX` and `BYTES_MAX`, in thousandths, because restoring redundancy has
@@ -107,7 +107,7 @@ impl LeasedCopies {
 fn capacity_share(worker: &CopyWorker) -> u64 {
     let in_flight = u64::try_from(worker.plane.counters().in_flight_bytes.get()).unwrap_or(0);
     let memory = in_flight * 1000 / worker.plane.settings().write_in_flight_bytes_max.get().max(1);
-    // The leader puts copies on the disk with the most free space.
+    // The leader puts new replicas on the disk with the most free space.
     let disks = worker.plane.store().usage().into_iter().filter(|disk| disk.refuses_because.is_none());
     let latency = disks.max_by_key(|disk| disk.free).map(|disk| disk.latency).filter(|latency| latency.is_fresh);
     let latency = latency.map(|latency| latency.write + latency.sync);
@@ -121,7 +121,7 @@ fn headroom(loads: [u64; 3], disk_latency: Duration) -> u64 {
     1000_u64.saturating_sub(loads.into_iter().fold(disk, u64::max)).max(SHARE_MIN)
 }
 
-/// Reports finished copies and leases more.
+/// Reports finished copy jobs, and leases new ones.
 async fn report_and_lease(worker: &CopyWorker, work: &mut LeasedCopies) -> Result<Vec<PlannedCopy>, RpcError> {
     let bytes: u64 = work.running.values().sum();
     let share = capacity_share(worker);

@@ -45,9 +45,9 @@ pub(crate) struct HeartbeatSender {
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) link: Arc<LeaderLink>,
     pub(crate) store: Store,
-    /// `None` sends no reports about key-value stores.
+    /// If `None`, heartbeats do not report on key-value stores.
     pub(crate) kv: Option<Arc<kv::Node>>,
-    /// `None` reports no read cache.
+    /// If `None`, heartbeats do not report on the read cache.
     pub(crate) cache: Option<Arc<ReadCache>>,
     pub(crate) orders: OrderExecutor,
     /// Notified when the leader has copy jobs to hand out.

@@ -2,7 +2,8 @@
 //! version can use them).
 //!
 //! The comparison works in both directions. The leader also returns the replicas that its log records on this node but
-//! that the report does not list. If the node really lacks such a replica, it is repaired from other copies (P5).
+//! that the report does not list. If the node really lacks such a replica, repair replaces it from the chunk's other
+//! replicas (P5).
 //!
 //! The cost is proportional to the changes. A new leader gets one checksum per range of attempts and compares it with
 //! the checksum in its log. The node lists only the ranges that differ. Once the leader has settled (confirmed) a whole

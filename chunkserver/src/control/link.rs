@@ -56,7 +56,7 @@ impl LeaderLink {
         Ok(self.client.ask(call, || HEARTBEAT_PATIENCE, send).await?)
     }
 
-    /// Reports finished copies and leases more.
+    /// Reports finished copy jobs, and leases new ones.
     pub(crate) async fn lease_copies(
         &self,
         request: wire::LeaseCopiesRequest,

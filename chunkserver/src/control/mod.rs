@@ -12,8 +12,8 @@
 //! | [`scrub`] | `scrub_period` | - | marks damaged records |
 //! | [`inventory`] | `inventory_period` | `inventory_delay` after the start or a new leader | drops replicas |
 //!
-//! Updates [`crate::node`]. Makes no decisions: orders come from a leader and carry its epoch, and the node refuses
-//! epochs below the highest one that its disks have recorded (P7).
+//! These loops update [`crate::node`]. They make no decisions: orders come from a leader and carry its epoch, and the
+//! node refuses epochs below the highest one that its disks have recorded (P7).
 
 mod cgroup;
 mod link;

@@ -168,7 +168,7 @@ pub(super) fn transition_replica(
     Ok(Some(next))
 }
 
-/// Records that a chunk has `change` more stored replicas.
+/// Adds `change`, which may be negative, to the chunk's count of stored replicas.
 pub(super) fn adjust_stored_count(tables: &Connection, chunk: &ChunkRow, change: i32) -> rusqlite::Result<()> {
     let stored = chunk.stored.saturating_add_signed(change);
     row::execute(tables, "UPDATE chunks SET stored = ?1 WHERE attempt = ?2", params![stored, sql(chunk.attempt)])?;

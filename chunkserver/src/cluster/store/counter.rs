@@ -29,15 +29,15 @@ pub(crate) const TIER_POLICY: Counter = Counter("tier_policy");
 pub(crate) const TIER_SCAN: Counter = Counter("tier_scan");
 /// The highest assigned number of a tier object.
 pub(crate) const TIER_OBJECT: Counter = Counter("tier_object");
-/// Uploads in state open.
+/// The number of open uploads.
 pub(crate) const UPLOADS_OPEN: Counter = Counter("uploads_open");
 /// Chunks that are live or marked.
 pub(crate) const CHUNKS: Counter = Counter("chunks");
-/// Total bytes of those chunks, counting one copy each.
+/// Total bytes of the live or marked chunks, counting one copy each.
 pub(crate) const CHUNK_BYTES: Counter = Counter("chunk_bytes");
 /// Live or marked chunks with fewer stored replicas than their replication factor.
 pub(crate) const SHORT_CHUNKS: Counter = Counter("short_chunks");
-/// The highest assigned replica generation, as an offset from `Generation::FIRST` (the generation of uploads).
+/// The highest assigned replica generation, as an offset from `Generation::FIRST` (the generation that uploads write).
 pub(crate) const GENERATION: Counter = Counter("generation");
 /// 1 while repair is paused.
 const REPAIR_PAUSED: Counter = Counter("repair_paused");

@@ -31,7 +31,7 @@ service::row! {
         pub(crate) present: bool,
         /// When `present` last changed.
         pub(crate) changed: ClusterTime = changed_millis,
-        /// Replicas assigned to the disk: all except those that are leaving.
+        /// The number of replicas assigned to the disk: all except those that are leaving.
         pub(crate) replicas: u64,
         /// Total bytes of those replicas.
         pub(crate) bytes: u64,

@@ -1,4 +1,4 @@
-//! Drop orders: one row per replica to drop, kept until its node reports the tombstone.
+//! Rows of drop orders: one per replica to drop, kept until its node reports the tombstone.
 //!
 //! Invariant (P6): a surplus copy is checked again when its order is due. If the chunk has too few other copies by
 //! then, the copy is kept and can serve as a source for new ones.

@@ -1,4 +1,4 @@
-//! Manifests: the chunks of each version in order, and where their copies are.
+//! Manifests: the chunks of each version in order, and the locations of each chunk's replicas.
 
 use std::collections::BTreeSet;
 

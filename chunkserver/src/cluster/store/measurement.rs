@@ -15,8 +15,8 @@ use crate::cluster::store::{disk, replica_range};
 use crate::replica_sum::{ReplicaSum, range_of};
 use log::{Log, attempt, chunk, seal};
 
-/// Prints the time that a new leader needs to compare an unchanged node with a million small chunks. Also prints the
-/// time that seals spend updating the range sums for this comparison.
+/// Prints the time that a new leader needs to compare an unchanged node's inventory with the log. The node has a
+/// million small chunks. Also prints the time that seals spend updating the range sums for this comparison.
 pub fn measure_inventory() {
     const CHUNKS: u64 = 10_000;
     let (mut log, clock) = (Log::with_nodes(2), Clock::real());

@@ -47,7 +47,7 @@ service::row! {
 }
 
 impl NodeRow {
-    /// The row of a member of the group that sends its first heartbeat.
+    /// The row that a group member gets when it sends its first heartbeat.
     pub(crate) fn joining(member: &Member) -> Self {
         Self {
             node: member.node_id,

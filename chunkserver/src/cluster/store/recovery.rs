@@ -19,8 +19,8 @@ pub(super) fn start_timeline(tables: &Connection, at: &RebuildContext) -> rusqli
     // Delete all keys, to invalidate every grant and receipt issued before the rebuild. The first leader creates a new
     // key.
     row::execute(tables, "DELETE FROM keys", [])?;
-    // Mark the copies in progress as stored: they may have been completed, and their sources dropped. Inventories will
-    // report any of these copies that do not exist.
+    // Mark the unfinished replicas as stored: they may have been completed, and their sources dropped. Inventories will
+    // report any of these replicas that do not exist.
     for attempt in replica::attempts_being_written(tables, u32::MAX)? {
         for copy in replica::of_attempt(tables, attempt)?.iter().filter(|copy| copy.state == Replica::Writing) {
             chunk::transition_replica(tables, copy, ReplicaEvent::Store)?;
@@ -52,8 +52,8 @@ pub(super) fn follow_names_timeline(tables: &Connection, command: &log::FollowNa
     counter::RELEASES_RECORDED.raise(tables, command.releases_forgotten)
 }
 
-/// Records replicas that repair or rebalancing wrote, but whose log entries were lost in a rebuild. Such a replica may
-/// be the last copy of its chunk.
+/// Records replicas that were written by repair or rebalancing, but whose log entries were lost in a rebuild. Such a
+/// replica may be the last copy of its chunk.
 pub(super) fn adopt_replicas(tables: &Connection, command: &log::AdoptReplicas) -> rusqlite::Result<()> {
     let (node, timeline) = (NodeId::new(command.node_id.min(NUMBER_MAX)), recovery::TIMELINE.get(tables)?);
     let id = DiskId::try_from(command.disk_id.as_ref());

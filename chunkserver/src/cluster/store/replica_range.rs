@@ -1,5 +1,5 @@
-//! Range sums. A range sum is a checksum of the replicas that the log records, in any state, for one range of attempts
-//! on one disk. Inventories compare these sums with the disk's content.
+//! Range sums. A range sum is a checksum of the replicas that the log records for one range of attempts on one disk. It
+//! includes replicas in every state. Inventories compare these sums with the disk's content.
 //!
 //! Invariant (P6): if a disk has exactly the recorded replicas of a range, then no stored copy in the range has
 //! vanished, and the log knows every replica that is there.

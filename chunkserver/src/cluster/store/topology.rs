@@ -92,7 +92,7 @@ impl ClusterTopology {
         rows.iter().filter_map(copy).collect()
     }
 
-    /// Whether `node` may be chosen for a copy.
+    /// Whether `node` may be chosen to store a new replica.
     pub(crate) fn accepts_copies(&self, node: NodeId) -> bool {
         self.nodes.get(&node).is_some_and(|node| node.state.may_be_chosen())
     }

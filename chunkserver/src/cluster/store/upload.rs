@@ -2,8 +2,8 @@
 //!
 //! Invariant: an upload gets a sequence number from a committed counter before any of its attempts is planned. Leaders
 //! reserve these numbers in blocks. Only the leader that assigned a number creates the upload's row, either with
-//! `OpenUpload` or with the seal. An upload can therefore never be sealed under its number if that number is at or
-//! below the counter and the upload's row is missing or abandoned (P6, P8). The exception is an upload that is still
+//! `OpenUpload` or with the seal. Suppose that an upload's number is at or below the counter, and its row is missing or
+//! abandoned. The upload can then never be sealed under that number (P6, P8). The exception is an upload that is still
 //! open in that leader's memory ([`crate::cluster::open_uploads`]).
 
 use common::ids::{ClusterUploadSeq, UploadId};
@@ -50,8 +50,8 @@ pub(crate) fn highest_id(tables: &Connection) -> rusqlite::Result<UploadId> {
 }
 
 /// Returns the highest forgotten upload id. If an upload at or below this id has no row, it may have ended and been
-/// forgotten (P4). The names group assigns ids in ascending order, so all lower ids had already been assigned when the
-/// upload with the returned id ended.
+/// forgotten (P4). The names group assigns ids in ascending order. When the upload with the returned id ended, all
+/// lower ids had therefore been assigned.
 pub(crate) fn highest_forgotten_id(tables: &Connection) -> rusqlite::Result<UploadId> {
     counter::UPLOADS_FORGOTTEN.get(tables).map(UploadId::new)
 }

@@ -1,4 +1,4 @@
-//! Authorization of calls, and the expiry of tickets and grants (P9).
+//! Tests the authorization of calls, and the expiry of tickets and grants (P9).
 
 use bytes::Bytes;
 use common::error::Kind;
@@ -11,7 +11,7 @@ use wire::seal_reply::Outcome;
 
 use super::support::{self, CHUNK, DISK, Member, code, content};
 
-/// A heartbeat reply contains the keys with which grants are made.
+/// Outsiders must be denied, because a heartbeat reply contains the keys with which grants are made.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn node_rpcs_are_denied_to_callers_outside_the_cluster() {
     let member = Member::start().await;
@@ -29,7 +29,7 @@ async fn node_rpcs_are_denied_to_callers_outside_the_cluster() {
         let refused = non_member.report_inventory(inventory).await.unwrap_err();
         assert_eq!(code(refused), denied, "{role:?}");
     }
-    // A node of another cluster with the same name is refused, and so is a node that has not joined.
+    // A node of another cluster is refused, even if both clusters have the same name. So is a node that has not joined.
     let elsewhere = nodes::HeartbeatRequest { cluster_id: vec![0; 16].into(), ..heartbeat.clone() };
     let unknown = nodes::HeartbeatRequest { node_id: 99, ..heartbeat };
     for request in [elsewhere, unknown] {

@@ -1,4 +1,4 @@
-//! Administrator orders that a cluster refuses, or that change nothing.
+//! Tests of administrator orders that a cluster refuses, or that change nothing.
 
 use bytes::Bytes;
 use dbfs_tests::eventually;

@@ -1,4 +1,4 @@
-//! Requests end to end: plan, seal, publish, read, abandon, reclaim.
+//! End-to-end tests of requests: plan, seal, publish, read, abandon, reclaim.
 
 use common::error::Kind;
 use common::ids::{AttemptId, ClusterUploadSeq, DiskId, Epoch, ReplicaId, UploadId, VersionId};

@@ -1,4 +1,4 @@
-//! The cluster's limits, and its behaviour when the disk is full (P10, P11).
+//! Tests the cluster's limits, and its behaviour when the disk is full (P10, P11).
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Neither a deposed leader nor a second process with a node's identity can change anything (P7).
+//! Tests that neither a deposed leader nor a second process with a node's identity can change anything (P7).
 
 use std::sync::Arc;
 

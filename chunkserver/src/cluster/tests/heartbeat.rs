@@ -1,4 +1,4 @@
-//! The loops of a node, with disks in memory: heartbeat and inventory.
+//! Tests a node's heartbeat and inventory loops, with disks in memory.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,7 +29,7 @@ use chunkstore::disk_identity::Identity;
 use chunkstore::record::RecordMeta;
 use chunkstore::writer::Begun;
 
-/// Opens the store of the member's node, on a disk whose operations wait for `time`.
+/// Opens the store of the member's node, on a simulated disk. The manual clock `time` controls the disk's delays.
 async fn open(member: &Member, time: &ManualTime) -> (Store, SimulatedDisk) {
     let random = Random::seeded(5);
     let disk = SimulatedDisk::new("disk", ByteCount::mib(64), time.clock(), random.clone());
@@ -96,7 +96,8 @@ async fn publish(member: &Member, store: &Store, upload: u64) -> AttemptId {
     attempt
 }
 
-/// Heartbeats continue while the disk hangs. Drops ordered meanwhile are reported once the disk answers again.
+/// Heartbeats continue while the disk hangs. If the leader orders drops meanwhile, the node reports them once the disk
+/// answers again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_whose_disk_hangs_stays_live() {
     let member = Member::start().await;

@@ -1,4 +1,5 @@
-//! A node's inventory lists only the ranges that have changed or that the leader has not settled (confirmed).
+//! Tests that a node's inventory lists only the ranges that have changed or that the leader has not settled
+//! (confirmed).
 
 use std::sync::Arc;
 
@@ -45,7 +46,7 @@ async fn reporter(member: &Member) -> Reporter {
     Reporter { cluster, link: Arc::new(link), store, wanted: Arc::default() }
 }
 
-/// Stores the chunks on the receipts of `request`.
+/// Stores the chunks named in the receipts of `request`.
 async fn store_chunks(store: &Store, request: &wire::SealRequest) {
     for receipt in &request.receipts {
         let attempt = attempt(receipt);

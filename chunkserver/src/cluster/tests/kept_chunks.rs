@@ -1,4 +1,4 @@
-//! Seals that keep chunks of a base version.
+//! Tests of seals that keep chunks of a base version.
 
 use dbfs_tests::eventually;
 use proto::files::v1 as wire;

@@ -133,7 +133,7 @@ impl FakeNames {
         self.state.lock().lost_answers = count;
     }
 
-    /// Issues further tickets to a second user, who writes to the first user's bucket.
+    /// From now on, tickets are issued to a second user, who writes to the first user's bucket.
     pub(super) fn act_as_grantee(&self) {
         self.state.lock().is_grantee = true;
     }

@@ -1,4 +1,4 @@
-//! The leader's scan for under-replicated chunks (the survey), and an administrator's controls for repair and
+//! Tests the leader's scan for under-replicated chunks (the survey), and an administrator's controls for repair and
 //! scrubbing.
 
 use common::ids::{AttemptId, ReplicaId};
@@ -38,7 +38,7 @@ async fn order(member: &Member, repair: RepairOrder) {
     assert_eq!(outcome.unwrap().refused, None);
 }
 
-/// Stores a chunk, reports its only copy as damaged, and leases the copy that replaces it.
+/// Stores a chunk, reports its only replica as damaged, and leases the copy operation that replaces it.
 async fn lease_a_copy(member: &Member) -> PlannedCopy {
     let request = member.store(1, b"damaged").await;
     let first = ReplicaId::first(AttemptId::try_from(request.receipts[0].attempt.as_ref()).unwrap());
@@ -61,8 +61,8 @@ async fn lease_a_copy(member: &Member) -> PlannedCopy {
     .await
 }
 
-/// A throttled copy, or a copy over a slow link, can take longer than an ordinary grant lasts. With an ordinary grant,
-/// the copy would restart forever.
+/// A copy operation that is throttled or uses a slow link can take longer than an ordinary grant lasts. With an
+/// ordinary grant, the operation would restart forever.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_grant_for_a_copy_lasts_as_long_as_the_copy_may_take() {
     let member = Member::start().await;

@@ -52,7 +52,7 @@ pub(super) struct Member {
     directory: tempfile::TempDir,
 }
 
-/// Short periods, and one copy of each chunk.
+/// A configuration with short periods, and one replica of each chunk.
 fn config() -> Config {
     let mut config = Config { node: "a1".to_owned(), voters: 1, durability: Durability::Reduced, ..Config::default() };
     let timings = &mut config.timings;
@@ -250,7 +250,7 @@ impl Member {
         self.files.clone().plan_chunks(self.plan_request(upload, chunks)).await.map(tonic::Response::into_inner)
     }
 
-    /// Plans `content`, and authenticates receipts for its chunks as the planned nodes would.
+    /// Plans the chunks of `content`, and authenticates their receipts as the planned nodes would.
     pub(super) async fn store(&self, upload: u64, content: &[u8]) -> wire::SealRequest {
         let keys = keys(&self.send_heartbeat().await);
         let plan = self.plan(upload, content.len().div_ceil(CHUNK) as u32).await.unwrap();

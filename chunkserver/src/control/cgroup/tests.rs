@@ -1,4 +1,4 @@
-//! Reads limits from directories that imitate `/proc` and `/sys/fs/cgroup`.
+//! Tests of reading limits. They use directories that imitate `/proc` and `/sys/fs/cgroup`.
 
 use tempfile::TempDir;
 

@@ -61,7 +61,7 @@ impl SettledRanges {
         self.compared.insert(disk);
     }
 
-    /// Whether the leader has settled `items`, which are all of one range and follow `after` on the disk.
+    /// Whether the leader has settled `items`. They make up one whole range, and follow `after` on the disk.
     pub(super) fn contains(&self, after: Option<ReplicaId>, items: &[InventoryItem]) -> bool {
         let known = items.first().and_then(|first| self.contents.get(&(first.disk, range_start(first))));
         known.is_some_and(|known| RangeContent::of(after, items) == Some(*known))

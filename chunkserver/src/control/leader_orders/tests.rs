@@ -1,4 +1,4 @@
-//! Drop orders while disks hang.
+//! Tests how drop orders are executed while disks hang.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use chunkstore::writer::Begun;
 
 const EPOCH: Epoch = Epoch::new(1);
 
-/// A store on disks whose operations wait while they hang.
+/// A store on simulated disks. A test can make a disk hang, which blocks that disk's operations until `resume`.
 struct Fixture {
     store: Store,
     disks: Vec<SimulatedDisk>,

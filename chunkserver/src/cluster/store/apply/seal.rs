@@ -1,7 +1,7 @@
 //! Atomically turns an open upload into a sealed version with its manifest. A refused seal changes nothing.
 //!
-//! Invariant (P1, P3): a manifest never names a doomed chunk. A seal records copies only on disks that the log lists as
-//! present, and never on a drained disk or node. The leader verifies the receipts before it proposes the seal.
+//! Invariant (P1, P3): a manifest never names a doomed chunk. A seal records replicas only on disks that the log lists
+//! as present, and never on a drained disk or node. The leader verifies the receipts before it proposes the seal.
 //! Conditions that may have changed since then are checked again here.
 
 use std::collections::{BTreeMap, BTreeSet};

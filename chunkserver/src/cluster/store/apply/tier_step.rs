@@ -119,7 +119,8 @@ fn end_object(at: ApplyContext<'_>, command: &log::EndObject) -> rusqlite::Resul
         // tier until the policy has been fetched again.
         let unknown = TierChunk { wanted: if is_lost { tier } else { 0 }, ..TierChunk::untiered(&chunk) };
         let row = chunks::find(tables, attempt)?.unwrap_or(unknown);
-        // Prefer an intact record, and then the newer one. Of two damaged records, the older has probably been deleted.
+        // Prefer an intact record. If both are intact or both are damaged, prefer the newer one. Of two damaged
+        // records, the older has probably been deleted.
         let is_better = row.object == 0 || (!record.damaged, *number) > (!row.damaged, row.object);
         if is_better && row.object != *number && (is_lost || row.wanted == tier) {
             objects::release_reference(tables, row.object, at.now)?;

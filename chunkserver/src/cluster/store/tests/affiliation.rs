@@ -1,4 +1,4 @@
-//! The binding of the cluster to its names group.
+//! Tests the binding of the cluster to its names group.
 
 use common::ids::ClusterId;
 use proto::cluster_log::v1::{BindNamesGroup, command::Command as C};

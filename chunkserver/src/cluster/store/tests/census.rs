@@ -1,4 +1,5 @@
-//! After any sequence of commands, every stored counter equals a recount, so `dbfs status` shows correct numbers.
+//! Tests that after any sequence of commands, every stored counter equals a recount, so `dbfs status` shows correct
+//! numbers.
 
 use std::collections::BTreeMap;
 

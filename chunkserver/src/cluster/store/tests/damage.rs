@@ -1,4 +1,4 @@
-//! Reading a row that no build of DBFS would write must fail. No default value is substituted (P5).
+//! Tests that a read fails on a row that no build of DBFS would write. No default value is substituted (P5).
 
 use common::ids::{AttemptId, NodeId, UploadId, VersionId};
 use common::time::ClusterTime;
@@ -56,7 +56,7 @@ fn ids(connection: &Connection, statement: &str) -> Vec<u64> {
     rows.map(|id| id.unwrap() as u64).collect()
 }
 
-/// Reads every row. A row that a join omits counts as damage, too.
+/// Reads every row. Also fails if a row is missing from the result of a join.
 fn read_everything(connection: &Connection) -> rusqlite::Result<()> {
     let missing = || rusqlite::Error::QueryReturnedNoRows;
     let far = ClusterTime::from_millis(1 << 40);

@@ -1,4 +1,4 @@
-//! Nodes that are drained and retired.
+//! Tests of draining and retiring nodes.
 
 use common::lifecycle::{Node, Replica, Version};
 use proto::cluster_log::v1 as wire;

@@ -197,7 +197,7 @@ pub(super) fn attempt_bytes(sequence: u64) -> prost::bytes::Bytes {
     attempt(sequence).to_bytes().to_vec().into()
 }
 
-/// The copy that an upload writes.
+/// The first-generation replica, which an upload writes.
 pub(super) fn replica(sequence: u64) -> ReplicaId {
     ReplicaId::first(attempt(sequence))
 }

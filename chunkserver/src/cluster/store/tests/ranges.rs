@@ -1,4 +1,4 @@
-//! The checksums of replica ranges, which inventories compare with the disks.
+//! Tests the checksums of replica ranges, which inventories compare with the disks.
 
 use common::ids::{AttemptId, ReplicaId};
 

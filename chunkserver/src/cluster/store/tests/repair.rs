@@ -1,4 +1,4 @@
-//! Copies that are started, completed, failed and dropped as surplus.
+//! Tests how copy operations start, complete and fail, and how surplus replicas are dropped.
 
 use common::ids::{Generation, ReplicaId};
 use common::lifecycle::{Node, Replica};

@@ -1,6 +1,6 @@
 //! A random walk through repair, drains, returning nodes, losses and reclamation. It applies commands to the log and
-//! tracks the real content of the disks alongside. Orders are executed late, copies end late or never, and disks lose
-//! or damage data.
+//! tracks the real content of the disks alongside. Orders are executed late, copy operations end late or never, and
+//! disks lose or damage data.
 //!
 //! The test checks that a chunk in a version's manifest never loses its last good copy (P1, P6). Once the faults stop,
 //! every chunk must have as many copies as the nodes allow, all drains must finish, and no other data may remain on the
@@ -32,7 +32,7 @@ const WANTED: [u32; 3] = [2, 3, 4];
 #[derive(Clone, Copy, Debug)]
 enum Step {
     BeginCopy(u64, u64),
-    /// The copy succeeds, fails, or succeeds after the leader has given up on it.
+    /// The copy operation succeeds, fails, or succeeds after the leader has given up on it.
     EndCopy(u64, u64, CopyOutcome),
     DropSurplus(u64, u64),
     /// The node receives its drop orders.

@@ -1,4 +1,4 @@
-//! After any tier command, every chunk still has its replicas or an intact copy in a tier (P6).
+//! Tests that after any tier command, every chunk still has its replicas or an intact copy in a tier (P6).
 
 use proto::cluster_log::v1::{ForgetUploads, PublishOutcomes, command::Command as C, reply::Reply};
 use proto::tier::v1::{Definition, Definitions};

@@ -35,7 +35,7 @@ service::row! {
     }
 }
 
-/// Empty if there are no tiers.
+/// The tiers and their totals. Empty if there are no tiers.
 #[derive(Default)]
 pub(crate) struct Summary {
     pub(crate) tiers: Vec<TierRow>,
@@ -99,7 +99,8 @@ impl Summary {
         self.tiers.iter().find(|tier| tier.id == id)
     }
 
-    /// The tiers named by the policies of the chunks that need `task`. A tier can occur more than once.
+    /// Considers the chunks that need `task`, and returns the tiers that their policies name. A tier can occur more
+    /// than once.
     pub(crate) fn tiers_with(&self, task: Task) -> impl Iterator<Item = u64> {
         self.totals.iter().filter(move |total| total.task == task).map(|total| total.wanted)
     }
