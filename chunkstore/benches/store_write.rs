@@ -1,7 +1,7 @@
 //! Measures the chunk store alone: `cargo bench -p dbfs-chunkstore --bench store_write -- DIRECTORY`.
 //!
-//! Prints GiB/s and CPU seconds per GiB for 64 MiB chunks, written and read, and records per second for 1 KiB
-//! records, with 1, 4 and 16 writers. Creates the directory and deletes it at the end. Buffers come from a pool, as
+//! For writes and reads of 64 MiB chunks, prints GiB/s and CPU seconds per GiB. For 1 KiB records, prints records per
+//! second. Runs with 1, 4 and 16 writers. Creates the directory and deletes it at the end. Buffers come from a pool, as
 //! in the data plane; their content is always the same, so that generating it costs nothing.
 
 #![allow(clippy::disallowed_methods, reason = "a measurement needs the time")]

@@ -69,8 +69,7 @@ pub(super) struct CheckpointFile {
 }
 
 impl CheckpointFile {
-    /// Opens the checkpoint `number`. The inner error means that the checkpoint is damaged or has an unsupported
-    /// version.
+    /// Opens the checkpoint `number`. Returns `Ok(Err(_))` if the checkpoint is damaged or has an unsupported version.
     pub(super) async fn open(disk: &Disk, owner: Owner, number: u64) -> Result<Result<Self, DecodeError>, Error> {
         let file = disk.open(&file_name(number), OpenMode::ReadDirect).await?;
         let head = file.read(0, PAGE_BYTES, AlignedBuf::unpooled(PAGE_BYTES)).await?;

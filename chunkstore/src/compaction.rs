@@ -167,8 +167,8 @@ async fn compact(disk: &StoreDisk, id: SegmentId, mut dropped: DroppedRecords, l
     Ok(())
 }
 
-/// Copies all of `source` except the sorted `dropped` records. Bytes that no index entry covers are copied too, because
-/// they may hold unindexed records ([`super::unindexed`]).
+/// Copies all of `source` except the `dropped` records, which must be sorted. Bytes that no index entry covers are
+/// copied too, because they may hold unindexed records ([`super::unindexed`]).
 pub(super) async fn copy_except(
     source: &DiskFile,
     target: &DiskFile,

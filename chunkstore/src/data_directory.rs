@@ -65,7 +65,7 @@ impl Drop for ConversionGuard<'_> {
 
 /// Where the disk comes from.
 pub(super) enum DiskOrigin {
-    /// A directory, which each attempt opens again.
+    /// A directory. The store reopens it each time it tries to attach the disk.
     Directory { path: PathBuf, settings: Settings, mounts: Mounts, beside: Option<(PathBuf, ByteCount)> },
     /// An open disk, for simulation.
     Opened(Disk),
@@ -78,7 +78,7 @@ struct Offline {
     reason: String,
     retry: RetryBackoff,
     poisoned: bool,
-    /// The last error, if it must prevent the store from starting.
+    /// The last error, if it is an encryption error that must prevent the store from starting.
     encryption_failure: Option<Error>,
 }
 

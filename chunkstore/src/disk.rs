@@ -34,13 +34,13 @@ const MEASURE: &str = "measure free space";
 /// How long startup, shutdown or a leader's order waits for a disk before it continues without that disk.
 pub(super) const ANSWER_MAX: Duration = Duration::from_secs(10);
 
-/// A disk is avoided while an operation takes longer than this, because the operation may never return.
+/// Admission avoids a disk while an operation on it takes longer than this, because the operation may never return.
 const SLOW_AFTER: Duration = Duration::from_secs(1);
 
 /// A disk counts as unreadable once reads have failed on this many of its segments.
 const SEGMENTS_TRIED_MAX: usize = 4;
 
-/// Files that each disk keeps open for reading.
+/// Limit on the files that each disk keeps open for reading.
 const READ_FILES_OPEN_MAX: usize = 256;
 
 pub(super) struct StoreDisk {

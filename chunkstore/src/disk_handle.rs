@@ -52,7 +52,8 @@ pub struct DiskUsage {
     pub records: u64,
     /// Bytes that new chunks can still reserve. Excludes the configured reserve.
     pub free: ByteCount,
-    /// The space of the file system, which other directories may share. The available bytes exclude the reserves.
+    /// The space of the file system, which other directories may share. The available bytes exclude `reserve_bytes`,
+    /// the reserves of the node's other components, and reservations since the last measurement.
     pub file_system: Space,
     /// One sentence that says why the disk refuses some or all writes. `None` if it accepts all.
     pub refuses_because: Option<String>,

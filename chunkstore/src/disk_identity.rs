@@ -5,8 +5,8 @@
 //! before the first segment is created.
 //!
 //! The file is one page of text, padded with newlines: `dbfs data directory`, `format: 2`, `cluster: <32 hex>`,
-//! `node: <decimal>`, `disk: <32 hex>` and `check: <16 hex>`, the `crc64` of the preceding lines. An encrypted
-//! directory has format 3.
+//! `node: <decimal>`, `disk: <32 hex>` and `check: <16 hex>`. The `check` value is the `crc64` of the preceding lines.
+//! An encrypted directory has format 3.
 
 use std::path::Path;
 

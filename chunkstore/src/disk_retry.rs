@@ -1,5 +1,5 @@
-//! Retries stopped, held and offline disks until they work. Each disk is retried independently, so that a hanging disk
-//! does not delay the others.
+//! Retries every disk that is stopped, held or offline until it works. Each disk is retried independently, so that a
+//! hanging disk does not delay the others.
 //!
 //! A disk is *held* if something on it could not be read or persisted during recovery ([`super::recovery`]). The store
 //! serves the records that are known to be valid and changes nothing on the disk. The cause is often temporary (file

@@ -3,7 +3,7 @@
 //! The rest of the store works on [`Disk::encrypted`] and does not know about encryption.
 //!
 //! Invariants:
-//! - A missing or wrong master key changes nothing in the directory, and no record is read with it.
+//! - If the master key is missing or wrong, the store changes nothing in the directory and reads no record.
 //! - The data key is durable before the first encrypted file exists.
 //! - A file is removed only after its encrypted copy is durable (P1). The store uses the disk only once no unencrypted
 //!   file is left, so an interrupted conversion resumes with unchanged files.
@@ -26,7 +26,7 @@ use super::disk_identity::{self, create_temporary, finish_replace, read_page, re
 use super::error::Error;
 use super::segment::Owner;
 
-/// The name prefixes of the files that are encrypted.
+/// The name prefixes of the files that encryption applies to.
 const PREFIXES: [&str; 3] = ["segment-", "journal-", "checkpoint-"];
 
 /// Returns the disk on which the store keeps its files. Without `keys`, this is `disk` itself. With `keys`, it is an

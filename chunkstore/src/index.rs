@@ -5,7 +5,7 @@
 //!   copy of the index (a checkpoint) therefore contains every record before each `end`.
 //! - A tombstone is added only after the fsync that covers it. A lookup never finds a replica with a tombstone; its
 //!   record, if it has one, stays as [`State::Dropped`] until its bytes are reclaimed.
-//! - Generations of one attempt are independent: a tombstone or damage of one affects no other.
+//! - Generations of one attempt are independent: if one has a tombstone or is damaged, the others are unaffected.
 //!
 //! One lock guards the whole index. It is held only for map operations and never across an await.
 

@@ -24,7 +24,7 @@
 //! - Once [`writer::Writer::finish`] has acknowledged a record, the record stays readable until the leader orders its
 //!   drop. Any damage is detected, and the record then serves only its intact blocks (P1, P3, P5).
 //! - A replica that [`Store::drop_replicas`] reported as dropped never reappears (P6). The attempt can be stored again
-//!   under a higher generation, which is not affected by drop orders for the old replica or by damage to it.
+//!   under a higher generation. Dropping or damaging the old replica does not affect the new one.
 //! - A full disk and a failed fsync return errors that name the remedy (P11).
 //! - A data directory that cannot be used does not affect the others ([`data_directory`]).
 //!
@@ -263,7 +263,7 @@ impl Store {
     }
 
     /// Returns lost replicas, each only once. A replica is lost if a checkpoint lists it but its segment is missing.
-    /// Losses found during [`Store::open`] appear in the reports that it returns instead.
+    /// Losses found at startup are not included, because [`Store::open`] reports them.
     pub fn take_lost(&self) -> Vec<ReplicaId> {
         std::mem::take(&mut *self.0.lost.lock())
     }
@@ -274,8 +274,8 @@ impl Store {
     }
 
     /// Switches to the data directories in `config`. [`Store::maintain`] attaches the new ones. Directories that are no
-    /// longer listed are released, unless they hold chunks: those stay in use and are returned. Other settings do not
-    /// change. Only one task may call this.
+    /// longer listed are released, unless they hold chunks. Those stay in use, and the result lists them. Other
+    /// settings do not change. Only one task may call this.
     /// Errors: [`Error::Invalid`] if the configuration is invalid: nothing changes.
     pub async fn follow(&self, config: &StoreConfig) -> Result<Vec<String>, Error> {
         self.0.reconfigure(config).await

@@ -7,7 +7,7 @@
 //! | disk retry | every tick, with backoff, if a disk is stopped, held or offline | its state and files; a probe file |
 //! | retry of hole punching and of deleting empty segments | every tick | bytes of dropped records only |
 //! | compaction | every tick, if the file system cannot punch holes | segments with dropped records |
-//! | free space of the file systems | every tick | the counts that admit writers |
+//! | free space of the file systems | every tick | the free space figures used to admit writers |
 
 use std::time::Duration;
 

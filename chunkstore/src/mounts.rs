@@ -2,9 +2,9 @@
 //! would mistake the empty directory of a lost or unmounted disk for a new disk. That would hide the loss and could
 //! fill the wrong file system.
 //!
-//! Each data directory has one file, which contains the path of its mount point. The file is named after the checksum
-//! of the directory's path. An empty marker file next to that file tells a running store that the operator has replaced
-//! the disk.
+//! A mount record is a file that contains the path of one data directory's mount point. The file is named after the
+//! checksum of the directory's path. An empty marker file next to that file tells a running store that the operator has
+//! replaced the disk.
 
 use std::ffi::OsString;
 use std::io;
@@ -23,7 +23,7 @@ const REPLACED: &str = "replaced";
 pub struct Mounts(pub(super) Option<PathBuf>);
 
 impl Mounts {
-    /// The records in `folder`: see [`crate::config::StoreConfig::mounts_dir`].
+    /// Uses the mount records in `folder`: see [`crate::config::StoreConfig::mounts_dir`].
     pub const fn new(folder: PathBuf) -> Self {
         Self(Some(folder))
     }

@@ -1,7 +1,7 @@
 //! Opens the store: attaches the disks, recovers each, merges the results into one index, and starts the tasks.
 //!
 //! Invariant: a slow or hanging disk delays startup only for a bounded time. It joins the store when it is ready.
-//! The exception is a disk whose files are being encrypted.
+//! As an exception, startup waits without a time limit for a disk whose files are being encrypted.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -37,8 +37,8 @@ use super::small_record_batcher::SmallRecordBatcher;
 use super::space::Space;
 use super::store_state::StoreState;
 
-/// Limit on trailers (at most 8 KiB each) cached in memory. The cache lets repeated small reads of one chunk read its
-/// trailer only once.
+/// Limit on trailers (at most 8 KiB each) cached in memory. With the cache, a chunk's trailer is loaded only once for a
+/// series of small reads.
 const TRAILERS_CACHED_MAX: usize = 1024;
 
 /// How long startup waits for the disks to recover. For most disks this is enough to read the data written since their

@@ -33,7 +33,7 @@ pub const BLOCKS_PER_PART_MAX: u32 = 16;
 /// Consecutive whole blocks of a record.
 #[derive(Clone, Debug)]
 pub struct Part {
-    /// The index of the first block in the chunk.
+    /// The index of this part's first block, counted from the start of the chunk.
     pub first_block: u32,
     /// The blocks, concatenated; only the record's last block may be shorter than 64 KiB.
     pub bytes: Bytes,

@@ -109,7 +109,7 @@ impl Origin for TierOrigin {
         Box::new(TierReader { tiering: Arc::clone(&self.tiering), found, left, bucket, stream: None })
     }
 
-    /// Only a user's read of at least half the chunk is cached. Repair and uploads to a tier read a chunk just once,
+    /// Only a user's read of at least half the chunk is cached. A repair or a tier upload needs the chunk just once,
     /// and a short read does not justify fetching the whole chunk.
     fn is_worth_caching(&self, chunk: ChunkInfo, range: &Range<u64>) -> bool {
         self.grant.principal != Principal::NOBODY && 2 * (range.end - range.start) >= chunk.length

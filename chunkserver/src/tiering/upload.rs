@@ -32,7 +32,7 @@ const PACK_BYTES_MAX: u64 = 16 << 20;
 const STEP_CHUNKS_MAX: u32 = 4000;
 const STEP_BYTES_MAX: u64 = 1 << 30;
 const STEP_REPACKS_MAX: u32 = 16;
-/// Concurrent reads of the chunks of one object.
+/// Limit on concurrent reads of the chunks of one object.
 const READS_MAX: usize = 16;
 /// How long an unreadable chunk is skipped, as a multiple of `tier.period`.
 const SKIPPED_PERIODS: u32 = 12;
@@ -207,7 +207,7 @@ async fn encode(round: &Round<'_>, described: ChunkDescriptor, is_encrypted: boo
 struct OwnCluster<'a> {
     round: &'a Round<'a>,
     described: ChunkDescriptor,
-    /// Whether the chunk was located since data was last received.
+    /// Whether the chunk's location has been looked up since data was last received.
     is_tried: bool,
 }
 

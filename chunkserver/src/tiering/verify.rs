@@ -1,6 +1,6 @@
 //! Reads objects back, and compares their records with the digests of the chunks.
 //!
-//! Invariant (P6): a record counts as damaged only if the server has answered. A failed request changes nothing.
+//! Invariant (P6): a record counts as damaged only if the S3 server has answered. A failed request changes nothing.
 
 use std::sync::Arc;
 

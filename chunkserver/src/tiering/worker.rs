@@ -23,7 +23,7 @@ use crate::cluster::tier_health::Activity;
 /// The pause between probes, and after a failed round, as a multiple of `tier.period`.
 const PROBE_PERIODS: u32 = 6;
 const DELETIONS_MAX: u32 = 1000;
-/// Limit on the chunks that one step examines when it looks for objects to move.
+/// Limit on the chunks that one step examines when it looks for chunks that are due to be moved.
 const MOVES_MAX: u32 = 64;
 
 struct Worker {

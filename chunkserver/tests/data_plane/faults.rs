@@ -1,4 +1,4 @@
-//! Errors name the node that failed, and failed puts leave nothing behind.
+//! Tests that errors name the node that failed, and that failed puts leave nothing behind.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! A replica on a hung or failing disk does not count as stored (P1).
+//! Tests that a replica on a hung or failing disk does not count as stored (P1).
 
 use std::time::Duration;
 

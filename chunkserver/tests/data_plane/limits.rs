@@ -1,4 +1,4 @@
-//! Memory, connections and waiting times are limited (P10).
+//! Tests that memory, connections and waiting times are limited (P10).
 
 use std::time::Duration;
 
@@ -295,7 +295,8 @@ async fn connections_beyond_the_limit_are_refused_with_a_reason() {
     let settings =
         DataPlaneSettings { client_connections_max: 1, peer_connections_max: 1, ..DataPlaneSettings::default() };
     let cluster = cluster_with(2, settings).await;
-    // Nodes are limited separately: the only client's put still reaches the delegate.
+    // Nodes have their own connection limit. This client takes the only client slot, but its put still reaches the
+    // delegate.
     let mut held = cluster.connect(0).await;
     put(&mut held, &cluster.put_request(1, None), &content(100_000, 1)).await.unwrap();
     let (mut reader, stream) = connect_raw(&cluster).await;

@@ -1,4 +1,4 @@
-//! Nodes serve clients that speak version 1 of the bulk protocol (P12).
+//! Tests that nodes serve clients that speak version 1 of the bulk protocol (P12).
 
 use common::net::Duplex;
 use common::tls::{Role, expected_name};

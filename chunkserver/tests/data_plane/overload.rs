@@ -1,4 +1,4 @@
-//! Many clients at a node with little memory: all are served, and none locks the others out (P10).
+//! Tests a node with little memory and many clients: all clients are served, and none locks the others out (P10).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -60,7 +60,7 @@ async fn many_clients_share_few_slots_and_all_succeed() {
     }
 }
 
-/// Stores `content` at node 0 as if it had been put, however long that takes.
+/// Writes `content` directly to the store of node 0, so that the time limits of a put do not apply.
 async fn store(cluster: &Cluster, attempt: u64, content: &bytes::Bytes) {
     let grant = cluster.grant(0, attempt, Operation::Read);
     let meta = RecordMeta {
@@ -272,7 +272,7 @@ async fn one_user_does_not_take_all_connections() {
     let mut grant = cluster.grant(0, 2, Operation::WritePrimary { delegate: None });
     grant.principal.user = UserId::new(7);
     begin.grant = grant.seal(&cluster.key);
-    // Sequentially, because there is only one slot for a connection without a grant.
+    // Open the connections one at a time, because there is only one slot for a connection without a grant.
     let mut reading = cluster.connect(0).await;
     let read = get(&mut reading, &get_request_as(&cluster, 7, 1)).await.unwrap_err();
     let mut writing = cluster.connect(0).await;

@@ -1,4 +1,4 @@
-//! Every operation needs a grant for exactly that operation (P9).
+//! Tests that every operation needs a grant for exactly that operation (P9).
 
 use std::time::Duration;
 

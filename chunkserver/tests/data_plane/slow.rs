@@ -1,4 +1,4 @@
-//! Nodes wait for a slow link, but give up on a stalled one.
+//! Tests that nodes wait for a slow link, but give up on a stalled one.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -1,4 +1,4 @@
-//! Stored chunks read back unchanged from both nodes, as the receipt states.
+//! Tests that both nodes return a stored chunk unchanged, and that the chunk matches its receipt.
 
 use std::sync::Arc;
 
@@ -156,7 +156,7 @@ async fn several_puts_and_gets_at_once() {
     for number in 1..=12 {
         let (cluster, pool) = (Arc::clone(&cluster), pool.clone());
         tasks.spawn(async move {
-            // Both nodes are primaries and delegates of each other.
+            // The two nodes alternate as primary and delegate.
             let (primary, delegate) = ((number % 2) as usize, ((number + 1) % 2) as usize);
             let sent = content(6 * MIB, number);
             let target = cluster.nodes[primary].target();

@@ -1,5 +1,5 @@
-//! A disk is the unit of failure: its chunks are copied elsewhere, while its node keeps serving the other disk and
-//! keeps its vote.
+//! Tests that a disk is the unit of failure. A failed disk's chunks are copied elsewhere, while its node keeps serving
+//! the other disk and keeps its vote.
 
 use chunkstore::config::StoreConfig;
 use common::disk::simulated::Faults;

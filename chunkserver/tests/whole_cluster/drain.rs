@@ -1,4 +1,4 @@
-//! A node is emptied, switched off and retired, and nothing is lost.
+//! Tests that no data is lost when a node is drained, switched off and retired.
 
 use std::collections::BTreeSet;
 

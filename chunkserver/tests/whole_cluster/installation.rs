@@ -41,7 +41,7 @@ pub(crate) struct Installation {
     pub(crate) names: FakeNames,
     pub(crate) nodes: Vec<Node>,
     pub(crate) clock: Clock,
-    /// Partitions between the nodes' control servers.
+    /// Network partitions between the nodes' control servers.
     pub(crate) cuts: Cuts,
     network: Network,
     client_tls: Arc<rustls::ClientConfig>,
@@ -403,7 +403,8 @@ impl Installation {
         reply.await.unwrap().outcome.unwrap()
     }
 
-    /// Reads a chunk of an unsealed upload from any copy that is left, as a client without the source data does.
+    /// Reads a chunk of an unsealed upload from any remaining replica. A client does this if it no longer has the
+    /// source data.
     pub(crate) async fn read_back(&self, upload: u64, receipt: &wire::ChunkReceipt) -> Vec<u8> {
         let request = wire::LocateChunkRequest {
             ticket: self.names.upload_ticket(self.cluster_id(), upload, CHUNK as u64),
@@ -486,7 +487,7 @@ impl Installation {
         reply.await.unwrap();
     }
 
-    /// Returns a client of `node` that has a node's certificate.
+    /// Returns a client that connects to `node` and presents a node's certificate.
     pub(crate) fn node_client(&self, node: usize) -> NodesClient<Channel> {
         let config = &self.nodes[node].config;
         let identity = Identity::load(&config.identity_dir).unwrap();

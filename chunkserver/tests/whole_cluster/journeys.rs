@@ -1,4 +1,4 @@
-//! Uploads and downloads through whole nodes, while nodes fail and return.
+//! Tests uploads and downloads on complete chunkservers, while nodes fail and return.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Redundancy is restored automatically.
+//! Tests that redundancy is restored automatically.
 
 use std::collections::BTreeSet;
 
@@ -148,8 +148,8 @@ async fn copies_match_the_bucket_replication_factor() {
     wait_for_copies(1, &installation, 0, 1).await;
 }
 
-/// One node is down while files are written, and returns empty. Rebalancing gives its disk an equal share and then
-/// stops.
+/// One node is down while files are written, so its disk is empty when it rejoins. Rebalancing gives its disk an equal
+/// share and then stops.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_empty_disk_gets_its_share() {
     let mut installation = Installation::start_with_small_disks(|timings| {

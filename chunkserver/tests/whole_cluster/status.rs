@@ -1,4 +1,4 @@
-//! The cluster reports misplaced chunks, unreadable chunks and blocked drains.
+//! Tests that the cluster reports misplaced chunks, unreadable chunks and blocked drains.
 
 use common::units::Span;
 use proto::files::v1::seal_reply::Outcome;
