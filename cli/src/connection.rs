@@ -43,8 +43,8 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// The buckets that the user owns, without those that are only shared with them. The bucket that is named after
-    /// the user comes first.
+    /// The buckets that the user owns. Buckets shared by other users are excluded. The bucket that is named after the
+    /// user comes first.
     pub async fn own_buckets(&self) -> Result<Vec<RemotePath>, Failure> {
         let user = if self.user.is_empty() { self.client.whoami().await?.name } else { self.user.clone() };
         let mut buckets = self.client.list_buckets().await?;

@@ -20,7 +20,7 @@ const ANSWER_MAX: Duration = Duration::from_secs(2);
 /// The number of concurrent requests.
 const AT_ONCE: usize = 32;
 
-/// The encryption of one supernode or node.
+/// The encryption status of one supernode or node.
 #[derive(Clone, Debug, serde::Serialize)]
 pub struct ServerKey {
     pub name: String,

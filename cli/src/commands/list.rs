@@ -116,7 +116,7 @@ async fn walk(
     Ok(())
 }
 
-/// Collects the entries of a listing: prints them in batches, or sorts them first.
+/// Prints the entries of a listing in batches. Sorts them first if the order is not by name.
 struct Listing<'a> {
     console: &'a Console,
     long: bool,

@@ -46,7 +46,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
 }
 
 async fn check(client: &Client, path: &RemotePath) -> Result<(), Failure> {
-    // Skip the check for a caller who may write but not list, because the parent directories may be hidden from that
+    // Do not look up the path if the caller may write but not list. The parent directories may be hidden from that
     // caller.
     if rights::fetch(client, path).await?.is_some_and(|own| own.contains(Rights::WRITE) && !own.contains(Rights::LIST))
     {

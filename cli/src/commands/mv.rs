@@ -117,7 +117,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     renaming.unwrap_or_else(|| Err(Failure::interrupted()))?;
     let mut words = vec!["dbfs", "mv"];
     words.extend(args.replace.then_some("--replace"));
-    // Suggest no retry command for a move between buckets. Its items are individual files of a tree, and only the
+    // Do not suggest a retry command for a move between buckets. Its items are individual files of a tree, and only the
     // original command maps them to the right targets.
     parts.finish((copies.count() == 0).then(|| RetryCommand {
         words,
@@ -204,7 +204,7 @@ fn check_move(entry: &Entry, to: &RemotePath) -> Result<(), Failure> {
 enum TargetLookup {
     /// Every target must be checked, including its parents.
     Unknown,
-    /// The directory of all targets does not exist yet, or the caller has no right to stat it.
+    /// The destination directory does not exist yet, or the caller has no right to stat it.
     Nothing,
     /// There are few targets, or the caller may not list their directory: each is checked separately.
     Few,
@@ -252,7 +252,7 @@ impl TargetLookup {
     }
 }
 
-/// Refuses a move before it starts if the servers would refuse it because of the existing entry `there`.
+/// Fails if the existing entry `there` would make the servers refuse the move. Runs before the move starts.
 fn check_existing_target(there: &Entry, to: &RemotePath, is_file: bool, replace: bool) -> Result<(), Failure> {
     let exists = || Failure::of(ErrorCode::Exists, format!("{to} already exists"));
     let failure = match (replace, is_file, there.is_file()) {

@@ -1,5 +1,5 @@
-//! Client-side checks for the shared access commands. They run before a prompt, and with `--dry-run` they run instead
-//! of the change. The servers check everything again.
+//! Client-side checks that several commands share. The checks run before a prompt, and with `--dry-run` they run
+//! instead of the change. The servers check everything again.
 
 use client::Client;
 use client::access::{BucketDetails, Group};
@@ -57,7 +57,7 @@ pub(crate) async fn find_bucket(client: &Client, name: &str) -> Result<BucketDet
     })
 }
 
-/// Prints the result of a dry run. `action` completes "would ...", and affects the object `name`.
+/// Prints the result of a dry run. The text is "would", followed by `action`. `name` is the affected object.
 pub(crate) fn print_planned(console: &Console, name: &str, action: &str) -> Result<(), Failure> {
     console.answer(&json!({ "path": name, "dry_run": true }), || console.name_out(&format!("would {action}")))
 }

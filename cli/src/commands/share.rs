@@ -134,7 +134,7 @@ async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The checks of a dry run.
+/// For a dry run, checks that the caller could create the link.
 async fn check_new(client: &Client, new: &NewShare) -> Result<(), Failure> {
     let path = &new.path;
     let is_file = match client.stat(path).await {
@@ -196,7 +196,7 @@ async fn find(client: &Client, id: &str) -> Result<Share, Failure> {
     Err(Failure::of(ErrorCode::ShareNotFound, "there is no share link with this id"))
 }
 
-/// Extracts the id from a link's URL or secret. Returns an id unchanged.
+/// Extracts the id from a link's URL or secret. If `text` is already an id, returns it unchanged.
 fn extract_id(text: &str) -> &str {
     let secret = text.rsplit_once("/s/").map_or(text, |(_, secret)| secret);
     secret.split_once('-').map_or(secret, |(id, _)| id)

@@ -264,7 +264,7 @@ impl RestoreItem {
 /// if two items have the same original path.
 fn deduplicate(place: &SpoolStorage, found: Sorter<RestoreItem>) -> Result<Spool<RestoreItem>, Failure> {
     let distinct = Spool::new(place);
-    // The kept items whose paths are prefixes of the current one, shortest first.
+    // The items in `distinct` whose paths are prefixes of the current item's path, shortest first.
     let mut prefixes: Vec<RestoreItem> = Vec::new();
     for item in found.sorted()? {
         let item = item?;

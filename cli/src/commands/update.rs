@@ -141,7 +141,7 @@ fn local_size(args: &Args) -> Result<u64, Failure> {
     Ok(found.len())
 }
 
-/// Checks before the transfer that the servers would not refuse the update.
+/// Fails if the servers would refuse the update. Runs before the transfer.
 async fn check(client: &Client, to: &RemotePath, if_match: Option<VersionId>) -> Result<Entry, Failure> {
     let current = client.stat(to).await.map_err(|error| Failure::from(error).at(to.as_str()))?;
     match current.version() {

@@ -164,7 +164,7 @@ fn role_parser() -> impl TypedValueParser<Value = Role> {
     PossibleValuesParser::new(["admin", "user"]).map(|word| if word == "admin" { Role::Admin } else { Role::User })
 }
 
-/// Runs `whoami`: prints the user that the servers identify the caller as.
+/// Runs `whoami`: asks the servers to identify the caller, and prints that user.
 pub(crate) async fn whoami(context: &Context) -> Result<(), Failure> {
     let connection = context.connection(None).await?;
     let user = connection.client.whoami().await?;

@@ -199,7 +199,7 @@ async fn find(client: &Client, path: &RemotePath, version: VersionId) -> Result<
     }
 }
 
-/// The newest version of `path` that `matches`.
+/// The newest version of `path` for which `matches` returns true.
 async fn find_newest(
     client: &Client,
     path: &RemotePath,

@@ -265,7 +265,7 @@ impl Console {
         self.line(&map_json_error(serde_json::to_string(value))?)
     }
 
-    /// Writes a path that the command would change without `--dry-run`.
+    /// For `--dry-run`, prints a path that a real run would change.
     pub(crate) fn print_planned(&self, path: &str) -> Result<(), Failure> {
         self.item(&serde_json::json!({ "path": path, "dry_run": true }), || self.name_out(path))
     }

@@ -93,7 +93,7 @@ pub struct Failure {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
 pub struct PartialOutcome {
     pub done: Vec<String>,
-    /// The failed items, or the items that needed confirmation if the command could not prompt.
+    /// The failed items. If the command could not prompt, these are the items that needed confirmation.
     pub not_done: Vec<String>,
 }
 

@@ -21,7 +21,7 @@ pub struct Reading {
     pub total: Option<u64>,
 }
 
-/// Displays the progress until it is dropped.
+/// Displays the progress until this value is dropped.
 #[derive(Debug)]
 pub struct ProgressDisplay {
     task: Option<tokio::task::JoinHandle<()>>,

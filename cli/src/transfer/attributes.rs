@@ -3,7 +3,7 @@
 //! `upload -r` stores them as metadata under reserved keys (`proto::metadata`), and `download -r` restores them. The
 //! result reports everything that is not preserved. Symbolic links and special files are skipped and counted. Owners,
 //! other permissions, extended attributes, hard links and the times of non-empty directories are ignored.
-//! `--preserve` adds permission bits, and symbolic links (`symlink.rs`).
+//! With `--preserve`, permission bits and symbolic links (`symlink.rs`) are preserved too.
 
 use std::collections::BTreeMap;
 use std::fs::{File, FileTimes, Metadata};
@@ -34,7 +34,7 @@ const NEVER_KEPT: [&str; 5] = [
 /// Properties that `--preserve` does not preserve either.
 const NEVER_PRESERVED: [&str; 4] = ["owners", "setuid and setgid", "extended attributes", "hard links"];
 
-/// Sets the execute bit for each of owner, group and others that has the read bit, or clears all execute bits.
+/// If `is_executable`, sets the execute bit wherever `mode` has the read bit. Otherwise, clears all execute bits.
 pub(crate) const fn with_executable(mode: u32, is_executable: bool) -> u32 {
     if is_executable { mode | ((mode & 0o444) >> 2) } else { mode & !0o111 }
 }

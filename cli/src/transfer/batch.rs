@@ -89,7 +89,7 @@ impl BatchResult {
         }
     }
 
-    /// Records the `result` for `name`. Calls `print` on success. A failure is printed at once.
+    /// Records the `result` for `name`. Calls `print` on success. Passes a failure to `record_failure`.
     pub(crate) fn add<T>(
         &mut self,
         name: &str,
@@ -112,7 +112,8 @@ impl BatchResult {
         self.done.add(name);
     }
 
-    /// Records that `name` failed. Prints the failure at once, because only the batch's first failure is stored.
+    /// Records that `name` failed. A failure of the first item is stored and printed later. Any other failure is
+    /// printed at once.
     pub(crate) fn record_failure(&mut self, name: &str, failure: Failure) {
         self.print_first_failure();
         let failure = failure.at(name);

@@ -39,7 +39,7 @@ pub(crate) enum OverwritePolicy {
     Replace,
     /// Refuses the whole command, unless the existing file equals the source.
     Refuse,
-    /// Plans the copy regardless, so that the servers decide.
+    /// Plans the copy despite the existing file. The servers decide whether to accept the copy.
     Ignore,
 }
 

@@ -1,4 +1,4 @@
-//! Interprets destinations, and refuses sources that cannot be written to them.
+//! Interprets destinations, and refuses a source that cannot be written to its destination.
 //!
 //! Invariant: the meaning of a destination depends only on its text, never on existing files, so a repeated command has
 //! the same effect. With a trailing slash, the destination is the directory that receives the source. Without one, it

@@ -99,7 +99,7 @@ pub(crate) struct DownloadRequest<'a> {
     pub(crate) preserve: bool,
     /// The version to download instead of the current one.
     pub(crate) version: Option<VersionId>,
-    /// The filter for files below the sources.
+    /// The filter for the files below the source directories.
     pub(crate) selection: &'a Selection,
     /// Counts the files as they are found.
     pub(crate) expected: &'a Arc<TransferTotals>,
@@ -198,8 +198,8 @@ impl DownloadPlan {
     }
 
     fn add_file(&mut self, entry: &Entry, skipped: usize) -> Result<(), Failure> {
-        // Skip a stored link. Writing it as a regular file would follow an existing local link and overwrite that
-        // link's target.
+        // Skip a stored symbolic link. Writing it as a regular file would follow an existing local link and overwrite
+        // that link's target.
         if symlink::is_link(entry) && self.follow != FollowLinks::Never && !self.is_for_stdout() {
             self.left_out.symbolic_links += 1;
             return Ok(());

@@ -117,7 +117,7 @@ fn check_same_settings(existing: &StoreInfo, wanted: &StoreOptions) -> Result<()
     Err(Failure::of(ErrorCode::BucketExists, message).hint("choose another name; `dbfs kv set` changes the quota"))
 }
 
-/// The checks of a dry run.
+/// For a dry run, checks that the owner and the cluster exist, and that no bucket is called `name`.
 async fn check_new(client: &Client, name: &str, options: &StoreOptions) -> Result<(), Failure> {
     preflight::require_users(client, options.owner.as_slice()).await?;
     if client.list_buckets().await?.iter().any(|bucket| bucket.name == name) {

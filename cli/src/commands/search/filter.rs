@@ -77,9 +77,9 @@ impl NameFilter {
     }
 }
 
-/// Maps all cases of a letter to one character. Converting to upper case first makes variants such as `σ` and `ς`
-/// equal. Mappings to several characters (`ß` to `SS`) are skipped, because they would change the meaning of `?` and of
-/// sets.
+/// Maps the upper and lower case forms of a letter to one character. Converting to upper case first makes variants such
+/// as `σ` and `ς` equal. Mappings to several characters (`ß` to `SS`) are skipped, because they would change the
+/// meaning of `?` and `[...]` in a pattern.
 fn fold_case(text: &str) -> String {
     fn single(mut letters: impl Iterator<Item = char>) -> Option<char> {
         letters.next().filter(|_| letters.next().is_none())

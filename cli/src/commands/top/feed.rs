@@ -16,8 +16,8 @@ impl StatusFeed {
         Self { context, connection: None }
     }
 
-    /// Requests the status. Logs in first if not logged in yet, or if the login has expired and the profile can renew
-    /// it.
+    /// Requests the status. Logs in first if there is no connection yet. Renews an expired login if the profile allows
+    /// that.
     pub(super) async fn status(&mut self) -> Result<Report, Failure> {
         if let Some(connection) = &self.connection {
             match connection.client.report().await {
