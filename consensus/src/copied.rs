@@ -23,7 +23,7 @@ use crate::state::with_suffix;
 /// The term and the index of a log entry. A greater value is more recent.
 pub type EntryId = (u64, u64);
 
-/// The label and the id of the group of the member in `directory`, if its identity is intact.
+/// Reads the group's label and id from the identity file in `directory`, if that file is intact.
 pub fn group_of(directory: &Path) -> Option<(String, ClusterId)> {
     let identity: Identity = schema::unseal("the identity", &std::fs::read(directory.join("identity")).ok()?).ok()?;
     Some((identity.group, ClusterId::try_from(identity.cluster.as_ref()).ok()?))
@@ -65,7 +65,7 @@ impl LogCopy {
     /// Copies the log `from` to the new file `to`.
     ///
     /// # Errors
-    /// The copy fails, or the record that names the log's group cannot be read.
+    /// The copy fails, or the log's group id cannot be read.
     pub fn open(from: &Path, to: &Path, cipher: &Cipher) -> io::Result<Self> {
         let connection = open_copy(from, to, cipher)?;
         let query = format!("SELECT value FROM meta WHERE key = '{}'", meta_key::OWNER);

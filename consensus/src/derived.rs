@@ -21,7 +21,7 @@ pub fn open_reader(path: &Path, cipher: &Cipher) -> io::Result<Connection> {
     sqlite::open_reader(path, cipher)
 }
 
-/// Returns the free pages of a database to the file system, if it has many. `writer` must have no open transaction.
+/// Shrinks the database file if many of its pages are free. `writer` must have no open transaction.
 pub fn shrink(writer: &Connection) -> io::Result<()> {
     let free = FreePages::default();
     if free.measure(writer)? && sqlite::checkpoint(writer)? {

@@ -82,7 +82,7 @@ pub(crate) enum JoinRefusal {
 pub(crate) enum AnnounceOutcome {
     /// The announced record is stored.
     Recorded,
-    /// The sender does not have the key of that member.
+    /// The sender does not have the key of the member that it claims to be.
     NotTheMember,
     /// The member was retired.
     Retired,

@@ -53,7 +53,7 @@ pub enum Error {
         /// The group's current level.
         level: FeatureLevel,
     },
-    /// The disk under a voter's log is nearly full. Nothing was proposed.
+    /// The disk that holds a voter's log is nearly full. Nothing was proposed.
     #[error(
         "the metadata disk of member {node} ({name}) is nearly full: free space on that disk, or delete files from DBFS"
     )]

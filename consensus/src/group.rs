@@ -218,8 +218,8 @@ impl<M: Machine> Group<M> {
         self.inner.plug.hold_during(proposing).await
     }
 
-    /// Checks whether the disks of the voters have room for a command that adds data. Only the leader knows the disks
-    /// of the other voters.
+    /// Checks whether the disks of the voters have room for a command that adds data. Only the leader knows how much
+    /// free space the other voters have.
     ///
     /// # Errors
     /// [`Error::Full`].
@@ -353,8 +353,8 @@ impl<M: Machine> Group<M> {
         self.inner.proposer.member_view.epoch()
     }
 
-    /// If this member is the leader, ends its epoch and begins a new one. Code built on the group calls this when its
-    /// own leader tasks have failed and it must not continue under the old epoch.
+    /// If this member is the leader, ends its epoch and begins a new one. Call this when the caller's leader tasks have
+    /// failed and work must not continue under the old epoch.
     pub fn restart_epoch(&self) {
         let member_view = &self.inner.proposer.member_view;
         member_view.timekeeper.end_leadership();
@@ -397,7 +397,7 @@ impl<M: Machine> Group<M> {
         order_execution::execute(&self.inner.proposer, self.watch(), node, order, dry_run).await
     }
 
-    /// For a member that is giving up its vote, returns why its machine must stay on, or `None` if the machine may be
+    /// Returns why the machine of `node` must stay on while `node` gives up its vote, or `None` if the machine may be
     /// switched off. Only the leader knows this.
     pub fn needed_because(&self, node: NodeId) -> Option<&'static str> {
         order_execution::shutdown_blocker(&self.inner.proposer, node)
@@ -482,8 +482,8 @@ impl<M: Machine> Group<M> {
         hosting.set(Some(HostedMember { service: self.inner.service.clone(), adopt_key: Arc::new(adopt_key) }));
     }
 
-    /// Stops this member. If it is the leader, first transfers leadership to another voter, if one exists. Later calls
-    /// return [`Error::Closed`]. The directory is unlocked once this function returns.
+    /// Stops this member. If it is the leader, first transfers leadership to another voter, if one exists. Later
+    /// requests fail with [`Error::Closed`]. The directory is unlocked once this function returns.
     pub async fn shutdown(&self) {
         if !self.inner.ending.swap(true, Ordering::SeqCst) {
             let group = self.clone();
@@ -572,7 +572,7 @@ fn spawn_loops(
     spawn(loops, presence.run());
     spawn(loops, fencing::run(settings.clone(), Arc::clone(&proposer.member_view), Arc::clone(&started.peers)));
     spawn(loops, maintenance.run());
-    // Not stopped with the other loops: it runs until Raft has stopped, so that it can publish the final status.
+    // `publish` outlives the other loops. It runs until Raft has stopped, so that it can report the final status.
     tokio::spawn(publish);
     watched
 }

@@ -21,7 +21,7 @@ use tonic::server::NamedService;
 use crate::error::Error;
 use crate::transport::{LABEL_HEADER, RaftService};
 
-/// The hosted groups of a process, by label. The value is `None` while the group is opening. Cloning is cheap.
+/// The hosted groups of a process, by label. A label maps to `None` while its group is opening. Cloning is cheap.
 #[derive(Clone, Default)]
 pub struct HostedGroups(watch::Sender<BTreeMap<String, Option<HostedMember>>>);
 

@@ -1,5 +1,5 @@
-//! A replicated SQLite state machine. Two *layers* build on it: the names group of the supernodes, and the Raft group
-//! of every cluster.
+//! A replicated SQLite state machine. Two *layers* build on it: the supernodes' Raft group (the *names group*), and the
+//! Raft group of every cluster.
 //!
 //! **Owns**: the Raft log and its format, elections, epochs, cluster time, membership, snapshots, the transport
 //! between members, and the rule that a group is founded once. Only this crate imports openraft, and its API exposes

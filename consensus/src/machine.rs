@@ -43,8 +43,8 @@ pub trait Machine: Send + 'static {
     /// The database is broken; the member does not start.
     fn create(&self, tx: &rusqlite::Transaction<'_>) -> rusqlite::Result<()>;
 
-    /// Checks that this build knows the tables of a database that was opened or installed as a snapshot. The check must
-    /// not change the tables, because they must stay equal on members with different builds.
+    /// Checks that this build knows the tables of a newly opened database or an installed snapshot. The check must not
+    /// change the tables, because they must stay equal on members with different builds.
     ///
     /// # Errors
     /// The tables belong to another build, or the database is broken; the member does not start.
@@ -53,7 +53,7 @@ pub trait Machine: Send + 'static {
         Ok(())
     }
 
-    /// Migrates the tables from the level below `to` to the level `to`. Every member calls it at the same log index.
+    /// Migrates the tables up by one level; `to` is the new level. Every member calls it at the same log index.
     ///
     /// # Errors
     /// The database is broken; the member fails.

@@ -95,7 +95,7 @@ pub enum Error {
     /// The key of a certificate is missing.
     #[error("{key} holds no key for the certificate in {certificate}")]
     OtherKey { key: PathBuf, certificate: PathBuf },
-    /// The subject of an authority cannot be written into other certificates.
+    /// A CA cannot issue certificates, because its subject cannot be encoded as their issuer name.
     #[error("the CA in {0} cannot issue certificates: its subject repeats an attribute or has unsupported characters")]
     Subject(PathBuf),
     /// Certificate creation failed.
@@ -178,8 +178,8 @@ pub struct CertificateContent {
 }
 
 impl CertificateContent {
-    /// The default validity, 2000-01-01 to 2099-12-31, is wide enough that a wrong clock locks nobody out. A
-    /// certificate is taken out of use by renewal, not by expiry.
+    /// The default validity, 2000-01-01 to 2099-12-31, is wide enough that a wrong clock locks nobody out. Such a
+    /// certificate stays in use until a renewal replaces it.
     pub(super) const ALWAYS: (WallTime, WallTime) =
         (WallTime::from_millis(946_684_800_000), WallTime::from_millis(4_102_358_400_000));
 

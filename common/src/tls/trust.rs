@@ -108,7 +108,7 @@ mod tests {
         let authority = Authority::open(place).unwrap();
         authority.issue(&Role::Supernode, &[], &own).unwrap();
         assert_eq!(read_text(&own.join("ca.pem")).unwrap(), to_pem(&ours.certificate));
-        // An identity that was issued with the whole chain.
+        // An identity trusts only our CA, even if its `ca.pem` holds the whole chain.
         write_file(&own.join("ca.pem"), chain.as_bytes(), 0o644).unwrap();
         assert_eq!(Identity::load(&own).unwrap().roots.len(), 1);
 

@@ -75,9 +75,9 @@ async fn start_leadership(proposer: &LogProposer, term: u64) -> Result<(), Error
     }
 }
 
-/// Commits a `Tick` entry if nothing was committed during the last `tick` interval. The leader of an idle group waits
-/// 1.5 intervals instead. Cluster time does not stall meanwhile, because the leader may advance it up to 2 intervals
-/// beyond the last applied entry.
+/// Commits a `Tick` entry if nothing was committed during the last `tick` interval. If the group has committed only
+/// ticks for `idle_after`, the leader waits 1.5 intervals instead. Cluster time does not stall meanwhile, because the
+/// leader may advance it up to 2 intervals beyond the last applied entry.
 pub(crate) async fn tick(proposer: LogProposer, tick: Duration) {
     loop {
         proposer.clock.tick(tick / 4).await;

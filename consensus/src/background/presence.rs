@@ -43,8 +43,8 @@ impl Presence {
         loop {
             periods = periods.wrapping_add(1);
             // A leader without a quorum has no epoch, so it announces itself like any other member. This matters if the
-            // leader was replaced during a partition: the other members neither call nor answer it until it has
-            // announced itself.
+            // group replaced this member during a partition: the others neither call nor answer this member until it
+            // has announced itself.
             if self.proposer.member_view.epoch().is_some() {
                 announced = self.commit_own_record().await;
                 if periods.is_multiple_of(OLDER_GROUP_CHECK_PERIODS) {

@@ -65,7 +65,7 @@ impl Scrubber {
         let databases = [files.directory().join("log.db"), current.clone()];
         match blocking(move || scrub_pages(&databases, &cipher, next, steps)).await {
             Ok(ScrubOutcome::Sound(next)) => self.next = next,
-            // A snapshot has replaced and deleted the file that was read.
+            // The member has meanwhile installed a snapshot and deleted the file that was read.
             Ok(ScrubOutcome::Damaged(_)) if files.current() != current => {}
             Ok(ScrubOutcome::Damaged(damage)) => self.state.health.fail(format!("damaged data was found: {damage}")),
             Err(error) => tracing::debug!(%error, "could not read the group's databases; retrying"),

@@ -48,9 +48,8 @@ pub(crate) async fn run(proposer: LogProposer) {
     }
 }
 
-/// Collects the inputs for a membership decision. `changed` may name a member and a vote policy to use instead of that
-/// member's recorded policy. A member that has not responded to this leader counts as silent since the leadership
-/// began.
+/// Collects the inputs for a membership decision. If set, `changed` overrides the recorded vote policy of one member. A
+/// member that has not responded to this leader counts as silent since the leadership began.
 pub(crate) fn collect_view(proposer: &LogProposer, leading_for: Duration, changed: Option<(u64, VotePolicy)>) -> View {
     let metrics = proposer.raft.metrics();
     let metrics = metrics.borrow_watched();

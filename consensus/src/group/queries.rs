@@ -68,8 +68,8 @@ impl<M: Machine> Group<M> {
     }
 
     /// Runs `query` on the state that this member has applied, without asking the leader. The result includes every
-    /// command that this member has acknowledged. It may lack commands acknowledged by others, and after a restart it
-    /// may be older than before.
+    /// command that this member has acknowledged. It may lack commands acknowledged by others. After a restart, a query
+    /// may see an older state than earlier queries saw.
     ///
     /// # Errors
     /// [`Error::Busy`], [`Error::Query`].

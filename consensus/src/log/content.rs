@@ -69,8 +69,7 @@ impl Shared {
             let mut entries = Vec::new();
             let mut next = start;
             let mut bytes_left = bytes_max;
-            // Loops because entries that the cache evicts during a read of the file must then be read from the file
-            // too.
+            // The cache may evict entries while the file is being read. The next iteration reads them from the file.
             loop {
                 let range = {
                     let view = self.view.lock();

@@ -42,7 +42,7 @@ pub(crate) struct OpenedLog {
     pub(crate) committed: Option<LogId>,
 }
 
-/// Reads the file through its own connections.
+/// Reads `log.db` through connections that are separate from the writer's.
 pub(crate) struct Rows {
     path: PathBuf,
     cipher: Cipher,

@@ -208,7 +208,7 @@ async fn after_a_write_that_failed_nothing_more_is_written() {
     file.execute_batch("ALTER TABLE meta RENAME TO gone").unwrap();
     assert!(log.save_vote(&Vote::new(2, 1)).await.is_err());
     assert!(stores.health.reason().unwrap().contains("cannot be written"));
-    // The cause of the failure is gone, but other writes may be lost too, so the log stays closed for writes.
+    // Remove the cause of the failure. The log must still refuse writes, because it may have lost earlier ones.
     file.execute_batch("ALTER TABLE gone RENAME TO meta").unwrap();
     assert!(log.save_vote(&Vote::new(3, 1)).await.is_err());
     assert_eq!(log.read_vote().await.unwrap(), None);

@@ -121,8 +121,8 @@ impl Writer {
         }
     }
 
-    /// Empties the write-ahead log and shrinks the database. If a reader blocks the checkpoint, it is retried at the
-    /// next idle notification.
+    /// Empties the write-ahead log and shrinks the database. If a reader blocks the checkpoint, the writer retries at
+    /// the next idle notification.
     fn checkpoint_and_shrink(&mut self) -> io::Result<()> {
         if self.needs_checkpoint {
             self.needs_checkpoint = !sqlite::checkpoint(&self.connection)?;

@@ -1,7 +1,7 @@
 //! Encrypts the databases that a member wrote without encryption.
 //!
 //! Invariant (P1): each file is replaced atomically, and its first bytes show whether it is encrypted. No database is
-//! opened until all files are converted, so an interrupted conversion resumes with unchanged files.
+//! opened until all files are converted, so no file changes before an interrupted conversion resumes.
 
 use std::fs::File;
 use std::io::{self, Read, Write};

@@ -166,7 +166,7 @@ impl DataDir {
 
     /// Leaves a marker that makes the next start verify every page of the log and the state machine.
     pub(crate) fn write_failure_marker(&self) {
-        // If this write fails, the member's next failure writes the marker.
+        // If the marker cannot be written, the member tries again at its next failure.
         if let Err(error) = std::fs::write(self.path.join(MARK), "") {
             tracing::warn!(%error, "the next start will not check all data of this member");
         }

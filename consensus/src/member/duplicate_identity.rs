@@ -29,7 +29,7 @@ use crate::error::Error;
 use crate::settings::Settings;
 use crate::transport::{Claim, PeerDescription, Peers};
 
-/// The timeout for one address. A process that does not respond is not participating in the group either.
+/// The timeout for one address. A process that does not respond in time is assumed not to take part in the group.
 const ASK_MAX: Duration = Duration::from_secs(2);
 
 /// Looks for another process with this member's identity, and checks whether this directory lacks log entries that the

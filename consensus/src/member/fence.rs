@@ -21,7 +21,7 @@ use crate::transport::{PeerDescription, SeedClient};
 pub(crate) const REASON: &str = "its group was rebuilt from another member or from a backup";
 
 /// How long the check may delay startup. If other members do not answer in time, this member starts anyway, and
-/// `background/fencing.rs` repeats the check while it runs.
+/// `background/fencing.rs` repeats the check later.
 const STARTUP_WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// Returns the identity of a fenced member that must join `timeline`.

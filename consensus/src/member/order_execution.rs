@@ -129,7 +129,7 @@ fn leading_for(proposer: &LogProposer) -> Duration {
     proposer.member_view.timekeeper.leading_for().unwrap_or_default()
 }
 
-/// For a `node` that is giving up its vote, returns why its machine must stay on, or `None` if the machine may be
+/// Returns why the machine of `node` must stay on while `node` gives up its vote, or `None` if the machine may be
 /// switched off. Only the leader knows this.
 pub(crate) fn shutdown_blocker(proposer: &LogProposer, node: NodeId) -> Option<&'static str> {
     let view = voters::collect_view(proposer, leading_for(proposer), None);

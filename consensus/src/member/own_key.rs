@@ -85,7 +85,7 @@ impl OwnKey {
         MemberRecord { public_keys, ..record.clone() }
     }
 
-    /// Notified when the result of [`OwnKey::with_public_keys`] changes.
+    /// Returns a receiver that is notified when the result of [`OwnKey::with_public_keys`] changes.
     pub(crate) fn changes(&self) -> watch::Receiver<Option<Digest>> {
         self.next.subscribe()
     }

@@ -1,4 +1,4 @@
-//! Handles the requests of other processes that need this member's state: read index, join, announce, describe.
+//! Handles the peer requests that need this member's state: read index, join, announce, describe.
 
 use std::sync::Arc;
 
@@ -70,7 +70,7 @@ impl PeerRequestHandler for MemberRequests {
             public_key: public_key.bytes().to_vec().into(),
             node: returning.unwrap_or_default(),
         });
-        // Runs in its own task: if the joiner disconnects, the entry is still awaited.
+        // A separate task commits the join, so that the commit continues if the joiner disconnects.
         let proposer = self.proposer.clone();
         let committed = tokio::spawn(async move {
             if let Some(node) = returning {

@@ -28,7 +28,7 @@ pub struct Restored {
     /// The member's name in the group. `None` if the group has forgotten the member after a long absence, or has
     /// retired it. The next start finds out which case applies.
     pub name: Option<String>,
-    /// The member that the directory belonged to, if it is not the restored member. That member will not rejoin.
+    /// The directory's previous owner, if different from the restored member. The previous owner will not rejoin.
     pub replaced: Option<NodeId>,
 }
 
@@ -38,9 +38,9 @@ pub struct Restored {
 ///
 /// # Errors
 /// [`Error::Retry`] if too few other members respond, because the data cannot be fetched without them.
-/// [`Error::Directory`] if a process uses the directory, or it belongs to another group. [`Error::Order`] if the group
-/// has committed a different key for the member. [`Error::Refused`] if the member runs elsewhere, or `join` points to
-/// another group.
+/// [`Error::Directory`] if a process uses the directory, or the directory belongs to another group. [`Error::Order`] if
+/// the group has committed a different key for the member. [`Error::Refused`] if the member runs elsewhere, or `join`
+/// points to another group.
 pub async fn restore_member(
     settings: &Settings,
     cluster: ClusterId,
