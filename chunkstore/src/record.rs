@@ -184,8 +184,8 @@ pub(super) struct Header {
     pub(super) meta: RecordMeta,
     /// The payload's length, or its upper limit if the length was unknown when the header was written.
     pub(super) length_max: u64,
-    /// The segment was durable up to this position when the record was begun. A damaged record before this position is
-    /// therefore bit rot. An incomplete record at or after this position was torn by a crash.
+    /// The segment was durable up to this position when the record was begun. Damage to a record before this position
+    /// is therefore bit rot. An incomplete record at or after this position was torn by a crash.
     pub(super) settled: u64,
 }
 

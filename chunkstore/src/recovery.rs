@@ -1,10 +1,11 @@
-//! Recovers a disk at start: reads the last valid checkpoint, the journals, and the segments beyond the checkpoint.
+//! Recovers a disk at start: reads the last valid checkpoint, the journals, and the segment data written after that
+//! checkpoint.
 //!
 //! Invariants:
 //! - Acknowledged records are found. Unacknowledged ones are found whole or not at all. Replicas with a tombstone are
 //!   not found.
 //! - Everything found is synced before it becomes visible. A killed process may leave records that exist only in the
-//!   page cache, so a power cut would lose them. After a failed fsync, even a later fsync may not write the cached
+//!   page cache, so a power cut would lose them. After a failed fsync, even a later fsync might not write the cached
 //!   records ([`super::sync_recovered::sync_found`]).
 //! - The store never writes into a segment of an earlier process: recovery seals each segment after its last record
 //!   ([`super::replay`]).
@@ -215,8 +216,8 @@ impl RecoveredDisk {
         self.content.segments = segments.into_iter().collect();
         self.records = records;
         for replica in tombstones {
-            // A tombstone may belong to a record on an unrecovered disk. The checkpoint does not say for which
-            // tombstones this is possible, so assume it for all of them.
+            // A tombstone may belong to a record on an unrecovered disk. The checkpoint does not say which tombstones
+            // are affected, so assume that all are.
             self.content.tombstones.insert(replica, true);
         }
     }

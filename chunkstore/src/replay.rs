@@ -1,4 +1,4 @@
-//! Recovers the records that a segment holds beyond the checkpoint, persists them, and seals the segment.
+//! Recovers the records written to a segment after the checkpoint, persists them, and seals the segment.
 //!
 //! Invariants:
 //! - Records are synced before they become visible. If the sync fails, the segment is not truncated, sealed or
@@ -36,7 +36,7 @@ use super::sync_recovered::sync_found;
 /// The records of a scanned segment that recovery keeps.
 struct ClassifiedRecords {
     records: Vec<(ReplicaId, Entry)>,
-    /// End of the last record that is kept, from the checkpoint or from this scan.
+    /// End of the last record that is kept, whether the checkpoint lists it or this scan found it.
     end: u64,
     torn: u64,
     /// Start of the first record that cannot be classified, either because its replica is also stored elsewhere or
@@ -51,9 +51,9 @@ impl ClassifiedRecords {
 }
 
 impl RecoveredDisk {
-    /// Recovers the records that the segment `name` holds beyond the checkpoint. After [`Error::Disk`], no record is
-    /// recovered and the file is unchanged. Fails with [`Error::Directory`] if this build does not support the
-    /// segment's version.
+    /// Recovers the records written to the segment `name` after the checkpoint. If the call fails with [`Error::Disk`],
+    /// no record is recovered and the file is unchanged. Fails with [`Error::Directory`] if this build does not support
+    /// the segment's version.
     pub(super) async fn load_segment(
         &mut self,
         disk: &Disk,

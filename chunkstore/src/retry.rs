@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use common::time::Instant;
 
-/// Exponential backoff. The delay resets to its minimum after a long time without an attempt.
+/// Exponential backoff. The delay resets to its minimum after a long time without a retry.
 pub(super) struct RetryBackoff {
     due: Instant,
     last: Instant,
@@ -22,7 +22,7 @@ impl Default for RetryBackoff {
 }
 
 impl RetryBackoff {
-    /// Whether an attempt is due. Schedules the next one if so.
+    /// Whether a retry is due. Schedules the next one if so.
     pub(super) fn claim_retry(&mut self, now: Instant) -> bool {
         if now < self.due {
             return false;

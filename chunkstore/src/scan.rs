@@ -3,10 +3,10 @@
 //! Invariant: a record is reported as whole only if its header, its trailer and every block match. The scan steps
 //! over everything else page by page, so that damage affects only the record in which it lies (P5).
 //!
-//! The scan tests each page for a record header, then looks for the trailer at the position that the header's length
-//! implies. That length may be only an upper bound. So if a bulk record has no trailer at that position, the scan tries
-//! each page after the header, until it reaches that position or the next header. A trailer without a header identifies
-//! a record whose header is corrupt.
+//! The scan tests each page for a record header, then looks for the trailer at the position implied by the payload
+//! length in the header. That length may be only an upper bound. So if a bulk record has no trailer at that position,
+//! the scan tries each page after the header, until it reaches that position or the next header. A trailer without a
+//! header identifies a record whose header is corrupt.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -273,8 +273,8 @@ impl Window {
         Ok(())
     }
 
-    /// Reads page by page and substitutes zeros for unreadable pages. Fails if neither these pages nor the file's head
-    /// can be read.
+    /// Reads page by page and substitutes zeros for unreadable pages. Fails if every page of the window is unreadable
+    /// and the file's head is unreadable too.
     async fn fill_by_page(&mut self, at: u64) -> Result<AlignedBuf, Error> {
         let mut out = AlignedBuf::unpooled(WINDOW_BYTES);
         let mut readable = 0;

@@ -6,7 +6,7 @@
 //! | `DBFS.rec` | first 512 bytes of a record | header |
 //! | `DBFS.end` | after a record's payload | trailer |
 //! | `DBFS.jnl` | every page of a journal | tombstones, epochs, suspects |
-//! | `DBFS.chk` | first page of a checkpoint | the index at the start of a journal file |
+//! | `DBFS.chk` | first page of a checkpoint | the index at the time a journal file was started |
 //!
 //! A version follows each tag. To change the format, add a version here, a decoder for the old version, and a frozen
 //! fixture in `tests/` (P12). Data with an unsupported version is refused, and never treated as damaged. Version 1 is

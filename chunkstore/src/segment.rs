@@ -6,12 +6,12 @@
 //! - `segment-<id>-<seed>`: records, which make up almost all bytes;
 //! - `journal-<number>`: small entries that must be durable immediately: tombstones, epochs, suspects
 //!   ([`super::journal`]);
-//! - `checkpoint-<number>`: the index at the start of a journal file, so that a start does not read every segment
-//!   ([`super::checkpoint`]).
+//! - `checkpoint-<number>`: the index at the time a journal file was started, so that startup does not read every
+//!   segment ([`super::checkpoint`]).
 //!
 //! **A segment file**, in order:
 //!
-//! 1. One page of head: tag, version, cluster, node, disk, id, seed. It is meant for operators and tools. The store
+//! 1. A one-page head: tag, version, cluster, node, disk, id, seed. It is meant for operators and tools. The store
 //!    does not depend on it, because the file name also contains id and seed; one damaged page therefore does not lose
 //!    a segment.
 //! 2. Records, contiguous, each a whole number of pages ([`super::record`]): header, payload, trailer. Records fill

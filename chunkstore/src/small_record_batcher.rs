@@ -4,9 +4,9 @@
 //! begins only after that. So in the batcher's segment, as in every other, everything before the last batch is durable
 //! ([`super::segment`]).
 //!
-//! Files in a batch share one fsync. Each file still has its own chunk, so that the file can be deleted, repaired and
-//! salvaged individually. Packing several files into one chunk would need compaction to free the space of deleted
-//! files.
+//! Small uploaded files share one fsync if their records are in the same batch. Each file still has its own chunk, so
+//! that the file can be deleted, repaired and salvaged individually. Packing several files into one chunk would need
+//! compaction to free the space of deleted files.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -37,13 +37,13 @@ pub(super) const SMALL_WRITERS_PER_DISK_MAX: u32 = 1024;
 const BATCH_BYTES_MAX: u64 = 4 << 20;
 /// Space is allocated in steps of this size, unless the disk is too full.
 const ALLOCATION_STEP_BYTES: u64 = 4 << 20;
-/// Queued requests to seal a segment.
+/// Limit on queued requests to seal a segment.
 const SEALS_WAITING_MAX: usize = 64;
 
 pub(super) struct SmallRecord {
     pub(super) meta: RecordMeta,
     pub(super) layout: Layout,
-    /// Whether to write it through the page cache.
+    /// Whether to write the record through the page cache.
     pub(super) is_cached: bool,
     pub(super) payload: Vec<Bytes>,
     pub(super) length: u64,

@@ -67,7 +67,8 @@ pub(super) struct SpaceUsage {
     /// Bytes that can still be reserved.
     pub(super) free: u64,
     pub(super) writers: u32,
-    /// The file system as last measured. Its available bytes exclude the reserves.
+    /// The file system as last measured. Its available bytes exclude the configured reserve, the reserves of the node's
+    /// other components, and reservations since the measurement.
     pub(super) file_system: FileSystem,
 }
 

@@ -38,7 +38,7 @@ pub(super) struct StoreState {
     pub(super) closed: AtomicBool,
     /// The background tasks of the disks.
     pub(super) tasks: Mutex<Vec<JoinHandle<()>>>,
-    /// Guards the disks that are draining and accept no new records.
+    /// Guards the list of disks that are draining and accept no new records.
     pub(super) draining: Mutex<Vec<DiskId>>,
     /// Guards the replicas that a recovery after startup found missing. They stay here until
     /// [`super::Store::take_lost`] returns them.

@@ -14,7 +14,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use common::ids::{AttemptId, ReplicaId};
 
-/// Tombstones kept per disk after the bytes are reclaimed (24 bytes each in a checkpoint).
+/// Limit on tombstones kept per disk after their records' bytes are reclaimed (24 bytes each in a checkpoint).
 pub(super) const TOMBSTONES_PER_DISK_MAX: usize = 256 << 10;
 
 #[derive(Default)]

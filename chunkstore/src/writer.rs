@@ -9,8 +9,8 @@
 //!
 //! All readers of a chunk try the same node first. That node writes the chunk through the page cache, unless the chunk
 //! is longer than `cached_chunk_bytes_max`. For a longer chunk, the fsync of the cached data would take so long that
-//! the disk would seem to hang. A cache in the process would need a fixed size, whereas the kernel knows how much
-//! memory is spare.
+//! the disk would seem to hang. The page cache is used because an in-process cache would need a fixed size, whereas the
+//! kernel knows how much memory is spare.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

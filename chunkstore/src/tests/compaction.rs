@@ -1,4 +1,4 @@
-//! File systems that cannot punch holes.
+//! Tests compaction on file systems that cannot punch holes.
 
 use common::disk::simulated::Faults;
 use common::ids::{Epoch, ReplicaId};
@@ -14,7 +14,7 @@ fn no_holes() -> Faults {
     Faults { no_holes: true, ..Faults::default() }
 }
 
-/// Opens a store whose segments stay open for all records of a test.
+/// Opens a store whose segments are so large that a test's records do not fill them.
 async fn open() -> (Lab, Store) {
     let mut lab = Lab::simulated(1, 1);
     lab.config_mut().segment_bytes = ByteCount::mib(16);
@@ -37,7 +37,7 @@ async fn compact(store: &Store) {
     }
 }
 
-/// The bytes of the segment files that are not zero, in whole pages.
+/// The total size of the segment pages that contain a non-zero byte.
 fn written_bytes(lab: &Lab) -> usize {
     let names = lab.disk().names().into_iter().filter(|name| name.starts_with("segment-"));
     let pages = |content: Vec<u8>| content.chunks(4096).filter(|page| page.iter().any(|byte| *byte != 0)).count();

@@ -258,7 +258,7 @@ async fn a_dropped_replica_can_be_followed_by_a_later_one() {
             let stored = write_copy(&store, copy(sequence, 2), length).await.unwrap();
             assert_eq!(store.stored(attempt(sequence)).await.unwrap(), stored);
         }
-        // Drop orders and writes for the old copies arrive late.
+        // The store receives late drop orders and late writes for the old replicas.
         let late = store.drop_replicas(Epoch::new(2), &firsts).await.unwrap();
         assert_eq!(late.replicas, firsts);
         for disk in store.usage() {

@@ -1,4 +1,4 @@
-//! Crashes at every step. A few maps model the expected state. After a crash:
+//! Tests a crash at every step. A few maps model the expected state. After a crash:
 //!
 //! - a replica that was acknowledged and not dropped is present, whole and readable, regardless of the other
 //!   generations of its attempt;
@@ -52,7 +52,7 @@ pub(super) struct Model {
     next: u64,
     /// Replicas that may be present, each with its length and whether it must be present.
     written: BTreeMap<ReplicaId, (usize, bool)>,
-    /// Replicas whose drop was ordered, each with whether the drop was acknowledged.
+    /// Replicas whose drop was ordered. The value is true if the drop was acknowledged.
     dropped: BTreeMap<ReplicaId, bool>,
     pub(super) epoch: u64,
     epoch_acknowledged: u64,

@@ -1,4 +1,4 @@
-//! Damage makes only the affected blocks unreadable.
+//! Tests that damage makes only the affected blocks unreadable.
 
 use common::disk::simulated::Faults;
 use common::error::Kind;

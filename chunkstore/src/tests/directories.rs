@@ -1,4 +1,4 @@
-//! The data directories change while the store runs.
+//! Tests changes to the set of data directories while the store runs.
 
 use common::ids::Epoch;
 use common::random::Random;

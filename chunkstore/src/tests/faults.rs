@@ -22,8 +22,8 @@ const STORED: [(u64, usize); 8] =
 const DROPPED: [u64; 3] = [1, 4, 7];
 const ROTTEN: u64 = 9;
 
-/// Returns a disk after a crash. It has a checkpoint, journals, and segments that neither covers yet. Some of the
-/// disk's records are dropped, damaged, or abandoned after a partial write.
+/// Returns a disk after a crash. It has a checkpoint, journals, and segments that neither the checkpoint nor the
+/// journals cover yet. Some of the disk's records are dropped, damaged, or abandoned after a partial write.
 async fn crashed_lab(seed: u64) -> Lab {
     let mut lab = Lab::simulated(seed, 1);
     lab.config_mut().segment_bytes = common::units::ByteCount::new(128 << 10);

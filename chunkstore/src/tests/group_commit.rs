@@ -1,4 +1,4 @@
-//! Records of up to 1 MiB share their syncs, in both layouts and with or without the page cache.
+//! Tests that records of up to 1 MiB share their syncs, in both layouts and with or without the page cache.
 
 use std::pin::pin;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Creates stores on simulated or real disks, and records to write into them.
+//! Creates stores on simulated or real disks, and generates test records for these stores.
 
 use std::path::PathBuf;
 

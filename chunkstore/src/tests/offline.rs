@@ -137,7 +137,8 @@ async fn a_directory_that_lost_its_identity_gets_no_new_one() {
     }
 }
 
-/// The store refuses a disk of another node and a copy of a directory in use, and keeps using the other disk.
+/// The store refuses a disk that belongs to another node or is a copy of a directory in use. The remaining disk stays
+/// in use.
 #[tokio::test]
 async fn foreign_or_duplicate_disk_does_not_affect_other_disks() {
     let other = Lab::simulated(72, 1);

@@ -1,4 +1,4 @@
-//! Records that are missing from the index.
+//! Tests the search for records that are missing from the index.
 
 use common::ids::{Epoch, ReplicaId};
 

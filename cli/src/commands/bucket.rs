@@ -338,7 +338,8 @@ fn describe_copies(details: &BucketDetails) -> String {
     }
 }
 
-/// Describes the bucket's usage and quota, and the owner's if they differ.
+/// Describes the bucket's usage and quota. Adds the owner's usage and quota if the bucket has its own quota or a
+/// different usage.
 fn usage(details: &BucketDetails) -> String {
     let describe = |used: ByteCount, quota: Option<ByteCount>| match quota {
         Some(quota) => format!("{used} of {quota}"),

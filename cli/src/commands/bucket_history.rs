@@ -78,7 +78,8 @@ impl HistoryOptions {
         settings.into_iter().flatten()
     }
 
-    /// Returns a note if versioning was suspended instead of turned off, or if limits were set while it is off.
+    /// Returns a note if a request to turn versioning off only suspended it, or if limits were set while versioning is
+    /// off.
     pub(super) fn note(&self, settings: HistorySettings) -> Option<&'static str> {
         match (self.versioning, settings.versioning) {
             (Some(Versioning::Off), Versioning::Suspended) => Some(

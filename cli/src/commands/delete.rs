@@ -1,4 +1,5 @@
-//! `dbfs delete`: deletes files, and with -r directories, to the trash or the history, or permanently.
+//! `dbfs delete`: moves files to the trash or the history, or deletes them permanently. With -r, it also deletes
+//! directories.
 //!
 //! Invariant: the matches of a pattern are shown and confirmed before anything is deleted.
 
@@ -171,7 +172,7 @@ async fn plan(
 /// Returns the paths that the caller has the right to delete, but not to stat. Skips patterns and bucket roots.
 async fn find_hidden(context: &Context, client: &Client, remotes: &[Remote]) -> Result<BTreeSet<RemotePath>, Failure> {
     let mut hidden = BTreeSet::new();
-    // A directory that is fully visible to the caller. Paths below it need no request to check the rights.
+    // A directory that is fully visible to the caller. This function need not request the rights for paths below it.
     let mut visible = None::<RemotePath>;
     for Remote { path, .. } in remotes {
         let Some(parent) = path.parent().filter(|parent| !parent.is_root()) else { continue };

@@ -249,8 +249,8 @@ async fn download_all(context: &Context, client: &Client, plan: DownloadPlan, ar
     parts.finish(None)
 }
 
-/// Returns two parts of the summary line: " of `total`" unless all files were downloaded, and a note on verification.
-/// Only the downloaded `files` count as verified.
+/// Returns two parts of the summary line. The first is " of `total`", or empty if all files were downloaded. The second
+/// is a note on verification. Only the downloaded `files` count as verified.
 fn summary_suffixes(files: u64, total: u64) -> (String, &'static str) {
     match files {
         _ if files == total => (String::new(), ", every byte verified"),
@@ -308,9 +308,9 @@ fn create_directories(plan: &DownloadPlan, target: &LocalTarget) -> Result<bool,
     Ok(all_exist)
 }
 
-/// Reports the empty directories that cannot be created. A non-empty directory has already been reported through the
-/// failures of its files. Then restores the directories' attributes. This must come last, because creating a file
-/// changes the modification time of its directory.
+/// Reports the empty directories that cannot be created, then restores the directories' attributes. A non-empty
+/// directory has already been reported through the failures of its files. The attributes must come last, because
+/// creating a file changes the modification time of its directory.
 fn finish_directories(
     context: &Context,
     plan: &DownloadPlan,

@@ -49,7 +49,8 @@ impl BackgroundTask {
     }
 }
 
-/// Applies `action` to `work` in the cluster `only`, or in each of `clusters`, and prints what was done.
+/// Applies `action` to `work` in each of `clusters`, and prints what was done. If `only` names a cluster, applies the
+/// action to that cluster alone.
 pub(crate) async fn apply_action(
     context: &Context,
     client: &Client,

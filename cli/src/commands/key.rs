@@ -21,7 +21,7 @@ use crate::output::human;
 use crate::output::json::WithExtra;
 use crate::transfer::remote::Remote;
 
-/// How long `key create` waits for the S3 endpoint, which it needs only for a hint.
+/// How long `key create` waits to learn the S3 endpoint, which it needs only for a hint.
 const ENDPOINT_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// Creates, lists and revokes access keys for programs.

@@ -17,9 +17,9 @@ pub(super) struct CurrentState {
     pub(super) buckets: BTreeMap<String, BucketDetails>,
     /// The members of each group. Empty unless [`DesiredState::uses_shared_access`] is true.
     pub(super) groups: BTreeMap<String, BTreeSet<String>>,
-    /// All existing grants of each bucket that the input file's grants refer to.
+    /// All existing grants in the buckets for which the input file lists a grant.
     pub(super) grants: BTreeMap<(RemotePath, Grantee), Rights>,
-    /// The paths at which a grant would add rights, but which are files or are below a file.
+    /// The grant paths that name a file or lie below a file. Only grants that would add rights are checked.
     pub(super) files: BTreeSet<RemotePath>,
     /// The number of clusters that are not draining. 0 if the input file has no replication settings.
     pub(super) clusters: usize,
