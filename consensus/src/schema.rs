@@ -28,7 +28,7 @@
 //!
 //! - its join nonce;
 //! - its status (0 deactivated, 1 active, 2 forgotten, 3 retired);
-//! - its record (addresses, name, zone, host, highest known feature level, key digests);
+//! - its record (addresses, name, zone, host, highest supported feature level, key digests);
 //! - its time of deactivation and its `VotePolicy`.
 //!
 //! `identity`, `key.pem` and `state.current` are replaced atomically and durably. Startup removes every `state-N.db`

@@ -82,8 +82,8 @@ fn open(
     Ok(connection)
 }
 
-/// Opens an empty database file as the target of a copy. It never fsyncs: a caller that needs the copy to be durable
-/// syncs the file.
+/// Opens an empty database file as the target of a copy. The connection never fsyncs: a caller that needs the copy to
+/// be durable syncs the file.
 pub(crate) fn open_copy(path: &Path, cipher: &Cipher) -> io::Result<Connection> {
     let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_CREATE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
     open(path, cipher, flags, |connection| connection.pragma_update(None, "synchronous", "OFF"))

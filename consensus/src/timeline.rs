@@ -12,9 +12,8 @@ const ORIGIN_MILLIS: u64 = 1_577_836_800_000;
 /// One history of a group. A group is founded on timeline 0, and each rebuild starts a later one.
 ///
 /// The timeline's number is the time of the rebuild in microseconds. The log index and all id counters restart from
-/// that number. Counters advance more slowly than this clock (a million per second), so no id from the lost history is
-/// reused. Advancing the counters by a fixed amount would not work: two restores of one backup would assign the same
-/// ids.
+/// that number. Counters advance by less than one per microsecond, so no id from the lost history is reused. Advancing
+/// the counters by a fixed amount would not work: two restores of one backup would assign the same ids.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct Timeline(u64);
 

@@ -458,7 +458,7 @@ fn config(settings: &Settings, cluster: ClusterId) -> Result<Config, Error> {
         election_timeout_max: millis(lease),
         install_snapshot_timeout: millis(timings.snapshot_timeout),
         max_payload_entries: ENTRIES_PER_MESSAGE_MAX,
-        // `background/maintenance.rs` triggers snapshots instead, by entries and by bytes.
+        // `background/maintenance.rs` triggers snapshots instead, after a set number of log entries or bytes.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
         enable_pre_vote: Some(true),

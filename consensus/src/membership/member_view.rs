@@ -100,8 +100,8 @@ impl MemberView {
         (in_force && self.health.check().is_ok() && self.has_quorum()).then_some(leading.epoch)
     }
 
-    /// Whether the group has a quorum, as far as this member knows: either it is the leader and has a quorum, or the
-    /// cluster time that it receives from a leader is advancing.
+    /// Whether the group has a quorum, as far as this member knows. True if this member is the leader and has a quorum,
+    /// or if the cluster time received from a leader is advancing.
     pub(crate) fn sees_quorum(&self) -> bool {
         let is_recent = |age: Duration| age <= self.silence_max();
         self.health.check().is_ok()

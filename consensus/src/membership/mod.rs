@@ -10,9 +10,9 @@
 //! administrator prefers a learner as a voter, that learner replaces a voter that is not preferred.
 //! `order_validation.rs` validates such orders.
 //!
-//! Invariant: if a change of voters is interrupted, the next leader completes it with the intended configuration
-//! (openraft's `voter_ids()` returns the union of the old and the new one). Surplus voters lose their vote, unreachable
-//! ones first.
+//! Invariant: if a change of voters is interrupted, the next leader completes it with the intended configuration. It
+//! cannot use openraft's `voter_ids()`, which returns both the old and the new voters. Surplus voters lose their vote,
+//! unreachable ones first.
 
 pub(crate) mod member_view;
 pub(crate) mod order_validation;
@@ -31,8 +31,8 @@ pub(crate) const LAG_ENTRIES_MAX: u64 = 1000;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct View {
     pub(crate) us: u64,
-    /// The voter sets in force: one, or two while a change of voters is in progress (joint consensus), the new one
-    /// last.
+    /// The voter sets in force. Normally there is one. During a change of voters (joint consensus), the old set is
+    /// followed by the new one.
     pub(crate) configs: Vec<BTreeSet<u64>>,
     pub(crate) learners: BTreeSet<u64>,
     /// All committed members, and whether each is active (`false`: set aside).
@@ -146,15 +146,15 @@ pub(crate) enum Step {
     Replace { old: u64, new: u64 },
     /// Make a surplus voter a learner.
     Demote(u64),
-    /// Set a learner aside, by a committed entry.
+    /// Commit an entry that sets a learner aside.
     Deactivate(u64),
     /// Stop replicating the log to a member that was set aside.
     RemoveLearner(u64),
-    /// Remove the record of a member that was set aside, by a committed entry.
+    /// Commit an entry that removes the record of a deactivated member.
     Forget(u64),
     /// Transfer leadership to another voter, because this leader must give up its vote.
     HandOver(u64),
-    /// Remove the record of a learner that was retired, by a committed entry.
+    /// Commit an entry that removes the record of a retired learner.
     Retire(u64),
 }
 

@@ -151,7 +151,7 @@ fn promotion_refusal(view: &View, wanted: &MembershipTargets, node: u64) -> Refu
     }
 }
 
-/// Returns the reason, if any, why the machine of a member that is giving up its vote must not be switched off yet.
+/// Returns the reason, if any, why the machine of `node` must stay on while `node` gives up its vote.
 pub(crate) fn shutdown_blocker(view: &View, wanted: &MembershipTargets, node: u64) -> Option<&'static str> {
     why_needed(view, wanted, node).or_else(|| {
         let keeps_vote = || simulate(view.clone(), wanted).1.voters().contains(&node);

@@ -1,4 +1,4 @@
-//! Tests single decisions, and explores every interruption of every change.
+//! Tests single membership decisions, and interrupts each membership change at every possible point.
 
 use super::*;
 
@@ -296,7 +296,7 @@ fn membership_converges_after_any_interruption() {
     settle_all(&Departures::default(), &BTreeSet::from([2, 3, 4, 5]));
 }
 
-/// Walks from every membership of five nodes. Returns the number of states.
+/// Runs `walk` on every voter configuration of five nodes. Returns the number of states.
 fn settle_all(departures: &Departures, preferred: &BTreeSet<u64>) -> usize {
     let all = [1, 2, 3, 4, 5];
     let mut walked = 0;

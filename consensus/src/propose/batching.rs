@@ -33,8 +33,8 @@ impl Plug {
     /// Runs the future `proposing`, and holds the plug until that future first yields.
     pub(crate) async fn hold_during<F: Future>(&self, proposing: F) -> F::Output {
         let mut proposing = pin!(proposing);
-        // `try_read` fails if an entry is already waiting for the plug, so a stream of callers cannot delay that entry
-        // forever.
+        // `try_read` fails if an entry is already waiting for the plug. This caller then runs without the plug, so that
+        // a stream of callers cannot delay the entry forever.
         let plugged = self.0.try_read();
         let first = futures::poll!(&mut proposing);
         drop(plugged);

@@ -64,8 +64,8 @@ impl ReadIndexBatcher {
     }
 }
 
-/// Opens two batchers of read-index requests: one that works only on the leader, and one that asks the leader from any
-/// member.
+/// Opens two batchers of read-index requests. One works only on the leader. The other works on any member, by asking
+/// the leader.
 pub(crate) fn open(
     settings: &Settings,
     proposer: &LogProposer,

@@ -125,7 +125,7 @@ impl StoppedMember {
             },
         };
         // Turn on encryption here only if the directory has no databases, because existing files must stay unchanged
-        // until the rebuild is committed. Otherwise the next start encrypts both the old and the new databases.
+        // until the rebuild is committed. If databases exist, the next start encrypts both the old and the new ones.
         if let Some(keys) = self.settings.keys.as_ref().filter(|_| !self.directory.has_databases()) {
             self.directory.ensure_encrypted(keys)?;
         }

@@ -2,8 +2,8 @@
 //!
 //! A proposer gets its reply when its entry is applied, before SQLite commits. That is safe: the entry is in the logs
 //! of a majority, and if a crash loses the transaction, the entry is replayed from there. Queries wait for the commit
-//! ([`Shared::flush_applied`]), so that they see everything that was acknowledged. Any error fails the member: if it
-//! continued, its state would diverge from that of the other members.
+//! ([`Shared::flush_applied`]), so that they see everything that was acknowledged. Any error fails the member, because
+//! otherwise its state would diverge from that of the other members.
 //!
 //! Rejected alternatives: `synchronous=OFF` risks a corrupt database. In-memory state would have to fit in RAM.
 
@@ -469,8 +469,8 @@ impl<M: Machine> Batch<'_, M> {
         Err(format!("it is at feature level {level}, but this build supports only up to {known}: upgrade it first"))
     }
 
-    /// Migrates the tables to the level `to`, if all members support it. Their support is checked again here, because a
-    /// member may have joined since the entry was proposed.
+    /// Migrates the tables to the level `to`, if all members support it. This condition is checked again here, because
+    /// a member may have joined since the entry was proposed.
     fn raise_level(&mut self, to: FeatureLevel) -> io::Result<()> {
         let members = tables::members(self.tx)?;
         let nodes = self.membership.nodes.iter().copied();

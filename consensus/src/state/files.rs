@@ -3,8 +3,8 @@
 //! A snapshot is installed as the next generation, under a new file name, so that SQLite can never replay the
 //! write-ahead log of the old file into the new one.
 //!
-//! Invariant: code that opens, syncs or replaces the current generation by its name holds [`Files::hold`]. So
-//! building a snapshot never opens a file that was removed by installing another snapshot.
+//! Invariant: code must hold [`Files::hold`] while it uses the current file's path to open, sync or replace that file.
+//! So building a snapshot never opens a file that was removed by installing another snapshot.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -93,7 +93,7 @@ impl Files {
         let wal = with_suffix(&current, "-wal");
         match sync_path(&wal) {
             Ok(()) => {}
-            // SQLite removes the WAL only after it has copied its whole content to the database and synced that.
+            // SQLite removes the WAL only after copying all of it to the database and syncing the database.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(error),
         }

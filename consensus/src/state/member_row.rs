@@ -18,8 +18,8 @@ pub(crate) struct MemberRow {
     pub(crate) vote_policy: VotePolicy,
 }
 
-/// Whether all active members support `level` and every node that receives the log has a member record. A deactivated
-/// member must be upgraded before it comes back.
+/// Whether all active members support `level` and every node that receives the log has a member record. Deactivated
+/// members are not checked, so they must be upgraded before they come back.
 pub(crate) fn all_support(level: FeatureLevel, nodes: impl IntoIterator<Item = u64>, members: &[MemberRow]) -> bool {
     let knows = |member: &MemberRow| !member.active || member.record.level >= level;
     let is_known = |node: u64| members.iter().any(|member| member.node == node);

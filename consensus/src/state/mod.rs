@@ -146,8 +146,8 @@ impl StateMachine {
 
     /// Pins the current state with a read transaction, for a snapshot; `None` if nothing was applied yet.
     ///
-    /// Fsyncs the state after pinning it, because openraft purges the log up to the snapshot. openraft purges both
-    /// after it builds a snapshot and after it obtains one at startup.
+    /// Fsyncs the state after pinning it, because openraft purges the log up to the snapshot. A purge happens after
+    /// openraft builds a snapshot, and also after it obtains one at startup.
     async fn pin(&self) -> io::Result<Option<Arc<OutgoingSnapshot>>> {
         self.shared.flush_applied().await?;
         let shared = Arc::clone(&self.shared);

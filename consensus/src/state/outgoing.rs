@@ -45,7 +45,7 @@ impl OutgoingSnapshot {
         pinned.ok_or_else(|| failure("this snapshot was already copied, or copying it failed"))
     }
 
-    /// Returns the copy. The first call makes it.
+    /// Returns the copy, creating it on the first call.
     pub(crate) async fn copy(&self) -> io::Result<&SnapshotCopy> {
         let making = || async {
             let pinned = self.take_pinned()?;

@@ -91,8 +91,8 @@ impl Readers {
         self.pool.lock().idle.clear();
     }
 
-    /// Makes new queries wait briefly, unless a recent such pause ended without a complete checkpoint. Returns whether
-    /// they wait.
+    /// Briefly pauses new queries, unless a recent pause ended without a complete checkpoint. Returns whether they are
+    /// paused.
     pub(crate) fn hold(&self) -> bool {
         self.gate.hold()
     }

@@ -112,14 +112,14 @@ pub(crate) fn members(connection: &Connection) -> io::Result<Arc<[MemberRow]>> {
 /// Whether the stored `record` has this key.
 ///
 /// # Errors
-/// The row is damaged. This member must then stop, because the other members may reach a different result.
+/// The row is damaged. This member must then stop, because members with an intact row may reach a different result.
 fn has_key(record: &[u8], public_key: &[u8]) -> rusqlite::Result<bool> {
     let record = Record::decode(record)
         .map_err(|error| rusqlite::Error::FromSqlConversionFailure(0, Type::Blob, Box::new(error)))?;
     Ok(record.public_keys.iter().any(|key| key == public_key))
 }
 
-/// The number of members for which `column` has this value, and how many of them have this key.
+/// The number of members whose `column` equals `value`, and how many of them have `public_key`.
 fn count_members(
     tx: &Transaction<'_>,
     column: &str,

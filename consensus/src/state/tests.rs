@@ -30,7 +30,7 @@ struct Word {
     text: String,
 }
 
-/// Records the commands that it applies. Its build knows feature level 2.
+/// Records the commands that it applies. It supports feature level 2.
 #[derive(Clone, Default)]
 struct RecordingMachine {
     seen: Arc<Mutex<Vec<(String, CommandContext)>>>,
@@ -304,8 +304,8 @@ async fn the_current_snapshot_is_durable() {
     assert_eq!(bench.durable.load(Ordering::SeqCst), 3);
 }
 
-/// Replaces each file in turn with one that cannot be synced, so a call that still succeeds has skipped that file's
-/// fsync.
+/// Replaces each file in turn with one that cannot be synced. If `make_durable` still succeeds, it has skipped that
+/// file's fsync.
 #[tokio::test]
 async fn state_is_durable_only_after_database_and_wal_are_synced() {
     for name in ["state-1.db-wal", "state-1.db"] {

@@ -427,7 +427,7 @@ mod tests {
 
     #[tokio::test]
     async fn commit_notifications_are_piggybacked_on_entries() {
-        // Requests 1 and 6 are not dropped: the first probes the log, and no request follows the last.
+        // Requests 1 and 6 are not dropped: request 1 probes the log, and no request follows request 6.
         let requests = vec![
             request(1, None),
             request(2, Some(3)),

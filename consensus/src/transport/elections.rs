@@ -1,9 +1,9 @@
 //! Verifies that a member which claims to be the leader was elected (P7).
 //!
 //! openraft accepts any leader with a higher term, but a real leader has the votes of a majority. The term of a
-//! member's vote never decreases, so a voter whose last vote has a lower term cannot have voted for that leader. A
-//! member that did not vote for the leader therefore asks the other voters for their last vote. It refuses the leader
-//! if their answers rule out a majority for that leader.
+//! member's vote never decreases, so a voter whose last vote is below the leader's term cannot have voted for that
+//! leader. A member that did not vote for the leader therefore asks the other voters for their last vote. It refuses
+//! the leader if their answers rule out a majority for that leader.
 //!
 //! A voter that does not respond is assumed to have voted for the leader, so that a bare majority can still make
 //! progress. A member that has not heard from a leader for a while skips the check, because its list of voters may be
@@ -120,8 +120,8 @@ impl AnnouncedTransfer {
         self.election.send_replace(Some((*leader, to)));
     }
 
-    /// The vote of the leader that announced a transfer to the candidate of `vote`. Waits up to [`ANNOUNCED_WITHIN`]
-    /// for the announcement.
+    /// If a leader announced that the candidate of `vote` takes over, returns that leader's vote. Waits up to
+    /// [`ANNOUNCED_WITHIN`] for the announcement.
     pub(crate) async fn announcer(&self, vote: &Vote) -> Option<Vote> {
         let is_it = |(leader, to): (Vote, u64)| {
             (leader.leader_id.term.saturating_add(1), to) == (vote.leader_id.term, vote.leader_id.voted_for)

@@ -68,8 +68,8 @@ impl EntryCheck {
         match (&checked, entries.last()) {
             (Ok(()), Some(entry)) => passed.end = entry.index(),
             (Ok(()), None) => {}
-            // Forget the entries that passed earlier, because they may never have been stored. The leader restarts from
-            // the last stored entry.
+            // Forget the entries that passed earlier, because they may never have been stored. The leader resumes
+            // sending after the last stored entry.
             (Err(_), _) => *passed = CheckedEntries::default(),
         }
         checked

@@ -26,7 +26,7 @@ use crate::schema::{self, Kind};
 use crate::state::{AppliedPosition, MemberRow};
 use crate::status::MemberRecord;
 
-/// A process's description of its group, and the public key that it proved to own.
+/// A process's description of its group, and the public key with which the process authenticated.
 pub(crate) struct PeerDescription {
     pub(crate) reply: pb::DescribeReply,
     pub(crate) public_key: Digest,
@@ -37,7 +37,7 @@ pub(crate) struct MemberKeys {
     position: watch::Receiver<AppliedPosition>,
     /// The latest report from other members.
     reported: Mutex<ReportedMembers>,
-    /// The members in the part of the log that was not yet applied at startup.
+    /// The members named in log entries that were not yet applied at startup.
     logged: Mutex<ReportedMembers>,
 }
 

@@ -130,7 +130,7 @@ impl MessageFilter {
         vote.leader_id.term < self.progress.log.term()
     }
 
-    /// Checks a message of a candidate, or of a leader if `leads`, and returns its vote.
+    /// Checks a message and returns its vote. The sender is a leader if `leads` is set, and otherwise a candidate.
     pub(crate) fn check_voter(
         &self,
         caller: &Caller,
@@ -247,7 +247,7 @@ pub(crate) fn wrong_key_error(node: u64) -> Status {
         .into()
 }
 
-/// The error for a retired member. Like [`wrong_key_error`], it makes the receiving member fail.
+/// The error for a retired member. A member fails when it receives this error or [`wrong_key_error`].
 pub(crate) fn retired_error(node: u64) -> Status {
     let message =
         format!("node {node} {WAS_RETIRED}: to use its machine again, start a new node with empty directories");

@@ -63,7 +63,7 @@ struct PeerCache {
     clients: BTreeMap<u64, (String, Client)>,
     /// Addresses at which members answered, where these differ from the recorded addresses.
     hints: BTreeMap<u64, AddressHint>,
-    /// Members whose last call failed.
+    /// Members that did not answer this member's last call.
     silent: BTreeSet<u64>,
 }
 

@@ -66,8 +66,8 @@ impl PlausibleProgress {
     }
 
     /// The maximum number of entries that the group can have appended since this member last applied one. This limit
-    /// grows with the clock, which stops while the machine is suspended. After a suspend, the real leader is therefore
-    /// refused until the limit has grown, which takes minutes at most.
+    /// grows with the clock, which stops while the machine is suspended. After a suspend, this member therefore refuses
+    /// the real leader until the limit has grown, which takes minutes at most.
     fn ahead_max(&self) -> u64 {
         let missed = self.timekeeper.missed_time_max().as_secs();
         missed.saturating_add(1).saturating_mul(ENTRIES_PER_SECOND_MAX).min(ENTRIES_AHEAD_MAX)
