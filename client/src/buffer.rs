@@ -25,7 +25,7 @@ pub(crate) struct BufferPool(Arc<Mutex<Vec<Vec<u8>>>>);
 /// dropped.
 pub(crate) struct Buffer {
     /// One page longer than a frame, so that the frame can be page-aligned for direct writes. The allocation itself is
-    /// not aligned, because it would then become fully resident at once, even if little of it is used.
+    /// not aligned, because an aligned allocation would become fully resident at once, even if little of it is used.
     bytes: Vec<u8>,
     length: usize,
     home: BufferPool,

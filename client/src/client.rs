@@ -129,7 +129,7 @@ impl Client {
 
     /// Resumes an upload that was interrupted or whose outcome is unknown. If the upload has ended, returns its
     /// outcome. Otherwise hashes `source` again and sends the missing chunks. Progress, checkpoint and shutdown come
-    /// from `options`. Key, condition and metadata come from `state`.
+    /// from `options`. The idempotency key, the condition and the metadata come from `state`.
     ///
     /// # Errors
     /// The errors of [`Client::upload`], and `NotResumable`, possibly wrapped in `UploadFailed`. `NotResumable` is
@@ -258,9 +258,9 @@ impl Client {
         self.0.shared_cache.as_ref().map(|cache| cache.counts())
     }
 
-    /// A message for the user about the latest problem that prevented use of the shared cache, for example an invalid
-    /// URL or a wrong password. The message never contains the password. `None` if no problem occurred or no download
-    /// needed the cache.
+    /// A message that tells the user why the shared cache was last unusable, for example an invalid URL or a wrong
+    /// password. The message never contains the password. `None` if no problem occurred or no download needed the
+    /// cache.
     pub fn cache_problem(&self) -> Option<String> {
         self.0.shared_cache.as_ref()?.problem()
     }

@@ -64,8 +64,8 @@ pub struct Copied {
 
 impl Client {
     /// Copies the file `from` with its metadata to `to`, and creates missing directories. The copy appears atomically,
-    /// and counts against quotas with its full size. Between buckets, memory use is that of an upload from a stream
-    /// plus 17 MiB, and S3 headers and tags are not copied.
+    /// and counts against quotas with its full size. A copy between buckets omits S3 headers and tags. It uses 17 MiB
+    /// more memory than an upload from a stream.
     ///
     /// # Errors
     /// `NotFound`, `Denied`, `Full`, `Conflict` if the condition is false. Between buckets, the errors of
@@ -108,8 +108,8 @@ impl Client {
         Ok(self.resolve_source(path, Some(version)).await?.0)
     }
 
-    /// Whether two files have the same content. If the digests alone cannot tell, because a file
-    /// [consists of several parts](Entry::has_parts), reads that file.
+    /// Whether two files have the same content. If a file [consists of several parts](Entry::has_parts), its digest may
+    /// not be enough to decide. This method then reads that file.
     ///
     /// # Errors
     /// The errors of [`Client::download`].

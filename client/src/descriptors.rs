@@ -19,10 +19,10 @@ const POOLED_CLUSTERS: usize = 2;
 const DESCRIPTORS_PER_FILE: usize = 3;
 /// The usual number of files that are transferred in parallel and share a cluster's connections.
 const FILES_USUAL: usize = 16;
-/// Descriptors count as scarce if the limit is below this value, or if fewer than `FREE_MIN` are free.
+/// Descriptors count as scarce if `ulimit -n` is below this value, or if fewer than `FREE_MIN` are free.
 const LIMIT_USUAL: usize = 1024;
 const FREE_MIN: usize = 192;
-/// If the limit is above this value, the open descriptors are not counted.
+/// If `ulimit -n` is above this value, the open descriptors are not counted.
 const COUNTED_LIMIT_MAX: usize = 16_384;
 /// The estimate of open descriptors if `/proc` is not mounted.
 const OPEN_USUAL: usize = 12;
@@ -67,8 +67,8 @@ impl DescriptorBudget {
         (self.free / 3 / 2).min(POOLED_CLUSTERS * CONNECTIONS_MAX)
     }
 
-    /// Whether small chunks may use pipelines. They may not if descriptors are scarce: a pool never evicts a pipeline,
-    /// so one pipeline per node could fill a small pool.
+    /// Whether small chunks may use pipelines. Pipelines are disabled if descriptors are scarce: a pool never evicts a
+    /// pipeline, so one pipeline per node could fill a small pool.
     pub(crate) const fn allows_pipelines(self) -> bool {
         !self.is_scarce()
     }

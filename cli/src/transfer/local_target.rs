@@ -1,9 +1,9 @@
 //! Makes all changes below the local destination of a download or a sync.
 //!
 //! Invariant: a symbolic link below the destination never causes a change outside the destination. Every method checks
-//! each component of its path first. The command cannot invalidate that check itself: it calls the methods from one
-//! task, it creates links only with [`FollowLinks::Never`], and a link cannot replace the directory of a running
-//! download.
+//! each component of its path first. The command's own changes cannot invalidate that check, for three reasons. The
+//! command calls the methods from one task. It creates links only with [`FollowLinks::Never`]. A link cannot replace
+//! the directory of a running download.
 //! The invariant may not hold if another process changes the destination at the same time.
 
 use std::collections::BTreeMap;
@@ -116,7 +116,7 @@ impl LocalTarget {
         }
     }
 
-    /// Restores the stored time and mode. Does nothing at or below a link that is not followed.
+    /// Restores the stored time and mode. Does nothing if `path` or a parent is a link that must not be followed.
     pub(crate) fn restore(&self, path: &Path, metadata: &BTreeMap<String, String>) -> Result<(), Failure> {
         if self.check_links(path).is_err() {
             return Ok(());

@@ -77,7 +77,7 @@ pub(crate) struct Job<T> {
 pub(crate) struct TransferTotals {
     files: AtomicU64,
     bytes: AtomicU64,
-    /// Whether a file has no known length.
+    /// Whether the length of at least one file is unknown.
     is_unsized: AtomicBool,
     is_complete: AtomicBool,
 }

@@ -18,7 +18,7 @@ impl Context {
         has_wildcard(path.as_str()) && !self.is_glob_disabled()
     }
 
-    /// Reports that `path` matched other paths. Printed even with `-q`, because a script may have meant one file.
+    /// Reports that `path` was treated as a pattern. Printed even with `-q`, because a script may have meant one file.
     pub(crate) fn print_pattern_notice(&self, path: &RemotePath) {
         let path = self.console.name(path.as_str());
         self.console.message(&format!("{path} was treated as a pattern; --no-glob takes paths literally"));

@@ -1,4 +1,4 @@
-//! Saves the states of interrupted uploads of large files in `$XDG_STATE_HOME/dbfs/uploads/`, with mode 0600.
+//! Saves the state needed to resume a large upload, in `$XDG_STATE_HOME/dbfs/uploads/` with mode 0600.
 //!
 //! Invariant (P4): the upload's idempotency key is on disk before much data is sent, so that a second run of the same
 //! command finds the same session and creates no second version. Losing a state only means that data is sent again, so
@@ -57,7 +57,7 @@ pub(crate) fn directory(context: &Context) -> Option<PathBuf> {
 impl ResumeStates {
     /// The states of uploads over `connection`. With `resumes`, uploads of earlier runs are resumed.
     pub(crate) fn new(context: &Context, connection: &Connection, resumes: bool) -> Self {
-        // An access key cannot resume the uploads of its user or of other keys.
+        // An access key can resume only its own uploads, not those begun with its user's login or another key.
         let caller = connection.access_key_id.as_ref().unwrap_or(&connection.user);
         let place = directory(context).map(|directory| {
             Arc::new(StateDirectory {

@@ -1,4 +1,4 @@
-//! Finds out whether the caller may stat a path before changing it.
+//! Finds out whether the caller may stat a path that a command is about to change.
 //!
 //! To a caller with only the write or delete right, every path looks missing, and the audit log records every lookup as
 //! denied. Commands skip their own checks for such a caller, and leave the decision to the servers.

@@ -1,9 +1,9 @@
 //! Uploads one local file, and resumes it if an earlier run of the same command was interrupted.
 //!
 //! Invariant (P1, P4): a version from an earlier run is reported as stored only if the remote path currently has the
-//! same content as the local file. An earlier upload cannot be resumed if the file or its content differs, or if its
-//! session has ended. In that case the command first aborts the earlier upload on the servers, so that the old content
-//! never replaces the new. It then uploads the file from the beginning.
+//! same content as the local file. An earlier upload cannot be resumed if the local file was replaced or changed, or if
+//! the upload's session has ended. In that case the command first aborts the earlier upload on the servers, so that the
+//! old content never replaces the new. It then uploads the file from the beginning.
 
 use std::path::Path;
 

@@ -1,5 +1,5 @@
-//! Stores lists of any length in bounded memory, such as jobs, pattern matches, or directories that are still to be
-//! read.
+//! Stores lists of any length in bounded memory. Examples are lists of jobs, pattern matches, or directories that are
+//! still to be read.
 //!
 //! Invariant (P10): a spool and each of its readers hold at most one block of records in memory. Older records are in
 //! an unnamed temporary file, which disappears with the process. Short lists never touch the disk. If no

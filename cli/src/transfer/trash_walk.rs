@@ -1,4 +1,4 @@
-//! Visits the trash at or below a path, and on request the content of deleted directories.
+//! Visits the trash at or below a path. The visitor decides whether to descend into each deleted directory.
 
 use std::collections::VecDeque;
 

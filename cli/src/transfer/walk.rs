@@ -284,8 +284,8 @@ impl Walk<'_> {
         })
     }
 
-    /// Returns the metadata of the target of the link at `path` in `directory`. Fails if the target is a directory that
-    /// contains the link, because the walk would never end.
+    /// Follows the link at `path` in `directory`, and returns its target's metadata. Fails if the target is a directory
+    /// that contains the link, because the walk would never end.
     fn follow_link(&self, directory: &str, path: &Path) -> std::io::Result<Metadata> {
         let found = std::fs::metadata(path)?;
         let is_found = |above: &Path| {

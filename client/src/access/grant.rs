@@ -63,15 +63,15 @@ pub struct Explanation {
     pub owner: bool,
     /// Whether the user is disabled, and so has no rights.
     pub disabled: bool,
-    /// The grants to the user and their groups at the path and its ancestors.
+    /// The grants that the user holds, directly or through a group, at or above the path.
     pub grants: Vec<Grant>,
     /// The caller's access key, if it limits the rights.
     pub key: Option<AccessKey>,
 }
 
 impl Client {
-    /// Adds and removes rights of `grantee` at `path` in one step. A right in both sets is added, and a grant without
-    /// rights is deleted. Needs the manage right. Returns whether the grant changed.
+    /// Adds and removes rights of `grantee` at `path` in one step. A right in both `add` and `remove` is added. A grant
+    /// left without rights is deleted. Needs the manage right. Returns whether the grant changed.
     ///
     /// # Errors
     /// `Denied`, `NotFound` for the bucket or the grantee, `Invalid` for `/` or a file, `Full` if the bucket has too
@@ -93,7 +93,7 @@ impl Client {
         Ok(self.change("change grant", request, rpc!(access.change_grant)).await?.changed)
     }
 
-    /// Lists the grants at or below `path` that the caller manages or holds.
+    /// Lists the grants that the caller manages or holds at or below `path`.
     pub fn list_grants(&self, path: &RemotePath) -> Pages<Grant> {
         let (client, path) = (self.clone(), path.to_string());
         Pages::new(move |page_token| {

@@ -79,8 +79,8 @@ pub struct CreatedShare {
 pub struct OpenedShare {
     /// The link. If this call counted a download, [`Share::downloads`] already includes it.
     pub share: Share,
-    /// A token that is limited to the link's path and rights. The gateway must not reveal it, because downloads that
-    /// use the token are not counted.
+    /// A token that is limited to the link's path and rights. The gateway must not reveal the token, because downloads
+    /// that use it are not counted.
     pub token: String,
 }
 

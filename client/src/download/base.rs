@@ -12,7 +12,8 @@ use super::manifest::{self, PAGE_CHUNKS_MAX, Version};
 use crate::error::Error;
 use crate::routing::Router;
 
-/// How long an update waits for the old version's manifest before it sends the whole file, possibly to another cluster.
+/// How long an update waits for the old version's manifest. After this time, the update sends the whole file, possibly
+/// to another cluster.
 const MANIFEST_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// The version whose unchanged chunks an update keeps.

@@ -1,4 +1,4 @@
-//! Reads a small file from the shared cache, or stores it there after it was read from its nodes.
+//! Reads a small file from the shared cache. After a miss, caches the content that was read from the nodes.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -276,9 +276,9 @@ impl CopyReader {
         Ok(())
     }
 
-    /// Orders the copies for reading: stored before suspect, reachable before unreachable, near before far, and
-    /// otherwise in the same order for all clients, so that one node serves the chunk from memory. For a hot chunk (one
-    /// with extra copies), ties are broken at random instead. Read caches keep the order of the home cluster's reply.
+    /// Orders the copies for reading: stored before suspect, reachable before unreachable, near before far. All clients
+    /// break ties in the same way, so that one node serves the chunk from memory. For a hot chunk (one with extra
+    /// copies), ties are broken at random instead. Read caches keep the order of the home cluster's reply.
     fn rank_copies(&self, chunk: &Chunk, distrusted: &[CopyId], seams: &Seams) -> Vec<ChunkCopy> {
         let avoided = chunk.cluster.health.avoided_nodes(NodeProblem::Late, seams.clock.now());
         let has_extra_copies = chunk.copies.len() > chunk.copies_wanted as usize;

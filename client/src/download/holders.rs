@@ -31,7 +31,7 @@ const REFRESH_PAUSE_MAX: Duration = Duration::from_secs(16);
 /// How long a search for new holders waits for the supernodes.
 const REFRESH_WAIT: Duration = Duration::from_secs(1);
 
-/// The clusters that store a version. Replication, drains and repairs change them during a download.
+/// The clusters that store a version. Replication, drains and repairs can change this set during a download.
 pub(super) struct Holders {
     clock: Clock,
     home: Option<Arc<Cluster>>,

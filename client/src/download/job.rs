@@ -83,8 +83,8 @@ impl Job {
         Ok(DeliveryResult { verified, resumed, missing: missing.collect(), bad: self.fetcher.bad_copies() })
     }
 
-    /// The bytes to deliver and the result, if the names group or the shared cache already supplied the content. That
-    /// content was verified on arrival.
+    /// If the names group or the shared cache already supplied the content, returns the selected bytes and the job's
+    /// result. That content was verified on arrival.
     fn prefetched(&self) -> Option<(Bytes, DeliveryResult)> {
         let content = self.version().content.as_ref()?;
         let place = |at: u64| usize::try_from(at).unwrap_or(usize::MAX).min(content.len());

@@ -33,8 +33,8 @@ pub struct Location {
 pub struct Source {
     /// The cluster's name.
     pub cluster: String,
-    /// This cluster's distance from the home cluster. `None` if the client would read from this cluster directly,
-    /// because the client has no home cluster, or because the home cluster finds no copy.
+    /// This cluster's distance from the home cluster. `None` if the client would read from this cluster directly. That
+    /// happens if the client has no home cluster, or if the home cluster finds no copy.
     pub hops: Option<u32>,
     /// Whether the chunks are in the cluster's read cache, rather than stored there.
     pub cached: bool,

@@ -242,7 +242,7 @@ impl Version {
         }
     }
 
-    /// Returns at most `limit` chunks from index `first`, from the first cluster that answers.
+    /// Returns at most `limit` chunks, starting at index `first`. Uses the first cluster that answers.
     pub(super) async fn page(&self, first: u32, limit: u32) -> Result<Page, Error> {
         self.page_with_busy_limit(first, limit, None).await
     }
@@ -420,7 +420,7 @@ impl Version {
     }
 }
 
-/// Converts the location of the chunk at `offset` in the file.
+/// Converts a chunk location from its wire format. `offset` is the chunk's offset in the file.
 pub(crate) fn parse_chunk(wire: files::ChunkLocation, offset: u64, cluster: &Arc<Cluster>) -> Result<Chunk, Error> {
     let index = wire.index;
     let wrong = |what| Error::protocol(format!("chunk {index} of a manifest without {what}"));

@@ -97,7 +97,7 @@ pub(crate) struct Comparison {
     pub(crate) left_out: SkippedCounts,
 }
 
-/// Compares files of equal size by content if `checksum` is set, and otherwise by time.
+/// Compares the two trees. Files of equal size are compared by modification time, or by content if `checksum` is set.
 pub(crate) async fn run(
     context: &Context,
     client: &Client,

@@ -46,7 +46,7 @@ pub(crate) enum Phase {
     BlockingDirectories,
     Directories,
     Files,
-    /// Runs only if no step has failed, so that the destination always has a copy of a renamed file.
+    /// Runs only if no step has failed. A renamed file's old copy is therefore deleted only after the new one exists.
     ExtraFiles,
     ExtraDirectories,
 }

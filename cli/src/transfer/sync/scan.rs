@@ -1,7 +1,7 @@
 //! Lists the local and the remote tree at the same time, and pairs their entries by path.
 //!
-//! Invariants: every directory is directly followed by its content. Skipped entries are listed too, because they
-//! protect their counterparts and parents from deletion. A failed remote listing fails the whole scan.
+//! Invariants: every directory is directly followed by its content. Skipped entries are listed too, because a sync must
+//! not delete their parents or the same paths in the other tree. A failed remote listing fails the whole scan.
 
 use std::cmp::Ordering;
 use std::path::Path;
