@@ -104,8 +104,8 @@ impl Command {
     }
 }
 
-/// Parses `arguments`. If they are invalid or ask for help, prints the text and fails with the exit code of the
-/// process.
+/// Parses `arguments`. If they are invalid or ask for help, prints the error or the help, and returns the exit code as
+/// `Err`.
 pub(crate) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<CommandLine, Exit> {
     let arguments: Vec<OsString> = arguments.into_iter().collect();
     let try_parse = |command: clap::Command| without_empty_variables(command).try_get_matches_from(&arguments);

@@ -1,6 +1,6 @@
 //! Groups the commands in `dbfs --help`.
 //!
-//! Clap lists all subcommands under one heading. This module has clap render each group separately and puts the
+//! Clap lists all subcommands under one heading. This module calls clap to render each group separately, and puts the
 //! results in a help template. The command tree is unchanged, so completions, manual pages and suggestions still see
 //! every command.
 
@@ -53,7 +53,7 @@ const GROUPS: [(&str, &[&str]); 6] = [
     ("Tools", &["demo", "bench", "doctor", "debug", "salvage", "explain", "version", "completion", "man"]),
 ];
 
-/// Sets a help template on the top-level command that lists its subcommands in groups.
+/// Sets a help template on the top-level command. The template lists the subcommands in groups.
 pub(crate) fn with_groups(command: clap::Command) -> clap::Command {
     let style = *command.get_styles().get_header();
     let mut template = String::from("{about-with-newline}\n{usage-heading} {usage}\n\n");

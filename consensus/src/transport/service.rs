@@ -66,14 +66,14 @@ pub(crate) struct RaftService {
 }
 
 impl RaftService {
-    /// The id of the member of this group that the caller claims to be.
+    /// If the caller claims to be a member of this group, returns the claimed id.
     fn claimed_node(&self, request: &pb::DescribeRequest) -> Option<u64> {
         let envelope = request.envelope.as_ref()?;
         let is_ours = envelope.cluster_id.as_ref() == self.gate.peers.identity.cluster.bytes();
         (is_ours && !request.incarnation.is_empty()).then_some(envelope.from_node)
     }
 
-    /// Whether member `node` has since rejoined with a different nonce.
+    /// Whether `nonce` is outdated, because member `node` has rejoined with a different one.
     fn is_superseded(&self, node: u64, nonce: &[u8]) -> bool {
         let members = self.state.members.borrow();
         members.iter().any(|row| row.node == node && !nonce.is_empty() && row.nonce != nonce)

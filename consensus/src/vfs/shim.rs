@@ -28,12 +28,12 @@ use super::{CHECKSUM_BYTES, PAGE_BYTES, ballast, is_intact, write_checksum};
 /// The name under which the VFS is registered.
 pub(super) const NAME: &CStr = c"dbfs-checksum";
 
-/// Offset in the database header of the number of reserved bytes per page.
+/// Offset of the database header field that holds the number of reserved bytes per page.
 const RESERVED_AT: usize = 20;
 
 /// Length of a frame header in the write-ahead log.
 const FRAME_HEAD_BYTES: usize = 24;
-/// Position in a frame header of the database size in pages. It is not zero if the frame ends a transaction.
+/// The frame header field that holds the database size in pages. The size is nonzero if the frame ends a transaction.
 const FRAME_COMMIT_AT: std::ops::Range<usize> = 4..8;
 /// The buffer is written when it reaches this size. The default VFS takes at most 128 KiB in one write.
 const GATHERED_BYTES_MAX: usize = 64 << 10;
@@ -144,7 +144,7 @@ pub(super) fn register() {
     ONCE.call_once(|| {
         configure();
         // SAFETY: a null name returns the default VFS, which exists and is never freed. Our copy of its table is
-        // leaked, so the copy is never freed either. Only `xOpen`, the name and the file size differ from the original.
+        // leaked, so the copy is never freed either. Only `xOpen`, the name and `szOsFile` differ from the original.
         unsafe {
             let default = ffi::sqlite3_vfs_find(ptr::null());
             assert!(!default.is_null(), "SQLite has a default VFS");
@@ -401,8 +401,8 @@ unsafe extern "C" fn read(
     }
 }
 
-/// Reads the encryption units that cover `length` bytes at `offset`. Returns SQLite's code and exactly those bytes,
-/// decrypted.
+/// Reads the encryption units that cover `length` bytes at `offset`. Returns SQLite's code and only the requested
+/// bytes, decrypted.
 fn read_decrypted(
     file: *mut ffi::sqlite3_file,
     layout: Layout,

@@ -1,4 +1,4 @@
-//! Groups whose members have different master keys, or none.
+//! Tests groups whose members have different master keys, or none.
 
 use std::path::Path;
 

@@ -343,8 +343,8 @@ async fn state_machine_failure_stops_the_member() {
     assert!(matches!(group.barrier().await, Err(Error::Fatal { .. })));
 }
 
-/// Reads the status on several threads while commands are applied. Times out if the two deadlock: no code may wait
-/// for a lock that its own caller holds.
+/// Reads the status on several threads while commands are applied. Times out if reading and applying deadlock: no code
+/// may wait for a lock that its own caller holds.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn status_and_applying_never_wait_for_each_other() {
     let (_installation, nodes) = cluster(1, |_| {}).await;

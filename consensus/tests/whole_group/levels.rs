@@ -33,7 +33,7 @@ fn put(tx: &Transaction<'_>, at: &CommandContext, key: &str) -> rusqlite::Result
     Ok(Done { sequence: at.sequence, ..Done::default() })
 }
 
-/// The command of the next build, which has a label.
+/// The next build's command, which also carries a label.
 #[derive(Clone, PartialEq, prost::Message)]
 struct Labelled {
     #[prost(string, tag = "1")]

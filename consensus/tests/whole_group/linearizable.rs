@@ -24,7 +24,7 @@ const ROUNDS_OF_FAULTS: usize = 5;
 struct Operation {
     adds: bool,
     called: u64,
-    /// The time of the reply, and the counter's value in it; `None` while the outcome is unknown.
+    /// The time of the reply, and the value that the reply returned; `None` while the outcome is unknown.
     answer: Option<(u64, u64)>,
 }
 

@@ -1,4 +1,4 @@
-//! Whole groups of members in one process, on loopback and on real disks.
+//! Tests whole groups. All members run in one process, on loopback and on real disks.
 
 #![allow(missing_docs, unreachable_pub, clippy::unwrap_used, clippy::indexing_slicing, reason = "tests")]
 #![allow(clippy::disallowed_methods, reason = "tests wait by the machine's clock")]

@@ -129,8 +129,8 @@ fn copy_store(from: &Path, to: &Path, name: &str) {
 }
 
 /// Copies a member's state machine after each purge of its log, until `stop` is set. The copy is what a power cut
-/// would leave if only the fsync before the purge had happened. Returns the index of the first log entry at the last
-/// copy.
+/// would leave if nothing was synced after the fsync that precedes the purge. Returns the index of the first log entry
+/// at the last copy.
 async fn copy_at_each_purge(from: PathBuf, to: PathBuf, stop: Arc<AtomicBool>) -> u64 {
     let mut purged = 0;
     while !stop.load(Ordering::SeqCst) {
@@ -435,7 +435,7 @@ async fn copy_and_original_of_a_member_never_both_run() {
     eventually("the member has moved again", async || known(&nodes, at) == copy.address).await;
 }
 
-/// A voter that lost entries which it had acknowledged could help to elect a leader without them.
+/// A voter that lost entries which it had acknowledged could help to elect a leader that lacks those entries.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_old_copy_does_not_take_the_place_of_its_original() {
     let (installation, mut nodes) = cluster(3, without_ticks).await;
@@ -563,7 +563,7 @@ async fn requests_with_the_wrong_role_group_version_or_target_are_refused() {
     let of_an_old_build = pb::Envelope { protocol_version: proto::PROTOCOL_VERSION_MIN - 1, ..envelope.clone() };
     assert_eq!(send_all_requests(member.clone(), &of_an_old_build).await, refused);
     assert_eq!(nodes[0].group().status().members.len(), 1);
-    // Any node answers a join, whatever target it names, so the last request is not compared.
+    // Do not compare the last request, a join: a node answers joins even if they are addressed to another node.
     let to_another_node = pb::Envelope { to_node: 77, ..envelope };
     assert_eq!(send_all_requests(member, &to_another_node).await[..7], refused[..7]);
     let after = nodes[0].group().status();

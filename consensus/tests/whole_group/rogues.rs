@@ -256,7 +256,7 @@ async fn joins_per_certificate_are_limited() {
     join(&honest, 10).await.unwrap();
 }
 
-/// A member that was down knows none of the current voters.
+/// All voters are replaced while one member is down, so that member knows none of the new voters.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_was_away_follows_leaders_that_it_does_not_know() {
     let (installation, mut nodes) = cluster(3, |settings| {

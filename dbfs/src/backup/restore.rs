@@ -1,8 +1,8 @@
 //! `dbfs backup restore`: rebuilds stopped groups from a backup.
 //!
-//! Invariant: every group is verified and staged before the first one changes. In each group, the member that receives
-//! the backup and becomes the only voter is written last. If the restore is interrupted before that, the group still
-//! counts as lost, so the restore can be repeated.
+//! Invariant: every group is verified and staged before the first one changes. In each group, one member receives the
+//! backup and becomes the only voter. That member's files are replaced last. If the restore is interrupted before that,
+//! the group still counts as lost, so the restore can be repeated.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -1,7 +1,8 @@
 //! `dbfs bench`: measures an installation, and compares it with the limits of the machine's disk and network.
 //!
-//! Owns the workload and the report, and deletes every file that it uploads. The report includes the durability and the
-//! congestion control algorithm, because the results depend on both. The measurement code is in the `bench` crate.
+//! This module owns the workload and the report, and deletes every file that it uploads. The report includes the
+//! durability setting and the congestion control algorithm, because the results depend on both. The measurement code is
+//! in the `bench` crate.
 //!
 //! Read `transfers.rs` for the workload.
 

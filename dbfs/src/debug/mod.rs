@@ -159,8 +159,8 @@ fn find_local_files(context: &Context, args: &BundleArgs) -> Result<Files, Failu
     Ok(Files { configs, logs })
 }
 
-/// Adds the secrets from the profiles, the environment and `configs` to `redactor`. Also adds the directories that
-/// `configs` name.
+/// Adds the secrets from the profiles, the environment and `configs` to `redactor`. Also adds the directories listed in
+/// `configs`.
 fn collect_secrets<'a>(context: &Context, redactor: &mut Redactor, configs: impl Iterator<Item = &'a Config>) {
     // Profiles that cannot be read contribute no secrets.
     let profiles = context.environment.profiles().and_then(|store| Ok(store.load()?)).unwrap_or_default();

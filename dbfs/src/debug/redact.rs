@@ -29,7 +29,7 @@ pub(super) struct Redactor {
 }
 
 impl Redactor {
-    /// Redacts secrets in `text`, and names unless `keeps_names` is set.
+    /// Redacts secrets in `text`. Also redacts names, unless `keeps_names` is set.
     pub(super) fn redact(&self, text: &str) -> String {
         let mut text = redact_pem(text);
         for secret in self.secrets.iter().filter(|secret| !secret.is_empty()) {
@@ -74,7 +74,7 @@ impl Redactor {
         clean + rest
     }
 
-    /// Replaces words that look like keys or tokens, and known users.
+    /// Replaces known user names, and words that look like keys or tokens.
     fn redact_words(&self, line: &str) -> String {
         let is_inside = |c: char| c.is_ascii_alphanumeric() || "+/_=-.".contains(c);
         replace_words(line, is_inside, |word| {

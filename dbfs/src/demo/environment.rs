@@ -22,7 +22,7 @@ use crate::local::{provision, up};
 /// The time after which an unresponsive node is declared dead. Short, to keep the demo quick.
 const DEAD_AFTER: Span = Span::seconds(5);
 /// The disk space that the demonstration needs, as a multiple of the size of one large file. It covers two source
-/// files, two copies of each, the downloads, and a reserve.
+/// files, two replicas of each, the downloads, and a reserve.
 const DISK_FACTOR: u64 = 12;
 
 const POLL: Duration = Duration::from_millis(10);
@@ -181,7 +181,7 @@ impl DemoEnvironment {
         Err(Failure::of(ErrorCode::Demo, message))
     }
 
-    /// Stops the installation and deletes its directory, or prints the path if it is kept.
+    /// Stops the installation and deletes its directory. If the directory is to be kept, prints its path instead.
     pub(super) async fn clean_up(mut self) -> Result<(), Failure> {
         if let Some(processes) = self.processes.take() {
             processes.stop(&self.context.seams.clock).await;

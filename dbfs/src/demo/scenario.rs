@@ -168,7 +168,7 @@ async fn kill_node(
     Ok(KilledNode { name, cluster })
 }
 
-/// Waits for the first acknowledged chunk of the upload, and returns its cluster and its primary.
+/// Waits for the first acknowledged chunk of the upload, and returns that chunk's cluster and primary.
 async fn first_primary(
     demo: &DemoEnvironment,
     checkpoint: &Checkpoint,

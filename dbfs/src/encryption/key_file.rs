@@ -26,7 +26,7 @@ pub(crate) fn create(file: &Path) -> Result<MasterKeys, Failure> {
     Ok(MasterKeys::read_file(file)?)
 }
 
-/// Inserts a new key before the others in the valid `file`. Returns the keys in the file.
+/// Inserts a new key at the top of `file`, which must be a valid key file. Returns the keys in the file.
 pub(super) fn rotate(file: &Path) -> Result<MasterKeys, Failure> {
     let old = common::text::read(file).map_err(|error| Failure::local("cannot read", file, &error))?;
     let written = disk_list::write(file, &(generate_key_line() + &old));

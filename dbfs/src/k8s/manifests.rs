@@ -132,7 +132,8 @@ fn addresses(stateful_set: &str, service: &str, port: u16, count: u32) -> String
     json!(all.collect::<Vec<_>>()).to_string()
 }
 
-/// If `document` has `replicas`, sets them and passes the configuration keys in `settings` to its container.
+/// If `document` has a `replicas` field, sets that field and passes the configuration keys in `settings` to the
+/// container.
 fn resize(document: &mut Value, replicas: u32, settings: &[(&str, &str)]) {
     if document.pointer("/spec/replicas").is_none() {
         return;

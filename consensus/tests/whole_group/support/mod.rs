@@ -180,7 +180,7 @@ impl Node {
         }
     }
 
-    /// A client of this member that presents `identity`.
+    /// A client that calls this member and authenticates with `identity`.
     pub fn caller(&self, identity: &Identity) -> RaftClient<Channel> {
         let tls = Arc::new(identity.client_config(ALPN_CONTROL).unwrap());
         let network = &self.settings.network;

@@ -33,7 +33,8 @@ fn member(name: &str, service: &Value, file: &Path) -> Member {
     assert_eq!(service["volumes"], json!([format!("./installation/{name}:/var/lib/dbfs")]));
     let host = text(&service["networks"]["default"]["ipv4_address"]);
     let founds = args.should_found_group(name);
-    // In a container, the advertised address is derived from the routing table. This machine may have no such route.
+    // In a container, the advertised address is derived from the routing table. The test sets the address itself,
+    // because this machine may lack a suitable route.
     let announced = |listen: &str| listen.replace("0.0.0.0", &host);
     if matches!(command, Command::Supernode(_)) {
         let mut own = config.supernode;

@@ -23,7 +23,7 @@ const GROUP: u32 = 10001;
 
 /// The running pods, their volumes, and the secrets that an operator would create.
 struct Podman {
-    /// `disk` holds the volumes on disk, and `memory` those in memory.
+    /// `disk` holds the disk-backed volumes, and `memory` holds the memory-backed ones.
     disk: tempfile::TempDir,
     memory: tempfile::TempDir,
     settings: PathBuf,
@@ -35,7 +35,7 @@ impl Podman {
     fn start(documents: Vec<Value>) -> Self {
         let (disk, memory) = (tempfile::tempdir().unwrap(), tempfile::tempdir_in("/dev/shm").unwrap());
         let settings = disk.path().join("containers.conf");
-        // Podman raises these limits by default, which even root is not always allowed to do.
+        // Podman raises these limits by default. That can fail, even for root.
         let limits = "default_ulimits = [\"nofile=4096:4096\", \"nproc=4096:4096\"]";
         let engine = "cgroup_manager = \"cgroupfs\"\nruntime = \"runc\"";
         let network =
