@@ -1,8 +1,8 @@
 //! Durable writes, renames and locks for local files, as far as the file system supports them.
 //!
 //! Some file systems (NFS, FUSE, some container mounts) do not support directory fsync or file locks. For a client's
-//! own files this causes only a warning, because the data can be fetched from the servers again. Where fsync is
-//! supported, its failure is an error.
+//! own files the missing support causes only a warning, because the data can be fetched from the servers again. Where
+//! fsync is supported, its failure is an error.
 
 use std::fs::{File, TryLockError};
 use std::io;

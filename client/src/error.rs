@@ -142,7 +142,7 @@ impl Error {
         }
     }
 
-    /// Whether the upload can no longer be resumed: its session has ended, is no longer known to the servers, or
+    /// Whether the upload can no longer be resumed because its session has ended, has been forgotten by the servers, or
     /// belongs to another upload. The caller must upload from the beginning.
     pub fn is_upload_over(&self) -> bool {
         match self {

@@ -236,7 +236,7 @@ pub fn is_draining(cluster: &ClusterState) -> bool {
     cluster.refuses_because == DRAINING
 }
 
-/// Adds the problem of a cluster that accepts no new files.
+/// Adds a problem that explains why the cluster accepts no new files.
 fn check_accepts_files(cluster: &ClusterState, found: &mut Vec<Problem>) {
     let (name, reason) = (&cluster.name, &cluster.refuses_because);
     let problem = if no_space::is_supernode_metadata(reason) {

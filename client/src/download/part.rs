@@ -29,7 +29,7 @@ use crate::buffer::{BufferPool, FRAME_BYTES};
 use crate::durable;
 use crate::error::Error;
 
-/// Longer target names are truncated in the name of the part file, so that it stays within the file system's name limit
+/// The part file's name uses at most this many bytes of the target's name, to stay within the file system's name limit
 /// (255 bytes, or 143 on some file systems).
 const STEM_BYTES_MAX: usize = 100;
 
@@ -56,8 +56,8 @@ pub(super) struct PartFile {
     direct: Option<DirectWriter>,
 }
 
-/// Deletes the part file on drop unless it can be resumed. The download owns this guard, rather than the last writing
-/// task, because the process may exit before that task finishes.
+/// Deletes the part file on drop unless it can be resumed. The download owns this guard. The deletion cannot be left to
+/// the last writing task, because the process may exit before that task finishes.
 pub(super) struct PartGuard {
     part: Arc<PartFile>,
     verdict: PartFileState,
@@ -68,7 +68,7 @@ enum PartFileState {
     Useless,
     /// A later download can resume the part file.
     Resumable,
-    /// The part was renamed to the target.
+    /// The part file was renamed to the target.
     Done,
 }
 
@@ -295,7 +295,7 @@ impl PartFile {
         Some(hasher)
     }
 
-    /// Flushes the part and renames it to `target`.
+    /// Flushes the part file and renames it to `target`.
     fn rename_to(&self, target: &Path) -> Result<(), Error> {
         if self.options.fsync {
             durable::sync(&self.file, &self.path).map_err(|error| Error::local("write", &self.path, error))?;
@@ -325,7 +325,7 @@ impl PartGuard {
         Arc::clone(&self.part)
     }
 
-    /// Decides, after the download failed with `error`, whether a later one can resume the part.
+    /// Decides, after the download failed with `error`, whether a later one can resume the part file.
     pub(super) fn record_failure(mut self, error: &Error) {
         // Only the errors below make the part file useless. After any other error its verified data stays valid: an
         // unreadable chunk may be repaired, and an expired login may be renewed.
@@ -338,7 +338,7 @@ impl PartGuard {
         }
     }
 
-    /// Flushes the part and renames it to the target.
+    /// Flushes the part file and renames it to the target.
     pub(super) fn finish(mut self) -> Result<(), Error> {
         self.verdict = PartFileState::Useless;
         self.part.rename_to(&self.part.target)?;
@@ -346,7 +346,7 @@ impl PartGuard {
         Ok(())
     }
 
-    /// Flushes an incomplete part and renames it to `TARGET.damaged`. Returns that path.
+    /// Flushes an incomplete part file and renames it to `TARGET.damaged`. Returns that path.
     pub(super) fn finish_damaged(mut self) -> Result<PathBuf, Error> {
         self.verdict = PartFileState::Useless;
         let mut name = self.part.target.clone().into_os_string();

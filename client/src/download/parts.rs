@@ -45,7 +45,7 @@ impl Parts {
         self.prepare(self.extent.start).await
     }
 
-    /// Writes the range to `output`, and resolves each part while the one before it is written.
+    /// Writes the range to `output`. Resolves the next part while writing the current one.
     pub(super) async fn deliver_in_order(
         &self,
         first: Job,

@@ -86,8 +86,8 @@ impl<'a> Race<'a> {
         }
     }
 
-    /// Returns the next frame of the range `left` or a read failure, together with the copy that it came from. Returns
-    /// `None` once no remaining copy can supply the first block of `left`.
+    /// Reads the next frame of the remaining range, `left`. Returns the copy that was read, with its frame or its
+    /// error. Returns `None` once no remaining copy can supply the first block of `left`.
     pub(super) async fn next(&mut self, left: Extent) -> Option<(ChunkCopy, Result<Frame, DataError>)> {
         let (read, received) = self.receive(left).await?;
         let copy = read.copy.clone();

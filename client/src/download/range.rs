@@ -1,4 +1,4 @@
-//! Byte ranges: parsing, and the mapping to a file of known length and to its chunks.
+//! Parses byte ranges, resolves them against a file's length, and maps them to chunks.
 
 use std::str::FromStr;
 
@@ -134,7 +134,8 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(512))]
 
-        /// Splitting a range into chunks and pieces, fetching their blocks, and trimming yields the range.
+        /// Splits a range into chunks and pieces, then fetches and trims their blocks. The result must equal the
+        /// range's bytes.
         #[test]
         fn a_range_is_made_of_its_trimmed_blocks(
             size in 0_u64..2500,

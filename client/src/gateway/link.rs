@@ -30,7 +30,7 @@ pub struct GatewayReport {
     pub url: String,
     /// The S3 endpoint; `None` if the gateway does not serve S3.
     pub s3_url: Option<String>,
-    /// Removes the gateway from the registry.
+    /// If true, the supernodes remove the gateway from their registry.
     pub stopping: bool,
     /// CPU use, from 0 to 1000.
     pub cpu_permille: u32,

@@ -77,7 +77,7 @@ impl Client {
     }
 
     /// Waits until every shard has a leader and all its replicas, and the addresses for the Redis protocol are known.
-    /// The store also works without that protocol, so [`StoreInfo::resp`] is empty if no node can serve it.
+    /// If no node can serve that protocol, the store still works, and the call returns an empty [`StoreInfo::resp`].
     ///
     /// # Errors
     /// `NotFound`, or `E_KV_NOT_READY` after [`crate::Limits::outcome_wait_max`].

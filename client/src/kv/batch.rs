@@ -1,4 +1,4 @@
-//! Batches: operations on the keys of one hash slot that apply in order and atomically.
+//! A batch applies several operations atomically and in order. All its keys are in one hash slot.
 
 use std::time::Duration;
 

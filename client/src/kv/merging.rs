@@ -1,7 +1,7 @@
 //! Merges concurrent gets, or concurrent puts and deletes, of one shard into one request. A request costs far more than
 //! an operation does.
 //!
-//! Invariant: an operation is sent in a request that starts after its call began, so it stays linearizable. An
+//! Invariant: an operation never joins a request that has already started, so operations stay linearizable. An
 //! operation never fails because of another operation: if a merged request is refused, each of its operations is sent
 //! again alone.
 

@@ -41,7 +41,7 @@ impl Store {
     /// Returns the entries whose keys begin with `prefix`, in byte order. The stream holds one page per shard, and ends
     /// after an error.
     ///
-    /// A scan is not a snapshot. It returns each key that exists during the whole scan exactly once.
+    /// A scan is not a snapshot. If a key exists during the whole scan, it is returned exactly once.
     pub fn scan(&self, prefix: impl AsRef<[u8]>) -> BoxStream<'static, Result<Entry, Error>> {
         entries(self.clone(), prefix.as_ref(), true)
     }

@@ -28,8 +28,8 @@ pub(super) const SHARDS_AT_ONCE_MAX: usize = 8;
 /// An open key-value store. Cloning is cheap; clones share their connections and their ticket, and
 /// their concurrent operations share requests.
 ///
-/// Operations on single keys and batches are linearizable. A write returns once a majority of the shard's replicas has
-/// it on disk, and is applied only once, even if the client retries it.
+/// Batches and single-key operations are linearizable. A write returns once a majority of the shard's replicas has it
+/// on disk, and is applied only once, even if the client retries it.
 ///
 /// # Errors
 /// Every operation retries for [`crate::Limits::give_up_after`] while its shard has no leader, and then fails with a
@@ -125,7 +125,7 @@ impl Store {
         sum.ok_or_else(|| Error::protocol("a sum that is not a number"))
     }
 
-    /// Makes a key expire after `ttl`, or never. Returns whether the key exists.
+    /// Makes a key expire after `ttl`; `None` removes the expiry. Returns whether the key exists.
     pub async fn expire(&self, key: impl AsRef<[u8]>, ttl: Option<Duration>) -> Result<bool, Error> {
         let expire = wire::Expire { ttl_millis: ttl.map(batch::millis), ..wire::Expire::default() };
         Ok(self.execute_one(batch::operation(key.as_ref(), Some(Change::Expire(expire)))).await?.existed)

@@ -1,4 +1,4 @@
-//! The state that the handles of one store share, and the renewal of its ticket and addresses.
+//! Holds the state shared by all handles of a store. Renews the store's ticket and addresses.
 //!
 //! Invariant: each ticket is renewed by one call to the supernodes, however many requests need it. A request waits for
 //! that call only if the ticket has expired or was refused.

@@ -23,7 +23,8 @@ impl Client {
     /// which also needs the right `list`.
     ///
     /// # Errors
-    /// `NotFound`, `Denied`, `Conflict` if `if_version` is not current, a directory is not empty or a file is locked.
+    /// `NotFound`, `Denied`. `Conflict` if `if_version` is not current, if a directory is not empty, or if a file is
+    /// locked.
     pub async fn delete(&self, path: &RemotePath, options: DeleteOptions) -> Result<Deleted, Error> {
         match self.delete_entry(path, options).await {
             Err(error) if error.error_code() == ErrorCode::Versioned => {
@@ -68,8 +69,8 @@ impl Client {
         Err(Error::Refused { code: code.to_string(), message })
     }
 
-    /// Deletes the files below `directory`, and counts them in `total`. A locked file is reported after all other files
-    /// are deleted.
+    /// Deletes the files below `directory`, and counts them in `total`. Skips locked files, and returns the error for
+    /// the first of them at the end.
     async fn delete_files_below(
         &self,
         directory: &RemotePath,

@@ -90,14 +90,14 @@ pub enum VotePolicy {
     Automatic,
     /// The member is chosen as a voter before members that are not preferred.
     Preferred,
-    /// The member neither votes nor leads, as long as other members can do so.
+    /// The member neither votes nor leads, as long as other members can take these roles.
     Excluded,
     /// The member leaves the group permanently as soon as the group no longer needs its vote.
     Retired,
 }
 
 impl Member {
-    /// The member's role: `leader` if it has the given leader's name, otherwise `voter` or `learner`.
+    /// The member's role: `leader`, `voter` or `learner`. The argument is the name of the group's leader.
     pub fn role(&self, leader: Option<&String>) -> &'static str {
         match self.voter {
             _ if Some(&self.name) == leader => "leader",

@@ -1,4 +1,4 @@
-//! Calls to the names group that transfer no file content: users, names, trash and the status of the installation.
+//! Calls to the names group for users, names, trash and the installation's status. They transfer no file content.
 //! Wire types are validated and converted here, and do not leave this folder.
 //!
 //! Invariant (P4): every change carries its own idempotency key, so that a retry after a lost answer is not applied

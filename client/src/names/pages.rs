@@ -100,7 +100,7 @@ mod tests {
 
     type Requests = mpsc::Receiver<(String, oneshot::Sender<Page<u8>>)>;
 
-    /// Returns a listing that has returned two pages. The test answers the requests for all later pages.
+    /// Creates a listing and reads its first two pages. The test answers the requests for all later pages.
     async fn read_two_pages() -> (Pages<u8>, Requests) {
         let (sender, requests) = mpsc::channel(1);
         let mut pages = Pages::new(move |token: String| {

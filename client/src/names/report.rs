@@ -45,7 +45,8 @@ pub struct Report {
     pub tiers: Vec<TierStatus>,
 }
 
-/// Details about the safety of one cluster's data. The reasons are empty for users who are not administrators.
+/// Details about the safety of one cluster's data. The fields that give reasons are empty for users who are not
+/// administrators.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct Safety {

@@ -96,7 +96,7 @@ impl Client {
         self.0.ask(spec, wire::StatusRequest {}, rpc!(names.status)).await?.try_into()
     }
 
-    /// Admin: retires a cluster that is permanently lost or drained. Its copies are recreated in other clusters.
+    /// Admin: retires a drained or permanently lost cluster. The copies that it held are recreated in other clusters.
     ///
     /// # Errors
     /// `Denied`, `NotFound`, `Conflict` if the cluster still reports to the supernodes and is not drained.
@@ -148,7 +148,7 @@ impl Client {
         .await
     }
 
-    /// Admin: pauses the scrubbing of a cluster's disks, or resumes it and starts a full scrub immediately.
+    /// Admin: pauses or resumes the scrubbing of a cluster's disks. Resuming also starts a full scrub immediately.
     ///
     /// # Errors
     /// The same as for [`Client::set_repair`].
@@ -162,7 +162,7 @@ impl Client {
         .await
     }
 
-    /// Admin: pauses the repair of a cluster, and cancels all copies that are being made.
+    /// Admin: pauses the repair of a cluster, and cancels all copy operations in progress.
     ///
     /// # Errors
     /// The same as for [`Client::set_repair`].
