@@ -111,7 +111,7 @@ mod tests {
         assert_eq!(std::fs::read(&path).unwrap(), b"after");
         let old = directory.path().join("alpha-1.log.old");
         assert_eq!(std::fs::metadata(&old).unwrap().len(), 101);
-        // The copy replaces the previous copy. If copying fails, the log is still truncated.
+        // Each rotation overwrites the `.old` file. If that fails, the log is still truncated.
         std::fs::remove_file(&old).unwrap();
         std::fs::create_dir(&old).unwrap();
         stderr.write_all(&[b'c'; 101]).unwrap();

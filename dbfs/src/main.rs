@@ -109,7 +109,7 @@ fn main() -> ExitCode {
 }
 
 /// Completes when a command is still running after its shutdown grace period, for example because it waits for a reply.
-/// The process then exits anyway. `None` means no limit.
+/// The process then exits anyway. If `grace` is `None`, there is no limit.
 async fn grace_exceeded(grace: Option<Duration>, shutdown: Shutdown, clock: Clock) {
     let Some(grace) = grace else {
         return std::future::pending().await;

@@ -3,7 +3,7 @@
 //!
 //! Invariants:
 //! - Nothing is deleted. A node that was decommissioned with `--force` may hold the only replica of a chunk, so the old
-//!   directories are renamed. Disks of any other node stay where they are.
+//!   directories are renamed. A disk that belongs to a different node id is not renamed.
 //! - Directories are renamed only at startup. A server that is decommissioned while it runs stays idle. If the server
 //!   exited, its supervisor would restart it as a new member. That member would accept new data just before the
 //!   administrator removes the server.
@@ -32,7 +32,7 @@ const QUORUM_POLL_PERIOD: Duration = Duration::from_millis(100);
 /// The directories that belong to a member.
 pub(crate) struct Directories {
     disks: Vec<PathBuf>,
-    /// The directory of the Raft member comes last.
+    /// The last entry is the directory of the Raft member.
     metadata: Vec<PathBuf>,
 }
 

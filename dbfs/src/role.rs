@@ -179,7 +179,7 @@ pub(crate) async fn gateway(context: &Context, args: ServerArgs) -> Result<(), F
     })
 }
 
-/// Reloads the configuration on SIGHUP or when the file `request` appears, and publishes its list of disks.
+/// Reloads the configuration on SIGHUP or when a file appears at `request`. Publishes the configured disks.
 async fn reread_disks(
     context: &Context,
     args: &ServerArgs,

@@ -1,7 +1,7 @@
 //! Shutdown triggers: signals and the lifeline.
 //!
 //! The first SIGINT or SIGTERM starts a graceful shutdown, and the second exits immediately. SIGHUP ends a command. A
-//! server does not exit on SIGHUP, which may only mean that its terminal has closed. Instead it reloads its
+//! server does not exit on SIGHUP, which may only mean that its terminal has closed. Instead the server reloads its
 //! certificates and its list of disks.
 //!
 //! The lifeline is a pipe from `dbfs up` to the stdin of each server that it started. When the parent dies, for
@@ -60,7 +60,7 @@ pub(crate) fn listen(shutdown: &Shutdown, hangup: Hangup) -> std::io::Result<Int
     let (shutdown, interrupted) = (shutdown.clone(), Interrupted::default());
     let first = interrupted.clone();
     tokio::spawn(async move {
-        // Count signals separately: the shutdown may already have been triggered by something else.
+        // `shutdown` cannot tell whether a signal is the second one, because other events trigger it too.
         let mut is_second = false;
         loop {
             let by_interrupt = tokio::select! {

@@ -46,7 +46,7 @@ impl TestHome {
         names
     }
 
-    /// Writes a valid configuration of a supernode, with `more` lines in its section.
+    /// Writes a valid configuration of a supernode. `more` holds extra lines for the `supernode` section.
     fn supernode(&self, more: &str) -> String {
         let authority = Authority::open_or_create(self.0.path()).unwrap();
         let identity = self.0.path().join("identity");

@@ -68,7 +68,8 @@ impl FromRequestParts<Gateway> for Caller {
 }
 
 impl Caller {
-    /// A user's share links are charged to a separate account, so that link recipients cannot lock the user out.
+    /// A user's share links are charged to a separate account, so that link recipients cannot use up the user's
+    /// connections and memory.
     pub(crate) async fn for_link(exchange: Exchange, token: &str) -> Result<Self, Problem> {
         let caller = Self::identify(exchange, token).await?;
         Self { account: UserId::new(!caller.user.id.get()), ..caller }.admit()

@@ -91,7 +91,7 @@ fn parse_address(text: &str) -> Option<IpAddr> {
     address.ok().map(|address: IpAddr| address.to_canonical())
 }
 
-/// Follows X-Forwarded-For from its end to the first address that is not a trusted proxy.
+/// Returns the first address that is not a trusted proxy. Checks `address`, then X-Forwarded-For from right to left.
 fn client_address(mut address: IpAddr, headers: &HeaderMap, proxies: &[IpNet]) -> IpAddr {
     let mut hops = headers.get_all("x-forwarded-for").iter().flat_map(|value| value.as_bytes().split(|it| *it == b','));
     while proxies.iter().any(|proxy| proxy.contains(&address))

@@ -55,7 +55,7 @@ pub(super) async fn confirm_deletion(context: &Context, home: &InstallationDir) 
     context.confirm(question).await
 }
 
-/// Stops the installation in `home` and returns how many processes ran.
+/// Stops the installation in `home` and returns how many processes were running.
 pub(crate) async fn stop(context: &Context, home: &InstallationDir) -> usize {
     let clock = &context.seams.clock;
     // If the plan cannot be read, only `running.json` tells which processes run.
@@ -67,7 +67,7 @@ pub(crate) async fn stop(context: &Context, home: &InstallationDir) -> usize {
     let running = find();
     let count = running.processes.len();
     if let Some(supervisor) = &running.supervisor {
-        // Stop the supervisor first. It stops its children, and would otherwise restart them.
+        // Stop the supervisor first, so that it cannot restart the servers. It stops its own children.
         supervisor.signal(Signal::TERM);
         // A process that was stopped with Ctrl-Z handles the signal only after it continues.
         supervisor.signal(Signal::CONT);

@@ -38,8 +38,8 @@ pub(super) fn check_survives_reset(file: &Path, home: &InstallationDir) -> Resul
     }
 }
 
-/// Configures a key file for every server that has no master key yet. Uses the file `named` if it is given, and
-/// otherwise the installation's default key file.
+/// Configures a key file for every server that has no master key yet. If `named` is `None`, uses the installation's
+/// default key file.
 pub(super) fn enable(home: &InstallationDir, plan: &Plan, named: Option<&Path>) -> Result<(), Failure> {
     let key = named.map_or_else(|| home.key_file(), Path::to_owned);
     let mut changes = Vec::new();

@@ -40,7 +40,7 @@ fn grow(context: &Context, home: &InstallationDir, plan: &Plan, count: u32) -> R
         let message = format!("the installation already has {}", human::count(existing as u64, "gateway"));
         Failure::of(ErrorCode::Exists, message).hint("start it without --gateways, which can only add gateways")
     })?;
-    // The ports of stopped processes appear free, so request extra ports. Those that the plan already uses are skipped.
+    // Request extra ports, because the ports of stopped processes appear free and must be skipped.
     let candidates = ports::find_free(plan.addresses().len() as u32 + added * GATEWAY_PORTS, &context.seams.random);
     let grown = plan.with_gateways(added, candidates.into_iter()).ok_or_else(ports::exhausted)?;
     provision::create_gateways(home, &grown, existing)?;

@@ -105,8 +105,8 @@ impl LocalProcesses {
         missing
     }
 
-    /// Starts the process `name`. If `found` is set, the process founds its group, unless its directory already belongs
-    /// to a group.
+    /// Starts the process `name`. If `found` is set, the process starts as the founder of its group, unless its
+    /// directory already belongs to a group.
     pub(crate) fn start(&mut self, name: &str, kind: Kind<'_>, found: bool) -> Result<(), Failure> {
         let fail = |error: std::io::Error| Failure::of(ErrorCode::Process, format!("cannot start {name}: {error}"));
         let log_path = self.home.log(name);
@@ -212,7 +212,7 @@ impl LocalProcesses {
         }
         self.children.clear();
         self.running.supervisor = None;
-        // An error does no harm: running processes are found without this file too.
+        // A failure to update `running.json` is harmless: processes are also found by their command lines.
         let _ = if self.running.processes.is_empty() {
             std::fs::remove_file(self.home.running_file()).map_err(drop)
         } else {

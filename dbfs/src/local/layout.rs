@@ -54,7 +54,7 @@ pub(crate) enum Durability {
 #[serde(deny_unknown_fields)]
 pub(crate) struct Plan {
     format: u32,
-    /// The founder first.
+    /// The first entry is the founder of the group.
     pub(crate) supernodes: Vec<Process>,
     pub(crate) clusters: Vec<Cluster>,
     /// `None` if the plan was written by a release without gateways.
@@ -70,7 +70,7 @@ pub(crate) struct Plan {
 #[serde(deny_unknown_fields)]
 pub(crate) struct Cluster {
     pub(crate) name: String,
-    /// The founder first.
+    /// The first entry is the founder of the group.
     pub(crate) nodes: Vec<Process>,
 }
 
@@ -122,7 +122,7 @@ impl Size {
         2 * self.supernodes + 4 * self.clusters * self.nodes
     }
 
-    /// Checks the numbers, and that these processes can provide `durability`.
+    /// Checks that the process counts are valid, and that the processes can provide `durability`.
     pub(crate) fn check(self, durability: Durability) -> Result<(), Failure> {
         if !matches!(self.supernodes, 1 | 3 | 5) {
             return Err(Failure::usage("the number of supernodes must be 1, 3 or 5"));
@@ -434,7 +434,7 @@ fn parse_plan(text: &[u8]) -> Result<Plan, String> {
     }
 }
 
-/// The directory `named`, or the default one.
+/// The directory that the user named, or the default directory.
 pub(crate) fn installation_dir(context: &Context, named: Option<PathBuf>) -> Result<InstallationDir, Failure> {
     if let Some(directory) = named {
         let whole = std::path::absolute(&directory);
@@ -483,7 +483,7 @@ mod tests {
         assert_eq!(home.plan().unwrap(), Some(plan));
         std::fs::write(home.plan_copy(), "{").unwrap();
         assert_eq!(home.plan().unwrap_err().code, "E_DATA_DIR");
-        // Files that were edited by hand.
+        // Invalid plans, such as manual edits may produce, are refused.
         let mut twice = Plan::new(SIZE, Durability::Full, 20_000..).unwrap();
         twice.clusters[1].nodes[0].name.clone_from(&twice.supernodes[0].name);
         home.save(&twice).unwrap();

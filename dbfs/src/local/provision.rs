@@ -54,7 +54,7 @@ pub(crate) fn create_files(
     home.save(plan)
 }
 
-/// Creates the files of the gateways that follow the first `existing` ones in `plan`, and saves the plan.
+/// Creates the files of the new gateways in `plan`, and saves the plan. `existing` is the number of old gateways.
 pub(super) fn create_gateways(home: &InstallationDir, plan: &Plan, existing: usize) -> Result<(), Failure> {
     for process in plan.gateways().iter().skip(existing) {
         let authority = Authority::open(&home.ca())?;
@@ -97,8 +97,8 @@ pub(crate) fn create_private(directory: &Path) -> Result<(), Failure> {
     create_directories(directory, 0o700).map_err(|error| Failure::local("cannot create", directory, &error))
 }
 
-/// Like [`create_private`], but for the files of a server that runs later. If root creates `directory` inside another
-/// user's directory, that user becomes the owner of the new directory.
+/// Like [`create_private`], but for the files of a server that may later run as another user. If root creates
+/// `directory` inside another user's directory, that user becomes the owner of the new directory.
 pub(crate) fn create_for_server(directory: &Path) -> Result<(), Failure> {
     let created = create_inheriting(directory, || create_directories(directory, 0o700));
     created.map_err(|error| Failure::local("cannot create", directory, &error))

@@ -14,12 +14,12 @@ use super::launch::{ExitedProcess, LocalProcesses};
 use super::layout::{Cluster, InstallationDir, Plan, Process, voters};
 use super::start_status::{Row, StartStatus};
 
-/// A start that takes longer has failed.
+/// The longest wait for readiness. After it, the start fails unless the installation can already serve requests.
 const READY_TIMEOUT: Duration = Duration::from_secs(90);
 /// If a process is missing, stop waiting once the status of the others has been stable for this long.
 const UNCHANGED_AFTER: Duration = Duration::from_secs(8);
 /// How long to wait for the supernodes to raise their feature level once everything else is ready. The wait is limited
-/// because the level stays low while a supernode of an older build runs.
+/// because the level cannot rise as long as a supernode of an older build runs.
 const LEVEL_WAIT_MAX: Duration = Duration::from_secs(15);
 /// How long to wait if a wrong password prevents reading the status. The wait only detects processes that exit early.
 const LOCKED_OUT_AFTER: Duration = Duration::from_secs(3);

@@ -10,7 +10,7 @@ use super::launch::{ExitedProcess, LocalProcesses};
 use super::layout::{InstallationDir, Plan};
 use super::ready;
 
-/// How long the other `dbfs up` may take.
+/// How long the other `dbfs up` may take to start the missing processes.
 const WAIT_MAX: Duration = Duration::from_secs(20);
 const POLL: Duration = Duration::from_millis(200);
 /// A process that fails at start-up exits within this time.

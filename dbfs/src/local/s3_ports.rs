@@ -1,4 +1,4 @@
-//! Gives an S3 port to the gateways of an existing installation that have none.
+//! Adds the missing S3 ports to the gateways of an existing installation.
 //!
 //! Invariant: a gateway's configuration is changed before the plan, and an address in the configuration takes
 //! precedence. An interrupted change is therefore completed at the next start.
@@ -33,7 +33,7 @@ fn add(context: &Context, home: &InstallationDir, plan: &Plan, name: &str) -> Re
     let gateway = common::config::parse::<Config>(&text).map_err(|reason| refuse(&reason))?.gateway;
     let mut address = gateway.s3.listen;
     if address.is_empty() {
-        // The ports of stopped processes appear free, so request extra ports.
+        // Request extra ports, because the ports of stopped processes appear free and must be skipped.
         let candidates = ports::find_free(plan.addresses().len() as u32 + 1, &context.seams.random);
         address = plan.unused_addresses(candidates.into_iter()).next().ok_or_else(ports::exhausted)?;
         let text = with_listen(&text, &address).ok_or_else(|| refuse("set gateway.s3.listen in this file"))?;

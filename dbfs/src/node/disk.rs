@@ -5,8 +5,8 @@
 //!
 //! An edit removes the comments inside `store.directories`.
 //!
-//! Rejected alternatives: with a remote command, anyone logged in as an administrator could write to any path on the
-//! node. A list in `data_dir` would be lost with the system disk.
+//! Two alternatives were rejected. A remote command would let anyone logged in as an administrator write to any path on
+//! the node. A list of disks in `data_dir` would be lost with the system disk.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -138,7 +138,7 @@ impl<'a> DiskChange<'a> {
             Err(error) if error.kind() == ErrorKind::NotFound => None,
             entries => Some(entries.map_err(|error| Failure::local("cannot read", &self.path, &error))?),
         };
-        // A new file system has the directory `lost+found`.
+        // Ignore subdirectories, because even a new file system contains `lost+found`.
         if entries.into_iter().flatten().any(|entry| !entry.is_ok_and(|entry| entry.path().is_dir())) {
             let failure = Failure::of(ErrorCode::Exists, format!("{} is not empty", self.path.display()));
             return Err(
@@ -171,7 +171,7 @@ impl<'a> DiskChange<'a> {
             return Ok(());
         }
         if self.is_configured {
-            // Re-read the file, because a drain may take hours.
+            // Re-read the configuration. It may have changed during the drain, which can take hours.
             self.write(&without()?)?;
         }
         self.reload().await?;

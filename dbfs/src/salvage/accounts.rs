@@ -84,8 +84,8 @@ impl<'a> Accounts<'a> {
         Ok(())
     }
 
-    /// Fails if the bucket exists in the target with a different owner. A different owner is accepted only if the
-    /// target's bucket is empty, has the same name as its owner, and that owner also exists in the source.
+    /// Fails if the bucket exists in the target with a different owner. The exception is an empty target bucket that is
+    /// named after its owner, if that user also exists in the source.
     fn check_owner(&self, name: &str, owner: &str, users: &[UserRow]) -> Result<(), Failure> {
         let Some(BucketDetails { bucket, used, .. }) = self.bucket(name) else {
             return Ok(());

@@ -84,8 +84,9 @@ impl ChunkIndex {
         self.query(query, [sql(version)])
     }
 
-    /// If `found` covers fewer than `size` bytes, returns candidates for the missing chunks from earlier uploads to the
-    /// same path, the latest first. The version may be an update that reused those chunks but lost its manifest.
+    /// If `found` covers fewer than `size` bytes, returns candidates for the missing chunks. The candidates come from
+    /// earlier uploads to the same path, the latest first. The version may be an update that reused those chunks but
+    /// lost its manifest.
     pub(super) fn candidates(
         &self,
         (version, path, size): (VersionId, &RemotePath, u64),
@@ -133,7 +134,7 @@ fn load_reused_chunks(
     for path in sources.states.iter().filter(|it| group_of(parent(it)).is_none_or(|(label, _)| label != names::LABEL)) {
         report.check_interrupt()?;
         let Some(state) = scratch.copy(path, sources, StateCopy::open, &report.console)? else { continue };
-        // If this copy is damaged, another node's may be intact.
+        // Ignore damage in this node's tables, because another node's tables may be intact.
         if let Ok(mut query) = state.tables.prepare("SELECT version, attempt FROM manifest WHERE shared = 1")
             && let Ok(rows) = query.query_map([], <(VersionId, AttemptId)>::from_row)
         {
@@ -142,7 +143,7 @@ fn load_reused_chunks(
                 row::execute(tables, insert, (sql(version), sql(attempt))).map_err(failure)?;
             }
         }
-        // Deleting the copy early only saves temporary space.
+        // Ignore errors: the temporary database is deleted early only to save space.
         let _ = state.tables.path().map(std::fs::remove_file);
     }
     Ok(())

@@ -22,7 +22,7 @@ use super::report::damaged;
 const COMBINATIONS_MAX: usize = 4096;
 const TRIALS_MAX: usize = 8;
 
-/// The metadata and data found for a version with its own content, as opposed to a copy or a multipart upload.
+/// The metadata and data found for a version with its own content. Copies and multipart uploads are not such versions.
 pub(super) struct Content {
     pub(super) size: u64,
     pub(super) digest: Digest,

@@ -1,5 +1,5 @@
-//! A file as a sequence of extents. A copy or a multipart upload consists of the content of other versions, and any
-//! other file is its own single extent.
+//! A file as a sequence of extents. A copy or a multipart upload consists of the content of other versions. Every other
+//! file has one extent, which is its own content.
 //!
 //! Invariant (P3): the digests of the extents match the file's digest, and each extent is verified against its own
 //! digest.

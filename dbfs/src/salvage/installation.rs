@@ -77,7 +77,7 @@ impl Installation {
         size: u64,
         mut reader: FileReader,
     ) -> Result<(), Failure> {
-        // Pre-release builds did not reserve any metadata keys, so entries that are no longer allowed get a prefix.
+        // Pre-release builds did not reserve any metadata keys. If this build refuses an entry, prefix its key.
         let rename = |(key, value): (&String, &String)| {
             let prefix = if proto::metadata::is_allowed(key, value) { "" } else { "salvaged." };
             (format!("{prefix}{key}"), value.clone())

@@ -54,7 +54,7 @@ impl Names {
     }
 
     /// Returns the readable rows of `query`, and whether every row was readable. A damaged page ends a scan, so the
-    /// rest is then read from the other end. `query` must end with `ORDER BY` and one key.
+    /// rest is then read from the other end. `query` must end with `ORDER BY` and a single sort key.
     pub(super) fn readable_rows<R: FromRow>(&self, query: &str, parameters: impl Params + Copy) -> (Vec<R>, bool) {
         let scan = |order: &str, rows: &mut Vec<R>| {
             let mut statement = self.tables().prepare_cached(&format!("{query} {order}"))?;

@@ -1,9 +1,9 @@
 //! Recreates the trash in a running installation: each item is uploaded to a staging directory, moved to its original
 //! path and deleted. Earlier versions from the history become items of the trash too.
 //!
-//! Invariant (P6): only the uploaded item is deleted. The move fails if the path is taken, and the item is then deleted
-//! from the staging directory instead. That directory's metadata records the progress, so that a later run can continue
-//! after a crash.
+//! Invariant (P6): salvage deletes only the item that it uploaded. The move fails if the path is taken, and the item is
+//! then deleted from the staging directory instead. That directory's metadata records the progress, so that a later run
+//! can continue after a crash.
 
 use std::collections::BTreeMap;
 
@@ -99,7 +99,7 @@ impl Staging<'_> {
     }
 }
 
-/// A value that a move preserves: the version of a file, or the creation time of a directory.
+/// Identifies an entry even after a move. Returns the version of a file, or the creation time of a directory.
 fn identify(entry: &Entry) -> String {
     entry.version().map_or_else(|| format!("created {}", entry.modified.as_millis()), |id| format!("version {id}"))
 }

@@ -1,7 +1,7 @@
 //! Finds the files that no path leads to, because the names tables are missing, damaged or out of date.
 //!
 //! Each file goes to `/lost+found`, under the original path that its chunk headers record. It is not restored to the
-//! original path itself, because it may have been renamed, replaced or deleted after the upload.
+//! original path itself, because the file may have been renamed, replaced or deleted after the upload.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,6 +1,6 @@
 //! Creates, lists, changes and deletes buckets.
 //!
-//! Invariant: a request with an invalid field changes nothing, even though a request may need up to three commits.
+//! Invariant: a request with an invalid field changes nothing, although a valid request may need up to three commits.
 
 use axum::http::StatusCode;
 use client::access::{self, BucketDetails};

@@ -127,7 +127,7 @@ pub(super) async fn restore_version(
     if let Some(version) = choice.version {
         options.version = Some(VersionId::new(version));
     } else {
-        // The file may have been written again since the caller saw it deleted.
+        // Restore only if the file is absent. It may have been written again since the caller saw it deleted.
         (options.version, options.condition) = (Some(find_newest_content(&caller, &path).await?), Condition::Absent);
     }
     let copied = caller.copy(&path, &path, options).await?;
