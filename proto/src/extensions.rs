@@ -6,7 +6,7 @@
 const EXTENSIONS_MAX: usize = 100;
 const EXTENSION_BYTES_MAX: usize = 32;
 
-/// Returns the extensions in lower case, without leading dots and duplicates.
+/// Returns the extensions in lower case and without leading dots. Removes duplicates.
 ///
 /// # Errors
 /// A message for the user, if an extension is invalid or there are too many.

@@ -23,7 +23,7 @@ pub const KEY_BYTES_MAX: usize = 4 << 10;
 pub const VALUE_BYTES_MAX: usize = 1 << 20;
 /// Maximum number of operations in one batch, and of keys in one page of a scan.
 pub const OPERATIONS_MAX: usize = 1000;
-/// Maximum total size of the keys and values in one batch, and of the values in its reply, in bytes.
+/// Maximum total size of the keys and values in one batch, in bytes. The values in a reply have the same limit.
 pub const BATCH_BYTES_MAX: usize = 8 << 20;
 /// The largest encoded request or reply.
 pub const MESSAGE_BYTES_MAX: usize = BATCH_BYTES_MAX + (128 << 10);

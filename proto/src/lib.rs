@@ -176,14 +176,15 @@ pub const CLIENT_PROTOCOL_VERSION_MIN: u32 = 1;
 /// Metadata key of a client's token. The value is `Bearer TOKEN`.
 pub const AUTHORIZATION_HEADER: &str = "authorization";
 
-/// Metadata key of the IP address of the user for whom a gateway calls. Servers ignore it from all other callers.
+/// Metadata key under which a gateway forwards its user's IP address. Servers ignore it unless the caller is a gateway.
 pub const FORWARDED_FOR_HEADER: &str = "dbfs-forwarded-for";
 /// Metadata key that carries the idempotency key of a request that must not be applied twice (deletions, renames,
 /// changes to users). The value is 32 hexadecimal digits, chosen once and reused for retries (P4). Uploads carry their
 /// key in `OpenUpload`.
 pub const IDEMPOTENCY_KEY_HEADER: &str = "dbfs-idempotency-key";
 /// Metadata key that carries the creation time of the idempotency key ([`IDEMPOTENCY_KEY_HEADER`]), in decimal
-/// milliseconds on the server clock that `HelloReply` reports. A key older than the deduplication window is refused.
+/// milliseconds on the server clock that `HelloReply` reports. An idempotency key older than the deduplication window
+/// is refused.
 pub const IDEMPOTENCY_BORN_HEADER: &str = "dbfs-idempotency-born-millis";
 
 /// Maximum number of items in a [`PutFilesRequest`](names::v1::PutFilesRequest) or any other batch request.

@@ -1,5 +1,5 @@
 //! Metadata keys that DBFS itself defines. They are stored with versions and directories, so that an upload followed
-//! by a download preserves these properties.
+//! by a download preserves properties such as the modification time.
 
 /// The prefix of DBFS's own keys. Users cannot define keys with it.
 pub const PREFIX: &str = "dbfs.";

@@ -2,15 +2,15 @@
 //!
 //! Most keys are also paths. A key such as `a//b` or `dir/` is not a valid path. The leading valid components of such a
 //! key name directories, and the remainder becomes one file with an [`alias`] as its name. Aliases are replicated
-//! state, so changing them needs a new feature level.
+//! state, so changing their format needs a new feature level.
 //!
 //! # Formats
 //!
 //! An alias is `STEM~HASH.EXTENSION`. A file also gets an alias if the remainder is a valid name that is already taken.
 //! `.EXTENSION` is present only if the remainder has an extension of 1 to 16 ASCII letters or digits. `STEM` is the
 //! remainder without that extension, with `/`, `%` and control characters percent-encoded, and is truncated to about
-//! 200 bytes. `HASH` is the first 8 hex digits of the BLAKE3 digest of an attempt number (4 bytes, big endian) and the
-//! remainder. The attempt number starts at 0 and grows until the name is free.
+//! 200 bytes. `HASH` is the first 8 hex digits of a BLAKE3 digest. The digest's input is an attempt number (4 bytes,
+//! big endian) followed by the remainder. The attempt number starts at 0 and grows until the name is free.
 //!
 //! [`digest_of_parts`] is BLAKE3 in key derivation mode, with the context `dbfs digest of parts 1`. Its input is the
 //! size (8 bytes, big endian) and digest (32 bytes) of each part that is not empty.

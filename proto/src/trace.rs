@@ -1,5 +1,5 @@
-//! The trace id of an operation. A client sends it with each request; servers log it and pass it on to each other. It
-//! uses the W3C Trace Context format (<https://www.w3.org/TR/trace-context/>), so that callers can supply their own.
+//! The trace id of an operation. A client sends it with each request; servers log it and pass it on to each other. The
+//! id uses the W3C Trace Context format (<https://www.w3.org/TR/trace-context/>), so that callers can supply their own.
 
 use std::future::Future;
 
@@ -29,7 +29,7 @@ pub struct TraceParent {
 }
 
 impl TraceParent {
-    /// Begins a new trace. It is marked as sampled, which leaves it to the servers to decide what to export.
+    /// Begins a new trace. It is marked as sampled, so the servers decide which spans to export.
     pub fn new(random: &Random) -> Self {
         Self { id: RequestId::new(random.bytes()), span: span_id(random), flags: 1, parent: None }
     }

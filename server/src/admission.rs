@@ -1,8 +1,8 @@
 //! Limits concurrent requests. A bounded number of requests run, and a bounded number wait for a limited time. Any
 //! further request fails with `Busy` and a retry delay (P10).
 //!
-//! Invariant: a permit ([`RequestPermit`]) is a guard that moves with the work, so that it is released however the work
-//! ends.
+//! Invariant: a permit ([`RequestPermit`]) is a guard that moves with the work, so that it is released no matter how
+//! the work ends.
 
 use std::time::Duration;
 
@@ -58,8 +58,8 @@ impl Admission {
         Self { permits: FairQueue::new(permits_max.into(), share, waiting_max as usize), weight: 1, wait_max, clock }
     }
 
-    /// A handle to the same permits for requests that each take `weight` permits. `weight` must not exceed the total
-    /// number of permits.
+    /// Another handle to this lane. Each request that it admits takes `weight` permits. `weight` must not exceed the
+    /// total number of permits.
     #[must_use]
     pub fn weighted(&self, weight: u64) -> Self {
         Self { weight: weight.max(1), ..self.clone() }

@@ -164,7 +164,7 @@ impl PeriodicLoop {
     }
 }
 
-/// A set of concurrent loops. Each step receives a clone of the shared context. Dropping this stops the loops.
+/// A set of concurrent loops. Each step receives a clone of the shared context. Dropping the set stops the loops.
 #[derive(Debug)]
 pub struct Loops<T> {
     context: T,

@@ -38,7 +38,7 @@ impl PublicCertificate {
         self.config.clone()
     }
 
-    /// Reloads the files whenever they change. Keeps the current certificate if they are unusable.
+    /// Reloads the files whenever they change. Keeps the current certificate if the new files are unusable.
     pub async fn follow(self, clock: &Clock, failed: impl Fn()) {
         let mut seen = None;
         loop {

@@ -79,7 +79,7 @@ impl<C: DerefMut<Target = Connection>> Get<C> {
     /// future to its end: dropping it early makes the connection unusable.
     ///
     /// # Errors
-    /// The node failed, violated the protocol, timed out, or sent a damaged block (`Corrupt` names it).
+    /// The node failed, violated the protocol, timed out, or sent a damaged block (`Corrupt` names the block).
     pub async fn next(&mut self, into: &mut [u8]) -> Result<Option<Received>, Error> {
         if self.is_complete {
             return Ok(None);

@@ -1,6 +1,6 @@
 //! Grants: short-lived permits for one operation on one chunk at one node, authenticated with the cluster's
-//! data-plane key (HMAC-SHA-256). The leader issues write grants, any member issues read grants. Clients treat them
-//! as opaque.
+//! data-plane key (HMAC-SHA-256). The leader issues write grants, and any member issues read grants. Clients treat all
+//! grants as opaque.
 //!
 //! Invariant (P7, P9): a node accepts only a grant that was issued for that node and has not expired by cluster time.
 //! If the grant permits a destructive operation, the grant's epoch (period of leadership) must not be below the highest
@@ -132,7 +132,7 @@ pub struct Grant {
     pub operation: Operation,
     /// The node that may perform it.
     pub node: NodeId,
-    /// The attempt that it applies to.
+    /// The attempt that the operation applies to.
     pub attempt: AttemptId,
     /// The upload's number in its cluster; stored in the record's header.
     pub upload: ClusterUploadSeq,

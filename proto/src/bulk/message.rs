@@ -1,4 +1,4 @@
-//! The bodies of control frames: converts the generated types to validated ones and back.
+//! Converts the bodies of control frames between their generated types and validated types.
 
 use std::time::Duration;
 
@@ -191,7 +191,7 @@ pub struct PutEnd {
 }
 
 impl PutEnd {
-    /// Whether `receipt` confirms exactly what was sent as `attempt`.
+    /// Whether `receipt` is for `attempt` and states the length and digest that were sent.
     pub(super) fn is_confirmed_by(&self, receipt: &Receipt, attempt: AttemptId) -> bool {
         let statement = &receipt.statement;
         (statement.attempt, statement.length, statement.digest) == (attempt, self.length, self.digest)

@@ -13,7 +13,7 @@
 //! frames of that request are skipped. When a connection closes, the server completes each put whose `PUT_END` has
 //! arrived, and discards all other requests. Requests may carry a W3C `traceparent`.
 //!
-//! - **Put.** The first frame starts at block 0. Every `DATA` frame except the last carries exactly 1 MiB, because the
+//! - **Put.** The data starts at block 0. Every `DATA` frame except the last carries exactly 1 MiB, because the
 //!   receiver reserves memory per frame. A chunk has at least 1 byte. Its maximum length is stated in the grant and
 //!   cannot exceed 64 MiB. `PUT_BEGIN` carries hints of the chunk's length and the file's path. A length hint of 0
 //!   means unknown. If the length hint is 256 KiB or less, it must be exact, and the chunk is sent in one frame. The

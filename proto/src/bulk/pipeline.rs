@@ -25,8 +25,8 @@ pub const PIPELINED_REQUESTS_MAX: usize = 256;
 const QUEUE_JOBS_MAX: usize = 64;
 /// Maximum number of requests in one write.
 const JOBS_AT_ONCE_MAX: usize = 16;
-/// Maximum total length of the unanswered requests on one connection; the last write may exceed it. The limit bounds
-/// how much data a slow link must transfer before a new put can be answered.
+/// Maximum total length of the unanswered requests on one connection. The total may overshoot by one write. The limit
+/// bounds how much data a slow link must transfer before a new put can be answered.
 const PIPELINED_BYTES_WAITING_MAX: u64 = 4 << 20;
 
 const _: () = assert!(PIPELINED_BYTES_MAX <= DATA_BYTES_MAX, "one data frame");

@@ -46,7 +46,7 @@ struct Inner {
     free: Arc<Semaphore>,
     /// Idle connections by target, the most recently used last.
     idle: Mutex<BTreeMap<Target, Vec<IdleConnection>>>,
-    /// One pipeline per target and direction. The first caller that needs it creates it.
+    /// One pipeline per target and direction. Each pipeline is created on first use.
     pipelines: Mutex<BTreeMap<(Target, Direction), PipelineCell>>,
 }
 
@@ -99,7 +99,7 @@ impl Pool {
         Ok(Pooled { held: Some((connection, permit)), pool: self.clone() })
     }
 
-    /// Checks that `target` responds by opening a new connection, which a hung process cannot accept. The connection is
+    /// Opens a new connection to check that `target` responds; a hung process cannot accept one. The connection is
     /// kept for later use.
     ///
     /// # Errors

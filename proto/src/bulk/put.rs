@@ -1,6 +1,6 @@
 //! Sending one chunk to a node, block by block.
 //!
-//! Invariant: [`Put::finish`] returns a receipt only for exactly the attempt, the length and the digest that were sent.
+//! Invariant: [`Put::finish`] returns a receipt only if it matches the attempt, length and digest that were sent.
 //! Failures are detected during sending. Each failure names the failed node: the receiving node or its delegate.
 
 use common::ids::{AttemptId, Digest};
@@ -39,7 +39,8 @@ impl Put<'_> {
     /// dropping it early fails the put and makes the connection unusable.
     ///
     /// # Errors
-    /// The connection broke, a node failed or timed out, or the blocks do not continue the previous ones.
+    /// The connection broke, a node failed or timed out, `data` or `checksums` has an invalid length, or an earlier
+    /// call already sent the short final piece.
     pub async fn send(&mut self, data: &[u8], checksums: &[u64]) -> Result<(), Error> {
         let follows = self.length.is_multiple_of(DATA_BYTES_MAX as u64)
             && (1..=DATA_BYTES_MAX).contains(&data.len())

@@ -16,7 +16,7 @@ pub fn rank<T>(key: AttemptId, nodes: &mut [T], id: impl Fn(&T) -> NodeId) {
     nodes.sort_by_cached_key(|node| position(key, id(node)));
 }
 
-/// The sort key of `node` for `key`. The node with the lowest value is the first choice.
+/// The sort key of `node` for `key`: the inverted digest. The node with the lowest value is the first choice.
 pub fn position(key: AttemptId, node: NodeId) -> u64 {
     let mut score = [0; 8];
     blake3::Hasher::new().update(&key.to_bytes()).update(&node.get().to_be_bytes()).finalize_xof().fill(&mut score);

@@ -58,7 +58,7 @@ impl Copy {
     }
 }
 
-/// A statement and the copies that authenticate it, the primary's first.
+/// A statement, with a MAC from each node that holds a copy. The primary comes first.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Receipt {
     /// The stored chunk.

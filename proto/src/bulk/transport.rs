@@ -83,7 +83,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     /// Reads and checks the [`PREFACE`] of the stream.
     ///
     /// # Errors
-    /// The stream fails, ends, or begins with other bytes: the peer speaks another protocol.
+    /// The stream fails or ends, or the preface is wrong because the peer speaks another protocol.
     pub async fn preface(&mut self) -> Result<(), Error> {
         while self.buffer.len() < PREFACE.len() {
             if self.fill().await? == 0 {

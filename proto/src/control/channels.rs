@@ -46,7 +46,7 @@ impl ChannelPool {
         Self(Arc::new(Inner { network, tls: tls.into(), open: Mutex::default() }))
     }
 
-    /// Returns the shared channel to `address`. It connects at the first call.
+    /// Returns the shared channel to `address`. The channel connects at its first gRPC call.
     pub(super) fn get_or_open(&self, address: &str, role: &Role) -> Result<PooledChannel, tls::Error> {
         let key = (address.to_owned(), role.server_name());
         let mut open = self.0.open.lock();
@@ -64,7 +64,7 @@ impl ChannelPool {
     }
 
     /// Drops the shared channel to `address`, so that the next call opens a new connection instead of waiting for a
-    /// dead one to time out. Calls in flight on it continue.
+    /// dead one to time out. Calls in flight on the old channel continue.
     pub fn forget(&self, address: &str, role: &Role) {
         self.0.open.lock().remove(&(address.to_owned(), role.server_name()));
     }

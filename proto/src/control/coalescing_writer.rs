@@ -1,4 +1,4 @@
-//! Coalesces writes that closely follow each other into one.
+//! Coalesces a burst of writes into one write.
 //!
 //! HTTP/2 sends the head, the body and the end of a message as separate frames. Each comes from a different task and is
 //! flushed separately, so a call of a few hundred bytes would become four packets, each encrypted, sent and received on

@@ -43,7 +43,7 @@ pub type ServerCheck = Arc<dyn Fn(Digest) -> bool + Send + Sync>;
 /// called inside a tokio runtime, which then runs the channel.
 ///
 /// `config` comes from [`common::tls::Identity::client_config`] (between nodes) or [`common::tls::client_config`]
-/// (clients), with [`common::tls::ALPN_CONTROL`]. Each new connection uses its current value.
+/// (clients), with [`common::tls::ALPN_CONTROL`]. Each new connection uses the current value of `config`.
 ///
 /// # Errors
 /// The role's cluster name is not valid in a certificate.

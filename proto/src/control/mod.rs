@@ -3,7 +3,7 @@
 //! Connections are opened through [`common::net`], so that certificates can be reloaded and tests can replace the
 //! network. Every channel detects a lost peer with HTTP/2 keepalives (P10).
 //!
-//! Read [`GroupClient`] first, which finds and follows the leaders of groups.
+//! Read [`GroupClient`] first. It finds and follows the leaders of groups.
 
 mod channels;
 mod coalescing_writer;

@@ -26,8 +26,8 @@ enum Field {
 
 include!(concat!(env!("CARGO_MANIFEST_DIR"), "/src/generated/request_shapes.rs"));
 
-/// The memory that the decoded `message` needs in addition to its encoded bytes; `None` if it is malformed. `path` is
-/// the gRPC path of the call. Returns 0 for an unknown path.
+/// The memory that the decoded `message` needs in addition to its encoded bytes; `None` if `message` is malformed.
+/// `path` is the gRPC path of the call. Returns 0 for an unknown path.
 pub fn decoded_bytes(path: &str, message: &[u8]) -> Option<usize> {
     shape_of(path).map_or(Some(0), |shape| shape.decoded_bytes(message))
 }
@@ -120,7 +120,7 @@ mod tests {
     #[test]
     fn malformed_message_is_refused_and_streams_have_no_shape() {
         assert_eq!(decoded_bytes("/dbfs.files.v1.Files/Seal", &[0x1a, 9, 0]), None);
-        // A map entry with the wire type of an 8-byte number, which hides the entries after it.
+        // This map entry claims to be an 8-byte number. Skipping those 8 bytes would leave later entries uncounted.
         let hidden = [0x31, 0, 0x32, 0, 0x32, 0, 0x32, 0, 0];
         assert_eq!(decoded_bytes("/dbfs.names.v1.Names/OpenUpload", &hidden), None);
         assert!(is_single("/dbfs.names.v1.Names/Hello") && !is_single("/dbfs.raft.v1.Raft/Append"));

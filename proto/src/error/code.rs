@@ -316,7 +316,7 @@ impl PartialEq<&str> for ErrorCode {
     }
 }
 
-/// Compares the code in a wire message, which is text.
+/// Compares a code's text, as carried in wire messages, with an [`ErrorCode`].
 impl PartialEq<ErrorCode> for String {
     fn eq(&self, code: &ErrorCode) -> bool {
         self == code.as_str()

@@ -2,7 +2,7 @@
 //!
 //! Invariant (P10): a slow, silent or hostile peer never delays the next connection, and clients cannot use the
 //! connection slots reserved for nodes ([`ConnectionSlots`]). Handshakes and client connections run on a separate
-//! runtime. The tasks of one runtime share a queue, so a heartbeat would otherwise wait behind a flood of client
+//! runtime. With a single runtime, all tasks would share a queue, and a heartbeat would wait behind a flood of client
 //! requests.
 
 use std::io;
@@ -40,7 +40,7 @@ const UNTRUSTED_LOG_PERIOD: Duration = Duration::from_secs(10);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// A connection is closed if its peer reads none of its pending replies for this long (detection may take twice as
-/// long). No request takes this long.
+/// long). The timeout is longer than any request, so a slow handler cannot trigger it.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(60);
 
 common::settings! {
@@ -62,7 +62,7 @@ common::settings! {
         /// Concurrent calls on one connection. Further calls wait at the client, where they cost the server nothing. If
         /// the server accepted them all, every other caller would wait behind their tasks.
         pub calls_per_connection_max: u32 = 128,
-        /// How long a connection accepts new calls. The peer then opens a new one, so that both sides use their current
+        /// How long a connection accepts new calls. The peer then reconnects, so that both sides use their current
         /// certificates and trust roots.
         pub connection_age_max: Duration = Duration::from_secs(50 * 60),
         /// How long running calls may continue after the shutdown signal.
@@ -158,7 +158,7 @@ struct Acceptor {
     gateways: mpsc::Sender<AcceptedConnection>,
     members: mpsc::Sender<AcceptedConnection>,
     members_runtime: Handle,
-    /// When a caller with an untrusted certificate was last logged.
+    /// The time of the last log message about a caller with an untrusted certificate.
     untrusted_logged: Mutex<Option<Instant>>,
 }
 

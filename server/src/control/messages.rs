@@ -41,7 +41,7 @@ const CHANGE_OBJECTS: &str = "/dbfs.objects.v1.Objects/ChangeObjects";
 const DECODED_MAX: usize = 4;
 /// Memory overhead of a request, excluding its message.
 const CALL_BYTES: u64 = 8 << 10;
-/// A request may take this long, plus the time that its bytes need at [`BYTES_PER_SECOND_MIN`].
+/// Receiving a request may take this long, plus the time that its bytes need at [`BYTES_PER_SECOND_MIN`].
 const RECEIVE_GRACE: Duration = Duration::from_secs(30);
 const BYTES_PER_SECOND_MIN: u64 = 8 << 10;
 /// The size of the gRPC message prefix: a compression flag and the length.
@@ -120,8 +120,8 @@ async fn call_with_limits(route: &Route, peer: &Peer, request: Request<Body>) ->
         Ok(message) => (message, None),
         Err(trailers) => (Bytes::new(), Some(trailers)),
     };
-    // A short reply fits into the overhead already charged for the request, so the outcome of a change always reaches
-    // its caller.
+    // A short reply fits into the overhead already charged for the request. A lack of memory therefore never prevents a
+    // caller from learning the outcome of a change.
     if !memory.grow((message.len() as u64).saturating_sub(CALL_BYTES)) {
         return Err(no_memory(peer));
     }

@@ -1,4 +1,4 @@
-//! Tests that a reader decodes frames however the stream is split, and never accepts other bytes as a frame.
+//! Tests that a reader decodes frames wherever the stream is split, and never accepts invalid bytes as a frame.
 
 use super::*;
 use crate::bulk::message::{Body, PutEnd};

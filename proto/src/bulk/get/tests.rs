@@ -145,7 +145,7 @@ async fn reader_refuses_missing_reordered_or_truncated_blocks() {
         |runs| drop(runs.pop()),
         |runs| runs.swap(0, 1),
         |runs| runs[1].first_block = 1,
-        // Part of a block that is not the last one.
+        // A block in the middle of the chunk is truncated.
         |runs| {
             runs[0].data.pop();
             runs[0].checksums = blocks::checksums(attempt(), 0, &runs[0].data);
@@ -251,8 +251,8 @@ fn small_put(length: usize) -> SmallPut {
 #[tokio::test]
 async fn pipeline_limits_unanswered_puts() {
     let clock = common::time::Clock::real();
-    // The first case reaches the limit on the number of requests. The second reaches the limit of 4 MiB. The last write
-    // carries up to 16 puts, so it may overshoot the 4 MiB.
+    // The first case reaches the limit on the number of requests. The second reaches the limit of 4 MiB. The pipeline
+    // sends up to 16 puts in one write, so the total may overshoot the 4 MiB.
     for (length, most) in [(1, 256), (256 << 10, 32)] {
         let (connection, mut node) = connect_with(Deadlines::default());
         let pipeline = Pipeline::start(connection);

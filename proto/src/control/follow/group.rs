@@ -117,7 +117,7 @@ impl RemoteGroup {
         }
     }
 
-    /// Records that `address` redirected to `leader`, or that it failed if `leader` is `None`.
+    /// Records that `address` redirected to `leader`. If `leader` is `None`, records that `address` failed.
     pub(super) fn record_failure(&self, address: &str, leader: Option<&str>) {
         let mut state = self.state.lock();
         state.failed.retain(|failed| failed != address && Some(failed.as_str()) != leader);

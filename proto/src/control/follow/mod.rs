@@ -18,8 +18,8 @@
 //!
 //! Control requests carry the caller's deadline. Just before the deadline, the server replies `E_DEADLINE` if its group
 //! has a quorum, and `E_NO_LEADER` otherwise. By default, a client gives up after 7 s without any response. That limit
-//! rises to 35 s once a transfer of the client has moved bytes, or if the server appears overloaded rather than dead. A
-//! server with a hung disk appears overloaded, so a request to it takes 35 s to fail.
+//! rises to 35 s once the client has sent or received file data, or if the server appears overloaded rather than dead.
+//! A server with a hung disk appears overloaded, so a request to it takes 35 s to fail.
 
 mod group;
 mod retry;
@@ -60,7 +60,7 @@ pub struct CallSpec<'a> {
     pub give_up_after: Option<Duration>,
     /// Like `give_up_after`, but applies while the group is busy. If `None`, the caller's [`Patience`] applies.
     pub busy_give_up_after: Option<Duration>,
-    /// Whether an answer proves that the group works, and not only the member that answered.
+    /// Whether an answer proves that the whole group works, rather than just one member.
     pub of_group: bool,
 }
 
@@ -112,7 +112,7 @@ impl Patience {
         Self { call_timeout: limit, give_up_after: limit, busy_give_up_after: limit }
     }
 
-    /// The time limit of the call `ask`: the limit for a busy group if `is_busy`, otherwise the limit for a silent
+    /// The call's time limit: the limit for a busy group if `is_busy`, otherwise the limit for a silent
     /// group.
     fn limit(&self, ask: CallSpec<'_>, is_busy: bool) -> Duration {
         let busy = ask.busy_give_up_after.unwrap_or(self.busy_give_up_after);
@@ -224,8 +224,8 @@ impl GroupClient {
                 // Give the next attempt more time.
                 retries.record_timeout(&address, now);
             }
-            // Busy means that the member is up but cannot serve the request now: it is overloaded, or does not know the
-            // ticket's key yet.
+            // Busy means that the member is up but cannot serve the request now: it is overloaded, or does not yet know
+            // the ticket's signing key.
             let is_busy =
                 error.kind == Kind::Busy || matches!(error.error_code(), ErrorCode::TicketKey | ErrorCode::Deadline);
             let limit = patience().limit(ask, is_busy || is_slow);

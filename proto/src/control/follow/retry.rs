@@ -9,7 +9,7 @@ use common::time::Instant;
 
 use crate::error::{ErrorCode, RpcError};
 
-/// The waits between attempts. Only the call's deadline limits their number.
+/// The waits between attempts. Only the call's deadline limits the number of attempts.
 const WAITS: Schedule =
     Schedule { first: Duration::from_millis(20), longest: Duration::from_secs(1), tries_max: u32::MAX };
 
@@ -17,7 +17,7 @@ const WAITS: Schedule =
 /// a slow but working group is eventually reached.
 pub(super) const FIRST_TRY_MAX: Duration = Duration::from_millis(1_500);
 
-/// How many consecutive redirects are followed. If members keep redirecting to each other, they know no leader, so the
+/// How many consecutive redirects are followed. If members keep redirecting to each other, none knows the leader. The
 /// call then waits and asks the other members.
 const REDIRECTS_AT_ONCE_MAX: u32 = 3;
 

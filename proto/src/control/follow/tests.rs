@@ -202,7 +202,7 @@ impl Installation {
         if left.len() > 1 { left.pop_front().unwrap() } else { left[0] }
     }
 
-    /// Makes a call to the leader and describes it as [`Situation`] does.
+    /// Makes a call to the leader and returns a line in the format described at [`Situation`].
     async fn call(&self, patience: Patience) -> String {
         let clock = &self.client.clock;
         let begun = clock.now();
