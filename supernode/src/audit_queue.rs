@@ -43,7 +43,7 @@ impl AuditQueue {
         self.records.lock().iter().take(BATCH_RECORDS_MAX).cloned().collect()
     }
 
-    /// Removes the `count` records of the last batch.
+    /// Removes the `count` oldest records, which [`AuditQueue::next_batch`] has returned.
     pub(crate) fn remove_batch(&self, count: usize) {
         let mut records = self.records.lock();
         records.drain(..count);

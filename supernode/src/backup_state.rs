@@ -12,9 +12,9 @@ use service::backup::exports::Exports;
 #[derive(Default)]
 pub(crate) struct BackupState {
     pub(crate) exports: Exports,
-    /// Guards the last known leader of each cluster.
+    /// Caches the last known leader of each cluster.
     pub(crate) clusters: Mutex<BTreeMap<ClusterId, Arc<RemoteGroup>>>,
-    /// Guards the last known leader of each shard, by store id and index.
+    /// Caches the last known leader of each shard, by store id and index.
     pub(crate) shards: Mutex<BTreeMap<(u64, u32), Arc<RemoteGroup>>>,
     /// Why the last backup could not be copied to its tier, if the copy failed.
     pub(crate) tier_problem: Mutex<Option<String>>,

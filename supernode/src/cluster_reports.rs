@@ -59,7 +59,7 @@ struct EpochConflict {
 struct AssignedBytes {
     /// The total used for balancing. Files of unknown size count with an assumed size.
     load: u64,
-    /// The total used to check for free space. Only files of known size count.
+    /// The total used to check for free space. It excludes files of unknown size.
     known: u64,
 }
 
@@ -72,7 +72,7 @@ struct Report {
     received: Instant,
     /// When the first report of the cluster's current leader arrived.
     first_received: Instant,
-    /// When the cluster last reported that it accepts files. If it never did, when the names group's epoch began.
+    /// When the cluster last reported that it accepts files. Defaults to the start of the names group's epoch.
     accepted: Instant,
     status: Arc<ClusterStatus>,
     registered: Arc<Cluster>,

@@ -105,7 +105,7 @@ impl Deref for Context {
 }
 
 impl Context {
-    /// A background loop of this supernode.
+    /// Creates a background loop that uses this supernode's clock and metrics.
     pub(crate) fn periodic_loop(&self, name: &'static str, period: Duration) -> PeriodicLoop {
         PeriodicLoop::new(name, period, self.clock.clone(), self.random.clone(), self.metrics.loops.clone())
     }
@@ -142,7 +142,7 @@ impl Context {
         self.config.limits.inline_total_bytes_max.get() / 10 * 9
     }
 
-    /// Whether inline files need to move and the cluster `id` accepts new files.
+    /// Whether inline files need to move to a cluster, and the cluster `id` accepts new files.
     pub(crate) async fn has_moves_for(&self, id: ClusterId) -> Result<bool, RpcError> {
         if self.group.level() < schema::THIRD || !self.reports.accepts_files(id, self.policy()) {
             return Ok(false);

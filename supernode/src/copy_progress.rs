@@ -27,7 +27,7 @@ pub(crate) struct CopyProgress {
     pub(crate) changed_at: Mutex<Instant>,
     /// Guards the planning loop's last overview, for metrics.
     pub(crate) overview: Mutex<Option<Overview>>,
-    /// Guards the bytes received in each recent second.
+    /// Guards the number of bytes that the target clusters received in each recent second.
     samples: Mutex<VecDeque<(Instant, u64)>>,
     /// Guards the last error of each target cluster.
     errors: Mutex<BTreeMap<ClusterId, (Instant, String)>>,

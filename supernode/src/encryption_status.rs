@@ -6,7 +6,7 @@ use server::admission::busy;
 use crate::context::Context;
 
 /// Whether all supernodes, and all nodes of the clusters that are not retired, have a master key. A build that does not
-/// report its key counts as having none.
+/// report whether it has a key counts as having none.
 /// Errors: `NotLeader`. `Busy` if the result depends on a server that has not reported yet.
 pub(crate) async fn all_servers_encrypt(context: &Context) -> Result<bool, RpcError> {
     let ours = context.require_leader()?;

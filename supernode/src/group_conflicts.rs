@@ -1,6 +1,6 @@
-//! Records recent evidence that a group was founded twice. The evidence is a cluster that belongs to another names
-//! group, a supernode of another names group, or a second cluster with a registered name. This is soft state of one
-//! supernode, and `status` shows it.
+//! Records recent evidence that a group was founded twice. For example, a cluster or supernode belongs to another names
+//! group, or a second cluster uses a name that is already registered. This is soft state of one supernode, and `status`
+//! shows it.
 //!
 //! A names group is *fenced* if it has no cluster and is called by a cluster that belongs to another group. A fenced
 //! supernode sends clients to their next address instead of showing them an empty installation. The supernode does not
@@ -22,7 +22,7 @@ pub(crate) struct GroupConflicts {
     clock: Clock,
     /// Guards the description of each conflict, with the time when it was last seen.
     seen: Mutex<BTreeMap<String, Instant>>,
-    /// Guards the answer to clients while this supernode is fenced, with the time of the last evidence.
+    /// Guards the error that a fenced supernode returns to clients, and the time of the last evidence.
     fence: Mutex<Option<(RpcError, Instant)>>,
 }
 

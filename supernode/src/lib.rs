@@ -1,4 +1,4 @@
-//! A supernode: a member of the Raft group that stores users, paths and the cluster of every version.
+//! A supernode: a member of the Raft group that stores users and paths, and records which cluster holds each version.
 //!
 //! **Owns**: users, groups, grants, access keys and tokens, the audit log, buckets, directories, the path of every
 //! version, quotas, the registry of clusters, the choice of a cluster for a new file, trash and release.

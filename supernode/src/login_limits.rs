@@ -9,9 +9,9 @@
 //! | comes from an address from which the account has logged in | the account at that address |
 //! | any other | the account as a whole, and the address |
 //!
-//! In each case, at most five logins may fail per minute for each account. After that, attempts are checked one at a
-//! time. For unknown callers, the delay between attempts grows. For callers that have logged in before, the delay never
-//! exceeds one minute.
+//! In each case, at most five logins may fail per minute for each account. After the fifth failure, the attempts of
+//! unknown callers are checked one at a time, and the delay between attempts grows. For callers that have logged in
+//! before, the delay never exceeds one minute.
 //!
 //! A connection that retries before its retry-after time waits longer each time, so that well-behaved callers are
 //! served first.
@@ -34,8 +34,8 @@ use server::slots::network_of;
 
 /// A counter resets after this long without a wrong password.
 const MEMORY: Duration = Duration::from_secs(15 * 60);
-/// The window in which a [`Rule`] counts wrong passwords. Also the first delay once the limit is exceeded; the delay
-/// doubles with each further failure.
+/// The window in which a [`Rule`] counts wrong passwords. Once the limit is exceeded, the delay starts at this value
+/// and doubles with each further failure.
 const WINDOW: Duration = Duration::from_secs(60);
 const DELAY_MAX: Duration = MEMORY;
 /// Added to the retry-after time, so that rounding does not make it too short.
@@ -208,7 +208,7 @@ impl Drop for PasswordCheck {
 
 impl Tables {
     fn counter(&mut self, key: u64, now: Instant) -> &mut Counter {
-        // Eviction spares counters with checks in progress, and prefers those whose delay ends first.
+        // Evict the counter whose delay ends first, but never a counter with a check in progress.
         make_room(&mut self.counters, key, |counter| (counter.running == 0).then_some(counter.until));
         let counter = self.counters.entry(key).or_default();
         if now.since(counter.until) > MEMORY {

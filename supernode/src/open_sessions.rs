@@ -1,6 +1,6 @@
 //! Upload sessions that exist only in the leader's memory.
 //!
-//! A client that can repeat its whole upload gets an in-memory session, because opening such a session costs no commit.
+//! A client that can repeat its whole upload gets an in-memory session. Opening such a session costs no commit.
 //! The upload id comes from a block that an earlier commit reserved. The command that ends the session inserts its
 //! database row. For a long-lived session, `background/persist_sessions.rs` inserts the row earlier. The sessions are
 //! lost if the leader fails. The next leader's first command then marks their ids as lost, and the clients reopen their
@@ -133,8 +133,8 @@ impl OpenSessions {
         Ok(())
     }
 
-    /// Opens `session` under a new upload id, or returns the session that the same key opened meanwhile. Errors: the
-    /// epoch has ended, or no ids can be reserved.
+    /// Opens `session` under a new upload id. If a concurrent request with the same idempotency key has already opened
+    /// a session, returns that session instead. Errors: the epoch has ended, or no ids can be reserved.
     pub(crate) async fn open(
         &self,
         names: &NamesGroup,
@@ -227,7 +227,7 @@ impl OpenSessions {
         known.recorded.drain(..excess);
     }
 
-    /// Sessions that have been open for at least `long` at `now`, oldest first, at most `limit`.
+    /// Returns up to `limit` sessions whose age at `now` is at least `long`, oldest first.
     pub(crate) fn long_lived(&self, ours: Epoch, now: Instant, long: Duration, limit: usize) -> Vec<Arc<OpenSession>> {
         let known = self.known.lock();
         let lasting = known.for_epoch(ours).into_iter().flat_map(|known| known.sessions.long_lived(now, long));
@@ -312,8 +312,7 @@ mod tests {
         assert!(reserved.lock().await.free.is_empty());
         sessions.mark_recorded(OURS, [UploadId::new(7)]);
         assert_eq!(sessions.close(OURS, 10).await, 10);
-        // While a block of ids is being reserved, no ids can be closed: the block may hold ids below the last reserved
-        // id.
+        // While a block of ids is being reserved, `close` returns 0: the block may hold unassigned ids below `last`.
         reserved.lock().await.reserving = true;
         assert_eq!(sessions.close(OURS, 10).await, 0);
         let mut numbers = reserved.lock().await;

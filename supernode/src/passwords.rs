@@ -5,8 +5,8 @@
 //!   names exist (P9).
 //! - Checks reuse their memory, so that there are never more 19 MiB blocks than concurrent checks (P10). Without reuse,
 //!   the allocator would retain freed memory for each thread that ran a check.
-//! - Checks are scheduled round-robin between sources, and callers that have logged in before have a separate slot.
-//!   Neither a flood of unauthenticated clients nor a single user can keep others from logging in.
+//! - Checks are scheduled round-robin between networks or accounts. Callers that have logged in before have a separate
+//!   slot. Neither a flood of unauthenticated clients nor a single user can keep others from logging in.
 
 use std::sync::Arc;
 use std::time::Duration;

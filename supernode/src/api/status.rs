@@ -49,8 +49,8 @@ struct StatusRows {
 pub(super) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::StatusReply, RpcError> {
     let context = &call.context;
     let session = LoginSession::authenticate(&call).await?;
-    // Redirect only while there is a quorum. Without one, the leader has long been silent and may be gone, so this
-    // supernode answers instead.
+    // Redirect only while this supernode sees a quorum. Otherwise the leader has long been silent and may be gone, so
+    // this supernode answers instead.
     if let Err(error) = context.require_leader()
         && error.leader.is_some()
         && context.group.sees_quorum()
@@ -98,8 +98,8 @@ pub(super) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::S
     })
 }
 
-/// Replaces the upload ids of moved and copied files with their version ids. A cluster knows such a file only by the id
-/// of the upload that stored it there, and reports damage under that id.
+/// In the damage reports, replaces the upload ids of moved and copied files with their version ids. A cluster knows
+/// such a file only by the id of the upload that stored it there, and reports damage under that id.
 async fn resolve_moved_version_ids(
     context: &Context,
     mut clusters: Vec<wire::ClusterStatus>,

@@ -32,7 +32,7 @@ pub(super) struct Trail {
 struct State {
     /// The user's name and access key. Requests without an identity are not recorded.
     identity: Option<(String, Option<AccessKeyId>)>,
-    /// The queue's number for the latest record.
+    /// The sequence number of this request's latest record in the audit queue.
     latest: Option<u64>,
     has_denial: bool,
 }

@@ -6,8 +6,7 @@ use proto::names::v1 as wire;
 /// The lookup lane has a fixed number of permits per processor. This value is chosen so that a full batch of lookups
 /// takes one processor's share of the permits.
 const LOOKUPS_PER_PERMIT: usize = 16;
-/// Chosen so that one user has at most three full batches of changes in the log's queue, ahead of other users'
-/// commands.
+/// With this value, one user can queue at most three full batches of changes ahead of other users' Raft commands.
 const CHANGES_PER_PERMIT: usize = 4;
 
 pub(super) fn batch_stat(request: &wire::BatchStatRequest) -> u64 {

@@ -38,7 +38,7 @@ pub(super) async fn write_if_due(context: Arc<Context>, _: Epoch) -> Result<Step
     // that are moved there.
     let is_due =
         tier_added > latest || context.now().as_millis().saturating_sub(latest) >= schedule.interval.as_millis();
-    // Neither write nor delete backups until a rebuild is confirmed: the operator may want to restore another backup.
+    // While a rebuild is unconfirmed, do not write or delete backups: the operator may want to restore another backup.
     if is_due
         && context.backup_status().await?.is_some_and(|status| status.unconfirmed.is_empty())
         && let Err(error) = write(&context).await

@@ -1,5 +1,5 @@
-//! Commits changes in the availability, load and damage of clusters, and drives the scans that plan copies between
-//! them.
+//! Commits changes in the availability, load and damage of clusters. Drives the scans that decide which files to copy
+//! between clusters.
 use std::sync::Arc;
 use std::time::Duration;
 

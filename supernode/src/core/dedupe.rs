@@ -39,8 +39,8 @@ pub(crate) fn admit(born: ClusterTime, now: ClusterTime, refused_before: Cluster
 }
 
 /// Whether a record may be deleted. Its operation ended at `ended`, and its key was created at `born`. Both times must
-/// be before the cutoff. Checking `ended` too means that a caller without the key can still find the record for a full
-/// dedupe window after the operation ended.
+/// be before the cutoff. The check of `ended` keeps the record for a full dedupe window after the operation, for
+/// callers that look it up without the key.
 pub(crate) fn may_forget(born: ClusterTime, ended: ClusterTime, refused_before: ClusterTime) -> bool {
     born.max(ended) < refused_before
 }

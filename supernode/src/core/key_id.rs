@@ -48,7 +48,7 @@ pub(crate) fn scope_idempotency_key(login: u64, key: IdempotencyKey) -> Idempote
     IdempotencyKey::new(scoped)
 }
 
-/// A login id that fits the tables and is not a key id.
+/// Returns a login id that fits in a signed SQLite integer and is outside the range of key ids.
 pub(crate) const fn password_login(random: u64) -> u64 {
     (random >> 2) | (1 << 62)
 }

@@ -27,7 +27,7 @@ impl KeyRanges {
         let of_name = |name: &str| [(name.to_owned(), successor(name)), (format!("{name}/"), format!("{name}0"))];
         let mut ranges: Vec<_> = names.flat_map(of_name).collect();
         ranges.sort_unstable();
-        // Two ranges are disjoint, or the earlier one contains the later one.
+        // If two ranges overlap, the earlier one contains the later one.
         ranges.dedup_by(|later, earlier| later.0 < earlier.1);
         Self::Some(ranges)
     }

@@ -1,4 +1,4 @@
-//! Page tokens: the position after which the next page begins, in opaque form.
+//! Page tokens. A token is an opaque encoding of the position after which the next page begins.
 //!
 //! A position is a string that sorts like the listed entries, so that a listing continues correctly even if entries
 //! were added or removed between pages. A token grants no rights: the permission check runs again for every page.

@@ -67,7 +67,8 @@ pub(crate) enum Action<'a> {
     Path { path: &'a RemotePath, rules: Rules, needs: Rights },
     /// To see or abort an upload session of `login`. `owner` is `None` if the session does not exist.
     Upload { id: UploadId, owner: Option<UserId>, login: Option<u64> },
-    /// To delete a bucket or an access key. If it does not exist, `owner` is `None` and `missing` is the refusal.
+    /// To delete a bucket or an access key. If the object does not exist, `owner` is `None` and `missing` is the
+    /// refusal.
     Own { owner: Option<UserId>, missing: &'a Refusal },
     /// To see or change the account of a user. `id` is `None` if the user does not exist.
     Account {

@@ -45,7 +45,7 @@ pub(crate) struct Candidate<Id> {
     pub(crate) capacity_bytes: u64,
     /// Disk space left for new data.
     pub(crate) free_bytes: u64,
-    /// Bytes in flight to the cluster: its own count, plus assignments that it does not know about yet.
+    /// Bytes in flight to the cluster: the bytes that it reports, plus assigned files that it does not know about yet.
     pub(crate) in_flight_bytes: u64,
     /// The part of `in_flight_bytes` that comes from known sizes. Only this part needs free space, so that an assumed
     /// size never causes a refusal.
@@ -62,7 +62,8 @@ pub(crate) struct Policy {
 }
 
 /// Chooses one of `candidates` for a file of `size_hint` bytes (`None`: unknown).
-/// Errors: `Retry`: no cluster is available. `Full`: every cluster that could be available lacks room.
+/// Errors: no cluster can take the file. The kind is `Full` if an available cluster lacks room, or if a cluster has
+/// recently reported that it is full. Otherwise the kind is `Retry`.
 pub(crate) fn choose<Id: Copy>(
     candidates: &[Candidate<Id>],
     size_hint: Option<u64>,

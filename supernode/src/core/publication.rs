@@ -1,6 +1,6 @@
 //! Decides whether a version may become the current version of its path. The decision is made when the publication is
-//! applied. The same check also runs when the upload is opened, so that a client does not send gigabytes for a
-//! condition that already fails.
+//! applied. The same check also runs when the upload is opened, so that a client does not send gigabytes when its
+//! precondition is already false.
 
 use common::error::Kind;
 use common::ids::VersionId;

@@ -17,7 +17,7 @@ pub(crate) struct Refusal {
     code: ErrorCode,
     message: String,
     hint: String,
-    /// The affected path (possibly empty), set if a missing permission caused the refusal. Only the audit log sees it.
+    /// Set if a missing permission caused the refusal. The path may be empty, and appears only in the audit log.
     denied_path: Option<String>,
 }
 

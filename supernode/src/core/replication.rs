@@ -1,8 +1,8 @@
 //! Decides the next step for one version whose locations (the clusters that store it) differ from its bucket's policy.
 //!
-//! Invariant (P6): a location is released only if the wanted number of intact locations remains in clusters that are
-//! reporting and not draining. A silent cluster's locations still count as copies until an administrator retires the
-//! cluster.
+//! Invariant (P6): a location is released only if enough intact locations remain to satisfy the policy. Their clusters
+//! must be reporting and not draining. A silent cluster's locations still count as copies until an administrator
+//! retires the cluster.
 //!
 //! The state machine calls this code, so a change in its results needs a new feature level.
 use std::cmp::Reverse;

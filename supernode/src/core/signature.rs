@@ -6,7 +6,7 @@ use time::OffsetDateTime;
 
 const DAY_SECONDS: i64 = 24 * 3600;
 /// The accepted dates of a credential scope, in days from today. A presigned URL is valid for up to 7 days. A signing
-/// key for an earlier date cannot be exchanged for a token.
+/// key for a date before this range cannot be exchanged for a token.
 const SCOPE_DAYS: std::ops::RangeInclusive<i64> = -8..=1;
 
 /// Returns the signing key of the request's scope if the signature is right. The key is empty for Signature Version 2,

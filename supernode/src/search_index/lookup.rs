@@ -9,7 +9,7 @@ use super::terms;
 use crate::store::name_change;
 use crate::store::read::ranges::NameRange;
 
-/// If more FTS5 documents than this match, the search text is so common that a tree walk is likely to fill a page
+/// If a search matches more FTS5 documents than this, its text is so common that a tree walk is likely to fill a page
 /// sooner.
 const DOCUMENTS_MAX: usize = 30_000;
 

@@ -10,14 +10,15 @@
 //! Search must be paginated in path order and linearizable, and renaming a directory must stay a one-row change. The
 //! index therefore stores no paths. An SQLite full-text index (FTS5) maps each n-gram to blocks of up to 64 names, and
 //! is updated once per second. A search reads the candidate blocks from the tables, and also scans the name changes
-//! that are not indexed yet. The index is rebuilt if it is damaged or lags by more than 65,536 changes. A search also
-//! walks the tree if the pattern has no literal text in the file name, or if too many blocks match.
+//! that are not indexed yet. The index is rebuilt if it is damaged or lags by more than 65,536 changes. Even with a
+//! usable index, a search walks the tree if the pattern has no literal text in the file name, or if too many blocks
+//! match.
 //!
 //! Rejected alternatives: if each name were indexed separately, every page of results would require sorting all
 //! matches. An index in the state machine would slow down every commit and snapshot. An in-memory index would grow with
 //! the namespace and be rebuilt at every start.
 //!
-//! Read `schema.rs` first, then `terms.rs`, `update.rs` and `lookup.rs`. This file owns the database's file.
+//! Read `schema.rs` first, then `terms.rs`, `update.rs` and `lookup.rs`. This module owns the database file.
 
 mod schema;
 mod terms;

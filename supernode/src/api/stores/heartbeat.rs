@@ -14,7 +14,7 @@ use crate::store::{cluster, kv_store};
 /// Maximum number of dropped stores in one reply.
 const DROPPED_MAX: u32 = 1000;
 
-/// Deletes the records of the stores in `committed`, which the cluster has dropped. Returns the cluster's stores, and
+/// Deletes the tombstones of the stores that the cluster has dropped (`committed`). Returns the cluster's stores, and
 /// the ids of the stores that it still has to drop.
 pub(in crate::api) async fn exchange(
     context: &Context,
