@@ -1,5 +1,5 @@
-//! Upgrades an installation of the previous release one process at a time, under load from the old and the new client.
-//! At every step, an ordinary user stays logged in and neither gains nor loses access.
+//! Tests an upgrade from the previous release, one process at a time, under load from both old and new clients. At
+//! every step, an ordinary user stays logged in and neither gains nor loses access.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;

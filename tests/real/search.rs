@@ -1,4 +1,4 @@
-//! `dbfs search` and `dbfs du` over listings of several pages.
+//! Tests `dbfs search` and `dbfs du` on listings that span several pages.
 
 use dbfs_tests::{Installation, Shape, until};
 use serde_json::json;

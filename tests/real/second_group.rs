@@ -1,4 +1,5 @@
-//! The supernode that founded the names group loses its data, and founds a second group at the same address.
+//! In this test, the supernode that founded the names group loses its data, and founds a second group at the same
+//! address.
 
 use dbfs_tests::{Installation, Shape, digest_of, until, write_generated};
 

@@ -1,4 +1,4 @@
-//! Administrators transfer leadership in the names group and in a cluster, and replace a supernode under client load.
+//! Tests leadership transfers in the names group and in a cluster, and replacing a supernode under client load.
 
 use std::process::{Child, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -94,7 +94,7 @@ struct Torture {
     begun: Instant,
 }
 
-/// The body of the test, which is declared in `main.rs`.
+/// The body of the torture test. `main.rs` declares the test itself.
 #[allow(clippy::disallowed_methods, reason = "a test watches real processes by the real clock")]
 pub(super) fn run(faults: Scope) {
     let isolation = match std::env::var_os("DBFS_TORTURE_RELAY") {
@@ -315,7 +315,7 @@ impl Torture {
         std::fs::remove_dir_all(self.installation.data().join(BAD_NODE).join("data")).unwrap();
     }
 
-    /// Waits until every chunk has its copies, and returns how long that took.
+    /// Waits until every chunk has all its replicas, and returns how long that took.
     #[allow(clippy::disallowed_methods, reason = "a test watches real processes by the real clock")]
     fn wait_for_repair(&mut self, shape: Shape) -> Duration {
         let healing = Instant::now();

@@ -34,7 +34,7 @@ const KEY_FILE: &str = "key.env";
 const LINK_FILE: &str = "link.txt";
 /// A file in the fixtures from feature level 8 on. It holds an access key that may read the key-value store `table`.
 const STORE_KEY_FILE: &str = "store.env";
-/// The content of that store, in both of its shards. The key `expiring` has a time to live.
+/// The content of the store `table`, in both of its shards. The key `expiring` has a time to live.
 const STORE_ENTRIES: [(&str, &str); 4] = [("bar", "first"), ("counter", "42"), ("expiring", "later"), ("foo", "last")];
 /// A file that is in a read cache. Fixtures have it from feature level 10 on.
 pub(crate) const CACHED: &str = "/far/cached";
@@ -126,7 +126,7 @@ fn write_the_data_of_this_release() {
     if caller.run(["bucket", "set", "admin", "--clusters", "2"]).code == 0 {
         wait_for_copies(&installation);
     }
-    // Earlier releases have no share links and restrictions.
+    // Earlier releases have no share links or restrictions.
     let link = caller.run(["share", "/admin/kept", "--expires", "36500d", "--gateway", "http://localhost"]);
     if link.code == 0 {
         std::fs::write(data.join(LINK_FILE), link.out).unwrap();
@@ -144,7 +144,7 @@ fn write_the_data_of_this_release() {
     if caller.run(["tier", "list"]).code == 0 {
         tier_fixture::write(&installation, &caller);
     }
-    // Earlier releases have no version history, copies and multipart uploads.
+    // Earlier releases have no version history, copied files or multipart uploads.
     if caller.run(["versions", "--help"]).code == 0 {
         history_fixture::write(&installation);
     }

@@ -6,7 +6,7 @@ use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 
 thread_local! {
-    /// Has no destructor, so that it can be used whenever a thread allocates.
+    /// The counter has no destructor, so that it can be used whenever a thread allocates.
     static ALLOCATED: Cell<usize> = const { Cell::new(0) };
 }
 

@@ -23,8 +23,8 @@ static BUDGET: LazyLock<Budget> = LazyLock::new(|| {
 
 /// Blocks until the calling test may start `processes` more processes.
 ///
-/// [`Installation`](crate::Installation) and [`isolate`](crate::isolate) call this. A test calls it only if it starts
-/// servers in another way, or generates a load that uses whole cores.
+/// [`Installation`](crate::Installation) and [`isolate`](crate::isolate) call this. A test needs its own call only if
+/// it starts servers in another way, or generates a load that uses whole cores.
 pub fn reserve(processes: u32) -> Reservation<'static> {
     BUDGET.reserve(processes)
 }

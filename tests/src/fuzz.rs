@@ -1,9 +1,9 @@
 //! Feeds decoders with damaged input. Each crate lists its decoders in one table, `src/fuzz.rs`, and runs it as a
 //! test.
 //!
-//! Each case uses its seed to mutate a valid input. A decoder must not panic, overflow, or allocate more than the
-//! input's size justifies, and a decoded value must round-trip through the encoder. If a format has a checksum or a
-//! signature, mutated input must be rejected or decode to one of the example values.
+//! Each case mutates a valid input, using its own random seed. A decoder must not panic, overflow, or allocate more
+//! than the input's size justifies, and a decoded value must round-trip through the encoder. If a format has a checksum
+//! or a signature, mutated input must be rejected or decode to one of the example values.
 
 use std::fmt::{Debug, Display};
 use std::str::FromStr;
@@ -23,7 +23,7 @@ const INPUT_BYTES_MAX: usize = 64 << 10;
 const ALLOCATED_BYTES_MAX: usize = 1 << 20;
 const ALLOCATED_PER_BYTE_MAX: usize = 256;
 
-/// Bytes that formats treat specially: extreme numbers, and characters with a meaning.
+/// Bytes that formats treat specially: extreme numbers, and syntax characters.
 const PIECES: &[&[u8]] = &[
     &[0; 8],
     &[0xff; 4],

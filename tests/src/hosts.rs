@@ -24,7 +24,7 @@ impl Hosts {
     /// The required programs; pass them to [`isolate`](crate::isolate).
     pub const PROGRAMS: &str = "ip tc nsenter";
 
-    /// Restarts all servers of `installation` on hosts of their own. Their metrics can no longer be read.
+    /// Restarts all servers of `installation` on hosts of their own. Afterwards, the test cannot read their metrics.
     ///
     /// # Panics
     /// A namespace cannot be created, or a configuration cannot be changed.

@@ -24,7 +24,7 @@ const LOG_LINES: usize = 40;
 /// The ports reserved for one installation.
 const PORTS_MAX: u32 = 64;
 
-/// The numbers of processes of an installation.
+/// How many supernodes, clusters and nodes per cluster an installation has.
 #[derive(Clone, Copy, Debug)]
 pub struct Shape {
     pub supernodes: u32,
@@ -291,8 +291,8 @@ impl Installation {
         self.caller().run(arguments)
     }
 
-    /// Runs a command inside a polling condition such as [`until`]. Returns `None` if the command fails. If the wait
-    /// then times out, its message includes that failure.
+    /// Runs a command inside a polling condition such as [`until`]. Returns `None` if the command fails. If polling
+    /// later times out, the timeout message includes that failure.
     pub fn try_run<I, S>(&self, arguments: I) -> Option<Ran>
     where
         I: IntoIterator<Item = S>,

@@ -1,4 +1,4 @@
-//! The harness of the end-to-end tests, with real processes and faults, and of the fuzz targets ([`fuzz`]).
+//! The harness for fuzz targets ([`fuzz`]) and for end-to-end tests with real processes and faults.
 //!
 //! **Owns**: starting an installation of the real binary on separate loopback ports in a temporary directory, running
 //! commands against it, killing and restarting single processes, cutting the network between them ([`Hosts`],

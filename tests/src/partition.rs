@@ -1,4 +1,4 @@
-//! A network that tests can cut between members, including open connections.
+//! A network in which tests can cut the links between members. A cut also breaks open connections.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -26,7 +26,7 @@ struct LinkTraffic {
 }
 
 impl Cuts {
-    /// The network for the member at `own`.
+    /// The network for the member whose control address is `own`.
     pub fn network(&self, own: &str) -> Network {
         Network::from_transport(Arc::new(CuttableTransport {
             own: own.to_owned(),

@@ -118,7 +118,7 @@ pub fn peak_memory_of(pid: u32) -> u64 {
     line.trim().trim_end_matches(" kB").trim().parse::<u64>().unwrap_or(0) << 10
 }
 
-/// Wraps `command` in a shell that runs `script` first, with piped output.
+/// Wraps `command` in a shell that runs `script` first. The shell's output is piped.
 pub fn started_by(script: &str, command: &Command) -> Command {
     let mut shell = Command::new("sh");
     shell.arg("-c").arg(format!("{script} \"$0\" \"$@\""));

@@ -21,7 +21,7 @@ pub struct Prometheus {
 }
 
 impl Prometheus {
-    /// Whether `prometheus` and `promtool` are installed. If not, reports a skipped test with the installation command.
+    /// Whether `prometheus` and `promtool` are installed. If not, reports a skipped test and says how to install them.
     pub fn is_installed() -> bool {
         let runs =
             |program: &str| Command::new(program).arg("--version").output().is_ok_and(|ran| ran.status.success());

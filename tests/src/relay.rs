@@ -94,7 +94,8 @@ impl Relay {
         Self { rules, _runtime: runtime }
     }
 
-    /// Replaces all rules. Servers are recognized by process id, so a server must not restart before the next call.
+    /// Replaces all rules. Servers are recognized by process id, so a server must not restart until this method is
+    /// called again.
     pub fn set(&self, installation: &Installation, rules: Vec<Rule>) {
         let servers = installation.processes.iter().filter_map(|process| Some((process.pid?, process.name.clone())));
         self.rules.send_replace(Rules { rules, servers: servers.collect() });

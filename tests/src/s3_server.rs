@@ -23,7 +23,7 @@ impl S3Server {
     pub const KEY_ID: &str = "example-key";
     pub const SECRET: &str = "example-secret";
 
-    /// Reports a skipped test and returns `None` if MinIO is not installed.
+    /// If MinIO is not installed, reports a skipped test and returns `None`.
     ///
     /// # Panics
     /// The server does not start.

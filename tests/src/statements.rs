@@ -105,7 +105,7 @@ fn sources(root: &Path) -> Vec<(PathBuf, String)> {
     found
 }
 
-/// The constants of a file that statements may contain: strings and numbers.
+/// A file's string and number constants. Statements may use them as placeholders.
 fn constants(source: &str) -> BTreeMap<String, String> {
     let mut found = BTreeMap::new();
     for (at, text) in literals(source) {

@@ -1,4 +1,4 @@
-//! Copies of metadata backups, as `backups/GROUP/BACKUP/FILE`. `GROUP` is the id of the supernodes' group.
+//! Stores metadata backups in a tier as `backups/GROUP/BACKUP/FILE`. `GROUP` is the id of the supernodes' group.
 //!
 //! Invariant: a backup's manifest is written last and deleted first, so a backup that has a manifest is complete.
 

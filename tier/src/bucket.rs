@@ -23,8 +23,8 @@ use crate::{Error, location};
 
 /// The slowest acceptable upload rate. An upload's time limit is the timeout plus its transfer time at this rate.
 const UPLOAD_BYTES_PER_SECOND_MIN: u64 = 256 << 10;
-/// The maximum number of retries within one request. Callers also retry, so a few retries to outlast brief throttling
-/// are enough.
+/// The maximum number of retries within one request. Callers also retry, so these retries only need to outlast brief
+/// throttling.
 const RETRIES_MAX: usize = 3;
 
 /// A client of one S3 bucket. Object names are relative to the tier's prefix. Cloning is cheap.

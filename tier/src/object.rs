@@ -14,10 +14,10 @@
 //! | 8 | `crc64` of the fields above |
 //! | | the records, in the same order |
 //!
-//! An unencrypted record is the chunk's blocks, each followed by its block checksum (8). An encrypted record is an
-//! encrypted object ([`common::encryption::object`]) whose name is the attempt id in 32 hexadecimal digits. Its data
-//! key is derived from the tier's random secret (32) followed by the cluster id, using BLAKE3's key derivation mode
-//! with the context `dbfs tier key 1`. Clusters receive only the derived key.
+//! An unencrypted record is the chunk's blocks, each followed by its block checksum (8). An encrypted record has the
+//! format of [`common::encryption::object`], with the attempt id in 32 hexadecimal digits as its name. Its data key is
+//! derived from the tier's random secret (32) followed by the cluster id, using BLAKE3's key derivation mode with the
+//! context `dbfs tier key 1`. Clusters receive only the derived key.
 
 use std::ops::Range;
 

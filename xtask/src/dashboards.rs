@@ -15,7 +15,7 @@ const SOURCE: &str = "monitoring/dashboards.yaml";
 /// The folder of the dashboards, relative to the root.
 pub(crate) const TARGET: &str = "monitoring/dashboards";
 
-/// The columns of Grafana's grid.
+/// The number of columns in Grafana's grid.
 const COLUMNS: usize = 24;
 
 /// The query of the annotation on every dashboard.
@@ -25,7 +25,7 @@ const LEADER_CHANGES: &str =
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Dashboard {
-    /// The name of its file, without `.json`.
+    /// The name of the dashboard's file, without `.json`.
     file: String,
     title: String,
     /// The labels that the user can filter by.
@@ -52,7 +52,7 @@ struct Panel {
     kind: PanelKind,
     /// The lowest value that is shown in red.
     bad_from: Option<u32>,
-    /// Expressions by legend.
+    /// Maps each legend text to its PromQL expression.
     queries: BTreeMap<String, String>,
 }
 

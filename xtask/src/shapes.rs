@@ -1,5 +1,5 @@
 //! Generates `proto/src/generated/request_shapes.rs`, which describes the repeated fields of each request. A server
-//! uses it to compute a request's size in memory before decoding it.
+//! uses that description to compute a request's size in memory before decoding the request.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! `cargo xtask soak`: long runs of the randomized tests, which CI runs only briefly and with a fixed seed.
+//! `cargo xtask soak` runs the randomized tests for a long time. CI runs them only briefly and with a fixed seed.
 
 use std::hash::{BuildHasher, RandomState};
 use std::path::Path;

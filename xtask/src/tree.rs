@@ -7,7 +7,7 @@ use anyhow::{Context, Result, bail};
 
 /// One tracked file.
 pub(crate) struct SourceFile {
-    /// Path from the root, with `/`.
+    /// The path relative to the root, with `/` as the separator.
     pub(crate) path: String,
     /// Empty for a binary file, such as an image that a page links to.
     pub(crate) text: String,

@@ -71,7 +71,7 @@ pub(crate) struct World {
     doomed: u64,
     version: u64,
     trash: u64,
-    /// The chunk attempt that the tests write. `stored` is the attempt that they read.
+    /// The tests write the chunk attempt `planned`, and read the attempt `stored`.
     planned: AttemptId,
     stored: AttemptId,
     /// The key with which the leader authenticates the grants that it issues.
@@ -252,7 +252,7 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
         "replication.v1.Replication/ListBacklog" => {
             ask!(ReplicationClient.list_backlog(replication::ListBacklogRequest::default()))
         }
-        // Without a change, the request fails after the permission check.
+        // The request specifies no change, so it fails after the permission check.
         "tier.v1.Tiers/ChangeTiers" => ask!(TiersClient.change_tiers(tier::ChangeTiersRequest::default())),
         "tier.v1.Tiers/ListTiers" => ask!(TiersClient.list_tiers(tier::ListTiersRequest {})),
         "trash.v1.Trash/List" => {

@@ -36,7 +36,7 @@ async fn outcome(world: &World, caller: &Caller, port: &tonic::transport::Channe
             return Ok(Outcome::NotServed);
         }
         let error = RpcError::from(status);
-        // A ticket with an unknown key always gets `E_TICKET_KEY`, and so does an empty ticket.
+        // `E_TICKET_KEY` counts as a refusal, because an empty ticket or one with an unknown key always gets this code.
         if error.code == "E_TICKET_KEY" || error.code == "E_GRANT_EXPIRED" {
             return Ok(Outcome::Refused);
         }

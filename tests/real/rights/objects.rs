@@ -30,7 +30,7 @@ pub(super) struct Objects {
     admin: Caller,
     /// The version of `/owner/file`.
     source: u64,
-    /// An open upload of the owner to the key `new`.
+    /// The owner's open upload to the key `new`.
     upload: u64,
     /// An unfinished multipart upload to the key `parts`.
     multipart: AtomicU64,

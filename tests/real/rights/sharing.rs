@@ -38,7 +38,7 @@ const KEYS_WITHOUT: [(&str, Rights, RightNames); 5] = [
     ("a key without manage", Rights::MANAGE, &["user", "list", "read", "write", "delete"]),
 ];
 
-/// Keys with all rights: the caller's name, the key's user and path, and the effective rights in `/owner`.
+/// Keys with all rights. Each row has the caller's name, the key's user and path, and the effective rights in `/owner`.
 const FULL_KEYS: [(&str, &str, &str, RightNames); 5] = [
     ("a key of the owner", "owner", "/owner", KEY_WITH_ALL),
     ("a key of an administrator", "admin", "/", &["user", "root key", "list", "read", "write", "delete", "manage"]),
@@ -47,7 +47,8 @@ const FULL_KEYS: [(&str, &str, &str, RightNames); 5] = [
     ("a key of another user", "other", "/", &["user", "root key"]),
 ];
 
-/// Keys for `/` with all rights except `manage`: the caller's name, the key's user, and the rights in `/owner`.
+/// Keys for `/` with all rights except `manage`. Each row has the caller's name, the key's user, and the rights in
+/// `/owner`.
 const DEFAULT_KEYS: [(&str, &str, RightNames); 2] = [
     ("a default key of the owner", "owner", &["user", "root key", "configure", "list", "read", "write", "delete"]),
     ("a default key of a grantee", "reader", &["user", "root key", "read"]),
@@ -130,7 +131,7 @@ impl Sharing {
         }
         let key = self.key.lock().unwrap().clone();
         let (name, path) = ("owner".to_owned(), "/owner".to_owned());
-        // The account `revoked` serves as the other user, because no caller is logged in under that name.
+        // Requests "for another user" name the account `revoked`, because no caller is logged in under that name.
         let (method, user) = match method.strip_suffix(" for another user") {
             Some(method) => (method, "revoked".to_owned()),
             None => (method, String::new()),

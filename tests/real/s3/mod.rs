@@ -45,7 +45,7 @@ fn multipart_upload_survives_killed_gateway_and_leaders() {
     run("test_failover.py", Shape::ONE_CLUSTER, 3, RECLAIM_SOON);
 }
 
-/// Reports a skipped test and returns false if a client is missing.
+/// If a client is missing, reports a skipped test and returns false.
 pub(crate) fn has_clients() -> bool {
     let modules = "import importlib.util as u; assert all(map(u.find_spec, ['boto3', 'pyarrow', 'pytest']))";
     let probe = format!("command -v aws && command -v rclone && command -v restic && python3 -c \"{modules}\"");

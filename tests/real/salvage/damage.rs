@@ -1,4 +1,4 @@
-//! Salvage with damaged and missing parts.
+//! Tests salvage when chunks or metadata are damaged or missing.
 
 use super::stopped::{StoppedInstallation, expected_file, files_in, pre_release_files};
 
@@ -7,7 +7,8 @@ fn intact_parts_of_damaged_copies_are_combined() {
     let stopped = StoppedInstallation::pre_release();
     stopped.remove(&["alpha-", "/group/"]);
     stopped.remove(&["data/", "identity"]);
-    // Damage both copies of each file: `large` in different blocks, `packed` in the headers, `report` in the trailers.
+    // Damage both replicas of each file: `large` in different blocks, `packed` in the headers, `report` in the
+    // trailers.
     stopped.damage("large", [100, 4_000_000]);
     stopped.damage("packed", [-400, -400]);
     stopped.damage("report", [73_728 + 20, 73_728 + 20]);

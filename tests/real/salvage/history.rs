@@ -1,4 +1,4 @@
-//! Salvage of copies, multipart uploads, aliases and earlier versions.
+//! Tests salvage of copied files, multipart uploads, aliases and earlier versions.
 
 use std::path::Path;
 
@@ -73,7 +73,8 @@ fn check_migration(data: &Path, mut earlier: Vec<&str>) {
     assert_eq!(trashed, earlier);
 }
 
-/// Damage to any table triggers the search for unnamed versions. That search must skip parts and the sources of copies.
+/// If any table is damaged, salvage searches for versions that have no name. That search must skip the parts of
+/// multipart uploads and the sources of copied files.
 fn check_damaged_table(intact: &StoppedInstallation) {
     let stopped = StoppedInstallation::copy_of(&intact.path("data"));
     stopped.remove(&["supernode-", "log.db"]);

@@ -1,4 +1,4 @@
-//! Salvage into a running installation.
+//! Tests salvage into a running installation.
 
 use dbfs_tests::{Installation, Ran, Shape, until};
 use serde_json::{Value, json};

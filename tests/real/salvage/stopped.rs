@@ -97,8 +97,8 @@ impl StoppedInstallation {
         self.find(parts).iter().for_each(|path| std::fs::remove_file(path).unwrap());
     }
 
-    /// Flips a bit in each copy of the file whose content repeats `word`. `offsets` has one offset per copy, relative
-    /// to the start of the payload.
+    /// Flips a bit in each replica of the file whose content repeats `word`. `offsets` has one offset per replica,
+    /// relative to the start of the payload.
     pub(super) fn damage(&self, word: &str, offsets: [isize; 2]) {
         let start = format!("{word}\n{word}\n");
         let mut offsets = offsets.into_iter();

@@ -10,8 +10,8 @@ use dbfs_tests::{Installation, until, write_generated};
 use super::actor::Actor;
 use super::{SMALLEST, TINY_CHUNKS};
 
-/// At [`SLOWLY`], a transfer of this size takes longer than the test waits. The test therefore fails if the transfer is
-/// refused only at its end.
+/// At the rate [`SLOWLY`], a transfer of this size outlasts the test's timeout. The test therefore fails if the
+/// transfer is refused only at its end.
 const LARGE: u64 = 10 << 20;
 const SLOWLY: &str = "--bwlimit 128KiB";
 /// Larger than the buffers of a client and a pipe together.

@@ -1,4 +1,5 @@
-//! Checks of the user `ann` in an installation that an earlier release created, with files in `/admin/kept` (P12).
+//! Checks the access rights of the user `ann` in an installation that an earlier release created. The old files are in
+//! `/admin/kept` (P12).
 
 use super::actor::Actor;
 

@@ -98,7 +98,8 @@ impl Scenario<'_> {
         self.exits(0, line).out
     }
 
-    /// Runs `line` with `--json`. Returns sorted rows, one with the `fields` of each object except the summary.
+    /// Runs `line` with `--json`. Each printed object except the summary becomes one row, which holds the object's
+    /// `fields`. Returns the sorted rows.
     #[track_caller]
     fn rows(&self, code: i32, line: &str, fields: &[&str]) -> Vec<String> {
         let out = self.exits(code, &format!("{line} --json")).out;

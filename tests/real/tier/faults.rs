@@ -1,4 +1,4 @@
-//! S3 fails or loses objects, and nodes lose replicas.
+//! In these tests, S3 fails or loses objects, and nodes lose replicas.
 
 use dbfs_tests::{S3Server, until};
 use serde_json::json;

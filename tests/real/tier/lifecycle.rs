@@ -1,4 +1,4 @@
-//! Mirroring, moving, reading, deleting and removal, while S3 works.
+//! Tests mirroring, moving, reading and deleting files, and removing a tier. S3 works throughout.
 
 use dbfs_tests::{Shape, until};
 

@@ -19,7 +19,7 @@ use objects::Objects;
 use proxy::Proxy;
 
 const CHUNK: u64 = 2 << 20;
-/// Two chunks that get an object each, and a short one that is packed.
+/// A file of this length has two full chunks, which get one object each, and a short chunk, which is packed.
 const LENGTH: u64 = 2 * CHUNK + 70_001;
 
 const ONE_NODE: Shape = Shape { supernodes: 1, clusters: 1, nodes: 1 };
@@ -82,7 +82,7 @@ impl TierFixture {
         self.wait_until_idle()
     }
 
-    /// Runs a command that waits for the servers, and fails if it hangs.
+    /// Runs a command that waits for the servers. The test fails if the command hangs.
     fn run_with_timeout(&self, line: &str) -> Ran {
         let mut child = self.installation.command().args(line.split_whitespace()).spawn().unwrap();
         until(line, || child.try_wait().unwrap());

@@ -198,7 +198,7 @@ impl LoadClient {
         }
     }
 
-    /// Reads every path once, when all servers work.
+    /// Reads every path once. Call this only when all servers work.
     pub(super) fn read_all(&mut self) {
         for path in 0..self.paths.len() {
             if !self.read(path) {

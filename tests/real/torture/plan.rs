@@ -6,8 +6,8 @@ use std::time::Duration;
 use common::random::Random;
 use dbfs_tests::DiskFault;
 
-/// The only node whose chunks are damaged and whose disks fail. With two copies, a second such node could cause data
-/// loss.
+/// The only node whose chunks are damaged and whose disks fail. A chunk has two replicas, so a second such node could
+/// cause data loss.
 pub(super) const BAD_NODE: &str = "alpha-4";
 /// The only supernode whose tables are damaged and whose disk fails.
 pub(super) const BAD_SUPERNODE: &str = "supernode-3";
@@ -136,7 +136,7 @@ impl fmt::Display for Fault {
     }
 }
 
-/// An endless plan for two clusters. Every round has each kind of fault.
+/// An endless plan for two clusters. The plan consists of rounds, and each round injects every kind of cluster fault.
 pub(super) fn cluster_plan(seed: u64) -> impl Iterator<Item = Step> {
     let random = Random::seeded(seed);
     ["async", "sync"].into_iter().cycle().flat_map(move |mode| {

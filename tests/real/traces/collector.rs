@@ -19,7 +19,7 @@ pub(crate) struct ExportedSpan {
     pub(crate) trace: String,
     pub(crate) span: String,
     pub(crate) parent: String,
-    /// The error code; empty if it succeeded.
+    /// The error code; empty if the span's operation succeeded.
     pub(crate) failure: String,
     pub(crate) events: Vec<String>,
 }
