@@ -68,8 +68,8 @@ impl ClusterLog {
         true
     }
 
-    /// Whether `chunk` is a stored chunk of a small file and is not needed by this log. An upload in the leader's
-    /// memory may still need the chunk.
+    /// Whether `chunk` belongs to a small file, and no chunk row or open upload in this log refers to it. An upload in
+    /// the leader's memory may still need the chunk.
     pub(crate) fn is_unreferenced(&self, chunk: ChunkId) -> bool {
         let in_flight = self
             .uploads

@@ -1,4 +1,5 @@
-//! A model of one version in three clusters: copies race with deletion, a drain, a disaster and a retirement.
+//! A model of one version in three clusters. While workers copy the version between clusters, the version may be
+//! deleted, and a cluster may be drained, fail or be retired.
 //!
 //! Each copy between clusters is an upload. The model in `main.rs` covers the steps within an upload. A worker may seal
 //! at any time, even after its lease has ended. Outcomes and releases reach a cluster arbitrarily late, as they do
@@ -29,7 +30,7 @@ enum Broken {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Outcome {
     Open,
-    /// The upload is published. The client's upload may instead be held, which means that it waits for its copies.
+    /// The tables list the upload as a location. This includes a client upload whose publication waits for copies.
     Listed,
     /// Refused, aborted or released. The cluster drops the content when it learns this.
     Dead,
@@ -51,7 +52,7 @@ struct State {
     /// The upload of the running copy, as recorded in the backlog.
     lease: Option<usize>,
     acknowledged: bool,
-    /// The client or the status has reported that the version is in two clusters.
+    /// The user was told that the version is in two clusters, by a synchronous upload's reply or by a status report.
     protected: bool,
     /// The version was released, or its held upload was aborted.
     released: bool,

@@ -18,18 +18,18 @@
 //!   session of a key, and begin a second session.
 //! * **Cluster log**: `Open`, `Seal`, `Abandon`, `Outcome`, `Release`, `Reclaim`, `Mark`, `Doom`, `Dropped`. The upload
 //!   of a small file may exist only in the leader's memory until `Seal` records it.
-//! * **Leader**: makes a decision based on the log, and later commits it or dies first. The next leader has only the
-//!   log. A leader's memory is only a hint, and may be out of date. The exception is small files that no log has
-//!   recorded, whose upload numbers become invalid when the leader dies. The leader also decides whether to drop stored
-//!   chunks that are not in its log.
+//! * **Leader**: makes a decision based on the log, and commits the decision later. It may die before the commit. The
+//!   next leader has only the log. A leader's memory is only a hint, and may be out of date. The memory is
+//!   authoritative only for small files that no log has recorded. Their upload numbers become invalid when the leader
+//!   dies. The leader also decides whether to drop stored chunks that are not in its log.
 //! * **Client**: plans, writes, seals, sends a doomed chunk again, retries with the same key, aborts, or falls silent
 //!   at any point. One client writes a new file. Another updates a file while someone deletes that file, and the update
 //!   shares a chunk with the old version.
 //! * **Nodes**: store chunks, tombstone them, and refuse late writes of tombstoned chunks. They obey a drop order from
 //!   any epoch, which is safe because dooming a chunk is irreversible.
 //! * **Messages**: are never removed once sent, so each may be delayed for any time, duplicated or lost. Each role
-//!   therefore sends every permitted message and makes every permitted decision immediately. Modelling a wait would add
-//!   many equivalent states, but no new behavior.
+//!   sends every permitted message and makes every permitted decision immediately. Messages can already be delayed, so
+//!   letting a role wait would add many equivalent states, but no new behavior.
 //!
 //! # What is left out
 //!
@@ -37,7 +37,7 @@
 //!   its proposer never learns of it, because every role acts only on the logs.
 //! * Time: a deadline, a window or a timeout may end at any moment. So *minimum* times are not modelled either: the
 //!   undo window of the trash, the deadline of a mark, reads in flight when a chunk is doomed.
-//! * Changes of replicas: lost disks, repair, placement, receipts for deleted copies, fencing of copy and adopt
+//! * Changes of replicas: lost disks, repair, placement, receipts for deleted replicas, fencing of copy and adopt
 //!   orders by epoch. A chunk is written to all nodes of the model at once. `replicas.rs` is a separate model of
 //!   repair, return, drain and doom.
 //! * Several clusters: `locations.rs` is a separate model of copy, release, drain and retirement.
@@ -85,13 +85,12 @@ fn new_file() -> Protocol {
     }
 }
 
-/// A small file on two nodes, which is only in the leader's memory until it is sealed, with one crash of the leader.
+/// A small file on two nodes, with one crash of the leader. Until the seal, the upload is only in the leader's memory.
 fn small_file() -> Protocol {
     Protocol { writes: UploadKind::SmallFile, crashes_max: 1, restores_max: 0, ..new_file() }
 }
 
-/// A small file on one node, whose session is at first only in the memory of the names leader, with one crash of that
-/// leader.
+/// A small file on one node, with one crash of the names leader. At first, the session is only in that leader's memory.
 fn small_session() -> Protocol {
     Protocol { nodes: 1, crashes_max: 0, names_crashes_max: 1, ..small_file() }
 }

@@ -74,8 +74,8 @@ impl NamesLog {
         }
     }
 
-    /// The leader crashes. The first command of the next leader records the sessions in its predecessor's memory as
-    /// lost.
+    /// The leader crashes. Sessions that were only in its memory are lost, and the next leader's first command records
+    /// the loss.
     pub(crate) fn change_leader(&mut self) {
         for number in 0..self.sessions.len() {
             if self.is_in_memory(number) {

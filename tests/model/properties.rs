@@ -107,8 +107,8 @@ fn newest_row(state: &State) -> Option<&UploadRow> {
     newest(state).and_then(|(number, _)| state.cluster.uploads.get(&number))
 }
 
-/// Whether the client's own chunk is gone. The log must record the chunk as dropped. If no log ever knew the chunk, it
-/// must be deleted from the disks instead.
+/// Whether the client's own chunk is gone, which means that the log records it as dropped. A chunk that no log ever
+/// recorded is gone once every disk has its tombstone.
 fn newest_is_dropped(state: &State) -> bool {
     newest(state).is_some_and(|(upload, _)| {
         let own = |chunk: &ChunkId| chunk.upload == upload && chunk.slot != 1;

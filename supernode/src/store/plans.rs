@@ -13,8 +13,8 @@ use super::apply::fixture::{ALPHA, KEEP_MILLIS, TestGroup, WINDOW_MILLIS, user_c
 use super::schema;
 use crate::core::fingerprint;
 
-/// Tables that may be scanned: those with one row per cluster, store, signing key or counter, and the ancestors of a
-/// directory. The inverted index `documents` is listed because its query plans say `SCAN` for every lookup.
+/// Tables that may be scanned, such as those with one row per cluster, store, signing key or counter. The inverted
+/// index `documents` is listed because its query plans say `SCAN` for every lookup.
 const SMALL: [&str; 11] = [
     "clusters",
     "cluster_links",

@@ -25,7 +25,7 @@ service::row! {
     }
 }
 
-/// The session `id`, if the caller's user has opened it and the caller may write at its path.
+/// The session `id`, if the calling user opened it and `caller` may write at the session's path.
 pub(crate) fn authorize(tables: &Connection, caller: Caller, id: UploadId) -> Result<UploadSession, ApplyError> {
     if let Some(session) = session::by_id(tables, id)?.filter(|session| session.user == caller.id)
         && access::rights(tables, caller, &session.path.parse().map_err(unreadable)?)?.contains(Rights::WRITE)

@@ -120,9 +120,9 @@ pub(crate) fn is_referenced(tables: &Connection, cluster: ClusterNumber, id: Ver
         || session::by_id(tables, id.upload())?.is_some_and(|upload| upload.state == Session::Open))
 }
 
-/// Adds `stored` as a location of a file with the same content, if there is one. This may be the file's only copy:
-/// commands that were lost in the rebuild may have copied the file to `cluster`, and then released the location that
-/// these tables still list (P6).
+/// Adds `stored` as a location of a file with the same content, if such a file exists. `stored` may be the file's only
+/// copy. Commands that were lost in the rebuild may have copied the file to `cluster`, and then released the location
+/// that these tables still list (P6).
 pub(super) fn adopt_copy(tables: &Connection, cluster: ClusterNumber, stored: &StoredVersion) -> rusqlite::Result<()> {
     if !stored.published || stored.id > row::NUMBER_MAX || !service::recovery::is_unconfirmed(tables)? {
         return Ok(());

@@ -13,9 +13,10 @@ use super::user::{self, UsageDelta};
 use super::version::referenced;
 use super::{bucket, content, moves};
 
-/// Releases a version from the trash and deletes its row. Inline content is deleted too; for other content, a release
-/// stays in each cluster's outbox until the cluster has recorded it. A release cannot be undone (P6: the deletion was
-/// committed earlier, and the version has waited in the trash). Returns the version's size in bytes.
+/// Releases a version from the trash and deletes its row. Inline content is deleted too. Otherwise, each cluster that
+/// stores the version gets a release, which stays in the outbox until that cluster has recorded it. A release cannot be
+/// undone (P6: the deletion was committed earlier, and the version has waited in the trash). Returns the version's size
+/// in bytes.
 ///
 /// If other versions share this version's content, the version is retained instead.
 pub(crate) fn release(connection: &Connection, id: VersionId) -> rusqlite::Result<u64> {

@@ -261,8 +261,8 @@ CREATE INDEX moves_unfinished ON moves (version_id) WHERE finished = 0;
 /// From this feature level on, the content of small files can move to clusters.
 pub(crate) const THIRD: FeatureLevel = FeatureLevel::new(3);
 
-/// Added by feature level [`FOURTH`]: maps a directory in the trash (`original_id`) to the directory that was created
-/// at its old path when one of its entries was restored.
+/// Added by feature level [`FOURTH`]: maps a directory in the trash (`original_id`) to a new directory at the original
+/// path. Restoring an entry of the trashed directory creates the new directory.
 const RECREATED: &str = "
 CREATE TABLE recreated_directories (
     original_id INTEGER PRIMARY KEY,

@@ -32,7 +32,7 @@ service::row! {
         /// The last login that opened or resumed the session.
         pub(crate) login: u64 = login_id,
         pub(crate) key: IdempotencyKey = idempotency_key,
-        /// The key's creation time as reported by the client, in cluster time.
+        /// The idempotency key's creation time as reported by the client, in cluster time.
         pub(crate) key_born: ClusterTime = key_born_millis,
         /// Digest of the request that the client sent with this idempotency key.
         pub(crate) command_digest: Vec<u8>,
@@ -181,7 +181,7 @@ pub(crate) fn set_metadata(connection: &Connection, id: UploadId, new: log::Meta
 /// How a session ends.
 #[derive(Clone, Debug)]
 pub(crate) enum End {
-    /// The path points at its version. `recorded` is true if no cluster needs to record the outcome.
+    /// The path points at the uploaded version. `recorded` is true if no cluster needs to record the outcome.
     Published { recorded: bool },
     /// Publication was refused.
     Refused(Refusal),
@@ -247,7 +247,7 @@ pub(crate) fn set_recorded(connection: &Connection, id: UploadId) -> rusqlite::R
     row::execute(connection, "UPDATE uploads SET recorded = 1 WHERE upload_id = ?1 AND state != 1", [sql(id)])
 }
 
-/// Returns up to `limit` open sessions that no client has asked for since `since`, longest idle first.
+/// Returns up to `limit` open sessions with no client request after the time `since`, longest idle first.
 pub(crate) fn idle(connection: &Connection, since: ClusterTime, limit: u32) -> rusqlite::Result<Vec<UploadSession>> {
     row::all(
         connection,

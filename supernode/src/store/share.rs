@@ -60,7 +60,7 @@ impl Share {
     }
 }
 
-/// Finds the link whose id is the number `login`.
+/// Finds the link with the id `login`. A link's id is the login id of its access key.
 pub(crate) fn by_login(tables: &Connection, login: u64) -> rusqlite::Result<Option<Share>> {
     access_key::of_login(tables, login)?.map_or(Ok(None), |key| of_key(tables, key))
 }

@@ -99,7 +99,7 @@ pub(crate) fn check_move(
     Ok(of(connection, directory)?.check_fits_at(path))
 }
 
-/// Recomputes the bounds of `directory` if they exceed `room`, the path bytes and components that are still allowed.
+/// Recomputes the bounds of `directory` if they exceed `room` (the path length and depth that are still allowed).
 /// Does the same for the subdirectories that cause the excess. Returns `false` if there are more such directories than
 /// `rows` permits.
 fn compute_bounds(

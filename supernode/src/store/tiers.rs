@@ -31,8 +31,8 @@ service::row! {
 }
 
 impl Tier {
-    /// The definition of the tier that is sent to `cluster`. Its encryption key cannot decrypt the objects of other
-    /// clusters (P9).
+    /// Builds the tier definition to send to `cluster`. The encryption key in the definition cannot decrypt the objects
+    /// of other clusters (P9).
     fn definition(self, cluster: ClusterId) -> wire::Definition {
         let key = blake3::derive_key("dbfs tier key 1", &[self.secret.as_slice(), cluster.bytes()].concat());
         let Self { id, name, location, removing, verify_order, .. } = self;

@@ -85,7 +85,7 @@ pub(crate) struct TrashRetention {
     pub(crate) keep: Duration,
 }
 
-/// Moves a published version to the trash. No path may refer to it any more.
+/// Moves a published version to the trash. The caller must ensure that no path still refers to the version.
 pub(crate) fn put_version(
     connection: &Connection,
     id: VersionId,
@@ -96,7 +96,8 @@ pub(crate) fn put_version(
     version::transition(connection, id, VersionEvent::Trash, trash_id)
 }
 
-/// Schedules the immediate release of a trashed version that has no trash item. The version cannot be restored.
+/// Schedules the immediate release of a version that is marked as trashed but has no trash row yet. The version cannot
+/// be restored.
 pub(crate) fn schedule_release(connection: &Connection, bucket: BucketId, id: VersionId) -> rusqlite::Result<()> {
     let origin = Origin { bucket, directory: DirectoryId::new(0), name: "", path: "" };
     let retention = TrashRetention { now: ClusterTime::default(), keep: Duration::ZERO };

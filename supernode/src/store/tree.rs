@@ -45,7 +45,7 @@ impl PathLookup {
         }
     }
 
-    /// Converts the result for the publication check.
+    /// Converts this lookup result to the [`Target`] that the publication check needs.
     pub(crate) fn target(&self) -> Target {
         match self {
             PathLookup::Directory(_) => Target::Directory,

@@ -27,9 +27,9 @@ service::row! {
         pub(crate) name: String,
         /// The password hash, in PHC string format.
         pub(crate) password_hash: String,
-        /// Whether they administer the installation.
+        /// Whether the user administers the installation.
         pub(crate) admin: bool,
-        /// Whether they may log in and use tokens.
+        /// Whether the user may log in and use tokens.
         pub(crate) enabled: bool,
         /// Tokens of other generations are revoked ([`revocation::end_all`]).
         pub(crate) token_generation: u64,
@@ -55,7 +55,7 @@ service::row! {
 }
 
 impl User {
-    /// The user's quota, excluding the `own_reservation` bytes that the requesting upload has reserved.
+    /// The user's quota and usage. The usage excludes `own_reservation`, the bytes that the requesting upload reserved.
     pub(crate) const fn quota(&self, own_reservation: u64) -> Quota {
         Quota::new(self.quota_bytes, self.used_bytes, self.reserved_bytes.saturating_sub(own_reservation))
     }

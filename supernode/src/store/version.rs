@@ -1,5 +1,5 @@
-//! Rows of versions that are published, in the history or in the trash. A released version has no row here, and appears
-//! only in the outbox.
+//! Rows of versions that are published, kept in the history, or trashed. A released version has no row here, and
+//! appears only in the outbox.
 
 use common::ids::{BucketId, Digest, UserId, VersionId};
 use common::lifecycle::{Version as State, VersionEvent};

@@ -44,7 +44,7 @@ async fn empty_names_group_refuses_foreign_clusters_and_redirects_clients() {
         assert_redirected(root.hello(hello()).await, "E_NAMES_GROUP");
     }
 
-    // Once a cluster registers with this names group, the group counts as a new installation.
+    // Once a cluster registers with this names group, the group counts as a new installation and serves clients.
     let beta = Cluster::new(&installation, &supernode.address, "beta", 2);
     let own = bound_to(&beta.beat().await.names_group_id);
     assert_redirected(send_heartbeat(&alpha, &just_upgraded).await, "E_NAMES_GROUP");

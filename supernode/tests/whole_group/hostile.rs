@@ -1,4 +1,4 @@
-//! Users with revoked logins and rogue cluster members must not be able to harm others.
+//! Tests that neither a rogue cluster member nor a user with a revoked login can harm others.
 
 use proto::names::v1 as names;
 

@@ -23,7 +23,7 @@ async fn a_client_of_protocol_1_stores_finds_and_deletes_a_file() {
     assert_eq!(created.quota_bytes, None);
     let ada = root.login("ada", "long enough").await;
 
-    // A key, a path, a size of 0 (unknown) and a condition with version 0 (any).
+    // An idempotency key, a path, a size of 0 (unknown) and a condition with version 0 (any).
     let opening = names::OpenUploadRequest {
         key_born_millis: hello.names_time_millis,
         ..request(b"\x0a\x10KKKKKKKKKKKKKKKK\x1a\x06/ada/x\x2a\x00")

@@ -378,7 +378,7 @@ async fn trees_are_made_moved_listed_and_deleted() {
     assert_eq!(code(root.delete_path("/root/d", false, false).await), "E_NOT_EMPTY");
     let deleted = root.delete_path("/root/d", true, true).await.unwrap();
     assert_eq!((deleted.files, deleted.bytes), (3, 300));
-    // The deletion is permanent, so the releases reach the cluster without waiting in the trash.
+    // The deletion is permanent, so the versions do not wait in the trash before the cluster gets their releases.
     let releases = eventually("releases", async || {
         let heartbeat = cluster.beat().await;
         (heartbeat.releases.len() == 3).then_some(heartbeat.releases)
@@ -576,7 +576,8 @@ async fn a_token_that_was_revoked_reads_nothing() {
     supernode.stop().await;
 }
 
-/// One message from a non-member with the cluster's certificate must not lock the cluster out.
+/// A node has a certificate for the cluster, but is not a member. One message from that node must not lock the cluster
+/// out.
 #[tokio::test(flavor = "multi_thread")]
 async fn non_member_with_a_cluster_certificate_is_refused() {
     let (installation, supernode, root, mut alpha) = small().await;

@@ -28,7 +28,7 @@ pub(crate) struct NameRange {
     pub(crate) last: String,
 }
 
-/// The extent of a search: the visible files in `buckets` below `start`.
+/// The files that a search covers: the visible files in `buckets` below `start`.
 pub(super) struct Scope<'a> {
     pub(super) start: &'a Start,
     pub(super) buckets: Vec<BucketId>,
@@ -42,7 +42,7 @@ pub(super) struct RangeWalk<'a> {
     cursors: BinaryHeap<Reverse<Cursor>>,
     budget: Budget,
     position: String,
-    /// Whether the position has advanced. A walk does not pause until it has, so that every page makes progress.
+    /// Whether the position has advanced. A walk pauses only after advancing, so that every page makes progress.
     moved: bool,
 }
 

@@ -29,7 +29,7 @@ pub(crate) struct Resolved {
     /// The entry for this version at the path.
     pub(crate) entry: Entry,
     pub(crate) version: VersionId,
-    /// For a multipart version, the part that `holder` refers to.
+    /// For a multipart version, the requested part. `holder` is then the location of that part.
     pub(crate) part: Option<Part>,
     pub(crate) holder: ContentLocation,
     /// Whether the caller reads through a grant or an access key.
@@ -51,7 +51,7 @@ pub(crate) struct Part {
 pub(crate) enum ContentLocation {
     /// In these clusters, best first.
     Clusters(Vec<Source>),
-    /// Inline in the names group. Holds the content.
+    /// Inline in the names group. The field is the content itself.
     Names(Vec<u8>),
 }
 

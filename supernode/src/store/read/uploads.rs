@@ -17,7 +17,7 @@ use crate::store::schema;
 use crate::store::session::{self, UploadSession};
 use crate::store::user::TokenHolder;
 
-/// How long the upload of a copy or a move may be idle. It is longer than the lease of a move.
+/// How long the upload of a copy or a move may be idle. This limit is longer than the lease of a move.
 const INTERNAL_IDLE_MILLIS_MAX: u64 = 20_000;
 /// How many idle sessions [`stranded`] examines, newest first. Older ones expire after `session_idle_max`.
 const IDLE_EXAMINED_MAX: u32 = 1000;
@@ -63,9 +63,9 @@ pub(crate) fn open_count(connection: &Connection, limit: u64) -> rusqlite::Resul
     row::one(connection, query, [sql(limit)])
 }
 
-/// Returns the open uploads of copies and moves that `cluster` is no longer expected to finish. Such an upload is left
-/// open if the cluster fails after receiving the order to copy or move a file, and the file is deleted before the order
-/// is resent.
+/// Returns the open uploads of copies and moves that `cluster` is no longer expected to finish. Two events leave such
+/// an upload open. First, the cluster fails after receiving the order to copy or move a file. Then the file is deleted
+/// before the order is resent.
 pub(crate) fn stranded(
     connection: &Connection,
     level: FeatureLevel,

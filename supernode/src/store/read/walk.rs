@@ -129,7 +129,7 @@ pub(crate) struct Walk<'c> {
     prefix: String,
     budget: Budget,
     position: String,
-    /// Whether the position has advanced. A walk does not pause until it has, so that every page makes progress.
+    /// Whether the position has advanced. A walk pauses only after advancing, so that every page makes progress.
     moved: bool,
     directories: bool,
 }

@@ -26,7 +26,7 @@ service::row! {
     pub(crate) struct Task in backlog {
         pub(crate) version: VersionId = version_id,
         pub(crate) need: TaskKind,
-        /// This field and the next are [`ClusterNumber::NONE`] if there is no such cluster.
+        /// [`ClusterNumber::NONE`] if the task has no source cluster. The same applies to `target`.
         pub(crate) source: ClusterNumber,
         pub(crate) target: ClusterNumber,
         /// Whether a draining cluster stores the version.

@@ -1,8 +1,7 @@
-//! The committed availability of clusters. It is in the tables so that the command that publishes a version can choose
-//! the target of a copy.
+//! The committed availability of clusters, which is used to choose the target of a copy.
 //!
-//! The supernodes commit a cluster's availability and load when these change significantly. Choosing the target then
-//! needs no second commit.
+//! The supernodes commit a cluster's availability and load when these change significantly. The command that publishes
+//! a version can therefore choose the target from the tables, without a second commit.
 use common::ids::ClusterId;
 use rusqlite::Connection;
 use service::row::{self, sql};
@@ -10,7 +9,7 @@ use service::row::{self, sql};
 use crate::store::cluster::ClusterNumber;
 
 service::row! {
-    /// A cluster that is not retired, with columns from `clusters`.
+    /// A cluster that is not retired. `id`, `name` and `site` come from the table `clusters`.
     #[derive(Clone, Debug)]
     pub(crate) struct ClusterCondition in cluster_conditions {
         pub(crate) number: ClusterNumber = cluster,

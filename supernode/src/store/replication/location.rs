@@ -49,7 +49,8 @@ fn by_stored_as(tables: &Connection, stored_as: VersionId) -> rusqlite::Result<O
     row::first(tables, "SELECT * FROM locations WHERE stored_as = ?1", [sql(stored_as)])
 }
 
-/// Returns the location for which `cluster` reports damage, if the damage is new and another location can repair it.
+/// Returns the location for which `cluster` reports damage, if the damage is new and the version has another location
+/// to repair from.
 pub(crate) fn newly_damaged(
     tables: &Connection,
     cluster: ClusterNumber,

@@ -1,8 +1,8 @@
 //! The tables for copies across clusters (`schema_replication.sql`).
 //!
-//! Invariant: unless a scan is in progress, every version whose locations differ from its policy is in the backlog. The
-//! command that publishes a version also adds the version to the backlog, so a crash cannot cause a needed copy to be
-//! forgotten.
+//! Invariant: unless a scan is in progress, every version whose locations do not match its bucket's policy is in the
+//! backlog. The command that publishes a version also adds the version to the backlog, so a crash cannot cause a needed
+//! copy to be forgotten.
 //!
 //! Read `reconcile.rs` first.
 pub(crate) mod backlog;

@@ -14,7 +14,7 @@ use crate::core::key_pager::{KeyPager, KeyRanges};
 use crate::store::bucket;
 use crate::store::objects::{history, multipart};
 
-/// Small, so that the resulting command does not delay requests.
+/// Small, so that the `ExpireObjects` command for one page does not delay requests.
 const ITEMS_PER_PAGE: u32 = if cfg!(test) { 3 } else { 256 };
 
 pub(crate) struct Scan {
@@ -22,7 +22,7 @@ pub(crate) struct Scan {
     policy: Policy,
     /// The last key and id that were examined.
     position: (String, Option<u64>),
-    /// How many earlier versions of that key were examined.
+    /// How many noncurrent versions of that key were examined. They are newer than the versions that remain.
     newer: u32,
     /// The version at `position`, if it has expired. The next page starts from this version, so its removal is deferred
     /// by one page.

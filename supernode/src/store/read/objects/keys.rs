@@ -1,8 +1,8 @@
 //! Finds the files of a bucket in the byte order of their keys, from any position.
 //!
 //! In each directory, three sorted lists are merged: files by name, aliased files by their real key, and subdirectories
-//! by name plus a slash. An aliased key never sorts between two keys of one subdirectory, because its first component
-//! is either an invalid name or the whole key.
+//! by name plus a slash. An aliased key never sorts between two keys of one subdirectory. Relative to the directory,
+//! such a key either has only one component, or begins with a component that is not a valid name.
 
 use std::collections::VecDeque;
 

@@ -118,7 +118,7 @@ pub(crate) fn page(
 /// The versions of a key that earlier pages have not listed.
 struct Remaining {
     with_current: bool,
-    /// History rows remain to be listed if they are older than `sequence` and their id is at most `id_max`.
+    /// A history row remains to be listed if its sequence number is below `sequence` and its id is at most `id_max`.
     sequence: u64,
     id_max: u64,
 }
