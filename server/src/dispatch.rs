@@ -1,4 +1,4 @@
-//! The path that every request takes: it is counted, admitted, given a request id and limited in time.
+//! Counts and admits every request, and gives it a request id and a time limit.
 //!
 //! Invariant: a handler runs in its own task. If the caller disconnects or times out, only the wait ends. The handler
 //! runs to completion, because a commit in progress needs the bookkeeping that follows it. A caller that cannot safely
@@ -240,8 +240,8 @@ fn is_repeatable<Q: Idempotency>(request: &Request<Q>) -> bool {
 }
 
 /// The maximum allowance for connection setup and for sending the reply, which are slow when all CPUs are busy. The
-/// allowance is subtracted from the caller's timeout, and is small enough not to cut short calls that wait on the
-/// server by design.
+/// allowance is subtracted from the caller's timeout. It is small, so that calls that deliberately wait on the server
+/// do not end early.
 const ON_THE_WAY_MAX: Duration = Duration::from_secs(1);
 
 /// The caller's timeout, minus an allowance for the transit of request and reply.
@@ -323,7 +323,7 @@ mod tests {
                 dispatcher.admit_and_run(&lane, Some(Holder::Principal(UserId::new(user))), handler).await
             })
         };
-        // Spawn the requests from the worker thread that serves them, which runs the newest task first.
+        // Spawn the requests from the worker thread that serves them. That thread runs the newest task first.
         let arriving = tokio::spawn(async move {
             let flood: Vec<_> = (0..EARLIER).map(|_| serve(1)).collect();
             (flood, serve(2), tokio::spawn(async {}))

@@ -207,7 +207,7 @@ impl<H: Ord + Clone> State<H> {
     }
 
     /// Evicts the newest waiting request from the longest queue, if that queue has at least two more requests than the
-    /// queue of `holder`. This keeps one holder's flood from filling the queue.
+    /// queue of `holder`. This keeps one holder's flood from using up the total limit on waiting requests.
     fn make_room(&mut self, holder: &H) -> bool {
         let own = self.waiting.get(holder).map_or(0, VecDeque::len);
         let Some(most) = self.waiting.values_mut().max_by_key(|waiting| waiting.len()) else {

@@ -2,7 +2,7 @@
 //! [`table`] first: it shows how metrics are declared.
 //!
 //! `call` is the name of an RPC, `outcome` is `ok` or the kind of an error. The binary adds the labels `cluster` and
-//! `node` to series that have none ([`crate::seams::Seams`]).
+//! `node` to each series that lacks them ([`crate::seams::Seams`]).
 
 mod queue;
 mod table;

@@ -3,14 +3,14 @@
 //! | path | answers 200 while | otherwise |
 //! |---|---|---|
 //! | `/livez`, `/healthz` | the process runs, whatever the state of its disks and its group | no reply: restart it |
-//! | `/readyz` | the role has opened its data and serves requests | 503: send it no requests yet |
+//! | `/readyz` | the server has opened its data and serves requests | 503: send it no requests yet |
 //! | `/quorumz` | its Raft group has a quorum | 503: check the other members; a restart of this one does not help |
 //!
-//! Invariant (P10): connections are limited in number and duration, and can only read metrics and probe results. Idle
+//! Invariant (P10): connections are limited in number and duration. Peers can only read metrics and probe results. Idle
 //! connections are evicted before those with a response in progress. A flood therefore cannot block the probes, whose
 //! failure would make a supervisor restart the process. The endpoint is plain HTTP, so it is disabled by default and
 //! should be bound to a loopback or private address. Metrics can require a token, but probes never do. Series that name
-//! a user are served only with the token or to a loopback peer (P9).
+//! a user are served only to peers that present the token or, if no token is configured, to loopback peers (P9).
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -47,7 +47,7 @@ const ACCEPT_ERROR_PAUSE: Duration = Duration::from_millis(50);
 /// The connection limits of a listener. They are reduced if the process's limit on open files is low.
 #[derive(Clone, Copy, Debug)]
 pub struct ConnectionLimits {
-    /// Connections that have shown neither a valid token or grant nor a certificate.
+    /// Connections that have not shown a valid token, grant or certificate.
     pub unauthenticated_max: usize,
     /// Connections that have shown a valid token or grant of a user. That user is called the principal.
     pub principals_max: usize,
@@ -251,7 +251,7 @@ impl ConnectionSlots {
     /// separate task, then call `accept` again.
     pub async fn accept(&self, listener: &mut dyn Listen, shutdown: &Shutdown) -> Option<(Connection, ConnectionSlot)> {
         loop {
-            // Let the previous connection read its peer's first bytes, so that it is not evicted as silent.
+            // Let the previous connection's task read its first bytes, so that the connection is not evicted as silent.
             tokio::task::yield_now().await;
             match shutdown.guard(listener.accept()).await? {
                 Ok((stream, address)) => {
@@ -327,15 +327,15 @@ impl Inner {
         let held = |open: &OpenConnection| kind.held_by(&open.holder);
         let candidates = || kind.open.iter().filter(|(_, open)| held(open) >= held_min && may_go(open));
         let rank = |open: &OpenConnection| (Reverse(held(open)), !open.is_silent, (open.is_busy)(), open.used);
-        // Fast path: a flood of silent connections causes thousands of evictions per second, and its oldest connection
-        // is near the front of the map.
+        // Fast path: a flood of silent connections causes thousands of evictions per second. The oldest silent
+        // connection is near the front of the map.
         let oldest_silent = candidates().find(|(_, open)| open.is_silent && held(open) == most);
         let first =
             oldest_silent.or_else(|| candidates().min_by_key(|(_, open)| rank(open))).map(|(number, _)| *number);
         first.is_some_and(|number| self.evict_connection(kind, number))
     }
 
-    /// Evicts connection `number` to free its slot or memory for another one.
+    /// Evicts connection `number` to free its slot or memory for another connection.
     fn evict_connection(&self, kind: &mut SlotPool, number: u64) -> bool {
         let Some(evicted) = kind.remove(number) else {
             return false;
@@ -474,7 +474,7 @@ impl ConnectionSlot {
         let kind = if matches!(holder, Holder::Member(_)) { members } else { principals };
         let own = kind.held_by(&holder);
         let is_open = unauthenticated.open.contains_key(number);
-        // Evict only from a holder that has more connections than this holder will have once admitted. Otherwise two
+        // Evict only from a holder that has more connections than the requester will have once admitted. Otherwise two
         // holders would keep evicting each other.
         if !is_open || own >= kind.share || !(kind.has_room() || inner.evict(kind, own + 2, |_| true)) {
             return false;

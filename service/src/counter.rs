@@ -20,7 +20,7 @@ impl Counter {
         row::execute(tables, statement, (self.0, sql(value)))
     }
 
-    /// Raises the counter to `value`, if it is lower.
+    /// Raises the counter to `value`, unless the counter is already higher.
     pub fn raise(self, tables: &Connection, value: u64) -> rusqlite::Result<()> {
         let statement = "INSERT INTO counters (name, value) VALUES (?1, ?2)
                          ON CONFLICT (name) DO UPDATE SET value = max(value, excluded.value)";

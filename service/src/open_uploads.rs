@@ -7,10 +7,9 @@
 //! written, the client opens the upload again. `OpenUploads` and `ReservedNumbers` are valid only until the leader
 //! loses leadership.
 //!
-//! Two rules ensure that each upload has only one outcome. First, when a supernode becomes leader, it marks all
-//! reserved upload numbers as lost unless they have a committed session (`CloseUploads`). Second, a seal request
-//! carries the epoch in which its upload number was issued, so a later leader rejects the seal of an uncommitted
-//! upload.
+//! Two rules ensure that each upload has only one outcome. First, when a supernode becomes leader, it marks each
+//! reserved upload number as lost unless its upload has a row (`CloseUploads`). Second, a seal request carries the
+//! epoch in which its upload number was issued, so a later leader rejects the seal of an uncommitted upload.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
@@ -23,7 +22,7 @@ use proto::error::RpcError;
 use tokio::sync::{Mutex, MutexGuard};
 
 /// How many upload numbers one commit reserves. Numbers that a failed leader leaves unassigned are never used. Keep the
-/// block small, because a loss of state is detected only when a number beyond the reserved block appears.
+/// block small, because a group detects that it has lost state only when it sees a number beyond the reserved block.
 pub const NUMBERS_RESERVED: u32 = 128;
 /// When only this many upload numbers are left, the next block is reserved in the background, so that no request waits
 /// for it.
@@ -135,8 +134,8 @@ impl<T> OpenUploads<T> {
         self.unrecorded.keys().filter_map(|upload| Some((*upload, self.get(*upload)?)))
     }
 
-    /// The uploads that have no row and, at `now`, have been open for at least `long`. Their rows are due to be
-    /// written.
+    /// The uploads that have no row and, at `now`, have been open for at least the duration `long`. Their rows are due
+    /// to be written.
     pub fn long_lived(&self, now: Instant, long: Duration) -> impl Iterator<Item = (UploadId, &T)> {
         let lasting = self.unrecorded.iter().filter(move |(_, since)| now.since(**since) >= long);
         lasting.filter_map(|(upload, _)| Some((*upload, self.get(*upload)?)))

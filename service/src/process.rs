@@ -4,13 +4,13 @@
 //! finally the parts (the long-running tasks) of the process start. Until the member is open, every connection is
 //! rejected at once.
 //!
-//! At shutdown, the member hands over leadership and stops first. The parts keep running until then, because the other
-//! members need this member's replies.
+//! At shutdown, the member hands over leadership and then stops. The parts keep running until the member has stopped,
+//! because the other members need this member's replies.
 //!
 //! Invariant: if a part ends unexpectedly, the whole process exits. A supervisor restarts it.
 //!
-//! SIGTERM triggers the handover, so it works the same under Kubernetes, systemd and Docker. A `preStop` hook would
-//! need credentials in every pod or an unauthenticated endpoint.
+//! SIGTERM triggers the handover, so it works the same under Kubernetes, systemd and Docker. A `preStop` hook is not
+//! used, because it would need credentials in every pod or an unauthenticated endpoint.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -175,8 +175,8 @@ impl<M: Machine> Process<M> {
     }
 
     /// Passes the identity in `directory` to `replace` whenever the identity changes on disk or a reload is requested.
-    /// The group first commits the identity's key for this member. Other groups may authenticate members by key, so
-    /// they must learn a new key too. `others_answer` returns whether those groups are reachable.
+    /// The group first commits the identity's public key as a key of this member. Other groups may authenticate members
+    /// by key, so they must learn a new key too. `others_answer` returns whether those groups are reachable.
     pub fn follow_identity(
         &mut self,
         directory: PathBuf,

@@ -57,7 +57,7 @@ impl Peer {
         self.is_gateway
     }
 
-    /// Whether the peer may reach internal services, whose handlers then check its role.
+    /// Whether the peer may reach internal services. Their handlers still check the peer's role.
     pub fn is_internal(&self) -> bool {
         !self.certificates.is_empty() && !self.is_gateway
     }

@@ -52,8 +52,8 @@ impl Routes {
         self.add(service, false)
     }
 
-    /// Like [`Routes::with`], for callers with a certificate of the installation. Requests from gateways and other
-    /// callers are refused unread.
+    /// Like [`Routes::with`], for callers with a certificate of the installation. Requests from gateways and from
+    /// callers without a certificate are refused unread.
     #[must_use]
     pub fn with_internal<S: GrpcService>(self, service: S) -> Self {
         self.add(service, true)

@@ -62,7 +62,7 @@ impl<const INTERNAL: bool> Service<Request<Body>> for WhoAmI<INTERNAL> {
     }
 }
 
-/// Answers every call with its own message.
+/// Answers every call with the message that the caller sent.
 #[derive(Clone)]
 struct Echo;
 

@@ -1,9 +1,9 @@
 //! Accounts for the memory that each connection's requests and replies use.
 //!
-//! Invariants (P10): each kind of connection stays within its memory limit, and each holder (the user, member, gateway
-//! or source network that owns a connection) within its share of that limit. When the memory is exhausted, the holder
-//! that uses the most memory loses its largest connection. A new peer therefore never waits for memory that another
-//! peer is hoarding.
+//! Invariants (P10): each kind of connection stays within its memory limit. Each holder (the user, member, gateway
+//! or source network that owns a connection) stays within its share of that limit. When the memory is exhausted, the
+//! holder that uses the most memory loses its largest connection. A new peer therefore never waits for memory that
+//! another peer is hoarding.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -17,8 +17,8 @@
 //! Each database is encrypted with its group's name as the object name, and the wrapped key is in the manifest's
 //! `data_key`.
 //!
-//! The manifest lists the files of shards with their lengths and digests under `stores`, and the stores that could not
-//! be copied under `missing_stores`.
+//! In the manifest, `stores` lists each shard's file with its length and digest. `missing_stores` lists the stores that
+//! could not be copied.
 
 use std::fs::File;
 use std::io;

@@ -3,8 +3,8 @@
 //! Invariants:
 //! - A backup appears under its final name only while it is complete and durable. Only its owner can read it (P9).
 //! - The supernodes are copied before the clusters. A cluster seals a version before the supernodes publish it, so the
-//!   backup contains the chunk list of every file that it lists, unless the file was permanently deleted between the
-//!   two copies.
+//!   backup contains the chunk list of every file that it lists, unless the file was permanently deleted while the
+//!   backup was running.
 //! - A backup has all shards of a key-value store or none. A store that cannot be copied is listed as missing, and does
 //!   not fail the backup. Pruning keeps the latest backup that still contains the missing store.
 
@@ -174,7 +174,7 @@ impl Writer {
         let path = database_path(&self.partial, &name)?;
         let file = Arc::new(blocking(&path, create_private).await?);
         let (snapshot_id, mut hasher) = (self.random.number(), Box::new(blake3::Hasher::new()));
-        // `hasher` covers the received bytes, and `stored` the bytes in the file.
+        // `hasher` covers the received bytes, and `stored` covers the bytes in the file.
         let (mut sealer, mut stored) = (key.map(|key| Sealer::new(key, &name)), Box::new(blake3::Hasher::new()));
         let last = loop {
             let request = ReadSnapshotRequest { group: name.clone(), snapshot_id, offset: hasher.count() };

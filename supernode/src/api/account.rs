@@ -22,8 +22,8 @@ pub(super) struct Account {
 
 /// Finds the account named `asked`, or the caller's own if `asked` is empty. `command` builds the request's command for
 /// a user. If the action is restricted to administrators, `administer` names the action. Errors: `Denied`: the caller
-/// may not change the account, whether or not it exists (P9). `Conflict`: the idempotency key was used for another
-/// request. `NotLeader`: this supernode is not the leader.
+/// may not change the account, and does not learn whether the account exists (P9). `Conflict`: the idempotency key was
+/// used for another request. `NotLeader`: this supernode is not the leader.
 pub(super) async fn find(
     call: &Call,
     session: LoginSession,

@@ -1,6 +1,6 @@
 //! Refuses a cluster that belongs to another names group, or that uses the name of another registered cluster.
 //!
-//! Invariant (P6): a refused cluster gets no keys, releases, orders or upload outcomes from this group. The refusals
+//! Invariant (P6): this group never sends keys, releases, orders or upload outcomes to a refused cluster. The refusals
 //! are transient errors, so that the cluster tries its other addresses and reaches its own group.
 
 use common::error::Kind;
@@ -30,7 +30,7 @@ pub(super) fn own_group(context: &Context) -> ClusterId {
     context.group.status().cluster_id
 }
 
-/// Refuses the cluster `name` if it is bound to another names group. Call it before redirecting to the leader.
+/// Refuses the cluster `name` if it is bound to another names group. Call this before redirecting to the leader.
 pub(super) async fn check_group(context: &Context, name: &str, said: Option<&Affiliation>) -> Result<(), RpcError> {
     match foreign_group(context, said) {
         Some(_) => refuse(context, name).await,
@@ -38,7 +38,7 @@ pub(super) async fn check_group(context: &Context, name: &str, said: Option<&Aff
     }
 }
 
-/// Like [`check_group`], for calls that do not state the cluster's name. The conflict is not recorded here, but when
+/// Like [`check_group`], for calls that do not state the cluster's name. The conflict is recorded only later, when
 /// the cluster sends a heartbeat.
 pub(super) fn require_group(context: &Context, said: Option<&Affiliation>) -> Result<(), RpcError> {
     foreign_group(context, said).map_or_else(

@@ -1,4 +1,5 @@
-//! Requests that make and list backups. A backup holds every secret, so only administrators may send them (P9).
+//! Requests that make and list backups. They are restricted to administrators, because a backup holds every secret
+//! (P9).
 
 use proto::audit::v1::Record;
 use proto::backup::v1 as wire;

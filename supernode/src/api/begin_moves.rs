@@ -14,7 +14,7 @@ use super::{affiliation, convert};
 use crate::names_group::unexpected_reply;
 use crate::store::content;
 
-/// After this time a file is assigned again, in case the reply was lost or the cluster's leader failed.
+/// After this time a file is assigned to a cluster again, in case the reply was lost or the cluster's leader failed.
 const LEASE: Duration = Duration::from_secs(10);
 
 pub(super) async fn handle(call: Call, request: wire::BeginMovesRequest) -> Result<wire::BeginMovesReply, RpcError> {

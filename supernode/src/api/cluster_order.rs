@@ -15,8 +15,8 @@ use crate::store::cluster;
 /// How long the cluster may take: a few of its heartbeats.
 const EXECUTION_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// Makes the cluster `name` execute `order`. `what` names the action in the error for non-administrators. Returns a
-/// description of the resulting changes to voters and leadership.
+/// Makes the cluster `name` execute `order`. `what` names the action in the error that non-administrators get. Returns
+/// a description of the resulting changes to voters and leadership.
 pub(super) async fn execute(call: &Call, name: &str, order: Order, what: &'static str) -> Result<String, RpcError> {
     let context = &call.context;
     let session = LoginSession::authenticate(call).await?;
@@ -31,7 +31,7 @@ pub(super) async fn execute(call: &Call, name: &str, order: Order, what: &'stati
     let execution = context.clock.timeout(EXECUTION_TIMEOUT, context.cluster_orders.execute(id, order));
     let ended = tokio::select! {
         ended = execution => ended,
-        // The cluster now reports to the next leader, where the client retries the order.
+        // The cluster now reports to the next leader of the supernodes. The client retries the order there.
         error = context.leadership_lost() => return Err(error),
     };
     let Some(ended) = ended else {

@@ -1,4 +1,5 @@
-//! Expires one trash item, or everything in the trash at or below a path. The trash expiry loop then releases them.
+//! Expires one trash item, or everything in the trash at or below a path. The trash expiry loop then releases the
+//! items.
 
 use common::path::RemotePath;
 use consensus::level_of_tables;

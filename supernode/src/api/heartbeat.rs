@@ -2,9 +2,9 @@
 //! reply carries releases (versions that the cluster may reclaim), aborted uploads and key-value stores.
 //!
 //! Invariant: the supernode acknowledges a report only after committing it. It resends releases and aborted uploads
-//! until the cluster reports that it has committed them. A report lists the releases that the cluster has recorded and
-//! the uploads that it has abandoned. If either cannot be committed, the rest of the report is still processed and the
-//! cluster still gets its reply.
+//! until the cluster reports them as committed. A report lists the releases that the cluster has recorded and
+//! the uploads that it has abandoned. If either list cannot be committed, the rest of the report is still processed and
+//! the cluster still gets its reply.
 
 use common::error::Kind;
 use common::ids::{ClusterGeneration, ClusterId, Epoch};

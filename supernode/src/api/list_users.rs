@@ -1,4 +1,4 @@
-//! Lists all users for an administrator, and only the caller for anyone else.
+//! Lists users. An administrator sees all users; other callers see only themselves.
 
 use proto::error::RpcError;
 use proto::names::v1 as wire;

@@ -1,8 +1,8 @@
 //! Opens an upload. The leader chooses the cluster based on the clusters' latest heartbeats; everything else is decided
 //! when the command is applied. The same idempotency key returns the same session, with a fresh ticket each time.
 //!
-//! The session is kept only in the leader's memory ([`crate::open_sessions`]) if the client can repeat its whole upload
-//! and the request passes a check against the tables. Otherwise the leader proposes a command, which opens or refuses
+//! If the client can repeat its whole upload and the request passes a check against the tables, the leader keeps the
+//! session only in memory ([`crate::open_sessions`]). Otherwise the leader proposes a command, which opens or refuses
 //! the upload.
 
 use std::sync::Arc;

@@ -100,8 +100,8 @@ fn place(member: &Member) -> wire::GroupPlace {
     }
 }
 
-/// Returns how many failure domains a set of `copies` voters spans in the worst case. `places` lists the failure domain
-/// (host or zone) of each voter.
+/// Returns the fewest failure domains that a set of voters can span. `copies` is the size of the set. `places` lists
+/// the failure domain (host or zone) of each voter.
 fn least_spread<'a>(places: impl Iterator<Item = &'a String>, copies: usize) -> u32 {
     let mut voters: BTreeMap<&String, usize> = BTreeMap::new();
     places.for_each(|place| *voters.entry(place).or_default() += 1);

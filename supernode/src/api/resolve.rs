@@ -1,4 +1,4 @@
-//! Returns the clusters that hold a version, with a ticket for reading it, or the content of a small file.
+//! Returns the clusters that hold a version, with a read ticket. For an inline file, returns the content instead.
 
 use common::error::Kind;
 use common::ids::VersionId;

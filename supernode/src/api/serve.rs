@@ -151,7 +151,7 @@ impl Call {
         }
     }
 
-    /// Charges a call from a gateway to the user whose token it carries. Call this before admission, because the
+    /// If a gateway sent the call, charges it to the token's user. Call this before admission, because the
     /// gateway's connection does not identify the user. This grants no rights: the handler still checks the token.
     fn attribute_forwarded(&self) {
         if self.peer.as_ref().is_some_and(Peer::is_gateway)

@@ -40,7 +40,7 @@ pub(super) struct LoginSession {
 
 impl LoginSession {
     /// Verifies the token of a call. Errors: `Denied`: the token is missing, forged or expired. `Retry`: this supernode
-    /// does not know the signing key yet.
+    /// does not yet know the signing key.
     pub(super) async fn authenticate(call: &Call) -> Result<Self, RpcError> {
         let bytes = BASE64_URL_SAFE_NO_PAD
             .decode(&call.token)
@@ -119,7 +119,7 @@ impl LoginSession {
         context.read_local(move |tables| Ok(check(self.caller(tables)?, Action::Administer(action))?)).await
     }
 
-    /// The user who holds the token, even if it is revoked ([`user::holder`]).
+    /// The user who holds the token, even if the token is revoked ([`user::holder`]).
     /// Errors: `Denied`: the user does not exist.
     pub(super) fn holder(self, tables: &Connection) -> Result<TokenHolder, ApplyError> {
         user::holder(tables, self.to_log_caller())
@@ -131,7 +131,7 @@ impl LoginSession {
     pub(super) async fn check(self, context: &Context) -> Result<(), RpcError> {
         match context.read_lagging(move |tables| self.user(tables)).await {
             Ok(_) => Ok(()),
-            // The tables may lag behind a new login.
+            // The lagging read may miss a new login, so check again with a linearizable read.
             Err(_) => context.read(move |tables| self.user(tables)).await.map(drop),
         }
     }
@@ -145,7 +145,7 @@ impl LoginSession {
         let context = &call.context;
         let dedupe = call.key.map(|key| key.dedupe(self.principal, &command));
         if context.read_lagging(move |tables| self.user(tables)).await.is_err() {
-            // The tables may lag behind a new login.
+            // The lagging read may miss a new login, so check again with a linearizable read.
             let asked = dedupe.clone();
             let kept = context.read(move |tables| self.stored_reply(tables, asked.as_ref())).await?;
             if let Some(reply) = kept {

@@ -59,7 +59,7 @@ pub(in crate::api) async fn revoke(call: Call, request: wire::RevokeKeyRequest) 
     .await
 }
 
-/// Unlike password logins, this has no limit on failed attempts, because a secret of 256 random bits cannot be guessed.
+/// Unlike password logins, key logins have no limit on failed attempts, because 256 random bits cannot be guessed.
 pub(in crate::api) async fn login(call: Call, request: wire::LoginWithKeyRequest) -> Result<LoginReply, RpcError> {
     require_level(&call).await?;
     let context = &call.context;
