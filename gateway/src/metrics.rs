@@ -30,7 +30,7 @@ server::metrics! {
     }
 }
 
-/// Adds an amount to a gauge until it is dropped.
+/// Adds an amount to a gauge until this guard is dropped.
 pub(crate) struct GaugeGuard(IntGauge, i64);
 
 impl GaugeGuard {

@@ -47,7 +47,7 @@ impl RequestBody {
         Self { length, body, exchange, unread: Bytes::new(), received: 0, bytes_max: u64::MAX, waited: Duration::ZERO }
     }
 
-    /// Fails at once if the announced length exceeds `bytes_max`. Otherwise reading fails at the limit.
+    /// Fails at once if the announced length exceeds `bytes_max`. Later reads fail if the body exceeds that limit.
     pub(crate) fn limit(&mut self, bytes_max: u64) -> Result<(), Problem> {
         self.bytes_max = self.bytes_max.min(bytes_max);
         self.check_length(self.length.unwrap_or(0))

@@ -74,7 +74,7 @@ impl Replica {
                 (settings.found, settings.join) = (true, Vec::new());
             }
         }
-        // Opening reads and syncs files, which must not delay the heartbeats of the other groups.
+        // The member reads and syncs files as it opens. This I/O must not delay the heartbeats of the other groups.
         let runtime = tokio::runtime::Handle::current();
         let opening = tokio::task::spawn_blocking(move || runtime.block_on(Group::open(settings, ShardMachine)));
         opening.await.map_err(|error| Error::Fatal { reason: error.to_string() })?

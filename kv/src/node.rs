@@ -1,4 +1,4 @@
-//! [`Node`]: the stores as one chunkserver knows them, with its own replicas.
+//! [`Node`]: one chunkserver's view of the stores, and the replicas that this chunkserver runs.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -134,7 +134,7 @@ impl Node {
         Ok(node)
     }
 
-    /// Registers the metrics of whole stores. `stores` returns their status if this node leads the cluster.
+    /// Registers the metrics of whole stores. `stores` returns each store's status if this node leads the cluster.
     pub fn register_stores(
         self: &Arc<Self>,
         stores: impl Fn() -> Vec<StoreStatus> + Send + Sync + 'static,

@@ -24,7 +24,7 @@ use crate::access::Access;
 use crate::node::{Node, ShardView};
 use crate::shard::requests::{self, Shard};
 
-/// No further attempt begins after this time.
+/// A request is no longer retried once it has taken this long.
 const GIVE_UP_AFTER: Duration = Duration::from_secs(10);
 const FIRST_ATTEMPT_TIMEOUT: Duration = Duration::from_millis(1500);
 /// The wait between attempts grows to this value. It is short, so that requests resume soon after an election.

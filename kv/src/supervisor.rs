@@ -128,7 +128,7 @@ impl Supervisor {
     async fn ensure_running(&mut self, assignment: Assignment, shard: &ShardPlacement) -> Arc<Replica> {
         if let Some(replica) = self.running.get(&assignment.id) {
             let current = &replica.assignment;
-            // New addresses need no restart while the member has a quorum, because it learns them from its group.
+            // A member that has a quorum learns new addresses from its group, and so needs no restart.
             let knows_addresses = current.join == assignment.join || has_quorum(replica);
             if knows_addresses && current.voters == assignment.voters && current.founder == assignment.founder {
                 *replica.placement.lock() = shard.clone();

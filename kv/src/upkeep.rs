@@ -16,7 +16,7 @@ use crate::shard::requests::{self, Shard};
 use crate::shard::tables::{self, Totals};
 
 const PERIOD: Duration = Duration::from_millis(500);
-/// The minimum time between an election or a handover and the next handover.
+/// After an election or a handover, the next handover waits at least this long.
 const HANDOVER_INTERVAL: Duration = Duration::from_secs(5);
 /// The wait before a failed change of the member's TLS key is tried again.
 const ADOPT_AGAIN: Duration = Duration::from_secs(1);
@@ -125,8 +125,9 @@ fn is_superseded(member: &Member, members: &[Member]) -> bool {
 
 /// Returns the members that should give up their vote, and those that should be removed.
 ///
-/// A voter is removed only after another member has replaced it as a voter, unless its node is lost. A member that is
-/// missing from the placement gives up its vote but is not removed, because this node's placement may be outdated.
+/// A voter whose node is lost is removed at once. Any other voter is removed only after another voter has replaced it.
+/// A member that is missing from the placement gives up its vote but is not removed, because this node's placement may
+/// be outdated.
 fn members_to_retire(members: &[Member], placement: &ShardPlacement) -> (BTreeSet<NodeId>, BTreeSet<NodeId>) {
     let (mut leaving, mut retired) = (BTreeSet::new(), BTreeSet::new());
     for member in members {

@@ -34,7 +34,7 @@ pub(super) async fn get_for_bucket(call: &Call, _: dto::GetBucketAclInput) -> Re
 }
 
 pub(super) async fn put_for_bucket(call: &Call, input: dto::PutBucketAclInput) -> Result<dto::PutBucketAclOutput> {
-    // This call is only a permission check: reading the rules needs the right to manage the bucket.
+    // This call is only a permission check: reading a bucket's rules needs the right to manage the bucket.
     call.rules().await?;
     require_private(input.access_control_policy, &call.settings().await?.owner).map(|()| Default::default())
 }

@@ -13,7 +13,7 @@ use crate::auth::Caller;
 pub(super) struct Call {
     pub(super) caller: Caller,
     pub(super) address: Address,
-    /// For a form upload, its fields.
+    /// In a form upload, these headers are built from the form's fields.
     pub(super) headers: HeaderMap,
 }
 

@@ -1,4 +1,4 @@
-//! PostObject: an upload from an HTML form. The fields are read first, and the file streams once they are verified.
+//! PostObject: an upload from an HTML form. The gateway reads and verifies the fields, and then streams the file.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -82,7 +82,7 @@ fn yield_between_pieces(body: Body, in_file: Arc<AtomicBool>) -> impl Stream<Ite
     })
 }
 
-/// Returns the fields before the file, with their names in lower case, and the file.
+/// Returns the file and the fields that precede it. Field names are converted to lower case.
 async fn read_fields(form: &mut Multipart<'static>) -> Result<(BTreeMap<String, String>, Field<'static>)> {
     let (mut fields, mut bytes) = (BTreeMap::new(), 0);
     while let Some(field) = form.next_field().await.map_err(malformed)? {

@@ -90,7 +90,7 @@ pub(super) fn page_size(asked: Option<i32>) -> Result<u32> {
     Ok(asked.unwrap_or(PAGE_ITEMS_MAX).min(PAGE_ITEMS_MAX))
 }
 
-/// `s3s` has several types for the storage class.
+/// The result is generic, because `s3s` has several types for the storage class.
 pub(super) fn standard_class<T: From<String>>() -> Option<T> {
     Some(dto::StorageClass::STANDARD.to_owned().into())
 }

@@ -57,8 +57,8 @@ macro_rules! operations {
             }
         }
 
-        /// Each operation with its method, level (service, bucket or object) and selecting parameter, and a note for
-        /// the reference page.
+        /// The columns are: operation, method, level (service, bucket or object), selecting parameter, and note for the
+        /// reference page.
         const TABLE: &[(Operation, Method, Level, &str, &str)] =
             &[$((Operation::$name, Method::$method, Level::$level, $selector, $note),)+];
     };

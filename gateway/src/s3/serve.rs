@@ -108,7 +108,7 @@ impl Service {
             }
         };
         match Box::pin(outcome).await {
-            // The access key may still be valid: a password change revokes the user's cached token, but not the key.
+            // Log in again. A password change revokes the user's cached token, but the access key stays valid.
             Err(error) if error.code == Code::InvalidAccessKeyId => {
                 self.logins.forget(&signed.signature);
                 self.logins.authenticate(exchange, &signed.signature).await?;

@@ -1,7 +1,7 @@
 //! Passes requests to `s3s`, which parses their parameters and XML, calls a handler, and writes the response.
 //!
-//! `s3s` sees a request only after it is authenticated and its body is verified, and always in path style. Its own
-//! authentication is not used, because it needs the secret access key.
+//! The gateway first authenticates a request and verifies its body, and then passes it to `s3s` in path style. The
+//! authentication in `s3s` is not used, because it needs the secret access key.
 
 use std::sync::Arc;
 
@@ -74,7 +74,7 @@ impl XmlService {
         let context = Arc::new(Context { call: Arc::clone(call), error: Mutex::default() });
         let request = Request::builder().method(method).uri(path_style_uri(call)).extension(Arc::clone(&context));
         let request = request.header(header::CONTENT_LENGTH, xml.len());
-        // The handlers read the other headers from the call.
+        // `s3s` gets only Content-Length. The handlers read all other headers from `call`.
         let request = request.body(s3s::Body::from(Bytes::from(xml))).map_err(Error::request)?;
         let response = self.0.call(request).await.map_err(|error| Error::internal(format_args!("{error:?}")))?;
         let error = context.error.lock().take();

@@ -127,7 +127,7 @@ impl Link {
                 return Err(Problem::new(StatusCode::FORBIDDEN, ErrorCode::Denied, detail));
             }
         };
-        // Without a download limit, the count is only a statistic. Seeking in a video should not inflate it.
+        // Without a limit, the download count is only a statistic. Seeking in a video should not inflate it.
         let is_limited = self.share.max_downloads.is_some();
         let counts = response.status() == StatusCode::OK || (is_limited && response.status().is_success());
         if counts && request.method == Method::GET {

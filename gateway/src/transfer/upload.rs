@@ -122,7 +122,7 @@ impl AbortGuard {
 impl Drop for AbortGuard {
     fn drop(&mut self) {
         if let Some((caller, upload)) = self.0.take() {
-            // If this fails, the upload expires.
+            // If the abort fails, the upload expires later anyway.
             tokio::spawn(async move { caller.abort_upload(upload).await.ok() });
         }
     }

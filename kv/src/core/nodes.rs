@@ -27,7 +27,7 @@ pub struct NodeView {
     pub report: Option<KvReport>,
 }
 
-/// By node id.
+/// The leader's view of each node, by node id.
 #[derive(Clone, Debug, Default)]
 pub struct Nodes(pub BTreeMap<u64, NodeView>);
 

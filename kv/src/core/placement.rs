@@ -18,7 +18,7 @@ use super::nodes::{Availability, Nodes};
 /// shards go to different nodes.
 pub struct Planner<'a> {
     nodes: &'a Nodes,
-    /// The number of replicas, and of preferred leaders, on each node.
+    /// The number of replicas on each node. `leaders` counts the preferred leaders in the same way.
     replicas: BTreeMap<u64, usize>,
     leaders: BTreeMap<u64, usize>,
     /// If this planner removes a replica, the replica's files may be deleted after this cluster time.

@@ -23,7 +23,7 @@ const AUTHENTICATION_TIMEOUT: Duration = Duration::from_secs(30);
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long input is discarded before the connection closes. Closing with unread input could destroy the last reply.
 const LINGER: Duration = Duration::from_secs(1);
-/// No further command runs while the unsent replies have this size.
+/// The limit on the total size of unsent replies. At the limit, further commands wait.
 const UNSENT_BYTES_MAX: usize = 32 << 20;
 /// The memory of a queued reply, in addition to its bytes.
 const REPLY_OVERHEAD_BYTES: usize = 128;

@@ -50,8 +50,8 @@ pub(super) async fn run(node: &Node, target: Target, shards: u32, plan: Plan) ->
     Ok(answer.reply(ExecuteReply { results, condition_failed: false }))
 }
 
-/// Executes `operations` as one batch. If the store has several shards, all keys must have the same hash slot.
-/// Otherwise success would depend on which keys happen to share a shard.
+/// Executes `operations` as one batch. If the store has several shards, all keys must have the same hash slot. Without
+/// this rule, success would depend on which keys happen to share a shard.
 async fn run_atomically(
     node: &Node,
     target: Target,

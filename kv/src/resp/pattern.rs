@@ -7,7 +7,7 @@ pub(super) const TOKENS_MAX: u32 = u128::BITS - 1;
 pub(super) struct Pattern {
     /// The bytes before the first wildcard.
     pub(super) prefix: Vec<u8>,
-    /// For each byte, the tokens that match it.
+    /// For each byte value, a bit mask of the tokens that match it.
     matching: Vec<u128>,
     /// The positions in the pattern that have a `*`, one bit each.
     stars: u128,

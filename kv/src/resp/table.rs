@@ -4,7 +4,7 @@ use super::reply::Reply;
 
 pub(super) struct Command {
     pub(super) name: &'static str,
-    /// The number of arguments, including the name. A negative number is a minimum.
+    /// The number of arguments, including the name. `-N` means at least N arguments.
     arity: i64,
     /// `readonly` or `write` for commands that take keys; otherwise empty.
     access: &'static str,

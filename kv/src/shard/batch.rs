@@ -48,7 +48,7 @@ struct KeyState {
 }
 
 struct Value {
-    /// `None` for a long value that is unchanged in the table.
+    /// `None` for a long value that the batch has not changed. Its content is read from the table on demand.
     content: Option<Bytes>,
     length: u64,
     expires: Option<u64>,

@@ -1,7 +1,7 @@
 //! Answers requests from a local replica. The caller has checked rights and limits.
 //!
-//! Invariant: once a linearizable read has seen a key expire, no later read sees the key again. However, a write with
-//! an earlier timestamp may still be in flight, and could extend the key's lifetime. A read that finds an expired key
+//! Invariant: once a linearizable read has seen a key expire, no later read sees the key again. An in-flight write with
+//! an earlier timestamp could break this rule by extending the key's lifetime. A read that finds an expired key
 //! therefore commits the current time to the log, and then runs again at that time.
 
 use std::sync::Arc;
@@ -63,7 +63,7 @@ pub(crate) async fn count(shard: &Shard, stale: bool) -> Result<u64, RpcError> {
     query(shard, stale, QueryScope::Scan, count).await
 }
 
-/// Removes some expired keys. Returns the cluster time that the removal has committed.
+/// Removes some expired keys. Returns the cluster time of the committed removal.
 pub(crate) async fn remove_expired(shard: &Shard) -> Result<u64, RpcError> {
     Ok(shard.propose(Command::default()).await.map_err(|error| group_error(&error))?.now_millis)
 }

@@ -1,4 +1,4 @@
-//! The tables of a shard. A change needs a new feature level and a migration (P12).
+//! The tables of a shard. A schema change needs a new feature level and a migration (P12).
 
 use prost::Message;
 use proto::kv::v1::WriteId;

@@ -1,8 +1,9 @@
 //! Counts the bytes that move on a connection, to tell a slow link from a dead one.
 //!
-//! The data plane has no deadline for a whole frame, because a slow link may miss it. A wait times out only when no
-//! byte has moved for the whole timeout. A completed socket write does not show that the peer has received the bytes.
-//! The receiver of payload therefore sends periodic PROGRESS frames, which the sender counts as activity.
+//! The data plane has no deadline for a whole frame, because a slow link may miss such a deadline. A wait times out
+//! only when no byte has moved for the whole timeout. A completed socket write does not show that the peer has received
+//! the bytes. The side that receives payload therefore sends periodic PROGRESS frames, which the sender counts as
+//! activity.
 //!
 //! Invariant: only payload triggers PROGRESS. If both sides are waiting for each other, neither receives anything, so
 //! they time out.

@@ -281,7 +281,7 @@ impl Connection {
             if now != reported {
                 reported = now;
                 writer.progress();
-                // If the stream has failed, the read fails too.
+                // Ignore a flush error: if the stream has failed, the read fails too.
                 let _ = writer.flush_now();
             }
         };
@@ -293,8 +293,8 @@ impl Connection {
         verified.map_err(|corrupt| Error::Corrupt { node, attempt, block: corrupt.0 })
     }
 
-    /// Classifies a received frame. Returns a frame of the running request, `None` for a late frame of an earlier
-    /// request, and an error for a goodbye or a failure.
+    /// Classifies a received frame. Returns the frame if it belongs to the running request. Returns `None` for a late
+    /// frame of an earlier request, and an error for a goodbye or a failure.
     pub(super) fn classify_frame(
         &mut self,
         next: Result<Option<Frame>, transport::Error>,

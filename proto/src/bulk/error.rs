@@ -49,7 +49,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// What the caller can do. An error that concerns one node only is transient: the next attempt uses another node.
+    /// What the caller can do. An error that concerns only one node is transient: the next attempt uses another node.
     pub fn kind(&self) -> Kind {
         match self {
             Error::Connect { .. } | Error::Broken { .. } | Error::Protocol { .. } | Error::Timeout { .. } => {

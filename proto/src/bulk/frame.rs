@@ -1,4 +1,4 @@
-//! Frames: a fixed header, a small body, and in data frames a run of blocks after it.
+//! A frame has a fixed header and a small body. In a data frame, a run of blocks follows the body.
 //!
 //! Invariant: a reader detects a desynchronised stream before it trusts any length, because the header has its own
 //! checksum. A length above its limit ends the connection (P10). The body has its own checksum, and the block checksums
@@ -281,7 +281,7 @@ pub struct DataHead {
 }
 
 impl DataHead {
-    /// Appends the body for `checksums` from `first_block` on.
+    /// Appends the body to `out`. The first of `checksums` belongs to block `first_block`.
     pub fn encode(first_block: u32, checksums: &[u64], out: &mut Vec<u8>) {
         out.extend_from_slice(&first_block.to_be_bytes());
         for checksum in checksums {

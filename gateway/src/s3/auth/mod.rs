@@ -1,7 +1,7 @@
 //! Reads and verifies the signatures of requests.
 //!
 //! Invariant (P9): the gateway never sees a secret access key. The supernodes verify the first signature of each scope,
-//! and return a token with the scope's signing key. They check the token again in every later call.
+//! and return a token and the scope's signing key. They check the token again in every later call.
 //!
 //! A scope covers one access key for one day. Signature Version 2 has no signing key, so each Version 2 request needs a
 //! call to the supernodes.

@@ -35,7 +35,7 @@ pub(in crate::s3) struct SignedRequest {
     pub(in crate::s3) seed: Option<ChunkSeed>,
 }
 
-/// The headers of a presigned request, with its `x-amz-*` parameters except those in `skipped`.
+/// Returns the headers of a presigned request. Adds each `x-amz-*` parameter as a header, unless it is in `skipped`.
 pub(super) fn presigned_headers(request: &Parts, address: &Address, skipped: &[&str]) -> Result<HeaderMap> {
     let mut headers = request.headers.clone();
     for (name, value) in &address.query {

@@ -1,4 +1,4 @@
-//! S3's checksums: computing them, combining those of parts, and their headers and XML fields.
+//! Computes S3's checksums, and combines the checksums of parts. Also handles checksum headers and XML fields.
 
 use aws_lc_rs::digest;
 use base64::Engine;
@@ -119,7 +119,7 @@ pub(in crate::s3) fn parse_algorithm(name: &str) -> Result<Algorithm> {
         .ok_or_else(|| Error::unsupported(format_args!("the checksum {name}")))
 }
 
-/// The checksum of an object with this number of `parts`, as S3 shows it.
+/// Formats an object's checksum as S3 shows it. `parts` is the object's number of parts.
 pub(in crate::s3) fn text(checksum: &Checksum, parts: u32) -> String {
     let value = BASE64_STANDARD.encode(&checksum.value);
     if checksum.composite { format!("{value}-{parts}") } else { value }

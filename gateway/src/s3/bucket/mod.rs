@@ -45,7 +45,8 @@ pub(super) async fn create(call: &Call, input: dto::CreateBucketInput) -> Result
     } else {
         Err(Error::new(Code::InvalidBucketName, "a new bucket's name must be a DNS name of 3 to 63 characters"))
     };
-    // Clients such as rclone create a bucket before they use it, even if their key may not create buckets.
+    // Clients such as rclone create a bucket before they use it, even if their key may not create buckets. After any
+    // failure, therefore, check whether the bucket already exists.
     if let Err(error) = created {
         let Ok(existing) = call.settings().await else { return Err(error) };
         if existing.owner != call.caller.user.name || object_lock || region(call) != DEFAULT_REGION {

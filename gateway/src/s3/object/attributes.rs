@@ -1,4 +1,4 @@
-//! GetObjectAttributes. The document is written here, because `s3s` puts quotes around its ETag and S3 does not.
+//! GetObjectAttributes. The document is written here, because `s3s` puts quotes around the ETag and S3 does not.
 
 use axum::http::HeaderMap;
 use axum::response::Response;

@@ -55,7 +55,7 @@ impl CopySource {
         Ok(Payload::plain(Some(length), pieces.map_err(Error::internal).boxed()))
     }
 
-    /// The response headers for a copy that was `stored`.
+    /// The response headers for a completed copy. `stored` is the new object.
     pub(in crate::s3) fn headers(&self, stored: &StoredObject) -> HeaderMap {
         let mut headers =
             StoredObject { digests: Default::default(), version_id: stored.version_id.clone(), ..*stored }.headers();

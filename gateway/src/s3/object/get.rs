@@ -73,7 +73,8 @@ fn headers_of(call: &Call, found: &ObjectInfo) -> Result<HeaderMap> {
             return Err(Error::argument(format!("response-{name} is not a valid header value")));
         }
     }
-    // Browsers share cookies between the ports of a host, so a stored page must not run scripts on the console's host.
+    // A stored page must not run scripts. The console may use another port of this host, and browsers share cookies
+    // between ports.
     let content_type = headers.get(header::CONTENT_TYPE).map(|value| value.as_bytes().to_ascii_lowercase());
     if content_type.is_some_and(|text| text.windows(2).any(|pair| pair == b"ml")) {
         set_header(&mut headers, "content-security-policy", "sandbox");

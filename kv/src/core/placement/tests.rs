@@ -3,7 +3,7 @@ use proto::nodes::v1::{KvMember, KvReplicaReport, KvReport};
 use super::*;
 use crate::core::nodes::NodeView;
 
-/// A cluster with one store, whose node `n` runs on `hosts[n]`.
+/// A cluster with one store. Node `n` runs on `hosts[n]`.
 struct World {
     nodes: Nodes,
     placement: Placement,
@@ -54,7 +54,7 @@ impl World {
         self.revise();
     }
 
-    /// The nodes of the first shard, each with whether its replica is leaving.
+    /// The nodes of the first shard. The flag says whether the node's replica is leaving.
     fn holders(&self) -> Vec<(u64, bool)> {
         self.placement.shards[0].replicas.iter().map(|replica| (replica.node_id, replica.leaving)).collect()
     }
