@@ -71,7 +71,7 @@ service::row! {
     #[derive(Clone, Debug)]
     pub(super) struct Position in position {
         /// The sequence number of the last name change that the index includes. The changed name is stored too, to
-        /// detect tables that were restored from a backup and have a different change under the same sequence number.
+        /// detect a restore from a backup: the restored tables may have a different change under the same number.
         pub(super) sequence: u64,
         pub(super) directory: DirectoryId = directory_id,
         pub(super) name: String,

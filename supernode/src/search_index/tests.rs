@@ -25,7 +25,7 @@ struct Supernode {
 }
 
 impl Supernode {
-    /// Has files in `/ada/0` to `/ada/9`, and a complete index.
+    /// Creates a supernode with files in `/ada/0` to `/ada/9`, and a complete index.
     fn with_files(files: u32) -> Self {
         let (mut group, place) = (TestGroup::new(), tempfile::tempdir().unwrap());
         for number in 0..files {
@@ -158,7 +158,7 @@ fn removed_names_leave_the_index() {
     assert_eq!(supernode.group.count("name_changes"), i64::from(NAME_CHANGES_KEPT));
 }
 
-/// Snapshots and backups replace the tables under the index.
+/// Installing a snapshot or restoring a backup replaces the tables, but not the index.
 #[test]
 fn index_that_does_not_match_its_tables_is_rebuilt() {
     for files_of_the_index in [50, 401, 450] {

@@ -103,7 +103,7 @@ impl Batch<'_> {
         self.add_names(directory, &names)
     }
 
-    /// Indexes the next files, unless the first build is complete.
+    /// Indexes the next files, unless the initial build is complete.
     fn continue_build(&mut self, position: &mut Position) -> Result<(), Error> {
         let Some(built) = position.built_directory.take() else {
             return Ok(());

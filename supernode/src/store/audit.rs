@@ -123,7 +123,7 @@ pub(crate) fn trim(tables: &Connection, bytes_max: u64) -> rusqlite::Result<()> 
     Ok(())
 }
 
-/// Stores the source of the request that opened an upload. The audit record of the upload's publication needs it.
+/// Stores the audit `Source` of the request that opened an upload. The record of the upload's publication needs it.
 pub(crate) fn save_source(tables: &Connection, upload: UploadId, source: Option<Source>) -> rusqlite::Result<()> {
     let statement = "INSERT INTO upload_sources (upload_id, source) VALUES (?1, ?2)";
     source.map_or(Ok(()), |source| row::execute(tables, statement, (sql(upload), sql(Encoded(source)))))

@@ -58,7 +58,7 @@ pub(crate) fn of_cluster(tables: &Connection, cluster: ClusterNumber) -> rusqlit
     Ok(all(tables)?.into_iter().filter(|store| store.cluster == cluster).collect())
 }
 
-/// The ids of up to `limit` dropped stores that `cluster` still has to drop.
+/// The ids of up to `limit` dropped stores whose drop `cluster` has not confirmed yet.
 pub(crate) fn tombstones(tables: &Connection, cluster: ClusterNumber, limit: u32) -> rusqlite::Result<Vec<u64>> {
     let query = "SELECT store_id FROM kv_tombstones WHERE cluster = ?1 ORDER BY store_id LIMIT ?2";
     if has_stores(tables)? { row::all(tables, query, (sql(cluster), limit)) } else { Ok(Vec::new()) }

@@ -23,7 +23,7 @@ pub(crate) fn contains(connection: &Connection, id: UploadId) -> rusqlite::Resul
     Ok(last.is_some_and(|last| id <= last))
 }
 
-/// Records the sessions from `first` to `last` as lost. None of them may have a row.
+/// Records the sessions from `first` to `last` as lost. These sessions must not have rows.
 pub(crate) fn add(connection: &Connection, first: u64, last: u64, now: ClusterTime) -> rusqlite::Result<()> {
     row::execute(
         connection,

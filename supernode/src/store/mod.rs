@@ -1,7 +1,7 @@
 //! The state of the names group: a SQLite state machine behind the names group's Raft log.
 //!
-//! **Owns**: the tables (`schema.rs`), one file for the rows of each kind, one file per command under `apply/`, and
-//! the queries of the read requests under `read/`.
+//! **Owns**: the tables (`schema.rs`), one file per kind of row, one file per command under `apply/`, and the queries
+//! of the read requests under `read/`.
 //!
 //! **Never knows**: how the group agrees on commands, or over which connection they arrived.
 //!

@@ -1,4 +1,4 @@
-//! Records the uploads that a cluster's log has abandoned: they will never be sealed, and so never be published.
+//! Records the uploads that a cluster has marked as abandoned in its log. They will never be sealed or published.
 
 use common::ids::UploadId;
 use common::lifecycle::Session as State;

@@ -85,7 +85,7 @@ pub(super) fn revoke(at: ApplyContext<'_>, caller: Caller, id: u64) -> Result<()
 
 /// Deletes a share link. Normally this also records a revocation, which notifies the nodes. That step is skipped if the
 /// user already has many revocations, because reaching the limit on revocations would end all of the user's logins.
-/// Running transfers then stop when their short-lived tickets expire.
+/// Without a revocation, running transfers stop when their short-lived tickets expire.
 pub(super) fn revoke_share_key(at: ApplyContext<'_>, key: &AccessKey) -> rusqlite::Result<()> {
     if !revocation::has_used_half_of_limit(at.tables, key.user, at.now)? {
         revocation::end_login(at.tables, key.user, key.id.login(), at.now + REVOCATION_KEPT, at.now)?;

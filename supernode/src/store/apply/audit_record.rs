@@ -1,7 +1,7 @@
 //! Writes the audit record of a command in the same transaction as the command, so no change exists without its record.
 //!
-//! A command is recorded if it changes something or is denied. A retry that only returns a stored reply is not. The
-//! strings in audit records are replicated state, so changing one needs a new feature level.
+//! A command is recorded if it changes something or is denied. A retry that only returns a stored reply is not
+//! recorded. The strings in audit records are replicated state, so changing one needs a new feature level.
 
 use common::ids::UserId;
 use common::lifecycle::Session;

@@ -30,8 +30,8 @@ const MOVES_PER_COMMAND_MAX: usize = 64;
 const UNFINISHED_MAX: usize = 1024;
 /// Maximum number of content rows that one command reads. Empty files count toward the limit, but are not moved.
 const ROWS_PER_COMMAND_MAX: u32 = 1000;
-/// The minimum number of copies of a moved file. The inline file had at least two copies when the names group
-/// acknowledged it, even in a bucket with replication factor 1.
+/// The minimum number of copies of a moved file, even in a bucket with replication factor 1. The inline file had at
+/// least two copies when the names group acknowledged it, and a move must keep that guarantee.
 const COPIES_MIN: u32 = 2;
 
 pub(super) fn apply(at: ApplyContext<'_>, command: &log::BeginMoves) -> Result<log::Moves, ApplyError> {

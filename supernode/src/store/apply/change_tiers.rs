@@ -1,4 +1,4 @@
-//! An administrator's changes to tiers and to the tier policies of buckets, and the end of a tier's removal.
+//! Applies an administrator's changes to tiers and to the tier policies of buckets. Also completes a tier's removal.
 
 use common::error::Kind;
 use common::ids::BucketId;

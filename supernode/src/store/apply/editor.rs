@@ -88,7 +88,7 @@ impl<'a> Editor<'a> {
         user::adjust_usage(self.at.tables, self.bucket.owner, row.totals()?)
     }
 
-    /// Creates the missing parents of `slot` and removes its current version. Returns its directory.
+    /// Creates the missing parents of `slot` and removes its current version. Returns the slot's directory.
     pub(super) fn vacate(&self, slot: &Slot) -> rusqlite::Result<DirectoryId> {
         let directory = slot.make_parents(self.at.tables, &self.bucket, self.wall_millis)?;
         self.displace_current(slot)?;

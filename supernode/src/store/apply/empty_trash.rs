@@ -32,7 +32,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::EmptyTrash) -> Result<l
         } else if command.parts
             && let Some(Part { parent, name, content }) = trash_part::find(at.tables, &item, &path)?
         {
-            // The part of the deleted directory at the path becomes a separate trash item, which expires immediately.
+            // The selected part of the deleted directory becomes a separate trash item, which expires immediately.
             let origin = Origin { bucket: bucket.id, directory: parent, name: &name, path: path.as_str() };
             let retention = TrashRetention { now: at.now, keep: Duration::ZERO };
             match content {

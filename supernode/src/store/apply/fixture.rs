@@ -149,7 +149,7 @@ impl TestGroup {
         }))
     }
 
-    /// The `Forget` command for `uploads` that a leader with [`WINDOW_MILLIS`] proposes now.
+    /// Builds the `Forget` command for `uploads`, using the current time and a dedupe window of [`WINDOW_MILLIS`].
     pub(crate) fn forget_command(&self, uploads: &[u64], closed_up_to: u64, keys_limit: u32) -> Command {
         Command::Forget(log::Forget {
             keys_refused_before_millis: self.now.saturating_sub(WINDOW_MILLIS),
@@ -381,7 +381,7 @@ impl TestGroup {
         self.check_rows();
     }
 
-    /// Creates views of the tables of feature level 11, which are empty below that level.
+    /// Creates views of the tables of feature level 11. Below that level, the views are empty.
     fn create_object_views(&self) {
         let has_tables = crate::store::schema::has_objects(&self.tables).unwrap();
         for (view, column, query) in [

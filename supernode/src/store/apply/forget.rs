@@ -1,9 +1,9 @@
 //! Raises the committed cutoff time, so that idempotency keys created before it are refused. Deletes the sessions and
-//! replies of those keys, and old records of lost upload ids (P4, P8).
+//! replies of those keys. Also deletes old records of in-memory sessions that were lost in a leader change (P4, P8).
 //!
 //! Invariant: a session's row is deleted only after the cluster's log has recorded the outcome, so that no answer is
-//! ever derived from a missing row. It would be wrong to answer "refused" for every unknown upload, because a late
-//! duplicate request may refer to a version that was published and has since been released. See `tests/model`.
+//! ever derived from a missing row. A cluster's duplicate request to publish may arrive after the version was published
+//! and released. Answering "refused" because the row is missing would give that upload two outcomes. See `tests/model`.
 
 use common::ids::UploadId;
 use common::lifecycle::Session as State;

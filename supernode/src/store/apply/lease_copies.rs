@@ -1,4 +1,4 @@
-//! Assigns (leases) cross-cluster copies to a cluster: aborts its failed copies, and opens uploads for its next ones.
+//! Assigns (leases) cross-cluster copy tasks to a cluster. Aborts its failed tasks, and opens uploads for new tasks.
 //!
 //! A lease has no timer. Instead, each request from the cluster's leader lists the copies that it is making, and
 //! unlisted copies fail. The copies of a former leader therefore fail at the new leader's first request.

@@ -124,8 +124,8 @@ fn terms(permit: &Permit, quota: Quota, policy: ClusterPolicy) -> UploadTerms {
     }
 }
 
-/// Predicts the result of `command` without writing anything. Returns the terms of the upload, or `None` if the key
-/// already has a session. Errors: the refusal that the command would get.
+/// Predicts the result of `command` without writing anything. Returns the [`UploadTerms`], or `None` if the key already
+/// has a session. Errors: the refusal that the command would get.
 pub(crate) fn precheck(at: ApplyContext<'_>, command: &log::OpenUpload) -> Result<Option<UploadTerms>, ApplyError> {
     let (user, caller) = user::caller(at.tables, command.caller)?;
     if session::by_key(at.tables, caller.id, parse_key(&command.idempotency_key)?)?.is_some() {

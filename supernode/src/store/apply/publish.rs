@@ -301,7 +301,7 @@ pub(super) fn publish_version(
     }
 }
 
-/// The session was lost with the leader that held it in memory, or the client opened the upload twice.
+/// The refusal for an in-memory session that was lost in a leader change, or for an upload that was opened twice.
 fn session_lost(upload_id: u64) -> log::PublishOutcome {
     let message = "the session was lost with its supernode; open the upload again with the same key";
     refused(upload_id, ErrorCode::SessionLost, message)

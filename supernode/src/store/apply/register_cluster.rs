@@ -45,8 +45,8 @@ pub(super) fn apply(at: ApplyContext<'_>, command: log::RegisterCluster) -> Resu
     if let Some(other) = cluster::by_name(at.tables, &command.name)? {
         return Err(name_taken(&other).into());
     }
-    // Start the release numbers at the timeline number, because the cluster may already have recorded releases from a
-    // history that a rebuild lost.
+    // Start the release numbers at the timeline number. The names group may have lost releases in a rebuild, and the
+    // cluster may already have recorded their numbers.
     let releases = service::recovery::TIMELINE.get(at.tables)?;
     let row = Cluster {
         number: ClusterNumber::new(counter::CLUSTER.next(at.tables)?),

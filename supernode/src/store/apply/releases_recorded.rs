@@ -1,4 +1,4 @@
-//! Deletes releases from the outbox up to a sequence number, because the cluster's log has recorded them.
+//! Deletes releases from the outbox, up to the last sequence number that the cluster's log has recorded.
 
 use common::error::Kind;
 use proto::error::ErrorCode;

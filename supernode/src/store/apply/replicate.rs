@@ -18,7 +18,7 @@ use crate::store::replication::reconcile::{Reconciler, StoredFile};
 use crate::store::schema::SIXTH;
 use crate::store::session::UploadSession;
 
-/// A held upload (one whose publication waits for copies) is refused after this many failed copies.
+/// A held upload (one whose publication waits for copies) is refused after this many failed attempts to copy it.
 const FAILURES_MAX: u32 = 4;
 
 /// The result of a publication that was not refused.
@@ -62,7 +62,7 @@ pub(super) fn hold_for_copies(
     Err(Refusal::not_enough_clusters(policy.clusters, why).into())
 }
 
-/// Records the copies that `version` has or needs, now that `upload` has stored it in a cluster.
+/// Runs after `upload` has stored `version` in a cluster. Records the version's existing and missing copies.
 pub(super) fn record_copies(
     at: ApplyContext<'_>,
     upload: UploadId,

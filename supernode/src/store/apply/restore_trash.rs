@@ -92,8 +92,8 @@ fn visible_item(at: ApplyContext<'_>, caller: Caller, command: &log::RestoreTras
     }
 }
 
-/// Moves the entries of the directory `existing` into the restored directory `content`, and removes `existing`. Refuses
-/// unless an earlier partial restore created `existing` in place of `content`.
+/// Moves the entries of the directory `existing` into the restored directory `content`, and removes `existing`. This is
+/// allowed only if an earlier partial restore created `existing` as a substitute for `content`.
 fn merge(at: ApplyContext<'_>, content: Content, existing: DirectoryId, to: &RemotePath) -> Result<(), ApplyError> {
     match content {
         Content::Directory(id)

@@ -18,7 +18,7 @@ const HEADER_BYTES_MAX: usize = 32 << 10;
 const PART_BYTES_MAX: usize = 1 << 10;
 const PARTS_PER_COMMAND_MAX: usize = 64;
 const PARTS_PER_UPLOAD_MAX: u32 = 16_384;
-/// Progress counts against no quota, so this limit keeps one user from filling the supernodes' disks (P10).
+/// No quota covers stored progress, so this limit keeps one user from filling the supernodes' disks (P10).
 const USER_BYTES_MAX: u64 = 256 << 20;
 
 pub(super) fn apply(at: ApplyContext<'_>, command: &log::SaveProgress) -> Result<log::Done, ApplyError> {

@@ -1,5 +1,5 @@
-//! Sets the role of a user. Demoting an administrator ends all their logins, and with them any tickets for other users'
-//! data.
+//! Sets the role of a user. Demoting an administrator ends all their logins, which revokes their tickets for other
+//! users' data.
 
 use common::ids::UserId;
 use proto::names_log::v1 as log;

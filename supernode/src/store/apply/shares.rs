@@ -87,8 +87,8 @@ fn lifetime_millis_max(at: ApplyContext<'_>, caller: Caller) -> Result<u64, Appl
     Ok(access_key::by_id(at.tables, id)?.and_then(|key| key.millis_left(at.now)).unwrap_or(u64::MAX))
 }
 
-/// Returns the keys of expired links to delete. Expired links are deleted only when the user reaches the limit on
-/// links. Until then, a visitor is told that the link has expired.
+/// Returns the access keys of the expired links that should be deleted now. Expired links are deleted only when the
+/// user reaches the limit on links. Until then, a visitor is told that the link has expired.
 fn keys_to_purge(at: ApplyContext<'_>, user: UserId) -> Result<Vec<AccessKeyId>, ApplyError> {
     let mut shares = share::of_user(at.tables, user)?;
     if (shares.len() as u64) < SHARES_PER_USER_MAX {

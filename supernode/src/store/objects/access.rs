@@ -1,7 +1,7 @@
 //! Permission checks by bucket and key.
 //!
-//! Invariant (P9): a missing right gives the same refusal whether or not the key exists. Only a caller who may create
-//! buckets learns that a bucket does not exist. Such a caller can already find out which names are taken.
+//! Invariant (P9): a caller who lacks a right gets the same refusal whether or not the S3 key exists. Only a caller who
+//! may create buckets learns that a bucket does not exist. Such a caller can already find out which names are taken.
 
 use common::error::Kind;
 use common::path::RemotePath;

@@ -16,7 +16,7 @@ service::row! {
     pub(crate) struct Record in history {
         pub(crate) bucket: BucketId = bucket_id,
         pub(crate) key: String,
-        /// Orders the rows of a key by publication. Version ids do not, because they are assigned when an upload opens.
+        /// Orders the rows of a key by publication. Version ids follow the order in which uploads opened instead.
         pub(crate) sequence: u64,
         pub(crate) version: VersionId = version_id,
         pub(crate) marker: bool,

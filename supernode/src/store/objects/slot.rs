@@ -1,14 +1,14 @@
 //! The place of a file in the tree, found by path or by S3 key.
 //!
-//! Invariants: a name in a directory is either a file or a directory, never both, and every file has a valid path. A
-//! key whose name is invalid or taken is therefore stored under an alias. The table `aliases` maps the alias to the
-//! key.
+//! Invariants: a name in a directory is either a file or a directory, never both, and every file has a valid path. If
+//! an S3 key maps to an invalid or taken name, the file is therefore stored under an alias. The table `aliases` maps
+//! the alias to the key.
 //!
 //! Paths, grants and existing clients rely on these invariants. S3 listings merge files, directories and aliases in
 //! byte order.
 //!
 //! Rejected alternatives: separate flat buckets would hide S3 objects from the other interfaces. Allowing any name in
-//! the tree would let a download write outside its target.
+//! the tree would let a download write outside its target directory.
 
 use common::ids::{DirectoryId, VersionId};
 use common::path::RemotePath;

@@ -102,7 +102,8 @@ pub(super) fn delete(request: Request<'_>) -> Result<Outcome, ApplyError> {
     Ok(Outcome { more, ..Outcome::default() })
 }
 
-/// Releases a bounded number of the unfinished uploads, empty directories and trash of a bucket that has no files.
+/// Cleans up a bucket that has no files. Each call releases a bounded number of unfinished uploads, empty directories
+/// and trash items.
 fn discard_some(at: ApplyContext<'_>, bucket: &Bucket) -> Result<(), ApplyError> {
     if let Some(upload) = multipart::next(at.tables, bucket.id, "", 0)? {
         upload.abort(at.tables)?;

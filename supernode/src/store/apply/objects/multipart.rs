@@ -101,7 +101,7 @@ fn choose_parts(tables: &Connection, upload: &Multipart, chosen: &[u64]) -> Resu
         let extent = uploaded.find(|extent| extent.blob == id).ok_or_else(wrong)?;
         parts.insert(extent.number, version::referenced(tables, id)?);
     }
-    // The minimum part size also keeps the number of extents small in relation to the quota that they use.
+    // The minimum part size also prevents a user from creating many extents with little quota.
     if let Some((number, _)) = parts.iter().rev().skip(1).find(|(_, part)| part.size_bytes < PART_BYTES_MIN) {
         let message = format!("part {number} has fewer than {PART_BYTES_MIN} bytes, and is not the last part");
         return Err(Refusal::invalid(ErrorCode::PartTooSmall, message).into());

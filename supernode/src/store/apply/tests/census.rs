@@ -1,5 +1,5 @@
-//! Checks that every stored total equals a recount after any sequence of commands. The totals are the files and bytes
-//! below each directory, quota usage, open uploads, and releases in the outbox.
+//! Checks that every stored total equals a recount after any sequence of commands. The totals are quota usage, open
+//! uploads, releases in the outbox, and the files and bytes below each directory.
 
 use common::ids::UploadId;
 use proptest::prelude::{ProptestConfig, Strategy, prop, prop_oneof};

@@ -262,7 +262,7 @@ fn deleted_long_paths_do_not_block_a_move() {
     let (deep, place) = (vec!["d".repeat(200); 10].join("/"), vec!["p".repeat(200); 12].join("/"));
     bench.put("ada", &format!("/ada/tree/a/{deep}/file"));
     bench.put("ada", &format!("/ada/tree/b/{deep}/file"));
-    // Create more files than a move is allowed to read.
+    // Create more files than a move may scan when it checks path lengths.
     for name in 0..150 {
         bench.put("ada", &format!("/ada/tree/{name}"));
     }

@@ -8,7 +8,7 @@ use proto::rights::Rights;
 use crate::store::apply::fixture::{TestGroup, WINDOW_MILLIS};
 use crate::store::{progress, session};
 
-/// Builds a command whose header and two parts, at the indexes `from` and `to`, each contain the single byte `to`.
+/// Builds a command with parts at the indexes `from` and `to`. The header and each part contain the single byte `to`.
 fn save_command(group: &TestGroup, user: &str, id: UploadId, from: u8, to: u8) -> log::SaveProgress {
     log::SaveProgress {
         caller: Some(group.caller(user)),

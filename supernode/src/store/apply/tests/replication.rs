@@ -1,4 +1,4 @@
-//! Tests copies across clusters against simulated clusters that store whatever the names group publishes.
+//! Tests cross-cluster replication. The clusters are simulated, and store whatever the names group publishes.
 use std::collections::BTreeSet;
 
 use common::ids::{UploadId, VersionId};
@@ -73,7 +73,7 @@ impl World {
         Some(SealedUpload(at, self.group.publish_command(id, 100)))
     }
 
-    /// A new leader of the cluster asks for work, and seals all its copies.
+    /// A new leader of the cluster asks for work, and seals the upload of every copy assigned to it.
     fn copy(&mut self, at: usize) -> Vec<SealedUpload> {
         let command = log::LeaseCopies { cluster_id: IDS[at].to_vec().into(), running: Vec::new() };
         self.group.run(Command::LeaseCopies(command)).unwrap();

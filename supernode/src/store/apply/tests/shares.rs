@@ -1,4 +1,4 @@
-//! Share links: their limits, and that they never give more than their creator has (P9).
+//! Tests the limits of share links, and that a link never gives more rights than its creator has (P9).
 
 use common::time::ClusterTime;
 use proto::names_log::v1 as log;

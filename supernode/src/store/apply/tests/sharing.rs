@@ -167,7 +167,7 @@ fn limits_on_keys_groups_and_grants_are_enforced() {
             group.grant("ada", &format!("/ada/{}", number / 1000), &format!("@g{}", number % 1000), Rights::LIST);
         assert_eq!(code, expected(number, rights::GRANTS_PER_BUCKET_MAX));
     }
-    // Existing grants can still change, and when a path has many grants, only the user's own grants apply.
+    // Existing grants can still change. Of the path's many grants, only those to bob's groups apply to him.
     for (grantee, code) in [("@g999", "E_DENIED"), ("@g200", "ok")] {
         assert_eq!(group.grant("ada", "/ada/0", grantee, Rights::WRITE), "ok");
         assert_eq!(group.try_put("bob", "/ada/0/file", 1), code);
