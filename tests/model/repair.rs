@@ -51,7 +51,7 @@ impl Protocol {
     }
 }
 
-/// Whether nothing is open, unacknowledged or waiting, and only chunks of published versions are kept.
+/// Whether only chunks of published versions remain, and no work is open, unacknowledged or waiting.
 fn is_quiescent(state: &State) -> bool {
     let sessions = state.names.sessions.iter().all(|row| {
         let owes_nothing = row.forgotten || (row.session != Session::Open && !row.outcome_owed);

@@ -17,7 +17,7 @@ use stateright::{Checker, HasDiscoveries, Model, Property};
 
 const NODES: usize = 3;
 const WANTED: usize = 2;
-/// Enough for the two replicas of the upload and two later copies.
+/// Enough for the two replicas of the upload and two later replicas.
 const GENERATIONS_MAX: usize = 4;
 /// The node that dies.
 const MORTAL: usize = 0;
@@ -54,7 +54,8 @@ enum DropOrder {
     None,
     /// The order is in the log, and is checked again when it is due.
     Surplus,
-    /// The order may reach the node at any time. An order to drop a useless copy is sent without a further check.
+    /// The order may reach the node at any time. After a failed write or the dooming of the chunk, the order is sent
+    /// without a further check.
     Sent,
 }
 
@@ -76,7 +77,7 @@ struct State {
     is_doomed: bool,
     copies: Vec<Generation>,
     losses: usize,
-    /// Whether a copy was dropped while too few others were readable. Only the property [`NEEDED_STAYS`] reads this.
+    /// Whether a replica was dropped while too few others were readable. Only the property [`NEEDED_STAYS`] reads this.
     dropped_needed: bool,
 }
 
@@ -107,7 +108,7 @@ struct Replicas {
 }
 
 impl State {
-    /// The number of nodes with a copy that matches `is_meant`.
+    /// The number of nodes with a replica that matches `is_meant`.
     fn holders(&self, is_meant: impl Fn(&Generation) -> bool) -> usize {
         (0..NODES).filter(|node| self.copies.iter().any(|copy| copy.node == *node && is_meant(copy))).count()
     }

@@ -32,7 +32,7 @@ pub(crate) enum Broken {
     UnrecordedIsDead,
     /// A seal records an upload under an upload number that an earlier leader assigned.
     SealUnderAnOldNumber,
-    /// A new names leader does not record the sessions in its predecessor's memory as lost. The new leader refuses such
+    /// A new names leader does not record the loss of its predecessor's in-memory sessions. The new leader refuses such
     /// a session as unknown, but a late publish then recreates the session and is committed.
     LostNotRecorded,
     /// A session is recorded without checking whether another recorded session has the same key.

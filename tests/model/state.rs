@@ -123,8 +123,8 @@ pub(crate) struct Leader {
     pub(crate) opened: BTreeSet<Number>,
 }
 
-/// An entry that the leader proposes on its own initiative. In contrast, a client's message triggers every `Seal`
-/// entry, and every `Open` entry except `Proposal::Open`.
+/// An entry that the leader proposes on its own initiative. `Seal` entries and most `Open` entries are not of this
+/// kind, because a client's message triggers them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Proposal {
     /// Records a slow upload of a small file in the log.

@@ -8,7 +8,7 @@ use dbfs_tests::{Installation, Role, Shape, digest_of, is_ready, until, write_ge
 
 use crate::foreground::Foreground;
 
-/// A copy of a process's directory, with a configuration that uses the copy and other ports.
+/// A copy of a process's directory. Its configuration uses the copied directory and different ports.
 struct ClonedDirectory {
     role: &'static str,
     original: String,

@@ -111,7 +111,7 @@ fn copies_need_rights_and_quota(installation: &Installation, admin: &Actor) {
     bob.exits(4, "cp /admin/tree/a.txt /admin/tree/b.txt");
     bob.exits(4, "mv /admin/tree/a.txt /bob/");
     assert_eq!(bob.ok("list /bob"), "");
-    // The right to write does not allow reading a file by copying it.
+    // A user who may write the target still needs the right to read the source.
     admin.ok("grant add /admin/inbox --user bob --rights write");
     admin.ok("grant add /admin/many --user bob --rights list");
     bob.ok("cp /admin/tree/a.txt /admin/inbox/");

@@ -54,8 +54,8 @@ impl DamageFixture {
         self.installation.process(self.victim).kill();
     }
 
-    /// Starts the node. Returns `None` once the installation is healthy, or the node's log if it exits or takes its
-    /// disk offline.
+    /// Starts the node. Returns `None` once the installation is healthy. Returns the node's log if the node exits or
+    /// takes its disk offline.
     fn start_again(&mut self) -> Option<String> {
         let log = self.installation.process(self.victim).log.clone();
         let known = std::fs::metadata(&log).unwrap().len() as usize;
@@ -113,7 +113,7 @@ impl DamageFixture {
         })
     }
 
-    /// Reads all files while each other node is down in turn, so that every copy on the damaged node is read.
+    /// Stops one other node at a time and reads all files, so that every copy on the damaged node is read.
     fn check_copies(&mut self) {
         for other in ["alpha-1", "alpha-2", "alpha-3"].into_iter().filter(|name| *name != self.victim) {
             self.installation.process(other).kill();

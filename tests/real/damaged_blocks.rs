@@ -1,4 +1,4 @@
-//! Every copy of a chunk is damaged, but each block is intact in one of them. Nothing is lost.
+//! Tests that no data is lost if every replica of a chunk is damaged, as long as each block is intact in some replica.
 
 use dbfs_tests::{Installation, Shape, digest_of, until, write_generated};
 use serde_json::Value;
@@ -72,7 +72,7 @@ fn damage_every_copy(nodes: u32) {
     check_files();
 }
 
-/// Waits until `scrub status` lists `count` damaged copies, all in `state` and with their paths.
+/// Waits until `scrub status` lists `count` damaged replicas. Each must be in `state` and show its file's path.
 fn wait_for_findings(installation: &Installation, count: usize, state: &str) -> Vec<Value> {
     until(&format!("{count} damaged copies that are {state}"), || {
         let status = installation.try_run(["scrub", "status", "--json"])?.json();

@@ -1,4 +1,4 @@
-//! Disks fail, vanish and are exchanged, and whole machines are replaced. The stored file keeps its copies.
+//! Disks fail, vanish and are exchanged, and whole machines are replaced. The stored file must regain two replicas.
 
 use std::path::{Path, PathBuf};
 

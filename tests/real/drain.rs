@@ -71,7 +71,7 @@ fn a_node_is_drained_under_load_switched_off_and_retired() {
 /// Starts the retired node `name` as a StatefulSet does when it is scaled up again.
 fn rejoin_on_retained_volumes(installation: &mut Installation, name: &str) {
     let mut command = installation.command();
-    // With `--lifeline`, the process exits if the test fails first.
+    // With `--lifeline`, the process exits with the test, even if the test fails.
     command.args(["chunkserver", "--rejoin-if-retired", "--lifeline", "--config"]);
     command.arg(&installation.process(name).config).stdin(Stdio::piped()).stderr(Stdio::null());
     let mut first = command.spawn().unwrap();

@@ -39,7 +39,7 @@ const ABORT_SOON: &[(&str, &str)] = &[
 const NOTICE_SOON: &[(&str, &str)] =
     &[("DBFS__CHUNKSERVER__TIMINGS__SUSPECT_AFTER", "3s"), ("DBFS__CHUNKSERVER__TIMINGS__DEAD_AFTER", "6s")];
 
-/// Restarts every process of `role`, with `environment` added to its own.
+/// Restarts every process of `role`, with the additional variables in `environment`.
 pub(crate) fn restart_all(installation: &mut Installation, role: Role, environment: &[(&str, &str)]) {
     let has_role = |process: &&dbfs_tests::Process| process.role == role;
     let names: Vec<String> =
@@ -457,7 +457,7 @@ fn death_at_the_report_of_a_damaged_copy_loses_nothing() {
         walk.upload("/admin/kept");
         let point = format!("replica.suspected:{side}");
         walk.arm(Role::Chunkserver, &point);
-        // Pause repair, or the copy could be replaced before the test sees it as suspect.
+        // Pause repair, so that the copy is not replaced before the test sees it as suspect.
         walk.run(&["heal", "pause"], &[0]);
         let copies = until("the copies to be known", || walk.copies("/admin/kept"));
         walk.damage(&copies[0].0);

@@ -15,8 +15,8 @@ use crate::fail_points::{RECLAIM_SOON, restart_all};
 use crate::many_names::for_each;
 use crate::shared_cache::read_whole;
 
-/// The limit on the total size of inline files. The supernodes keep files inline up to 90 % of the limit, which is 90
-/// files.
+/// The limit on the total size of inline files. The supernodes keep files inline up to 90 % of the limit, so 90 of this
+/// test's files stay inline.
 const BUDGET: (&str, &str) = ("DBFS__SUPERNODE__LIMITS__INLINE_TOTAL_BYTES_MAX", "100000");
 const FILE_BYTES: usize = 1000;
 const KEPT: usize = 90;

@@ -17,7 +17,8 @@ pub(crate) const BUCKET: &str = "versioned";
 /// The JSON file with the ids of the [`EARLIER`] versions. It exists only in fixtures with version history.
 pub(crate) const IDS_FILE: &str = "versions.json";
 
-/// A key, and content that repeats a word up to a length. Such content keeps the archive small.
+/// A key and its content. Each part of the content is a word, repeated to fill the given length. Such content keeps the
+/// archive small.
 type File = (&'static str, &'static [(&'static str, u64)]);
 
 /// The parts of a multipart upload. With full redundancy, the second is stored inline.

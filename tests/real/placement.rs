@@ -28,8 +28,8 @@ fn ten_clients_at_once_use_both_clusters() {
 
 #[test]
 fn cluster_above_the_mark_gets_no_new_files_and_full_installation_refuses_uploads() {
-    // Chunks never use the 256 MiB reserve. The test later limits each disk's capacity to twice the reserve. Even an
-    // empty disk then counts as 50 % full, which exceeds this high-water mark of 40 %.
+    // Each disk has a 256 MiB reserve that chunks never use. The test later limits each disk's capacity to twice the
+    // reserve. Even an empty disk then counts as 50 % full, which exceeds this high-water mark of 40 %.
     let marked = [("DBFS__SUPERNODE__PLACEMENT__HIGH_WATER_PERCENT", "40")];
     let mut installation = Installation::with_one_supernode(Shape::FULL, &marked);
     let source = installation.scratch().join("source");

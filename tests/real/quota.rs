@@ -150,7 +150,7 @@ enum Strategy {
     NeverEnds,
     /// Aborts each upload after storing its chunk.
     Aborts,
-    /// Seals, publishes and deletes a file, and leaves an unused second attempt of its chunk.
+    /// Seals, publishes and deletes a file. Stores the file's chunk twice, so that one attempt stays unused.
     PublishesAndDeletes,
     /// Opens several uploads at once and seals them. Only one fits in the quota, so the others are refused at
     /// publication.

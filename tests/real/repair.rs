@@ -53,7 +53,7 @@ fn outage_suspends_repair_until_an_administrator_forces_it() {
     others.sort_by_key(|node| node["voter"] == true);
     let names: Vec<&str> = others.iter().map(|node| node["name"].as_str().unwrap()).collect();
     let (lost, left) = (&names[..2], [names[2], names[3], &leader]);
-    // Pause repair, or copying would begin before the second node dies.
+    // Pause repair, so that copying does not begin before the second node dies.
     installation.run(["heal", "pause"]).ok();
     lost.iter().for_each(|name| installation.process(name).kill());
     until("both nodes to be declared dead", || {
@@ -295,7 +295,7 @@ fn a_damaged_copy_is_replaced() {
         wait_for_two_copies(&installation, "/admin/f", "");
         let node = holders(&installation, "/admin/f").unwrap()[0][0].clone();
         let damaged = damage(&installation, &node, &page);
-        // A hedged read may use the other copy, so repeat until one finds the damage.
+        // A hedged read may use the other copy, so repeat until a read finds the damage.
         until(&format!("the damaged copy on {node} to be replaced"), || {
             installation.run(["download", "/admin/f", back.to_str().unwrap()]).ok();
             assert_eq!(digest_of(&back), digest);

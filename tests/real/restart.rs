@@ -61,7 +61,7 @@ fn an_installation_moves_to_other_addresses_all_at_once() {
     installation.run(["upload", source.to_str().unwrap(), "/admin/new"]).ok();
 }
 
-/// Gives the stopped installation in `data` ports that no other test has.
+/// Moves the stopped installation in the directory `data` to ports that no other test uses.
 pub(crate) fn move_to_own_ports(data: &Path) {
     let plan = data.join("installation.json");
     let text = std::fs::read_to_string(&plan).unwrap();
@@ -119,7 +119,7 @@ pub(crate) fn run_load(caller: &Caller, scratch: &Path, is_over: &AtomicBool) ->
     rounds
 }
 
-/// Stops the load when it is dropped, even if the test fails.
+/// Dropping this guard stops the load, even if the test fails.
 pub(crate) struct StopOnDrop<'a>(pub(crate) &'a AtomicBool);
 
 impl Drop for StopOnDrop<'_> {
@@ -220,7 +220,7 @@ fn check_up_restarts_dead_processes(installation: &mut Installation) {
 fn without_a_majority_commands_end_soon(installation: &mut Installation) {
     installation.process("supernode-2").kill();
     installation.process("supernode-3").kill();
-    // How long a client retries is tested in `proto::control::follow`, on a paused clock.
+    // The tests in `proto::control::follow` use a paused clock to check how long a client retries.
     let list_is_unavailable = || {
         let ran = installation.run(["list", "/admin"]);
         assert_eq!(ran.code, 5, "{ran:?}");

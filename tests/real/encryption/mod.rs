@@ -197,7 +197,7 @@ fn stored_format_opens_for_salvage_recovery_and_restore() {
     installation.run(["kv", "delete", "table", &format!("{MARKER}-old")]).ok();
     installation.run([&restore[..], &["--kv", "table"]].concat()).ok();
 
-    // After a rotation and a restart, the servers need only the new key. Here it comes from a command.
+    // After a rotation and a restart, the servers need only the new key. They now get that key from `key_command`.
     installation.kill_all();
     let command = serde_json::json!(["head", "-n", "1", key]).to_string();
     for name in ["supernode-1", "alpha-1"] {

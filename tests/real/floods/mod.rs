@@ -85,7 +85,7 @@ pub(crate) fn flood(
 
 /// The addresses and credentials that the hostile callers use.
 pub(crate) struct FloodContext {
-    /// All control ports, the supernode's first.
+    /// All control ports. The supernode's port comes first.
     pub(crate) control: Vec<String>,
     data: Vec<Target>,
     cluster: ClusterId,
@@ -375,7 +375,7 @@ pub(crate) async fn prepare(installation: &Installation, name: &'static str) -> 
     let source = installation.scratch().join("large");
     write_generated(&source, FILE_BYTES, 2);
     let large = format!("/{name}/large");
-    // From stdin, the file becomes one chunk, which is too large for the buffers of a reader's socket.
+    // An upload from stdin stores the file as one chunk, which is too large for the buffers of a reader's socket.
     let mut upload = installation.command();
     upload.args(["upload", "-", &large]).stdin(std::fs::File::open(&source).unwrap());
     assert!(upload.output().unwrap().status.success());

@@ -24,7 +24,7 @@ pub(super) fn operations(document: &Value) -> BTreeMap<String, &Value> {
     all
 }
 
-/// Lists the fields of `schema` by their position, so that schemas may be renamed.
+/// Lists the fields of `schema` as dotted paths. The paths contain no schema names, so schemas may be renamed.
 fn list_fields(document: &Value, schema: &Value, prefix: &str, items: &mut Vec<String>) {
     let referenced = schema["$ref"].as_str().map(|name| document.pointer(&name[1..]).expect(name));
     let parts = elements(&schema["allOf"]).chain(elements(&schema["oneOf"])).chain(elements(&schema["anyOf"]));

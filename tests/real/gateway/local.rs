@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use super::web::Web;
 
-/// Stops `gateway-1`, and changes its files to those of a release without S3.
+/// Stops `gateway-1`, and removes its S3 settings, as if a release without S3 had created the gateway.
 fn remove_s3(installation: &mut Installation) {
     installation.process("gateway-1").kill();
     let file = installation.data().join("installation.json");

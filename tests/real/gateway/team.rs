@@ -1,4 +1,4 @@
-//! A small installation with the objects that the examples in the OpenAPI document name.
+//! A small installation with the objects that appear in the examples of the OpenAPI document.
 
 use dbfs_tests::{Installation, Ran, Shape};
 use serde_json::{Value, json};
@@ -53,7 +53,7 @@ impl Team {
         self.admin.send("PUT", &format!("/api/v1/files{path}"), CONTENT).expect(201);
     }
 
-    /// Sends a request that must succeed as the administrator.
+    /// Sends a request as the administrator. The request must succeed.
     #[track_caller]
     pub(super) fn change(&self, request: &str, body: Value) -> Value {
         let reply = call(&self.admin, request, body);

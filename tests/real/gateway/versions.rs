@@ -6,7 +6,7 @@ use super::team::{CONTENT, Team, call};
 
 const FILE: &str = "/team/docs/report.pdf";
 
-/// Reads one field of all items, with one version per page.
+/// Returns `field` of every item in the listing `target`. Requests one version per page.
 fn column(team: &Team, target: &str, field: &str) -> Vec<Value> {
     let (mut values, mut token) = (Vec::new(), json!(""));
     while let Some(text) = token.as_str() {

@@ -137,7 +137,7 @@ impl Contract {
         Ran::from(command.output().unwrap())
     }
 
-    /// The command that `arguments` call.
+    /// The name of the command in `arguments`.
     fn command_of(&self, arguments: &[&str]) -> String {
         let found =
             (1..=arguments.len()).map(|words| arguments[..words].join("-")).rfind(|name| self.commands.contains(name));

@@ -175,7 +175,7 @@ pub(super) const SUCCESSES: &[(&str, &[&str])] = &[
     ("version", &["version"]),
 ];
 
-/// Commands that fail, each with the path in its error.
+/// Commands that fail, each with the path that its error must report.
 pub(super) const FAILURES: &[(&[&str], &str)] = &[
     (&["upload", "MISSING", "/admin/f"], "MISSING"),
     (&["upload", "FILE", "me"], "me"),

@@ -67,7 +67,7 @@ async fn lost_store_is_restored_from_its_last_backup_into_another_number_of_shar
     let ttl = target.ttl("expiring").await.unwrap().flatten().unwrap();
     assert!(HOUR / 2 < ttl && ttl <= HOUR, "{ttl:?}");
 
-    // An interrupted restore leaves some of the keys.
+    // Simulate an interrupted restore, after which the target has only some of the keys.
     target.delete("key7").await.unwrap();
     assert_eq!(restore(&installation, directory, &["--into", "target"]).code, 6);
     restore(&installation, directory, &["--into", "target", "--force", "--yes"]).ok();

@@ -1,4 +1,4 @@
-//! Histories stay linearizable, and increments count once, while nodes are killed, paused and partitioned.
+//! Kills, pauses and partitions nodes. Histories must stay linearizable, and each increment must be applied only once.
 //!
 //! Writers use the client library, which must tolerate every fault. Each node also has a reader that sends its reads
 //! only to that node, so a deposed leader keeps receiving reads. The first round of faults hits the leader.

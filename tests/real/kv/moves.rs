@@ -34,8 +34,8 @@ async fn replicas_leave_dead_and_drained_nodes() {
 
     installation.wait_until_healthy();
     installation.run(["node", "drain", "--wait", drained]).ok();
-    // Kill the drained node and one other node. A shard that still had a voter on the drained node could lose its
-    // majority.
+    // Kill the drained node and one other node. If the drain had left a voter behind, that voter's shard could now lose
+    // its majority.
     installation.process(drained).kill();
     let after_drain = until("the store's status", || info(&installation, "data"));
     installation.process(third).kill();

@@ -129,7 +129,7 @@ async fn lost_and_damaged_replicas_are_restored() {
     until("a snapshot", || replica_directories(&installation, "alpha-1").iter().any(has_snapshot));
     wait_until_healthy(&installation, "data");
 
-    // Every later write needs the vote of a restored replica.
+    // With alpha-2 down, every write needs a restored replica to reach a majority.
     installation.process("alpha-2").kill();
     contents.change(&store).await;
     let replicas = replica_directories(&installation, "alpha-2");

@@ -48,7 +48,7 @@ fn cache_fetches_once_survives_restarts_and_never_serves_stale_or_damaged_data()
     check_range(&overlay, LENGTH - 3, LENGTH);
 }
 
-/// Reads the bytes from `start` up to `end` of the last upload through alpha.
+/// Reads the bytes `start..end` of the last uploaded file, with alpha as the home cluster.
 fn check_range(overlay: &Overlay, start: u64, end: u64) {
     let target = overlay.installation.scratch().join(format!("range-{start}"));
     overlay.run_at("alpha", &format!("download --range {start}-{} {FILE} {}", end - 1, target.display())).ok();

@@ -46,7 +46,7 @@ impl Overlay {
         self.run(&format!("--endpoints {} {line}", self.address(home)))
     }
 
-    /// Uploads new content with `home` as the client's home cluster, and returns the cluster that received it.
+    /// Uploads new content with `home` as the client's home cluster. Returns the cluster that received the file.
     fn upload(&mut self, home: &str, path: &str, length: u64) -> String {
         self.seed += 1;
         let source = self.source();

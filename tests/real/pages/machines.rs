@@ -90,7 +90,7 @@ fn on_machine(n: u32, text: &str) -> String {
 struct Site(PageRunner);
 
 impl Site {
-    /// Creates the network and a file to store, and packages the binary under test with the page's `build` command.
+    /// Creates the network and a file to store. Then packages the binary under test with the page's `build` command.
     fn create(build: &Command) -> Self {
         let mut site =
             Self(PageRunner { shell: Shell::open_in(&ISOLATED, Shape::ONE_CLUSTER.processes()), replaced: Vec::new() });
@@ -117,7 +117,7 @@ impl Site {
         }
     }
 
-    /// Runs on machine `n` the commands that the page shows for the first machine.
+    /// Takes the commands that the page shows for the first machine, and runs them on machine `n`.
     fn run_block_on(&mut self, n: u32, block: &[Command]) {
         let renumber = |text: String, stem| text.replace(&format!("{stem}1"), &format!("{stem}{n}"));
         self.run_block(block, |text| {

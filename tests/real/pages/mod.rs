@@ -15,7 +15,7 @@ use dbfs_tests::{S3Server, Shape, Unavailable, own_ports, skip, skip_unavailable
 use page::{Block, Command, blocks};
 use shell::Shell;
 
-/// Pages that share the installation that the README starts with `dbfs up`.
+/// Pages that share one installation. The `dbfs up` command in the README starts it.
 const FOR_USERS: [&str; 7] = [
     "README.md",
     "docs/http.md",

@@ -55,8 +55,7 @@ fn block(comment: &str, mut commands: Vec<Command>) -> Block {
     Block::Run(commands)
 }
 
-/// The commands of a `console` block. A command continues after a trailing backslash, and to the end of a
-/// here-document.
+/// The commands of a `console` block. A command spans several lines if it has a trailing backslash or a here-document.
 fn parse_console_block(body: &[&str]) -> Vec<Command> {
     let mut commands: Vec<Command> = Vec::new();
     for line in body {

@@ -24,8 +24,8 @@ fn wait_until_replicated(installation: &Installation, pointer: &str) {
     });
 }
 
-/// Runs members 1 and 2 without the recovered member 3. Both must be refused. When member 3 returns, both must stop and
-/// then rejoin.
+/// Runs members 1 and 2 without the recovered member 3. The status must show that both are refused. When member 3
+/// returns, both must stop and then rejoin.
 fn check_fence(installation: &mut Installation, group: &str, refusal: &str) {
     let [first, second, survivor] = [1, 2, 3].map(|number| format!("{group}-{number}"));
     installation.process(&survivor).kill();

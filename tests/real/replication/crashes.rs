@@ -1,4 +1,5 @@
-//! The supernode, the source and the target die at each step of a copy. The copy completes, and nothing is left behind.
+//! At each step of a copy between clusters, kills either the process that performs the step or all processes
+//! (supernode, source and target). The copy must complete and leave nothing behind.
 use common::fail::VARIABLE;
 use dbfs_tests::until;
 

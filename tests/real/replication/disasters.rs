@@ -71,7 +71,7 @@ fn async_bucket_loses_exactly_the_files_that_were_behind() {
     let only_there = status["files"].as_array().unwrap().iter().filter(|file| file["clusters"][0] == lost);
     let behind: Vec<&str> = only_there.map(|file| file["path"].as_str().unwrap()).collect();
     assert!(behind.contains(&"/admin/70000"), "{status}");
-    // Each failing download waits for the cluster, so they run in parallel.
+    // Each failing download waits for the cluster, so run the downloads in parallel.
     std::thread::scope(|scope| {
         for path in sites.files.keys() {
             scope.spawn(|| assert_eq!(sites.download(path), if behind.contains(&path.as_str()) { 5 } else { 0 }));

@@ -18,8 +18,8 @@ pub(crate) struct Caller {
     /// The caller's rights, as named in `docs/reference/permissions.md`.
     pub(crate) rights: &'static [&'static str],
     pub(crate) token: String,
-    /// The token of an equivalent key for the store. Set only if the caller is an access key limited to the bucket
-    /// `owner`.
+    /// The token of a second access key, which has the same rights on the key-value store. Set only if the caller is an
+    /// access key limited to the bucket `owner`.
     pub(crate) store_token: Option<String>,
     pub(crate) upload_ticket: Vec<u8>,
     pub(crate) read_ticket: Vec<u8>,
@@ -54,8 +54,8 @@ impl Caller {
     /// certificate's host name claims a role.
     pub(crate) fn with_client_certificate(installation: &Installation) -> Self {
         let (ca, own) = (installation.data().join("ca"), installation.scratch().join("client"));
-        // Issued only to create the key and the files. The certificate is replaced below, because `dbfs cert` cannot
-        // issue this kind.
+        // This call is needed only for the key and the files. Its certificate is replaced below, because `dbfs cert`
+        // cannot issue a certificate without a role.
         Authority::open_or_create(&ca).unwrap().issue(&Role::Supernode, &[], &own).unwrap();
         let key = |file: &Path| KeyPair::from_pem(&std::fs::read_to_string(file).unwrap()).unwrap();
         let mut issuer = CertificateParams::default();

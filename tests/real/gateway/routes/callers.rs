@@ -69,7 +69,7 @@ impl Callers {
     }
 }
 
-/// Returns callers whose credentials are missing or invalid. Credentials are first used while they are still valid, so
+/// Returns callers whose credentials are missing or invalid. Uses the credentials once before invalidating them, so
 /// that the test fails if the gateway caches them.
 fn unauthenticated(team: &Team) -> [(&'static str, Web); 6] {
     let [mut key, revoked_key] = [(); 2].map(|()| team.change("POST keys", json!({})));
