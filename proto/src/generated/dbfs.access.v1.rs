@@ -300,7 +300,8 @@ pub struct CreateShareRequest {
     pub max_downloads: ::core::option::Option<u64>,
     #[prost(bool, tag = "4")]
     pub upload: bool,
-    /// The BLAKE3 digest of a random text. The client chooses it, so that a retry needs no stored secret.
+    /// The BLAKE3 digest of the link's random secret. The client chooses the secret, so that the supernodes need not store
+    /// it for a retry.
     #[prost(bytes = "bytes", tag = "5")]
     pub secret_digest: ::prost::bytes::Bytes,
 }
@@ -369,7 +370,7 @@ pub struct LoadUploadProgressRequest {
     pub upload_id: u64,
     #[prost(uint32, tag = "2")]
     pub first_part: u32,
-    /// The offset of the previous page. The call fails with E_UPLOAD_OFFSET if it has changed.
+    /// The upload offset that the previous page reported. The call fails with E_UPLOAD_OFFSET if that offset has changed.
     #[prost(uint64, optional, tag = "3")]
     pub if_offset: ::core::option::Option<u64>,
 }
@@ -549,7 +550,7 @@ pub mod access_client {
                 .insert(GrpcMethod::new("dbfs.access.v1.Access", "DeleteBucket"));
             self.inner.unary(req, path, codec).await
         }
-        /// Admin: removes another user who owns no bucket, with their grants, memberships and access keys.
+        /// Admin: removes another user who owns no bucket. Also removes that user's grants, memberships and access keys.
         pub async fn remove_user(
             &mut self,
             request: impl tonic::IntoRequest<super::RemoveUserRequest>,
@@ -637,7 +638,7 @@ pub mod access_client {
                 .insert(GrpcMethod::new("dbfs.access.v1.Access", "ChangeMembers"));
             self.inner.unary(req, path, codec).await
         }
-        /// Returns all groups to an administrator, and their own groups to other users, in pages.
+        /// Lists groups in pages. An administrator gets all groups. Other users get the groups that they belong to.
         pub async fn list_groups(
             &mut self,
             request: impl tonic::IntoRequest<super::ListGroupsRequest>,
@@ -684,7 +685,7 @@ pub mod access_client {
                 .insert(GrpcMethod::new("dbfs.access.v1.Access", "ChangeGrant"));
             self.inner.unary(req, path, codec).await
         }
-        /// Lists the grants at or below a path that the caller manages or holds, in pages.
+        /// Lists the grants that the caller manages or holds at or below a path, in pages.
         pub async fn list_grants(
             &mut self,
             request: impl tonic::IntoRequest<super::ListGrantsRequest>,
@@ -709,7 +710,7 @@ pub mod access_client {
                 .insert(GrpcMethod::new("dbfs.access.v1.Access", "ListGrants"));
             self.inner.unary(req, path, codec).await
         }
-        /// Returns a user's rights at a path, and the rules that give them. Needs the manage right for another user.
+        /// Returns a user's rights at a path, and the rules that give them. Asking about another user needs the manage right.
         pub async fn explain(
             &mut self,
             request: impl tonic::IntoRequest<super::ExplainRequest>,
@@ -915,8 +916,8 @@ pub mod access_client {
                 .insert(GrpcMethod::new("dbfs.access.v1.Access", "OpenShare"));
             self.inner.unary(req, path, codec).await
         }
-        /// Stores opaque progress with a committed, open upload session of the caller, who must still have the write right.
-        /// Errors: E_UPLOAD_NOT_FOUND, E_UPLOAD_ENDED, E_UPLOAD_OFFSET.
+        /// Stores opaque progress data in one of the caller's upload sessions. The session must be committed and open, and the
+        /// caller must still have the write right. Errors: E_UPLOAD_NOT_FOUND, E_UPLOAD_ENDED, E_UPLOAD_OFFSET.
         pub async fn save_upload_progress(
             &mut self,
             request: impl tonic::IntoRequest<super::SaveUploadProgressRequest>,
@@ -1022,7 +1023,7 @@ pub mod access_server {
             &self,
             request: tonic::Request<super::DeleteBucketRequest>,
         ) -> std::result::Result<tonic::Response<super::Changed>, tonic::Status>;
-        /// Admin: removes another user who owns no bucket, with their grants, memberships and access keys.
+        /// Admin: removes another user who owns no bucket. Also removes that user's grants, memberships and access keys.
         async fn remove_user(
             &self,
             request: tonic::Request<super::RemoveUserRequest>,
@@ -1042,7 +1043,7 @@ pub mod access_server {
             &self,
             request: tonic::Request<super::ChangeMembersRequest>,
         ) -> std::result::Result<tonic::Response<super::Changed>, tonic::Status>;
-        /// Returns all groups to an administrator, and their own groups to other users, in pages.
+        /// Lists groups in pages. An administrator gets all groups. Other users get the groups that they belong to.
         async fn list_groups(
             &self,
             request: tonic::Request<super::ListGroupsRequest>,
@@ -1052,12 +1053,12 @@ pub mod access_server {
             &self,
             request: tonic::Request<super::ChangeGrantRequest>,
         ) -> std::result::Result<tonic::Response<super::Changed>, tonic::Status>;
-        /// Lists the grants at or below a path that the caller manages or holds, in pages.
+        /// Lists the grants that the caller manages or holds at or below a path, in pages.
         async fn list_grants(
             &self,
             request: tonic::Request<super::ListGrantsRequest>,
         ) -> std::result::Result<tonic::Response<super::ListGrantsReply>, tonic::Status>;
-        /// Returns a user's rights at a path, and the rules that give them. Needs the manage right for another user.
+        /// Returns a user's rights at a path, and the rules that give them. Asking about another user needs the manage right.
         async fn explain(
             &self,
             request: tonic::Request<super::ExplainRequest>,
@@ -1107,8 +1108,8 @@ pub mod access_server {
             &self,
             request: tonic::Request<super::OpenShareRequest>,
         ) -> std::result::Result<tonic::Response<super::OpenShareReply>, tonic::Status>;
-        /// Stores opaque progress with a committed, open upload session of the caller, who must still have the write right.
-        /// Errors: E_UPLOAD_NOT_FOUND, E_UPLOAD_ENDED, E_UPLOAD_OFFSET.
+        /// Stores opaque progress data in one of the caller's upload sessions. The session must be committed and open, and the
+        /// caller must still have the write right. Errors: E_UPLOAD_NOT_FOUND, E_UPLOAD_ENDED, E_UPLOAD_OFFSET.
         async fn save_upload_progress(
             &self,
             request: tonic::Request<super::SaveUploadProgressRequest>,

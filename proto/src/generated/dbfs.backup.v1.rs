@@ -126,7 +126,7 @@ pub mod cluster_request {
         /// Lists up to 1000 sealed or published versions above this id.
         #[prost(uint64, tag = "5")]
         VersionsAfter(u64),
-        /// Returns those of up to 1000 versions that lack a manifest or a chunk.
+        /// Checks up to 1000 versions, and returns those that lack a manifest or a chunk.
         #[prost(message, tag = "6")]
         FindUnreadable(super::Versions),
         #[prost(message, tag = "7")]
@@ -149,7 +149,7 @@ pub struct StoredVersion {
     #[prost(bytes = "bytes", tag = "4")]
     pub digest: ::prost::bytes::Bytes,
 }
-/// Has the field that answers the question.
+/// Only the field that answers the ClusterRequest is set.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ClusterReply {
     #[prost(message, optional, tag = "1")]

@@ -67,7 +67,7 @@ pub mod command {
         AdoptReplicas(super::AdoptReplicas),
         #[prost(message, tag = "72")]
         ConfirmRecovery(super::ConfirmRecovery),
-        /// Feature level 5. A placement without shards and removed replicas deletes the store's row.
+        /// Feature level 5. Deletes the store's row if the placement has neither shards nor removed replicas.
         #[prost(message, tag = "24")]
         PlaceStore(super::super::super::kv_log::v1::Placement),
         /// Feature level 6.
@@ -328,7 +328,7 @@ pub struct SetRepair {
     /// If true, copies are not moved to emptier disks. Absent: unchanged.
     #[prost(bool, optional, tag = "3")]
     pub rebalance_paused: ::core::option::Option<bool>,
-    /// Resumes reclaim although nodes store chunks that the cluster never planned. Those chunks are kept.
+    /// Resumes reclamation even though nodes store chunks that the cluster never planned. Those chunks are kept.
     #[prost(bool, tag = "6")]
     pub accept_unplanned: bool,
     /// If true, nodes verify data only when it is read. Absent: unchanged.

@@ -107,7 +107,7 @@ pub struct SealRequest {
     pub digest: ::prost::bytes::Bytes,
     #[prost(uint32, tag = "6")]
     pub wait_millis: u32,
-    /// Send it only if the base's manifest has `shares_chunks`.
+    /// Set this only if the earlier version's manifest has `shares_chunks`.
     #[prost(message, optional, tag = "7")]
     pub kept: ::core::option::Option<KeptChunks>,
 }
@@ -115,7 +115,7 @@ pub struct SealRequest {
 /// cannot be kept: the ticket is not valid, the base is released, or the chunk has too few live copies.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KeptChunks {
-    /// The uploader's read ticket for the base, which must be in the upload's bucket and have its chunk length.
+    /// The uploader's read ticket for the base. The base must have the same bucket and chunk length as the upload.
     #[prost(bytes = "bytes", tag = "1")]
     pub ticket: ::prost::bytes::Bytes,
     #[prost(uint64, tag = "2")]
@@ -162,7 +162,7 @@ pub struct Abandoned {}
 pub struct Published {
     #[prost(uint64, tag = "1")]
     pub version: u64,
-    /// Wall clock of the leader that sealed it.
+    /// Wall clock of the leader that sealed the version.
     #[prost(uint64, tag = "2")]
     pub modified_wall_millis: u64,
     #[prost(message, optional, tag = "3")]
@@ -481,8 +481,8 @@ pub mod files_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Plans attempts for chunks: where to send each, with grants. The first call opens the upload on this cluster. A call
-        /// without chunks keeps an idle upload alive.
+        /// Plans an attempt for each chunk, and returns its target nodes and grants. The first call opens the upload on this
+        /// cluster. A call without chunks keeps an idle upload alive.
         pub async fn plan_chunks(
             &mut self,
             request: impl tonic::IntoRequest<super::PlanChunksRequest>,
@@ -732,8 +732,8 @@ pub mod files_server {
     /// Generated trait containing gRPC methods that should be implemented for use with FilesServer.
     #[async_trait]
     pub trait Files: std::marker::Send + std::marker::Sync + 'static {
-        /// Plans attempts for chunks: where to send each, with grants. The first call opens the upload on this cluster. A call
-        /// without chunks keeps an idle upload alive.
+        /// Plans an attempt for each chunk, and returns its target nodes and grants. The first call opens the upload on this
+        /// cluster. A call without chunks keeps an idle upload alive.
         async fn plan_chunks(
             &self,
             request: tonic::Request<super::PlanChunksRequest>,

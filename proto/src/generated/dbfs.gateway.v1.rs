@@ -27,7 +27,7 @@ pub struct GatewayLoad {
     pub memory_permille: u32,
     #[prost(uint64, tag = "3")]
     pub requests_active: u64,
-    /// From and to HTTP clients, since the gateway started.
+    /// Bytes received from and sent to HTTP clients since the gateway started.
     #[prost(uint64, tag = "4")]
     pub received_bytes: u64,
     #[prost(uint64, tag = "5")]

@@ -55,7 +55,7 @@ pub struct ShardStatus {
     /// Includes expired keys that are not removed yet.
     #[prost(uint64, tag = "2")]
     pub keys: u64,
-    /// Of keys and values.
+    /// The total size of the keys and values.
     #[prost(uint64, tag = "3")]
     pub bytes: u64,
 }
@@ -67,7 +67,7 @@ pub struct ReplicaStatus {
     pub node: ::prost::alloc::string::String,
     #[prost(enumeration = "ReplicaState", tag = "3")]
     pub state: i32,
-    /// Another replica is replacing it.
+    /// Another replica is replacing this one.
     #[prost(bool, tag = "4")]
     pub leaving: bool,
     /// Why the replica cannot run; may be empty.
@@ -130,7 +130,7 @@ pub struct OpenStoreReply {
     pub definition: ::core::option::Option<StoreDefinition>,
     #[prost(bytes = "bytes", tag = "2")]
     pub ticket: ::prost::bytes::Bytes,
-    /// The time of the supernodes at which the ticket was issued.
+    /// When the ticket was issued, in the supernodes' cluster time.
     #[prost(uint64, tag = "3")]
     pub issued_millis: u64,
     #[prost(uint64, tag = "4")]
@@ -141,15 +141,15 @@ pub struct OpenStoreReply {
     #[prost(string, repeated, tag = "6")]
     pub nodes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
-/// The access and the routing of a request.
+/// Authorizes a request, and controls its routing.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Target {
     #[prost(bytes = "bytes", tag = "1")]
     pub ticket: ::prost::bytes::Bytes,
-    /// Lets any replica answer a read from its local state, which may be outdated. Writes ignore it.
+    /// Lets any replica answer a read from its local state, which may be outdated. Writes ignore this flag.
     #[prost(bool, tag = "2")]
     pub stale: bool,
-    /// A node that cannot answer redirects the caller with NotLeader. Otherwise the node forwards the request.
+    /// If true, a node that cannot answer redirects the caller with NotLeader. If false, that node forwards the request.
     #[prost(bool, tag = "3")]
     pub redirect: bool,
 }
@@ -190,7 +190,7 @@ pub struct Operation {
     /// If a condition fails, no operation of the request is applied.
     #[prost(oneof = "operation::Condition", tags = "2, 3")]
     pub condition: ::core::option::Option<operation::Condition>,
-    /// Absent: only reads, which needs the read right.
+    /// Absent: the operation only reads, and needs the read right.
     #[prost(oneof = "operation::Change", tags = "5, 6, 7, 8, 9")]
     pub change: ::core::option::Option<operation::Change>,
 }
@@ -206,7 +206,7 @@ pub mod operation {
         #[prost(bytes, tag = "3")]
         IfValue(::prost::bytes::Bytes),
     }
-    /// Absent: only reads, which needs the read right.
+    /// Absent: the operation only reads, and needs the read right.
     #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Change {
         /// Needs the write right.
@@ -258,7 +258,7 @@ pub struct Expire {
 /// Shards store this message, so a new field needs a new feature level.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ExecuteReply {
-    /// One per operation. If a condition failed, the last result is that of its operation.
+    /// One per operation. If a condition failed, the last result belongs to the operation with that condition.
     #[prost(message, repeated, tag = "1")]
     pub results: ::prost::alloc::vec::Vec<OperationResult>,
     /// Nothing was applied.

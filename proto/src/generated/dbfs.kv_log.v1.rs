@@ -5,7 +5,7 @@ pub struct Command {
     /// Absent: removes expired keys and sessions.
     #[prost(message, optional, tag = "1")]
     pub write: ::core::option::Option<Write>,
-    /// A time that the supernodes have reached. Sessions expire by this time, because clients know it too.
+    /// A past reading of the supernodes' clock. Session expiry uses that clock, because clients know it too.
     #[prost(uint64, tag = "2")]
     pub names_millis: u64,
 }
@@ -39,7 +39,7 @@ pub struct Placement {
     /// In order of index. Empty once the store is dropped.
     #[prost(message, repeated, tag = "3")]
     pub shards: ::prost::alloc::vec::Vec<ShardPlacement>,
-    /// Replicas whose files their nodes must delete.
+    /// The nodes must delete the files of these replicas.
     #[prost(message, repeated, tag = "4")]
     pub removed: ::prost::alloc::vec::Vec<RemovedReplica>,
 }
@@ -64,7 +64,7 @@ pub struct ReplicaPlacement {
     pub id: u64,
     #[prost(uint64, tag = "2")]
     pub node_id: u64,
-    /// It gives up its vote once another replica can take it.
+    /// The replica gives up its vote once another replica can vote in its place.
     #[prost(bool, tag = "3")]
     pub leaving: bool,
     /// Its node was removed, so it loses its vote even without a replacement.

@@ -341,7 +341,7 @@ pub struct PutFilesReply {
     /// In the order of the request.
     #[prost(message, repeated, tag = "1")]
     pub outcomes: ::prost::alloc::vec::Vec<PutOutcome>,
-    /// How many copies of the group's log hold each published file: a majority of the voters.
+    /// How many supernodes have each published file in their log: a majority of the voters.
     #[prost(message, optional, tag = "2")]
     pub durability: ::core::option::Option<Durability>,
     /// The voters.
@@ -425,7 +425,7 @@ pub struct ResolveRequest {
     #[prost(bool, tag = "4")]
     pub may_have_moved: bool,
     /// With `may_have_moved`: an earlier ticket for this path and version, which may have expired. A caller who cannot
-    /// read the whole bucket needs it to follow a rename.
+    /// read the whole bucket needs this ticket to follow a rename.
     #[prost(bytes = "bytes", tag = "5")]
     pub earlier_ticket: ::prost::bytes::Bytes,
     /// For a version that consists of several parts: resolves the part that contains this offset. If absent, such a
@@ -684,8 +684,8 @@ pub struct StatusReply {
     /// One sentence for each running group that was founded twice or belongs to another installation.
     #[prost(string, repeated, tag = "45")]
     pub group_conflicts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Buckets with reduced durability (one copy of each chunk). Covers all buckets for an administrator, otherwise the
-    /// caller's.
+    /// The number of buckets with reduced durability (one copy of each chunk). Covers all buckets for an administrator,
+    /// otherwise the caller's.
     #[prost(uint64, tag = "6")]
     pub buckets_with_one_copy: u64,
     /// Requests waiting for admission at the answering supernode. Only for administrators.
@@ -766,7 +766,7 @@ pub struct SetRepairRequest {
     /// Cancels `scrub_now`: verification continues at its regular pace.
     #[prost(bool, tag = "8")]
     pub scrub_cancel: bool,
-    /// Cancels the in-progress copies of the work that this message pauses.
+    /// If this message pauses repair or rebalancing, also cancels that work's running copy operations.
     #[prost(bool, tag = "9")]
     pub cancel_copies: bool,
 }
@@ -951,16 +951,16 @@ pub struct FileSystemSpace {
     pub id: u64,
     #[prost(uint64, tag = "2")]
     pub capacity_bytes: u64,
-    /// Excludes the reporting node's reserves.
+    /// Excludes the space that the reporting node keeps in reserve.
     #[prost(uint64, tag = "3")]
     pub free_bytes: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Durability {
-    /// Copies of every chunk on different nodes before an upload is acknowledged.
+    /// How many different nodes store each chunk before an upload is acknowledged.
     #[prost(uint32, tag = "1")]
     pub copies: u32,
-    /// True when the operator allowed fewer than the promised two copies, or one-member groups.
+    /// True when the operator allowed one-member groups, or fewer than the promised two copies.
     #[prost(bool, tag = "2")]
     pub reduced: bool,
     /// The number of distinct hosts and zones that hold the copies of this upload (in a receipt) or of new uploads (in a
@@ -1098,7 +1098,7 @@ pub struct RepairStatus {
     /// The chunks that are to be copied, the most urgent first.
     #[prost(message, repeated, tag = "11")]
     pub plan: ::prost::alloc::vec::Vec<RepairStep>,
-    /// Absent if the cluster's leader is too old to report it.
+    /// Absent if the cluster's leader runs an older build that does not report damage.
     #[prost(message, optional, tag = "30")]
     pub damage: ::core::option::Option<DamageReport>,
     /// Why `unreadable_chunks` and `damaged_versions` may be incomplete; empty if they are complete.
@@ -1206,7 +1206,7 @@ pub struct ReplicationStatus {
     /// The limit for each receiving cluster. Absent: no limit.
     #[prost(uint64, optional, tag = "9")]
     pub bytes_per_second_max: ::core::option::Option<u64>,
-    /// The files behind, by the clusters between which they are copied.
+    /// The files counted in `files_behind`, grouped by source and target cluster.
     #[prost(message, repeated, tag = "10")]
     pub routes: ::prost::alloc::vec::Vec<ReplicationRoute>,
     /// The names of the draining clusters.
@@ -1331,7 +1331,7 @@ impl EntryKind {
 #[repr(i32)]
 pub enum NodeVerb {
     Unspecified = 0,
-    /// Its chunks are copied elsewhere, and it gets no new ones.
+    /// The node's chunks are copied elsewhere, and the node gets no new ones.
     Drain = 1,
     /// Cancels the drain.
     Undrain = 2,
@@ -2300,7 +2300,8 @@ pub mod names_client {
                 .insert(GrpcMethod::new("dbfs.names.v1.Names", "RetireCluster"));
             self.inner.unary(req, path, codec).await
         }
-        /// Admin: pauses or resumes the repair of a cluster, or its rebalancing. Answers once the cluster has recorded it.
+        /// Admin: pauses or resumes the repair of a cluster, or its rebalancing. Answers once the cluster has recorded the
+        /// change.
         pub async fn set_repair(
             &mut self,
             request: impl tonic::IntoRequest<super::SetRepairRequest>,
@@ -2533,7 +2534,8 @@ pub mod names_server {
             tonic::Response<super::RetireClusterReply>,
             tonic::Status,
         >;
-        /// Admin: pauses or resumes the repair of a cluster, or its rebalancing. Answers once the cluster has recorded it.
+        /// Admin: pauses or resumes the repair of a cluster, or its rebalancing. Answers once the cluster has recorded the
+        /// change.
         async fn set_repair(
             &self,
             request: tonic::Request<super::SetRepairRequest>,

@@ -5,7 +5,7 @@ pub struct Command {
     /// Set if the caller sent a key. A retry with the same key gets the same reply and changes nothing (P4).
     #[prost(message, optional, tag = "1")]
     pub dedupe: ::core::option::Option<Dedupe>,
-    /// Files and directories that one user may have. Absent: no limit.
+    /// How many files and directories one user may have. Absent: no limit.
     #[prost(uint64, optional, tag = "2")]
     pub entries_per_user_max: ::core::option::Option<u64>,
     /// Set if a client's request caused the command. Since feature level 5.
@@ -348,7 +348,7 @@ pub struct OpenUpload {
     #[prost(message, optional, tag = "14")]
     pub write: ::core::option::Option<super::super::objects::v1::Write>,
 }
-/// A session that exists only in the leader's memory. The enclosing command uses this data to create its row.
+/// A session that exists only in the leader's memory. The enclosing command uses this data to create the session's row.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Opening {
     /// Taken from a block of ids that ReserveUploads reserved.
@@ -360,8 +360,8 @@ pub struct Opening {
     #[prost(uint64, tag = "3")]
     pub generation: u64,
 }
-/// The first command of an epoch. Marks the upload ids of earlier epochs that have no row as lost. The leader repeats
-/// the command until no such ids are left.
+/// The first command of an epoch. Marks each upload id of an earlier epoch as lost if the id has no row. The leader
+/// repeats the command until no such ids are left.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CloseUploads {}
 /// Reserves upload ids for the leader's in-memory sessions.
@@ -487,7 +487,7 @@ pub struct PublishOutcomes {
 /// Stores a small file inline in the names group: opens and publishes its upload in one step.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PutFile {
-    /// Without a cluster.
+    /// The upload's `cluster_id` is empty.
     #[prost(message, optional, tag = "1")]
     pub upload: ::core::option::Option<OpenUpload>,
     #[prost(bytes = "bytes", tag = "2")]
@@ -571,7 +571,8 @@ pub struct Forget {
     pub upload_ids: ::prost::alloc::vec::Vec<u64>,
     #[prost(uint32, tag = "3")]
     pub keys_limit: u32,
-    /// As in ReserveUploads. Only sessions whose upload ids are closed in this way are deleted.
+    /// As in ReserveUploads. A session is deleted only if its upload id is closed. This field closes all ids up to its
+    /// value.
     #[prost(uint64, tag = "4")]
     pub closed_up_to: u64,
 }
@@ -649,7 +650,7 @@ pub struct RestoreTrash {
     pub to: ::prost::alloc::string::String,
     #[prost(uint64, tag = "4")]
     pub wall_millis: u64,
-    /// The original path of the part of a deleted directory to restore. Empty: the whole item. Feature level 4.
+    /// Restores only the part of a deleted directory that was at this path. Empty: the whole item. Feature level 4.
     #[prost(string, tag = "5")]
     pub part: ::prost::alloc::string::String,
 }
@@ -793,7 +794,7 @@ pub mod change_access {
         CreateShare(super::CreateShare),
         #[prost(uint64, tag = "21")]
         RevokeShare(u64),
-        /// The id of a share link, which is also the caller's login.
+        /// The id of a share link. The caller's login has the same id.
         #[prost(uint64, tag = "22")]
         CountDownload(u64),
         /// Since feature level 8.
@@ -1153,7 +1154,8 @@ pub struct ExpiredVersion {
     pub key: ::prost::alloc::string::String,
     #[prost(uint64, tag = "2")]
     pub version: u64,
-    /// Whether it was the latest version of its key. It is skipped if that has changed.
+    /// Whether this was the latest version of its key when the command was proposed. The version is skipped if that has
+    /// changed since.
     #[prost(bool, tag = "3")]
     pub latest: bool,
 }

@@ -146,7 +146,7 @@ pub struct LeaseCopiesRequest {
     pub bytes_max: u64,
     #[prost(uint32, tag = "7")]
     pub copies_max: u32,
-    /// As in its heartbeats.
+    /// As in HeartbeatRequest.
     #[prost(bytes = "bytes", tag = "8")]
     pub incarnation: ::prost::bytes::Bytes,
 }
@@ -217,7 +217,7 @@ pub struct InventoryRequest {
     pub node_id: u64,
     #[prost(bytes = "bytes", tag = "3")]
     pub disk_id: ::prost::bytes::Bytes,
-    /// At most 10000. Empty disk id: nothing is listed.
+    /// At most 10000. If the disk id is empty, the request lists no items.
     #[prost(message, repeated, tag = "4")]
     pub items: ::prost::alloc::vec::Vec<InventoryItem>,
     /// The bounds of the part of the disk that `items` lists completely. `after` is exclusive and `through` is inclusive.
@@ -229,12 +229,13 @@ pub struct InventoryRequest {
     /// Replicas that an earlier reply named as missing, and that the node does not have.
     #[prost(bytes = "bytes", repeated, tag = "7")]
     pub absent: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
-    /// Since the process started, this leader has compared all disks of the node (listed in `disk_ids`) with its log.
+    /// Since the node's process started, this leader has compared all disks of the node (listed in `disk_ids`) with its
+    /// log.
     #[prost(bool, tag = "8")]
     pub complete: bool,
     #[prost(bytes = "bytes", repeated, tag = "9")]
     pub disk_ids: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
-    /// As in its heartbeats.
+    /// As in HeartbeatRequest.
     #[prost(bytes = "bytes", tag = "10")]
     pub incarnation: ::prost::bytes::Bytes,
     /// Instead of `items`: at most 10000 consecutive ranges of the disk, in order. `after` is then the first attempt of
@@ -285,13 +286,13 @@ pub struct KvReport {
 pub struct KvReplicaReport {
     #[prost(uint64, tag = "1")]
     pub replica_id: u64,
-    /// Whether it is a member of its Raft group and has not stopped.
+    /// Whether the replica is a member of its Raft group and has not stopped.
     #[prost(bool, tag = "2")]
     pub running: bool,
     /// Why it stopped; may be empty.
     #[prost(string, tag = "3")]
     pub error: ::prost::alloc::string::String,
-    /// The group refuses it permanently.
+    /// The group refuses the replica permanently.
     #[prost(bool, tag = "4")]
     pub retired: bool,
     #[prost(uint64, tag = "5")]

@@ -39,7 +39,7 @@ pub struct Retention {
     pub compliance: bool,
     #[prost(uint64, tag = "2")]
     pub until_wall_millis: u64,
-    /// The same moment in cluster time, which alone decides (P7). Set by the supernodes.
+    /// The same moment in cluster time. Only this value decides when the retention ends (P7). Set by the supernodes.
     #[prost(uint64, tag = "3")]
     pub until_millis: u64,
 }
@@ -60,7 +60,7 @@ pub struct Attributes {
     /// The writer or the bucket asked for encryption at rest, and all servers had it turned on.
     #[prost(bool, tag = "6")]
     pub encrypted: bool,
-    /// Written while versioning was enabled. A key has at most one other version, its null version.
+    /// Written while versioning was enabled. A key has at most one version without this flag: its null version.
     #[prost(bool, tag = "10")]
     pub versioned: bool,
     /// The number of parts, if the content came from a multipart upload.
@@ -146,7 +146,7 @@ pub struct LifecycleRule {
     pub expire_days: ::core::option::Option<u32>,
     #[prost(uint64, optional, tag = "9")]
     pub expire_wall_millis: ::core::option::Option<u64>,
-    /// Removes a delete marker that has no versions behind it.
+    /// Removes a delete marker if its key has no earlier versions.
     #[prost(bool, optional, tag = "10")]
     pub expire_markers: ::core::option::Option<bool>,
     /// Removes an earlier version after this many days, if it is not among the newest `noncurrent_kept`.
@@ -286,7 +286,7 @@ pub struct ListObjectsRequest {
     pub bucket: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub prefix: ::prost::alloc::string::String,
-    /// Keys that contain this text after the prefix are combined into one common prefix. Empty: none are.
+    /// Keys that contain this text after the prefix are combined into one common prefix. Empty: no keys are combined.
     #[prost(string, tag = "3")]
     pub delimiter: ::prost::alloc::string::String,
     /// Begins after this key. If it lies within a common prefix, begins after all keys of that prefix.
@@ -329,7 +329,7 @@ pub struct MultipartUpload {
     pub owner: ::prost::alloc::string::String,
     #[prost(uint64, tag = "4")]
     pub created_wall_millis: u64,
-    /// Without a value.
+    /// The checksum's `value` is empty.
     #[prost(message, optional, tag = "5")]
     pub checksum: ::core::option::Option<Checksum>,
     #[prost(bool, tag = "6")]
@@ -431,7 +431,7 @@ pub struct Change {
     /// Overrides a retention in governance mode. Has no effect without the right `manage`.
     #[prost(bool, tag = "4")]
     pub bypass_governance: bool,
-    /// For `delete` without a version, the copies and `complete_multipart`: the precondition on the target.
+    /// The precondition on the target. Applies to the copy actions, `complete_multipart`, and `delete` without a version.
     #[prost(message, optional, tag = "5")]
     pub condition: ::core::option::Option<super::super::names::v1::Condition>,
     #[prost(
@@ -467,14 +467,15 @@ pub mod change {
         CompleteMultipart(super::CompleteMultipart),
         #[prost(uint64, tag = "22")]
         AbortMultipart(u64),
-        /// Unlike Access.CreateBucket, these two also accept an access key for `/` with `manage` or all other rights.
+        /// Unlike Access.CreateBucket, `create_bucket` and `delete_bucket` also accept an access key for `/` with `manage`
+        /// or all other rights.
         #[prost(message, tag = "30")]
         CreateBucket(super::CreateBucket),
         /// Deletes a bucket without files or history, with its trash and unfinished uploads. Repeat it while `more` is set.
         #[prost(message, tag = "31")]
         DeleteBucket(super::Unit),
-        /// The remaining actions need the right `manage` at the bucket. A key for `/` with all other rights has it too, if
-        /// its user does.
+        /// The remaining actions need the right `manage` at the bucket. An access key for `/` with all other rights is also
+        /// accepted, if the key's user has `manage`.
         #[prost(enumeration = "super::VersioningState", tag = "32")]
         SetVersioning(i32),
         #[prost(message, tag = "33")]

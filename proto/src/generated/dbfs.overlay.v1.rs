@@ -69,8 +69,8 @@ pub struct FindCachedReply {
     #[prost(message, repeated, tag = "2")]
     pub chunks: ::prost::alloc::vec::Vec<super::super::files::v1::ChunkLocation>,
 }
-/// Takes the place of a grant in a get from a read cache (docs/internals/formats.md). The ticket alone authorizes it,
-/// unless it has a `tier_grant`.
+/// Takes the place of a grant in a get from a read cache (docs/internals/formats.md). The ticket alone authorizes the
+/// get, unless `tier_grant` is set.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CacheRead {
     #[prost(bytes = "bytes", tag = "1")]

@@ -234,8 +234,8 @@ pub struct DescribeReply {
     /// 16 bytes, chosen at each start of the process.
     #[prost(bytes = "bytes", tag = "7")]
     pub incarnation: ::prost::bytes::Bytes,
-    /// The position up to which the member has stored the log. Only the leader sends it, to a process that is about to run
-    /// as that member. If the process has a shorter log, its directory is an old copy.
+    /// The position up to which the member named in the request has stored the log. Only the leader sends it, to a process
+    /// that is about to run as that member. If the process has a shorter log, its directory is an old copy.
     #[prost(message, optional, tag = "8")]
     pub stored: ::core::option::Option<LogId>,
     /// The index up to which the member has applied the log. `members` reflects this index.

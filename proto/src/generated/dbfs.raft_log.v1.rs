@@ -115,7 +115,7 @@ pub struct Entry {
 pub mod entry {
     #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Kind {
-        /// The layer's commands, in order.
+        /// The commands for the group's state machine, in order.
         #[prost(message, tag = "3")]
         Commands(super::Commands),
         /// A leadership begins. The index of this entry is its epoch.
@@ -189,7 +189,7 @@ pub struct Announce {
     /// Used to create the row of the founder, which has no join entry.
     #[prost(bytes = "bytes", tag = "3")]
     pub nonce: ::prost::bytes::Bytes,
-    /// The digest of the public key with which the member sent its record. Empty if it is the leader itself.
+    /// The digest of the public key with which the member sent its record. Empty if the member is the leader.
     #[prost(bytes = "bytes", tag = "4")]
     pub public_key: ::prost::bytes::Bytes,
 }

@@ -44,7 +44,7 @@ pub struct HeartbeatRequest {
     /// Addresses at which a supernode of another names group answers.
     #[prost(string, repeated, tag = "46")]
     pub foreign_supernodes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The ids from `dropped_stores` whose drop the cluster has committed, or that it never placed.
+    /// Acknowledges ids from `dropped_stores`. For each, the cluster has committed the drop or never placed the store.
     #[prost(uint64, repeated, tag = "9")]
     pub stores_dropped: ::prost::alloc::vec::Vec<u64>,
 }
@@ -80,7 +80,7 @@ pub struct RepairOrder {
     /// Absent: unchanged.
     #[prost(bool, optional, tag = "3")]
     pub rebalance_paused: ::core::option::Option<bool>,
-    /// Resumes reclaim although nodes store chunks that the cluster never planned.
+    /// Resumes reclamation even though nodes store chunks that the cluster never planned.
     #[prost(bool, tag = "6")]
     pub accept_unplanned: bool,
     /// Absent: unchanged.
@@ -92,7 +92,7 @@ pub struct RepairOrder {
     /// Cancels `scrub_now`: verification continues at its regular pace.
     #[prost(bool, tag = "7")]
     pub scrub_cancel: bool,
-    /// Cancels the in-progress copies of the work that this message pauses.
+    /// If this message pauses repair or rebalancing, also cancels that work's running copy operations.
     #[prost(bool, tag = "8")]
     pub cancel_copies: bool,
 }
@@ -353,7 +353,7 @@ pub struct PollCopiesRequest {
     pub cluster_id: ::prost::bytes::Bytes,
     #[prost(uint64, tag = "2")]
     pub epoch: u64,
-    /// The uploads of the copies in progress. The cluster's other copies have failed, and are aborted.
+    /// The upload ids of the running copy operations. The cluster's other copy operations have failed, and are aborted.
     #[prost(uint64, repeated, tag = "3")]
     pub running: ::prost::alloc::vec::Vec<u64>,
     /// Bytes received since the previous call.
@@ -391,7 +391,7 @@ pub struct ClusterCopy {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PollCopiesReply {
-    /// All current copies, with fresh tickets. The caller stops any other.
+    /// All current copies, with fresh tickets. The caller stops any copy operation that is not listed.
     #[prost(message, repeated, tag = "1")]
     pub copies: ::prost::alloc::vec::Vec<ClusterCopy>,
     /// The addresses of their sources.

@@ -38,7 +38,8 @@ pub mod body {
         Upload(super::Upload),
         #[prost(message, tag = "6")]
         Read(super::Read),
-        /// The token of an access key. It has its own purpose, so that supernodes that cannot limit it reject it.
+        /// The token of an access key. Older supernodes cannot enforce a key's limits, so this separate `purpose` makes them
+        /// reject the token.
         #[prost(message, tag = "9")]
         KeySession(super::Session),
         #[prost(message, tag = "10")]
@@ -51,7 +52,7 @@ pub struct Session {
     #[prost(string, tag = "1")]
     pub user: ::prost::alloc::string::String,
 }
-/// One upload at one cluster.
+/// Permits one upload at one cluster.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Upload {
     #[prost(uint64, tag = "1")]
@@ -77,7 +78,7 @@ pub struct Upload {
     #[prost(string, tag = "8")]
     pub bucket: ::prost::alloc::string::String,
 }
-/// Reading one version at the clusters that store it.
+/// Permits reading one version at the clusters that store it.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Read {
     #[prost(uint64, tag = "1")]
@@ -110,7 +111,7 @@ pub struct Location {
     #[prost(uint64, tag = "2")]
     pub stored_as: u64,
 }
-/// Using one key-value store.
+/// Permits using one key-value store.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Store {
     #[prost(uint64, tag = "1")]

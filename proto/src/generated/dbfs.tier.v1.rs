@@ -19,7 +19,7 @@ pub struct S3Bucket {
 pub struct Location {
     #[prost(message, optional, tag = "1")]
     pub primary: ::core::option::Option<S3Bucket>,
-    /// A copy of the primary bucket that the provider maintains. DBFS only reads it. May be absent.
+    /// A copy of the primary bucket. The provider maintains the copy, and DBFS only reads it. May be absent.
     #[prost(message, optional, tag = "2")]
     pub replica: ::core::option::Option<S3Bucket>,
     /// The directory of all objects; may be empty.
@@ -116,7 +116,7 @@ pub struct TierStatus {
     /// How many buckets use the tier.
     #[prost(uint64, tag = "5")]
     pub buckets: u64,
-    /// The sum over all clusters. `verification.order` is the lowest one.
+    /// The sum over all clusters. `verification.order` is the minimum over all clusters.
     #[prost(message, optional, tag = "6")]
     pub usage: ::core::option::Option<Usage>,
     #[prost(string, repeated, tag = "7")]
@@ -151,7 +151,7 @@ pub struct Usage {
     #[prost(message, optional, tag = "8")]
     pub verification: ::core::option::Option<Verification>,
 }
-/// The result of the last ordered verification, in objects.
+/// The result of the last verification that an administrator ordered. The counts are numbers of objects.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Verification {
     #[prost(uint64, tag = "1")]

@@ -17,7 +17,8 @@ pub mod step {
         Scan(u32),
         #[prost(message, tag = "3")]
         Assign(super::Assign),
-        /// Records the intent to write an object to the tier with this id. The reply is its number, or 0 if refused.
+        /// Records the intent to write an object to the tier with this id. The reply is the object's number, or 0 if
+        /// refused.
         #[prost(uint64, tag = "4")]
         BeginObject(u64),
         #[prost(message, tag = "5")]
@@ -58,7 +59,8 @@ pub struct Assignment {
     #[prost(uint64, optional, tag = "3")]
     pub move_in_millis: ::core::option::Option<u64>,
 }
-/// Records an object that was read back. It was begun earlier, or it was written in a history that a rebuild has lost.
+/// Records an object that was read back. Either `begin_object` announced the object, or it was written on a timeline
+/// that was lost in a rebuild.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct EndObject {
     #[prost(uint64, tag = "1")]
