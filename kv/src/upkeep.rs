@@ -1,6 +1,6 @@
-//! The periodic work of a running replica. Every replica updates its report. The leader also retires the members that
-//! the placement replaces, hands leadership to the replica that the placement names as `preferred_leader`, and removes
-//! expired keys.
+//! The periodic work of a running replica. Every replica updates its report. The shard's leader also removes expired
+//! keys and applies the placement, which assigns replicas to nodes. To apply it, the leader retires the Raft members of
+//! replaced replicas, and transfers leadership to `preferred_leader`.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -108,7 +108,7 @@ async fn summarize(shard: &Shard, known: Summary) -> Result<Summary, Error> {
     shard.read_local(read).await
 }
 
-/// The current member of each replica, as the leader sees it.
+/// The shard's Raft members, as the leader sees them. If a replica has rejoined, only its newest member id is listed.
 fn members(shard: &Shard, status: &GroupStatus) -> Vec<(NodeId, KvMember)> {
     let reach = shard.reach();
     let describe = |member: &Member| {

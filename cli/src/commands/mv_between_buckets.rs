@@ -25,7 +25,7 @@ use client::names::{DeleteOptions, Entry, EntryKind};
 use client::upload::Condition;
 
 /// Filters out the sources that an earlier run has moved. A source counts as moved if it is gone and its target exists.
-/// Returns all of `sources` if filtering would leave nothing to move between buckets.
+/// If no source in another bucket remains, there is no move to resume, and `sources` is returned unfiltered.
 pub(super) async fn remaining_sources(
     context: &Context,
     client: &Client,

@@ -65,7 +65,8 @@ pub(crate) fn lost_commits(wal: &[u8]) -> bool {
     let mut checksum = Checksum::default().add(header.get(..24).unwrap_or_default(), is_big_endian);
     let is_sound =
         read_u32(header, 0) & !1 == MAGIC && checksum == Checksum(read_u32(header, 24), read_u32(header, 28));
-    // SQLite writes the header once, before the first frame, and syncs it.
+    // SQLite syncs the header before it writes the first frame. A bad header followed by a frame with matching salts
+    // therefore indicates damage, not a crash.
     if !is_sound {
         return salts(frames, 8) == current && current != (0, 0);
     }

@@ -1,9 +1,9 @@
 //! Reports progress while an installation starts.
 //!
-//! A normal start prints one line at the beginning and one for each group that becomes ready. Starting processes pass
-//! through states that look like failures, such as having no leader. Their states are therefore shown only with `-v`,
-//! if the start is slow, or if a process has failed. The states are redrawn in place on a terminal, and otherwise
-//! printed once per change.
+//! A normal start prints one line at the beginning and one for each group that becomes ready. During start-up, the
+//! processes pass through states that look like failures, such as having no leader. Their states are therefore shown
+//! only with `-v`, if the start is slow, or if a process has failed. The states are redrawn in place on a terminal, and
+//! otherwise printed once per change.
 
 use std::collections::BTreeSet;
 use std::io::Write;

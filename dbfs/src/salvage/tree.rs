@@ -60,7 +60,8 @@ pub(super) struct Tree<'a> {
     pub(super) report: &'a Report,
     /// The versions that a walk has reached. Filled only if the tables are damaged.
     pub(super) reached: BTreeSet<VersionId>,
-    /// The versions whose content is part of a reached version. Filled only if the tables are damaged.
+    /// The versions that hold the content of the copied files and multipart objects found so far. Filled only if the
+    /// tables are damaged.
     pub(super) shared: BTreeSet<VersionId>,
 }
 
