@@ -102,7 +102,7 @@ fn cloned_directory_is_refused_whether_original_is_up_or_down() {
     for (name, copy) in originals.iter().zip(&copies) {
         copy.assert_start_refused(&[&copy.original, "is a copy of that node's", "stop one of the two"]);
         let log = installation.process(name).log.clone();
-        until(&format!("{name} to say that it was copied"), || {
+        until(&format!("{name} to log that its data directory was copied"), || {
             log_contains(&log, "started from a copy of this node's data directory").then_some(())
         });
     }

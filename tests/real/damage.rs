@@ -244,7 +244,7 @@ fn all_damage_of_a_node_heals_in_one_pass() {
         damage(&segments[number as usize % segments.len()], 0, &random);
     }
     let found = damaged.await_scrub();
-    eprintln!("{corruptions} corruptions have damaged {at_start} copies, and as many more {}", found - at_start);
+    eprintln!("{corruptions} corruptions per round: {at_start} damaged copies, then {} more", found - at_start);
     assert!(at_start > 0.0 && found > at_start);
     damaged.check_copies();
     assert_eq!(damaged.damaged_copies_found(), found, "a reader found damage that the scrubber missed");

@@ -74,7 +74,7 @@ fn damage_every_copy(nodes: u32) {
 
 /// Waits until `scrub status` lists `count` damaged replicas. Each must be in `state` and show its file's path.
 fn wait_for_findings(installation: &Installation, count: usize, state: &str) -> Vec<Value> {
-    until(&format!("{count} damaged copies that are {state}"), || {
+    until(&format!("{count} damaged copies in state {state}"), || {
         let status = installation.try_run(["scrub", "status", "--json"])?.json();
         let copies = status["scrub"]["damaged_copies"].as_array()?;
         let is_listed = |copy: &Value| copy["state"] == state && copy["path"].is_string();

@@ -41,7 +41,7 @@ impl SingleFileFixture {
 
     /// Waits until the file is on exactly two live nodes other than `without`, and returns them.
     fn wait_for_two_holders(&self, without: &str) -> Vec<String> {
-        until(&format!("two copies without '{without}'"), || {
+        until(&format!("two copies on nodes other than '{without}'"), || {
             let mut nodes = holders(&self.installation, FILE)?.concat();
             nodes.retain(|node| node != without);
             (nodes.len() == 2).then_some(nodes)
@@ -84,12 +84,12 @@ fn an_emptied_directory_is_a_missing_disk_until_it_is_replaced() {
     std::fs::create_dir(&disk).unwrap();
     stored.installation.restart(&victim, &[]);
     until("the disk to be reported missing", || stored.shows_disk(&victim, &["offline", "is missing"]).then_some(()));
-    until("its repair to be planned", || {
+    until("the disk's repair to be planned", || {
         stored.installation.run(["heal", "plan"]).out.contains("1 chunk with 1 of 2 copies: copy").then_some(())
     });
     until("repair to start", || stored.installation.try_run(["heal", "start"]));
     stored.wait_for_two_holders(&victim);
-    assert_eq!(std::fs::read_dir(&disk).unwrap().count(), 0, "the node leaves the directory alone");
+    assert_eq!(std::fs::read_dir(&disk).unwrap().count(), 0, "the node must not write to the directory");
 
     stored.change_disk(&victim, "replace", &disk).ok();
     until("the new disk to work", || stored.shows_disk(&victim, &[" ok ", "free", "fsync"]).then_some(()));

@@ -61,7 +61,7 @@ fn a_node_is_drained_under_load_switched_off_and_retired() {
         left.iter().all(|node| node["name"] != victim.as_str()).then_some(())
     });
     installation.restart(&victim, &[]);
-    until("the retired process to end", || installation.process(&victim).has_exited().then_some(()));
+    until("the retired process to exit", || installation.process(&victim).has_exited().then_some(()));
     let log = std::fs::read_to_string(&installation.process(&victim).log).unwrap();
     assert!(log.contains("was retired from the group permanently"), "{log}");
     rejoin_on_retained_volumes(&mut installation, &victim);
@@ -75,7 +75,7 @@ fn rejoin_on_retained_volumes(installation: &mut Installation, name: &str) {
     command.args(["chunkserver", "--rejoin-if-retired", "--lifeline", "--config"]);
     command.arg(&installation.process(name).config).stdin(Stdio::piped()).stderr(Stdio::null());
     let mut first = command.spawn().unwrap();
-    until("the first start to end", || first.try_wait().unwrap().is_some());
+    until("the first process to exit", || first.try_wait().unwrap().is_some());
     assert!(!first.wait().unwrap().success());
     let entries = std::fs::read_dir(installation.data().join(name).join("data")).unwrap();
     let paths = entries.map(|entry| entry.unwrap().path());

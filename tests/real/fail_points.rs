@@ -158,7 +158,7 @@ impl CrashFixture {
                 damaged += 1;
             }
         }
-        assert!(damaged > 0, "{node} holds the file");
+        assert!(damaged > 0, "{node} must hold a copy of the file");
     }
 
     fn states(&self) -> Vec<(String, String)> {
@@ -301,7 +301,7 @@ fn crash_during_a_trash_restore_restores_the_file_once() {
         walk.arm(Role::Supernode, &point);
         walk.run(&["delete", "--yes", "/admin/back"], &[0]);
         let mut ended = 0;
-        until("the file to be back", || {
+        until("the file to be restored", || {
             // A process that dies cannot answer. The command then asks the next supernode, or finds that the file is
             // already restored.
             let _ = walk.installation.run(["trash", "restore", "/admin/back"]);
@@ -332,7 +332,7 @@ fn crash_while_abandoning_upload_leaves_nothing_visible() {
             upload.child.kill().unwrap();
             upload.child.wait().unwrap();
             walk.wait_for_fail_point(&point, 0);
-            until("the upload to be over", || {
+            until("the upload to be closed", || {
                 // Keep restarting processes, because the next leader also finds the upload silent and may die at the
                 // fail point.
                 walk.installation.start_missing();
@@ -412,7 +412,7 @@ fn drain_and_undrain_complete_despite_a_crash() {
             walk.arm(Role::Chunkserver, &point);
             let mut ended = 0;
             for order in [&["node", "drain", "--wait", "alpha-1"][..], &["node", "undrain", "alpha-1"]] {
-                until(&format!("{order:?} to be carried out"), || {
+                until(&format!("the command {order:?} to succeed"), || {
                     let (ran, restarted) = walk.installation.run_supervised(order);
                     ended += restarted;
                     (ran.code == 0).then_some(())
@@ -434,7 +434,7 @@ fn node_retirement_completes_despite_a_crash() {
         walk.upload("/admin/kept");
         walk.arm(Role::Chunkserver, &format!("node.gone:{side}"));
         // The status may still show a report from before the restart.
-        until("the cluster to execute orders", || walk.installation.try_run(["heal", "start"]));
+        until("the cluster to accept admin commands", || walk.installation.try_run(["heal", "start"]));
         walk.run(&["node", "drain", "--wait", "alpha-1"], &[0]);
         walk.installation.process("alpha-1").kill();
         walk.installation.processes.retain(|process| process.name != "alpha-1");
@@ -459,7 +459,7 @@ fn death_at_the_report_of_a_damaged_copy_loses_nothing() {
         walk.arm(Role::Chunkserver, &point);
         // Pause repair, so that the copy is not replaced before the test sees it as suspect.
         walk.run(&["heal", "pause"], &[0]);
-        let copies = until("the copies to be known", || walk.copies("/admin/kept"));
+        let copies = until("the file's copies to be listed", || walk.copies("/admin/kept"));
         walk.damage(&copies[0].0);
         let copy = walk.installation.scratch().join("copy");
         let copy = copy.to_str().unwrap().to_owned();
@@ -471,7 +471,7 @@ fn death_at_the_report_of_a_damaged_copy_loses_nothing() {
             let ended = walk.run(&download, &codes);
             (ended + walk.installation.start_missing() > 0).then_some(())
         });
-        until("the damage to be known", || {
+        until("a copy to be marked suspect", || {
             walk.run(&download, &codes);
             let states = walk.copies("/admin/kept")?;
             states.iter().any(|(_, state)| state == "suspect").then_some(())

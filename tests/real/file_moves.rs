@@ -98,5 +98,5 @@ async fn inline_files_move_to_a_cluster_despite_leader_deaths() {
 
     let options = DeleteOptions { recursive: true, ..DeleteOptions::default() };
     client.delete(&"/admin/small".parse().unwrap(), options).await.unwrap();
-    until("the cluster to drop their chunks", || (cluster_totals(&installation)? == (0, 0)).then_some(()));
+    until("the cluster to drop all chunks", || (cluster_totals(&installation)? == (0, 0)).then_some(()));
 }

@@ -79,6 +79,6 @@ fn foreground_up_survives_a_replaced_binary_and_a_second_up() {
     signal(foreground.0.id(), "INT");
     until("dbfs up to exit", || foreground.0.try_wait().unwrap());
     for pid in all {
-        assert!(!Path::new(&format!("/proc/{pid}")).exists(), "{pid} was left behind");
+        assert!(!Path::new(&format!("/proc/{pid}")).exists(), "process {pid} outlived dbfs up");
     }
 }

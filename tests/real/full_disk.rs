@@ -78,7 +78,7 @@ fn a_full_disk_takes_no_chunks_until_there_is_room() {
     fill(&filler);
     // Other nodes store the chunks that this node refuses, even before the leader knows that the disk is full.
     (0..6).for_each(|number| upload(&format!("/admin/{number}")));
-    until("the full disk to show", || {
+    until("the status to report the full disk", || {
         installation.run(["status"]).out.contains("alpha-3 takes no new data").then_some(())
     });
     // Check placements, not the node's copy count: rebalancing moves copies off a full disk.

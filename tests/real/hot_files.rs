@@ -43,6 +43,6 @@ async fn a_hot_file_has_further_copies_until_it_is_cold() {
     assert!(!reading.is_finished(), "no read fails");
     reading.abort();
     until("the extra copies to be dropped", || copies("/admin/hot") == Some(2));
-    until("the chunk to leave the memory", || (of_cache("dbfs_cache_bytes") == 0.0).then_some(()));
+    until("the chunk to leave the memory cache", || (of_cache("dbfs_cache_bytes") == 0.0).then_some(()));
     installation.run(["download", "/admin/hot", "-"]).ok();
 }

@@ -63,7 +63,7 @@ fn rules_are_right_and_each_alert_has_its_page() {
     for name in names {
         let url = format!("dbfs_docs }}}}docs/operate/alerts.md#{}\"", name.to_lowercase());
         assert!(alerts.contains(&url), "{name} must link to its runbook");
-        assert!(tested.contains(&format!("alertname: {name}\n        exp_alerts")), "{name} has a test");
+        assert!(tested.contains(&format!("alertname: {name}\n        exp_alerts")), "{name} must have a test");
     }
 }
 

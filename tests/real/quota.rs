@@ -228,7 +228,7 @@ async fn quota_limits_disk_usage() {
         assert!(most <= bound, "{strategy:?}: {} MiB", (most - expected) / MIB);
         assert!(most > expected, "{strategy:?}: the hostile client stored nothing");
         hostile.delete().await;
-        until(&format!("the space of {strategy:?} to be free"), || {
+        until(&format!("the space used by {strategy:?} to be freed"), || {
             (used_bytes(&installation) <= expected).then_some(())
         });
     }

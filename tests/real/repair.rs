@@ -88,7 +88,7 @@ fn chunks_of_a_dead_node_are_repaired_and_surplus_is_dropped_on_its_return() {
     let leader = installation.leader_of("alpha");
     let victim = ["alpha-1", "alpha-2", "alpha-3"].into_iter().find(|name| *name != leader).unwrap();
     installation.process(victim).kill();
-    until("every chunk to have its copies", || {
+    until("every chunk to be fully replicated", || {
         let victim = nodes(&installation)?.into_iter().find(|node| node["name"] == victim)?;
         let cluster = installation.status()?["clusters"][0].clone();
         (victim["state"] == "dead" && cluster["under_replicated_chunks"] == 0).then_some(())
@@ -143,7 +143,7 @@ fn unreadable_files_are_listed() {
     installation.run(["bucket", "set", "admin", "--copies", "1"]).ok();
     let leader = installation.leader_of("alpha");
     let mut paths = (0..).map(|number| format!("/admin/single/{number}"));
-    let (lost, victim) = until("a single copy on a node that does not lead", || {
+    let (lost, victim) = until("a single copy on a node other than the leader", || {
         let path = paths.next()?;
         installation.run(["upload", source, &path]).ok();
         let holder = holders(&installation, &path)?.concat().pop()?;
@@ -261,7 +261,7 @@ fn missing_copies_reported_by_readers_are_repaired() {
     installation.restart(victim, &[]);
     installation.wait_until_healthy();
 
-    let missed = until(&format!("a reader to miss a copy at {victim}"), || {
+    let missed = until(&format!("a reader to report a missing copy on {victim}"), || {
         let ran = installation.run(["download", "-r", "--json", "/admin/d", back.to_str().unwrap()]).ok();
         std::fs::remove_dir_all(&back).unwrap();
         let files = ran.out.lines().map(|line| serde_json::from_str(line).unwrap());

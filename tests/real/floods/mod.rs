@@ -160,7 +160,7 @@ struct RandomSourceTransport;
 
 impl Transport for RandomSourceTransport {
     fn bind<'a>(&'a self, _: &'a str) -> Pending<'a, io::Result<Box<dyn Listen>>> {
-        unreachable!("callers accept nothing")
+        unreachable!("this transport only makes outgoing connections")
     }
 
     fn connect<'a>(&'a self, address: &'a str) -> Pending<'a, io::Result<net::Connection>> {
@@ -352,7 +352,7 @@ async fn run_during_floods(
             commands.map(|command| installation.run(command)).map(|ran| (ran.code, ran.err))
         });
         let served = served.await.unwrap();
-        assert!(served.iter().all(|(code, _)| *code == 0), "round {round} is served: {served:#?}");
+        assert!(served.iter().all(|(code, _)| *code == 0), "a command failed in round {round}: {served:#?}");
         check();
     }
     eventually("the floods to have an effect", async || has_effect(&acts_of)).await;

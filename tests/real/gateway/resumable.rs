@@ -31,7 +31,7 @@ fn upload_finishes_through_another_gateway_after_a_kill() {
     let upload = create(&site.admin, body.len());
     let mut stream = with_offset(&site.admin, 0).with("content-length", body.len()).begin("PATCH", &upload);
     stream.write_all(&body[..8 * MIB + 1000]).unwrap();
-    until("the complete chunks", || offset_of(&other, &upload) == 8 * MIB);
+    until("the complete chunks to be stored", || offset_of(&other, &upload) == 8 * MIB);
     site.installation.process("gateway-1").kill();
     let mut cut = with_offset(&other, 8 * MIB).with("content-length", 5 * MIB).begin("PATCH", &upload);
     cut.write_all(&body[8 * MIB..9 * MIB + 5]).unwrap();

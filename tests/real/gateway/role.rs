@@ -103,7 +103,7 @@ async fn status_follows_a_gateway_through_failover_silence_and_stop() {
 
     // Kill the only supernode that `link` was configured with.
     installation.process(&leader).kill();
-    let url = eventually("the new leader to know the gateway", async || {
+    let url = eventually("the gateway to register with the new leader", async || {
         link.heartbeat(&report).await.ok()?;
         client.gateway_url().await.ok()?
     })

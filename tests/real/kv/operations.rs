@@ -103,7 +103,7 @@ async fn keys_expire(installation: &Installation, store: &Store) {
 
     // No client reads this key again, so only the background removal can free its space.
     store.put_with_ttl("forgotten", "v", HOUR).await.unwrap();
-    wait_for(installation, "data", "the new key to count", |info| info["keys"] == 4);
+    wait_for(installation, "data", "the new key to be counted", |info| info["keys"] == 4);
     store.expire("forgotten", Some(soon)).await.unwrap();
     wait_for(installation, "data", "the expired key to be removed", |info| info["keys"] == 3);
 }

@@ -138,7 +138,7 @@ fn cache_releases_its_space_for_stored_data() {
         overlay.installation.metric("alpha-1", "dbfs_read_cache_bytes") > f64::from(100 << 20)
     });
     for number in 0..8 {
-        until("the cache to make room, and the supernode to know it", || {
+        until("the cache to free space and the status to report it", || {
             let alpha = overlay.installation.status()?["clusters"][0].clone();
             let available = common::disk::space_at("/run/small".as_ref()).unwrap().available.get();
             let is_idle = alpha["load"]["in_flight_bytes"] == 0 && alpha["chunks"] == 2 * number;

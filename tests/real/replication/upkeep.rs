@@ -44,7 +44,7 @@ fn space_is_freed_in_a_cluster_that_was_offline() {
     wait_for_copies(&sites.installation);
     until("five chunks in beta", || sites.stored_chunks("beta") == Some(5));
     kill_cluster(&mut sites.installation, "beta");
-    until("beta to be silent", || {
+    until("the status to show that beta accepts no files", || {
         sites.installation.status().is_some_and(|it| it["clusters"][1]["accepts_files"] == false)
     });
     sites.upload(&format!("/admin/{}", LENGTHS[3]), 1000);
