@@ -421,7 +421,7 @@ mod tests {
             stream.read(&mut [0]).await.unwrap_or(0)
         };
         tokio::select! {
-            _ = listener.accept() => panic!("it was taken"),
+            _ = listener.accept() => panic!("the connection was accepted"),
             read = turned_away => assert_eq!(read, 0),
         }
         assert!(listener.exhausted);

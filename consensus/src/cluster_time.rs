@@ -222,7 +222,7 @@ mod tests {
         keeper.record_leader_time(501);
         assert_eq!(keeper.time_since_advance(), Some(Duration::ZERO));
         keeper.record_leader_time(u64::MAX);
-        assert!(keeper.now().as_millis() < 60_000, "no leader can have stamped that yet");
+        assert!(keeper.now().as_millis() < 60_000, "an implausible leader time is not adopted");
     }
 
     #[test]
@@ -234,7 +234,7 @@ mod tests {
             (Timekeeper::new(time.clock(), watched, Duration::from_secs(2)), position)
         };
         let (new, _) = keeper(AppliedPosition::default());
-        assert!(new.missed_time_max() > 1000 * ABSENCE_MAX, "a new member knows nothing");
+        assert!(new.missed_time_max() > 1000 * ABSENCE_MAX, "a new member may have missed any amount of time");
         let known = AppliedPosition { log_id: Some(crate::fixture::id(1, 4)), ..at(1_000) };
         let (follower, position) = keeper(known.clone());
         assert!(follower.missed_time_max() >= ABSENCE_MAX, "the follower has just started");

@@ -22,7 +22,7 @@ async fn order(installation: &Installation, node_id: u64, verb: NodeVerb, disk_i
     let order = NodeOrder { node_id, verb: verb.into(), disk_id, ..NodeOrder::default() };
     let number = installation.names.order(order);
     let outcome = || installation.names.received(|received| received.last_order.clone());
-    installation.eventually("an outcome of the order", || outcome().number == number).await;
+    installation.eventually("the order's outcome", || outcome().number == number).await;
     assert_eq!(outcome().refused, None, "{verb:?}");
 }
 
@@ -58,7 +58,7 @@ async fn the_leader_is_drained_switched_off_and_retired() {
     }
 
     order(&installation, id, NodeVerb::Decommission, Bytes::new()).await;
-    installation.eventually("the node is no member any more", || status(&installation, id).is_none()).await;
+    installation.eventually("the node is no longer a member", || status(&installation, id).is_none()).await;
     installation.start_node(leader);
     let failure = installation.wait_for_failure(leader).await;
     let is_retired = matches!(&failure, dbfs_chunkserver::Error::Group(error) if error.retired_member().is_some());
@@ -82,7 +82,7 @@ async fn a_disk_is_emptied_and_used_again() {
 
     order(&installation, id, NodeVerb::Drain, disk().disk_id).await;
     installation.eventually("the disk is empty", || disk().draining && disk().copies == 0).await;
-    assert_eq!(status(&installation, id).unwrap().state(), NodeState::Live, "its node stays");
+    assert_eq!(status(&installation, id).unwrap().state(), NodeState::Live, "the disk's node stays live");
     let chunks = installation.manifest(0, 1).await.unwrap().chunks;
     assert!(chunks.iter().all(|chunk| chunk.replicas.len() == 2) && !holders(&chunks).contains(&id));
     assert!(installation.read(0, 1).await == sent);

@@ -184,7 +184,7 @@ impl Installation {
         self.wait_for_live_nodes(3).await;
         let nodes = self.names.received(|received| received.status.clone().unwrap().nodes);
         let all_vote = nodes.iter().all(|node| node.member.as_ref().unwrap().voter);
-        assert!(all_vote, "the cluster accepts files before it can lose any one node: {nodes:?}");
+        assert!(all_vote, "the cluster accepts files before all nodes are voters: {nodes:?}");
         self
     }
 
@@ -219,7 +219,7 @@ impl Installation {
     pub(crate) async fn wait_for_failure(&mut self, node: usize) -> Error {
         let running = self.nodes[node].running.take().unwrap();
         let ended = self.clock.timeout(Duration::from_secs(30), running.task).await;
-        ended.expect("the node ends by itself").unwrap().unwrap_err()
+        ended.expect("the node should exit on its own").unwrap().unwrap_err()
     }
 
     /// Waits until the cluster reports to the names group that `count` nodes are live and that it accepts files.
@@ -239,7 +239,7 @@ impl Installation {
         eventually(what, async || {
             let ended =
                 self.nodes.iter().filter_map(|node| node.running.as_ref()).any(|running| running.task.is_finished());
-            assert!(!ended, "a node ended by itself while waiting: {what}");
+            assert!(!ended, "a node exited unexpectedly while waiting for: {what}");
             condition()
         })
         .await;
@@ -291,7 +291,7 @@ impl Installation {
     where
         F: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
     {
-        eventually("an answer of the leader", async || {
+        eventually("a reply from the leader", async || {
             let mut last = RpcError::not_leader(None);
             for node in self.nodes.iter().filter(|node| node.running.is_some()) {
                 let role = Role::Chunkserver("alpha".to_owned());

@@ -74,9 +74,9 @@ async fn cluster_recovers_after_replies_to_the_leader_are_held_up() {
     // The others receive the leader's heartbeats, so none of them starts an election.
     let others = || (0..3).filter(|node| *node != leader);
     others().for_each(|node| installation.nodes[node].mute.hold());
-    installation.eventually("the leader to notice", || !installation.leads(leader)).await;
+    installation.eventually("the leader to step down", || !installation.leads(leader)).await;
     others().for_each(|node| installation.nodes[node].mute.release());
-    installation.eventually("somebody to lead", || (0..3).any(|node| installation.leads(node))).await;
+    installation.eventually("a leader to be elected", || (0..3).any(|node| installation.leads(node))).await;
     let sent = content(2, 3 * CHUNK);
     let request = installation.send(2, &sent).await;
     published(installation.seal(&request).await);
@@ -104,7 +104,7 @@ async fn deposed_leader_gives_no_definite_answers() {
     let judged = installation.clock.timeout(Duration::from_secs(1), judging).await;
     assert!(!matches!(judged, Some(Ok(_))), "{judged:?}");
     installation
-        .eventually("another to lead", || !installation.leads(old) && others().any(|node| installation.leads(node)))
+        .eventually("a new leader", || !installation.leads(old) && others().any(|node| installation.leads(node)))
         .await;
     let sent = content(1, 2 * CHUNK);
     let request = installation.send(1, &sent).await;

@@ -142,7 +142,7 @@ async fn copies_match_the_bucket_replication_factor() {
             (status.under_replicated_chunks, status.repair.unwrap())
         })
     };
-    installation.eventually("nothing left that can be copied", || repair().1.left_bytes == 0).await;
+    installation.eventually("all possible repairs to finish", || repair().1.left_bytes == 0).await;
     installation.eventually("a count of the chunks that need more nodes", || repair().0 == 7).await;
     assert!(repair().1.needs_nodes && repair().1.at_risk_chunks == 0);
     wait_for_copies(1, &installation, 0, 1).await;
@@ -178,7 +178,7 @@ async fn an_empty_disk_gets_its_share() {
         let balance = balance();
         has_share() && balance.fullest_permille - balance.emptiest_permille <= 50 && balance.moves.is_empty()
     };
-    installation.eventually("disks that are filled alike", || balance().fullest_permille > 0 && is_even()).await;
+    installation.eventually("balanced disk usage", || balance().fullest_permille > 0 && is_even()).await;
     let chunks = wait_for_two_copies(&installation, empty, 1).await;
     let mut per_node = std::collections::BTreeMap::<u64, usize>::new();
     for replica in chunks.iter().flat_map(|chunk| &chunk.replicas) {

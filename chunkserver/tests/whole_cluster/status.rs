@@ -20,7 +20,7 @@ fn repair(installation: &Installation) -> RepairStatus {
 async fn order(installation: &Installation, order: Order) {
     let number = installation.names.issue(order);
     let outcome = || installation.names.received(|received| received.last_order.clone());
-    installation.eventually("an outcome of the order", || outcome().number == number).await;
+    installation.eventually("the order's outcome", || outcome().number == number).await;
     assert_eq!(outcome().refused, None);
 }
 

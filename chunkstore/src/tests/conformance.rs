@@ -494,7 +494,7 @@ async fn directory_of_another_node_or_cluster_is_refused_and_unchanged() {
 async fn a_directory_in_use_is_refused() {
     let lab = Lab::real(std::env::temp_dir(), true);
     let (store, _) = lab.open().await;
-    let Lab::Real { config, .. } = &lab else { panic!("a real one") };
+    let Lab::Real { config, .. } = &lab else { panic!("expected Lab::Real") };
     let clock = common::time::Clock::real();
     let second = super::super::Store::open(config, IDENTITY, clock, common::random::Random::system()).await;
     let (second, _) = second.unwrap();
@@ -505,7 +505,7 @@ async fn a_directory_in_use_is_refused() {
 #[tokio::test]
 async fn closed_store_releases_its_directory_lock() {
     let lab = Lab::real(std::env::temp_dir(), true);
-    let Lab::Real { config, .. } = &lab else { panic!("a real one") };
+    let Lab::Real { config, .. } = &lab else { panic!("expected Lab::Real") };
     let open = || {
         let clock = common::time::Clock::real();
         super::super::Store::open(config, IDENTITY, clock, common::random::Random::system())

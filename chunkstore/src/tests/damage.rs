@@ -234,7 +234,7 @@ async fn any_failed_step_of_a_write_stops_all_writing_and_acknowledges_nothing()
             }
             write(&store, 3, length).await.unwrap();
         }
-        assert!(failures >= 2, "a write and a sync at least");
+        assert!(failures >= 2, "at least one write and one sync must fail");
     }
 }
 

@@ -185,7 +185,7 @@ fn io_error_at_any_step_of_startup_loses_nothing() {
         Call::Truncate,
         Call::Length,
     ];
-    assert_eq!(met, BTreeSet::from(all), "a start makes every kind of call");
+    assert_eq!(met, BTreeSet::from(all), "startup makes every kind of call");
 }
 
 /// Recovery neither truncates nor seals a segment with an unreadable page, so the records after that page survive.

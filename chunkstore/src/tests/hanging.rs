@@ -69,7 +69,7 @@ async fn disk_hung_at_startup_joins_when_it_responds() {
         maintaining.await.unwrap();
         store.close().await.unwrap();
         if !is_reached {
-            assert!(from > 20, "a start makes only {from} calls");
+            assert!(from > 20, "startup made only {from} disk calls");
             return;
         }
     }
@@ -92,8 +92,8 @@ async fn a_disk_that_hangs_stops_neither_probes_nor_checkpoints_of_another() {
     hang(hanging, 0);
     other.set_faults(Faults::default());
     let (shutdown, maintaining) = maintain(&store);
-    eventually_within(PATIENCE, "the disk that hangs is noticed", async || refuses(0)).await;
-    eventually_within(PATIENCE, "the other one is probed", async || !refuses(1)).await;
+    eventually_within(PATIENCE, "the hung disk is detected", async || refuses(0)).await;
+    eventually_within(PATIENCE, "the other disk is probed", async || !refuses(1)).await;
     let checkpoints = || {
         let names = other.names().into_iter();
         names.filter(|name| name.starts_with("checkpoint-")).collect::<Vec<_>>()
@@ -102,7 +102,7 @@ async fn a_disk_that_hangs_stops_neither_probes_nor_checkpoints_of_another() {
     for sequence in 0..10 {
         write(&store, 1_000 + sequence, 100_000).await.unwrap();
     }
-    eventually_within(PATIENCE, "the other one is checkpointed", async || checkpoints() != before).await;
+    eventually_within(PATIENCE, "the other disk is checkpointed", async || checkpoints() != before).await;
     shutdown.trigger();
     maintaining.await.unwrap();
     // Closing may return an error for the hanging disk, but it must return.

@@ -252,6 +252,6 @@ pub(super) async fn assert_stored(store: &Store, sequence: u64, length: usize) {
     assert_eq!(stored.digest, digest(sequence));
     assert_eq!((stored.upload, stored.version, stored.index), (expected.upload, expected.version, expected.index));
     let content = read(store, sequence).await.unwrap();
-    assert!(content == payload(sequence, length), "record {sequence} has other content");
+    assert!(content == payload(sequence, length), "record {sequence} has the wrong content");
     store.verify(replica(sequence)).await.unwrap();
 }

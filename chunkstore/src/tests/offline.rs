@@ -303,6 +303,6 @@ async fn directory_of_a_newer_build_is_refused_and_unchanged() {
         let refused = store.usage().into_iter().find_map(|disk| disk.refuses_because).unwrap();
         assert!(refused.contains("a newer build wrote"), "{refused}");
         assert_the_other_works(&store, 20).await;
-        assert!(files() == before, "a {kind} of a newer build");
+        assert!(files() == before, "a disk with a {kind} from a newer build was modified");
     }
 }

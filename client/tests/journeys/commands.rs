@@ -280,7 +280,7 @@ async fn first_login_pins_the_verified_fingerprint() {
     let address = foreign.settings().supernodes[0].clone();
     user.dbfs(&["whoami", "--endpoints", &address]).await.fails(4, "E_UNTRUSTED");
     user.dbfs(&["logout"]).await.succeeds();
-    assert_eq!(user.fake.world.count("logout"), 1, "the servers end the login");
+    assert_eq!(user.fake.world.count("logout"), 1, "the logout reaches the servers");
     user.dbfs(&["whoami"]).await.fails(4, "E_NOT_LOGGED_IN");
     user.dbfs(&["logout"]).await.succeeds();
     // If the server does not confirm the logout, the token is deleted locally but may remain valid on the server.

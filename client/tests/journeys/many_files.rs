@@ -71,7 +71,7 @@ async fn any_number_of_files() {
     let check = |arguments: &[&str]| {
         // The kernel's counter may lag slightly.
         let growth = resident_peak().saturating_sub(before);
-        eprintln!("{arguments:?}: {} MiB more at most", growth >> 20);
+        eprintln!("{arguments:?}: peak memory grew by {} MiB", growth >> 20);
         assert!(growth < GROWTH_BYTES_MAX, "{arguments:?}: {growth} bytes more");
     };
     for arguments in remote {

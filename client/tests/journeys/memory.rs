@@ -73,7 +73,7 @@ async fn large_transfers() {
     upload(Source::generated(ByteCount::new(SIZE), 1)).await;
     // The nodes store no content and return zeros, so only a file of zeros can be read back.
     upload(Source::file(&file)).await;
-    assert_peak_memory("uploads of what can be read again", 100 << 20);
+    assert_peak_memory("uploads from seekable sources", 100 << 20);
     let output = Sink::writer(tokio::io::sink());
     let report = client.download(&path, output, DownloadOptions::default()).await.unwrap();
     assert!(report.digest_verified);
@@ -96,6 +96,6 @@ async fn large_transfers() {
 /// Checks the peak memory of the process, which includes the fake servers.
 fn assert_peak_memory(what: &str, resident_bytes_max: u64) {
     let peak = resident_peak();
-    eprintln!("{what}: {} MiB resident at most", peak >> 20);
+    eprintln!("{what}: peak resident memory {} MiB", peak >> 20);
     assert!(peak < resident_bytes_max, "{what}: {peak} bytes resident");
 }

@@ -75,7 +75,7 @@ async fn symlink_is_kept_and_its_target_is_replaced() {
     }
     assert!(Path::new(&file).symlink_metadata().unwrap().is_file());
     let names = std::fs::read_dir(user.local("deep")).unwrap();
-    assert_eq!(names.count(), 2, "no part stays behind");
+    assert_eq!(names.count(), 2, "no partial file is left behind");
 }
 
 #[tokio::test]
@@ -122,7 +122,7 @@ async fn names_of_maximum_length_round_trip() {
         assert_eq!(std::fs::read(Path::new(&back).join(&name)).unwrap(), bytes);
     }
     let names = std::fs::read_dir(user.local("back")).unwrap();
-    assert_eq!(names.count(), 3, "no part stays behind");
+    assert_eq!(names.count(), 3, "no partial file is left behind");
 }
 
 #[tokio::test]

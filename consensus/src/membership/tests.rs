@@ -35,7 +35,7 @@ fn leaving_member_hands_over_leadership_and_vote_if_possible() {
     now.departures.leaving = BTreeSet::from([1, 2, 3]);
     assert_eq!(next_step(&now, &WANTED), None, "all voters are leaving");
     now.departures.leaving = BTreeSet::from([3]);
-    assert_eq!(next_step(&now, &WANTED), None, "no member can take its vote");
+    assert_eq!(next_step(&now, &WANTED), None, "no member can replace the leaving voter");
     let mut now = view(&[1, 2, 3], &[7]);
     now.departures.leaving.insert(3);
     assert_eq!(next_step(&now, &WANTED), Some(Step::Replace { old: 3, new: 7 }));
@@ -48,7 +48,7 @@ fn retired_member_is_removed_once_quorum_allows() {
     let mut now = view(&[1, 2, 3], &[]);
     now.departures = Departures { leaving: BTreeSet::from([3]), retired: BTreeSet::from([3]) };
     now.silent.insert(2, AWAY);
-    assert_eq!(next_step(&now, &WANTED), None, "one of two voters would be no majority");
+    assert_eq!(next_step(&now, &WANTED), None, "one live voter out of two is not a quorum");
     now.silent.insert(2, Duration::ZERO);
     assert_eq!(next_step(&now, &WANTED), Some(Step::Demote(3)));
     let mut now = View { departures: now.departures, ..view(&[1, 2], &[3]) };
@@ -197,7 +197,7 @@ impl Group {
                 let without = &target - &BTreeSet::from([old]);
                 return self.change_voters(&without | &BTreeSet::from([new]));
             }
-            Step::Forget(_) => unreachable!("nobody is set aside for long here"),
+            Step::Forget(_) => unreachable!("no member is excluded long enough to be forgotten"),
             Step::Retire(node) => drop(next.active.remove(&node)),
             // The next leader continues, and `walk` tries every leader.
             Step::HandOver(_) => return Vec::new(),
@@ -223,18 +223,18 @@ impl Group {
         let spare = self.nodes.difference(&voters).any(stays);
         let dead = voters.difference(alive).count();
         let check = |holds: bool, what| if holds { Ok(()) } else { Err(what) };
-        check(self.configs.len() == 1, "a change is not ended")?;
+        check(self.configs.len() == 1, "a membership change is unfinished")?;
         check(voters.len() <= WANTED.voters, "there are surplus voters")?;
-        check(!spare || voters.len() == WANTED.voters, "a learner could vote")?;
-        check(!spare || dead == 0, "a voter that is away was not replaced")?;
-        check(!spare || voters.is_disjoint(&self.departures.leaving), "a voter that leaves was not replaced")?;
+        check(!spare || voters.len() == WANTED.voters, "an eligible learner was not promoted")?;
+        check(!spare || dead == 0, "a dead voter was not replaced")?;
+        check(!spare || voters.is_disjoint(&self.departures.leaving), "a leaving voter was not replaced")?;
         let mut prefers = self.nodes.difference(&voters).filter(|node| self.preferred.contains(*node));
         check(
             !prefers.any(stays) || voters.is_subset(&self.preferred),
-            "a voter that nobody prefers was not replaced",
+            "a non-preferred voter was not replaced",
         )?;
         let learning = self.nodes.difference(&voters);
-        check(learning.clone().all(|node| alive.contains(node)), "a learner that is away is not set aside")
+        check(learning.clone().all(|node| alive.contains(node)), "a dead learner was not excluded")
     }
 }
 
@@ -245,7 +245,7 @@ fn walk(group: &Group, alive: &BTreeSet<u64>, path: &mut Vec<Group>, done: &mut 
         return Ok(());
     }
     if path.contains(group) {
-        return Err(format!("{group:?} leads back to itself, alive {alive:?}: {path:?}"));
+        return Err(format!("the steps from {group:?} form a cycle, alive {alive:?}: {path:?}"));
     }
     path.push(group.clone());
     for us in group.voting().intersection(alive) {

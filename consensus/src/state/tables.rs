@@ -322,14 +322,14 @@ mod tests {
             assert_eq!(members(&tx).unwrap().last().unwrap().vote_policy, policy);
             retire(&tx, node).unwrap();
             let again = join(&tx, 9, 0, joiner(key, key)).unwrap();
-            assert_eq!(again, Err(JoinRefusal::Retired(NodeId::new(node))), "the same member");
+            assert_eq!(again, Err(JoinRefusal::Retired(NodeId::new(node))), "a retired member cannot rejoin");
         }
         assert_eq!(join(&tx, 5, 0, joiner(3, 5)).unwrap(), Ok(5));
         let refused = join(&tx, 6, 0, joiner(4, 6)).unwrap();
         assert!(matches!(refused, Err(JoinRefusal::Other(reason)) if reason.contains("revoked its key")));
         assert!(
             join(&tx, 5, 0, joiner(7, 7)).unwrap().is_err(),
-            "no honest leader adds a member under an id that is taken"
+            "a member cannot join with a node id that is already in use"
         );
     }
 }

@@ -186,7 +186,7 @@ mod tests {
             |policy| passes(entry(id(1, 5), 1_000_000, Kind::SetVotePolicy(SetVotePolicy { node: 1, policy })));
         assert_eq!((policy(1), policy(99)), (Ok(()), newer));
 
-        assert_eq!(passes(members(5, &[&[3]])), refused, "a rogue makes itself the only voter");
+        assert_eq!(passes(members(5, &[&[3]])), refused, "a malicious member makes itself the only voter");
         assert_eq!(passes(members(5, &[&[1, 2, 3], &[3]])), refused, "the same in joint consensus");
         assert_eq!(passes(members(4, &[&[3]])), Ok(()), "ignored by Raft");
         // A change of voters whose second entry arrives before Raft has processed the first.

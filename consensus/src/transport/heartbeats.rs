@@ -118,7 +118,7 @@ mod tests {
     async fn a_late_reply_confirms_no_later_heartbeat() {
         let (member, mut heartbeats) = (Member::default(), Heartbeats::default());
         member.beat(&mut heartbeats, 1, Duration::ZERO).await;
-        assert_eq!(member.beat(&mut heartbeats, 2, Duration::ZERO).now_or_never(), None, "it times out");
+        assert_eq!(member.beat(&mut heartbeats, 2, Duration::ZERO).now_or_never(), None, "heartbeat 2 times out");
         assert_eq!(member.beat(&mut heartbeats, 3, Duration::ZERO).await, 3);
     }
 }

@@ -83,7 +83,7 @@ async fn a_member_with_damaged_data_fetches_it_from_the_others() {
         let at = leader(&nodes).await;
         assert!(was_removed(&nodes[at], id.get(), before), "{what}: its old votes do not count");
         assert_eq!(times(nodes[lost].group(), "k").await, number as u64 + 1, "{what}");
-        eventually("it votes again", async || is_voter(&nodes, at, id)).await;
+        eventually("the member to become a voter again", async || is_voter(&nodes, at, id)).await;
 
         // The old copy of the directory is refused, even if the leader does not know how much the member had stored.
         nodes[lost].stop().await;
@@ -198,7 +198,7 @@ async fn a_founder_that_fetches_its_log_does_not_elect_itself() {
     let founder = nodes[0].address.clone();
     others.iter().for_each(|other| cuts.break_after(other, &founder, 2 << 20));
     nodes[0].start().await;
-    eventually("it has a part of the log", async || others.iter().any(|other| cuts.sent(other, &founder) >= 2 << 20))
+    eventually("a partial log transfer", async || others.iter().any(|other| cuts.sent(other, &founder) >= 2 << 20))
         .await;
     cuts.isolate(&founder, others.iter());
     // Long enough for several elections.
@@ -321,7 +321,7 @@ async fn member_without_its_directory_is_restored_under_its_id() {
     let at = leader(&nodes).await;
     assert!(was_removed(&nodes[at], id.get(), before), "its old votes do not count");
     assert_eq!(times(nodes[lost].group(), "k").await, 1);
-    eventually("it votes again", async || is_voter(&nodes, at, id)).await;
+    eventually("the member to become a voter again", async || is_voter(&nodes, at, id)).await;
 
     // The lost directory reappears.
     nodes[lost].stop().await;

@@ -25,13 +25,13 @@ async fn synced_content_survives_and_the_rest_may_tear() {
         file.write(0, pages(2, 2)).await.unwrap();
         file.write(4 * PAGE_BYTES as u64, pages(2, 1)).await.unwrap();
         simulated.restart();
-        assert!(file.sync().await.is_err(), "an old handle is dead");
+        assert!(file.sync().await.is_err(), "a restart invalidates open handles");
         let content = simulated.content("a").unwrap();
         assert!(content[2 * PAGE_BYTES..4 * PAGE_BYTES].iter().all(|byte| *byte == 1));
         let head = &content[..PAGE_BYTES];
         torn += u32::from(head.contains(&1) && head.contains(&2));
         for sector in content.chunks(SECTOR_BYTES) {
-            assert!(sector.iter().all(|byte| byte == &sector[0]), "sectors are whole");
+            assert!(sector.iter().all(|byte| byte == &sector[0]), "sector writes are atomic");
         }
     }
     assert!((5..45).contains(&torn), "{torn} of 50 torn");
