@@ -218,9 +218,9 @@ The output of `--help` for every command. This page is generated from the code.
     fn every_command_and_argument_has_help() {
         fn check(command: &clap::Command, path: &str) {
             let path = format!("{path} {}", command.get_name());
-            assert!(command.get_about().is_some(), "{path} has no text");
+            assert!(command.get_about().is_some(), "{path} has no help text");
             for argument in command.get_arguments() {
-                assert!(argument.get_help().is_some(), "{path} {} has no text", argument.get_id());
+                assert!(argument.get_help().is_some(), "{path} {} has no help text", argument.get_id());
             }
             for below in command.get_subcommands() {
                 check(below, &path);

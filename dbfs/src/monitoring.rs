@@ -125,6 +125,6 @@ mod tests {
         }
         names.sort_unstable();
         names.dedup();
-        assert_eq!(names.len(), count, "two metrics have one name");
+        assert_eq!(names.len(), count, "duplicate metric name");
     }
 }

@@ -333,7 +333,7 @@ mod tests {
         assert!(wait(ANNA, 1), "a request beyond Anna's share is refused");
         let (third, last) = (UserId::new(3), WAITING_MAX / 4 - 1);
         assert!(!wait(BERT, last) && !wait(third, 1));
-        assert!(!wait(third, 1), "the last request of the holder with the most is evicted");
+        assert!(!wait(third, 1), "the user with the longest queue has its last request evicted");
         assert!(wait(ANNA, 1), "the queue is full");
         let refused = waiting.iter_mut().filter_map(|turn| turn.as_mut().now_or_never()).count();
         assert_eq!(refused, 1);

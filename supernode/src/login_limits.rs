@@ -253,7 +253,7 @@ mod tests {
                 Err(error) => return (tried, error.retry_after - ROUNDING),
             }
         }
-        panic!("there is no limit")
+        panic!("login attempts were never limited")
     }
 
     #[test]

@@ -41,7 +41,7 @@ async fn interrupted_snapshots_reach_members_with_another_key_or_none() {
         cuts.break_after(&nodes[0].address, &joiner.address, 2 << 20);
         joiner.start().await;
         let applied = group.status().applied;
-        eventually("it has caught up", async || joiner.group().status().applied >= applied).await;
+        eventually("the new member catches up", async || joiner.group().status().applied >= applied).await;
         assert_eq!(times(joiner.group(), "large").await, 1);
         assert!(joiner.directory().join("state-2.db").exists());
         assert_eq!(has_marker(&joiner.directory()), key.is_none());

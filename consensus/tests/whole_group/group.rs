@@ -41,7 +41,7 @@ async fn many_proposers_and_readers_agree() {
     let follower = (at + 1) % 3;
     match nodes[follower].group().propose(set("x")).await {
         Err(Error::NotLeader { leader: Some(leader) }) => assert_eq!(leader.control, nodes[at].address),
-        other => panic!("a follower took a proposal: {other:?}"),
+        other => panic!("a follower accepted a proposal: {other:?}"),
     }
     assert_eq!(nodes[follower].group().status().role, Role::Follower);
 }
@@ -167,13 +167,13 @@ async fn an_emptied_disk_joins_as_a_new_member_and_ends_as_voter() {
     nodes[lost].start().await;
     let new = nodes[lost].group().status().node_id;
     assert_ne!(old, new);
-    eventually("the new member votes in the place of the old", async || {
+    eventually("the new member replaces the old voter", async || {
         let status = nodes[lost].group().status();
         let voter = |node| status.member(node).is_some_and(|member| member.voter);
         voter(new) && !voter(old)
     })
     .await;
-    eventually("the old member is set aside", async || {
+    eventually("the old member is deactivated", async || {
         let status = nodes[at].group().status();
         status.member(old).is_some_and(|member| !member.active)
     })
@@ -423,19 +423,19 @@ async fn absent_members_are_set_aside_and_forgotten_but_can_rejoin() {
     let last = nodes[3].group().status().node_id;
     let look = aside(last);
     nodes[3].cut_off().await;
-    eventually("it is set aside", async || look(&group) == Some(false)).await;
+    eventually("the member is deactivated", async || look(&group) == Some(false)).await;
     // A new member can replace the deactivated member, although the group still has the deactivated member's record.
     let kept = nodes[3].directory().with_extension("kept");
     std::fs::rename(nodes[3].directory(), &kept).unwrap();
     nodes[3].start().await;
     let replacement = nodes[3].group().status().node_id;
     assert_ne!(replacement, last);
-    eventually("it is forgotten", async || look(&group).is_none()).await;
+    eventually("the member's record is removed", async || look(&group).is_none()).await;
     nodes[3].cut_off().await;
     std::fs::remove_dir_all(nodes[3].directory()).unwrap();
     std::fs::rename(&kept, nodes[3].directory()).unwrap();
     nodes[3].start().await;
-    eventually("it is back under its old id", async || look(&group) == Some(true)).await;
+    eventually("the member rejoins with its old id", async || look(&group) == Some(true)).await;
     propose_somewhere(&running(&nodes), set("k")).await;
     eventually("the returned member catches up", async || {
         let status = nodes[3].group().status();

@@ -166,7 +166,7 @@ async fn members_are_upgraded_one_by_one() {
     let founder = RunningMember::start(one, NewBuild::<false>).await.unwrap();
     let second = RunningMember::start(two, NewBuild::<false>).await.unwrap();
     propose(&[&founder, &second], &labelled("b", "")).await;
-    eventually("both know of each other's build", async || {
+    eventually("an upgraded member leads the group of 3", async || {
         let leads = [&founder, &second].into_iter().any(|one| one.status().epoch.is_some());
         leads && founder.status().members.len() == 3
     })

@@ -59,7 +59,7 @@ fn find_violation(history: &[Operation]) -> Option<String> {
     let mut adds = std::collections::BTreeMap::new();
     for (it, _, value) in answered().filter(|(it, _, _)| it.adds) {
         if let Some(other) = adds.insert(value, it) {
-            return Some(format!("two adds made {value}: {it:?} and {other:?}"));
+            return Some(format!("two adds returned {value}: {it:?} and {other:?}"));
         }
     }
     for (it, answered_at, value) in answered() {
@@ -67,13 +67,13 @@ fn find_violation(history: &[Operation]) -> Option<String> {
         let before = answered().filter(|(_, moment, _)| *moment < it.called);
         let least = before.map(|(_, _, value)| value).max().unwrap_or(0) + u64::from(it.adds);
         if value < least {
-            return Some(format!("{it:?} answers {value} when at least {least} was there"));
+            return Some(format!("{it:?} returned {value}, expected at least {least}"));
         }
         // The value cannot exceed the number of adds called before this reply.
         let called = history.iter().filter(|it| it.adds && it.called < answered_at).count() as u64;
         let too_early = adds.range(..=value).any(|(_, add)| add.called > answered_at);
         if value > called || too_early {
-            return Some(format!("{it:?} answers {value}, which nobody had made"));
+            return Some(format!("{it:?} returned {value}, which no add had produced yet"));
         }
     }
     None

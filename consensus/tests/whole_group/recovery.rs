@@ -60,7 +60,7 @@ async fn members_far_behind_are_sent_the_whole_state() {
     assert_eq!(times(fourth.group(), "k").await, 301);
     assert_eq!(fourth.group().status().members.len(), 4);
     // The receiver replies before the sender removes its copy.
-    eventually("the copies that were sent are gone", async || {
+    eventually("the sender removes its snapshot copies", async || {
         let files = std::fs::read_dir(nodes[at].directory()).unwrap();
         let mut names = files.map(|entry| entry.unwrap().file_name());
         !names.any(|name| name.to_string_lossy().starts_with("outgoing"))
@@ -103,7 +103,7 @@ async fn interrupted_snapshot_transfer_resumes() {
     cuts.break_after(&nodes[0].address, &joiner.address, whole * 3 / 4);
     joiner.start().await;
     let applied = group.status().applied;
-    eventually("it has caught up", async || joiner.group().status().applied >= applied).await;
+    eventually("the new member catches up", async || joiner.group().status().applied >= applied).await;
     assert_eq!(times(joiner.group(), "large-0").await, 1);
     let sent = cuts.sent(&nodes[0].address, &joiner.address);
     assert!(sent > whole && sent < whole * 3 / 2, "{sent} bytes sent of {whole}");
@@ -305,7 +305,7 @@ async fn a_leader_that_was_replaced_while_it_was_cut_off_follows_again() {
     let old = nodes[at].group().status().node_id;
     cuts.isolate(&addresses[at], addresses.iter().filter(|address| **address != addresses[at]));
     let others: Vec<_> = nodes.iter().filter(|node| node.address != addresses[at]).collect();
-    eventually("the old leader is set aside", async || {
+    eventually("the old leader is deactivated", async || {
         let status = others[0].group().status();
         status.member(old).is_some_and(|member| !member.active)
     })
@@ -467,7 +467,7 @@ async fn a_copy_that_does_not_see_its_original_is_refused_by_the_leader() {
     copy.settings.network = cuts.network(&copy.address);
     cuts.isolate(&copy.address, [&original.address]);
     copy.start().await;
-    eventually("the copy ends", async || {
+    eventually("the cloned member fails", async || {
         let fatal = copy.group().status().fatal;
         fatal.is_some_and(|reason| reason.contains(&original.address) && reason.contains("stop one of the two"))
     })

@@ -288,7 +288,7 @@ async fn a_member_that_was_away_follows_leaders_that_it_does_not_know() {
     away.settings.join = later.iter().map(|node| node.address.clone()).collect();
     away.start().await;
     let applied = later[leader(&later).await].group().status().applied;
-    eventually("it has caught up", async || away.group().status().applied >= applied).await;
+    eventually("the member catches up", async || away.group().status().applied >= applied).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -326,7 +326,7 @@ async fn a_member_changes_its_key() {
     let last = installation.identity("last");
     let adopting = nodes[at].group().adopt_key(&last);
     assert!(tokio::time::timeout(Duration::ZERO, adopting).await.is_err());
-    eventually("the key for the next start still counts", async || {
+    eventually("the key for the next start remains valid", async || {
         keys(&nodes) == [new.public_key(), newest.public_key(), last.public_key()]
     })
     .await;

@@ -156,7 +156,7 @@ mod tests {
             let (asked, answered) = run_handshake(foreign, hello()).await;
             for result in [asked, answered] {
                 let Err(Error::Refused(goodbye)) = result else {
-                    panic!("refused on both sides: {result:?}");
+                    panic!("expected a refusal on both sides: {result:?}");
                 };
                 assert_eq!(goodbye.code, code);
             }

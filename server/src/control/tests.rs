@@ -281,12 +281,12 @@ async fn unfinished_requests_and_unread_replies_use_bounded_memory() {
     });
     let sending: Vec<_> = sending.collect();
     let refused = || counts.refused().into_iter().any(|(why, count)| why == "memory" && count >= 30);
-    eventually("most are refused", async || refused()).await;
+    eventually("most requests are refused", async || refused()).await;
     assert!((4 << 20..=8 << 20).contains(&counts.held_bytes()), "{}", counts.held_bytes());
     for request in &sending {
         request.abort();
     }
-    eventually("their memory is free", async || counts.held_bytes() == 0).await;
+    eventually("all held memory is released", async || counts.held_bytes() == 0).await;
     // A client buffers 8 MiB of replies without reading them.
     let unread = fixture.channel(false, &Role::Supernode);
     let mut replies = Vec::new();
@@ -299,7 +299,7 @@ async fn unfinished_requests_and_unread_replies_use_bounded_memory() {
     assert_eq!((busy.kind, busy.code.as_str()), (Kind::Busy, "E_BUSY"));
     assert!((8..20).contains(&replies.len()), "{}", replies.len());
     drop(replies);
-    eventually("their memory is free", async || counts.held_bytes() == 0).await;
+    eventually("all held memory is released", async || counts.held_bytes() == 0).await;
 }
 
 #[tokio::test]

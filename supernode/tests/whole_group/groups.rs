@@ -183,7 +183,7 @@ async fn small_files_are_kept_by_a_majority() {
     let mut three = ThreeSupernodes::start().await;
     let leader = three.leader().await;
     let root = three.client(leader).login("root", ROOT_PASSWORD).await;
-    eventually("the group to take small files", async || {
+    eventually("the group to accept small files", async || {
         (root.hello(hello()).await.ok()?.inline_file_bytes_max > 0).then_some(())
     })
     .await;

@@ -75,7 +75,7 @@ async fn guessers_are_delayed_and_the_owner_is_not() {
     guessers.join_all().await;
     let most = 5 + 5 * (clock.now().since(begun).as_secs() / 60);
     let checked = u64::from(checked.load(Ordering::Relaxed));
-    assert!((1..=most).contains(&checked), "{checked} of at most {most}");
+    assert!((1..=most).contains(&checked), "{checked} passwords checked, expected 1 to {most}");
     let login = names::LoginRequest { user: "root".to_owned(), password: ROOT_PASSWORD.to_owned() };
     root.names.clone().login(root.request(login)).await.unwrap();
     let counted = prometheus::TextEncoder::new().encode_to_string(&supernode.metrics.gather()).unwrap();

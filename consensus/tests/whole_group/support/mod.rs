@@ -300,7 +300,7 @@ pub async fn cluster_on(
         node.start().await;
     }
     let voters = count.min(3);
-    eventually("all voters vote", async || {
+    eventually("all members to join and the voters to be promoted", async || {
         let status = nodes[0].group().status();
         status.members.iter().filter(|member| member.voter).count() == voters && status.members.len() == count
     })
@@ -310,7 +310,7 @@ pub async fn cluster_on(
 
 /// Waits for a leader whose epoch is in force. Returns its position in `nodes`.
 pub async fn leader(nodes: &[Node]) -> usize {
-    eventually("a leader in force", async || {
+    eventually("an established leader", async || {
         nodes.iter().position(|node| node.is_running() && node.group().status().epoch.is_some())
     })
     .await

@@ -217,7 +217,7 @@ fn find_object<'a>(all: &'a [Value], kind: &str, name: &str) -> &'a Value {
 }
 
 fn list(value: &Value) -> &[Value] {
-    value.as_array().unwrap_or_else(|| panic!("{value} is no list"))
+    value.as_array().unwrap_or_else(|| panic!("{value} is not a list"))
 }
 
 /// Parses a quantity into bytes or millicores.

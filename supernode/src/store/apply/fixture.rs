@@ -370,7 +370,7 @@ impl TestGroup {
                 |row| row.get(0),
             )
             .unwrap();
-        assert_eq!(wrong, 0, "the accounts are off");
+        assert_eq!(wrong, 0, "the usage accounting is inconsistent");
         self.check_directories();
         let named = self.count("versions WHERE trash_id = 0 AND version_id NOT IN unnamed");
         let below: i64 = self

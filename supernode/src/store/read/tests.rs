@@ -479,5 +479,5 @@ fn walk_resumes_from_its_position_after_its_time_runs_out() {
         }
         position = Some(walk.position().to_owned());
     }
-    panic!("the pages come to no end");
+    panic!("pagination never ends");
 }

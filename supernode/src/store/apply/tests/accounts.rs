@@ -153,10 +153,10 @@ fn role_change_needs_an_administrator_and_keeps_the_last_one() {
     let (ada, root) = (bench.caller("ada"), bench.caller("root"));
     let promoted = set(&bench, "root", "ada", true);
     assert_eq!(bench.code(promoted), "ok");
-    assert_eq!(bench.caller("ada"), ada, "the logins of an administrator have the new rights");
+    assert_eq!(bench.caller("ada"), ada, "existing logins remain valid after a promotion");
     let demoted = set(&bench, "ada", "root", false);
     assert_eq!(bench.code(demoted), "ok");
-    assert_ne!(bench.caller("root"), root, "the old logins have ended");
+    assert_ne!(bench.caller("root"), root, "a demotion revokes existing logins");
     let by_root = set(&bench, "root", "bob", true);
     assert_eq!(bench.code(by_root), "E_DENIED");
     let disabled = enable(&bench, "ada", "ada", false);

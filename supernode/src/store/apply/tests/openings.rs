@@ -184,5 +184,5 @@ fn lost_numbers_are_eventually_forgotten() {
         bench.run(command).unwrap();
         assert_eq!(bench.count("uploads_lost"), rows);
     }
-    assert_eq!(bench.publish(id(&gone), 100), "E_UPLOAD_FORGOTTEN", "nothing is concluded from a missing row");
+    assert_eq!(bench.publish(id(&gone), 100), "E_UPLOAD_FORGOTTEN", "a missing row implies no outcome");
 }

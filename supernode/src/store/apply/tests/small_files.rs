@@ -122,9 +122,9 @@ fn file_beyond_the_inline_limits_is_refused_as_not_inline() {
     assert_eq!(put(&mut bench, &command), "E_NOT_INLINE");
     command.inline_bytes_max = 4;
     command.copies = 1;
-    assert_eq!(put(&mut bench, &command), "E_NOT_INLINE", "the bucket wants two copies");
+    assert_eq!(put(&mut bench, &command), "E_NOT_INLINE", "the bucket requires 2 copies");
     command.copies = 2;
-    assert_eq!(put(&mut bench, &command), "ok", "the refusals have left nothing under the key");
+    assert_eq!(put(&mut bench, &command), "ok", "refused puts do not consume the idempotency key");
     let more = bench.put_command("ada", "/ada/g", b"");
     assert_eq!(put(&mut bench, &log::PutFile { inline_bytes_max: 4, ..more }), "ok");
     bench.check_accounts();

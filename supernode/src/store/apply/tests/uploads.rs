@@ -218,7 +218,7 @@ fn a_cluster_publishes_only_its_own_uploads() {
     let mut foreign = bench.publish_command(id, 100);
     foreign.cluster_id = vec![0xbe; 16].into();
     let Ok(Reply::Outcomes(all)) = bench.run(Command::Publish(foreign)) else {
-        panic!("refused as a whole");
+        panic!("the whole Publish command was refused");
     };
     assert_eq!(all.outcomes[0].refused_code, "E_WRONG_CLUSTER");
     assert_eq!(bench.state(id), Session::Open);
@@ -259,7 +259,7 @@ fn publish_batch_returns_an_outcome_per_upload() {
     let mut both = bench.publish_command(bad, 1);
     both.items.extend(bench.publish_command(good, 1).items);
     let Ok(Reply::Outcomes(all)) = bench.run(Command::Publish(both)) else {
-        panic!("refused as a whole");
+        panic!("the whole Publish command was refused");
     };
     let seen: Vec<_> = all.outcomes.iter().map(|one| (one.upload_id, one.published)).collect();
     assert_eq!(seen, [(bad.get(), false), (good.get(), true)]);
@@ -294,7 +294,7 @@ fn undecidable_uploads_do_not_block_the_rest_of_a_batch() {
     command.items.extend(bench.publish_command(odd, 1).items);
     command.items.last_mut().unwrap().opening = Some(opening);
     let Ok(Reply::Outcomes(all)) = bench.run(Command::Publish(command)) else {
-        panic!("refused as a whole");
+        panic!("the whole Publish command was refused");
     };
     let seen: Vec<_> =
         all.outcomes.iter().map(|one| (one.published, one.undecided, one.refused_code.as_str())).collect();
