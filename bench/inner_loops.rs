@@ -58,7 +58,7 @@ fn encode_and_decode_1000_names(bencher: Bencher<'_, '_>) {
         Entry { path: PATH.to_owned(), owner: "ada".to_owned(), digest: vec![7; 32].into(), ..Entry::default() };
     let page = ListReply { entries: vec![entry; 1000], ..ListReply::default() };
     bencher.bench(|| {
-        let page = ListReply::decode(page.encode_to_vec().as_slice()).expect("it was encoded");
+        let page = ListReply::decode(page.encode_to_vec().as_slice()).expect("the page was just encoded");
         page.entries.iter().filter(|entry| entry.path.parse::<RemotePath>().is_ok()).count()
     });
 }

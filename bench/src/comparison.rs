@@ -88,7 +88,7 @@ impl Comparison<'_> {
     }
 
     fn store(&self, number: usize) -> &Store {
-        self.stores.get(number).expect("numbers are of the list")
+        self.stores.get(number).expect("the store index is in range")
     }
 
     async fn measure_machine(&self) -> Result<Machine, Error> {

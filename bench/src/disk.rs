@@ -66,7 +66,7 @@ pub async fn syncs(clock: &Clock, directory: &Path, at_once: usize, lasting: Dur
         let load = Load { operations: u64::MAX, at_once, lasting: Some(lasting) };
         let sample = watch.run_blocking(&Shutdown::new(), load, |number| {
             // Operations use the files in rotation, so a fast thread may briefly share a file with a slow thread.
-            let file = files.get(usize::try_from(number).unwrap_or(0) % at_once).expect("there is one for each thread");
+            let file = files.get(usize::try_from(number).unwrap_or(0) % at_once).expect("each thread has a file");
             file.as_file().write_all_at(&number.to_le_bytes().repeat(512), 0)?;
             sync_file(file.as_file()).map(|()| 1)
         })?;
@@ -91,7 +91,7 @@ pub async fn forget(directories: Vec<PathBuf>) -> Result<(), Error> {
             }
             Ok::<(), Error>(())
         };
-        tokio::task::spawn_blocking(work).await.expect("nothing in it panics")?;
+        tokio::task::spawn_blocking(work).await.expect("the disk measurement does not panic")?;
     }
     Ok(())
 }

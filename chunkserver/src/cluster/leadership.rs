@@ -463,13 +463,13 @@ mod tests {
             leadership.record_heartbeat(node, said, fence)
         };
         assert_eq!(beat(1_000, 1), HeartbeatOrigin::Usual);
-        assert_eq!(beat(1_400, 2), HeartbeatOrigin::Rival, "the first one is alive");
+        assert_eq!(beat(1_400, 2), HeartbeatOrigin::Rival, "the first process is still alive");
         assert_eq!(beat(1_500, 1), HeartbeatOrigin::Usual);
         assert!(leadership.take_duplicate_notice(node) && !leadership.take_duplicate_notice(node));
         assert_eq!(beat(2_900, 2), HeartbeatOrigin::Rival, "repeated heartbeats of a rival must not expire the fence");
         assert_eq!(leadership.node_reports()[&node].incarnation, [1]);
-        assert_eq!(beat(3_000, 2), HeartbeatOrigin::Restarted, "the first one is silent");
-        assert!(!leadership.take_duplicate_notice(node), "a node is not told of its own restart");
+        assert_eq!(beat(3_000, 2), HeartbeatOrigin::Restarted, "the first process stopped sending heartbeats");
+        assert!(!leadership.take_duplicate_notice(node), "a restart must not be reported as a duplicate process");
         assert_eq!(beat(3_100, 1), HeartbeatOrigin::Rival);
     }
 

@@ -112,12 +112,12 @@ mod tests {
         assert_eq!(load_permille(usage(16.0, 64.0), &[]), 250);
         assert_eq!(load_permille(usage(16.0, 64.0), &[usage(1.0, 128.0)]), 250, "the limit exceeds the machine");
         assert_eq!(load_permille(usage(2.0, 64.0), &[usage(2.0, 2.0)]), 1000, "a full container on an idle machine");
-        assert_eq!(load_permille(usage(48.0, 64.0), &[usage(0.5, 2.0)]), 250, "the machine has enough left");
+        assert_eq!(load_permille(usage(48.0, 64.0), &[usage(0.5, 2.0)]), 250, "the machine has spare capacity");
         assert_eq!(load_permille(usage(63.5, 64.0), &[usage(0.5, 2.0)]), 750, "the machine is nearly full");
         assert_eq!(
             load_permille(usage(8.0, 64.0), &[usage(0.5, 2.0), usage(7.0, 8.0)]),
             500,
-            "siblings fill the parent"
+            "sibling cgroups use most of the parent's limit"
         );
     }
 }

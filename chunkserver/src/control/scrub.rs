@@ -294,8 +294,8 @@ mod tests {
         assert_eq!(age(&first, 60), 10);
         let second = Pass { before: at(50), ..Pass::new(at(150)) };
         assert_eq!(age(&second, 150), 100);
-        assert_eq!(age(&Pass { done: 30, ..second }, 180), 100, "it keeps up");
-        assert_eq!(age(&Pass { done: 30, ..second }, 280), 200, "it fell behind");
+        assert_eq!(age(&Pass { done: 30, ..second }, 180), 100, "the pass is on schedule");
+        assert_eq!(age(&Pass { done: 30, ..second }, 280), 200, "the pass is behind schedule");
         assert_eq!(age(&Pass { done: 100, ..second }, 250), 100);
     }
 

@@ -161,7 +161,7 @@ mod tests {
         let mut elsewhere = pin!(pace.step(&clock, DiskId::new([2; 16]), Work::Other, std::future::ready(())));
         assert!(poll!(&mut elsewhere).is_pending(), "it pauses");
         time.advance(STEP);
-        assert!(poll!(&mut elsewhere).is_ready(), "another disk has its own turn");
+        assert!(poll!(&mut elsewhere).is_ready(), "each disk is throttled separately");
         time.advance(TURN_WAIT_MAX);
         assert!(poll!(&mut other).is_ready());
     }
@@ -183,7 +183,7 @@ mod tests {
         time.advance(STEP);
         assert!(poll!(&mut first).is_pending(), "it pauses");
         time.advance(STEP * PAUSE_SHARE);
-        assert!(poll!(&mut first).is_ready() && poll!(&mut second).is_pending(), "one at a time");
+        assert!(poll!(&mut first).is_ready() && poll!(&mut second).is_pending(), "steps run one at a time");
         time.advance(STEP);
         assert!(poll!(&mut second).is_pending());
         time.advance(STEP * PAUSE_SHARE);
@@ -193,7 +193,7 @@ mod tests {
         let mut later = pin!(pace.step(&clock, DISK, Work::Other, clock.sleep(STEP)));
         assert!(poll!(&mut later).is_pending());
         time.advance(STEP);
-        assert!(poll!(&mut later).is_ready(), "users have gone");
+        assert!(poll!(&mut later).is_ready(), "no throttling without client load");
     }
 
     #[test]

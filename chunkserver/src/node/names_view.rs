@@ -202,7 +202,7 @@ mod tests {
         assert!(view.verify(&ticket).is_ok(), "the names group says that less time has passed");
         view.learn(clock.now(), rules(1, &[]));
         time.advance(Duration::from_millis(500));
-        assert_eq!(view.verify(&ticket), Err(ticket::Error::Expired), "its time does not go back");
+        assert_eq!(view.verify(&ticket), Err(ticket::Error::Expired), "the names group's time must not go backwards");
     }
 
     #[test]

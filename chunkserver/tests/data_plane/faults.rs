@@ -84,7 +84,7 @@ async fn delegate_refuses_a_corrupt_block_from_the_primary() {
             Err(error) => Err(error),
         };
         let Error::Failed(failure) = outcome.unwrap_err() else {
-            panic!("the delegate says why");
+            panic!("expected `Error::Failed` from the delegate");
         };
         assert_eq!((failure.kind, failure.block), (Kind::Corrupt, Some(2)));
         assert_eq!(failure.node, NodeId::new(2));
@@ -209,7 +209,7 @@ async fn shutdown_closes_connections_and_refuses_new_ones() {
     let cluster = cluster(1).await;
     let mut connection = cluster.connect(0).await;
     cluster.nodes[0].shutdown.trigger();
-    eventually("the connection is not handed out again", async || !connection.is_reusable()).await;
+    eventually("the connection is no longer reusable", async || !connection.is_reusable()).await;
     eventually("serving ends", async || cluster.nodes[0].serving.is_finished()).await;
     let quick = Deadlines { connect: Duration::from_secs(1), ..Deadlines::default() };
     let dialer = cluster.dialer().with_deadlines(quick);

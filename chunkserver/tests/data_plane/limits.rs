@@ -79,7 +79,7 @@ async fn silent_client_is_disconnected() {
     // An idle connection.
     let cluster = cluster_with(1, DataPlaneSettings { idle_timeout: TIMEOUT, ..DataPlaneSettings::default() }).await;
     let mut connection = cluster.connect(0).await;
-    eventually("the idle connection is ended", async || !connection.is_reusable()).await;
+    eventually("the idle connection is closed", async || !connection.is_reusable()).await;
     let request = cluster.get_request(0, 1, 0, 1);
     assert!(get(&mut connection, &request).await.is_err());
     eventually("the idle connection is released", async || cluster.nodes[0].counters().connections.get() == 0).await;
@@ -287,7 +287,7 @@ async fn cancelled_get_stops_sending() {
         }
     }
     assert!(blocks < sent.len());
-    eventually("the node is done", async || cluster.nodes[0].counters().gets.get() == 1).await;
+    eventually("the node has counted the get", async || cluster.nodes[0].counters().gets.get() == 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -325,7 +325,7 @@ async fn an_old_connection_takes_no_new_requests() {
                 return error;
             }
         }
-        unreachable!("the connection never grows old")
+        unreachable!("the connection never reached its maximum age")
     };
     let error = refused.await;
     let Error::Refused { goodbye, .. } = &error else { panic!("{error}") };

@@ -285,18 +285,18 @@ async fn one_user_does_not_take_all_connections() {
         assert_eq!((goodbye.kind, goodbye.code.as_str()), (Kind::Busy, "E_CONNECTIONS_BUSY"));
         assert!(goodbye.retry_after > Duration::ZERO);
     }
-    assert!(!reading.is_reusable() && !writing.is_reusable(), "a pool must not keep them");
+    assert!(!reading.is_reusable() && !writing.is_reusable(), "refused connections must not be reusable");
     // A second user gets the last slot. A third user evicts a connection of the user who has the most.
     let mut other = cluster.connect(0).await;
     get(&mut other, &get_request_as(&cluster, 8, 1)).await.unwrap();
     assert!(held.iter_mut().all(Connection::is_reusable));
     let mut third = cluster.connect(0).await;
     get(&mut third, &get_request_as(&cluster, 9, 1)).await.unwrap();
-    eventually("the first one is evicted", async || !held[0].is_reusable()).await;
+    eventually("the first connection is evicted", async || !held[0].is_reusable()).await;
     assert!(held[1].is_reusable() && held[2].is_reusable() && other.is_reusable());
     // Once a connection of the first user ends, the user may open another one.
     drop((held.pop(), third));
-    eventually("two connections end", async || cluster.nodes[0].counters().connections.get() == 2).await;
+    eventually("two connections close", async || cluster.nodes[0].counters().connections.get() == 2).await;
     let mut further = cluster.connect(0).await;
     get(&mut further, &get_request_as(&cluster, 7, 1)).await.unwrap();
 }
@@ -318,7 +318,7 @@ async fn connections_without_a_grant_are_evicted_for_authenticated_ones() {
         get(&mut connection, &get_request_as(&cluster, principal, 1)).await.unwrap();
         connections.push(connection);
     }
-    eventually("the silent one is evicted", async || !silent.is_reusable()).await;
+    eventually("the silent connection is evicted", async || !silent.is_reusable()).await;
     // Now every connection has presented a valid grant, so none is evicted.
     let mut refused = cluster.connect(0).await;
     let error = get(&mut refused, &get_request_as(&cluster, 10, 1)).await.unwrap_err();

@@ -208,7 +208,7 @@ async fn expired_grant_ends_a_read_in_progress() {
         // Read so slowly that the grant expires.
         match reading.next(&mut buffer).await {
             Ok(Some(_)) => cluster.clock.sleep(Duration::from_millis(60)).await,
-            Ok(None) => panic!("the grant should have ended it"),
+            Ok(None) => panic!("the get completed although its grant had expired"),
             Err(error) => break error,
         }
     };

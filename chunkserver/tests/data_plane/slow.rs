@@ -99,7 +99,7 @@ async fn a_slow_link_is_waited_for_in_both_directions() {
     let begun = cluster.clock.now();
     let mut connection = link.connect(&cluster, 0).await;
     put(&mut connection, &cluster.put_request(1, None), &sent).await.unwrap();
-    assert!(cluster.clock.now().since(begun) > STALL * 2, "the link is not slow");
+    assert!(cluster.clock.now().since(begun) > STALL * 2, "the link is too fast for this test");
     let request = cluster.get_request(0, 1, 0, LENGTH as u64);
     assert_eq!(get(&mut connection, &request).await.unwrap(), sent);
 
@@ -162,7 +162,7 @@ async fn link_stalled_in_one_direction_times_out() {
         let error = put(&mut connection, &cluster.put_request(attempt, None), &sent).await.unwrap_err();
         let noticed = matches!(error, Error::Timeout { .. } | Error::Refused { .. });
         assert!(noticed, "{direction}: {error}");
-        eventually("the nodes have noticed too", async || idle()).await;
+        eventually("the nodes have also detected the stall", async || idle()).await;
     }
     let link = NarrowLink::to(&cluster, 0).await;
     let mut connection = link.connect(&cluster, 0).await;

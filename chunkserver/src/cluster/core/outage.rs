@@ -70,7 +70,7 @@ mod tests {
         for at in [0, 1, 6, 7] {
             two_zones[at] = Some(9);
         }
-        assert!(is_outage(&two_zones, 6), "they are only a third of the nodes");
+        assert!(is_outage(&two_zones, 6), "two lost zones are an outage, even with only 4 of 12 nodes dead");
         assert!(!is_outage(&two_zones, 4), "no zone is lost");
     }
 

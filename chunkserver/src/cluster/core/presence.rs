@@ -75,7 +75,7 @@ mod tests {
         assert_eq!(transition_at(140, Node::Suspect, Some(110)), Some(NodeEvent::Die));
         assert_eq!(transition_at(999, Node::Dead, Some(110)), None);
         assert_eq!(transition_at(112, Node::Draining, Some(110)), Some(NodeEvent::Suspect));
-        assert_eq!(transition_at(999, Node::Drained, Some(110)), None, "its machine may be off");
+        assert_eq!(transition_at(999, Node::Drained, Some(110)), None, "a drained node may be switched off");
     }
 
     #[test]

@@ -104,7 +104,7 @@ mod tests {
             assert_eq!(reported.due(NodeId::new(2)), []);
             reported.mark_verified(NODE, attempt(one));
             assert_eq!(reported.due(NODE), []);
-            assert!(!reported.add(reader, NODE, attempt(one), at(2)), "it was verified a moment ago");
+            assert!(!reported.add(reader, NODE, attempt(one), at(2)), "the copy was just verified");
             reported.forget(NODE, attempt(one));
         }
     }

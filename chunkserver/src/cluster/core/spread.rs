@@ -183,7 +183,7 @@ mod tests {
         assert!(is_misplaced(&[1, 2], 2) && is_misplaced(&[1, 3], 2) && !is_misplaced(&[1, 4], 2));
         assert!(is_misplaced(&[1, 2, 4], 3), "the zones are fine, but a third host is unused");
         assert!(!is_misplaced(&[1, 3, 4], 3) && !is_misplaced(&[1], 1));
-        assert!(!is_misplaced(&[1, 2, 4], 2), "the extra copy has spread it already");
+        assert!(!is_misplaced(&[1, 2, 4], 2), "the extra copy is already in another zone");
         assert!(!is_misplaced(&[1], 2) && !is_misplaced(&[], 2), "missing copies are left to repair");
     }
 

@@ -488,7 +488,7 @@ mod tests {
         let later = now + Duration::from_secs(16);
         assert_eq!(order(&mut queue, later), [1]);
         queue.lease(copy(1), node, damaged, later);
-        assert_eq!(queue.unreadable(), [attempt(1)], "it stays unreadable during the retry");
+        assert_eq!(queue.unreadable(), [attempt(1)], "the chunk stays unreadable during the retry");
         queue.finish_copy(copy(1), false, later);
         assert!(!queue.has_work(later));
         queue.forget_stuck();

@@ -37,7 +37,7 @@ async fn a_file_is_sealed_published_and_read() {
     assert_eq!(durability.copies, 1);
 
     let Outcome::Published(again) = member.seal(request).await else {
-        panic!("not published when repeated");
+        panic!("the repeated seal did not return `Published`");
     };
     assert_eq!(again, published);
     assert_eq!(member.names.received(|received| received.published[&11]), 1);
@@ -141,7 +141,7 @@ async fn execute_drop_orders(member: &Member, receipts: &[wire::ChunkReceipt]) {
     while !left.is_empty() {
         let reply = member.send_heartbeat().await;
         let ordered: Vec<ReplicaId> = id_list::decode(&reply.drop_replicas);
-        assert!(ordered.iter().all(|one| left.contains(one)), "only the expected replicas are ordered to be dropped");
+        assert!(ordered.iter().all(|one| left.contains(one)), "only the expected replicas have drop orders");
         let reply = member.send_heartbeat_with(&[super::support::DISK], &ordered).await;
         let still: Vec<ReplicaId> = id_list::decode(&reply.drop_replicas);
         assert!(still.iter().all(|one| !ordered.contains(one)));
@@ -179,7 +179,7 @@ async fn upload_aborted_by_the_supernodes_is_abandoned() {
     let request = member.store(8, &content(10)).await;
     member.names.abort(8);
     member.names.abort(9);
-    eventually("both are reported", async || {
+    eventually("both uploads are reported as abandoned", async || {
         member.names.received(|received| received.abandoned.contains(&8) && received.abandoned.contains(&9))
     })
     .await;
@@ -193,7 +193,7 @@ async fn idle_upload_is_abandoned() {
     })
     .await;
     member.store(1, &content(10)).await;
-    eventually("it is abandoned", async || member.names.received(|received| received.abandoned.contains(&1))).await;
+    eventually("the upload expires", async || member.names.received(|received| received.abandoned.contains(&1))).await;
 }
 
 /// An upload whose client keeps sending requests does not count as inactive.
@@ -241,7 +241,7 @@ async fn inventory_reply_lists_only_dead_attempts_to_drop() {
         (ReplicaId::first(AttemptId::new(Epoch::new(1), 999)), ClusterUploadSeq::new(7_777), VersionId::new(5));
     let reply = member.inventory(&[unplanned, all[1]]).await;
     assert_eq!(reply.beyond_high_water.len(), 1);
-    assert!(reply.drop_replicas.is_empty(), "nothing is dropped there");
+    assert!(reply.drop_replicas.is_empty(), "an unplanned chunk suspends drops on the node");
     let reply = member.inventory(&[all[1]]).await;
     assert!(reply.drop_replicas.is_empty(), "drops stay suspended until an operator intervenes");
     let reason =

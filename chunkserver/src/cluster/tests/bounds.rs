@@ -119,7 +119,7 @@ async fn quota_limits_planned_but_unsealed_bytes() {
     assert!(matches!(member.seal(request).await, Outcome::Published(_)));
     let unused = ReplicaId::first(AttemptId::try_from(unused.as_ref()).unwrap());
     let ordered: Vec<ReplicaId> = id_list::decode(&member.send_heartbeat().await.drop_replicas);
-    assert_eq!(ordered, [unused], "only attempts that the version does not name");
+    assert_eq!(ordered, [unused], "only attempts unused by the version are dropped");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -116,7 +116,7 @@ async fn a_node_whose_disk_hangs_stays_live() {
     for _ in 0..3 {
         let heard = || cluster.require_leadership().unwrap().node_reports()[&node].at;
         let before = heard();
-        eventually("the node is heard while its disk hangs", async || heard() > before).await;
+        eventually("a heartbeat arrives while the node's disk hangs", async || heard() > before).await;
     }
     let dropped = || {
         let reclaimed = cluster.metrics.reclaimed.with_label_values(&["dropped"]);
@@ -145,12 +145,12 @@ async fn new_epoch_is_adopted_even_if_no_disk_can_store_it() {
     eventually("the epoch is durable", async || store.epoch() == before).await;
     disk.set_faults(Faults { calls_failing: vec![(0..u64::MAX, libc::EROFS)], ..Faults::default() });
     cluster.group.restart_epoch();
-    eventually("the new leader is heard", async || cluster.context.epoch() > before).await;
+    eventually("the node learns of the new epoch", async || cluster.context.epoch() > before).await;
     assert_eq!(store.epoch(), before);
     disk.set_faults(Faults::default());
     let kept = store.clone();
     let maintaining = tokio::spawn(async move { kept.maintain(common::shutdown::Shutdown::new()).await });
-    eventually("its epoch is durable", async || store.epoch() > before).await;
+    eventually("the new epoch is durable", async || store.epoch() > before).await;
     beating.abort();
     maintaining.abort();
 }
@@ -254,7 +254,7 @@ async fn inventory_drops_only_dead_attempts() {
         let items = store.inventory(None, None, 9);
         items.iter().map(|item| item.replica.attempt()).collect::<Vec<_>>()
     };
-    eventually("the dead one is dropped", async || !stored().contains(&dead)).await;
+    eventually("the dead attempt is dropped", async || !stored().contains(&dead)).await;
     let mut expected = [named, in_flight];
     expected.sort_unstable();
     assert_eq!(stored(), expected);

@@ -10,7 +10,7 @@ use super::support::{CHUNK, Member, code, content};
 async fn prepare_update(member: &Member) -> wire::SealRequest {
     let mut bytes = content(2 * CHUNK + 5);
     assert!(matches!(member.seal(member.store(1, &bytes).await).await, Outcome::Published(_)));
-    eventually("the feature level", async || member.manifest(1).await.unwrap().shares_chunks).await;
+    eventually("chunk sharing is enabled", async || member.manifest(1).await.unwrap().shares_chunks).await;
     bytes[CHUNK] ^= 1;
     let mut request = member.store(2, &bytes).await;
     request.receipts.retain(|receipt| receipt.index == 1);

@@ -23,7 +23,7 @@ async fn chunks_that_the_queue_has_missed_are_found() {
     assert!(matches!(member.seal(request).await, Outcome::Published(_)));
     let leadership = member.cluster.require_leadership().unwrap();
     let missing = || leadership.repairs.queue.lock().len();
-    eventually("the chunk lacks a copy", async || missing() == 1).await;
+    eventually("the chunk is under-replicated", async || missing() == 1).await;
     // Repeat the check. The first time, the survey may find the chunk only because the node has just joined.
     for _ in 0..3 {
         leadership.repairs.queue.lock().remove(attempt);
@@ -54,7 +54,7 @@ async fn lease_a_copy(member: &Member) -> PlannedCopy {
         copies_max: 1,
         ..LeaseCopiesRequest::default()
     };
-    eventually("a copy to make", async || {
+    eventually("a repair copy is leased", async || {
         member.send_heartbeat().await;
         member.nodes().lease_copies(request.clone()).await.unwrap().into_inner().copies.pop()
     })
@@ -91,7 +91,7 @@ async fn a_stop_cancels_the_copies_that_a_pause_lets_finish() {
 async fn cancelled_scrub_order_is_sent_to_nodes() {
     let member = Member::start().await;
     member.send_heartbeat().await;
-    eventually("the group works at the second level", async || {
+    eventually("the group's feature level is raised", async || {
         member.cluster.group.level() > consensus::FeatureLevel::FIRST
     })
     .await;

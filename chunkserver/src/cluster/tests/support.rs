@@ -165,7 +165,7 @@ impl Member {
         };
         member.send_heartbeat().await;
         let (names, ticket) = (&member.cluster.names, member.names.read_ticket(member.cluster_id(), 1));
-        eventually("the names group is heard", async || names.verify(&ticket).is_ok()).await;
+        eventually("the node accepts the ticket", async || names.verify(&ticket).is_ok()).await;
         member
     }
 

@@ -79,7 +79,7 @@ impl Fixture {
                 return replicas;
             }
         }
-        panic!("one disk takes everything");
+        panic!("the replicas were not spread over all disks");
     }
 }
 
@@ -100,11 +100,11 @@ async fn a_disk_that_hangs_delays_neither_the_caller_nor_another_disk() {
         orders.drop_replicas(EPOCH, &replicas);
     }
     orders.wait_for_progress().await;
-    eventually("the healthy disk is done", async || orders.unreported_drops(100) == expected).await;
+    eventually("the healthy disk finishes its drops", async || orders.unreported_drops(100) == expected).await;
     assert!(orders.0.state.lock().in_progress.contains(&Work::DropOn(hung)));
     assert!(!orders.ack_drops(&expected));
     lab.resume();
-    eventually("the other disk is done", async || {
+    eventually("the resumed disk finishes its drops", async || {
         orders.unreported_drops(100).len() == replicas.len() - expected.len()
     })
     .await;
@@ -124,7 +124,7 @@ async fn hung_disk_does_not_block_verification_of_other_disks() {
     orders.verify_replicas(&replicas);
     eventually("the healthy disk is verified", async || orders.unreported_verifications() == expected).await;
     lab.resume();
-    eventually("all are verified", async || orders.unreported_verifications() == replicas).await;
+    eventually("all replicas are verified", async || orders.unreported_verifications() == replicas).await;
     orders.verify_replicas(&[unknown]);
     eventually("the unknown replica is missing", async || orders.take_missing().contains(&unknown)).await;
 }

@@ -117,11 +117,11 @@ mod tests {
         assert_eq!(
             window(&[(1, 64 * MIB, 2), (2, 1000, 20)], 100),
             [],
-            "two readers of a large one, few of a small one"
+            "2 reads of a large chunk or 20 of a small chunk do not make it hot"
         );
-        assert_eq!(window(&[(1, MIB, 100), (2, MIB, 100)], 2), [], "all are read alike");
+        assert_eq!(window(&[(1, MIB, 100), (2, MIB, 100)], 2), [], "evenly read chunks are not hot");
         assert_eq!(window(&[(1, 64 * MIB, 4), (2, 1000, 300)], 100), [attempt(1), attempt(2)]);
-        assert_eq!(window(&[(2, 1000, 100), (3, 1000, 100)], 100), [attempt(2)], "it stays hot with fewer readers");
+        assert_eq!(window(&[(2, 1000, 100), (3, 1000, 100)], 100), [attempt(2)], "chunk 2 stays hot with fewer reads");
         assert_eq!(window(&[], 100), []);
     }
 }

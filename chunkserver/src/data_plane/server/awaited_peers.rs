@@ -147,7 +147,7 @@ mod tests {
             [wait(BERT, 0, &ends[0]), wait(ANNA, 2, &ends[1]), wait(ANNA, 1, &ends[2]), wait(ANNA, 9, &ends[3])];
         let ended = || ends.iter().map(Shutdown::is_triggered).collect::<Vec<_>>();
         peers.evict_slowest(None, at(3));
-        assert_eq!(ended(), [false; 4], "none is far behind");
+        assert_eq!(ended(), [false; 4], "no peer is slow enough to be evicted");
         peers.evict_slowest(None, at(10));
         assert_eq!(ended(), [false, false, true, false]);
         peers.evict_slowest(Some(BERT), at(10));

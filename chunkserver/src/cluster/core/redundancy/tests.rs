@@ -73,11 +73,11 @@ fn copy_on_a_silent_node_does_not_allow_dropping_another() {
 fn draining_copy_is_surplus_if_no_other_node_can_hold_it() {
     let drained = copy(3, 1, Replica::Stored, ReplicaAvailability::Draining);
     let copies = [sound(1), sound(2), drained];
-    assert!(!may_drop(&copies, &drained, attainable_copies(3, 3)), "a third node could have one");
+    assert!(!may_drop(&copies, &drained, attainable_copies(3, 3)), "a third node could hold a copy");
     assert_eq!(surplus(&copies, attainable_copies(3, 2), |_| None, |_| 0), [drained]);
     assert!(!may_drop(&copies[1..], &drained, attainable_copies(3, 1)), "two copies must remain");
-    assert!(may_drop(&copies[1..], &drained, attainable_copies(1, 1)), "one copy is all that is wanted");
-    assert!(may_hold(&[drained], drained.node), "on another disk of the node");
+    assert!(may_drop(&copies[1..], &drained, attainable_copies(1, 1)), "the replication factor is 1");
+    assert!(may_hold(&[drained], drained.node), "the copy may move to another disk of the same node");
     let failing = copy(3, 1, Replica::Stored, ReplicaAvailability::Doubtful);
     assert!(!may_hold(&[failing], failing.node), "the log still counts the failing copy, and would refuse another");
     assert_eq!(missing_copies(&[sound(1), failing], 2), 1);
@@ -89,7 +89,7 @@ fn surplus_copy_is_chosen_to_keep_zone_spread() {
     let of = |node: NodeId| domains.iter().find(|domain| domain.node == node).cloned();
     let free = |disk| if disk == 2 { 5 } else { 9 };
     let copies = [sound(1), sound(2), sound(3)];
-    assert_eq!(surplus(&copies, 2, of, free), [sound(2)], "the fuller of the two in one zone");
+    assert_eq!(surplus(&copies, 2, of, free), [sound(2)], "the fuller node in the shared zone loses its copy");
 }
 
 /// A node, and its initial copy of the chunk.

@@ -111,7 +111,7 @@ fn leftovers_of_an_upload_are_charged_until_all_nodes_drop_them() {
     let planned = [(); 3].map(|()| world.plan(1, 0, ROOM, NOW)).map(Result::unwrap);
     let replicas = vec![ReplicaId::first(planned[0].attempt), ReplicaId::first(planned[1].attempt)];
     assert_eq!(world.charged(), 2 * ROOM);
-    assert_eq!(world.due(after(99)), 0, "an open upload keeps everything");
+    assert_eq!(world.due(after(99)), 0, "no replica of an open upload is due to be dropped");
     world.quota.record_upload_end(UploadId::new(1), NOW);
     assert_eq!((world.due(after(9)), world.due(after(10))), (0, 2));
     let unknown = ReplicaId::first(AttemptId::new(Epoch::new(1), 99));
@@ -146,7 +146,7 @@ fn sealed_bytes_stay_charged_until_they_could_be_reclaimed() {
         world.plan(upload, 0, MIB, NOW).unwrap();
         world.quota.record_seal(UploadId::new(upload), &[named].into(), ROOM, NOW);
         let left = world.quota.due_drops(node(1), NOW, 9);
-        assert!(left.len() == 1 && !left.contains(&named), "only attempts that the version does not name");
+        assert!(left.len() == 1 && !left.contains(&named), "only attempts unused by the version are dropped");
         for of in [1, 2] {
             world.quota.record_drops(node(of), left.iter().copied().map(ReplicaId::first).collect());
         }

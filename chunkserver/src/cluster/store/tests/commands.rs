@@ -231,7 +231,7 @@ fn released_version_is_reclaimed_in_stages() {
     assert_eq!(chunks::marked_past_deadline(&log.connection, now, 10).unwrap().len(), 3);
     assert_eq!(log.doom(&[1, 2, 3]).doomed, 3);
     assert_eq!(log.doom(&[1, 2, 3]).doomed, 0);
-    assert!(log.drop_orders(1).is_empty(), "reads may still run");
+    assert!(log.drop_orders(1).is_empty(), "reads may still be in progress");
     log.now += 50;
     assert_eq!(log.drop_orders(1).len(), 3);
     assert_eq!(log.report_dropped(1, &[1, 2, 3]).dropped, 0);
@@ -341,7 +341,7 @@ fn unplanned_chunks_on_two_nodes_suspend_reclaim_until_accepted() {
     assert_eq!(log.mark(2, 10), ReclaimedReply::default());
     accept(&mut log);
     hold(&mut log, 1);
-    assert_eq!(log.doom(&[1]).doomed, 1, "an operator knows of these chunks");
+    assert_eq!(log.doom(&[1]).doomed, 1, "an operator has already acknowledged these chunks");
     log.now += 50;
     hold(&mut log, 2);
     assert_eq!(

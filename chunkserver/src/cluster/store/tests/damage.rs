@@ -117,7 +117,7 @@ fn assert_damage_detected(log: &Log, table: &str, column: &str, value: &str) {
     let changed = log.connection.execute(&statement, []).or_else(|_| log.connection.execute(&by_key, [])).unwrap();
     assert!(changed > 0, "nothing in {table}.{column}");
     let outcome = read_everything(&log.connection);
-    assert!(outcome.is_err(), "{table}.{column} = {value} was read as if nothing were wrong");
+    assert!(outcome.is_err(), "corrupt {table}.{column} = {value} was read without an error");
     log.connection.execute_batch("ROLLBACK TO damage; RELEASE damage").unwrap();
 }
 

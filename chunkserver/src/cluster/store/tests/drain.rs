@@ -19,9 +19,9 @@ fn drain_completes_only_after_the_copies_have_moved() {
     let mut log = Log::with_nodes(3);
     log.open_and_seal(1, &[1]);
     assert_eq!(log.move_node(2, wire::NodeMove::Drain), Some(Node::Draining));
-    assert_eq!(begin(&mut log, 2, 1), 0, "it gets no copies");
+    assert_eq!(begin(&mut log, 2, 1), 0, "a draining node receives no new copies");
     assert_eq!(log.move_node(2, wire::NodeMove::Empty), Some(Node::Draining), "the node's copy is still needed");
-    assert_eq!(drop_surplus(&mut log, 2, replica(1)), Reply::Rows(0), "there is one other copy");
+    assert_eq!(drop_surplus(&mut log, 2, replica(1)), Reply::Rows(0), "only one other copy exists");
     let made = begin(&mut log, 3, 1);
     end(&mut log, 3, copy(1, made), true);
     assert_eq!(drop_surplus(&mut log, 2, replica(1)), Reply::Rows(1));
@@ -75,7 +75,7 @@ fn replicas_of_a_gone_node_are_forgotten_in_batches() {
     forget(&mut log, 2, 2);
     assert_eq!(log.counter(counter::SHORT_CHUNKS), 2);
     assert_eq!(copies(&log, 3), [(1, Replica::Stored), (2, Replica::Stored)]);
-    assert_eq!(forget(&mut log, 2, 10).dropped, 1, "nobody else has the doomed chunk");
+    assert_eq!(forget(&mut log, 2, 10).dropped, 1, "no other node holds the doomed chunk");
     assert_eq!((log.chunk_state(4), log.version_state(2)), (None, Some(Version::Gone)));
     assert_eq!(copies(&log, 3), [(1, Replica::Stored)]);
     assert_eq!(disk::all(&log.connection).unwrap().len(), 1);

@@ -27,5 +27,5 @@ fn range_matches_only_with_equal_replicas_and_no_skipped_range() {
     assert_eq!(compare(None, &[&[5], &[2000], &[9000]]), [1, 2], "a replica has vanished");
     assert_eq!(compare(None, &[&[5, 7], &[2000], &[9000]]), [1, 2], "a replica differs");
     assert_eq!(compare(None, &[&[5, 6], &[9000]]), [0], "a whole range has vanished");
-    assert_eq!(compare(None, &[&[5, 6], &[4000], &[9000]]), [0, 2], "another range is there in its place");
+    assert_eq!(compare(None, &[&[5, 6], &[4000], &[9000]]), [0, 2], "a range was replaced by another");
 }

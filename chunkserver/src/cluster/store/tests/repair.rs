@@ -52,7 +52,7 @@ fn lost_copy_is_replaced_and_dropped_when_its_node_returns() {
     let generation = begin(&mut log, 3, 1);
     assert!(generation > Generation::FIRST.get());
     assert_eq!(begin(&mut log, 3, 1), 0, "the node already has a copy in progress");
-    assert_eq!(begin(&mut log, 1, 1), 0, "never two copies on one node");
+    assert_eq!(begin(&mut log, 1, 1), 0, "a node must not hold two copies");
     assert_eq!(begin(&mut log, 2, 1), 0, "the node is dead");
     assert_eq!(begin(&mut log, 3, 9), 0, "there is no such chunk");
     assert_eq!(drop_surplus(&mut log, 1, replica(1)), Reply::Rows(0), "a copy in progress does not count");
@@ -66,7 +66,7 @@ fn lost_copy_is_replaced_and_dropped_when_its_node_returns() {
     assert_eq!(drop_surplus(&mut log, 3, copy(1, generation)), Reply::Rows(0), "the returned copy does not count yet");
     assert_eq!(log.move_node(2, wire::NodeMove::Admit), Some(Node::Live));
     assert_eq!(drop_surplus(&mut log, 2, replica(1)), Reply::Rows(1));
-    assert_eq!(drop_surplus(&mut log, 1, replica(1)), Reply::Rows(0), "two are left");
+    assert_eq!(drop_surplus(&mut log, 1, replica(1)), Reply::Rows(0), "only two copies remain");
     assert!(log.drop_orders(2).is_empty(), "the drop is delayed so that reads in progress can finish");
     log.now += 10;
     assert_eq!(log.drop_orders(2), [replica(1)]);
@@ -88,7 +88,7 @@ fn surplus_copy_is_kept_as_repair_source_if_other_copies_are_lost() {
         log.move_node(node, wire::NodeMove::Die);
     }
     log.now += 10;
-    assert!(log.drop_orders(3).is_empty(), "it is the only copy");
+    assert!(log.drop_orders(3).is_empty(), "the only copy must not be dropped");
     let topology = ClusterTopology::read(&log.connection).unwrap();
     let (chunk, found) = read_with_copies(&log.connection, &topology, attempt(1)).unwrap().unwrap();
     let deficit = deficit(&topology, &found, chunk.copies, chunk.length);
@@ -97,7 +97,7 @@ fn surplus_copy_is_kept_as_repair_source_if_other_copies_are_lost() {
     end(&mut log, 3, copy(1, again), true);
     assert!(log.drop_orders(3).is_empty(), "one copy is not enough");
     log.apply_heartbeat(1, &[1]);
-    assert!(log.drop_orders(3).is_empty(), "its disks were not compared yet");
+    assert!(log.drop_orders(3).is_empty(), "the disks of node 1 have not been compared yet");
     log.move_node(1, wire::NodeMove::Admit);
     assert_eq!(log.drop_orders(3), [copy(1, third)]);
 }
@@ -138,7 +138,7 @@ fn damaged_copy_can_be_replaced_on_the_same_node() {
     let made = begin(&mut log, 2, 1);
     assert!(made > failed);
     end(&mut log, 2, copy(1, failed), true);
-    assert_eq!(log.counter(counter::SHORT_CHUNKS), 1, "a copy that was given up never counts again");
+    assert_eq!(log.counter(counter::SHORT_CHUNKS), 1, "an abandoned copy never counts again");
     end(&mut log, 2, copy(1, made), true);
     assert_eq!(log.counter(counter::SHORT_CHUNKS), 0);
     assert_eq!(drop_surplus(&mut log, 2, replica(1)), Reply::Rows(1));
@@ -159,8 +159,8 @@ fn a_drained_disk_gains_no_copies() {
     log.open_and_seal(2, &[2]);
     assert_eq!(copies(&log, 2).len(), 2, "an upload that began before the drain continues");
     for sequence in [1, 2] {
-        assert_eq!(drop_surplus(&mut log, 2, replica(sequence)), Reply::Rows(0), "nothing replaces it yet");
-        assert_eq!(begin(&mut log, 2, sequence), 0, "not on the same disk");
+        assert_eq!(drop_surplus(&mut log, 2, replica(sequence)), Reply::Rows(0), "the copy has no replacement yet");
+        assert_eq!(begin(&mut log, 2, sequence), 0, "the draining disk must not receive the new copy");
         let generation = begin(&mut log, 3, sequence);
         end(&mut log, 3, copy(sequence, generation), true);
         assert_eq!(drop_surplus(&mut log, 2, replica(sequence)), Reply::Rows(1));
@@ -177,7 +177,7 @@ fn drain_completes_with_fewer_nodes_than_the_replication_factor() {
     let mut log = Log::with_nodes(3);
     let number = log.open(1);
     log.apply(seal_with_copies(3, 1, number, vec![sealed_chunk(1, &[1, 2, 3])]));
-    assert_eq!(drop_surplus(&mut log, 3, replica(1)), Reply::Rows(0), "every copy is wanted");
+    assert_eq!(drop_surplus(&mut log, 3, replica(1)), Reply::Rows(0), "no copy is surplus");
     log.move_node(3, wire::NodeMove::Drain);
     log.move_node(2, wire::NodeMove::Suspect);
     assert_eq!(drop_surplus(&mut log, 3, replica(1)), Reply::Rows(0), "only one other copy is on a live node");
@@ -201,7 +201,7 @@ fn rows_of_a_lost_disk_are_deleted_once_their_chunks_are_repaired() {
     let made = begin(&mut log, 3, 1);
     end(&mut log, 3, copy(1, made), true);
     forget(&mut log);
-    assert_eq!(copies(&log, 1).len(), 3, "the disk is there");
+    assert_eq!(copies(&log, 1).len(), 3, "the disk is still present");
     log.apply_heartbeat(2, &[]);
     forget(&mut log);
     assert_eq!(copies(&log, 1), [(1, Replica::Stored), (3, Replica::Stored)]);

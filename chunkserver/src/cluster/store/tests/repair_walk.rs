@@ -284,7 +284,7 @@ impl World {
     fn check(&self, step: Step) {
         for number in (1..=WANTED.len() as u64).filter(|number| self.is_referenced(*number)) {
             let is_good = |((_, id), is_good): (&(u64, ReplicaId), &bool)| *is_good && id.attempt() == attempt(number);
-            assert!(self.disks.iter().any(is_good), "{step:?} took the last good copy of chunk {number}");
+            assert!(self.disks.iter().any(is_good), "{step:?} removed the last good copy of chunk {number}");
         }
     }
 
@@ -349,7 +349,7 @@ impl World {
             assert!(there.is_subset(&staying), "chunk {number} keeps a node from being drained");
         }
         let is_draining = |node: &u64| self.is_in_state(*node, &[Node::Draining]);
-        assert!(!(1..=NODES).any(|node| is_draining(&node)), "a drain does not end");
+        assert!(!(1..=NODES).any(|node| is_draining(&node)), "a drain did not complete");
     }
 }
 
