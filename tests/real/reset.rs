@@ -52,7 +52,7 @@ fn wait_for_copy_count(installation: &Installation, copies: u64, name: &str) -> 
 
 /// Waits until the node is live and a voter again, with the same id and number of copies.
 fn wait_until_back(installation: &Installation, name: &str, before: &Value) {
-    until(&format!("{name} to be back with its chunks"), || {
+    until(&format!("{name} to rejoin with its chunks"), || {
         let now = node(installation, name)?;
         let is_same = ["node", "copies"].iter().all(|field| now[field] == before[field]);
         (is_same && now["state"] == "live" && now["voter"] == true).then_some(())

@@ -158,7 +158,7 @@ fn up_restarts_an_existing_installation_and_down_stops_it() {
     assert_private_permissions(&data);
     let data = data.to_str().unwrap();
     installation.run(["down", "--data", data]).ok();
-    until("all processes to end", || installation.processes.iter().all(|process| !process.is_running()).then_some(()));
+    until("all processes to exit", || installation.processes.iter().all(|process| !process.is_running()).then_some(()));
     assert_eq!(installation.run(["stat", "/admin/kept"]).code, 5);
     let up = installation.run(["up", "--detach", "--data", data]);
     installation.processes.clear();
@@ -191,7 +191,7 @@ fn check_up_restarts_dead_processes(installation: &mut Installation) {
     let data = installation.data();
     let up = ["up", "--detach", "--data", data.to_str().unwrap()];
     installation.process("supernode-3").kill();
-    let status = until("a dead supernode to show", || {
+    let status = until("status to report the dead supernode", || {
         let status = installation.status()?;
         (status["health"] == "degraded").then_some(status)
     });
@@ -226,7 +226,7 @@ fn without_a_majority_commands_end_soon(installation: &mut Installation) {
         assert_eq!(ran.code, 5, "{ran:?}");
     };
     list_is_unavailable();
-    let status = until("the missing majority to show", || {
+    let status = until("status to report the loss of quorum", || {
         let status = installation.status()?;
         (status["health"] == "unavailable").then_some(status)
     });

@@ -113,7 +113,7 @@ impl LoginCredentials {
         for process in running(installation, ProcessRole::Supernode) {
             let who = self.caller.request(names::WhoAmIRequest {});
             let outcome = names_at(&self.caller, process).who_am_i(who).await.map(drop);
-            all.push((format!("{} knows the caller", process.name), kind(outcome)));
+            all.push((format!("{} authenticates the caller", process.name), kind(outcome)));
         }
         for process in running(installation, ProcessRole::Chunkserver) {
             let mut files = files_at(&self.caller, process);

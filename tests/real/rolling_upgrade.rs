@@ -56,7 +56,7 @@ fn rolling_upgrade_succeeds_under_load() {
             installation.restart(name, &[]);
             installation.wait_until_healthy();
         }
-        until("the groups to work at the level of the new release", || {
+        until("the groups to reach the new release's feature level", || {
             let is_raised = |name: &String| {
                 let level = installation.metric(name, LEVEL);
                 level > 0.0 && level == installation.metric(name, LEVEL_KNOWN)

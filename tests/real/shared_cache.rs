@@ -107,7 +107,7 @@ async fn the_shared_cache_changes_nothing_but_speed() {
     let port = redis.port.clone();
     drop(redis);
     let redis = Redis::start(port).unwrap();
-    grows("hits at the next Redis", |counts| counts.hits, &mut || until("the new Redis to fill", || is_filled(&redis)));
+    grows("hits in the new Redis", |counts| counts.hits, &mut || until("the new Redis to fill", || is_filled(&redis)));
     is_over.store(true, Ordering::Relaxed);
     load.await.unwrap();
     client.finish_reports().await;

@@ -125,7 +125,7 @@ fn interrupt_a_prompt(installation: &Installation) {
         calls.any(|call| reads_stdin(&call)).then_some(())
     });
     asking.signal("INT");
-    let ended = until("the command to end", || asking.child.try_wait().unwrap());
+    let ended = until("the command to exit", || asking.child.try_wait().unwrap());
     assert_eq!(ended.code(), Some(130));
 }
 

@@ -64,7 +64,7 @@ fn admin_transfers_leadership_and_replaces_a_supernode() {
         installation.run(["cluster", "transfer-leader", group]).ok();
         until("another leader", || (installation.leader_of(shown) != before).then_some(()));
         installation.run(["cluster", "transfer-leader", group, &before]).ok();
-        until("the first leader again", || (installation.leader_of(shown) == before).then_some(()));
+        until("the original leader to regain leadership", || (installation.leader_of(shown) == before).then_some(()));
     }
     let refused = installation.run(["cluster", "remove-voter", "supernodes", "supernode-1"]);
     assert!(refused.code != 0 && refused.err.contains("no other member can take its vote"), "{refused:?}");
@@ -101,13 +101,13 @@ fn admin_transfers_leadership_and_replaces_a_supernode() {
     assert_eq!(listed.out.lines().count(), uploaded);
 
     installation.run(["node", "decommission", "--yes", "--revoke", &victim]).ok();
-    until("the old supernode to have left", || {
+    until("the old supernode to leave the names group", || {
         let status = installation.status()?;
         let members = status["names"]["members"].as_array()?;
         members.iter().all(|member| member["name"] != victim.as_str()).then_some(())
     });
     installation.restart(&victim, &[]);
-    until("the retired process to end", || installation.process(&victim).has_exited().then_some(()));
+    until("the retired process to exit", || installation.process(&victim).has_exited().then_some(()));
     let log = std::fs::read_to_string(&installation.process(&victim).log).unwrap();
     assert!(log.contains("was retired from the group permanently"), "{log}");
     installation.wait_until_healthy();

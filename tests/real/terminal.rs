@@ -37,7 +37,7 @@ pub(crate) fn check_top_restores_terminal(installation: &Installation) {
     let text = || String::from_utf8_lossy(&shown.lock().unwrap()).into_owned();
     until("top to show the node", || text().contains("alpha-1").then_some(()));
     keyboard.write_all(b"q").unwrap();
-    until("top to end", || terminal.try_wait().unwrap());
+    until("top to exit", || terminal.try_wait().unwrap());
     reading.join().unwrap();
     let text = text();
     let (_, after) = text.split_once(LEAVES_SCREEN).unwrap_or_else(|| panic!("screen not restored: {text:?}"));

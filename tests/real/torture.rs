@@ -320,7 +320,7 @@ impl Torture {
     fn wait_for_repair(&mut self, shape: Shape) -> Duration {
         let healing = Instant::now();
         self.installation.start_missing();
-        within(PATIENCE, "every chunk to have its copies", || {
+        within(PATIENCE, "every chunk to be fully replicated", || {
             // Restart servers that exited on a disk error, as a supervisor would.
             self.installation.start_missing();
             let is_whole = |cluster: &serde_json::Value| {

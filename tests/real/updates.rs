@@ -39,7 +39,7 @@ fn update(installation: &Installation, path: &str, content: &[u8]) -> (usize, us
 fn assert_content(installation: &Installation, path: &str, content: &[u8]) {
     let copy = installation.scratch().join("copy");
     installation.run(["download", path, copy.to_str().unwrap()]).ok();
-    assert!(std::fs::read(copy).unwrap() == content, "{path} has other content");
+    assert!(std::fs::read(copy).unwrap() == content, "{path} has unexpected content");
 }
 
 /// Empties the trash, and waits until the number of chunks has dropped from `before` to `after`.

@@ -154,7 +154,7 @@ fn write_the_data_of_this_release() {
     }
     let place = data.to_str().unwrap();
     installation.run(["down", "--data", place]).ok();
-    until("all processes to end", || installation.processes.iter().all(|process| !process.is_running()).then_some(()));
+    until("all processes to exit", || installation.processes.iter().all(|process| !process.is_running()).then_some(()));
     replace(&data, place, PLACE);
     tar(&["-C", place, "--exclude=ballast", "--exclude=logs", "-czf", archive.to_str().unwrap(), "."]);
 }
@@ -173,7 +173,7 @@ fn write_cache(installation: &Installation, caller: &Caller) {
     caller.run(home_arguments(installation, "beta-1", &["upload", source.to_str().unwrap(), CACHED])).ok();
     caller.run(home_arguments(installation, "alpha-1", &["download", CACHED, source.to_str().unwrap()])).ok();
     let locate = home_arguments(installation, "alpha-1", &["locate", "--json", CACHED]);
-    until("the cached file", || caller.run(&locate).json()["cached"] == true);
+    until("the file to be cached", || caller.run(&locate).json()["cached"] == true);
 }
 
 fn write_updated(installation: &Installation, caller: &Caller) {
@@ -196,7 +196,7 @@ fn check_updated(installation: &Installation) {
 
 fn check_cache(installation: &Installation) {
     let locate = home_arguments(installation, "alpha-1", &["locate", "--json", CACHED]);
-    until("the cached file", || installation.try_run(&locate).filter(|ran| ran.json()["cached"] == true));
+    until("the file to be cached", || installation.try_run(&locate).filter(|ran| ran.json()["cached"] == true));
     let copy = installation.scratch().join("copy");
     let digest = write_generated(&installation.scratch().join("source"), CACHED_BYTES, 1);
     installation.run(home_arguments(installation, "alpha-1", &["download", CACHED, copy.to_str().unwrap()])).ok();

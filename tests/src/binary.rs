@@ -9,8 +9,8 @@ use std::path::PathBuf;
 /// The binary does not exist.
 pub fn dbfs_binary() -> PathBuf {
     // target/<profile>/deps/<test> -> target/<profile>/dbfs
-    let test = std::env::current_exe().expect("a test has a path");
-    let profile = test.ancestors().nth(2).expect("tests lie in target/<profile>/deps");
+    let test = std::env::current_exe().expect("the test executable has a path");
+    let profile = test.ancestors().nth(2).expect("test executables are in target/<profile>/deps");
     let binary = profile.join("dbfs");
     assert!(binary.is_file(), "{} is missing: run cargo test -p dbfs", binary.display());
     binary

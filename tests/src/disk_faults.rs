@@ -46,16 +46,16 @@ impl DiskFaults {
             .stdin(Stdio::piped())
             .spawn()
             .expect("cc runs: install a C compiler");
-        let mut source = compiler.stdin.take().expect("its input is a pipe");
+        let mut source = compiler.stdin.take().expect("stdin is piped");
         source.write_all(include_bytes!("disk_faults.c")).expect("the compiler reads its input");
         drop(source);
-        assert!(compiler.wait().expect("the compiler ends").success(), "disk_faults.c does not compile");
+        assert!(compiler.wait().expect("the compiler exits").success(), "disk_faults.c does not compile");
         Self { library, control: scratch.join("disk_faults") }
     }
 
     /// The environment of the server.
     pub fn environment(&self) -> [(String, String); 2] {
-        let text = |path: &Path| path.to_str().expect("a temporary path is text").to_owned();
+        let text = |path: &Path| path.to_str().expect("the temporary path is valid UTF-8").to_owned();
         [("LD_PRELOAD".to_owned(), text(&self.library)), ("DISK_FAULTS".to_owned(), text(&self.control))]
     }
 

@@ -20,7 +20,7 @@ pub fn write_generated(path: &Path, bytes: u64, seed: u64) -> String {
     while left > 0 {
         // A new number in each block makes all blocks different.
         block[..8].copy_from_slice(&random.number().to_le_bytes());
-        let part = &block[..usize::try_from(left.min(block.len() as u64)).expect("a block fits")];
+        let part = &block[..usize::try_from(left.min(block.len() as u64)).expect("the block length fits in usize")];
         hasher.update(part);
         out.write_all(part).expect("the test file can be written");
         left -= part.len() as u64;

@@ -66,7 +66,7 @@ impl Process {
         if let Some(mut child) = self.child.take() {
             let _ = child.wait();
         }
-        until(&format!("{} to be gone", self.name), || (!is_running(pid)).then_some(()));
+        until(&format!("{} to exit", self.name), || (!is_running(pid)).then_some(()));
     }
 
     /// Restarts the process with its own configuration and `environment`.
@@ -107,7 +107,7 @@ impl Process {
     /// # Panics
     /// The process does not run.
     pub fn peak_memory(&self) -> u64 {
-        peak_memory_of(self.pid.expect("the process runs"))
+        peak_memory_of(self.pid.expect("the process is running"))
     }
 }
 

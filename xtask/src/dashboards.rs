@@ -244,7 +244,7 @@ mod tests {
                 }
             }
             let panels = dashboard["panels"].to_string();
-            assert!(!panels.contains('@'), "{file}: selects by a variable that it does not have");
+            assert!(!panels.contains('@'), "{file}: a selector uses an undefined variable");
             for variable in dashboard["templating"]["list"].as_array().unwrap() {
                 let name = variable["name"].as_str().unwrap();
                 let is_used = panels.contains(&format!("${name}")) || panels.contains(&format!("${{{name}}}"));

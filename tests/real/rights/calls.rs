@@ -764,7 +764,7 @@ async fn expired_caller(installation: &mut Installation, world: &World, owner: &
         Grant { expires: long_ago, ..Grant::open_anywhere(sealed, &keys, long_ago).unwrap() }.seal(&world.key)
     };
     Caller {
-        name: "the owner, too late",
+        name: "the owner with expired credentials",
         rights: &[],
         token,
         upload_ticket: upload.into_inner().ticket.to_vec(),

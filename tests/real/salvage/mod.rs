@@ -98,7 +98,7 @@ fn killed_installation_is_salvaged_from_one_of_two_clusters() {
         let (names, chunks) = (data.join("supernode-1"), data.join(cluster).join("data/chunks"));
         caller.run(["salvage".into(), names, chunks, "--to".into(), scratch.join(cluster)])
     };
-    assert_eq!(salvage("alpha-1").code, 6, "the installation still runs");
+    assert_eq!(salvage("alpha-1").code, 6, "the installation is still running");
     until("the bucket to be replicated", || {
         installation.try_run(["bucket", "set", "admin", "--clusters", "2", "--cluster-ack", "sync"])
     });

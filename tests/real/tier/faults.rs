@@ -29,7 +29,7 @@ fn failing_server_is_reported_while_uploads_continue_and_replicas_stay() {
         });
         assert!(status["moved_bytes"] == moved * LENGTH && tiered.has_replicas(&path, 1), "{fault:?}: {status}");
         assert!(tiered.download(&path).unwrap() == tiered.files[&path]);
-        until("the metric of the alert", || tiered.metric_sum("dbfs_tier_failing") == 1);
+        until("the alert metric to be set", || tiered.metric_sum("dbfs_tier_failing") == 1);
         until("a problem in `dbfs status`", || tiered.run("status").out.contains("tier cold: "));
 
         match fault {

@@ -40,6 +40,6 @@ pub(crate) fn check(installation: &Installation) {
     }
     installation.run(format!("tier add cold --replace {}", server.flags().join(" ")).split(' ')).ok();
     let [source, copy] = ["source", "copy"].map(|name| installation.scratch().join(name));
-    until("the moved file", || installation.try_run(["download", MOVED, copy.to_str().unwrap()]));
+    until("the moved file to be readable", || installation.try_run(["download", MOVED, copy.to_str().unwrap()]));
     assert_eq!(digest_of(&copy), write_generated(&source, LENGTH, 2));
 }

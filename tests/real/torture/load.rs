@@ -132,7 +132,7 @@ impl LoadClient {
             }
             3 => {
                 if !tracked.possible.contains(&None) {
-                    self.tally.violations.push(format!("lost: {} is not there to be deleted", tracked.path));
+                    self.tally.violations.push(format!("lost: delete did not find {}", tracked.path));
                 }
             }
             5 => {
@@ -203,7 +203,7 @@ impl LoadClient {
         for path in 0..self.paths.len() {
             if !self.read(path) {
                 let path = &self.paths[path].path;
-                self.tally.violations.push(format!("{path} cannot be read although all servers work"));
+                self.tally.violations.push(format!("{path} cannot be read although all servers are healthy"));
             }
         }
     }
