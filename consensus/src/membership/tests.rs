@@ -229,10 +229,7 @@ impl Group {
         check(!spare || dead == 0, "a dead voter was not replaced")?;
         check(!spare || voters.is_disjoint(&self.departures.leaving), "a leaving voter was not replaced")?;
         let mut prefers = self.nodes.difference(&voters).filter(|node| self.preferred.contains(*node));
-        check(
-            !prefers.any(stays) || voters.is_subset(&self.preferred),
-            "a non-preferred voter was not replaced",
-        )?;
+        check(!prefers.any(stays) || voters.is_subset(&self.preferred), "a non-preferred voter was not replaced")?;
         let learning = self.nodes.difference(&voters);
         check(learning.clone().all(|node| alive.contains(node)), "a dead learner was not excluded")
     }

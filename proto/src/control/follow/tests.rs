@@ -74,12 +74,7 @@ const SITUATIONS: &[Situation] = &[
         [&[Leads("b")], &[Nothing], &[Yes]],
         &["b@0, a@1.5, c@1.5, ok", "c@0, ok"],
     ),
-    (
-        "a redirect loop",
-        None,
-        [&[Leads("b")], &[Leads("a")], &[Yes]],
-        &["a@0, b@0, a@0, b@0, c@0, ok", "c@0, ok"],
-    ),
+    ("a redirect loop", None, [&[Leads("b")], &[Leads("a")], &[Yes]], &["a@0, b@0, a@0, b@0, c@0, ok", "c@0, ok"]),
     ("the leader is busy", Some("b"), [&[], &[Busy(2000), Yes], &[]], &["b@0, b@2, ok"]),
     (
         "the leader stays busy",
