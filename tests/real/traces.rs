@@ -43,8 +43,8 @@ fn the_id_of_a_command_is_in_the_logs_of_all_servers() {
         Installation::start_with(SHAPE, &[SMALL_CHUNKS, &[("DBFS__LOG__FILTER", "info,dbfs=debug")]].concat());
     transfer(&installation);
     let calls = ["OpenUpload", "PlanChunks", "Seal", "Resolve", "GetManifest"].map(|call| format!("call=\"{call}\""));
-    are_logged(&installation, &calls.each_ref().map(String::as_str));
-    are_logged(&installation, &["put{", "get{", "publish{"]);
+    wait_until_logged(&installation, &calls.each_ref().map(String::as_str));
+    wait_until_logged(&installation, &["put{", "get{", "publish{"]);
     dbfs_tests::skip_unavailable(
         dbfs_tests::Unavailable::OtlpBuild,
         "this build exports no traces; run: cargo test -p dbfs --features otlp --test real traces",
