@@ -1,7 +1,7 @@
 //! `LeaseCopies`: a node with spare capacity asks for chunks to copy (work stealing), and reports its finished copy
 //! operations. Under-replicated chunks come first. Rebalancing moves are handed out only while no repair is waiting.
 //!
-//! Invariants: a new replica and its generation are committed before the node is told to create it (P7). A node gets a
+//! Invariants: a new replica and its generation are committed before the node receives the lease (P7). A node gets a
 //! chunk only if the node is one of the best targets for that chunk. Otherwise the nodes that ask most often could
 //! concentrate a chunk's replicas in one zone (P1). The grants for the sources are valid for this node only.
 

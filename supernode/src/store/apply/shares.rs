@@ -88,7 +88,7 @@ fn lifetime_millis_max(at: ApplyContext<'_>, caller: Caller) -> Result<u64, Appl
 }
 
 /// Returns the access keys of the expired links that should be deleted now. Expired links are deleted only when the
-/// user reaches the limit on links. Until then, a visitor is told that the link has expired.
+/// user reaches the limit on links. Until then, opening the link reports that it has expired.
 fn keys_to_purge(at: ApplyContext<'_>, user: UserId) -> Result<Vec<AccessKeyId>, ApplyError> {
     let mut shares = share::of_user(at.tables, user)?;
     if (shares.len() as u64) < SHARES_PER_USER_MAX {
