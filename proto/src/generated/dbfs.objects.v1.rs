@@ -122,6 +122,12 @@ pub struct BucketSettings {
     /// S3 writes are refused unless all servers encrypt their data.
     #[prost(bool, tag = "4")]
     pub requires_encryption: bool,
+    /// No share link can be created or used in the bucket.
+    #[prost(bool, tag = "7")]
+    pub forbids_links: bool,
+    /// The longest lifetime of a share link, counted from its creation. Absent: no limit.
+    #[prost(uint64, optional, tag = "8")]
+    pub link_millis_max: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LifecycleRule {

@@ -49,8 +49,11 @@ pub(crate) const OBJECTS: FeatureLevel = FeatureLevel::new(11);
 /// One command changes any part of a bucket's configuration. This level adds no table.
 pub(crate) const BUCKET_CONFIG: FeatureLevel = FeatureLevel::new(12);
 
+/// Each bucket has its own trash period, and a write may purge the trash to stay within a quota.
+pub(crate) const TRASH_RULES: FeatureLevel = FeatureLevel::new(13);
+
 /// The highest feature level that this build knows.
-pub(crate) const LATEST: FeatureLevel = BUCKET_CONFIG;
+pub(crate) const LATEST: FeatureLevel = TRASH_RULES;
 
 /// The lowest level at which `command` may be proposed. The match has no wildcard, so that every new command must be
 /// assigned a level. A new field needs an arm with a guard, because older members exit when they meet an unknown field.
