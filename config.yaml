@@ -262,8 +262,8 @@ chunkserver:
     gets_in_flight_max: 128
     # Connections from this node to other nodes of its cluster.
     delegate_connections_max: 128
-    # A chunk is hot, and gets two extra copies, if it is read from this node at this rate and far more than the node's
-    # other chunks. Each request counts as 256 KiB. 0 disables hot chunks.
+    # A file's repeatedly read chunks are hot, and get two extra copies, if this node serves them at this total rate and
+    # far more than its other chunks. Each request counts as 256 KiB. 0 disables hot chunks.
     hot_bytes_per_second_min: 32 MiB
     # Cache memory for hot chunks. 0: they are read through the page cache like other chunks.
     hot_cache_bytes_max: 128 MiB

@@ -19,7 +19,7 @@ const SOON: [(&str, &str); 4] = [
 async fn a_hot_file_has_further_copies_until_it_is_cold() {
     let installation = Installation::start_with(Shape { supernodes: 1, clusters: 1, nodes: 4 }, &SOON);
     let source = installation.scratch().join("source");
-    write_generated(&source, 50_000, 1);
+    write_generated(&source, (1 << 20) + 50_000, 1);
     for path in ["/admin/hot", "/admin/cold"] {
         installation.run(["upload", source.to_str().unwrap(), path]).ok();
     }
@@ -31,8 +31,9 @@ async fn a_hot_file_has_further_copies_until_it_is_cold() {
             client.download(&path, Sink::discard(), DownloadOptions::default()).await.unwrap();
         }
     });
+    // Each file has two chunks.
     let copies = |path| Some(holders(&installation, path)?.concat().len());
-    until("two extra copies", || copies("/admin/hot") == Some(4));
+    until("two extra copies of each chunk", || copies("/admin/hot") == Some(8));
     eprintln!("four copies after {:.1?}", clock.now().since(begun));
     let serves = |node: u32| installation.metric(&format!("alpha-{node}"), "dbfs_data_gets_total") > 9.0;
     until("every node to serve the hot file", || (1..=4).all(serves).then_some(()));
@@ -40,10 +41,10 @@ async fn a_hot_file_has_further_copies_until_it_is_cold() {
         (1..=4).map(|node| installation.metric_with(&format!("alpha-{node}"), metric, "hot_chunks")).sum()
     };
     until("reads from memory", || (of_cache("dbfs_cache_hits_total") > 0.0).then_some(()));
-    assert_eq!(copies("/admin/cold"), Some(2));
+    assert_eq!(copies("/admin/cold"), Some(4));
     assert!(!reading.is_finished(), "no read fails");
     reading.abort();
-    until("the extra copies to be dropped", || copies("/admin/hot") == Some(2));
-    until("the chunk to leave the memory cache", || (of_cache("dbfs_cache_bytes") == 0.0).then_some(()));
+    until("the extra copies to be dropped", || copies("/admin/hot") == Some(4));
+    until("the chunks to leave the memory cache", || (of_cache("dbfs_cache_bytes") == 0.0).then_some(()));
     installation.run(["download", "/admin/hot", "-"]).ok();
 }

@@ -13,13 +13,19 @@ use std::time::Duration;
 use common::ids::{AttemptId, NodeId};
 use common::time::Instant;
 
-/// Limit on hot chunks. It bounds the space that readers can make a cluster use (P10).
-const HOT_MAX: usize = 256;
+/// Limit on hot chunks (P10).
+const HOT_MAX: usize = 16_384;
+/// Limit on the total length of the chunks that get extra copies. It bounds the space that readers can make a cluster
+/// use (P10).
+const COPIED_BYTES_MAX: u64 = 16 << 30;
 
 #[derive(Debug, Default)]
 pub(crate) struct HotChunks {
     /// When each chunk was last reported as hot.
     reported: BTreeMap<AttemptId, Instant>,
+    /// The length of each reported chunk that counts towards [`COPIED_BYTES_MAX`], and the sum of these lengths.
+    admitted: BTreeMap<AttemptId, u64>,
+    admitted_bytes: u64,
     /// The target node and disk for each chunk's next extra copy.
     pub(super) waiting: BTreeMap<AttemptId, (NodeId, i64)>,
     has_cooled: bool,
@@ -33,6 +39,14 @@ impl HotChunks {
                 self.reported.insert(attempt, now);
             }
         }
+    }
+
+    /// Returns whether a reported chunk may get extra copies. If so, it counts towards the limit until it is cold.
+    pub(super) fn admit(&mut self, attempt: AttemptId, length: u64) -> bool {
+        if self.admitted_bytes + length <= COPIED_BYTES_MAX && self.admitted.insert(attempt, length).is_none() {
+            self.admitted_bytes += length;
+        }
+        self.admitted.contains_key(&attempt)
     }
 
     /// Whether the chunk keeps its extra copies.
@@ -54,6 +68,8 @@ impl HotChunks {
         let before = self.reported.len();
         self.reported.retain(|_, at| now.since(*at) < span);
         self.has_cooled |= self.reported.len() < before;
+        self.admitted.retain(|attempt, _| self.reported.contains_key(attempt));
+        self.admitted_bytes = self.admitted.values().sum();
     }
 
     /// Whether chunks were forgotten since the last call.
@@ -65,5 +81,27 @@ impl HotChunks {
     pub(super) fn waiting_for(&self, node: NodeId) -> impl Iterator<Item = (AttemptId, i64)> {
         let own = self.waiting.iter().filter(move |(_, (target, _))| *target == node);
         own.map(|(attempt, (_, disk))| (*attempt, *disk))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use common::ids::Epoch;
+
+    use super::*;
+
+    #[test]
+    fn extra_copies_are_limited_by_bytes_until_chunks_are_cold() {
+        let (mut hot, mut now, span) = (HotChunks::default(), Instant::default(), Duration::from_secs(60));
+        for (epoch, length, expected) in [(1, 64 << 20, 256), (2, 4 << 20, 4096), (3, 1000, HOT_MAX)] {
+            let attempts = (0..20_000).map(|number| AttemptId::new(Epoch::new(epoch), number));
+            hot.record(attempts.collect(), now);
+            for _ in 0..2 {
+                let reported = hot.reported_within(span, now);
+                assert_eq!(reported.into_iter().filter(|attempt| hot.admit(*attempt, length)).count(), expected);
+            }
+            now = now + span;
+            hot.forget_cold(span, now);
+        }
     }
 }

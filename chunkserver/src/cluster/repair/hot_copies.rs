@@ -31,7 +31,9 @@ pub(crate) async fn plan((cluster, leadership): (Arc<Cluster>, Arc<Leadership>))
         let topology = leadership.with_doubtful_disks(cluster.topology.view().await?);
         let (nodes, disks) = (leadership.candidates(&topology), leadership.disk_uses(&topology));
         for (chunk, copies) in read_page(&cluster, &topology, move |_| Ok(hot)).await?.chunks {
-            if let Some(disk) = place_hot_copy(&copies, chunk.copies, &nodes, &disks) {
+            if repairs.hot.lock().admit(chunk.attempt, chunk.length)
+                && let Some(disk) = place_hot_copy(&copies, chunk.copies, &nodes, &disks)
+            {
                 waiting.insert(chunk.attempt, (disk.node, disk.disk));
             }
         }

@@ -59,9 +59,9 @@ impl HotCache {
         }
     }
 
-    /// Drops the parts of all chunks but the `hot` ones.
-    pub(crate) fn retain(&self, hot: &[AttemptId]) {
-        self.parts.retain(|(attempt, _), _| hot.contains(attempt));
+    /// Drops the parts of all chunks but the hot ones.
+    pub(crate) fn retain(&self, is_hot: impl Fn(AttemptId) -> bool) {
+        self.parts.retain(|(attempt, _), _| is_hot(*attempt));
     }
 
     pub(crate) fn bytes(&self) -> u64 {
@@ -92,7 +92,7 @@ mod tests {
         assert!(cache.get(attempt(1), 0..15).is_none() && cache.get(attempt(2), 0..16).is_none());
         (2..50).for_each(|number| cache.insert(attempt(number), 0..16, &part(2)));
         assert!((1..=4 << 20).contains(&cache.bytes()));
-        cache.retain(&[]);
+        cache.retain(|_| false);
         assert_eq!((cache.bytes(), cache.lookups(), cache.hits()), (0, 3, 1));
     }
 }

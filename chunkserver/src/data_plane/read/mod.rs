@@ -228,7 +228,7 @@ impl StoredGet {
         }
         let chunk_length = reader.stored().length;
         if !is_copy {
-            plane.heat().record(self.attempt(), sent, chunk_length);
+            plane.heat().record(self.grant.upload, self.attempt(), sent, chunk_length);
         }
         Ok(Some(GetEnd { chunk_length }))
     }

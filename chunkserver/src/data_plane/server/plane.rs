@@ -206,11 +206,11 @@ impl DataPlane {
         self.0.read_cache.get().cloned()
     }
 
-    /// Returns this node's hot chunks, and evicts all others from the in-memory cache. `records` is the number of
-    /// chunks on the node.
+    /// Returns the hot chunks for the next heartbeat, and evicts cold chunks from the in-memory cache. `records` is the
+    /// number of chunks on the node.
     pub(crate) fn hot_chunks(&self, records: u64) -> Vec<AttemptId> {
         let hot = self.0.heat.poll_hot_chunks(records, self.0.clock.now());
-        self.0.hot_cache.retain(&hot);
+        self.0.hot_cache.retain(|attempt| self.0.heat.is_hot(attempt));
         hot
     }
 

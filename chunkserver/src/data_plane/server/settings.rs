@@ -57,9 +57,9 @@ common::settings! {
         pub gets_in_flight_max: u32 = 128,
         /// Connections from this node to other nodes of its cluster.
         pub delegate_connections_max: u32 = 128,
-        /// A chunk is hot if this node serves it at this rate or higher, and at a far higher rate than its other
-        /// chunks. A hot chunk gets two extra copies. Each request counts as an additional 256 KiB. 0 disables hot
-        /// chunks.
+        /// A file's repeatedly read chunks are hot if this node serves them at this total rate or higher, and far more
+        /// often than its other chunks. A hot chunk gets two extra copies. Each request counts as an additional
+        /// 256 KiB. 0 disables hot chunks.
         pub hot_bytes_per_second_min: ByteCount = ByteCount::mib(32),
         /// Memory for the bytes of hot chunks. 0: they are read from the page cache like all others.
         pub hot_cache_bytes_max: ByteCount = ByteCount::mib(128),
