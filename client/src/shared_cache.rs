@@ -68,6 +68,8 @@ pub struct CacheCounts {
 /// Identifies the content of one version.
 #[derive(Clone, Copy)]
 pub(crate) struct CacheKey {
+    /// The version that stores the content, which its copies share. Without it, a hit would reveal that an unrelated
+    /// file has the same content (P9).
     pub(crate) version: VersionId,
     pub(crate) size: u64,
     pub(crate) digest: Digest,

@@ -4,10 +4,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use common::error::Kind;
+use common::ids::VersionId;
 use common::time::{Clock, Instant};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
+use prost::Message;
 use proto::control::Rpc;
+use proto::ticket::v1::Signed;
+use proto::ticket::{Body, Purpose};
 
 use crate::error::Error;
 use crate::routing::{Call, CallSpec, EncodedReply, Router, decode};
@@ -27,6 +31,14 @@ impl Ticket {
         let lifetime = Duration::from_millis(expires_in_millis);
         Self { bytes: bytes.clone(), renew_at: clock.now() + lifetime.mul_f64(2.0 / 3.0) }
     }
+}
+
+/// The oldest version id under which a cluster stores the content that a read ticket covers. The ticket is not
+/// verified, so the result is only a hint.
+pub(crate) fn stored_version(ticket: &[u8]) -> Option<VersionId> {
+    let Purpose::Read(read) = Body::decode(Signed::decode(ticket).ok()?.body).ok()?.purpose? else { return None };
+    let first = read.stored_as.unwrap_or(read.version);
+    Some(VersionId::new(read.others.iter().map(|other| other.stored_as).fold(first, u64::min)))
 }
 
 /// The latest ticket of one upload or download.

@@ -117,6 +117,11 @@ async fn the_shared_cache_changes_nothing_but_speed() {
         assert!(shown() <= count as f64, "{outcome}");
     }
 
+    // A copy has the cache key of its source.
+    installation.run(["cp", "/admin/1", path(FILES).as_str()]).ok();
+    assert!(read(&client, FILES).await == content(1));
+    assert_eq!(client.cache_counts().unwrap().misses, misses);
+
     // A new version has a different cache key.
     client.upload(Source::bytes(content(9)), &path(0), UploadOptions::default()).await.unwrap();
     assert!(read(&client, 0).await == content(9));

@@ -33,7 +33,7 @@ pub(super) async fn look_up(version: &mut Version) -> Option<CacheCollector> {
 }
 
 fn key(version: &Version) -> CacheKey {
-    CacheKey { version: version.version, size: version.size, digest: version.digest }
+    CacheKey { version: version.stored_version, size: version.size, digest: version.digest }
 }
 
 impl CacheCollector {

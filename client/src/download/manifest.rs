@@ -27,7 +27,7 @@ use super::options::DownloadOptions;
 use crate::error::Error;
 use crate::names::{Entry, EntryKind, NodeState};
 use crate::routing::{CallSpec, Cluster, Router};
-use crate::ticket::{Ticket, TicketCache};
+use crate::ticket::{Ticket, TicketCache, stored_version};
 
 /// The servers' limit on the number of chunks in one manifest page.
 pub(super) const PAGE_CHUNKS_MAX: u32 = 1024;
@@ -47,6 +47,8 @@ pub(super) struct Version {
     /// This part's offset in the file, if the version has several parts.
     pub(super) part: Option<u64>,
     pub(super) version: VersionId,
+    /// The version under which the clusters store the content. A copy has that of its source.
+    pub(super) stored_version: VersionId,
     pub(super) size: u64,
     pub(super) digest: Digest,
     /// The whole content, if the supernodes store it inline or the shared cache has it. No chunk is read in that case.
@@ -198,6 +200,7 @@ impl Version {
             path: path.clone(),
             part: reply.part.as_ref().map(|part| part.offset),
             version,
+            stored_version: stored_version(&reply.ticket).unwrap_or(version),
             size,
             digest,
             content,
