@@ -10,6 +10,9 @@ use tokio::sync::watch;
 
 /// The length of a cache file's header.
 pub(super) const HEADER_BYTES: usize = 80;
+/// The most aliases that one entry has (P10).
+pub(super) const ALIASES_MAX: usize = 16;
+pub(super) const ALIAS_BYTES: usize = 16;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ChunkInfo {
@@ -23,9 +26,19 @@ pub(crate) struct ChunkInfo {
 }
 
 impl ChunkInfo {
-    /// Where the data begins in the chunk's file: after the header and one checksum per block, at a page boundary.
+    /// Where the header and the block checksums end in the chunk's file.
+    const fn checksums_end(&self) -> u64 {
+        HEADER_BYTES as u64 + 8 * self.length.div_ceil(BLOCK_BYTES as u64)
+    }
+
+    /// Where the data begins in the chunk's file: after the checksums, at a page boundary.
     pub(super) const fn data_offset(&self) -> u64 {
-        (HEADER_BYTES as u64 + 8 * self.length.div_ceil(BLOCK_BYTES as u64)).next_multiple_of(PAGE_BYTES as u64)
+        self.checksums_end().next_multiple_of(PAGE_BYTES as u64)
+    }
+
+    /// How many aliases fit between the checksums and the data. None fit for a few odd lengths above 31 MiB.
+    pub(super) fn aliases_max(&self) -> usize {
+        ALIASES_MAX.min((self.data_offset() - self.checksums_end()) as usize / ALIAS_BYTES)
     }
 
     /// The bytes that the chunk takes from the cache's budget. Every chunk takes at least one block, so the budget also

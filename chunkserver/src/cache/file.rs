@@ -11,9 +11,9 @@
 //!
 //! # Format
 //!
-//! A chunk's *cache key* is the first 16 bytes of a BLAKE3 hash of the version id, the file's digest and the chunk
-//! index. The hash uses key derivation mode with the context `dbfs cache key 1`. The cache key takes the place of the
-//! attempt id in gets and in block checksums. For a chunk from the cluster's own tier, the cache key is the attempt id.
+//! A file has one *cache key*, which takes the place of the attempt id in block checksums, and up to 16 *aliases*,
+//! which are further keys. `overlay/file.rs` derives the keys of other clusters' chunks. For a chunk from the cluster's
+//! own tier, the cache key is the attempt id.
 //!
 //! Each chunk has one file, `KEY-RANDOM.cached`. A file with an invalid header or length is deleted at startup. A file
 //! with a damaged block is deleted when it is read. Sizes are in bytes, and integers are big endian.
@@ -25,8 +25,12 @@
 //! | 8, 8 | the version's chunk size, and the length of this chunk |
 //! | 32 | chunk digest |
 //! | 8 | `crc64` of the fields above |
-//! | 8 per block | block checksums, padded with zeros to a multiple of 4 KiB from the start of the file |
+//! | 8 per block | block checksums |
+//! | | zeros, so that the chunk's bytes begin at a multiple of 4 KiB |
+//! | 16 each | the last 16 slots of that padding, or as many as fit: the aliases, then zeros |
 //! | | the chunk's bytes |
+//!
+//! Aliases have no checksum, because a damaged alias matches no request. They are encrypted in a domain of their own.
 
 use std::borrow::Cow;
 use std::fs::{self, File, OpenOptions};
@@ -43,7 +47,7 @@ use common::time::WallTime;
 use common::units::{BLOCK_BYTES, CHUNK_BYTES_MAX};
 use proto::bulk::blocks;
 
-use super::entry::{ChunkInfo, HEADER_BYTES};
+use super::entry::{ALIAS_BYTES, ChunkInfo, HEADER_BYTES};
 
 const MAGIC: &[u8; 8] = b"DBFSCCH1";
 const SUFFIX: &str = ".cached";
@@ -99,12 +103,13 @@ impl CacheFile {
         self.file.write_all_at(&header, 0)
     }
 
-    /// Fills `data` with the verified blocks that begin `offset` bytes into the chunk. Returns their checksums.
-    pub(super) fn read(&self, offset: u64, data: &mut [u8]) -> io::Result<Vec<u64>> {
+    /// Fills `data` with the verified blocks that begin `offset` bytes into the chunk. Returns their checksums,
+    /// bound to `key`.
+    pub(super) fn read(&self, key: AttemptId, offset: u64, data: &mut [u8]) -> io::Result<Vec<u64>> {
         let length = stored_length(&self.cipher, data.len());
         if length == data.len() {
             let checksums = self.read_stored(offset, data)?;
-            if !self.cipher.is_active() {
+            if !self.cipher.is_active() && key == self.chunk.key {
                 return Ok(checksums);
             }
         } else {
@@ -113,7 +118,7 @@ impl CacheFile {
             padded.truncate(data.len());
             data.copy_from_slice(&padded);
         }
-        Ok(blocks::checksums(self.chunk.key, block_at(offset), data))
+        Ok(blocks::checksums(key, block_at(offset), data))
     }
 
     /// Reads, verifies and decrypts blocks. Returns the stored checksums.
@@ -126,6 +131,30 @@ impl CacheFile {
         self.cipher.decrypt(self.domain, position, data);
         Ok(checksums)
     }
+}
+
+/// Replaces the aliases in an existing file. There must be at most [`ChunkInfo::aliases_max`].
+pub(super) fn write_aliases(path: &Path, chunk: ChunkInfo, cipher: &Cipher, aliases: &[AttemptId]) -> io::Result<()> {
+    let mut slots: Vec<u8> = aliases.iter().flat_map(|alias| alias.to_bytes()).collect();
+    cipher.encrypt(alias_domain(path), 0, &mut slots);
+    OpenOptions::new().write(true).open(path)?.write_all_at(&slots, alias_offset(chunk))
+}
+
+pub(super) fn read_aliases(path: &Path, chunk: ChunkInfo, cipher: &Cipher) -> io::Result<Vec<AttemptId>> {
+    let mut slots = vec![0; chunk.aliases_max() * ALIAS_BYTES];
+    File::open(path)?.read_exact_at(&mut slots, alias_offset(chunk))?;
+    let used = slots.chunks(ALIAS_BYTES).take_while(|slot| slot.iter().any(|byte| *byte != 0)).count();
+    slots.truncate(used * ALIAS_BYTES);
+    cipher.decrypt(alias_domain(path), 0, &mut slots);
+    Ok(slots.as_chunks().0.iter().copied().map(AttemptId::from_bytes).collect())
+}
+
+fn alias_offset(chunk: ChunkInfo) -> u64 {
+    chunk.data_offset() - (chunk.aliases_max() * ALIAS_BYTES) as u64
+}
+
+fn alias_domain(path: &Path) -> Domain {
+    domain(&path.with_extension("aliases"))
 }
 
 fn domain(path: &Path) -> Domain {

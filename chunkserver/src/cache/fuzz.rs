@@ -45,8 +45,9 @@ impl Directory {
         assert_eq!(self.path().exists(), found.is_some(), "only an invalid file is deleted");
         let (chunk, path, _) = found?;
         assert!(chunk.disk_bytes() >= bytes.len() as u64, "the file takes more space than the budget counts");
+        assert!(file::read_aliases(&path, chunk, &self.cipher).unwrap().len() <= chunk.aliases_max());
         let mut data = vec![0; chunk.length as usize];
-        CacheFile::open(&path, chunk, &self.cipher, WallTime::default()).unwrap().read(0, &mut data).ok()?;
+        CacheFile::open(&path, chunk, &self.cipher, WallTime::default()).unwrap().read(chunk.key, 0, &mut data).ok()?;
         Some((chunk, data))
     }
 

@@ -3,7 +3,8 @@
 //! Invariants:
 //! - Cached chunks are not replicas. The log, inventories and repair ignore them, and a lost chunk is simply fetched
 //!   again. Files are therefore never synced: checksums detect the effects of a power cut (P3).
-//! - A key is an attempt id, or is derived from a version's id and digest, so an entry can never be stale.
+//! - A key is an attempt id, or is derived from an id and a digest, so an entry can never be stale.
+//! - A chunk that several versions share is one entry, with an *alias* (a further key) for each version.
 //! - The cache stays within its budget, and shrinks when its file system gets full (P10, P11).
 //! - Each chunk is filled once, even if many readers miss it. The readers read the file while the fill writes it.
 //!
@@ -109,7 +110,7 @@ impl ReadCache {
 
     /// Describes the chunk `key` if it is completely cached. This does not count as a use.
     pub(crate) fn peek(&self, key: AttemptId) -> Option<ChunkInfo> {
-        self.index.lock().peek(key).filter(|entry| entry.is_complete()).map(|entry| entry.chunk)
+        self.index.lock().peek(key).filter(|entry| entry.is_complete()).map(|entry| ChunkInfo { key, ..entry.chunk })
     }
 
     /// Adds an entry for `chunk`, and evicts the least recently used entries to make room. Blocks.
@@ -132,6 +133,24 @@ impl ReadCache {
         drop(index);
         delete(&evicted);
         Ok(AdmitOutcome::New(entry))
+    }
+
+    /// Makes `entry` available under the key `alias` too. Blocks.
+    pub(crate) fn add_alias(&self, entry: &Entry, alias: AttemptId) {
+        self.index.lock().add_alias(entry.chunk.key, alias);
+        self.save_aliases(entry);
+    }
+
+    /// Writes the aliases of `entry` to its file, if that exists. An alias that is not saved costs only a search after
+    /// the next restart. Blocks.
+    fn save_aliases(&self, entry: &Entry) {
+        let aliases = self.index.lock().aliases(entry.chunk.key);
+        if !aliases.is_empty()
+            && let Err(error) = file::write_aliases(&entry.path, entry.chunk, &self.cipher, &aliases)
+            && error.kind() != io::ErrorKind::NotFound
+        {
+            tracing::warn!(path = %entry.path.display(), %error, "cannot save the aliases of a cached chunk");
+        }
     }
 
     /// Removes an entry that is damaged or could not be filled. Blocks.
@@ -163,7 +182,13 @@ impl ReadCache {
         let mut found = file::scan(&self.directory, &self.cipher)?;
         found.sort_by_key(|(_, _, used)| *used);
         for (chunk, path, used) in found {
-            let duplicate = self.index.lock().insert(Entry::complete(chunk, path), used.min(self.clock.wall()));
+            let aliases = file::read_aliases(&path, chunk, &self.cipher).unwrap_or_default();
+            let mut index = self.index.lock();
+            let duplicate = index.insert(Entry::complete(chunk, path), used.min(self.clock.wall()));
+            for alias in aliases {
+                index.add_alias(chunk.key, alias);
+            }
+            drop(index);
             delete(duplicate.as_slice());
         }
         self.is_loaded.store(true, Ordering::Release);

@@ -28,13 +28,19 @@ const FILLS_MAX: usize = 32;
 /// The place from which one chunk is fetched: another cluster, or a tier.
 pub(crate) trait Origin: Send + Sync + 'static {
     /// The state that `find` returns and `reader` needs to fetch the chunk.
-    type Found: Send;
+    type Found: Send + Sync;
     type Reader: FrameReader;
 
     /// The chunk's cache key, and its index in its file.
     fn key(&self) -> (AttemptId, u32);
 
     fn find(&self) -> impl Future<Output = Result<(ChunkInfo, Self::Found), RpcError>> + Send;
+
+    /// The key under which all versions that contain the found chunk share one entry. [`Origin::key`] then becomes an
+    /// alias of that entry.
+    fn shared_key(&self, _found: &Self::Found) -> impl Future<Output = Option<AttemptId>> + Send {
+        std::future::ready(None)
+    }
 
     /// `range` consists of whole blocks.
     fn reader(&self, found: Self::Found, range: Range<u64>) -> Box<Self::Reader>;
@@ -75,7 +81,9 @@ impl CacheAccess {
     /// room.
     async fn open<O: Origin>(&self, origin: &O, left: &Range<u64>) -> Result<(ChunkInfo, Source<O>), RpcError> {
         let ((key, index), cache) = (origin.key(), Arc::clone(&self.cache));
-        let cached = |entry: Arc<Entry>| (entry.chunk, Source::Cache(CacheReader::new(Arc::clone(&self.cache), entry)));
+        let cached = |entry: Arc<Entry>| {
+            (ChunkInfo { key, ..entry.chunk }, Source::Cache(CacheReader::new(Arc::clone(&self.cache), entry, key)))
+        };
         if let Some(entry) = cache.get(key) {
             self.gets.with_label_values(&["hit"]).inc();
             return Ok(cached(entry));
@@ -83,10 +91,17 @@ impl CacheAccess {
         let permit = Arc::clone(&self.fills).acquire_owned().await;
         let (chunk, found) = origin.find().await?;
         let is_wanted = origin.is_worth_caching(chunk, left);
+        let may_share = is_wanted && cache.bytes_max() > 0 && chunk.aliases_max() > 0;
+        let shared_key = if may_share { origin.shared_key(&found).await } else { None };
+        let stored = ChunkInfo { key: shared_key.unwrap_or(key), ..chunk };
         // Create the writer in the same blocking task as the entry. If this get is cancelled meanwhile, the writer is
         // dropped, which discards the empty entry.
         let admitted = blocking(move || {
-            Ok(match if is_wanted { cache.admit(chunk)? } else { AdmitOutcome::Refused } {
+            let outcome = if is_wanted { cache.admit(stored)? } else { AdmitOutcome::Refused };
+            if let (Some(_), AdmitOutcome::New(entry) | AdmitOutcome::Existing(entry)) = (shared_key, &outcome) {
+                cache.add_alias(entry, key);
+            }
+            Ok(match outcome {
                 AdmitOutcome::New(entry) => Some((Arc::clone(&entry), Some(CacheWriter::new(cache, entry, index)))),
                 AdmitOutcome::Existing(entry) => Some((entry, None)),
                 AdmitOutcome::Refused => None,

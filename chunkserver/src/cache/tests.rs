@@ -54,7 +54,7 @@ fn fill(cache: &Arc<ReadCache>, number: u8) {
 }
 
 fn reader(cache: &Arc<ReadCache>, number: u8) -> CacheReader {
-    CacheReader::new(Arc::clone(cache), cache.get(chunk(number).key).unwrap())
+    CacheReader::new(Arc::clone(cache), cache.get(chunk(number).key).unwrap(), chunk(number).key)
 }
 
 /// The numbers of the cached chunks. Also checks that each has one file, and that no other file exists.
@@ -138,6 +138,37 @@ async fn damaged_file_is_discarded_instead_of_served() {
             reader(&cache, 1).read(0, LENGTH).await.unwrap_err();
         }
         assert_eq!(cached(&cache), [0; 0], "byte {at}");
+    }
+}
+
+#[tokio::test]
+async fn newest_aliases_share_one_file_survive_restarts_and_are_evicted_with_it() {
+    let alias = |number| AttemptId::new(Epoch::new(2), number);
+    let known = |cache: &ReadCache| (0..20).filter(|number| cache.peek(alias(*number)).is_some()).collect::<Vec<_>>();
+    for cipher in [Cipher::NONE, Cipher::new(&DataKey::generate())] {
+        let directory = tempfile::tempdir().unwrap();
+        let reopen = || open_encrypted(directory.path(), budget(1), Clock::real(), cipher.clone());
+        let cache = reopen();
+        let mut writer = begin(&cache, 1);
+        cache.add_alias(&cache.get(chunk(1).key).unwrap(), alias(0));
+        writer.append(&content(1)).unwrap();
+
+        let cache = reopen();
+        assert_eq!(known(&cache), [0], "an alias that was added before the file existed");
+        (1..20).for_each(|number| cache.add_alias(&cache.get(chunk(1).key).unwrap(), alias(number)));
+        assert_eq!(known(&cache), Vec::from_iter(4..20));
+
+        let cache = reopen();
+        assert_eq!((known(&cache), cached(&cache)), (Vec::from_iter(4..20), vec![1]));
+        assert_eq!(cache.peek(alias(9)), Some(ChunkInfo { key: alias(9), ..chunk(1) }));
+        let mut reader = CacheReader::new(Arc::clone(&cache), cache.get(alias(9)).unwrap(), alias(9));
+        let part = reader.read(0, LENGTH).await.unwrap();
+        assert_eq!(part.bytes, content(1));
+        proto::bulk::blocks::verify(alias(9), 0, &part.bytes, &part.checksums).unwrap();
+
+        fill(&cache, 2);
+        fill(&cache, 1);
+        assert_eq!(known(&cache), [0; 0]);
     }
 }
 

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use chunkstore::reader::Part;
 use common::digest::ChunkHasher;
 use common::disk::buffer::BufferSize;
+use common::ids::AttemptId;
 
 use super::entry::Entry;
 use super::file::{CacheFile, block_at};
@@ -35,7 +36,11 @@ impl CacheWriter {
         let Self { cache, entry, file, hasher, written } = self;
         let file = match file {
             Some(file) => file,
-            None => file.insert(CacheFile::create(&entry.path, entry.chunk, &cache.cipher)?),
+            None => {
+                let created = CacheFile::create(&entry.path, entry.chunk, &cache.cipher)?;
+                cache.save_aliases(entry);
+                file.insert(created)
+            }
         };
         file.write(*written, data)?;
         hasher.update(data);
@@ -68,12 +73,14 @@ impl Drop for CacheWriter {
 pub(crate) struct CacheReader {
     cache: Arc<ReadCache>,
     entry: Arc<Entry>,
+    /// The entry's key or one of its aliases. The returned checksums are bound to it.
+    key: AttemptId,
     file: Option<CacheFile>,
 }
 
 impl CacheReader {
-    pub(crate) const fn new(cache: Arc<ReadCache>, entry: Arc<Entry>) -> Self {
-        Self { cache, entry, file: None }
+    pub(crate) const fn new(cache: Arc<ReadCache>, entry: Arc<Entry>, key: AttemptId) -> Self {
+        Self { cache, entry, key, file: None }
     }
 
     /// Returns `length` bytes, at most 1 MiB, from `offset`. Both are multiples of a block, except at the chunk's end.
@@ -85,10 +92,11 @@ impl CacheReader {
         let mut buffer = self.cache.buffers.take(BufferSize::fitting(length).unwrap_or(BufferSize::Bulk)).await;
         buffer.advance(length);
         let (cache, entry, file) = (Arc::clone(&self.cache), Arc::clone(&self.entry), self.file.take());
+        let key = self.key;
         let (file, part) = blocking(move || {
             let open = || CacheFile::open(&entry.path, entry.chunk, &cache.cipher, cache.clock.wall());
             let read =
-                file.map_or_else(open, Ok).and_then(|file| Ok((file.read(offset, buffer.as_mut_slice())?, file)));
+                file.map_or_else(open, Ok).and_then(|file| Ok((file.read(key, offset, buffer.as_mut_slice())?, file)));
             let (checksums, file) = read.inspect_err(|error| {
                 // While an entry is being filled, only its writer may discard it. A damaged entry is therefore
                 // discarded by the first read that fails after the fill.

@@ -79,7 +79,10 @@ async fn get_route(
     let topology = overlay.cluster.topology.view().await?;
     let (mut chunks, mut sources) = (Vec::new(), Vec::new());
     for (index, found) in (first..).zip(found) {
-        let mut nodes = cache_nodes(&topology, &file, index);
+        let mut nodes = cache_nodes(&topology, file.placement_key(found.chunk));
+        // A node of this cluster that already has the chunk comes first.
+        let owner = found.location.replicas.first().filter(|_| found.cached && found.hops == 0);
+        nodes.sort_by_key(|node| owner.is_none_or(|owner| owner.node_id != node.node.get()));
         nodes.truncate(NODES_PER_CHUNK);
         chunks.push(location(&file, index, found.chunk, &nodes, true));
         sources.push(wire::Source { cluster: found.peer.name.clone(), hops: found.hops, cached: found.cached });

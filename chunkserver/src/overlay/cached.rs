@@ -1,12 +1,14 @@
-//! Finds cached chunks in one cluster. No table lists the cached chunks. Instead, the search computes which node would
-//! cache each chunk, and asks that node.
+//! Finds cached chunks in one cluster. No table lists the cached chunks. A chunk's digest chooses the node that caches
+//! it, but a search begins without the manifest and therefore asks all nodes. For a cached file of one chunk, it asks
+//! only one node.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use common::ids::NodeId;
+use common::ids::AttemptId;
 use common::tls::Role;
-use futures::future::join_all;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use proto::control::{CallSpec, Patience, RemoteGroup};
 use proto::error::RpcError;
 use proto::files::v1 as files;
@@ -26,11 +28,18 @@ const PATIENCE: Patience = Patience::of(Duration::from_millis(50));
 /// learns of the other nodes' chunks if one node hangs.
 const NODE_WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// Ranks the cluster's live nodes as caches for the chunk `index`, best first.
-pub(super) fn cache_nodes<'a>(topology: &'a ClusterTopology, file: &File, index: u32) -> Vec<&'a NodeRow> {
+/// Ranks the cluster's live nodes as caches for the placement key `key`, best first.
+pub(super) fn cache_nodes(topology: &ClusterTopology, key: AttemptId) -> Vec<&NodeRow> {
     let mut nodes: Vec<&NodeRow> = topology.nodes.values().filter(|row| row.state.may_be_chosen()).collect();
-    rank(file.key(index), &mut nodes, |row| row.node);
+    rank(key, &mut nodes, |row| row.node);
     nodes
+}
+
+/// Whether `node` is the first choice for `chunk`. Other nodes' entries are ignored, so that a new node takes over its
+/// share. Earlier builds placed a chunk by its version key, and their entries remain usable.
+fn is_placed_on(topology: &ClusterTopology, file: &File, chunk: ChunkInfo, node: &NodeRow) -> bool {
+    let is_first = |key| cache_nodes(topology, key).first().is_some_and(|first| first.node == node.node);
+    is_first(file.placement_key(chunk)) || is_first(chunk.key)
 }
 
 /// Describes how to read a chunk from the caches of `nodes`. If `fetch` is true, these nodes fetch the chunk on a cache
@@ -66,35 +75,39 @@ impl Overlay {
         indices: &[u32],
     ) -> Result<wire::FindCachedReply, RpcError> {
         let topology = self.cluster.topology.view().await?;
-        let mut by_node: BTreeMap<NodeId, (&NodeRow, Vec<u32>)> = BTreeMap::new();
-        for &index in indices {
-            if let Some(node) = cache_nodes(&topology, file, index).first() {
-                by_node.entry(node.node).or_insert((node, Vec::new())).1.push(index);
+        let nodes = cache_nodes(&topology, file.single_chunk_placement_key());
+        let (likely, others) = nodes.split_at(usize::from(indices == [0]).min(nodes.len()));
+        let (mut chunk_bytes, mut found) = (0, BTreeMap::new());
+        for round in [likely, others] {
+            let mut replies = FuturesUnordered::new();
+            for &node in round {
+                replies.push(async move { (node, self.ask_node(node, file, indices).await) });
             }
-        }
-        let ask = |(node, indices): (&NodeRow, Vec<u32>)| {
-            let role = Role::Chunkserver(self.cluster.config.cluster.clone());
-            let group = RemoteGroup::new(node.name.clone(), role, vec![node.control.clone()]);
-            let is_own = node.node == self.cluster.node_id();
-            async move {
-                match is_own {
-                    true => self.find_on_node(file, &indices).await.ok(),
-                    false => self
-                        .cluster
-                        .clock
-                        .timeout(NODE_WAIT_MAX, self.call_find_cached(&group, file, indices, true))
-                        .await?
-                        .ok(),
+            while found.len() < indices.len()
+                && let Some((node, reply)) = replies.next().await
+            {
+                let Some(reply) = reply else { continue };
+                for location in reply.chunks {
+                    let chunk = file.check(reply.chunk_bytes, &location);
+                    if chunk.is_some_and(|chunk| is_placed_on(&topology, file, chunk, node)) {
+                        chunk_bytes = reply.chunk_bytes;
+                        found.insert(location.index, location);
+                    }
                 }
             }
-        };
-        let asked: Vec<_> = by_node.into_values().map(ask).collect();
-        let mut all = wire::FindCachedReply::default();
-        for reply in join_all(asked).await.into_iter().flatten() {
-            all.chunk_bytes = all.chunk_bytes.max(reply.chunk_bytes);
-            all.chunks.extend(reply.chunks);
         }
-        Ok(all)
+        Ok(wire::FindCachedReply { chunk_bytes, chunks: found.into_values().collect() })
+    }
+
+    /// Returns `None` if the node does not answer in time.
+    async fn ask_node(&self, node: &NodeRow, file: &File, indices: &[u32]) -> Option<wire::FindCachedReply> {
+        if node.node == self.cluster.node_id() {
+            return self.find_on_node(file, indices).await.ok();
+        }
+        let role = Role::Chunkserver(self.cluster.config.cluster.clone());
+        let group = RemoteGroup::new(node.name.clone(), role, vec![node.control.clone()]);
+        let call = self.call_find_cached(&group, file, indices.to_vec(), true);
+        self.cluster.clock.timeout(NODE_WAIT_MAX, call).await?.ok()
     }
 
     /// Looks up the chunks with the given `indices`, and returns those that this node has cached.

@@ -1,4 +1,11 @@
-//! The file version that a client's ticket permits it to read.
+//! The file version that a client's ticket permits it to read, and the cache keys of its chunks.
+//!
+//! A get names a chunk by its *version key*, which the ticket alone determines. The cache stores the chunk under its
+//! *shared key*, which comes from the manifest, and adds the version key as an alias. Copies and updates therefore hit
+//! the chunks that they share with other versions.
+//!
+//! Invariant (P9): no key depends on the content alone, so a hit does not reveal that an unrelated file has the same
+//! content. A ticket's digest would not even prove possession: the uploader states it for a file of one chunk.
 
 use bytes::Bytes;
 use common::error::Kind;
@@ -30,13 +37,19 @@ impl File {
         Ok(Self { ticket, version: read.version, size: read.size, digest, holders })
     }
 
-    /// The cache key of a chunk. It includes the digest, because a restore from a backup could reuse a version id. It
-    /// also includes the version id, so that a cache hit does not reveal that another file has the same content (P9).
+    /// The version key of a chunk. It includes the digest, because a restore from a backup could reuse a version id.
     pub(super) fn key(&self, index: u32) -> AttemptId {
-        let (mut hasher, mut key) = (blake3::Hasher::new_derive_key("dbfs cache key 1"), [0; 16]);
-        hasher.update(&self.version.to_be_bytes()).update(self.digest.bytes()).update(&index.to_be_bytes());
-        hasher.finalize_xof().fill(&mut key);
-        AttemptId::from_bytes(key)
+        derive_key("dbfs cache key 1", &[&self.version.to_be_bytes(), self.digest.bytes(), &index.to_be_bytes()])
+    }
+
+    /// The key that chooses the nodes that cache `chunk`. It is the same in every version that contains the chunk.
+    pub(super) fn placement_key(&self, chunk: ChunkInfo) -> AttemptId {
+        if chunk.length == self.size { self.single_chunk_placement_key() } else { placement_key(chunk.digest) }
+    }
+
+    /// The placement key if the file has only one chunk. It needs no manifest, so a lookup can ask a single node.
+    pub(super) fn single_chunk_placement_key(&self) -> AttemptId {
+        placement_key(self.digest)
     }
 
     /// Validates a chunk that another node has reported. Returns `None` if it cannot be a chunk of this file.
@@ -53,4 +66,26 @@ impl File {
     pub(super) fn chunk_count(&self, chunk_bytes: u64) -> u32 {
         u32::try_from(self.size.div_ceil(chunk_bytes)).unwrap_or(u32::MAX)
     }
+}
+
+/// The shared key of `chunk`, which `holder` lists as `location` in its manifest. Returns `None` if the holder lists
+/// other content.
+pub(super) fn shared_key(holder: ClusterId, location: &files::ChunkLocation, chunk: ChunkInfo) -> Option<AttemptId> {
+    let (chunk_bytes, length) = (chunk.chunk_bytes.to_be_bytes(), chunk.length.to_be_bytes());
+    let fields: [&[u8]; 5] = [holder.bytes(), chunk.digest.bytes(), &chunk_bytes, &length, &location.attempt];
+    (location.digest.as_ref() == chunk.digest.bytes()).then(|| derive_key("dbfs cache shared key 1", &fields))
+}
+
+fn placement_key(digest: Digest) -> AttemptId {
+    derive_key("dbfs cache placement 1", &[digest.bytes()])
+}
+
+/// The first 16 bytes of the BLAKE3 hash of `fields`, in key derivation mode.
+fn derive_key(context: &str, fields: &[&[u8]]) -> AttemptId {
+    let (mut hasher, mut key) = (blake3::Hasher::new_derive_key(context), [0; 16]);
+    for field in fields {
+        hasher.update(field);
+    }
+    hasher.finalize_xof().fill(&mut key);
+    AttemptId::from_bytes(key)
 }

@@ -13,6 +13,7 @@ use proto::error::{ErrorCode, RpcError};
 use proto::overlay::v1::CacheRead;
 use proto::ticket::{self, Body, Principal};
 
+use super::cached::cache_nodes;
 use super::file::File;
 use super::node::Overlay;
 use super::search::FoundChunk;
@@ -74,6 +75,13 @@ struct NearestCopies {
     is_exhausted: bool,
 }
 
+impl NearestCopies {
+    async fn search(&self, skipped: &[ClusterId]) -> Result<FoundChunk, RpcError> {
+        let found = self.overlay.search(&self.file, self.index..self.index.saturating_add(1), skipped).await?;
+        found.into_iter().next().ok_or_else(|| transfer_error("the file has no such chunk"))
+    }
+}
+
 impl Origin for NearestCopies {
     type Found = FoundChunk;
     type Reader = ChunkReader<Self>;
@@ -86,12 +94,22 @@ impl Origin for NearestCopies {
         if !self.fetch {
             return Err(RpcError::new(Kind::NotFound, ErrorCode::ChunkNotHere, "the chunk is not cached here"));
         }
-        let found = self.overlay.search(&self.file, self.index..self.index.saturating_add(1), &self.tried).await?;
-        found
-            .into_iter()
-            .next()
-            .map(|found| (found.chunk, found))
-            .ok_or_else(|| transfer_error("the file has no such chunk"))
+        // A search of this cluster's caches asks all nodes, and helps only a node that stands in for the first choice.
+        let (cluster, mut skipped) = (&self.overlay.cluster, self.tried.clone());
+        if !self.file.holders.contains(&cluster.cluster_id()) {
+            skipped.push(cluster.cluster_id());
+        }
+        let mut found = self.search(&skipped).await?;
+        let topology = cluster.topology.view().await?;
+        let first = cache_nodes(&topology, self.file.placement_key(found.chunk)).first().map(|row| row.node);
+        if first != Some(cluster.node_id()) {
+            found = self.search(&self.tried).await?;
+        }
+        Ok((found.chunk, found))
+    }
+
+    async fn shared_key(&self, found: &FoundChunk) -> Option<AttemptId> {
+        self.overlay.find_shared_key(&self.file, found).await
     }
 
     fn reader(&self, found: FoundChunk, range: Range<u64>) -> Box<ChunkReader<Self>> {

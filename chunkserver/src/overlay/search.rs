@@ -5,25 +5,29 @@
 //! dead cluster.
 //!
 //! No metadata records cached chunks. Rendezvous hashing assigns each chunk to one node per cluster, and the search
-//! asks these nodes. Registering cached copies with the supernodes would cost a commit for each miss and each eviction.
+//! asks the nodes. Registering cached copies with the supernodes would cost a commit for each miss and each eviction.
 //! Relaying data from neighbour to neighbour would multiply the traffic.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use common::error::Kind;
-use common::ids::ClusterId;
+use common::ids::{AttemptId, ClusterId};
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use proto::error::{ErrorCode, RpcError};
 use proto::files::v1 as files;
 
-use super::file::File;
+use super::file::{File, shared_key};
 use super::node::Overlay;
 use crate::cache::entry::ChunkInfo;
 use crate::peers::Peer;
+
+/// How long a miss waits for a manifest that it needs only to find the chunk under another version.
+const SHARED_KEY_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// The nearest copy of one chunk.
 pub(super) struct FoundChunk {
@@ -53,6 +57,35 @@ impl Overlay {
         skipped: &'a [ClusterId],
     ) -> BoxFuture<'a, Result<Vec<FoundChunk>, RpcError>> {
         Box::pin(Search { overlay: self, file, wanted, found: BTreeMap::new(), failure: None }.run(skipped))
+    }
+
+    /// Returns the shared key of a found chunk, or `None` if no holder answers.
+    ///
+    /// The key comes from the first available holder in the ticket, even if another copy is nearer. The other holders
+    /// have copied each version in full, and a cache is not trusted to say which chunks a version contains (P9).
+    pub(super) async fn find_shared_key(&self, file: &File, found: &FoundChunk) -> Option<AttemptId> {
+        let rings = self.peers_by_distance(false).await.ok()?;
+        let holder = file
+            .holders
+            .iter()
+            .find_map(|id| rings.iter().flatten().find(|peer| peer.id == *id && !self.has_failed_recently(*id)))?;
+        if holder.id == found.peer.id && !found.cached {
+            return shared_key(holder.id, &found.location, found.chunk);
+        }
+        let request = manifest_request(file, &(found.location.index..found.location.index + 1));
+        let reply = self.cluster.clock.timeout(SHARED_KEY_WAIT_MAX, self.peers.manifest(holder, request)).await;
+        let has_answered = reply.as_ref().is_some_and(|reply| !reply.as_ref().is_err_and(|it| it.kind.is_passing()));
+        self.record_outcome(holder.id, has_answered);
+        shared_key(holder.id, reply?.ok()?.chunks.first()?, found.chunk)
+    }
+}
+
+fn manifest_request(file: &File, wanted: &Range<u32>) -> files::GetManifestRequest {
+    files::GetManifestRequest {
+        ticket: file.ticket.clone(),
+        version: file.version,
+        first_index: wanted.start,
+        limit: Some(wanted.end - wanted.start),
     }
 }
 
@@ -92,13 +125,7 @@ impl Search<'_> {
         if self.is_done() {
             return;
         }
-        let request = files::GetManifestRequest {
-            ticket: self.file.ticket.clone(),
-            version: self.file.version,
-            first_index: self.wanted.start,
-            limit: Some(self.wanted.end - self.wanted.start),
-        };
-        let reply = self.overlay.peers.manifest(peer, request).await;
+        let reply = self.overlay.peers.manifest(peer, manifest_request(self.file, &self.wanted)).await;
         self.overlay.record_outcome(peer.id, !reply.as_ref().is_err_and(|error| error.kind.is_passing()));
         match reply {
             Ok(page) if page.digest.as_ref() == self.file.digest.bytes() => {

@@ -3,7 +3,7 @@
 use std::os::unix::fs::FileExt;
 use std::process::Command;
 
-use dbfs_tests::{Isolation, Ran, isolate, skip, until};
+use dbfs_tests::{Isolation, Ran, digest_of, isolate, skip, until};
 use serde_json::Value;
 
 use super::{LENGTH, Overlay};
@@ -46,6 +46,50 @@ fn cache_fetches_once_survives_restarts_and_never_serves_stale_or_damaged_data()
     overlay.wait_for_location("alpha", FILE, ("alpha", Some(0), true));
     overlay.download("alpha", FILE);
     check_range(&overlay, LENGTH - 3, LENGTH);
+}
+
+#[test]
+fn copies_and_updates_hit_their_unchanged_chunks_but_unrelated_files_do_not() {
+    let mut overlay = Overlay::start(2, 3, &[]);
+    let fetched = |overlay: &Overlay| (1..=3).map(|node| overlay.fetched_bytes(&format!("alpha-{node}"))).sum::<u64>();
+    until("all nodes to be live", || {
+        let status = overlay.installation.status()?;
+        let clusters = status["clusters"].as_array()?;
+        let nodes = clusters.iter().filter_map(|cluster| cluster["nodes"].as_array()).flatten();
+        (nodes.filter(|node| node["state"] == "live").count() == 6).then_some(())
+    });
+    let mut expected = 0;
+    for (path, length) in [("/admin/small", 70_000), (FILE, LENGTH)] {
+        let copy = format!("{path}-copy");
+        assert_eq!(overlay.upload("beta", path, length), "beta");
+        overlay.download("alpha", path);
+        overlay.run(&format!("cp {path} {copy}")).ok();
+        overlay.files.insert(copy.clone(), overlay.files[path].clone());
+        overlay.download("alpha", &copy);
+        expected += length;
+        assert_eq!(fetched(&overlay), expected, "{copy}");
+    }
+
+    let source = overlay.source();
+    let mut content = std::fs::read(&source).unwrap();
+    content[CHUNK as usize] ^= 1;
+    std::fs::write(&source, content).unwrap();
+    overlay.run_at("beta", &format!("update {} {FILE}", source.display())).ok();
+    overlay.files.insert(FILE.to_owned(), digest_of(&source));
+    overlay.download("alpha", FILE);
+    assert_eq!(fetched(&overlay), expected + CHUNK);
+
+    // A hit would reveal that another file has the same content (P9).
+    overlay.run_at("beta", &format!("upload {} /admin/same", source.display())).ok();
+    overlay.files.insert("/admin/same".to_owned(), digest_of(&source));
+    overlay.download("alpha", "/admin/same");
+    assert_eq!(fetched(&overlay), expected + CHUNK + LENGTH);
+
+    kill_cluster(&mut overlay.installation, "beta");
+    for path in overlay.files.keys() {
+        overlay.wait_for_location("alpha", path, ("alpha", Some(0), true));
+        overlay.download("alpha", path);
+    }
 }
 
 /// Reads the bytes `start..end` of the last uploaded file, with alpha as the home cluster.
