@@ -13,6 +13,7 @@ use serde::Serialize;
 
 use crate::client::Client;
 use crate::error::Error;
+use crate::names::Pages;
 
 const LIFETIME_DEFAULT: Duration = Duration::from_secs(7 * 24 * 3600);
 
@@ -22,7 +23,7 @@ const LIFETIME_DEFAULT: Duration = Duration::from_secs(7 * 24 * 3600);
 pub struct Share {
     /// The public id, which the audit log shows as an access key id.
     pub id: String,
-    /// The creator. The link works only while this user has the rights that the link gives.
+    /// The creator. The link ends permanently when this user loses the rights that the link gives.
     pub user: String,
     /// The shared file or directory.
     pub path: String,
@@ -47,18 +48,25 @@ pub struct Share {
 pub struct NewShare {
     /// A file or directory. The directory of an upload link need not exist yet.
     pub path: RemotePath,
-    /// The lifetime of the link. A link created with an access key expires no later than that key.
+    /// The lifetime of the link. A link created with an access key expires no later than that key. The default is
+    /// shortened to the bucket's limit, and any other lifetime above that limit is refused.
     pub lifetime: Duration,
     /// The download limit, at least 1; `None` for no limit. Must be `None` for an upload link.
     pub max_downloads: Option<u64>,
     /// See [`Share::upload`].
     pub upload: bool,
+    has_explicit_lifetime: bool,
 }
 
 impl NewShare {
     /// A link for any number of downloads within 7 days.
     pub const fn new(path: RemotePath) -> Self {
-        Self { path, lifetime: LIFETIME_DEFAULT, max_downloads: None, upload: false }
+        Self { path, lifetime: LIFETIME_DEFAULT, max_downloads: None, upload: false, has_explicit_lifetime: false }
+    }
+
+    /// Sets [`NewShare::lifetime`]. A lifetime above the bucket's limit is refused, even if it equals the default.
+    pub const fn set_lifetime(&mut self, lifetime: Duration) {
+        (self.lifetime, self.has_explicit_lifetime) = (lifetime, true);
     }
 }
 
@@ -96,6 +104,7 @@ impl Client {
             lifetime_millis: u64::try_from(share.lifetime.as_millis()).unwrap_or(u64::MAX),
             max_downloads: share.max_downloads,
             upload: share.upload,
+            explicit_lifetime: share.has_explicit_lifetime || share.lifetime != LIFETIME_DEFAULT,
             secret_digest: blake3::hash(random.as_bytes()).as_bytes().to_vec().into(),
         };
         let share = Share::from(self.change("create share link", request).await?);
@@ -113,7 +122,20 @@ impl Client {
         Ok(reply.shares.into_iter().map(Share::from).collect())
     }
 
-    /// Deletes one of the caller's links or, as an admin, any link. Its transfers stop working.
+    /// Lists the unexpired links at or below `path` that the caller has created or manages, sorted by path. Needs
+    /// feature level 13.
+    pub fn list_shares_below(&self, path: &RemotePath) -> Pages<Share> {
+        let (client, path) = (self.clone(), path.to_string());
+        Pages::new(move |page_token| {
+            let (client, request) = (client.clone(), wire::ListSharesBelowRequest { path: path.clone(), page_token });
+            async move {
+                let reply = client.read("list share links", request).await?;
+                Ok((reply.shares.into_iter().map(Share::from).collect(), reply.next_page_token))
+            }
+        })
+    }
+
+    /// Deletes one of the caller's links or, with `manage` at its path, any link. Its transfers stop working.
     ///
     /// # Errors
     /// `Denied`, `NotFound`.

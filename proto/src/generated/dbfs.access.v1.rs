@@ -304,6 +304,9 @@ pub struct CreateShareRequest {
     /// it for a retry.
     #[prost(bytes = "bytes", tag = "5")]
     pub secret_digest: ::prost::bytes::Bytes,
+    /// Refuses a lifetime above the bucket's limit, instead of shortening it.
+    #[prost(bool, tag = "6")]
+    pub explicit_lifetime: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListSharesRequest {
@@ -315,6 +318,22 @@ pub struct ListSharesRequest {
 pub struct ListSharesReply {
     #[prost(message, repeated, tag = "1")]
     pub shares: ::prost::alloc::vec::Vec<Share>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListSharesBelowRequest {
+    /// "/" for all buckets.
+    #[prost(string, tag = "1")]
+    pub path: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub page_token: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListSharesBelowReply {
+    #[prost(message, repeated, tag = "1")]
+    pub shares: ::prost::alloc::vec::Vec<Share>,
+    /// Empty on the last page.
+    #[prost(string, tag = "2")]
+    pub next_page_token: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RevokeShareRequest {
@@ -405,6 +424,7 @@ crate::control::unary_service! {
     login_with_key "/dbfs.access.v1.Access/LoginWithKey" (crate::access::v1::LoginWithKeyRequest) -> crate::names::v1::LoginReply, is_idempotent: true;
     create_share "/dbfs.access.v1.Access/CreateShare" (crate::access::v1::CreateShareRequest) -> crate::access::v1::Share, is_idempotent: false;
     list_shares "/dbfs.access.v1.Access/ListShares" (crate::access::v1::ListSharesRequest) -> crate::access::v1::ListSharesReply, is_idempotent: true;
+    list_shares_below "/dbfs.access.v1.Access/ListSharesBelow" (crate::access::v1::ListSharesBelowRequest) -> crate::access::v1::ListSharesBelowReply, is_idempotent: true;
     revoke_share "/dbfs.access.v1.Access/RevokeShare" (crate::access::v1::RevokeShareRequest) -> crate::access::v1::Changed, is_idempotent: false;
     open_share "/dbfs.access.v1.Access/OpenShare" (crate::access::v1::OpenShareRequest) -> crate::access::v1::OpenShareReply, is_idempotent: false;
     save_upload_progress "/dbfs.access.v1.Access/SaveUploadProgress" (crate::access::v1::SaveUploadProgressRequest) -> crate::access::v1::Changed, is_idempotent: false;

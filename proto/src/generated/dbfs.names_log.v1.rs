@@ -1078,6 +1078,9 @@ pub struct CreateShare {
     pub key_id: u64,
     #[prost(bytes = "bytes", tag = "7")]
     pub key_secret: ::prost::bytes::Bytes,
+    /// As in dbfs.access.v1.CreateShareRequest. Since feature level 13.
+    #[prost(bool, tag = "8")]
+    pub explicit_lifetime: bool,
 }
 /// The fields are explained in dbfs.access.v1.SaveUploadProgressRequest.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -83,3 +83,14 @@ pub(super) fn of_user_with_shares(tables: &Connection, user: UserId) -> rusqlite
 pub(crate) fn remove(tables: &Connection, id: AccessKeyId) -> rusqlite::Result<()> {
     row::execute(tables, "DELETE FROM access_keys WHERE key_id = ?1", [sql(id)])
 }
+
+pub(crate) fn set_expiry(tables: &Connection, id: AccessKeyId, expires: ClusterTime) -> rusqlite::Result<()> {
+    row::execute(tables, "UPDATE access_keys SET expires_millis = ?2 WHERE key_id = ?1", (sql(id), sql(expires)))
+}
+
+/// The keys for paths in the bucket `name`, without those of share links. Needs [`levels::SHARE_TARGETS`].
+pub(crate) fn in_bucket(tables: &Connection, name: &str) -> rusqlite::Result<Vec<AccessKey>> {
+    let query = "SELECT * FROM access_keys k WHERE path >= ?1 AND path < ?1 || '0' AND path || '/' >= ?1 || '/'
+        AND NOT EXISTS (SELECT 1 FROM shares s WHERE s.key_id = k.key_id) ORDER BY path, key_id";
+    row::all(tables, query, [format!("/{name}")])
+}

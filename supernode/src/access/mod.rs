@@ -13,6 +13,7 @@ pub(crate) mod passwords;
 pub(crate) mod revocation;
 pub(crate) mod rules;
 pub(crate) mod share;
+pub(crate) mod share_target;
 pub(crate) mod user;
 
 pub(crate) mod api;

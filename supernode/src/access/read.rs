@@ -1,13 +1,16 @@
-//! Lists the grants that a caller manages or holds.
+//! Lists the grants and share links that a caller manages or holds.
 
 use common::ids::UserId;
 use common::path::RemotePath;
+use common::time::ClusterTime;
 use proto::rights::Rights;
 use rusqlite::Connection;
 
 use super::core::permission::Caller;
 use super::grant::{self, Grant};
 use super::rules::{self, LISTING_GRANTS_MAX};
+use super::share::{self, Share};
+use super::share_target;
 use crate::machine::error::ApplyError;
 
 /// Up to `limit` grants at or below `path`, ordered by prefix and grantee, starting after the pair `after`.
@@ -41,4 +44,34 @@ pub(crate) fn list(
 
 fn sort_key(grant: &Grant) -> (&str, UserId) {
     (&grant.prefix, grant.grantee)
+}
+
+/// Up to `limit` unexpired links at or below `path` that `caller` may revoke, ordered by [`Share::position`], starting
+/// after the position `after`. The result does not reveal whether `path` exists.
+pub(crate) fn list_shares(
+    tables: &Connection,
+    caller: Caller,
+    path: &RemotePath,
+    after: (&str, u64),
+    now: ClusterTime,
+    limit: usize,
+) -> Result<Vec<Share>, ApplyError> {
+    let base = grant::prefix_of(path);
+    let mut managed: Vec<share_target::ShareTarget> = Vec::new();
+    for subtree in rules::visible(tables, caller, path, Rights::MANAGE)?.subtrees() {
+        let after = managed.last().map_or(after, |last| (&last.prefix, last.id.login()));
+        managed.extend(share_target::below(tables, &format!("{base}{subtree}"), after, now, limit - managed.len())?);
+    }
+    let mut found = share::visible(tables, caller, "", now)?.1;
+    found.retain(|share| {
+        let (prefix, id) = share.position();
+        prefix.starts_with(&base) && (prefix.as_str(), id) > after
+    });
+    for target in managed {
+        found.extend(share::by_login(tables, target.id.login())?);
+    }
+    found.sort_by_cached_key(Share::position);
+    found.dedup_by_key(|share| share.key.id);
+    found.truncate(limit);
+    Ok(found)
 }

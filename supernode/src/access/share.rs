@@ -1,7 +1,8 @@
 //! Rows of share links.
 //!
 //! A link consists of a row in `shares` and an access key whose secret is never revealed. A link therefore has at most
-//! the current rights of its creator, and is revoked like a key (P9).
+//! the current rights of its creator, and is revoked like a key (P9). `apply/review_shares.rs` ends the links that have
+//! lost their meaning.
 
 use common::error::Kind;
 use common::ids::UserId;
@@ -49,11 +50,21 @@ impl Share {
         if self.row.max_downloads.is_some_and(|max| self.row.downloads >= max) {
             return ended("the share link has reached its download limit");
         }
-        let rights = rules::rights(tables, creator.caller(tables, self.key.id.login())?, &self.key.scope()?)?;
-        if !creator.enabled || !rights.contains(self.key.rights) {
+        if !self.is_authorized(tables, creator)? {
             return Err(Refusal::no_share().mark_denied(&self.key.path).into());
         }
         Ok(())
+    }
+
+    /// Whether `creator` is enabled and has the link's rights.
+    pub(crate) fn is_authorized(&self, tables: &Connection, creator: &User) -> rusqlite::Result<bool> {
+        let rights = rules::rights(tables, creator.caller(tables, self.key.id.login())?, &self.key.scope()?)?;
+        Ok(creator.enabled && rights.contains(self.key.rights))
+    }
+
+    /// The prefix and the id, by which listings of a path are sorted.
+    pub(crate) fn position(&self) -> (String, u64) {
+        (format!("{}/", self.key.path), self.key.id.login())
     }
 
     pub(crate) fn creator(&self, tables: &Connection) -> rusqlite::Result<User> {

@@ -215,6 +215,8 @@ calls! {
             = "CreateShare" access::api::shares::create in changes;
         list_shares(sharing::ListSharesRequest) -> sharing::ListSharesReply
             = "ListShares" access::api::shares::list in clients;
+        list_shares_below(sharing::ListSharesBelowRequest) -> sharing::ListSharesBelowReply
+            = "ListSharesBelow" access::api::shares::list_below in clients;
         revoke_share(sharing::RevokeShareRequest) -> sharing::Changed
             = "RevokeShare" access::api::shares::revoke in changes;
         open_share(sharing::OpenShareRequest) -> sharing::OpenShareReply

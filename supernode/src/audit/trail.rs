@@ -140,7 +140,7 @@ fn action(call: &str) -> String {
         "RevokeKey" => "key.revoke",
         "ListKeys" => "key.list",
         "CreateShare" => "share.create",
-        "ListShares" => "share.list",
+        "ListShares" | "ListSharesBelow" => "share.list",
         "RevokeShare" => "share.revoke",
         "OpenShare" => "share.open",
         "SaveUploadProgress" | "LoadUploadProgress" => "upload",

@@ -28,7 +28,7 @@ use super::error::ApplyError;
 use super::levels::level_of;
 use super::{change_access, numbers, requests};
 use crate::access::apply::{
-    create_user, logout, rotate_signing_key, set_password, set_quota, set_role, set_user_enabled,
+    create_user, logout, review_shares, rotate_signing_key, set_password, set_quota, set_role, set_user_enabled,
 };
 use crate::audit::{audit_log, audit_record};
 use crate::buckets;
@@ -59,6 +59,7 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: log::Command) -> rusqlite::Re
         let message = format!("the command needs feature level {needed}, and the group is at level {level}");
         return reply(Err(Refusal::invalid(ErrorCode::FeatureLevel, message).into()));
     }
+    let cause = review_shares::Cause::of(&body, command.source.as_ref());
     let mut denied = false;
     let run = || {
         let record = audit_record::describe(at, command.source, &body)?;
@@ -74,6 +75,7 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: log::Command) -> rusqlite::Re
         None => reply(run())?,
         Some(dedupe) => requests::apply_once(at, dedupe, run)?,
     };
+    review_shares::apply(at, cause)?;
     Ok(log::Reply { denied, ..reply })
 }
 

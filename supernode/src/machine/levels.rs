@@ -51,6 +51,8 @@ pub(crate) const BUCKET_CONFIG: FeatureLevel = FeatureLevel::new(12);
 
 /// Each bucket has its own trash period, and a write may purge the trash to stay within a quota.
 pub(crate) const TRASH_RULES: FeatureLevel = FeatureLevel::new(13);
+/// Share links end with their files and their creators' rights, and managers can list and revoke them.
+pub(crate) const SHARE_TARGETS: FeatureLevel = TRASH_RULES;
 
 /// The highest feature level that this build knows.
 pub(crate) const LATEST: FeatureLevel = TRASH_RULES;
@@ -72,6 +74,11 @@ pub(super) fn level_of(command: &Command) -> FeatureLevel {
             change: Some(Change::CreateStore(_) | Change::UpdateStore(_) | Change::DropStore(_)),
             ..
         }) => KV_STORES,
+        Command::ChangeAccess(log::ChangeAccess { change: Some(Change::CreateShare(share)), .. })
+            if share.explicit_lifetime =>
+        {
+            SHARE_TARGETS
+        }
         Command::SaveProgress(_) => UPLOAD_PROGRESS,
         Command::ChangeAccess(log::ChangeAccess { change: Some(Change::UpdateBucket(bucket)), .. })
             if bucket.max_file_size.is_some() || bucket.allowed_extensions.is_some() =>

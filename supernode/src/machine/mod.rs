@@ -32,6 +32,7 @@ use consensus::{CommandContext, FeatureLevel, Machine, RebuildContext, SpaceUse}
 use proto::names_log::v1 as log;
 use rusqlite::Transaction;
 
+use crate::access::apply::review_shares;
 use apply::apply;
 use context::ApplyContext;
 use growth::space_use;
@@ -66,7 +67,8 @@ impl Machine for NamesMachine {
     }
 
     fn migrate(&self, tx: &Transaction<'_>, to: FeatureLevel) -> rusqlite::Result<()> {
-        schema::migrate(tx, to)
+        schema::migrate(tx, to)?;
+        if to == levels::SHARE_TARGETS { review_shares::migrate(tx) } else { Ok(()) }
     }
 
     fn start_timeline(&self, tx: &Transaction<'_>, at: &RebuildContext) -> rusqlite::Result<()> {

@@ -286,6 +286,7 @@ pub(crate) fn migrate(connection: &Connection, to: FeatureLevel) -> rusqlite::Re
         levels::CLUSTER_LINKS => connection.execute_batch(include_str!("../replication/links.sql")),
         levels::TIERS => connection.execute_batch(include_str!("../tiers/tables.sql")),
         levels::OBJECTS => connection.execute_batch(include_str!("../objects/tables.sql")),
+        levels::TRASH_RULES => connection.execute_batch(include_str!("../access/share_targets.sql")),
         _ => Ok(()),
     }
 }

@@ -165,6 +165,7 @@ impl Sharing {
             "CreateShare for a directory" => ask!(create_share(new_share("/owner", false))),
             "CreateShare for uploads" => ask!(create_share(new_share("/owner", true))),
             "ListShares" => ask!(list_shares(access::ListSharesRequest { user })),
+            "ListSharesBelow" => ask!(list_shares_below(access::ListSharesBelowRequest { path, ..Default::default() })),
             "RevokeShare" => ask!(revoke_share(access::RevokeShareRequest { id: self.create_share().await })),
             "OpenShare" => {
                 let (id, secret) = (self.create_share().await, "secret".to_owned());
@@ -241,5 +242,5 @@ fn new_key(user: &str, path: &str, rights: Rights) -> access::CreateKeyRequest {
 
 fn new_share(path: &str, upload: bool) -> access::CreateShareRequest {
     let (path, secret_digest) = (path.to_owned(), blake3::hash(b"secret").as_bytes().to_vec().into());
-    access::CreateShareRequest { path, lifetime_millis: 3_600_000, max_downloads: None, upload, secret_digest }
+    access::CreateShareRequest { path, lifetime_millis: 3_600_000, upload, secret_digest, ..Default::default() }
 }

@@ -60,6 +60,7 @@ service! {
     revoke_key(RevokeKeyRequest) -> wire::Changed;
     create_share(CreateShareRequest) -> wire::Share;
     list_shares(ListSharesRequest) -> wire::ListSharesReply;
+    list_shares_below(ListSharesBelowRequest) -> wire::ListSharesBelowReply;
     revoke_share(RevokeShareRequest) -> wire::Changed;
     open_share(OpenShareRequest) -> wire::OpenShareReply;
     save_upload_progress(SaveUploadProgressRequest) -> wire::Changed;

@@ -15,23 +15,39 @@ use super::change::commit;
 use super::session::{self, LoginSession};
 use crate::access::core::key_id::AccessKeyId;
 use crate::access::key::SEED_BYTES;
+use crate::access::read;
 use crate::access::share::{self, Share};
 use crate::access::user::User;
+use crate::api::convert;
 use crate::api::serve::Call;
+use crate::core::page;
 use crate::core::refusal::Refusal;
 use crate::machine::levels;
 use crate::machine::requests::stored_reply;
 use crate::names_group::{split_refusal, unexpected_reply};
 
 const FEATURES: &str = "share links";
+const PAGE_SHARES: usize = 1000;
 
 pub(crate) async fn create(call: Call, request: wire::CreateShareRequest) -> Result<wire::Share, RpcError> {
     let session = LoginSession::authenticate_at_level(&call, levels::SHARE_LINKS, FEATURES).await?;
     let context = &call.context;
-    let wire::CreateShareRequest { path, lifetime_millis, max_downloads, upload, secret_digest } = request;
+    let wire::CreateShareRequest { path, lifetime_millis, max_downloads, upload, secret_digest, explicit_lifetime } =
+        request;
+    // Below this level, no bucket limits the lifetime.
+    let explicit_lifetime = explicit_lifetime && context.group.level() >= levels::SHARE_TARGETS;
     let key_id = AccessKeyId::from_random(context.random.number()).login();
     let key_secret = context.random.bytes::<SEED_BYTES>().to_vec().into();
-    let change = log::CreateShare { path, lifetime_millis, max_downloads, upload, secret_digest, key_id, key_secret };
+    let change = log::CreateShare {
+        path,
+        lifetime_millis,
+        max_downloads,
+        upload,
+        secret_digest,
+        key_id,
+        key_secret,
+        explicit_lifetime,
+    };
     // For a retry, the reply names the link that the first attempt created.
     let created = commit(&call, session, Change::CreateShare(change)).await?;
     read_share(&call, created.key_id.ok_or_else(unexpected_reply)?).await
@@ -43,6 +59,30 @@ pub(crate) async fn list(call: Call, request: wire::ListSharesRequest) -> Result
     let (user, shares) =
         call.scan(move |tables| share::visible(tables, session.caller(tables)?, &request.user, now)).await?;
     Ok(wire::ListSharesReply { shares: shares.iter().map(|share| to_wire(share, &user, now)).collect() })
+}
+
+pub(crate) async fn list_below(
+    call: Call,
+    request: wire::ListSharesBelowRequest,
+) -> Result<wire::ListSharesBelowReply, RpcError> {
+    let session =
+        LoginSession::authenticate_at_level(&call, levels::SHARE_TARGETS, "listings of share links by path").await?;
+    let (path, now) = (convert::parse_path(&request.path)?, call.context.now());
+    let position = page::position(&request.page_token)?;
+    let query = move |tables: &Connection| {
+        let after = position.as_deref().map_or(Ok(("", 0)), parse_position)?;
+        let found = read::list_shares(tables, session.caller(tables)?, &path, after, now, PAGE_SHARES)?;
+        let token = |(prefix, id): (String, u64)| page::token(&format!("{id} {prefix}"));
+        let next_page_token = found.get(PAGE_SHARES - 1).map(Share::position).map(token).unwrap_or_default();
+        let shares = found.iter().map(|share| Ok(to_wire(share, &share.creator(tables)?, now)));
+        Ok(wire::ListSharesBelowReply { shares: shares.collect::<rusqlite::Result<_>>()?, next_page_token })
+    };
+    call.scan(query).await
+}
+
+fn parse_position(position: &str) -> Result<(&str, u64), Refusal> {
+    let (id, prefix) = position.split_once(' ').ok_or_else(page::invalid_token)?;
+    Ok((prefix, id.parse().ok().and_then(AccessKeyId::of_login).ok_or_else(page::invalid_token)?.login()))
 }
 
 pub(crate) async fn revoke(call: Call, request: wire::RevokeShareRequest) -> Result<wire::Changed, RpcError> {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use common::error::Kind;
 use common::ids::UserId;
 use common::time::ClusterTime;
+use consensus::level_of_tables;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use proto::rights::{KEYS_PER_USER_MAX, Rights};
@@ -20,6 +21,7 @@ use crate::access::{revocation, rules, share, user};
 use crate::core::refusal::Refusal;
 use crate::machine::context::ApplyContext;
 use crate::machine::error::ApplyError;
+use crate::machine::levels;
 
 /// How long nodes remember a revoked key. The key's tickets expire much earlier, and its tokens stop working once its
 /// row is deleted.
@@ -82,6 +84,20 @@ pub(crate) fn revoke(at: ApplyContext<'_>, caller: Caller, id: u64) -> Result<()
     }
     access_key::remove(at.tables, key.id)?;
     Ok(revocation::end_login(at.tables, key.user, id, at.now + REVOCATION_KEPT, at.now)?)
+}
+
+/// Revokes the keys that administrators have for paths in a deleted bucket. They would give access to the files of
+/// the next owner of that name. Other users have no rights in that owner's bucket.
+pub(crate) fn revoke_with_bucket(at: ApplyContext<'_>, name: &str) -> rusqlite::Result<()> {
+    if level_of_tables(at.tables)? < levels::SHARE_TARGETS {
+        return Ok(());
+    }
+    for key in access_key::in_bucket(at.tables, name)? {
+        if user::by_id(at.tables, key.user)?.is_some_and(|user| user.admin) {
+            revoke_share_key(at, &key)?;
+        }
+    }
+    Ok(())
 }
 
 /// Deletes a share link. Normally this also records a revocation, which notifies the nodes. That step is skipped if the

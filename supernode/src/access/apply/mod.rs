@@ -6,6 +6,7 @@ pub(crate) mod grants;
 pub(crate) mod groups;
 pub(crate) mod logout;
 pub(crate) mod remove_user;
+pub(crate) mod review_shares;
 pub(crate) mod rotate_signing_key;
 pub(crate) mod set_password;
 pub(crate) mod set_quota;

@@ -5,6 +5,9 @@
 
 use common::error::Kind;
 use common::ids::UserId;
+use common::path::RemotePath;
+use common::units::Span;
+use consensus::level_of_tables;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use proto::rights::{GRANT_PATH_BYTES_MAX, Rights, SHARES_PER_USER_MAX};
@@ -14,12 +17,15 @@ use super::access_keys;
 use crate::access::core::key_id::AccessKeyId;
 use crate::access::core::permission::Caller;
 use crate::access::share::{self, ShareRow};
+use crate::access::share_target::Location;
 use crate::access::{access_key, rules};
+use crate::buckets::bucket::Bucket;
+use crate::buckets::settings;
 use crate::core::refusal::Refusal;
 use crate::files::tree::{self, PathLookup};
 use crate::machine::context::ApplyContext;
 use crate::machine::error::ApplyError;
-use crate::machine::fields;
+use crate::machine::{fields, levels};
 use crate::stores::kv_store;
 
 pub(crate) fn create(
@@ -31,11 +37,14 @@ pub(crate) fn create(
     check_terms(command)?;
     let secret_digest = <[u8; 32]>::try_from(command.secret_digest.as_ref())
         .map_err(|_| Refusal::invalid(ErrorCode::Digest, "the digest of the secret must have 32 bytes"))?;
+    let path = fields::parse_path(&command.path)?;
+    let (bucket, rights) = authorize(at, caller, &path, command)?;
+    let lifetime_millis = apply_bucket_rules(at, &bucket, command)?;
     let key = log::CreateKey {
         user: String::new(),
         path: command.path.clone(),
-        rights: authorize(at, caller, command)?.bits(),
-        lifetime_millis: Some(command.lifetime_millis.min(lifetime_millis_max(at, caller)?)),
+        rights: rights.bits(),
+        lifetime_millis: Some(lifetime_millis.min(lifetime_millis_max(at, caller)?)),
         key_id: command.key_id,
         secret: command.key_secret.clone(),
     };
@@ -43,6 +52,9 @@ pub(crate) fn create(
     let id = access_keys::insert(at, caller.id, &key, wall_millis)?;
     ShareRow { id, secret_digest, parent: caller.key, max_downloads: command.max_downloads, downloads: 0 }
         .insert(at.tables)?;
+    if level_of_tables(at.tables)? >= levels::SHARE_TARGETS {
+        Location::of(at.tables, &path)?.bind(at.tables, id, Some(at.now))?;
+    }
     purged.into_iter().try_for_each(|id| access_key::remove(at.tables, id))?;
     Ok(id)
 }
@@ -61,25 +73,46 @@ fn check_terms(command: &log::CreateShare) -> Result<(), Refusal> {
     Err(Refusal::invalid(ErrorCode::Invalid, problem))
 }
 
-/// Returns the rights of the new link, if the caller has them. A link to a file does not get the `list` right, so that
-/// it does not expose a directory that later takes the file's place.
-fn authorize(at: ApplyContext<'_>, caller: Caller, command: &log::CreateShare) -> Result<Rights, ApplyError> {
-    let path = fields::parse_path(&command.path)?;
+/// Returns the bucket and the rights of the new link, if the caller has them. A link to a file does not get the `list`
+/// right, so that it does not expose a directory that later takes the file's place.
+fn authorize(
+    at: ApplyContext<'_>,
+    caller: Caller,
+    path: &RemotePath,
+    command: &log::CreateShare,
+) -> Result<(Bucket, Rights), ApplyError> {
     if path.is_root() {
         return Err(Refusal::invalid(ErrorCode::Path, "/ cannot be shared: name a bucket, directory or file").into());
     }
     let rights = if command.upload { Rights::WRITE } else { Rights::READ };
-    let bucket = rules::authorize(at.tables, caller, &path, rights)?.bucket;
+    let bucket = rules::authorize(at.tables, caller, path, rights)?.bucket;
     kv_store::require_file_bucket(at.tables, &bucket)?;
-    match (tree::lookup(at.tables, &bucket, &path)?, command.upload) {
-        (PathLookup::Directory(_) | PathLookup::Nothing { .. }, true) | (PathLookup::File { .. }, false) => Ok(rights),
+    match (tree::lookup(at.tables, &bucket, path)?, command.upload) {
+        (PathLookup::Directory(_) | PathLookup::Nothing { .. }, true) | (PathLookup::File { .. }, false) => {
+            Ok((bucket, rights))
+        }
         (PathLookup::File { .. }, true) => Err(Refusal::not_a_directory(path.as_str()).into()),
         (PathLookup::BelowFile(file), true) => Err(Refusal::not_a_directory(&file).into()),
         (PathLookup::Directory(_), false) => {
-            rules::authorize(at.tables, caller, &path, Rights::LIST).map(|_| rights.union(Rights::LIST))
+            rules::authorize(at.tables, caller, path, Rights::LIST).map(|_| (bucket, rights.union(Rights::LIST)))
         }
-        (PathLookup::Nothing { .. } | PathLookup::BelowFile(_), false) => Err(Refusal::no_path(&path).into()),
+        (PathLookup::Nothing { .. } | PathLookup::BelowFile(_), false) => Err(Refusal::no_path(path).into()),
     }
+}
+
+/// Returns the lifetime that `bucket` allows for the new link.
+fn apply_bucket_rules(at: ApplyContext<'_>, bucket: &Bucket, command: &log::CreateShare) -> Result<u64, ApplyError> {
+    let (rules, name) = (settings::of_bucket(at.tables, bucket.id)?, &bucket.name);
+    if rules.forbids_links {
+        let refusal = Refusal::new(Kind::Denied, ErrorCode::Denied, format!("bucket '{name}' forbids share links"));
+        return Err(refusal.hint(format!("its owner can allow them with `dbfs bucket set {name} --links on`")).into());
+    }
+    let max = rules.link_millis_max.unwrap_or(u64::MAX);
+    if command.explicit_lifetime && command.lifetime_millis > max {
+        let message = format!("share links in bucket '{name}' may last at most {}", Span::millis(max));
+        return Err(Refusal::invalid(ErrorCode::Invalid, message).hint("choose a shorter lifetime, or omit it").into());
+    }
+    Ok(command.lifetime_millis.min(max))
 }
 
 fn lifetime_millis_max(at: ApplyContext<'_>, caller: Caller) -> Result<u64, ApplyError> {
@@ -106,9 +139,20 @@ fn keys_to_purge(at: ApplyContext<'_>, user: UserId) -> Result<Vec<AccessKeyId>,
 }
 
 pub(crate) fn revoke(at: ApplyContext<'_>, caller: Caller, id: u64) -> Result<(), ApplyError> {
-    let share = share::by_login(at.tables, id)?.ok_or_else(Refusal::no_share)?;
-    if !caller.manages_share(share.key.user, share.row.parent) {
-        return Err(Refusal::no_share().mark_denied(&share.key.path).into());
+    let includes_managers = level_of_tables(at.tables)? >= levels::SHARE_TARGETS;
+    // The same refusal covers hidden and missing links (P9), so it must not claim that the link is gone.
+    let missing = || match includes_managers {
+        true => {
+            Refusal::new(Kind::NotFound, ErrorCode::ShareNotFound, "none of the links that you may revoke has this id")
+                .hint("`dbfs share list /` shows them; the links of other users need the right manage")
+        }
+        false => Refusal::no_share(),
+    };
+    let share = share::by_login(at.tables, id)?.ok_or_else(missing)?;
+    let may_revoke = caller.manages_share(share.key.user, share.row.parent)
+        || (includes_managers && rules::rights(at.tables, caller, &share.key.scope()?)?.contains(Rights::MANAGE));
+    if !may_revoke {
+        return Err(missing().mark_denied(&share.key.path).into());
     }
     Ok(access_keys::revoke_share_key(at, &share.key)?)
 }

@@ -11,7 +11,7 @@ use crate::files::read::totals::access_totals;
 use crate::machine::fixture::{TestGroup, WINDOW_MILLIS};
 use crate::machine::levels;
 
-fn id(number: u64) -> u64 {
+pub(super) fn id(number: u64) -> u64 {
     AccessKeyId::from_random(1 << 20 | number).login()
 }
 
@@ -32,7 +32,7 @@ fn with_file() -> TestGroup {
     group
 }
 
-fn create(group: &mut TestGroup, user: &str, link: log::CreateShare) -> String {
+pub(super) fn create(group: &mut TestGroup, user: &str, link: log::CreateShare) -> String {
     group.change(user, Change::CreateShare(link))
 }
 
@@ -69,7 +69,7 @@ fn link_has_only_the_needed_rights_and_loses_them_with_its_creator() {
     assert_eq!(rights("/ada/d2"), [Rights::NONE; 3]);
     assert_eq!(create(&mut group, &format!("bob:{}", id(2)), link(4, "/ada/d/f")), "E_DENIED");
     group.grant("ada", "/ada", "bob", Rights::READ);
-    assert_eq!([1, 2].map(|number| download(&mut group, "bob", number)), ["ok", "E_SHARE_NOT_FOUND"]);
+    assert_eq!([1, 2].map(|number| download(&mut group, "bob", number)), ["ok", "E_TOKEN_REVOKED"]);
     group.change("root", Change::DeleteBucket("bob".into()));
     assert_eq!(group.change("root", Change::RemoveUser("bob".into())), "ok");
     assert_eq!(group.count("shares"), 0);

@@ -13,6 +13,7 @@ use proto::rights::BUCKETS_PER_USER_MAX;
 use rusqlite::Connection;
 use service::row::{self, TableRow, sql};
 
+use crate::access::apply::access_keys;
 use crate::access::core::permission::{Action, Caller, check};
 use crate::access::grant;
 use crate::access::user::{self, UsageDelta, User};
@@ -72,6 +73,7 @@ pub(crate) fn remove(at: ApplyContext<'_>, bucket: &Bucket, details: Details) ->
     charge(at.tables, bucket.owner, details, -1)?;
     row::execute(at.tables, "DELETE FROM buckets WHERE bucket_id = ?1", [sql(bucket.id)])?;
     row::execute(at.tables, "DELETE FROM directories WHERE directory_id = ?1", [sql(bucket.directory)])?;
+    access_keys::revoke_with_bucket(at, &bucket.name)?;
     grant::remove_below(at.tables, &format!("/{}/", bucket.name))
 }
 

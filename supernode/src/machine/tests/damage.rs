@@ -9,7 +9,7 @@ use proto::objects::v1::change::Action;
 use proto::rights::Rights;
 use rusqlite::Connection;
 
-use crate::access::{access_key, grant, key, revocation, share, user};
+use crate::access::{access_key, grant, key, revocation, share, share_target, user};
 use crate::audit::audit_log;
 use crate::backups::{backup, recovery};
 use crate::buckets::{bucket, restrictions, settings};
@@ -166,6 +166,7 @@ fn fill_gateway_tables(bench: &mut TestGroup, open: UploadId) {
 }
 
 fn read_gateway_tables(tables: &Connection) -> rusqlite::Result<()> {
+    share_target::below(tables, "/", ("", 0), ClusterTime::default(), 100)?;
     for one in user::all(tables, 100)? {
         share::of_user(tables, one.id)?;
         progress::used_bytes(tables, one.id)?;

@@ -17,6 +17,7 @@ use proto::objects::v1::{ChangeObjectsReply, Outcome};
 
 use request::Request;
 
+use crate::access::apply::review_shares::{self, Cause};
 use crate::core::refusal::Refusal;
 use crate::machine::context::ApplyContext;
 use crate::machine::error::ApplyError;
@@ -28,6 +29,7 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::ChangeObjects) -> Resul
     for change in &command.changes {
         let result = run(Request { at, caller, command, change });
         audit::record(at, command, change, &result)?;
+        review_shares::apply(at, Cause { wall_millis: command.wall_millis, by_key: true })?;
         outcomes.push(match result {
             Ok(outcome) => outcome,
             Err(ApplyError::Refused(why)) => {
