@@ -46,7 +46,11 @@ scenario("a dropped video plays, seeks and is shared until the link ends", async
   const recipient = await openLink(page);
   await seekAndPlay(recipient);
   await checkAccessibility(recipient);
-  await visit(page, "shares");
+  await visit(page, `files${folder}`);
+  await chooseFromMenu(page, "Actions for clip.webm", "Rename");
+  await see(page, "This permanently ends 1 share link.");
+  await button(page, "Cancel").click();
+  await visit(page, `shares?path=${folder}`);
   await button(page, `Revoke the link to ${folder}/clip.webm`).click();
   await submit(page, "Revoke");
   await recipient.reload();

@@ -6,9 +6,9 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use client::access;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
-use super::input::{UserQuery, parse_path, parse_user};
+use super::input::{parse_path, parse_user};
 use super::page::Page;
 use crate::auth::Caller;
 use crate::extract::{Json, Path, Query};
@@ -18,7 +18,7 @@ use crate::state::Gateway;
 #[derive(Serialize, ToSchema)]
 pub(super) struct Share {
     id: String,
-    /// The creator. The link works only while this user has the rights that it gives.
+    /// The creator. The link ends permanently when this user loses the rights that it gives.
     user: String,
     path: String,
     directory: bool,
@@ -47,11 +47,29 @@ impl From<access::Share> for Share {
     }
 }
 
-/// Lists the unexpired links of one user. An access key sees only the links that it has created.
-#[utoipa::path(get, path = "/api/v1/shares", tag = "shares", params(UserQuery),
-    responses((status = OK, description = "The links", body = Page<Share>)))]
-pub(super) async fn list_shares(caller: Caller, Query(query): Query<UserQuery>) -> Result<Json<Page<Share>>, Problem> {
-    Ok(Json(Page::new(caller.list_shares(parse_user(query.user.as_deref())?).await?, None)))
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ShareQuery {
+    /// Another user than the caller (admin).
+    user: Option<String>,
+    /// Selects the links at or below this path that the caller has created or manages. Excludes `user`.
+    path: Option<String>,
+    /// The `next_page_token` of the previous page. Needs `path`.
+    page_token: Option<String>,
+}
+
+/// Lists the unexpired links of one user, or those at and below a path.
+#[utoipa::path(get, path = "/api/v1/shares", tag = "shares", params(ShareQuery),
+    responses((status = OK, description = "One page of links", body = Page<Share>)))]
+pub(super) async fn list_shares(caller: Caller, Query(query): Query<ShareQuery>) -> Result<Json<Page<Share>>, Problem> {
+    match (query.path, parse_user(query.user.as_deref())?) {
+        (Some(_), Some(_)) => Err(Problem::invalid("give either a path or a user")),
+        (Some(path), None) => {
+            Page::fetch(caller.list_shares_below(&parse_path(&path)?), query.page_token).await.map(Json)
+        }
+        (None, _) if query.page_token.is_some() => Err(Problem::invalid("a page token needs a path")),
+        (None, user) => Ok(Json(Page::new(caller.list_shares(user).await?, None))),
+    }
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -60,7 +78,7 @@ pub(super) struct NewShare {
     /// A file or directory.
     #[schema(example = "/team/docs")]
     path: String,
-    /// Default: 7 days.
+    /// Default: 7 days, or the bucket's limit if that is shorter.
     #[schema(format = "uint64")]
     expires_in_millis: Option<u64>,
     /// Default: unlimited.
@@ -90,14 +108,16 @@ pub(super) async fn create_share(
     Json(new): Json<NewShare>,
 ) -> Result<(StatusCode, Json<CreatedShare>), Problem> {
     let mut share = access::NewShare::new(parse_path(&new.path)?);
-    share.lifetime = new.expires_in_millis.map_or(share.lifetime, Duration::from_millis);
+    if let Some(millis) = new.expires_in_millis {
+        share.set_lifetime(Duration::from_millis(millis));
+    }
     (share.max_downloads, share.upload) = (new.max_downloads, new.upload);
     let created = caller.create_share(share).await?;
     let url = format!("{}/s/{}", gateway.url, created.secret);
     Ok((StatusCode::CREATED, Json(CreatedShare { share: created.share.into(), secret: created.secret, url })))
 }
 
-/// Revokes a link and stops its transfers.
+/// Revokes a link that the caller has created or manages, and stops its transfers.
 #[utoipa::path(delete, path = "/api/v1/shares/{id}", tag = "shares",
     params(("id" = String, Path, example = "DBFS0123456789ABCDEF")),
     responses((status = NO_CONTENT, description = "The link is revoked")))]

@@ -51,6 +51,7 @@
 /**
  * @typedef {object} Share
  * @property {string} id
+ * @property {string} user
  * @property {string} path
  * @property {boolean} directory
  * @property {boolean} upload

@@ -7,6 +7,7 @@ import { h } from "../ui/dom.js";
 import { toast } from "../ui/feedback.js";
 import { count } from "../ui/format.js";
 import { field, input } from "../ui/forms.js";
+import { moveWarning } from "./move-warning.js";
 import { recoveryPlace } from "./versioning.js";
 
 /** @import { Entry } from "../api/documents.js" */
@@ -31,18 +32,20 @@ export function createFolder(parent) {
 }
 
 /** @param {Entry} entry */
-export function rename({ path }) {
+export async function rename(entry) {
+  const { path } = entry;
   const name = nameInput(nameOf(path));
   name.setSelectionRange(0, name.value.replace(/(.)\.[^.]*$/, "$1").length);
   const submit = () => moveTo(path, join(parentOf(path), name.value));
-  return ask({ title: `Rename ${nameOf(path)}`, action: "Rename", fields: [field("New name", name)], submit });
+  const fields = [field("New name", name), await moveWarning([entry])];
+  return ask({ title: `Rename ${nameOf(path)}`, action: "Rename", fields, submit });
 }
 
 /** @param {Entry[]} entries */
 export async function move(entries) {
   const folder = input({ value: parentOf(entries[0]?.path ?? "/"), required: true });
   const { bar, submit } = batch(entries, ({ path }) => moveTo(path, join(folder.value, nameOf(path))));
-  const fields = [field("Destination folder", folder, "A path in the same bucket."), bar];
+  const fields = [field("Destination folder", folder, "A path in the same bucket."), await moveWarning(entries), bar];
   if (await ask({ title: `Move ${subject(entries)}`, action: "Move", fields, submit }))
     toast(`Moved ${subject(entries)} to ${folder.value}.`);
 }

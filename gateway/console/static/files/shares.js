@@ -5,6 +5,7 @@ import { nameOf } from "../api/paths.js";
 import { ask, confirmAction, openDialog } from "../ui/dialogs.js";
 import { h } from "../ui/dom.js";
 import { badge, emptyState } from "../ui/feedback.js";
+import { filters } from "../ui/filters.js";
 import { DAY_MILLIS, duration, HOUR_MILLIS } from "../ui/format.js";
 import { copyField, field, input, select } from "../ui/forms.js";
 import { heading } from "../ui/heading.js";
@@ -21,10 +22,9 @@ export async function share({ path, kind }) {
     ["download", "Download the folder"],
     ["upload", "Upload files into the folder"],
   ]);
-  const lifetime = select(
-    LIFETIMES.map((millis) => [millis, duration(millis)]),
-    7 * DAY_MILLIS,
-  );
+  /** @type {[number, string][]} */
+  const lifetimes = LIFETIMES.map((millis) => [millis, duration(millis)]);
+  const lifetime = select([[0, "Default (7 days, or the bucket's limit)"], ...lifetimes], 0);
   const limit = input({ type: "number", min: 1, placeholder: "Unlimited" });
   const limitField = field("Download limit", limit, "A link with a limit shows no preview.");
   mode.addEventListener("change", () => (limitField.hidden = limit.disabled = mode.value === "upload"));
@@ -36,7 +36,7 @@ export async function share({ path, kind }) {
       path,
       upload,
       max_downloads,
-      expires_in_millis: Number(lifetime.value),
+      expires_in_millis: Number(lifetime.value) || undefined,
     }));
   }
   const fields = [kind !== "file" && field("Recipients can", mode), field("Expires after", lifetime), limitField];
@@ -51,18 +51,24 @@ export function sharesPage({ query, signal }) {
   const user = query.get("user");
   const { element } = table({
     route: "shares",
-    query: { user },
+    query: user ? { user } : { path: query.get("path") || "/" },
     signal,
     empty: emptyState("link", "No share links", "Choose Share on a file or folder to create one."),
     cells: (/** @type {Share} */ link) => ({
       Path: pathLabel(link.path, link.directory ? "directory" : "file"),
+      "Created by": link.user,
       Type: link.upload ? badge("Upload", "good") : badge("Download", "accent"),
       Downloads: !link.upload && `${link.downloads}${link.max_downloads ? ` of ${link.max_downloads}` : ""}`,
       Expires: `in ${duration(link.expires_in_millis)}`,
     }),
     actions: (link) => [[`Revoke the link to ${link.path}`, "trash", () => revoke(link)]],
   });
-  return [heading(user ? `Share links of ${user}` : "Share links", "Links for people without an account."), element];
+  if (user) return [heading(`Share links of ${user}`, "Links for people without an account."), element];
+  return [
+    heading("Share links", "Your links, and all links to the paths that you manage."),
+    filters(query, { path: ["At or below", input({ placeholder: "/" })] }),
+    element,
+  ];
 }
 
 /** @param {Share} link */
