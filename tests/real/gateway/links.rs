@@ -48,3 +48,41 @@ fn links_are_limited_by_scope_downloads_and_expiry() {
     let (_, brief) = share(&site, "/sharer/private/note.txt --expires 2s");
     until("the link to expire", || matches!(web.get(&brief).status, 404 | 410));
 }
+
+#[test]
+fn owner_controls_the_links_of_a_reader_and_moves_warn_about_them() {
+    let (owner, reader) = (Site::shared("linkowner"), Site::shared("linkreader"));
+    let web = owner.anonymous(0);
+    let put = || owner.web.send("PUT", "/api/v1/files/linkowner/d/f", "hello").expect(201);
+    put();
+    owner.run("grant add /linkowner/d --user linkreader --rights list,read").ok();
+    let ((id, file), (_, folder)) = (share(&reader, "/linkowner/d/f"), share(&reader, "/linkowner/d"));
+    let listed = owner.run("share list /linkowner/d/f --json").ok().json();
+    assert_eq!([&listed["id"], &listed["user"]], [&id, "linkreader"]);
+    assert!(owner.run("share list").ok().err.contains("share list /"));
+    assert_eq!(reader.web.get("/api/v1/shares?path=/linkowner/d/f").expect(200).json()["items"][0]["id"], id);
+
+    owner.run("bucket create linkother").ok();
+    for line in ["mv -n /linkowner/d /linkowner/e", "mv -n --json /linkowner/d /linkother/d"] {
+        let warnings = owner.run(line).ok().err;
+        assert!(warnings.contains("ends 2 share links") && warnings.contains("user linkreader on"), "{warnings}");
+    }
+
+    assert!(owner.run("share revoke /linkowner/d/f").ok().err.contains("still covers"));
+    web.get(&file).expect(404);
+    web.get(&folder).expect(200);
+    owner.run("share revoke -r --yes /linkowner").ok();
+    web.get(&folder).expect(404);
+
+    let (id, own) = share(&owner, "/linkowner/d/f");
+    for target in [id.as_str(), "/linkowner/d/f", "linkowner/d/f"] {
+        let refused = reader.run(&format!("share revoke {target}"));
+        assert!(refused.code == 3 && !refused.err.contains("does not exist"), "{}", refused.err);
+    }
+    owner.run("grant add /linkowner --user linkreader --rights write,delete").ok();
+    web.get(&own).expect(200);
+    let note = reader.run("mv /linkowner/d/f /linkowner/d/g").ok().err;
+    assert!(note.contains("do not follow the move") && !note.contains(&id), "{note}");
+    put();
+    web.get(&own).expect(404);
+}

@@ -11,7 +11,7 @@ use futures::{StreamExt, TryStreamExt};
 use proto::error::ErrorCode;
 use serde_json::json;
 
-use crate::commands::mv_between_buckets;
+use crate::commands::{mv_between_buckets, mv_warnings};
 use crate::context::Context;
 use crate::output::failure::Failure;
 use crate::output::json::WithExtra;
@@ -41,7 +41,9 @@ If DST ends in /, it is a directory, and each source keeps its name in it. Other
 the source, even if a directory exists there. All moves are checked before the first one starts.
 
 Within a bucket, each source moves in one atomic step. Between buckets, each file is copied and then deleted, and a \
-directory is merged into an existing one. If such a move is interrupted, run the same command again.")]
+directory is merged into an existing one. If such a move is interrupted, run the same command again.
+
+Share links to a source end, and its grants stay at the old path. The command warns about both.")]
 pub struct Args {
     /// SRC: remote files, directories or quoted patterns. DST, the last path: the remote destination
     #[arg(required = true, num_args = 2.., value_name = "PATH")]
@@ -92,6 +94,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         let moves = Moves { client, resolved, meaning, to: to.path.clone() };
         let leaving = || moves.filter_by_bucket(false);
         let copies = mv_between_buckets::plan(&moves.client, &place, leaving, &to.path, args.replace).await?;
+        mv_warnings::print(&context.console, &moves.client, || moves.all()).await?;
         Ok((moves, copies))
     });
     let (moves, copies) = context.shutdown.guard(planning).await.unwrap_or_else(|| Err(Failure::interrupted()))?;

@@ -6,13 +6,15 @@ use std::time::Duration;
 
 use client::Client;
 use client::access::{CreatedShare, NewShare, Rights, Share};
-use client::names::{EntryKind, Role};
+use client::names::EntryKind;
 use common::error::Kind;
+use common::path::RemotePath;
 use common::units::Span;
 use proto::error::ErrorCode;
 use serde_json::json;
 
 use crate::commands::preflight::{parse_name, print_planned};
+use crate::commands::share_revoke;
 use crate::context::Context;
 use crate::output::failure::Failure;
 use crate::output::human;
@@ -27,9 +29,11 @@ use crate::transfer::remote::Remote;
 Examples:
   dbfs share /me/report.pdf --expires 1d --max-downloads 3
   dbfs share /me/inbox --upload
-  dbfs share revoke DBFS0123456789ABCDEF
+  dbfs share list /me
+  dbfs share revoke /me/report.pdf
 
-A gateway serves the link. The link works only while you have the rights that it gives."
+A gateway serves the link. It ends permanently when its file or directory is deleted or moved, or when you lose the \
+rights that it gives."
 )]
 pub struct Args {
     #[command(subcommand)]
@@ -43,19 +47,15 @@ enum Verb {
     /// Lists unexpired links, without their URLs
     #[command(visible_alias = "ls")]
     List {
+        /// List the links at and below this path, including those of other users where you have the right manage
+        #[arg(conflicts_with = "user")]
+        path: Option<String>,
         /// The user whose links to list (admin); default: yourself
         #[arg(long, value_parser = parse_name)]
         user: Option<String>,
     },
-    /// Revokes one of your links or, as admin, any link
-    Revoke {
-        /// The id that `dbfs share list` shows, or the link's URL
-        #[arg(value_parser = parse_name)]
-        id: String,
-        /// Print what would be revoked
-        #[arg(short = 'n', long)]
-        dry_run: bool,
-    },
+    /// Revokes your links, or any link at a path that you manage
+    Revoke(share_revoke::Args),
 }
 
 #[derive(Clone, Debug, Default, PartialEq, clap::Args)]
@@ -63,7 +63,7 @@ struct CreateArgs {
     /// The file or directory to share
     #[arg(required = true)]
     path: Option<String>,
-    /// The lifetime of the link, for example 12h or 30d (default: 7d)
+    /// The lifetime of the link, for example 12h or 30d (default: 7d, or the bucket's limit if that is shorter)
     #[arg(long, value_name = "DURATION")]
     expires: Option<Span>,
     /// End the link after this many downloads
@@ -92,8 +92,8 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         Some(_) if args.create != CreateArgs::default() => {
             Err(Failure::usage("`list` and `revoke` must come directly after `dbfs share`"))
         }
-        Some(Verb::List { user }) => list(context, user.as_deref()).await,
-        Some(Verb::Revoke { id, dry_run }) => revoke(context, extract_id(&id), dry_run).await,
+        Some(Verb::List { path, user }) => list(context, path.as_deref(), user.as_deref()).await,
+        Some(Verb::Revoke(args)) => share_revoke::run(context, args).await,
     }
 }
 
@@ -102,7 +102,9 @@ async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
     let remote: Remote = args.path.unwrap_or_default().parse()?;
     let mut new = NewShare::new(remote.path);
     (new.max_downloads, new.upload) = (args.max_downloads, args.upload);
-    new.lifetime = args.expires.map_or(new.lifetime, Span::get);
+    if let Some(lifetime) = args.expires {
+        new.set_lifetime(lifetime.get());
+    }
     if new.lifetime.is_zero() {
         return Err(Failure::usage("--expires must be above zero"));
     }
@@ -155,9 +157,17 @@ async fn check_new(client: &Client, new: &NewShare) -> Result<(), Failure> {
     }
 }
 
-async fn list(context: &Context, user: Option<&str>) -> Result<(), Failure> {
+async fn list(context: &Context, path: Option<&str>, user: Option<&str>) -> Result<(), Failure> {
     let console = &context.console;
-    let shares = context.connection(None).await?.client.list_shares(user).await?;
+    let remote = path.map(str::parse::<Remote>).transpose()?;
+    let client = context.connection(remote.as_ref().and_then(|remote| remote.profile.as_deref())).await?.client;
+    let shares = match &remote {
+        Some(remote) => client.list_shares_below(&remote.path).all().await?,
+        None => client.list_shares(user).await?,
+    };
+    if remote.is_none() && user.is_none() && !console.is_json() && manages_more(&client, shares.len()).await {
+        console.note("other users have links to paths that you manage; `dbfs share list /` shows them too");
+    }
     if console.is_json() {
         return shares.iter().try_for_each(|share| console.object(share));
     }
@@ -173,33 +183,10 @@ async fn list(context: &Context, user: Option<&str>) -> Result<(), Failure> {
     console.table_with_header(&header, &shares.iter().map(row).collect::<Vec<_>>(), &[])
 }
 
-async fn revoke(context: &Context, id: &str, dry_run: bool) -> Result<(), Failure> {
-    let (console, client) = (&context.console, context.connection(None).await?.client);
-    if dry_run {
-        let share = find(&client, id).await?;
-        return print_planned(console, &share.id, &format!("revoke link {} to {}", share.id, share.path));
-    }
-    client.revoke_share(id).await?;
-    console.answer(&json!({ "id": id, "changed": true }), || format!("link {id} revoked"))
-}
-
-/// Finds a link that the caller may revoke.
-async fn find(client: &Client, id: &str) -> Result<Share, Failure> {
-    let caller = client.whoami().await?;
-    let users = if caller.role == Role::Admin { client.list_users().await? } else { vec![caller] };
-    for user in users {
-        let shares = client.list_shares(Some(&user.name)).await?;
-        if let Some(share) = shares.into_iter().find(|share| share.id.eq_ignore_ascii_case(id)) {
-            return Ok(share);
-        }
-    }
-    Err(Failure::of(ErrorCode::ShareNotFound, "there is no share link with this id"))
-}
-
-/// Extracts the id from a link's URL or secret. If `text` is already an id, returns it unchanged.
-fn extract_id(text: &str) -> &str {
-    let secret = text.rsplit_once("/s/").map_or(text, |(_, secret)| secret);
-    secret.split_once('-').map_or(secret, |(id, _)| id)
+/// Whether the caller may revoke more than their `own` links. Returns false if the servers cannot tell.
+async fn manages_more(client: &Client, own: usize) -> bool {
+    let page = client.list_shares_below(&RemotePath::root()).next_page().await;
+    page.is_ok_and(|page| page.unwrap_or_default().len() > own)
 }
 
 fn parse_gateway(text: &str) -> Result<String, &'static str> {

@@ -387,8 +387,8 @@ codes! {
     SessionLost, Unavailable, "The supernodes repeatedly lost the session of the upload. No file was created.", "run the command again";
     ShareEnded, NotFound, "The share link has expired or has reached its download limit.",
         "ask its creator for a new link";
-    ShareNotFound, NotFound, "The share link is unknown or revoked, or its creator can no longer access the path.",
-        "`dbfs share list` shows your links";
+    ShareNotFound, NotFound, "The share link is unknown, has ended permanently, or is not one that you may revoke.",
+        "`dbfs share list /` shows the links that you created or manage";
     ShuttingDown, Unavailable, "The node is shutting down. The client tries another node or copy.", "";
     Signature, Denied, "The signature of an S3 request does not match the request.",
         "check the secret access key and the client's clock";
