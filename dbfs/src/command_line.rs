@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::error::ErrorKind;
 use clap::{CommandFactory, FromArgMatches, Parser};
-use cli::options::Options;
+use cli::options::{Options, is_dry_run};
 use cli::output::failure::{Exit, Failure};
 
 use crate::{
@@ -113,7 +113,11 @@ pub(crate) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Com
     // an error, so after any error, parse again with the groups.
     let matches = try_parse(CommandLine::command()).or_else(|_| try_parse(help::with_groups(CommandLine::command())));
     matches
-        .and_then(|matches| CommandLine::from_arg_matches(&matches))
+        .and_then(|matches| {
+            let mut line = CommandLine::from_arg_matches(&matches)?;
+            line.options.dry_run = is_dry_run(&matches);
+            Ok(line)
+        })
         .map_err(|error| report(&error, arguments.iter().any(|argument| argument == "--json")))
 }
 
@@ -207,6 +211,32 @@ The output of `--help` for every command. This page is generated from the code.
             command.get_subcommands().for_each(check);
         }
         check(&CommandLine::command());
+    }
+
+    /// The console announces a dry run only if [`is_dry_run`] finds the command's flag.
+    #[test]
+    fn dry_run_of_every_command_is_detected() {
+        fn check(whole: &mut clap::Command, command: &clap::Command, path: &[&str]) -> usize {
+            let is_flag = |argument: &&clap::Arg| {
+                argument.get_long().is_some_and(|long| long.contains("dry")) || argument.get_short() == Some('n')
+            };
+            let mut found = 0;
+            for flag in command.get_arguments().filter(is_flag) {
+                assert_eq!(flag.get_long(), Some("dry-run"), "{path:?}");
+                assert!(
+                    is_dry_run(&whole.try_get_matches_from_mut([path, &["--dry-run"]].concat()).unwrap()),
+                    "{path:?}"
+                );
+                assert!(!is_dry_run(&whole.try_get_matches_from_mut(path).unwrap()), "{path:?}");
+                found += 1;
+            }
+            let below =
+                command.get_subcommands().map(|below| check(whole, below, &[path, &[below.get_name()]].concat()));
+            found + below.sum::<usize>()
+        }
+        let command = CommandLine::command();
+        assert!(check(&mut command.clone().ignore_errors(true), &command, &["dbfs"]) > 40);
+        assert!(parse(["dbfs", "cp", "-rn", "/a/b", "/a/c"].map(OsString::from)).unwrap().options.dry_run);
     }
 
     #[test]

@@ -155,6 +155,7 @@ async fn run(context: &Context, line: CommandLine) -> Result<(), Failure> {
         let started = logs::start(context, filter, None);
         started.map_err(|error| Failure::usage(format!("DBFS_LOG is not a valid filter: {error}")))?;
     }
+    context.console.announce_dry_run();
     let grace = line.command.shutdown_timeout();
     let result = match line.command {
         Command::Client(command) => cli::run(context, command).await,

@@ -97,6 +97,15 @@ pub struct Options {
     /// File with the installation's CA certificate (PEM)
     #[arg(long, global = true, value_name = "FILE", env = "DBFS_CA", help_heading = "Every command")]
     pub ca: Option<PathBuf>,
+    /// Whether the command's own `--dry-run` is set. See [`is_dry_run`].
+    #[arg(skip)]
+    pub dry_run: bool,
+}
+
+/// Whether `--dry-run` is set, at any level of subcommands.
+pub fn is_dry_run(matches: &clap::ArgMatches) -> bool {
+    matches!(matches.try_get_one::<bool>("dry_run"), Ok(Some(true)))
+        || matches.subcommand().is_some_and(|(_, below)| is_dry_run(below))
 }
 
 fn parse_bandwidth(text: &str) -> Result<ByteCount, String> {

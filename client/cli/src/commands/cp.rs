@@ -209,5 +209,5 @@ fn print_planned(console: &Console, item: &Item) -> Result<(), Failure> {
     }
     let (from, to) = (item.source.path.as_str(), item.to.as_str());
     let planned = json!({ "path": from, "destination": to, "dry_run": true });
-    console.item(&planned, || format!("{} -> {}", console.name_out(from), console.name_out(to)))
+    console.item(&planned, || format!("would copy {} -> {}", console.name_out(from), console.name_out(to)))
 }

@@ -62,6 +62,7 @@ pub struct Console {
     quiet: bool,
     verbose: u8,
     yes: bool,
+    dry_run: bool,
     shown: Shown,
     err_colour: bool,
     out_colour: bool,
@@ -97,6 +98,7 @@ impl Console {
             quiet: options.quiet,
             verbose: options.verbose,
             yes: options.yes,
+            dry_run: options.dry_run,
             shown,
             err_colour: colour(stderr_is_terminal),
             out_colour: colour(std::io::stdout().is_terminal()) && !options.json,
@@ -257,12 +259,33 @@ impl Console {
 
     /// Writes the result as one JSON document, indented for readability.
     pub fn document(&self, value: &impl Serialize) -> Result<(), Failure> {
-        self.line(&map_json_error(serde_json::to_string_pretty(value))?)
+        self.line(&map_json_error(match self.mark_dry_run(value) {
+            Some(marked) => serde_json::to_string_pretty(&marked),
+            None => serde_json::to_string_pretty(value),
+        })?)
     }
 
     /// Writes one JSON object of a stream, on one line.
     pub fn object(&self, value: &impl Serialize) -> Result<(), Failure> {
-        self.line(&map_json_error(serde_json::to_string(value))?)
+        self.line(&map_json_error(match self.mark_dry_run(value) {
+            Some(marked) => serde_json::to_string(&marked),
+            None => serde_json::to_string(value),
+        })?)
+    }
+
+    /// In a dry run, returns the JSON object `value` with the field `dry_run`.
+    fn mark_dry_run(&self, value: &impl Serialize) -> Option<serde_json::Value> {
+        let mut value = self.dry_run.then(|| serde_json::to_value(value))?.ok()?;
+        value.as_object_mut()?.insert("dry_run".to_owned(), true.into());
+        Some(value)
+    }
+
+    /// Says that the command is a dry run, if it is one. The notice goes to stderr, because scripts read the planned
+    /// paths from stdout.
+    pub fn announce_dry_run(&self) {
+        if self.dry_run {
+            self.message("dry run: nothing will be changed");
+        }
     }
 
     /// For `--dry-run`, prints a path that a real run would change.
@@ -484,6 +507,20 @@ mod tests {
         );
         assert_eq!(Console::discarding(false).format_table(&header, &rows, &[false, true]), ["ann  7"]);
         assert!(Console::discarding(true).format_table(&header, &[], &[]).is_empty());
+    }
+
+    #[test]
+    fn dry_run_is_announced_even_if_quiet_and_marks_every_object() {
+        for (json, dry_run) in [(false, true), (true, true), (true, false)] {
+            let (out, err) = (CapturedOutput::default(), CapturedOutput::default());
+            let options = Options { json, dry_run, quiet: true, ..Options::default() };
+            let console = Console::to_writers(&options, Box::new(out.clone()), Box::new(err.clone()));
+            console.announce_dry_run();
+            console.item(&serde_json::json!({}), String::new).unwrap();
+            console.answer(&serde_json::json!({}), String::new).unwrap();
+            assert_eq!(err.text().contains("dry run"), dry_run);
+            assert_eq!(out.text().matches("dry_run").count(), if json && dry_run { 2 } else { 0 });
+        }
     }
 
     #[test]
