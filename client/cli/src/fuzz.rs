@@ -1,4 +1,4 @@
-//! Fuzz targets for command-line arguments and the profile file.
+//! Fuzz targets for command-line arguments, pattern files and the profile file.
 
 use std::str::from_utf8;
 
@@ -7,6 +7,7 @@ use dbfs_tests::fuzz::{Target, run};
 
 use crate::output::human;
 use crate::transfer::remote::Remote;
+use crate::transfer::spellings;
 use client::profile::{Profile, Profiles};
 
 fn write_remote(remote: &Remote) -> Vec<u8> {
@@ -19,6 +20,17 @@ fn read_range(bytes: &[u8]) -> Option<String> {
     let text = from_utf8(bytes).ok()?;
     let time = human::time(text, WallTime::from_millis(1_800_000_000_000));
     (time.is_ok() || human::size_range(text).is_ok()).then(|| text.to_owned())
+}
+
+/// Reads the first line of a pattern file. Returns the accepted text itself.
+fn read_pattern(bytes: &[u8]) -> Option<Vec<u8>> {
+    let text = common::text::decode(bytes).ok()?;
+    let typed = spellings::pattern_in_line(text.lines().next()?).ok()??;
+    for reading in spellings::readings(typed).ok()? {
+        let pattern = spellings::normalize(&reading).ok()?;
+        assert!(!pattern.contains("//") && !pattern.split('/').any(|name| name == "." || name == ".."), "{pattern}");
+    }
+    Some(bytes.to_vec())
 }
 
 #[test]
@@ -37,6 +49,12 @@ fn input_is_rejected_or_round_trips() {
             read_range,
         )
         .with(b"18446744073709551615-18446744073709551615-18446744073709551615"),
+        Target::new(
+            "pattern",
+            ["\u{feff}- ./a//*.{b,c}\r\n", "'.\\a[[:digit:]x-z]'"].map(|text| text.as_bytes().to_vec()),
+            Vec::clone,
+            read_pattern,
+        ),
         Target::new(
             "profiles",
             [profiles],

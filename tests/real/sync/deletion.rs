@@ -73,6 +73,36 @@ pub(super) fn skipped_entries_are_kept(case: &Scenario<'_>) {
     assert_eq!(case.sync("@/t d --down --delete --exclude cache"), ["delete extra d/extra"]);
 }
 
+pub(super) fn excluded_entries_are_kept_in_every_spelling(case: &Scenario<'_>) {
+    create_trees(case);
+    case.shell(r"mkdir -p d/.git/refs; touch d/.git/HEAD; printf '\357\273\277# git\r\n\r\n./.git\r\n' > patterns");
+    let absolute = case.directory.join("d/.git").display().to_string();
+    for pattern in ["./.git", ".git/**", "d/.git", "./d//.git/", "d/../d/.git", "@/t/.git", &absolute] {
+        assert!(case.rows(0, &format!("sync @/t d --down --delete --exclude {pattern}"), &["local"]).is_empty());
+    }
+    case.exits(2, "sync @/t d --down --delete --exclude ../.git");
+    case.exits(3, "sync @/t d --down --delete --exclude-from absent");
+    case.ok("check d @/t --exclude-from patterns");
+    case.ok("upload -r d @/u --exclude-from patterns");
+    case.ok("download -r @/u copy --exclude copy/extra");
+    case.shell("test ! -e copy/.git; test ! -e copy/extra; test -f copy/file");
+    case.shell("mkdir -p d/old/.git d/d; touch d/old/.git/HEAD d/old/f");
+    let steps = case.sync("@/t d --down --delete --exclude d/.git --exclude /d --exclude old/.git");
+    assert_eq!(steps, ["delete extra d/old/f"]);
+    assert_eq!(case.sync("@/t d --down --delete --exclude .git/**"), ["delete extra d/d"]);
+    case.shell("test -f d/.git/HEAD; test -f d/old/.git/HEAD");
+}
+
+pub(super) fn files_hidden_by_a_key_are_kept(case: &Scenario<'_>) {
+    create_trees(case);
+    let key = case.actor.create_key(&format!("--rights read,list --path /{}/t/dir", case.bucket));
+    let reader = Scenario { actor: key.script, ..case.clone() };
+    assert!(reader.exits(4, "sync @/t d --down --delete").err.contains("--delete needs the right list"));
+    assert!(reader.sync("@/t d --down").is_empty());
+    assert!(reader.sync("@/t/dir d/dir --down --delete").is_empty());
+    case.shell("diff -r s d");
+}
+
 pub(super) fn remote_file_changed_after_the_scan_is_kept(case: &Scenario<'_>) {
     create_trees(case);
     case.shell("mkdir s/new; mv s/extra s/new/");

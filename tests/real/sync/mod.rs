@@ -24,9 +24,12 @@ const SCENARIOS: &[fn(&Scenario<'_>)] = &[
     deletion::failed_listing_deletes_nothing,
     deletion::failed_transfer_deletes_nothing,
     deletion::skipped_entries_are_kept,
+    deletion::excluded_entries_are_kept_in_every_spelling,
+    deletion::files_hidden_by_a_key_are_kept,
     deletion::remote_file_changed_after_the_scan_is_kept,
     deletion::local_file_changed_after_the_scan_is_kept,
     preserve::links_and_modes_survive_a_round_trip,
+    preserve::times_of_directories_and_links_follow_the_source,
     preserve::setuid_and_invalid_links_are_not_restored,
     preserve::links_do_not_lead_out_of_the_destination,
 ];

@@ -1,9 +1,9 @@
-//! Symbolic links and permission bits (P9).
+//! Symbolic links, permission bits and times (P9).
 
 use super::Scenario;
 
 fn describe(case: &Scenario<'_>, tree: &str) -> String {
-    case.shell(&format!("find {tree} -printf '%P %y %m %l\\n' | sort"))
+    case.shell(&format!("find {tree} -printf '%P %y %m %T@ %l\\n' | sort"))
 }
 
 pub(super) fn links_and_modes_survive_a_round_trip(case: &Scenario<'_>) {
@@ -27,6 +27,22 @@ pub(super) fn links_and_modes_survive_a_round_trip(case: &Scenario<'_>) {
     case.sync("@ two --down --preserve --delete");
     assert_eq!(describe(case, "two"), describe(case, "s"));
     case.shell("chmod -R u+w .");
+}
+
+pub(super) fn times_of_directories_and_links_follow_the_source(case: &Scenario<'_>) {
+    case.shell("mkdir -p s/dir s/empty; echo 1 | tee s/dir/f s/dir/g; ln -s f s/dir/link");
+    let old = "touch -hd '1969-01-01 00:00:00.5' s s/dir s/empty s/dir/link";
+    let changes = ["true", old, "echo 22 > s/dir/f", &format!("rm s/dir/g; {old}")];
+    for change in changes {
+        case.shell(change);
+        case.sync("s @/t --up --preserve --delete");
+        case.sync("@/t d --down --preserve --delete");
+        assert_eq!(describe(case, "d"), describe(case, "s"), "{change}");
+    }
+    case.shell("touch -h s/empty s/dir/link");
+    case.ok("check s @/t --preserve");
+    assert_eq!(case.rows(1, "check s @/t --preserve --quick", &["difference"]), ["time", "time"]);
+    assert_eq!(case.sync("s @/t --up --preserve"), ["touch time s/empty", "upload time s/dir/link"]);
 }
 
 pub(super) fn setuid_and_invalid_links_are_not_restored(case: &Scenario<'_>) {

@@ -8,7 +8,8 @@ use crate::context::Context;
 use crate::output::failure::Failure;
 use crate::output::human;
 use crate::transfer::remote::Remote;
-use crate::transfer::sync::compare::{self, Comparison, Reason};
+use crate::transfer::sync::compare::{self, Comparison};
+use crate::transfer::sync::difference::Reason;
 use crate::transfer::sync::roots::{Direction, Roots};
 use crate::transfer::sync::scan::ScanOptions;
 
@@ -45,10 +46,10 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     }
     let comparison = Box::pin(compare::run(context, &connection.client, &roots, &args.scan, !args.quick)).await?;
     connection.client.finish_reports().await;
-    report(context, &roots, &comparison, args.scan.preserve)
+    report(context, &roots, &comparison, &args)
 }
 
-fn report(context: &Context, roots: &Roots, comparison: &Comparison, preserve: bool) -> Result<(), Failure> {
+fn report(context: &Context, roots: &Roots, comparison: &Comparison, args: &Args) -> Result<(), Failure> {
     let console = &context.console;
     let (mut equal, mut differences, mut errors) = (comparison.unchanged, 0, 0);
     for difference in comparison.differences.reader() {
@@ -61,7 +62,12 @@ fn report(context: &Context, roots: &Roots, comparison: &Comparison, preserve: b
         }
         let (word, shown) = match difference.reason() {
             Reason::Protected => continue,
-            Reason::Mode if !preserve => {
+            // The time of a directory or link is not content.
+            Reason::Time if !args.quick => {
+                equal += u64::from(!difference.is_local_directory());
+                continue;
+            }
+            Reason::Mode if !args.scan.preserve => {
                 equal += 1;
                 continue;
             }

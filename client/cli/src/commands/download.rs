@@ -47,7 +47,7 @@ name of the copy, even if a directory exists there. With several sources or a pa
 directory.
 
 -r restores the empty directories, modification times and executable bits that `upload -r` preserved. --preserve also \
-restores the permission bits and symbolic links that `upload --preserve` stored. A symbolic link that leads out of a \
+restores the permission bits, symbolic links and directory times that `upload --preserve` stored. A symbolic link that leads out of a \
 downloaded directory is never followed.
 
 To resume an interrupted download, run the same command again.")]
@@ -89,7 +89,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         context.console.check_stdout()?;
     }
     let connection = context.connection(profile_of(&sources)?).await?;
-    let selection = args.transfer.selection()?;
+    let filter = args.transfer.filter.load(context)?;
     let expected = Arc::default();
     let searching = ProgressDisplay::start(&context.console, &context.seams.clock, {
         let expected = Arc::<TransferTotals>::clone(&expected);
@@ -102,7 +102,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         recursive: args.transfer.recursive,
         preserve: args.preserve,
         version: args.version.map(VersionId::new),
-        selection: &selection,
+        filter: &filter,
         expected: &expected,
     };
     let planning = Box::pin(request.plan(&sources, to));

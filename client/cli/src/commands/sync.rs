@@ -87,6 +87,8 @@ struct Summary {
     deleted: u64,
     directories: u64,
     modes: u64,
+    times: u64,
+    renamed: u64,
     left_out: SkippedCounts,
     dry_run: bool,
 }
@@ -100,10 +102,18 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let (client, place) = (&connection.client, SpoolStorage::from_context(context));
     let comparing = Box::pin(async {
         let roots = Roots::find(client, direction, local, &remote).await?;
-        Ok((compare::run(context, client, &roots, &args.scan, args.checksum).await?, roots))
+        if args.delete {
+            roots.check_source_is_visible(client).await?;
+        }
+        let comparison = compare::run(context, client, &roots, &args.scan, args.checksum).await?;
+        // A grant may have been removed during the listing.
+        if args.delete {
+            roots.check_source_is_visible(client).await?;
+        }
+        Ok((comparison, roots))
     });
     let (comparison, roots) = context.shutdown.guard(comparing).await.unwrap_or_else(|| Err(Failure::interrupted()))?;
-    let phases = plan::build_phases(&roots, &comparison, args.delete, &place)?;
+    let phases = plan::build_phases(&context.console, &roots, &comparison, args.delete, &place)?;
     let (preserve, resume) = (args.scan.preserve, !args.no_resume);
     let options = TargetOptions { follow: FollowLinks::Never, preserve, fsync: !args.no_fsync };
     let target = LocalTarget::new(roots.local.clone(), options, &place);
@@ -118,6 +128,9 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let parts = Box::pin(run_phases(&executor, &phases, &args, &mut summary)).await;
     finish_downloads(context, client).await;
     let parts = parts?;
+    if !args.dry_run {
+        executor.restore_directory_times(&comparison)?;
+    }
     if args.delete && parts.has_failures() {
         context.console.warn("--delete was not completed because of errors");
     }
@@ -206,6 +219,8 @@ impl Summary {
             Action::Upload | Action::Download => self.files += 1,
             Action::Mkdir => self.directories += 1,
             Action::Chmod => self.modes += 1,
+            Action::Touch => self.times += 1,
+            Action::Rename => self.renamed += 1,
             Action::Delete => self.deleted += 1,
         }
     }
@@ -222,6 +237,8 @@ impl Summary {
         let directories = if self.directories == 1 { "directory" } else { "directories" };
         phrases.extend((self.directories > 0).then(|| format!("{} {directories} created", self.directories)));
         phrases.extend((self.modes > 0).then(|| format!("{} changed", human::count(self.modes, "mode"))));
+        phrases.extend((self.times > 0).then(|| format!("{} changed", human::count(self.times, "directory time"))));
+        phrases.extend((self.renamed > 0).then(|| format!("{} renamed", self.renamed)));
         phrases.join(", ")
     }
 }

@@ -51,7 +51,7 @@ DST must end in /.
 
 -r preserves files, empty directories, their modification times and the executable bit. It does not preserve \
 the times of non-empty directories, owners, other permissions, extended attributes or hard links. It skips and \
-counts symbolic links and special files. --preserve also stores permission bits, and the symbolic links inside directories.
+counts symbolic links and special files. --preserve also stores permission bits, the times of all directories, and the symbolic links inside directories.
 
 To resume an interrupted upload of a large file, run the same command again.")]
 pub struct Args {
@@ -101,18 +101,18 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         context.console.check_stdin()?;
     }
     let connection = context.connection(to.profile.as_deref()).await?;
-    let selection = args.transfer.selection()?;
+    let filter = args.transfer.filter.load(context)?;
     // Assume that users may stat paths in their own bucket, which saves a request in the common case. If the assumption
     // is wrong, the later lookups merely find nothing.
     let is_home = connection.access_key_id.is_none() && to.path.bucket() == Some(connection.user.as_str());
     let may_stat = is_home || !rights::has_right_without_stat(&connection.client, &to.path, Rights::WRITE).await?;
-    let roots = check_sources(&connection.client, sources, &to, args.transfer.recursive, may_stat).await?;
+    let roots = check_sources(&connection.client, sources, &to, &filter, args.transfer.recursive, may_stat).await?;
     let links = match (args.follow, args.preserve) {
         (true, _) => Links::Follow,
         (false, true) => Links::Keep,
         (false, false) => Links::Skip,
     };
-    let plan = UploadPlan::begin(context, roots, selection, links, args.preserve);
+    let plan = UploadPlan::begin(context, roots, links, args.preserve);
     if args.if_match.is_some() && plan.is_several {
         return Err(Failure::usage("--if-match is for one file"));
     }

@@ -3,7 +3,7 @@
 //! `upload -r` stores them as metadata under reserved keys (`proto::metadata`), and `download -r` restores them. The
 //! result reports everything that is not preserved. Symbolic links and special files are skipped and counted. Owners,
 //! other permissions, extended attributes, hard links and the times of non-empty directories are ignored.
-//! With `--preserve`, permission bits and symbolic links (`symlink.rs`) are preserved too.
+//! With `--preserve`, permission bits, symbolic links (`symlink.rs`) and all modification times are preserved too.
 
 use std::collections::BTreeMap;
 use std::fs::{File, FileTimes, Metadata};
@@ -12,6 +12,7 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use proto::metadata::{EXECUTABLE, MODIFIED_NANOS, TRUE};
+use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, UTIME_OMIT};
 use serde::Serialize;
 
 use crate::output::failure::Failure;
@@ -20,6 +21,9 @@ use crate::output::human;
 /// The metadata key of the permission bits, in octal. It lacks the reserved prefix, because servers refuse reserved
 /// keys that they do not know.
 const MODE: &str = "posix.mode";
+/// The metadata key and value that mark a file as a symbolic link.
+pub(crate) const TYPE: &str = "posix.type";
+pub(crate) const SYMLINK: &str = "symlink";
 /// The permission bits and the sticky bit. Setuid and setgid are neither stored nor restored.
 const MODE_BITS: u32 = 0o1777;
 
@@ -96,13 +100,33 @@ pub fn restore(local: &Path, metadata: &BTreeMap<String, String>) -> Result<(), 
             permissions.set_mode(with_executable(mode, is_executable));
             file.set_permissions(permissions)?;
         }
-        let nanos = metadata.get(MODIFIED_NANOS).and_then(|text| text.parse().ok());
-        match nanos.and_then(system_time) {
+        match stored_nanos(metadata).and_then(system_time) {
             Some(modified) => file.set_times(FileTimes::new().set_modified(modified)),
             None => Ok(()),
         }
     };
     restore().map_err(|error| Failure::local("cannot set the time and mode of", local, &error))
+}
+
+pub(crate) fn is_link(metadata: &BTreeMap<String, String>) -> bool {
+    metadata.get(TYPE).is_some_and(|value| value == SYMLINK)
+}
+
+/// The stored modification time; `None` if it is absent or malformed.
+pub(crate) fn stored_nanos(metadata: &BTreeMap<String, String>) -> Option<i64> {
+    metadata.get(MODIFIED_NANOS)?.parse().ok()
+}
+
+/// Sets the modification time of the entry at `path`. If the entry is a link, sets the time of the link itself.
+pub(crate) fn set_modified(path: &Path, nanos: i64) -> std::io::Result<()> {
+    let times = Timestamps {
+        last_access: Timespec { tv_sec: 0, tv_nsec: UTIME_OMIT },
+        last_modification: Timespec {
+            tv_sec: nanos.div_euclid(1_000_000_000),
+            tv_nsec: nanos.rem_euclid(1_000_000_000),
+        },
+    };
+    Ok(rustix::fs::utimensat(CWD, path, &times, AtFlags::SYMLINK_NOFOLLOW)?)
 }
 
 fn system_time(nanos: i64) -> Option<SystemTime> {

@@ -16,7 +16,7 @@ use crate::context::Context;
 use crate::output::failure::Failure;
 use crate::transfer::attributes::{self, SkippedCounts};
 use crate::transfer::destination::{self, DestinationKind, Pair, Targets};
-use crate::transfer::glob::Selection;
+use crate::transfer::filter::Filter;
 use crate::transfer::local_target::FollowLinks;
 use crate::transfer::name_collisions;
 use crate::transfer::parallel::{Job, TransferTotals};
@@ -100,7 +100,7 @@ pub(crate) struct DownloadRequest<'a> {
     /// The version to download instead of the current one.
     pub(crate) version: Option<VersionId>,
     /// The filter for the files below the source directories.
-    pub(crate) selection: &'a Selection,
+    pub(crate) filter: &'a Filter,
     /// Counts the files as they are found.
     pub(crate) expected: &'a Arc<TransferTotals>,
 }
@@ -324,6 +324,8 @@ impl DownloadRequest<'_> {
     async fn add_tree(&self, plan: &mut DownloadPlan, root: Entry, skipped: usize) -> Result<(), Failure> {
         let options = ListOptions { recursive: true, directories: true, ..ListOptions::default() };
         let above = root.path.clone();
+        let local = ListedEntry::new(&root, skipped).local(plan.base.as_deref().unwrap_or(Path::new(".")))?;
+        let selection = self.filter.select(self.client, &local, &above).await?;
         plan.add_directory(root, skipped)?;
         let mut pages = self.client.list(&above, options);
         while let Some(page) = pages.next_page().await? {
@@ -331,10 +333,10 @@ impl DownloadRequest<'_> {
                 let relative = entry.path.as_str().strip_prefix(above.as_str());
                 let relative = relative.unwrap_or_default().trim_start_matches('/');
                 if entry.is_file() {
-                    if self.selection.selects(relative) {
+                    if selection.selects(relative) {
                         plan.add_file(&entry, skipped)?;
                     }
-                } else if !self.selection.has_includes() && !self.selection.excludes_directory(relative) {
+                } else if !selection.has_includes() && !selection.excludes_directory(relative) {
                     plan.add_directory(entry, skipped)?;
                 }
             }

@@ -4,10 +4,43 @@ use common::glob::Glob;
 use proto::error::ErrorCode;
 
 use crate::output::failure::Failure;
+use crate::transfer::name_collisions::fold;
+use crate::transfer::spellings;
 
 impl From<common::glob::Error> for Failure {
     fn from(error: common::glob::Error) -> Self {
         Self::of(ErrorCode::Pattern, error.to_string())
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Effect {
+    Include,
+    Exclude,
+    /// Only prevents deletion. For the second meaning of an ambiguous exclude pattern.
+    Protect,
+}
+
+/// Patterns that match an entry together with everything below it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Subtrees {
+    files: Vec<Glob>,
+    directories: Vec<Glob>,
+}
+
+impl Subtrees {
+    fn add(&mut self, pattern: &str) -> Result<(), common::glob::Error> {
+        self.files.push(Glob::parse(pattern)?);
+        self.directories.push(Glob::parse(&format!("{}/", pattern.trim_end_matches('/')))?);
+        Ok(())
+    }
+
+    fn contains(&self, path: &str, is_directory: bool) -> bool {
+        let matches = |globs: &[Glob], path: &str| globs.iter().any(|glob| glob.matches(path));
+        match is_directory {
+            true => matches(&self.directories, &format!("{path}/")),
+            false => matches(&self.files, path) || matches(&self.directories, path),
+        }
     }
 }
 
@@ -16,17 +49,44 @@ impl From<common::glob::Error> for Failure {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Selection {
     include: Vec<Glob>,
-    exclude: Vec<Glob>,
-    /// Patterns for everything below an excluded directory.
-    exclude_below: Vec<Glob>,
+    exclude: Subtrees,
+    protect: Subtrees,
+    /// The patterns of `exclude` and `protect` after [`fold`].
+    folded: Subtrees,
 }
 
 impl Selection {
-    /// Parses the patterns of the command line.
-    pub(crate) fn new(include: &[String], exclude: &[String]) -> Result<Self, Failure> {
-        let globs = |texts: &[String]| texts.iter().map(|text| Glob::parse(text)).collect::<Result<Vec<_>, _>>();
-        let below: Vec<String> = exclude.iter().map(|text| format!("{}/", text.trim_end_matches('/'))).collect();
-        Ok(Self { include: globs(include)?, exclude: globs(exclude)?, exclude_below: globs(&below)? })
+    #[cfg(test)]
+    pub(crate) fn new(include: &[String], exclude: &[String]) -> Result<Self, String> {
+        let mut selection = Self::default();
+        for (typed, effect) in [(include, Effect::Include), (exclude, Effect::Exclude)] {
+            for typed in typed {
+                spellings::readings(typed)?.iter().try_for_each(|text| selection.add(text, effect))?;
+            }
+        }
+        Ok(selection)
+    }
+
+    /// Adds a pattern that is relative to the root of the tree. An error says why the pattern is refused.
+    pub(crate) fn add(&mut self, pattern: &str, effect: Effect) -> Result<(), String> {
+        let pattern = spellings::normalize(pattern)?;
+        self.add_normalized(&pattern, effect).map_err(|error| error.to_string())
+    }
+
+    fn add_normalized(&mut self, pattern: &str, effect: Effect) -> Result<(), common::glob::Error> {
+        match effect {
+            Effect::Include => return Glob::parse(pattern).map(|glob| self.include.push(glob)),
+            Effect::Exclude => self.exclude.add(pattern)?,
+            Effect::Protect => self.protect.add(pattern)?,
+        }
+        self.folded.add(&fold(pattern))?;
+        // For git and DBFS, `.git/**` is anchored. For rsync and rclone, it matches at any depth.
+        match pattern.split_once('/') {
+            Some((name, "*" | "**" | "***")) if !name.is_empty() && !name.contains('*') => {
+                self.add_normalized(&format!("{name}/"), Effect::Protect)
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Whether there are include patterns. If so, empty directories are ignored.
@@ -36,14 +96,19 @@ impl Selection {
 
     /// Whether the file at the relative path `path` is selected.
     pub(crate) fn selects(&self, path: &str) -> bool {
-        let matches = |globs: &[Glob]| globs.iter().any(|glob| glob.matches(path));
-        (self.include.is_empty() || matches(&self.include)) && !matches(&self.exclude) && !matches(&self.exclude_below)
+        (self.include.is_empty() || self.include.iter().any(|glob| glob.matches(path)))
+            && !self.exclude.contains(path, false)
     }
 
     /// Whether the directory at `path` is excluded with everything below it.
     pub(crate) fn excludes_directory(&self, path: &str) -> bool {
-        let inside = format!("{path}/");
-        self.exclude_below.iter().any(|glob| glob.matches(&inside))
+        self.exclude.contains(path, true)
+    }
+
+    /// Whether the entry at `path` must not be deleted, because an exclude pattern may have been meant for it.
+    /// `folds_names` returns whether the entry's file system ignores case or Unicode form.
+    pub(crate) fn protects(&self, path: &str, is_directory: bool, folds_names: impl FnOnce() -> bool) -> bool {
+        self.protect.contains(path, is_directory) || (self.folded.contains(&fold(path), is_directory) && folds_names())
     }
 }
 
@@ -61,6 +126,49 @@ mod tests {
         let some = selection(&["*.rs"], &["gen*"]);
         assert!(some.selects("src/a.rs") && !some.selects("a.txt") && !some.selects("src/gen.rs"));
         assert!(selection(&[], &[]).selects("anything"));
+    }
+
+    #[test]
+    fn usual_spellings_exclude_the_directory() {
+        let anchored = ["./.git", "/.git", "./.git/", ".//.git//", "././.git/.", "./.git/**", ".git/***", r".\.git"];
+        let anywhere =
+            [".git/", ".git\r", ".git/\r\n", "\u{feff}.git", " .git ", "'.git'", ".{git,hg}", ".gi[[:alpha:]]"];
+        for (spellings, is_anchored) in [(anchored, true), (anywhere, false)] {
+            for spelling in spellings {
+                let without = selection(&[], &[spelling]);
+                assert!(without.excludes_directory(".git") && !without.selects(".git/a/b"), "{spelling:?}");
+                assert!(without.selects(".gitignore") && without.selects("src/a"), "{spelling:?}");
+                assert_eq!(without.selects("sub/.git/a"), is_anchored, "{spelling:?}");
+            }
+        }
+        let some = selection(&["./src//./*.{rs,c}\r"], &[]);
+        assert!(some.selects("src/a.rs") && some.selects("src/a.c") && !some.selects("src/a.h"));
+    }
+
+    #[test]
+    fn names_with_spaces_and_braces_can_be_excluded() {
+        for name in ["Icon\r", "a ", "{a,b}", "'a'"] {
+            assert!(!selection(&[], &[name]).selects(name), "{name:?}");
+        }
+    }
+
+    #[test]
+    fn patterns_that_cannot_match_are_refused() {
+        let (long, braces) = ("a".repeat(256), "{a,b}".repeat(7));
+        for bad in
+            ["", "\r", ".", "./", "//", "..", "../a", "a/../b", "a\nb", "[z-a]", "[[:no:]]", "[a", &long, &braces]
+        {
+            assert!(Selection::new(&[], &[bad.to_owned()]).is_err(), "{bad:?}");
+            assert!(Selection::new(&[bad.to_owned()], &[]).is_err(), "{bad:?}");
+        }
+    }
+
+    #[test]
+    fn second_meanings_of_a_pattern_prevent_deletion() {
+        let without = selection(&[], &[".git/**", "/Cache"]);
+        assert!(without.selects("sub/.git/a") && without.protects("sub/.git/a", false, || false));
+        assert!(without.protects("cache/a", false, || true) && !without.protects("cache/a", false, || false));
+        assert!(!without.protects("sub/Cache", true, || true));
     }
 
     /// An upload skips excluded directories, while a download filters individual files. An exclude pattern must have

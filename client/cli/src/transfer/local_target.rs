@@ -27,6 +27,8 @@ use client::durable;
 
 /// The longest chain of links. The kernel has the same limit.
 const LINKS_MAX: usize = 40;
+/// The start of the name that an entry has while the spelling of its name changes.
+pub(crate) const RENAMING_PREFIX: &str = ".dbfs-rename-";
 const OWNER_WRITE: u32 = 0o200;
 const SETGID: u32 = 0o2000;
 
@@ -106,6 +108,33 @@ impl LocalTarget {
         })
     }
 
+    /// Renames the entry `old_name` to `path`, where the file system treats both as the same name. Linux ignores such a
+    /// rename, so the entry gets a temporary name first.
+    pub(crate) fn respell(&self, old_name: &str, path: &Path) -> Result<(), Failure> {
+        self.prepare_parent(path)?;
+        let old = path.with_file_name(old_name);
+        let mut temporary = path.with_file_name(format!("{RENAMING_PREFIX}{}", std::process::id()));
+        while temporary.symlink_metadata().is_ok() {
+            temporary.as_mut_os_string().push("-");
+        }
+        let renamed = durable::rename_with(&old, &temporary, false).and_then(|()| {
+            durable::rename_with(&temporary, path, self.options.fsync).inspect_err(|_| {
+                let _ = durable::rename_with(&temporary, &old, self.options.fsync);
+            })
+        });
+        renamed.map_err(|error| Failure::local("cannot rename", &old, &error))
+    }
+
+    /// Sets the modification time of a directory. Does nothing if there is no directory at `path`.
+    pub(crate) fn set_directory_time(&self, path: &Path, nanos: i64) -> Result<(), Failure> {
+        let differs = |found: std::fs::Metadata| found.is_dir() && attributes::modified_nanos(&found) != Some(nanos);
+        if self.check_links(path).is_err() || !path.metadata().is_ok_and(differs) {
+            return Ok(());
+        }
+        // The destination itself may be a link, which the dot resolves.
+        set_time(&path.join("."), nanos)
+    }
+
     /// Removes a file, a link or an empty directory.
     pub(crate) fn remove(&self, path: &Path, is_directory: bool) -> Result<(), Failure> {
         self.check_links(parent(path))?;
@@ -116,8 +145,12 @@ impl LocalTarget {
         }
     }
 
-    /// Restores the stored time and mode. Does nothing if `path` or a parent is a link that must not be followed.
+    /// Restores the stored time and mode. Follows only the links that may be followed.
     pub(crate) fn restore(&self, path: &Path, metadata: &BTreeMap<String, String>) -> Result<(), Failure> {
+        if attributes::is_link(metadata) && path.is_symlink() {
+            self.check_links(parent(path))?;
+            return attributes::stored_nanos(metadata).map_or(Ok(()), |nanos| set_time(path, nanos));
+        }
         if self.check_links(path).is_err() {
             return Ok(());
         }
@@ -208,6 +241,10 @@ pub(crate) fn link_not_followed(link: &Path) -> Failure {
     Failure::of(ErrorCode::LocalLink, message)
 }
 
+fn set_time(path: &Path, nanos: i64) -> Result<(), Failure> {
+    attributes::set_modified(path, nanos).map_err(|error| Failure::local("cannot set the time of", path, &error))
+}
+
 fn chmod(path: &Path, mode: u32) -> io::Result<()> {
     std::fs::set_permissions(path, Permissions::from_mode(mode))
 }
@@ -226,4 +263,25 @@ fn resolve(link: &Path) -> Option<PathBuf> {
         }
     }
     None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::transfer::spool::tests::place_in;
+
+    #[test]
+    fn respelled_directory_keeps_its_content_and_leftovers_survive() {
+        let base = tempfile::tempdir().unwrap();
+        let at = |name: &str| base.path().join(name);
+        let leftover = at(&format!("{RENAMING_PREFIX}{}", std::process::id()));
+        std::fs::create_dir_all(at("dir/sub")).unwrap();
+        std::fs::create_dir(&leftover).unwrap();
+        let options = TargetOptions { follow: FollowLinks::Never, preserve: false, fsync: false };
+        let target = LocalTarget::new(base.path().to_owned(), options, &place_in(base.path()));
+        target.respell("dir", &at("Dir")).unwrap();
+        assert!(at("Dir/sub").is_dir() && leftover.is_dir());
+        assert!(target.respell("Dir", &at(&"x".repeat(300))).is_err());
+        assert!(at("Dir/sub").is_dir(), "a failed rename was not undone");
+    }
 }

@@ -10,12 +10,14 @@
 
 use std::fs::OpenOptions;
 use std::io;
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use common::path::COMPONENT_BYTES_MAX;
+use unicode_normalization::UnicodeNormalization;
 
 use crate::output::failure::Failure;
+use crate::transfer::attributes;
 use crate::transfer::destination::{Pair, Targets};
 use crate::transfer::sorter::Sorter;
 use crate::transfer::spool::SpoolStorage;
@@ -25,8 +27,20 @@ use crate::transfer::spool::SpoolStorage;
 const NAME: &str = "dbfs-\u{e9}";
 const FOLDED: [&str; 3] = ["DBFS-\u{e9}", "dbfs-\u{c9}", "dbfs-e\u{301}"];
 
-/// A scratch directory of empty files, which is removed on drop.
-struct Scratch(PathBuf);
+/// Returns the same text for all names that differ only in case or Unicode form.
+pub(crate) fn fold(name: &str) -> String {
+    name.nfd().flat_map(char::to_lowercase).flat_map(char::to_uppercase).flat_map(char::to_lowercase).nfc().collect()
+}
+
+/// Whether the entry at `relative` below `base` is also found under another spelling.
+pub(crate) fn has_other_spelling(base: &Path, relative: &str) -> bool {
+    let others = [relative.to_uppercase(), relative.to_lowercase(), relative.nfc().collect(), relative.nfd().collect()];
+    others.iter().any(|other| other != relative && base.join(other).symlink_metadata().is_ok())
+}
+
+/// A scratch directory of empty files, and the earlier modification time of its parent. Dropping it removes the
+/// directory and restores the time.
+struct Scratch(PathBuf, Option<i64>);
 
 /// The nearest existing directory at or above `target`.
 fn nearest_existing_directory(target: &Path) -> io::Result<PathBuf> {
@@ -39,13 +53,14 @@ impl Scratch {
     /// Creates the scratch directory in `target` or in its nearest existing parent.
     fn create_near(target: &Path) -> io::Result<Self> {
         let above = nearest_existing_directory(target)?;
+        let modified = attributes::modified_nanos(&above.metadata()?);
         let mut number = 0;
         loop {
             let folder = above.join(format!(".dbfs-names-{}-{number}", std::process::id()));
             match std::fs::create_dir(&folder) {
                 // A killed process left this directory behind. Process ids repeat, especially in containers.
                 Err(error) if error.kind() == io::ErrorKind::AlreadyExists => number += 1,
-                made => return made.map(|()| Self(folder)),
+                made => return made.map(|()| Self(folder, modified)),
             }
         }
     }
@@ -72,7 +87,7 @@ impl Scratch {
         for entry in std::fs::read_dir(folder)? {
             let entry = entry?;
             let other = entry.file_name().to_string_lossy().into_owned();
-            if other != name && entry.metadata()?.ino() == number {
+            if other != name && (fold(&other) == fold(name) || entry.metadata()?.ino() == number) {
                 return Ok(Some(other));
             }
         }
@@ -91,7 +106,22 @@ impl Drop for Scratch {
     fn drop(&mut self) {
         // If the removal fails, a harmless directory with a recognizable name remains.
         let _ = std::fs::remove_dir_all(&self.0);
+        if let Some(nanos) = self.1 {
+            let _ = attributes::set_modified(&common::disk::parent(&self.0).join("."), nanos);
+        }
     }
+}
+
+/// Whether the file system at `base` stores permission bits. FAT and exFAT report the same bits for every file. True if
+/// the probe cannot run.
+pub(crate) fn stores_modes(base: &Path) -> bool {
+    let Ok(scratch) = Scratch::create_near(base) else { return true };
+    let path = scratch.0.join("mode");
+    let is_stored = |mode: u32| {
+        std::fs::set_permissions(&path, PermissionsExt::from_mode(mode)).is_ok()
+            && path.metadata().is_ok_and(|found| found.mode() & 0o700 == mode)
+    };
+    std::fs::write(&path, "").is_err() || [0o700, 0o600].into_iter().all(is_stored)
 }
 
 /// Creates names in a scratch directory, path by path, in the order of their components.
@@ -151,13 +181,12 @@ pub(crate) fn check(
     }
     let mut descent = NameProbe { scratch: &scratch, open: Vec::new() };
     for target in sorter.sorted()? {
-        match descent.probe_path(&target?) {
-            Ok(None) => {}
-            Ok(Some((first, second))) => {
-                let message = format!("the file system here cannot distinguish {first} and {second}");
-                return Err(Failure::usage(message).hint("download them into different directories"));
-            }
-            Err(_) => return Ok(()),
+        // A name that cannot be created fails its own download. Later names may still collide.
+        if let Ok(Some((first, second))) = descent.probe_path(&target?) {
+            let message = format!("the file system here cannot distinguish {first} and {second}");
+            return Err(
+                Failure::usage(message).hint("rename or exclude one, or download them into different directories")
+            );
         }
     }
     Ok(())
@@ -189,7 +218,7 @@ impl LinkResolver {
 }
 
 /// Resolves the links in the existing part of the absolute `path`.
-fn resolve_links(path: &Path) -> PathBuf {
+pub(crate) fn resolve_links(path: &Path) -> PathBuf {
     let found = path.ancestors().find_map(|above| {
         let rest = path.strip_prefix(above).ok()?;
         Some(above.canonicalize().ok()?.components().chain(rest.components()).collect())

@@ -20,7 +20,7 @@ use crate::output::human;
 use crate::output::progress::{ProgressDisplay, Reading};
 use crate::transfer::admission::Admission;
 use crate::transfer::batch::BatchResult;
-use crate::transfer::glob::Selection;
+use crate::transfer::filter::FilterOptions;
 use client::{Client, Progress, chunks_at_once};
 
 /// The default of `-j`. It is high enough that small files share requests and commits.
@@ -40,12 +40,8 @@ pub(crate) struct TransferOptions {
     #[arg(short, long, value_name = "N", default_value_t = JOBS_DEFAULT,
           value_parser = clap::value_parser!(u64).range(1..=PARALLEL_MAX))]
     jobs: u64,
-    /// With -r: transfer only files that match this glob (repeatable)
-    #[arg(long, value_name = "GLOB")]
-    include: Vec<String>,
-    /// With -r: skip files that match this glob (repeatable)
-    #[arg(long, value_name = "GLOB")]
-    exclude: Vec<String>,
+    #[command(flatten)]
+    pub(crate) filter: FilterOptions,
     /// Restart an interrupted transfer from the beginning instead of resuming it
     #[arg(long)]
     pub(crate) no_resume: bool,
@@ -55,10 +51,6 @@ pub(crate) struct TransferOptions {
 }
 
 impl TransferOptions {
-    pub(crate) fn selection(&self) -> Result<Selection, Failure> {
-        Selection::new(&self.include, &self.exclude)
-    }
-
     /// The number of files to transfer in parallel: the value of `-j`, or fewer if the open file limit is low.
     pub(crate) fn files_at_once(&self, client: &Client) -> u64 {
         self.jobs.min(client.files_at_once() as u64)

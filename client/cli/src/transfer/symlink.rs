@@ -10,19 +10,18 @@ use proto::error::ErrorCode;
 use tokio::io::AsyncReadExt;
 
 use crate::output::failure::Failure;
+use crate::transfer::attributes::{self, SYMLINK, TYPE};
 use crate::transfer::local_target::LocalTarget;
 use client::Client;
 use client::download::{DownloadOptions, DownloadReport, Sink};
 use client::names::Entry;
 use client::upload::{Source, UploadDetails, UploadOptions};
 
-const TYPE: &str = "posix.type";
-const SYMLINK: &str = "symlink";
 /// The maximum length of a link's target path on Linux.
 const TEXT_BYTES_MAX: usize = 4095;
 
 pub(crate) fn is_link(entry: &Entry) -> bool {
-    entry.is_file() && entry.metadata.get(TYPE).is_some_and(|value| value == SYMLINK)
+    entry.is_file() && attributes::is_link(&entry.metadata)
 }
 
 /// The error returned when the only source is a stored link. The destination itself never becomes a link, because the
@@ -40,6 +39,9 @@ pub(crate) async fn upload(
     mut options: UploadOptions,
 ) -> Result<UploadDetails, Failure> {
     let text = local.read_link().map_err(|error| Failure::local("cannot read", local, &error))?;
+    for (key, value) in local.symlink_metadata().iter().flat_map(attributes::to_stored_metadata) {
+        options.metadata.entry(key).or_insert(value);
+    }
     options.metadata.insert(TYPE.to_owned(), SYMLINK.to_owned());
     Ok(client.upload_with_details(Source::bytes(text.into_os_string().into_vec()), to, options).await?)
 }

@@ -18,6 +18,7 @@ use crate::context::Context;
 use crate::output::failure::Failure;
 use crate::transfer::attributes::SkippedCounts;
 use crate::transfer::destination::{self, DestinationKind};
+use crate::transfer::filter::Filter;
 use crate::transfer::glob::Selection;
 use crate::transfer::parallel::{Job, TransferTotals};
 use crate::transfer::remote::Remote;
@@ -81,6 +82,7 @@ pub(crate) struct Root {
     to: RemotePath,
     /// `None` for stdin.
     local: Option<(PathBuf, Metadata)>,
+    selection: Selection,
 }
 
 /// Checks all sources before any transfer. Files of different sources cannot collide, because their targets are
@@ -89,6 +91,7 @@ pub(crate) async fn check_sources(
     client: &Client,
     sources: &[String],
     to: &Remote,
+    filter: &Filter,
     recursive: bool,
     may_stat: bool,
 ) -> Result<Vec<Root>, Failure> {
@@ -112,7 +115,7 @@ pub(crate) async fn check_sources(
             DestinationKind::As => to.path.clone(),
         };
         let source = source.clone();
-        roots.push(Root { source, to, local });
+        roots.push(Root { source, to, local, selection: Selection::default() });
     }
     let pairs = roots.iter().map(|root| (root.to.as_str(), root.source.as_str()));
     destination::check_distinct(pairs)?;
@@ -126,8 +129,11 @@ pub(crate) async fn check_sources(
             destination::check_remote(client, &root.to, !root.is_directory()).await?;
         }
     }
-    for root in &roots {
+    for root in &mut roots {
         root.check_kind(recursive)?;
+        if root.is_directory() {
+            root.selection = filter.select(client, Path::new(&root.source), &root.to).await?;
+        }
     }
     Ok(roots)
 }
@@ -188,16 +194,9 @@ impl Root {
 }
 
 impl UploadPlan {
-    /// Starts to walk the trees below `roots`. With `preserve`, the plan includes every directory, so that its mode is
-    /// stored.
-    pub(crate) fn begin(
-        context: &Context,
-        roots: Vec<Root>,
-        selection: Selection,
-        links: Links,
-        preserve: bool,
-    ) -> Self {
-        let reports_all = preserve && !selection.has_includes();
+    /// Starts to walk the trees below `roots`. With `preserve`, the plan includes every directory, so that its mode
+    /// and time are stored.
+    pub(crate) fn begin(context: &Context, roots: Vec<Root>, links: Links, preserve: bool) -> Self {
         let (place, roots) = (SpoolStorage::from_context(context), Arc::<[Root]>::from(roots));
         let (expected, spool) = (Arc::new(TransferTotals::default()), Spool::new(&place));
         let is_several = roots.len() > 1 || roots.iter().any(Root::is_directory);
@@ -228,7 +227,9 @@ impl UploadPlan {
                     };
                     match &root.local {
                         Some((local, found)) if found.is_dir() => {
-                            let walk = Walk { root: local, selection: &selection, links, reports_all, place: &place };
+                            let (selection, reports_all) =
+                                (&root.selection, preserve && !root.selection.has_includes());
+                            let walk = Walk { root: local, selection, links, reports_all, place: &place };
                             left_out.add(walk.run(&mut see)?);
                         }
                         local => see(LocalEntry::file(String::new(), local.as_ref().map(|(_, found)| found.len())))?,

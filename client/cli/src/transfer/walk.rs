@@ -42,6 +42,7 @@ pub(crate) struct LocalEntry {
     /// See [`attributes::mode_of`].
     #[prost(uint32, tag = "7")]
     pub(crate) mode: u32,
+    /// 0 if unknown.
     #[prost(uint64, tag = "8")]
     pub(crate) inode: u64,
 }

@@ -10,6 +10,7 @@ use common::path::RemotePath;
 use proto::error::ErrorCode;
 use proto::metadata::{EXECUTABLE, MODIFIED_NANOS, TRUE};
 
+use super::compare::Comparison;
 use super::plan::{Action, Step};
 use super::roots::{Direction, Roots};
 use super::scan;
@@ -52,12 +53,34 @@ impl Executor<'_> {
         match (step.action, self.roots.direction) {
             (Action::Upload, _) => return Box::pin(self.upload(step, &local, remote?, progress)).await,
             (Action::Download, _) => return Box::pin(self.download(step, &remote?, &local, progress)).await,
-            (Action::Mkdir | Action::Chmod, Direction::Up) => self.write_remote_directory(step, &remote?).await?,
+            (Action::Rename, _) => {
+                step.difference.old_name.iter().try_for_each(|old| self.target.respell(old, &local))?
+            }
+            (Action::Mkdir | Action::Chmod | Action::Touch, Direction::Up) => {
+                self.write_remote_directory(step, &remote?).await?
+            }
             (Action::Mkdir | Action::Chmod, Direction::Down) => self.write_local_entry(step, &local)?,
+            (Action::Touch, Direction::Down) => step
+                .difference
+                .remote
+                .iter()
+                .try_for_each(|stored| self.target.set_directory_time(&local, stored.modified_nanos))?,
             (Action::Delete, Direction::Up) => self.delete_remote(step, &remote?).await?,
             (Action::Delete, Direction::Down) => self.delete_local(step, &local)?,
         }
         Ok(StepResult::default())
+    }
+
+    /// Must run last, because every change in a local directory sets the directory's time.
+    pub(crate) fn restore_directory_times(&self, comparison: &Comparison) -> Result<(), Failure> {
+        for stored in comparison.timed_directories.reader() {
+            let stored = stored?;
+            let local = self.roots.local_path(&stored.relative);
+            if let Err(failure) = self.target.set_directory_time(&local, stored.modified_nanos) {
+                self.context.console.warn(&failure.message);
+            }
+        }
+        Ok(())
     }
 
     async fn upload(
@@ -113,9 +136,10 @@ impl Executor<'_> {
 
     async fn write_remote_directory(&self, step: &Step, path: &RemotePath) -> Result<(), Failure> {
         let mut metadata =
-            if step.action == Action::Chmod { self.client.stat(path).await?.metadata } else { BTreeMap::new() };
+            if step.action == Action::Mkdir { BTreeMap::new() } else { self.client.stat(path).await?.metadata };
         let source = step.difference.local.as_ref().filter(|_| self.preserve);
         metadata.extend(source.map(|found| attributes::mode_entry(found.mode)));
+        metadata.extend(source.and_then(|found| Some((MODIFIED_NANOS.to_owned(), found.modified_nanos?.to_string()))));
         self.client.make_directory(path, metadata).await?;
         Ok(())
     }
@@ -140,11 +164,10 @@ impl Executor<'_> {
     }
 
     fn delete_local(&self, step: &Step, path: &Path) -> Result<(), Failure> {
-        // On a case-insensitive file system, this check also protects a file that was just downloaded under a name that
-        // differs only in case.
         if step.kind != Kind::Directory
             && let (Some(scanned), Ok(now)) = (&step.difference.local, path.symlink_metadata())
-            && *scanned != LocalEntry::new(step.kind, scanned.relative.clone(), &now)
+            && let now = LocalEntry::new(step.kind, scanned.relative.clone(), &now)
+            && *scanned != (LocalEntry { inode: if scanned.inode == 0 { 0 } else { now.inode }, ..now })
         {
             let message = format!("{} changed during the sync, and was not deleted", path.display());
             return Err(

@@ -9,20 +9,22 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use common::ids::{Digest, VersionId};
-use prost::{Enumeration, Message};
-use proto::error::ErrorCode;
 use tokio::runtime::Handle;
 
+use super::aliases::{self, Pairs};
+use super::difference::{Difference, Reason};
 use super::roots::{Direction, Roots, is_below};
-use super::scan::{self, Pair, RemoteEntry, ScanOptions};
+use super::scan::{self, RemoteEntry, ScanOptions};
 use crate::context::Context;
 use crate::output::failure::Failure;
 use crate::output::progress::{ProgressDisplay, Reading};
 use crate::transfer::attributes::SkippedCounts;
+use crate::transfer::glob::Selection;
+use crate::transfer::name_collisions;
 use crate::transfer::spool::{Spool, SpoolStorage};
 use crate::transfer::walk::{Kind, LocalEntry};
 use client::Client;
@@ -30,60 +32,10 @@ use client::Client;
 /// File systems that round timestamps have resolutions from 100 ns (NTFS) to 2 s (FAT).
 const ROUNDING_NANOS_MIN: i64 = 100;
 const ROUNDING_NANOS_MAX: u64 = 2_000_000_000;
+/// The resolutions of NTFS, of network file systems, of exFAT, and of ext3 and FAT.
+const RESOLUTIONS_NANOS: [i64; 6] = [100, 1_000, 1_000_000, 10_000_000, 1_000_000_000, 2_000_000_000];
 /// The bytes that are hashed between two checks for an interruption.
 const HASH_STEP_BYTES: u64 = 8 << 20;
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Enumeration)]
-#[repr(i32)]
-pub(crate) enum Reason {
-    /// Only the source has the entry.
-    Missing = 0,
-    /// Only the destination has the entry.
-    Extra = 1,
-    Type = 2,
-    Size = 3,
-    Time = 4,
-    Content = 5,
-    Mode = 6,
-    /// Only the destination has the entry, but it is not selected. Neither it nor its parents may be deleted.
-    Protected = 7,
-    /// The entries could not be compared.
-    Failed = 8,
-}
-
-#[derive(Clone, PartialEq, Message)]
-pub(crate) struct Difference {
-    #[prost(message, optional, tag = "1")]
-    pub(super) local: Option<LocalEntry>,
-    #[prost(message, optional, tag = "2")]
-    pub(super) remote: Option<RemoteEntry>,
-    #[prost(enumeration = "Reason", tag = "3")]
-    pub(crate) reason: i32,
-    /// The code, the message and the hint of a failure; otherwise empty.
-    #[prost(string, repeated, tag = "4")]
-    failure: Vec<String>,
-}
-
-impl Difference {
-    pub(crate) fn relative(&self) -> &str {
-        let local = self.local.as_ref().map(|found| found.relative.as_str());
-        local.or(self.remote.as_ref().map(|stored| stored.relative.as_str())).unwrap_or_default()
-    }
-
-    /// The kinds in the source and in the destination.
-    pub(crate) fn kinds(&self, direction: Direction) -> (Option<Kind>, Option<Kind>) {
-        direction.order(self.local.as_ref().map(LocalEntry::kind), self.remote.as_ref().map(RemoteEntry::kind))
-    }
-
-    pub(super) fn with_failure(self, Failure { code, message, hint, .. }: Failure) -> Self {
-        Self { reason: Reason::Failed.into(), failure: vec![code.to_string(), message, hint], ..self }
-    }
-
-    pub(crate) fn failure(&self) -> Option<Failure> {
-        let [code, message, hint] = self.failure.as_slice() else { return None };
-        Some(Failure::of(ErrorCode::from(code.as_str()), message).hint(hint))
-    }
-}
 
 #[derive(Debug)]
 pub(crate) struct Comparison {
@@ -93,6 +45,9 @@ pub(crate) struct Comparison {
     pub(crate) unchanged: u64,
     /// The relative paths of the selected files and links in the source.
     pub(super) source_files: Spool<String>,
+    /// With `--down --preserve`, the selected remote directories that have a stored time.
+    pub(super) timed_directories: Spool<RemoteEntry>,
+    pub(super) selection: Arc<Selection>,
     pub(super) has_failures: bool,
     pub(crate) left_out: SkippedCounts,
 }
@@ -105,43 +60,58 @@ pub(crate) async fn run(
     options: &ScanOptions,
     checksum: bool,
 ) -> Result<Comparison, Failure> {
-    let (pairs, left_out) = scan::run(context, client, roots, options).await?;
+    let selection = Arc::new(options.filter.load(context)?.select(client, &roots.local, &roots.remote).await?);
+    let (pairs, left_out) = scan::run(context, client, roots, &selection, options.preserve).await?;
+    let pairs = pairs.map(|pair| pair.map(|(local, remote)| Difference::of(local, remote)));
     let hashed = Arc::new(AtomicU64::new(0));
     let comparer = Comparer {
         context: context.clone(),
         client: client.clone(),
         roots: roots.clone(),
-        options: options.clone(),
+        selection,
+        preserve: options.preserve,
         checksum,
         hashed_bytes: Arc::clone(&hashed),
+        stores_modes: OnceLock::new(),
     };
     let reading = move || Reading { name: "comparing".into(), done: Some(hashed.load(Ordering::Relaxed)), total: None };
     let _display = ProgressDisplay::start(&context.console, &context.seams.clock, reading);
-    tokio::task::spawn_blocking(move || comparer.compare_all(pairs, left_out)).await.map_err(client::Error::of_task)?
+    tokio::task::spawn_blocking(move || comparer.compare_all(Box::new(pairs), left_out))
+        .await
+        .map_err(client::Error::of_task)?
 }
 
 struct Comparer {
     context: Context,
     client: Client,
     roots: Roots,
-    options: ScanOptions,
+    selection: Arc<Selection>,
+    preserve: bool,
     checksum: bool,
     hashed_bytes: Arc<AtomicU64>,
+    stores_modes: OnceLock<bool>,
 }
 
 impl Comparer {
-    fn compare_all(
-        &self,
-        pairs: impl Iterator<Item = Result<Pair, Failure>>,
-        left_out: SkippedCounts,
-    ) -> Result<Comparison, Failure> {
+    fn compare_all(&self, mut pairs: Pairs, left_out: SkippedCounts) -> Result<Comparison, Failure> {
         let place = SpoolStorage::from_context(&self.context);
-        let (differences, source_files) = (Spool::new(&place), Spool::new(&place));
-        let mut all = Comparison { differences, unchanged: 0, source_files, has_failures: false, left_out };
+        let is_down = self.roots.direction == Direction::Down;
+        if is_down && self.roots.local_entry.is_some() {
+            let look_up = |relative: &str| Some(self.roots.local_path(relative).symlink_metadata().ok()?.is_dir());
+            pairs = aliases::pair(pairs, &place, look_up)?;
+        }
+        let mut all = Comparison {
+            differences: Spool::new(&place),
+            unchanged: 0,
+            source_files: Spool::new(&place),
+            timed_directories: Spool::new(&place),
+            selection: Arc::clone(&self.selection),
+            has_failures: false,
+            left_out,
+        };
         let mut ignored = None::<String>;
         for pair in pairs {
-            let (local, remote) = pair?;
-            let pair = Difference { local, remote, ..Difference::default() };
+            let pair = pair?;
             if ignored.as_ref().is_some_and(|directory| is_below(pair.relative(), directory)) {
                 continue;
             }
@@ -153,11 +123,16 @@ impl Comparer {
             let reason = self.compare(&pair);
             if reason.is_err() || [source, destination].contains(&Some(Kind::Skipped)) {
                 ignored = Some(pair.relative().to_owned());
+            } else if is_down && self.preserve && source == Some(Kind::Directory) {
+                pair.remote
+                    .iter()
+                    .filter(|stored| stored.has_attributes)
+                    .try_for_each(|stored| all.timed_directories.push(stored))?;
             }
             match reason {
                 _ if self.context.shutdown.is_triggered() => return Err(Failure::interrupted()),
                 Ok(None) => all.unchanged += u64::from(is_file),
-                Ok(Some(reason)) => all.differences.push(&Difference { reason: reason.into(), ..pair })?,
+                Ok(Some(reason)) => all.differences.push(&pair.with_reason(reason))?,
                 Err(failure) => {
                     all.has_failures = true;
                     all.differences.push(&pair.with_failure(failure))?;
@@ -168,14 +143,15 @@ impl Comparer {
     }
 
     fn compare(&self, pair: &Difference) -> Result<Option<Reason>, Failure> {
-        if let Some(failure) = pair.local.as_ref().and_then(LocalEntry::failure) {
+        if let Some(failure) = pair.failure().or_else(|| pair.local.as_ref()?.failure()) {
             return Err(failure);
         }
         // Include patterns select only files. Directories are created as those files need them.
-        let files_only = !self.options.include.is_empty() && !pair.relative().is_empty();
+        let files_only = self.selection.has_includes() && !pair.relative().is_empty();
+        let renamed = pair.old_name.as_ref().map(|_| Reason::Name);
         Ok(match pair.kinds(self.roots.direction) {
             (Some(Kind::Skipped), _) => None,
-            (Some(Kind::Directory), None | Some(Kind::Directory)) if files_only => None,
+            (Some(Kind::Directory), None | Some(Kind::Directory)) if files_only => renamed,
             (None, Some(Kind::Directory)) if files_only => Some(Reason::Protected),
             (None, Some(Kind::Skipped)) => Some(Reason::Protected),
             (None, _) => Some(Reason::Extra),
@@ -183,7 +159,9 @@ impl Comparer {
                 None => self.roots.remote_path(pair.relative()).map(|_| Some(Reason::Missing))?,
                 Some(_) if source != destination => Some(Reason::Type),
                 Some((local, remote)) => {
-                    self.compare_data(local, remote)?.or(self.modes_differ(local, remote).then_some(Reason::Mode))
+                    let mode = (self.modes_differ(local, remote) && self.can_set_modes()).then_some(Reason::Mode);
+                    let time = self.preserved_times_differ(local, remote).then_some(Reason::Time);
+                    self.compare_data(local, remote)?.or(mode).or(time).or(renamed)
                 }
             },
         })
@@ -208,10 +186,28 @@ impl Comparer {
         Ok((!self.has_same_content(local, remote)?).then_some(Reason::Content))
     }
 
+    /// Whether a directory or link lacks the time of its source, apart from rounding by the local file system.
+    fn preserved_times_differ(&self, local: &LocalEntry, remote: &RemoteEntry) -> bool {
+        let Some(time) = local.modified_nanos.filter(|_| self.preserve && local.kind() != Kind::File) else {
+            return false;
+        };
+        if !remote.has_attributes {
+            return self.roots.direction == Direction::Up;
+        }
+        let distance = time.abs_diff(remote.modified_nanos);
+        distance > 0 && !RESOLUTIONS_NANOS.iter().any(|unit| time % unit == 0 && distance < unit.unsigned_abs())
+    }
+
+    /// Whether the destination stores modes. If it does not, every run would find the same differences.
+    fn can_set_modes(&self) -> bool {
+        self.roots.direction == Direction::Up
+            || *self.stores_modes.get_or_init(|| name_collisions::stores_modes(&self.roots.local))
+    }
+
     fn modes_differ(&self, local: &LocalEntry, remote: &RemoteEntry) -> bool {
         let has_source_mode = self.roots.direction == Direction::Up || remote.mode.is_some();
         match local.kind() {
-            Kind::File | Kind::Directory if self.options.preserve && has_source_mode => remote.mode != Some(local.mode),
+            Kind::File | Kind::Directory if self.preserve && has_source_mode => remote.mode != Some(local.mode),
             Kind::File => remote.has_attributes && remote.is_executable != (local.mode & 0o100 != 0),
             _ => false,
         }

@@ -7,6 +7,10 @@ pub(crate) mod roots;
 
 pub(crate) mod scan;
 
+pub(crate) mod difference;
+
+mod aliases;
+
 pub(crate) mod compare;
 
 pub(crate) mod plan;

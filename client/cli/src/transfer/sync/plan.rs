@@ -8,9 +8,13 @@ use std::sync::Arc;
 
 use proto::error::ErrorCode;
 
-use super::compare::{Comparison, Difference, Reason};
+use super::compare::Comparison;
+use super::difference::{Difference, Reason};
 use super::roots::{Direction, Roots, is_below};
+use crate::output::console::Console;
 use crate::output::failure::Failure;
+use crate::transfer::glob::Selection;
+use crate::transfer::local_target::RENAMING_PREFIX;
 use crate::transfer::name_collisions;
 use crate::transfer::parallel::{Job, TransferTotals};
 use crate::transfer::spool::{Spool, SpoolStorage};
@@ -22,6 +26,10 @@ pub(crate) enum Action {
     Download,
     Mkdir,
     Chmod,
+    /// Sets the modification time of a directory.
+    Touch,
+    /// Changes the case or Unicode form of a local name.
+    Rename,
     Delete,
 }
 
@@ -41,6 +49,8 @@ pub(crate) struct Step {
 pub(crate) enum Phase {
     /// Creates the destination. If that fails, every other step would fail too.
     Root,
+    /// Gives local entries the spelling of their remote names, each directory before its content.
+    Names,
     /// Deletes the entries that are in the way of an entry of another type.
     BlockingFiles,
     BlockingDirectories,
@@ -52,8 +62,9 @@ pub(crate) enum Phase {
 }
 
 impl Phase {
-    const ALL: [Self; 7] = [
+    const ALL: [Self; 8] = [
         Self::Root,
+        Self::Names,
         Self::BlockingFiles,
         Self::BlockingDirectories,
         Self::Directories,
@@ -63,12 +74,12 @@ impl Phase {
     ];
 
     pub(crate) const fn deletes(self) -> bool {
-        !matches!(self, Self::Root | Self::Directories | Self::Files)
+        !matches!(self, Self::Root | Self::Names | Self::Directories | Self::Files)
     }
 
-    /// A directory can be deleted only after its subdirectories.
+    /// A directory can be deleted only after its subdirectories, and must be renamed before them.
     pub(crate) const fn is_sequential(self) -> bool {
-        matches!(self, Self::BlockingDirectories | Self::ExtraDirectories)
+        matches!(self, Self::Names | Self::BlockingDirectories | Self::ExtraDirectories)
     }
 
     fn step(self, direction: Direction, difference: Difference) -> Step {
@@ -76,6 +87,8 @@ impl Phase {
         let kind = if self.deletes() { destination } else { source }.unwrap_or_default();
         let (action, size) = match (kind, difference.reason(), direction) {
             _ if self.deletes() => (Action::Delete, None),
+            _ if self == Self::Names => (Action::Rename, None),
+            (Kind::Directory, Reason::Time, _) => (Action::Touch, None),
             // Changing the mode of a remote file needs a new version, and therefore an upload.
             (Kind::Directory, Reason::Mode, _) | (_, Reason::Mode, Direction::Down) => (Action::Chmod, None),
             (Kind::Directory, ..) => (Action::Mkdir, None),
@@ -105,6 +118,7 @@ impl Steps {
 
 /// Returns the phases that have steps, in order. With `delete`, entries that the source lacks are deleted.
 pub(crate) fn build_phases(
+    console: &Console,
     roots: &Roots,
     comparison: &Comparison,
     delete: bool,
@@ -112,7 +126,9 @@ pub(crate) fn build_phases(
 ) -> Result<Vec<Steps>, Failure> {
     let phases = Phase::ALL.map(|phase| Steps { phase, expected: Arc::default(), differences: Spool::new(place) });
     let deletes = delete && !comparison.has_failures;
-    let mut planner = Planner { roots, deletes, phases: phases.into(), open: Vec::new(), refused: None };
+    let selection = &comparison.selection;
+    let mut planner =
+        Planner { console, roots, selection, deletes, phases: phases.into(), open: Vec::new(), refused: None };
     for difference in comparison.differences.reader() {
         planner.add(difference?)?;
     }
@@ -141,12 +157,14 @@ struct OpenDirectory {
 }
 
 struct Planner<'a> {
+    console: &'a Console,
     roots: &'a Roots,
+    selection: &'a Selection,
     deletes: bool,
     phases: Vec<Steps>,
     /// The outermost directory comes first.
     open: Vec<OpenDirectory>,
-    /// The last entry with a type conflict. Its content is not planned.
+    /// The last entry that has a type conflict or is kept. Its content is not planned.
     refused: Option<String>,
 }
 
@@ -157,7 +175,12 @@ impl Planner<'_> {
             return Ok(());
         }
         let (source, destination) = difference.kinds(self.roots.direction);
+        if difference.old_name.is_some() && !matches!(difference.reason(), Reason::Type | Reason::Failed) {
+            self.push(Phase::Names, difference.clone().with_reason(Reason::Name))?;
+        }
         match difference.reason() {
+            Reason::Name => Ok(()),
+            Reason::Extra if self.deletes && self.keep(&difference) => Ok(()),
             Reason::Protected => {
                 self.open.iter_mut().for_each(|open| open.is_protected = true);
                 Ok(())
@@ -181,6 +204,25 @@ impl Planner<'_> {
                 self.write(difference)
             }
         }
+    }
+
+    /// Keeps an extra entry, with a warning, if the user may not expect its deletion. Returns whether it is kept.
+    fn keep(&mut self, difference: &Difference) -> bool {
+        let (relative, roots) = (difference.relative(), self.roots);
+        let is_down = roots.direction == Direction::Down;
+        let is_directory = difference.kinds(roots.direction).1 == Some(Kind::Directory);
+        let folds_names = || is_down && name_collisions::has_other_spelling(&roots.local, relative);
+        let why = if self.selection.protects(relative, is_directory, folds_names) {
+            "an exclude pattern may be meant for it"
+        } else if is_down && relative.split('/').any(|name| name.starts_with(RENAMING_PREFIX)) {
+            "an earlier sync was killed while renaming it"
+        } else {
+            return false;
+        };
+        self.console.warn(&format!("{} is kept: {why}", self.console.name(&roots.ordered_names(relative).1)));
+        self.open.iter_mut().for_each(|open| open.is_protected = true);
+        self.refused = Some(relative.to_owned());
+        true
     }
 
     /// Plans the deletion of the open directories that do not contain the path `next`.

@@ -101,6 +101,24 @@ impl Roots {
         Ok(Self { direction: Direction::Down, local, remote, local_entry, remote_entry: Some(entry) })
     }
 
+    /// Fails if the source is a remote directory of which the caller's grants or key show only parts. A hidden file
+    /// would look deleted.
+    pub(crate) async fn check_source_is_visible(&self, client: &Client) -> Result<(), Failure> {
+        if self.direction == Direction::Up || self.remote_entry.as_ref().is_some_and(Entry::is_file) {
+            return Ok(());
+        }
+        let remote = self.remote.as_str();
+        match client.explain_rights(&self.remote, None).await.map_err(Failure::from) {
+            Ok(explanation) if explanation.rights.contains(Rights::LIST) => Ok(()),
+            Ok(_) => Err(Failure::of(ErrorCode::Denied, format!("--delete needs the right list on all of {remote}"))
+                .hint("sync a directory that you may list completely, or omit --delete")
+                .at(remote)),
+            // Servers without this call have neither grants nor keys.
+            Err(failure) if failure.code == ErrorCode::FeatureLevel => Ok(()),
+            Err(failure) => Err(failure.at(remote)),
+        }
+    }
+
     pub(crate) fn local_path(&self, relative: &str) -> PathBuf {
         if relative.is_empty() { self.local.clone() } else { self.local.join(relative) }
     }

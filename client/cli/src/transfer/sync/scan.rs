@@ -15,6 +15,7 @@ use crate::context::Context;
 use crate::output::failure::Failure;
 use crate::output::progress::ProgressDisplay;
 use crate::transfer::attributes::{self, SkippedCounts};
+use crate::transfer::filter::FilterOptions;
 use crate::transfer::glob::Selection;
 use crate::transfer::parallel::TransferTotals;
 use crate::transfer::sorter::{Sorted, Sorter};
@@ -27,15 +28,11 @@ use client::names::{Entry, ListOptions};
 /// The options that `sync` and `check` share.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct ScanOptions {
-    /// Include symbolic links and permission bits
+    /// Include symbolic links, permission bits and the times of directories
     #[arg(long)]
     pub(crate) preserve: bool,
-    /// Select only files that match this glob, on both sides (repeatable)
-    #[arg(long, value_name = "GLOB")]
-    pub(crate) include: Vec<String>,
-    /// Ignore files that match this glob, on both sides (repeatable)
-    #[arg(long, value_name = "GLOB")]
-    exclude: Vec<String>,
+    #[command(flatten)]
+    pub(super) filter: FilterOptions,
 }
 
 /// A remote entry.
@@ -62,6 +59,9 @@ pub(crate) struct RemoteEntry {
     /// The BLAKE3 digest of the content; `None` for a multipart object.
     #[prost(bytes = "vec", optional, tag = "9")]
     pub(super) digest: Option<Vec<u8>>,
+    /// Whether the local file system finds an entry at this path, but lists it under another spelling.
+    #[prost(bool, tag = "10")]
+    pub(super) is_alias: bool,
 }
 
 impl RemoteEntry {
@@ -76,6 +76,7 @@ impl RemoteEntry {
             mode: attributes::stored_mode(&entry.metadata, !entry.is_file()),
             version: entry.version().map(|version| version.get()),
             digest: entry.digest().filter(|_| !entry.has_parts()).map(|digest| digest.bytes().to_vec()),
+            is_alias: false,
         }
     }
 }
@@ -90,7 +91,7 @@ pub(super) fn modified_nanos(entry: &Entry) -> i64 {
 pub(super) type Pair = (Option<LocalEntry>, Option<RemoteEntry>);
 
 /// Sorts `a/b` before `a.b`. Neither the local walk nor the remote listing has this order.
-fn sort_key(relative: &str) -> impl Iterator<Item = u8> {
+pub(super) fn sort_key(relative: &str) -> impl Iterator<Item = u8> {
     relative.bytes().map(|byte| if byte == b'/' { 0 } else { byte })
 }
 
@@ -99,13 +100,14 @@ pub(super) async fn run(
     context: &Context,
     client: &Client,
     roots: &Roots,
-    options: &ScanOptions,
+    selection: &Arc<Selection>,
+    preserve: bool,
 ) -> Result<(impl Iterator<Item = Result<Pair, Failure>> + use<>, SkippedCounts), Failure> {
     let scan = Arc::new(Scan {
         context: context.clone(),
         roots: roots.clone(),
-        selection: Selection::new(&options.include, &options.exclude)?,
-        preserve: options.preserve,
+        selection: Arc::clone(selection),
+        preserve,
         found: TransferTotals::default(),
     });
     let (shown, walked) = (Arc::clone(&scan), Arc::clone(&scan));
@@ -132,7 +134,7 @@ fn pairs(local: Sorted<LocalEntry>, remote: Sorted<RemoteEntry>) -> impl Iterato
 struct Scan {
     context: Context,
     roots: Roots,
-    selection: Selection,
+    selection: Arc<Selection>,
     preserve: bool,
     /// Counts the entries of both sides.
     found: TransferTotals,
