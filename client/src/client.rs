@@ -113,6 +113,9 @@ impl Client {
     /// Like [`Client::upload_with_details`], but sends only the chunks that differ from the current version of `to`.
     /// Sends everything if `source` is a stream, or if there is no version that the caller can read.
     ///
+    /// The file keeps its content type, its S3 headers and its tags, if the caller can read it. If it had an MD5, the
+    /// new one is computed, which reads `source` once more.
+    ///
     /// The chunk size depends on the current version of `to`, so a retry that reuses only the idempotency key may be
     /// refused. Use [`Client::resume_upload_changes`] instead.
     ///

@@ -13,14 +13,16 @@ use common::shutdown::Shutdown;
 use common::units::ByteCount;
 use futures::future::{BoxFuture, Either};
 use futures::{FutureExt, TryFutureExt};
-use proto::metadata::PARTS;
+use proto::metadata::for_copy;
 use proto::names::v1 as names;
 use proto::objects::v1::{self as wire, change::Action};
+use proto::objects::{key_of_copy, path_of_key};
 use serde::Serialize;
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio_util::io::StreamReader;
 
 use crate::client::Client;
+use crate::describe::describe;
 use crate::download::Sink;
 use crate::error::Error;
 use crate::json;
@@ -63,9 +65,10 @@ pub struct Copied {
 }
 
 impl Client {
-    /// Copies the file `from` with its metadata to `to`, and creates missing directories. The copy appears atomically,
-    /// and counts against quotas with its full size. A copy between buckets omits S3 headers and tags. It uses 17 MiB
-    /// more memory than an upload from a stream.
+    /// Copies the file `from` with its metadata, S3 headers and tags to `to`, and creates missing directories. The copy
+    /// appears atomically, and counts against quotas with its full size. If both paths end in the same alias, the copy
+    /// keeps the S3 key, so its path may differ from `to`. A copy between buckets uses 17 MiB more memory than an
+    /// upload from a stream.
     ///
     /// # Errors
     /// `NotFound`, `Denied`, `Full`, `Conflict` if the condition is false. Between buckets, the errors of
@@ -80,8 +83,7 @@ impl Client {
             if from.bucket() == to.bucket() {
                 return Ok(parse_copied(to, &self.objects().change(copy_change(from, to, &options)?).await?));
             }
-            let UploadReceipt { path, version, size, .. } = self.stream_copy(from, to, options).await?;
-            Ok(Copied { path, version, size })
+            self.stream_copy(from, to, options).await
         })
     }
 
@@ -119,6 +121,25 @@ impl Client {
                 return Ok(false);
             }
             Ok(one.digest() == other.digest() || self.content_digest(one).await? == self.content_digest(other).await?)
+        })
+    }
+
+    /// Whether `target` has the metadata, the S3 headers, the tags and the key that a copy of `source` would have.
+    ///
+    /// # Errors
+    /// `NotFound` if the caller may not read both files.
+    pub fn has_attributes_of<'a>(&'a self, target: &'a Entry, source: &'a Entry) -> BoxFuture<'a, Result<bool, Error>> {
+        Box::pin(async move {
+            if for_copy(source.metadata.clone()) != for_copy(target.metadata.clone()) {
+                return Ok(false);
+            }
+            let object = |file: &'a Entry| describe(&self.0, &file.path, file.version());
+            let (Some(original), Some(copy)) = tokio::try_join!(object(source), object(target))? else {
+                return Ok(true);
+            };
+            let has_key = key_of_copy(&original.key, &source.path, &target.path).is_none_or(|key| key == copy.key);
+            let [original, copy] = [original, copy].map(|object| object.attributes.unwrap_or_default());
+            Ok(has_key && (original.headers, original.tags) == (copy.headers, copy.tags))
         })
     }
 
@@ -170,17 +191,21 @@ impl Client {
         })
     }
 
-    async fn stream_copy(
-        &self,
-        from: &RemotePath,
-        to: &RemotePath,
-        options: CopyOptions,
-    ) -> Result<UploadReceipt, Error> {
+    async fn stream_copy(&self, from: &RemotePath, to: &RemotePath, options: CopyOptions) -> Result<Copied, Error> {
         let CopyOptions { version, condition, progress, shutdown } = options;
-        let resolved = shutdown.guard(self.resolve_source(from, version)).await;
-        let (source, content) = resolved.unwrap_or(Err(Error::Interrupted))?;
-        let mut metadata = source.metadata.clone();
-        metadata.remove(PARTS);
+        let resolving = async {
+            let (source, content) = self.resolve_source(from, version).await?;
+            let object = describe(&self.0, from, source.version()).await?;
+            Ok((source, content, object))
+        };
+        let (source, content, object) = shutdown.guard(resolving).await.unwrap_or(Err(Error::Interrupted))?;
+        let write = object.and_then(|object| write_of_copy(object, from, to));
+        let key = write.as_ref().filter(|write| write.by_path.is_none()).map(|write| write.key.clone());
+        let (bucket, mut metadata) = (bucket_of(to)?, for_copy(source.metadata.clone()));
+        let of_key = key.as_ref().map(|key| path_of_key(&bucket, key)).transpose();
+        let of_key = of_key.map_err(|error| Error::Invalid(error.to_string()))?;
+        let to = of_key.as_ref().unwrap_or(to);
+        metadata.extend(write.map(|write| write.to_metadata()));
         let options = UploadOptions { condition, metadata, progress, shutdown, ..UploadOptions::default() };
         let (writer, mut reader) = tokio::io::duplex(PIPE_BYTES);
         let download = self.objects().read(content, None, Sink::writer_with_window(writer, DOWNLOAD_WINDOW));
@@ -195,7 +220,13 @@ impl Client {
         if receipt.size != source.size() || (!source.has_parts() && Some(receipt.digest) != source.digest()) {
             return Err(Error::WrongDigest { path: to.clone() });
         }
-        Ok(receipt)
+        let mut path = receipt.path;
+        if let Some(key) = key {
+            // Only the supernodes know whether the key has an alias. The copy exists even if the caller may not ask.
+            let found = self.objects().get(wire::GetObjectRequest { bucket, key, ..Default::default() }).await;
+            path = found.ok().and_then(|reply| reply.object?.entry?.path.parse().ok()).unwrap_or(path);
+        }
+        Ok(Copied { path, version: receipt.version, size: receipt.size })
     }
 
     /// Uploads the bytes that `download` writes to `pipe`.
@@ -229,6 +260,20 @@ impl Client {
     }
 }
 
+/// Carries the key and the attributes of `source` to its copy. Returns `None` if the path alone says everything.
+fn write_of_copy(source: wire::Object, from: &RemotePath, to: &RemotePath) -> Option<wire::Write> {
+    let wire::Attributes { digests, headers, tags, parts, .. } = source.attributes.unwrap_or_default();
+    // The copy has no parts, so the digests of a multipart object do not describe it.
+    let digests = digests.map(|digests| if parts == 0 { digests } else { wire::Digests::default() });
+    let attributes = wire::Attributes { digests, headers, tags, ..Default::default() };
+    let (is_plain, attributes) = (attributes == wire::Attributes::default(), Some(attributes));
+    match key_of_copy(&source.key, from, to) {
+        Some(key) => Some(wire::Write { key, attributes, ..Default::default() }),
+        None if is_plain => None,
+        None => Some(wire::Write { attributes, by_path: Some(wire::ByPath::default()), ..Default::default() }),
+    }
+}
+
 pub(crate) fn bucket_of(path: &RemotePath) -> Result<String, Error> {
     path.bucket().map(str::to_owned).ok_or_else(|| Error::Invalid("/ is not in a bucket".to_owned()))
 }
@@ -245,5 +290,9 @@ fn copy_change(from: &RemotePath, to: &RemotePath, options: &CopyOptions) -> Res
 }
 
 fn parse_copied(to: &RemotePath, outcome: &wire::Outcome) -> Copied {
-    Copied { path: to.clone(), version: VersionId::new(outcome.version), size: ByteCount::new(outcome.size) }
+    Copied {
+        path: outcome.path.parse().ok().filter(|_| !outcome.path.is_empty()).unwrap_or_else(|| to.clone()),
+        version: VersionId::new(outcome.version),
+        size: ByteCount::new(outcome.size),
+    }
 }

@@ -14,6 +14,7 @@ mod buffer;
 mod busy_backoff;
 mod client;
 mod deprecated;
+mod describe;
 mod descriptors;
 mod error;
 mod json;

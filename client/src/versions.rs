@@ -1,8 +1,8 @@
 //! Version history: the earlier versions of files, and the bucket settings that keep them.
 //!
 //! In a bucket with versioning, a replaced or deleted file goes to the history instead of the trash, and a deletion
-//! adds a delete marker. The history stays at its path when a file is renamed. Until all supernodes run feature level
-//! 11, the calls fail with `E_FEATURE_LEVEL`.
+//! adds a delete marker. When a file with a history is renamed, the history stays at its path and ends as after a
+//! deletion. Until all supernodes run feature level 11, the calls fail with `E_FEATURE_LEVEL`.
 
 use std::num::NonZeroU32;
 use std::time::Duration;
@@ -13,8 +13,8 @@ use common::time::WallTime;
 use common::units::ByteCount;
 use futures::future::BoxFuture;
 use proto::error::ErrorCode;
-use proto::objects::PAGE_ITEMS_MAX;
 use proto::objects::v1::{self as wire, change::Action};
+use proto::objects::{PAGE_ITEMS_MAX, key_of_path};
 use serde::Serialize;
 
 use crate::client::Client;
@@ -227,7 +227,7 @@ impl Client {
         // In a request, 0 would select S3's `null` version.
         if version.get() != 0 {
             let key = self.key_of_alias(path).await?;
-            let key = key.unwrap_or_else(|| path.components().skip(1).collect::<Vec<_>>().join("/"));
+            let key = key.unwrap_or_else(|| key_of_path(path));
             let change = deletion(bucket_of(path)?, key, version);
             if self.objects().change(change).await?.version != 0 {
                 return Ok(());

@@ -21,6 +21,8 @@ use crate::bulk::receipt::{Copy, Receipt, Statement};
 use crate::bulk::transport::{Frame, FrameReader};
 use crate::control::{decoded_bytes, example, fuzz_targets};
 use crate::error::{ErrorCode, RpcError};
+use crate::metadata::{format_seconds, parse_seconds};
+use crate::objects::{alias, remainder_of_alias};
 use crate::ticket::{self, SigningKey, TicketVerifier};
 use crate::trace::TraceParent;
 
@@ -206,4 +208,23 @@ fn trace_headers_are_refused_or_round_trip() {
         |trace| trace.to_string().into_bytes(),
         |bytes| TraceParent::parse(std::str::from_utf8(bytes).ok()?),
     )]);
+}
+
+#[test]
+fn modification_times_and_aliases_are_refused_or_round_trip() {
+    let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).ok();
+    run(&[
+        Target::new(
+            "seconds",
+            [0, -1, 1_700_000_000_250_000_000],
+            |nanos| format_seconds(*nanos).into_bytes(),
+            move |bytes| parse_seconds(&text(bytes)?),
+        ),
+        Target::new(
+            "alias",
+            ["", "/a%b.txt"].map(str::to_owned),
+            |rest| alias(rest, 0).into_bytes(),
+            move |bytes| remainder_of_alias(&text(bytes)?),
+        ),
+    ]);
 }

@@ -1,5 +1,10 @@
 //! Metadata keys that DBFS itself defines. They are stored with versions and directories, so that an upload followed
 //! by a download preserves properties such as the modification time.
+//!
+//! A file has one modification time (P13), in two spellings: [`MODIFIED_NANOS`] and [`S3_MODIFIED`]. Whichever the
+//! writer stored, readers get the other too. If both are stored, [`MODIFIED_NANOS`] counts.
+
+use std::collections::BTreeMap;
 
 /// The prefix of DBFS's own keys. Users cannot define keys with it.
 pub const PREFIX: &str = "dbfs.";
@@ -15,6 +20,42 @@ pub const PARTS: &str = "dbfs.parts";
 /// The value of [`EXECUTABLE`].
 pub const TRUE: &str = "true";
 
+/// The content type that the writer declared.
+pub const CONTENT_TYPE: &str = "content-type";
+/// The key in which rclone and s3fs store the modification time: seconds since 1970, with an optional fraction.
+pub const S3_MODIFIED: &str = "mtime";
+/// The key in which rclone stores the MD5 of the content, if the ETag is not that MD5.
+pub const S3_MD5: &str = "md5chksum";
+/// The keys in which S3 clients store the time or a digest of the content. They do not hold for other content.
+pub const OF_CONTENT: [&str; 4] = [S3_MODIFIED, S3_MD5, "s3cmd-attrs", "mc-attrs"];
+
+const NANOS_PER_SECOND: u64 = 1_000_000_000;
+
+/// Parses a value of [`S3_MODIFIED`] into nanoseconds. Further digits are ignored.
+pub fn parse_seconds(text: &str) -> Option<i64> {
+    let (whole, fraction) = text.trim().split_once('.').unwrap_or((text.trim(), ""));
+    let is_number =
+        whole.ends_with(|last: char| last.is_ascii_digit()) && fraction.bytes().all(|it| it.is_ascii_digit());
+    format!("{whole}{fraction:0<9.9}").parse().ok().filter(|_| is_number)
+}
+
+/// Formats nanoseconds as a value of [`S3_MODIFIED`].
+pub fn format_seconds(nanos: i64) -> String {
+    let (sign, size) = (if nanos < 0 { "-" } else { "" }, nanos.unsigned_abs());
+    let text = format!("{sign}{}.{:09}", size / NANOS_PER_SECOND, size % NANOS_PER_SECOND);
+    text.trim_end_matches('0').trim_end_matches('.').to_owned()
+}
+
+/// The metadata to store with a copy of an entry: all of `shown`, except what the supernodes derive.
+pub fn for_copy(shown: impl IntoIterator<Item = (String, String)>) -> BTreeMap<String, String> {
+    let mut stored: BTreeMap<String, String> = shown.into_iter().filter(|(key, _)| key != PARTS).collect();
+    let of_s3 = stored.get(S3_MODIFIED).and_then(|text| parse_seconds(text));
+    if stored.get(MODIFIED_NANOS).and_then(|text| text.parse::<i64>().ok()) == of_s3 {
+        stored.remove(MODIFIED_NANOS);
+    }
+    stored
+}
+
 /// Whether `key` may have `value`. A key with [`PREFIX`] must be one of the keys above and have a valid value; every
 /// other key may have any value.
 pub fn is_allowed(key: &str, value: &str) -> bool {
@@ -28,6 +69,19 @@ pub fn is_allowed(key: &str, value: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn seconds_round_trip_and_other_text_is_no_time() {
+        for (text, nanos) in
+            [("0", 0), ("10", 10_000_000_000), ("-0.5", -500_000_000), ("17.000000001", 17_000_000_001)]
+        {
+            assert_eq!((parse_seconds(text), format_seconds(nanos).as_str()), (Some(nanos), text));
+        }
+        assert_eq!(parse_seconds(" 1.2345678919 "), Some(1_234_567_891));
+        for text in ["", ".", "-", "-.5", "noon", "1e9", "1.5.1", "1.000000000x", "1700000000000", "2026-01-02"] {
+            assert_eq!(parse_seconds(text), None, "{text}");
+        }
+    }
 
     #[test]
     fn prefix_is_reserved_for_known_keys() {

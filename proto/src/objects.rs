@@ -43,6 +43,8 @@ pub const WRITE_KEY: &str = "dbfs.write";
 
 const ALIAS_STEM_BYTES_MAX: usize = 200;
 const ALIAS_EXTENSION_BYTES_MAX: usize = 16;
+const ALIAS_HASH_DIGITS: usize = 8;
+const ALIAS_ATTEMPTS_GUESSED: u32 = 4;
 
 /// Splits `key` into the names of its directories and the remainder. The remainder identifies the file within the last
 /// directory.
@@ -82,7 +84,36 @@ pub fn alias(rest: &str, attempt: u32) -> String {
         }
     }
     let hash = blake3::Hasher::new().update(&attempt.to_be_bytes()).update(rest.as_bytes()).finalize();
-    format!("{name}~{:.8}{extension}", hash.to_hex())
+    format!("{name}~{:.ALIAS_HASH_DIGITS$}{extension}", hash.to_hex())
+}
+
+/// The remainder of a key for which `name` can be an alias. Returns `None` for any other name, and for an alias whose
+/// stem was truncated. An ordinary file may have such a name too.
+pub fn remainder_of_alias(name: &str) -> Option<String> {
+    let (stem, suffix) = name.rsplit_once('~')?;
+    let mut pieces = stem.split('%');
+    let mut rest = pieces.next()?.to_owned();
+    for piece in pieces {
+        let (code, text) = piece.split_at_checked(2)?;
+        rest.push(u8::from_str_radix(code, 16).ok()?.into());
+        rest.push_str(text);
+    }
+    rest.push_str(suffix.get(ALIAS_HASH_DIGITS..)?);
+    (0..ALIAS_ATTEMPTS_GUESSED).any(|attempt| alias(&rest, attempt) == name).then_some(rest)
+}
+
+/// The key of the file at `path`, unless the file's name is an alias.
+pub fn key_of_path(path: &RemotePath) -> String {
+    path.components().skip(1).collect::<Vec<_>>().join("/")
+}
+
+/// The key of a copy at `to` of the file at `from`, which has `key`. Returns `None` if the copy's key is its path.
+///
+/// An alias only displays a key. A copy that keeps the alias as its name therefore keeps the remainder of the key.
+pub fn key_of_copy(key: &str, from: &RemotePath, to: &RemotePath) -> Option<String> {
+    let (rest, name) = (split_key(key).1, to.name().filter(|name| from.name() == Some(*name))?);
+    let copied = format!("{}{rest}", key_of_path(to).strip_suffix(name)?);
+    (rest != name && !copied.is_empty()).then_some(copied)
 }
 
 /// The path at which permissions for `key` are checked. The file is stored there too, unless the name is taken.
@@ -109,6 +140,11 @@ impl v1::Write {
     /// Parses the value of the entry [`WRITE_KEY`].
     pub fn from_metadata(value: &str) -> Option<Self> {
         Self::decode(BASE64_STANDARD.decode(value).ok()?.as_slice()).ok()
+    }
+
+    /// Whether the upload keeps the attributes of the file that it replaces.
+    pub fn is_update(&self) -> bool {
+        self.by_path.as_ref().is_some_and(|by_path| by_path.update)
     }
 }
 
@@ -150,5 +186,29 @@ mod tests {
         let path = path_of_key("b", "x//y.txt").unwrap().to_string();
         assert!(path.starts_with("/b/x/%2Fy~") && path.ends_with(".txt"), "{path}");
         assert_ne!(alias("a", 0), alias("a", 1));
+    }
+
+    #[test]
+    fn alias_reveals_its_remainder() {
+        for rest in ["", "k", "/b.txt", "50%~x.tar.gz", "a\n\u{85}é", ".txt", ".."] {
+            assert_eq!(remainder_of_alias(&alias(rest, 1)).as_deref(), Some(rest));
+        }
+        for name in ["k", "k~00000000", "%~é", "%é~12345678", &alias(&"x".repeat(300), 0)] {
+            assert_eq!(remainder_of_alias(name), None, "{name}");
+        }
+    }
+
+    #[test]
+    fn copy_keeps_the_key_only_under_the_same_alias() {
+        for (key, from, to, copied) in [
+            ("d/k", "/a/d/k~1", "/b/e/f/k~1", Some("e/f/k")),
+            ("d//x", "/a/d/x~1", "/a/x~1", Some("/x")),
+            ("d/", "/a/d/~1", "/a/e/~1", Some("e/")),
+            ("d/", "/a/d/~1", "/b/~1", None),
+            ("d/k", "/a/d/k~1", "/a/d/other", None),
+            ("d/k~1", "/a/d/k~1", "/a/e/k~1", None),
+        ] {
+            assert_eq!(key_of_copy(key, &from.parse().unwrap(), &to.parse().unwrap()).as_deref(), copied, "{to}");
+        }
     }
 }

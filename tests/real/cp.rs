@@ -139,7 +139,7 @@ pub(crate) async fn upload_parts(client: &Client, bucket: &str, key: &str, parts
     let mut complete = wire::CompleteMultipart { multipart_id, ..wire::CompleteMultipart::default() };
     for (part_number, part) in (1..).zip(parts) {
         let write =
-            wire::Write { key: key.to_owned(), multipart_id: Some(multipart_id), part_number, attributes: None };
+            wire::Write { key: key.to_owned(), multipart_id: Some(multipart_id), part_number, ..Default::default() };
         let options = UploadOptions { metadata: [write.to_metadata()].into(), ..UploadOptions::default() };
         let path = path_of_key(bucket, key).unwrap();
         complete.parts.push(client.upload(Source::bytes(part.to_vec()), &path, options).await.unwrap().version.get());

@@ -10,7 +10,7 @@ use proto::ITEMS_PER_REQUEST_MAX;
 use proto::error::ErrorCode;
 use proto::names::v1 as wire;
 
-use super::{DeleteOptions, Deleted, ListOptions};
+use super::{DeleteOptions, Deleted, ListOptions, Pages};
 use crate::client::Client;
 use crate::error::Error;
 
@@ -52,8 +52,11 @@ impl Client {
         Box::pin(async move {
             let mut total = Deleted { files: 0, size: ByteCount::new(0) };
             let mut is_listed = false;
-            for _ in 0..PASSES_MAX {
-                match self.delete_files_below(directory, options.permanent, &mut total).await {
+            for pass in 0..PASSES_MAX {
+                // The supernodes delete the directory markers themselves, unless there are very many.
+                let files =
+                    self.list_entries(directory, ListOptions { recursive: true, ..ListOptions::default() }, pass > 0);
+                match self.delete_listed(files, options.permanent, &mut total).await {
                     Ok(()) => is_listed = true,
                     // The directory is gone, or the caller may not list it.
                     Err(error) if error.kind() == Kind::NotFound => {}
@@ -77,16 +80,10 @@ impl Client {
         })
     }
 
-    /// Deletes the files below `directory`, and counts them in `total`. Skips locked files, and returns the error for
+    /// Deletes the files of `pages`, and counts them in `total`. Skips locked files, and returns the error for
     /// the first of them at the end.
-    async fn delete_files_below(
-        &self,
-        directory: &RemotePath,
-        permanent: bool,
-        total: &mut Deleted,
-    ) -> Result<(), Error> {
+    async fn delete_listed(&self, mut pages: Pages, permanent: bool, total: &mut Deleted) -> Result<(), Error> {
         let options = DeleteOptions { permanent, ..DeleteOptions::default() };
-        let mut pages = self.list(directory, ListOptions { recursive: true, ..ListOptions::default() });
         let mut locked = None;
         while let Some(page) = pages.next_page().await? {
             let deletions = page.into_iter().map(|file| async move { self.delete_entry(&file.path, options).await });

@@ -27,6 +27,16 @@ impl Client {
 
     /// Lists the directory `path` page by page; `/` lists the buckets that the caller may see.
     pub fn list(&self, path: &RemotePath, options: ListOptions) -> Pages {
+        self.list_entries(path, options, false)
+    }
+
+    /// Like [`Client::list`], but also lists directory markers: the empty S3 objects whose keys end in a slash. A
+    /// marker is a file in its directory, and can be copied and deleted like one.
+    pub fn list_with_markers(&self, path: &RemotePath, options: ListOptions) -> Pages {
+        self.list_entries(path, options, true)
+    }
+
+    pub(super) fn list_entries(&self, path: &RemotePath, options: ListOptions, markers: bool) -> Pages {
         let (client, path) = (self.clone(), path.to_string());
         Pages::new(move |page_token| {
             let request = wire::ListRequest {
@@ -36,6 +46,7 @@ impl Client {
                 limit: options.page_entries_max.map(NonZeroU32::get),
                 prefix: options.prefix.clone(),
                 directories: options.directories,
+                markers,
             };
             let client = client.clone();
             async move {
@@ -78,7 +89,9 @@ impl Client {
         self.change("make directory", request).await?.try_into()
     }
 
-    /// Moves a file or directory within one bucket. With `replace`, an existing file at `to` is replaced.
+    /// Moves a file or directory within one bucket. With `replace`, an existing file at `to` is replaced. A file that
+    /// has a [history](crate::versions) gets a new version number. A file that keeps an alias as its name keeps its S3
+    /// key, so its new path may differ from `to`.
     ///
     /// # Errors
     /// `NotFound`, `Denied`, `Conflict` if `to` exists, `Invalid` if `from` and `to` are in different buckets.

@@ -30,6 +30,7 @@ mod seal;
 mod send;
 mod session;
 mod source;
+mod update;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
@@ -39,6 +40,7 @@ use futures::future::BoxFuture;
 use proto::ASKED_CHUNK_BYTES_MIN;
 use proto::bulk::receipt::Receipt;
 use proto::error::ErrorCode;
+use proto::objects::WRITE_KEY;
 
 pub use checkpoint::{Checkpoint, ResumeState};
 pub use chunked::{ChunkBuffer, ChunkWriter, ChunkedOptions, ChunkedUpload, RESUMABLE_CHUNKS_MAX, StoredChunk};
@@ -90,7 +92,7 @@ pub(crate) async fn run(
     router: &Arc<Router>,
     source: Source,
     path: &RemotePath,
-    options: UploadOptions,
+    mut options: UploadOptions,
     scope: SendScope,
     resumed: Option<ResumedUpload>,
 ) -> Result<UploadDetails, Error> {
@@ -101,10 +103,13 @@ pub(crate) async fn run(
             Some(key) => key,
             None => new_key(router).await?,
         };
-        Ok((input, key))
+        let is_update = scope == SendScope::Changes && !options.metadata.contains_key(WRITE_KEY);
+        let update = if is_update { Box::pin(update::announce(router, path, input.repeatable())).await? } else { None };
+        Ok((input, key, update))
     };
     let begin = options.shutdown.guard(beginning).await.unwrap_or(Err(Error::Interrupted));
-    let (input, key) = begin.map_err(|error| failed_upload::not_started_error(path, error))?;
+    let (input, key, update) = begin.map_err(|error| failed_upload::not_started_error(path, error))?;
+    options.metadata.extend(update);
     if let Some(resumed) = &resumed {
         resumed.check_source(input.stamp())?;
     }

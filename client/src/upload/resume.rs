@@ -11,6 +11,7 @@ use super::key::UploadKey;
 use super::options::UploadOptions;
 use super::session::OpenedUpload;
 use super::source::stamp::SourceStamp;
+use super::update::is_announcement;
 use crate::error::Error;
 
 impl Checkpoint {
@@ -29,7 +30,12 @@ impl Checkpoint {
             key,
             path: session.path.to_string(),
             condition: options.condition,
-            metadata: options.metadata.clone(),
+            metadata: options
+                .metadata
+                .clone()
+                .into_iter()
+                .filter(|(key, value)| !is_announcement(key, value))
+                .collect(),
             cluster: session.cluster_name.clone(),
             upload: session.upload,
             cluster_id: session.cluster_id,

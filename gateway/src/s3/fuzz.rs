@@ -293,7 +293,7 @@ fn read_range(bytes: &[u8]) -> Option<()> {
 
 #[test]
 fn headers_are_refused_or_round_trip() {
-    let source = GetObjectRequest { bucket: "b".into(), key: "d/é ?".into(), version: Some(7), read_offset: None };
+    let source = GetObjectRequest { bucket: "b".into(), key: "d/é ?".into(), version: Some(7), ..Default::default() };
     let write_source = |it: &GetObjectRequest| {
         let version = match it.version {
             Some(proto::objects::NULL_VERSION) => "?versionId=null".to_owned(),

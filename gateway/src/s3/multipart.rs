@@ -78,7 +78,10 @@ pub(super) async fn upload_part(call: &Call, payload: Payload) -> Result<Respons
 }
 
 pub(super) async fn copy_part(call: &Call, streams: &Semaphore) -> Result<Response> {
-    let source = CopySource::find(call).await?;
+    CopySource::with_current(call, |source| copy_range(call, streams, source)).await
+}
+
+async fn copy_range(call: &Call, streams: &Semaphore, source: CopySource) -> Result<Response> {
     let range = range::for_copy(call.header("x-amz-copy-source-range"), source.found.entry.size)?;
     let _permit = streams.acquire().await.map_err(Error::internal)?;
     let stored = store_part(call, source.read(call, range).await?, ExpectedDigests::default()).await?;
@@ -96,7 +99,8 @@ async fn store_part(call: &Call, payload: Payload, mut expected: ExpectedDigests
     {
         return Err(Error::request(format!("the upload uses {} checksums", checksum::name(algorithm))));
     }
-    let write = wire::Write { key: call.key(), attributes: None, multipart_id: Some(upload.multipart_id), part_number };
+    let write =
+        wire::Write { key: call.key(), multipart_id: Some(upload.multipart_id), part_number, ..Default::default() };
     let (_, digests) = object::store(call, write, BTreeMap::new(), Condition::Any, payload, expected).await?;
     Ok(StoredObject { digests, version_id: None, encrypted: upload.encrypted })
 }
@@ -209,7 +213,7 @@ fn checksum_of(call: &Call, of_upload: Option<Checksum>, parts: &[&wire::Part]) 
 async fn find_earlier_completion(call: &Call, named: &[&Element]) -> Result<Option<(Attributes, u64)>> {
     let Ok(id @ 1..) = call.upload_id() else { return Ok(None) };
     let request =
-        wire::GetObjectRequest { bucket: call.bucket(), key: call.key(), version: Some(id), read_offset: None };
+        wire::GetObjectRequest { bucket: call.bucket(), key: call.key(), version: Some(id), ..Default::default() };
     match ObjectInfo::get(call, request).await {
         Ok(ObjectInfo { attributes, .. }) => {
             let is_same = attributes.digests.as_ref().is_some_and(|digests| digests.md5 == multipart_md5(named));

@@ -6,8 +6,8 @@ use axum::http::{HeaderMap, HeaderName, header};
 use client::names::Entry;
 use mime_guess::{Mime, mime};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use proto::metadata::CONTENT_TYPE;
 
-const METADATA_KEY: &str = "content-type";
 const TYPE_BYTES_MAX: usize = 255;
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'.').remove(b'-').remove(b'_');
 
@@ -21,12 +21,12 @@ fn parse(text: &str) -> Option<Mime> {
 
 /// Builds the file metadata that records the uploader's declared content type.
 pub(crate) fn metadata(declared: Option<&str>) -> BTreeMap<String, String> {
-    declared.and_then(parse).map(|parsed| (METADATA_KEY.to_owned(), parsed.to_string())).into_iter().collect()
+    declared.and_then(parse).map(|parsed| (CONTENT_TYPE.to_owned(), parsed.to_string())).into_iter().collect()
 }
 
 /// The declared type, or else the type that the extension implies.
 pub(crate) fn for_entry(entry: &Entry) -> Mime {
-    entry.metadata.get(METADATA_KEY).and_then(|text| parse(text)).unwrap_or_else(|| {
+    entry.metadata.get(CONTENT_TYPE).and_then(|text| parse(text)).unwrap_or_else(|| {
         let guessed = mime_guess::from_path(entry.path.as_str()).first_or_octet_stream();
         if guessed == mime::TEXT_PLAIN { mime::TEXT_PLAIN_UTF_8 } else { guessed }
     })

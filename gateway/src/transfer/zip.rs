@@ -9,7 +9,6 @@ use axum::http::{Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use client::names::{Entry, ListOptions, Pages};
 use common::path::RemotePath;
-use common::time::WallTime;
 use futures::io::{AsyncWriteExt, BufWriter};
 use proto::error::ErrorCode;
 use time::UtcDateTime;
@@ -105,14 +104,14 @@ fn zip_entry(root: &RemotePath, entry: &Entry) -> ZipEntryBuilder {
         true => (name, 0o100_644),
         false => (name + "/", 0o040_755),
     };
-    ZipEntryBuilder::new(name.into(), Compression::Stored)
-        .unix_permissions(mode)
-        .last_modification_date(date(entry.modified))
+    ZipEntryBuilder::new(name.into(), Compression::Stored).unix_permissions(mode).last_modification_date(date(entry))
 }
 
-fn date(time: WallTime) -> ZipDateTime {
-    let time =
-        UtcDateTime::from_unix_timestamp((time.as_millis() / 1000).cast_signed()).unwrap_or(UtcDateTime::UNIX_EPOCH);
+/// The stored modification time, or else the time of the last write.
+fn date(entry: &Entry) -> ZipDateTime {
+    let stored = entry.metadata.get(proto::metadata::MODIFIED_NANOS).and_then(|nanos| nanos.parse().ok());
+    let nanos = stored.unwrap_or(i128::from(entry.modified.as_millis()) * 1_000_000);
+    let time = UtcDateTime::from_unix_timestamp_nanos(nanos).unwrap_or(UtcDateTime::UNIX_EPOCH);
     ZipDateTimeBuilder::new()
         .year(time.year().clamp(1980, 2107))
         .month(u8::from(time.month()).into())

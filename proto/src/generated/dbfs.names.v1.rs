@@ -584,6 +584,10 @@ pub struct ListRequest {
     /// With `recursive`: also lists directories, each before its content, so that empty ones appear.
     #[prost(bool, tag = "6")]
     pub directories: bool,
+    /// Also lists the empty S3 objects that stand for their directories, as files. Below feature level 13 they are always
+    /// listed.
+    #[prost(bool, tag = "7")]
+    pub markers: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListReply {

@@ -128,7 +128,7 @@ pub struct Reply {
     pub denied: bool,
     #[prost(
         oneof = "reply::Body",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22"
     )]
     pub body: ::core::option::Option<reply::Body>,
 }
@@ -160,6 +160,8 @@ pub mod reply {
         AccessChanged(super::AccessChanged),
         #[prost(message, tag = "21")]
         ObjectsChanged(super::super::super::objects::v1::ChangeObjectsReply),
+        #[prost(message, tag = "22")]
+        Renamed(super::Renamed),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -219,6 +221,9 @@ pub struct MetadataList {
     /// Only for open uploads. Since feature level 11.
     #[prost(message, optional, tag = "3")]
     pub write: ::core::option::Option<super::super::objects::v1::Write>,
+    /// Only for directories: it was created by MakeDirectory, not as the parent of a file. Since feature level 13.
+    #[prost(bool, tag = "4")]
+    pub explicit: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateUser {
@@ -659,6 +664,12 @@ pub struct RestoreTrash {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Restored {
+    #[prost(string, tag = "1")]
+    pub path: ::prost::alloc::string::String,
+}
+/// The reply to Rename if the file's new path differs from `to`. Since feature level 13.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Renamed {
     #[prost(string, tag = "1")]
     pub path: ::prost::alloc::string::String,
 }

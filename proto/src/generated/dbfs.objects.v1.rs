@@ -83,6 +83,18 @@ pub struct Write {
     pub multipart_id: ::core::option::Option<u64>,
     #[prost(uint32, tag = "4")]
     pub part_number: u32,
+    /// If set, the upload writes the file at its path, and `key` is ignored. Since feature level 13.
+    #[prost(message, optional, tag = "5")]
+    pub by_path: ::core::option::Option<ByPath>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ByPath {
+    /// The new version keeps the content type, the headers and the tags of the file that it replaces.
+    #[prost(bool, tag = "1")]
+    pub update: bool,
+    /// If not empty, the S3 digests are stored only if the content has this BLAKE3 digest.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub digest: ::prost::bytes::Bytes,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DefaultRetention {
@@ -276,6 +288,10 @@ pub struct GetObjectRequest {
     /// If set, the reply says how to read the content at this offset.
     #[prost(uint64, optional, tag = "4")]
     pub read_offset: ::core::option::Option<u64>,
+    /// From feature level 13, selects the file at this path instead of the key. The version is then found and refused as
+    /// in Names.Resolve, so it may be in the trash. Lower levels ignore the path, and refuse an empty key as invalid.
+    #[prost(string, tag = "5")]
+    pub path: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GetObjectReply {
@@ -519,7 +535,8 @@ pub struct CopyObject {
     #[prost(message, optional, tag = "3")]
     pub description: ::core::option::Option<Description>,
 }
-/// Like CopyObject, but by path. The copy keeps the source's metadata, headers and tags.
+/// Like CopyObject, but by path. The copy keeps the source's metadata, headers and tags. From feature level 13, it also
+/// keeps the end of the source's key if both paths end in the same alias.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CopyFile {
     #[prost(string, tag = "1")]
@@ -578,6 +595,9 @@ pub struct Outcome {
     pub modified_wall_millis: u64,
     #[prost(bool, tag = "7")]
     pub more: bool,
+    /// The path of a `copy_file`, if it differs from `to`.
+    #[prost(string, tag = "8")]
+    pub path: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]

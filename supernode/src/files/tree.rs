@@ -166,8 +166,15 @@ pub(crate) fn set_metadata(
     row::execute(connection, statement, (sql(directory), sql(Encoded(metadata))))
 }
 
-pub(crate) fn has_metadata(connection: &Connection, directory: DirectoryId) -> rusqlite::Result<bool> {
+/// Whether a user has asked for the directory itself, or has given it metadata.
+pub(crate) fn is_explicit(connection: &Connection, directory: DirectoryId) -> rusqlite::Result<bool> {
     row::one(connection, "SELECT length(metadata) > 0 FROM directories WHERE directory_id = ?1", [sql(directory)])
+}
+
+pub(crate) fn make_explicit(connection: &Connection, directory: DirectoryId) -> rusqlite::Result<()> {
+    let statement = "UPDATE directories SET metadata = ?2 WHERE directory_id = ?1 AND metadata = x''";
+    let metadata = log::MetadataList { explicit: true, ..log::MetadataList::default() };
+    row::execute(connection, statement, (sql(directory), sql(Encoded(metadata))))
 }
 
 /// The bucket of a directory, and the directory's entry weight.

@@ -48,6 +48,11 @@ impl Version {
         self.metadata.0.attributes.as_ref().is_some_and(|attributes| attributes.versioned)
     }
 
+    /// Whether the file was written through S3.
+    pub(crate) fn is_object(&self) -> bool {
+        self.metadata.0.attributes.as_ref().is_some_and(|attributes| attributes.digests.is_some())
+    }
+
     /// 0 if the version has its own content.
     pub(crate) fn extent_count(&self) -> u32 {
         self.metadata.0.attributes.as_ref().map_or(0, |attributes| attributes.extents)

@@ -107,7 +107,7 @@ fn dispatch(at: ApplyContext<'_>, body: Command) -> Result<Reply, ApplyError> {
         Command::RecordUploads(command) => Reply::Done(opening::record(at, &command)?),
         Command::Forget(command) => Reply::Worked(forget::apply(at, &command)?),
         Command::MakeDirectory(command) => Reply::Done(make_directory::apply(at, command)?),
-        Command::Rename(command) => Reply::Done(rename::apply(at, &command)?),
+        Command::Rename(command) => rename::apply(at, &command)?,
         Command::Delete(command) => Reply::Done(delete::apply(at, &command)?),
         Command::ChangeObjects(command) => Reply::ObjectsChanged(objects::apply::apply(at, &command)?),
         Command::ExpireObjects(command) => Reply::Worked(objects::apply::expire::apply(at, &command)?),

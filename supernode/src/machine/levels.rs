@@ -53,6 +53,8 @@ pub(crate) const BUCKET_CONFIG: FeatureLevel = FeatureLevel::new(12);
 pub(crate) const TRASH_RULES: FeatureLevel = FeatureLevel::new(13);
 /// Share links end with their files and their creators' rights, and managers can list and revoke them.
 pub(crate) const SHARE_TARGETS: FeatureLevel = TRASH_RULES;
+/// Moves, copies, updates and restores keep the key, the attributes and the history of a file (P13).
+pub(crate) const STABLE_KEYS: FeatureLevel = TRASH_RULES;
 
 /// The highest feature level that this build knows.
 pub(crate) const LATEST: FeatureLevel = TRASH_RULES;
@@ -64,6 +66,7 @@ pub(super) fn level_of(command: &Command) -> FeatureLevel {
         Command::ConfigureBucket(_) => BUCKET_CONFIG,
         Command::ChangeObjects(_) | Command::ExpireObjects(_) => OBJECTS,
         Command::Delete(command) if command.wall_millis != 0 || command.permanent => OBJECTS,
+        _ if uploads(command).flat_map(|upload| &upload.write).any(|write| write.by_path.is_some()) => STABLE_KEYS,
         _ if uploads(command).any(|upload| upload.write.is_some()) => OBJECTS,
         Command::ChangeTiers(_) | Command::ForgetTier(_) => TIERS,
         Command::ChangeReplication(log::ChangeReplication { change: Some(ReplicationChange::Link(_)), .. }) => {

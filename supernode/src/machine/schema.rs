@@ -10,6 +10,7 @@ use rusqlite::Connection;
 use service::row::{sql, unreadable};
 
 use super::levels;
+use crate::objects::trashed_keys;
 
 /// The schema version of the first feature level, stored in the database (P12). Later changes are identified by feature
 /// levels.
@@ -268,6 +269,11 @@ CREATE TRIGGER directory_removed AFTER DELETE ON directories BEGIN
 END;
 ";
 
+/// Part of [`levels::STABLE_KEYS`]: sets `MetadataList.explicit` for the directories without files. S3 leaves no such
+/// directory behind, so a user has created or emptied it by path.
+const EXPLICIT_DIRECTORIES: &str =
+    "UPDATE directories SET metadata = x'2001' WHERE files_below = 0 AND metadata = x'';";
+
 /// Migrates the tables from the previous level to `to`.
 pub(crate) fn migrate(connection: &Connection, to: FeatureLevel) -> rusqlite::Result<()> {
     match to {
@@ -286,7 +292,11 @@ pub(crate) fn migrate(connection: &Connection, to: FeatureLevel) -> rusqlite::Re
         levels::CLUSTER_LINKS => connection.execute_batch(include_str!("../replication/links.sql")),
         levels::TIERS => connection.execute_batch(include_str!("../tiers/tables.sql")),
         levels::OBJECTS => connection.execute_batch(include_str!("../objects/tables.sql")),
-        levels::TRASH_RULES => connection.execute_batch(include_str!("../access/share_targets.sql")),
+        levels::TRASH_RULES => {
+            connection.execute_batch(include_str!("../access/share_targets.sql"))?;
+            connection.execute_batch(EXPLICIT_DIRECTORIES)?;
+            trashed_keys::migrate(connection)
+        }
         _ => Ok(()),
     }
 }

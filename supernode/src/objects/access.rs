@@ -6,16 +6,18 @@
 use common::error::Kind;
 use common::path::RemotePath;
 use proto::error::ErrorCode;
-use proto::objects::path_of_key;
+use proto::objects::{KEY_BYTES_MAX, path_of_key};
 use proto::rights::Rights;
 use rusqlite::Connection;
 
+use super::slot::Slot;
 use crate::access::core::permission::Caller;
 use crate::access::rules::{self, Permit};
-use crate::buckets::bucket;
+use crate::buckets::bucket::{self, Bucket};
 use crate::core::refusal::Refusal;
 use crate::files::subtree_totals::PATH_DEPTH_MAX;
 use crate::machine::error::ApplyError;
+use crate::machine::fields::parse_path;
 
 /// The path at which permissions for `key` are checked.
 pub(crate) fn key_path(bucket: &str, key: &str) -> Result<RemotePath, Refusal> {
@@ -43,6 +45,34 @@ pub(crate) fn authorize(
         Err(ApplyError::Refused(_)) => Err(refusal(tables, caller, path)?.into()),
         outcome => outcome,
     }
+}
+
+/// The slot of `key`, if `caller` may write the key and any file that would get an alias because of it.
+pub(crate) fn authorize_key(
+    tables: &Connection,
+    caller: Caller,
+    bucket: &Bucket,
+    key: &str,
+) -> Result<Slot, ApplyError> {
+    authorize(tables, caller, &key_path(&bucket.name, key)?, Rights::WRITE)?;
+    slot_for_write(tables, caller, bucket, key)
+}
+
+/// Like [`authorize_key`], for a caller whose right to write the key is already checked.
+pub(crate) fn slot_for_write(
+    tables: &Connection,
+    caller: Caller,
+    bucket: &Bucket,
+    key: &str,
+) -> Result<Slot, ApplyError> {
+    if key.len() > KEY_BYTES_MAX {
+        return Err(Refusal::invalid(ErrorCode::Path, format!("a key has at most {KEY_BYTES_MAX} bytes")).into());
+    }
+    let slot = Slot::of_key(tables, bucket, key)?;
+    if let Some(blocker) = slot.blocker_path() {
+        authorize(tables, caller, &parse_path(blocker)?, Rights::WRITE)?;
+    }
+    Ok(slot)
 }
 
 /// Checks that `caller` has one of the rights `wanted` somewhere in `bucket`.

@@ -7,10 +7,12 @@
 //! *retained*. Quotas count the size of every version except retained ones, so shared bytes count once for each file.
 
 use common::ids::VersionId;
+use common::lifecycle::Version as State;
 use rusqlite::Connection;
-use service::row::{self, amount, sql};
+use service::row::{self, TableRow, amount, sql};
 
 use crate::buckets::bucket;
+use crate::clusters::cluster::ClusterNumber;
 use crate::files::version::{self, Version};
 use crate::trash::trash_item;
 
@@ -40,6 +42,18 @@ pub(crate) fn at(tables: &Connection, version: VersionId, offset: u64) -> rusqli
     let query = "SELECT * FROM extents WHERE version_id = ?1 AND start_bytes <= ?2
                  ORDER BY start_bytes DESC, number DESC LIMIT 1";
     row::one(tables, query, (sql(version), sql(offset)))
+}
+
+/// Makes the new version `copy` share the content of `source`. Returns the row to insert for `copy`.
+pub(crate) fn share(tables: &Connection, source: &Version, mut copy: Version) -> rusqlite::Result<Version> {
+    let shared = match source.extent_count() {
+        0 => vec![Extent { version: copy.id, number: 1, blob: source.id, start_bytes: 0 }],
+        _ => all(tables, source.id)?,
+    };
+    shared.into_iter().try_for_each(|extent| Extent { version: copy.id, ..extent }.insert(tables))?;
+    let attributes = copy.metadata.0.attributes.get_or_insert_default();
+    (attributes.parts, attributes.extents) = (source.attributes().parts, source.extent_count().max(1));
+    Ok(Version { state: State::Published, cluster: ClusterNumber::NONE, trash_id: 0, ..copy })
 }
 
 /// Deletes one extent, and returns its blob.

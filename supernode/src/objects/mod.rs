@@ -9,13 +9,15 @@ pub(crate) mod access;
 pub(crate) mod extents;
 pub(crate) mod history;
 pub(crate) mod multipart;
+pub(crate) mod real_key;
 pub(crate) mod slot;
+pub(crate) mod trashed_keys;
 
 pub(crate) mod api;
 pub(crate) mod apply;
 pub(crate) mod background;
 pub(crate) mod core;
-mod read;
+pub(crate) mod read;
 
 #[cfg(test)]
 pub(crate) mod tests;

@@ -4,6 +4,9 @@
 //! an S3 key maps to an invalid or taken name, the file is therefore stored under an alias. The table `aliases` maps
 //! the alias to the key.
 //!
+//! An empty object whose key ends in a slash is a *directory marker*. It is stored like any other object, so that S3
+//! sees its attributes and versions. Listings by path show only the directory.
+//!
 //! Paths, grants and existing clients rely on these invariants. S3 listings merge files, directories and aliases in
 //! byte order.
 //!
@@ -36,6 +39,8 @@ pub(crate) struct Slot {
     pub(crate) directory_path: String,
     /// The S3 key relative to the file's directory. Set only if `name` is an alias.
     rest: Option<String>,
+    /// The alias of the current version, if that still has one although `name` is free.
+    old_alias: Option<String>,
     /// A file that has the name of the first missing parent. It gets an alias when the parents are created.
     blocker: Option<VersionId>,
 }
@@ -43,7 +48,7 @@ pub(crate) struct Slot {
 impl Slot {
     /// Returns `None` if `path` is a directory, or lies below a file. Works at every feature level.
     pub(crate) fn of_path(tables: &Connection, path: &RemotePath, found: PathLookup) -> rusqlite::Result<Option<Self>> {
-        let (above, parents, current) = match found {
+        let (above, parents, mut current) = match found {
             PathLookup::File { directory, version } => (directory, Vec::new(), Some(version)),
             PathLookup::Nothing { above, mut missing } => {
                 missing.pop();
@@ -52,15 +57,16 @@ impl Slot {
             PathLookup::Directory(_) | PathLookup::BelowFile(_) => return Ok(None),
         };
         let (directory_path, name) = path.as_str().rsplit_once('/').unwrap_or_default();
-        let rest = if current.is_some() && level_of_tables(tables)? >= levels::OBJECTS {
-            key_of_alias(tables, above, name)?
-        } else {
-            None
-        };
+        let (level, mut rest, mut old_alias) = (level_of_tables(tables)?, None, None);
+        if current.is_some() && level >= levels::OBJECTS {
+            rest = key_of_alias(tables, above, name)?;
+        } else if parents.is_empty() && level >= levels::STABLE_KEYS {
+            (old_alias, current) = find_alias(tables, above, name)?.unzip();
+        }
         let mut key: Vec<&str> = directory_path.split('/').skip(2).collect();
         key.push(rest.as_deref().unwrap_or(name));
         let (key, name, directory_path) = (key.join("/"), name.to_owned(), directory_path.to_owned());
-        Ok(Some(Self { key, current, above, parents, name, directory_path, rest, blocker: None }))
+        Ok(Some(Self { key, current, above, parents, name, directory_path, rest, old_alias, blocker: None }))
     }
 
     pub(crate) fn of_key(tables: &Connection, bucket: &Bucket, key: &str) -> rusqlite::Result<Self> {
@@ -87,12 +93,18 @@ impl Slot {
             directory_path: directories.iter().fold(format!("/{}", bucket.name), |path, name| path + "/" + name),
             rest: (name != rest).then(|| rest.to_owned()),
             name,
+            old_alias: None,
             blocker,
         })
     }
 
     pub(crate) fn path(&self) -> String {
         format!("{}/{}", self.directory_path, self.name)
+    }
+
+    /// The S3 key relative to the file's directory, if the file's name is an alias.
+    pub(crate) fn rest(&self) -> Option<&str> {
+        self.rest.as_deref()
     }
 
     pub(crate) fn target(&self) -> Target {
@@ -112,11 +124,8 @@ impl Slot {
         bucket: &Bucket,
         wall_millis: u64,
     ) -> rusqlite::Result<DirectoryId> {
-        if let Some((version, name)) = self.blocker.zip(self.parents.first()) {
-            let rest = key_of_alias(tables, self.above, name)?.unwrap_or_else(|| name.clone());
-            let new_name = free_name(tables, self.above, &rest)?;
-            tree::unlink(tables, self.above, name)?;
-            link(tables, self.above, &new_name, &rest, version)?;
+        if let Some(name) = self.blocker.and(self.parents.first()) {
+            free_for_directory(tables, self.above, name)?;
         }
         tree::create_directories(tables, bucket.id, self.above, &self.parents, wall_millis)
     }
@@ -125,6 +134,41 @@ impl Slot {
     pub(crate) fn link(&self, tables: &Connection, directory: DirectoryId, id: VersionId) -> rusqlite::Result<()> {
         link(tables, directory, &self.name, self.rest.as_ref().unwrap_or(&self.name), id)
     }
+
+    /// Removes the current version from its directory.
+    pub(crate) fn unlink(&self, tables: &Connection) -> rusqlite::Result<()> {
+        tree::unlink(tables, self.above, self.old_alias.as_ref().unwrap_or(&self.name))
+    }
+}
+
+/// If `directory` has a file called `name`, gives that file an alias.
+pub(crate) fn free_for_directory(tables: &Connection, directory: DirectoryId, name: &str) -> rusqlite::Result<()> {
+    let version = tree::file(tables, directory, name)?;
+    version.map_or(Ok(()), |version| move_file(tables, (directory, name), directory, version))
+}
+
+/// Moves a file to the directory `into`, and keeps the remainder of its key. The file gets an alias if it needs one.
+pub(crate) fn move_file(
+    tables: &Connection,
+    (directory, name): (DirectoryId, &str),
+    into: DirectoryId,
+    id: VersionId,
+) -> rusqlite::Result<()> {
+    let rest = key_of_alias(tables, directory, name)?.unwrap_or_else(|| name.to_owned());
+    let new_name = free_name(tables, into, &rest)?;
+    tree::unlink(tables, directory, name)?;
+    link(tables, into, &new_name, &rest, id)
+}
+
+/// The name of the marker of `directory`, if it has one and the feature level hides markers.
+pub(crate) fn marker_name(tables: &Connection, directory: DirectoryId) -> rusqlite::Result<Option<String>> {
+    if level_of_tables(tables)? < levels::STABLE_KEYS {
+        return Ok(None);
+    }
+    let query =
+        "SELECT name FROM aliases CROSS JOIN files USING (directory_id, name) CROSS JOIN versions USING (version_id)
+                 WHERE directory_id = ?1 AND rest = '' AND size_bytes = 0";
+    row::first(tables, query, [sql(directory)])
 }
 
 /// Gives a file its real name back, after the directory `name` was removed from `parent`.
@@ -146,18 +190,34 @@ fn link(tables: &Connection, directory: DirectoryId, name: &str, rest: &str, id:
 }
 
 /// The name and the version of the file whose key within `directory` is `rest`.
-fn find(tables: &Connection, directory: DirectoryId, rest: &str) -> rusqlite::Result<Option<(String, VersionId)>> {
+pub(crate) fn find(
+    tables: &Connection,
+    directory: DirectoryId,
+    rest: &str,
+) -> rusqlite::Result<Option<(String, VersionId)>> {
     if let Some(version) = tree::file(tables, directory, rest)?
         && key_of_alias(tables, directory, rest)?.is_none()
     {
         return Ok(Some((rest.to_owned(), version)));
     }
+    find_alias(tables, directory, rest)
+}
+
+fn find_alias(
+    tables: &Connection,
+    directory: DirectoryId,
+    rest: &str,
+) -> rusqlite::Result<Option<(String, VersionId)>> {
     let query = "SELECT name, version_id FROM aliases CROSS JOIN files USING (directory_id, name)
                  WHERE directory_id = ?1 AND rest = ?2";
     row::first(tables, query, (sql(directory), rest))
 }
 
-fn key_of_alias(tables: &Connection, directory: DirectoryId, name: &str) -> rusqlite::Result<Option<String>> {
+pub(crate) fn key_of_alias(
+    tables: &Connection,
+    directory: DirectoryId,
+    name: &str,
+) -> rusqlite::Result<Option<String>> {
     row::first(tables, "SELECT rest FROM aliases WHERE directory_id = ?1 AND name = ?2", (sql(directory), name))
 }
 

@@ -35,6 +35,7 @@ pub(crate) async fn handle(call: Call, request: wire::SearchRequest) -> Result<w
                 limit,
                 budget: Budget::from_now(rows_max, &clock),
                 directories: false,
+                markers: false,
             };
             let filter = Filter {
                 pattern: &pattern,

@@ -14,6 +14,7 @@ use rusqlite::Connection;
 use service::row::{self, sql};
 
 use crate::files::read::walk::{Bound, Budget, Start};
+use crate::objects::slot;
 
 /// Memory limit for the paths of the ranges and their ancestor directories.
 const PATHS_BYTES_MAX: usize = 8 << 20;
@@ -133,9 +134,10 @@ impl<'a> RangeWalk<'a> {
         let operator = bound.operator();
         let query = format!(
             "SELECT name, version_id FROM files WHERE directory_id = ?1 AND name {operator} ?2 AND name <= ?3
-             AND instr(name, ?4) ORDER BY name LIMIT 1"
+             AND instr(name, ?4) AND name != ?5 ORDER BY name LIMIT 1"
         );
-        let parameters = (sql(cursor.directory), bound.text(), &cursor.last, self.text);
+        let marker = slot::marker_name(self.connection, cursor.directory)?.unwrap_or_default();
+        let parameters = (sql(cursor.directory), bound.text(), &cursor.last, self.text, marker);
         if let Some((name, version)) = row::first::<(String, VersionId)>(self.connection, &query, parameters)? {
             cursor.path.push_str(&name);
             self.cursors.push(Reverse(Cursor { version: Some(version), ..cursor }));

@@ -56,7 +56,7 @@ pub(crate) fn search(
     filter: &Filter<'_>,
     index: impl FnOnce(&[BucketId], &[String]) -> rusqlite::Result<Option<Vec<NameRange>>>,
 ) -> Result<Page, ApplyError> {
-    let (start, mut page) = (&start(connection, caller, asked.path)?, Page::default());
+    let (start, mut page) = (&start(connection, caller, asked)?, Page::default());
     let first = Listing { budget: asked.budget.at_most(FIRST_WALK_ROWS), ..*asked };
     let position = match walk_into(&mut page, connection, start, &first, |entry| filter.matches(entry))? {
         Some(position) if page.has_room(asked.limit) => position,

@@ -18,6 +18,7 @@ use crate::files::read::list::listable;
 use crate::files::tree::{self, PathLookup};
 use crate::files::version;
 use crate::machine::error::ApplyError;
+use crate::objects::slot;
 
 /// The parameters of a listing of the trash.
 #[derive(Clone, Debug)]
@@ -144,7 +145,9 @@ pub(crate) fn children(
         return Err(if sees_item { Refusal::no_path(path) } else { Refusal::no_trash(trash_id) }.into());
     };
     let mut listed = Vec::new();
-    for child in trash_part::children(connection, directory, after, limit)? {
+    let marker = slot::marker_name(connection, directory)?;
+    let children = trash_part::children(connection, directory, after, limit + 1)?.into_iter();
+    for child in children.filter(|child| Some(&child.name) != marker.as_ref()).take(limit) {
         let part = describe(connection, item.clone(), child.content, Some(format!("{path}/{}", child.name)))?;
         listed.push(ListedItem { merges: would_merge(connection, &part, child.content)?, ..part });
     }

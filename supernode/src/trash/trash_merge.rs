@@ -9,6 +9,7 @@
 use common::error::Kind;
 use common::ids::DirectoryId;
 use common::path::RemotePath;
+use consensus::level_of_tables;
 use proto::error::ErrorCode;
 use rusqlite::Connection;
 use service::row::{self, sql};
@@ -16,8 +17,10 @@ use service::row::{self, sql};
 use super::trash_item::Content;
 use super::trash_part::{self, Part};
 use crate::core::refusal::Refusal;
-use crate::files::tree;
+use crate::files::{tree, version};
+use crate::machine::levels;
 use crate::machine::schema::TRASH;
+use crate::objects::slot;
 
 /// The maximum number of entries that one merge reads and moves.
 const ENTRIES_MAX: usize = if cfg!(test) { 20 } else { 10_000 };
@@ -82,7 +85,7 @@ impl Merge {
             left = rest;
             merge.emptied.push(from);
             for entry in entries {
-                match (trash_part::entry(connection, into, &entry.name)?, entry.content) {
+                match (existing_entry(connection, into, &entry)?, entry.content) {
                     (None, _) => merge.moves.push((entry, into)),
                     (Some(Content::Directory(into)), Content::Directory(from)) => {
                         pending.push((into, from, format!("{here}/{}", entry.name)));
@@ -96,15 +99,40 @@ impl Merge {
 
     /// Moves the entries and removes the recreated directory, which frees its name.
     pub(crate) fn run(self, connection: &Connection) -> rusqlite::Result<()> {
+        let keeps_keys = level_of_tables(connection)? >= levels::STABLE_KEYS;
         for (Part { parent, name, content }, into) in self.moves {
             match content {
+                Content::Version(id) if keeps_keys => slot::move_file(connection, (parent, &name), into, id)?,
                 Content::Version(id) => {
                     tree::unlink(connection, parent, &name)?;
                     tree::link(connection, into, &name, id)?;
                 }
-                Content::Directory(id) => tree::move_directory(connection, id, into, &name)?,
+                Content::Directory(id) => {
+                    slot::free_for_directory(connection, into, &name)?;
+                    tree::move_directory(connection, id, into, &name)?;
+                }
             }
         }
         self.emptied.into_iter().rev().try_for_each(|directory| tree::remove(connection, directory))
     }
+}
+
+/// The entry of `directory` that `entry` would meet there. An S3 object and a directory of the same name do not meet,
+/// because the object gets an alias.
+fn existing_entry(connection: &Connection, directory: DirectoryId, entry: &Part) -> rusqlite::Result<Option<Content>> {
+    let named = trash_part::entry(connection, directory, &entry.name)?;
+    if level_of_tables(connection)? < levels::STABLE_KEYS {
+        return Ok(named);
+    }
+    let is_object = |id| version::referenced(connection, id).map(|row| row.is_object());
+    Ok(match (entry.content, named) {
+        (Content::Directory(_), Some(Content::Version(id))) if is_object(id)? => None,
+        (Content::Directory(_), _) => named,
+        (Content::Version(id), _) => {
+            let rest = slot::key_of_alias(connection, entry.parent, &entry.name)?;
+            let same_key = slot::find(connection, directory, rest.as_ref().unwrap_or(&entry.name))?;
+            let may_get_alias = rest.is_some() || is_object(id)?;
+            same_key.map(|(_, id)| Content::Version(id)).or(named.filter(|_| !may_get_alias))
+        }
+    })
 }

@@ -37,6 +37,11 @@ fn s3_and_the_cli_share_files_and_permissions() {
 }
 
 #[test]
+fn cli_keeps_the_keys_and_attributes_of_objects() {
+    run("test_one_file.py", SMALLEST, 1, &[]);
+}
+
+#[test]
 fn bad_input_stores_nothing() {
     run("test_bad_input.py", WITH_INLINE_FILES, 1, &[]);
 }

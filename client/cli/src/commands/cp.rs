@@ -40,7 +40,7 @@ Examples:
 
 If DST ends in /, it is a directory, and each source keeps its name in it. Otherwise DST is the name of the \
 copy, even if a directory exists there. An existing file is replaced, unless it already has the same content and \
-metadata, so repeating an interrupted command completes it.
+attributes, so repeating an interrupted command completes it.
 
 Within a bucket no data moves: the copy shares the source's chunks. Between buckets the data streams through this \
 command. Every copy counts against quotas with its full size.")]
@@ -67,7 +67,11 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let planning = context.shutdown.guard(Box::pin(plan(context, &args))).await;
     let (client, plan) = planning.unwrap_or_else(|| Err(Failure::interrupted()))?;
     if args.dry_run {
-        return plan.transfers().chain(plan.server_side_copies()).try_for_each(|item| print_planned(console, &item?));
+        return plan
+            .transfers()
+            .chain(plan.server_side_copies())
+            .chain(plan.colliding())
+            .try_for_each(|item| print_planned(console, &item?));
     }
     let mut options = CopyOptions::default();
     (options.version, options.shutdown) = (args.version.map(VersionId::new), context.shutdown.clone());
@@ -145,7 +149,8 @@ async fn copy_one(client: &Client, item: Item, options: CopyOptions) -> Result<O
     Ok(None)
 }
 
-/// Runs server-side copies of the files whose source and target are in the same bucket.
+/// Runs server-side copies of the files whose source and target are in the same bucket. Then copies the colliding
+/// files.
 async fn copy_server_side(
     console: &Console,
     client: &Client,
@@ -177,6 +182,11 @@ async fn copy_server_side(
             parts.add(item.source.path.as_str(), result.transpose().map_err(copy_failure), print)?;
         }
     }
+    for item in plan.colliding() {
+        let item = item?;
+        let result = copy_one(client, item.clone(), options.clone()).await;
+        parts.add(item.source.path.as_str(), result, |copied| print_copied(console, &item, copied))?;
+    }
     Ok(())
 }
 
@@ -193,18 +203,20 @@ fn copy_failure(error: client::Error) -> Failure {
 /// `copied` is `None` for a directory, and for a file whose target was already up to date.
 fn print_copied(console: &Console, item: &Item, copied: Option<Copied>) -> Result<(), Failure> {
     let (version, size) = match (&copied, item.same) {
+        _ if item.is_marker() => return Ok(()),
         (Some(copied), _) => (copied.version, copied.size),
         (None, Some(version)) => (version, item.source.size()),
         (None, None) => return Ok(()),
     };
-    let (from, to, changed) = (item.source.path.as_str(), item.to.as_str(), copied.is_some());
+    let (from, to, changed) =
+        (item.source.path.as_str(), copied.as_ref().map_or(&item.to, |it| &it.path).as_str(), copied.is_some());
     let object = json!({ "from": from, "path": to, "version": version, "size": size.get(), "changed": changed });
     let unchanged = if changed { "" } else { "  (unchanged)" };
     console.item(&object, || format!("{} -> {}{unchanged}", console.name_out(from), console.name_out(to)))
 }
 
 fn print_planned(console: &Console, item: &Item) -> Result<(), Failure> {
-    if !item.source.is_file() || item.same.is_some() {
+    if !item.source.is_file() || item.same.is_some() || item.is_marker() {
         return Ok(());
     }
     let (from, to) = (item.source.path.as_str(), item.to.as_str());

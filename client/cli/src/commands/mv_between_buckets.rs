@@ -18,11 +18,11 @@ use crate::transfer::remote::Remote;
 use crate::transfer::rights;
 use crate::transfer::sorter::Sorter;
 use crate::transfer::spool::SpoolStorage;
-use client::Client;
 use client::access::Rights;
 use client::copy::CopyOptions;
 use client::names::{DeleteOptions, Entry, EntryKind};
 use client::upload::Condition;
+use client::{Client, Progress};
 
 /// Filters out the sources that an earlier run has moved. A source counts as moved if it is gone and its target exists.
 /// If no source in another bucket remains, there is no move to resume, and `sources` is returned unfiltered.
@@ -96,8 +96,16 @@ pub(super) async fn run(
         options.condition = if replace { Condition::Any } else { Condition::Absent };
         Box::pin(move_one(client, item, options))
     };
-    let print = |item: &Item, moved: Entry| print(&item.source.path, &moved);
-    let mut parts = plan.run_transfers(context, client, ("moving", "moved"), transfer, print).await?;
+    let print = |item: &Item, moved: Entry| if item.is_marker() { Ok(()) } else { print(&item.source.path, &moved) };
+    let mut parts = plan.run_transfers(context, client, ("moving", "moved"), &transfer, &print).await?;
+    for item in plan.colliding() {
+        let item = item?;
+        let result = transfer(item.clone(), Progress::default()).await;
+        if context.shutdown.is_triggered() {
+            return Err(Failure::interrupted());
+        }
+        parts.add(item.source.path.as_str(), result, |moved| print(&item, moved))?;
+    }
     if parts.count_done() as u64 == plan.count() {
         let removing = context.shutdown.guard(Box::pin(remove_directories(context, client, plan, &mut parts))).await;
         removing.unwrap_or_else(|| Err(Failure::interrupted()))?;
@@ -127,8 +135,8 @@ async fn move_one(client: &Client, item: Item, mut options: CopyOptions) -> Resu
             let copied = client.copy(from, to, options).await?;
             // The caller may lack the right to stat the target.
             let kind = EntryKind::File { version: copied.version, size, digest, clusters: Vec::new() };
-            find_version(client, to, copied.version).await?.unwrap_or_else(|| Entry {
-                path: to.clone(),
+            find_version(client, &copied.path, copied.version).await?.unwrap_or(Entry {
+                path: copied.path,
                 kind,
                 ..source
             })

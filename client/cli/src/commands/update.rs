@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use common::ids::VersionId;
 use common::path::RemotePath;
 use proto::error::ErrorCode;
-use proto::metadata::{MODIFIED_NANOS, PARTS};
+use proto::metadata::{MODIFIED_NANOS, OF_CONTENT, PARTS};
 use serde_json::json;
 
 use crate::commands::upload::receipt_lines;
@@ -27,8 +27,8 @@ use client::{Client, Progress};
 #[command(after_help = "\
 Only the chunks that differ are sent. Stdin is always sent in full.
 
-If DST ends in /, the command updates the file with the source's name in that directory. The file's metadata, \
-as shown by `dbfs stat`, is preserved.")]
+If DST ends in /, the command updates the file with the source's name in that directory. The file keeps its metadata, \
+S3 headers and tags. A stored modification time or MD5 is replaced.")]
 pub struct Args {
     /// The local file, or - for stdin
     #[arg(value_name = "SRC")]
@@ -110,10 +110,10 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     parts.finish(None)
 }
 
-/// Returns the metadata for the new content. The modification time is updated or removed, the multipart upload's part
-/// count is removed, and all other entries are kept.
+/// Returns the metadata for the new content. The modification time is updated or removed, the other entries that
+/// describe the old content are removed, and the rest is kept.
 fn updated_metadata(mut metadata: BTreeMap<String, String>, source: Option<&Path>) -> BTreeMap<String, String> {
-    metadata.remove(PARTS);
+    metadata.retain(|key, _| key != PARTS && !OF_CONTENT.contains(&key.as_str()));
     if metadata.remove(MODIFIED_NANOS).is_some()
         && let Some(source) = source
         && let Ok(found) = std::fs::metadata(source)

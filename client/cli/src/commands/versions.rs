@@ -4,6 +4,7 @@ use common::ids::VersionId;
 use common::path::RemotePath;
 use common::time::WallTime;
 use proto::error::ErrorCode;
+use proto::objects::split_key;
 use serde_json::json;
 
 use crate::context::Context;
@@ -128,13 +129,15 @@ fn row(console: &Console, version: &FileVersion, now: WallTime) -> Vec<String> {
         (false, true) => ("current", version.size.to_string()),
         (false, false) => ("earlier", version.size.to_string()),
     };
+    // A directory marker is shown as its directory.
+    let directory = version.path.parent().filter(|_| split_key(&version.key).1.is_empty() && version.size.get() == 0);
     vec![
         version.version.to_string(),
         size,
         human::date(version.modified),
         if version.owner.is_empty() { "-".to_owned() } else { console.name_out(&version.owner) },
         if version.is_locked(now) { format!("{state},locked") } else { state.to_owned() },
-        console.name_out(version.path.as_str()),
+        console.name_out(&directory.map_or_else(|| version.path.to_string(), |path| format!("{path}/"))),
     ]
 }
 

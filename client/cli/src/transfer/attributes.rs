@@ -11,7 +11,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
-use proto::metadata::{EXECUTABLE, MODIFIED_NANOS, TRUE};
+use proto::metadata::{EXECUTABLE, MODIFIED_NANOS, OF_CONTENT, PREFIX, S3_MODIFIED, TRUE};
 use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, UTIME_OMIT};
 use serde::Serialize;
 
@@ -93,8 +93,7 @@ pub fn restore(local: &Path, metadata: &BTreeMap<String, String>) -> Result<(), 
         }
         let file = File::open(local)?;
         let is_executable = metadata.get(EXECUTABLE).is_some_and(|value| value == TRUE);
-        // If no time was stored, the mode was not stored either.
-        if found.is_file() && (is_executable || metadata.contains_key(MODIFIED_NANOS)) {
+        if found.is_file() && has_executable_bit(metadata) {
             let mut permissions = found.permissions();
             let mode = permissions.mode();
             permissions.set_mode(with_executable(mode, is_executable));
@@ -106,6 +105,19 @@ pub fn restore(local: &Path, metadata: &BTreeMap<String, String>) -> Result<(), 
         }
     };
     restore().map_err(|error| Failure::local("cannot set the time and mode of", local, &error))
+}
+
+/// Whether the writer has recorded if the file is executable. The `dbfs` command records that together with the time,
+/// whereas S3 clients store only a time.
+pub(crate) fn has_executable_bit(metadata: &BTreeMap<String, String>) -> bool {
+    metadata.contains_key(EXECUTABLE) || (metadata.contains_key(MODIFIED_NANOS) && !metadata.contains_key(S3_MODIFIED))
+}
+
+/// The entries of a stored file that still hold when a local file replaces its content and its mode.
+pub(crate) fn user_entries(metadata: BTreeMap<String, String>) -> impl Iterator<Item = (String, String)> {
+    metadata
+        .into_iter()
+        .filter(|(key, _)| !key.starts_with(PREFIX) && key != MODE && !OF_CONTENT.contains(&key.as_str()))
 }
 
 pub(crate) fn is_link(metadata: &BTreeMap<String, String>) -> bool {

@@ -7,13 +7,14 @@
 use std::pin::pin;
 use std::sync::Arc;
 
+use common::error::Kind;
 use common::ids::VersionId;
 use common::path::RemotePath;
 use futures::{StreamExt, TryStreamExt};
 use prost::Message;
 use proto::error::ErrorCode;
-use proto::metadata::PARTS;
 use proto::names::v1 as wire;
+use proto::objects::{alias, is_name, remainder_of_alias};
 use tokio::sync::Semaphore;
 
 use crate::context::Context;
@@ -52,6 +53,23 @@ pub(crate) struct Item {
     pub(crate) same: Option<VersionId>,
 }
 
+impl Item {
+    /// Whether the source stands for its directory in S3. Commands copy such a file, but do not print it.
+    pub(crate) fn is_marker(&self) -> bool {
+        is_marker(&self.source)
+    }
+}
+
+fn is_marker(entry: &Entry) -> bool {
+    entry.is_file() && entry.size().get() == 0 && entry.path.name() == Some(&alias("", 0))
+}
+
+/// Whether `name` may be the alias of a key that collides with a directory.
+fn may_collide(name: &str) -> bool {
+    // The alias of a long name is truncated, and does not reveal its key.
+    remainder_of_alias(name).map_or(name.len() > 200 && name.contains('~'), |rest| is_name(&rest))
+}
+
 #[derive(Clone, PartialEq, Message)]
 struct Record {
     #[prost(message, optional, tag = "1")]
@@ -82,6 +100,8 @@ pub(crate) struct CopyPlan {
     shared: Spool<Record>,
     /// The files that stream between buckets, and the directories to create.
     transfers: Spool<Record>,
+    /// The files whose keys collide with a directory. They are copied last, or they would take the directory's name.
+    colliding: Spool<Record>,
     expected: Arc<TransferTotals>,
     /// All source directories.
     directories: Spool<String>,
@@ -108,6 +128,7 @@ impl CopyPlan {
         let plan = Self {
             shared: Spool::new(place),
             transfers: Spool::new(place),
+            colliding: Spool::new(place),
             expected: Arc::default(),
             directories: Spool::new(place),
         };
@@ -124,6 +145,8 @@ impl CopyPlan {
         let Item { source, to, .. } = record.item()?;
         if !source.is_file() {
             self.directories.push(&source.path.to_string())?;
+        } else if source.path.name().is_some_and(may_collide) {
+            return self.colliding.push(record);
         } else if source.path.bucket() == to.bucket() {
             return self.shared.push(record);
         }
@@ -144,9 +167,14 @@ impl CopyPlan {
         self.transfers.reader().map(|record| record?.item())
     }
 
+    /// The files to copy one by one, after all others.
+    pub(crate) fn colliding(&self) -> impl Iterator<Item = Result<Item, Failure>> + use<> {
+        self.colliding.reader().map(|record| record?.item())
+    }
+
     /// The number of all items.
     pub(crate) fn count(&self) -> u64 {
-        self.shared.count() + self.transfers.count()
+        self.shared.count() + self.transfers.count() + self.colliding.count()
     }
 
     /// All source directories.
@@ -225,6 +253,10 @@ async fn expand(
             let message = format!("cannot copy {} to {target}, which is inside the source {from}", entry.path);
             return Err(Failure::of(ErrorCode::IntoItself, message).at(from.as_str()));
         }
+        // A bucket has no marker.
+        if !is_file && is_marker(&entry) && target.components().count() == 2 {
+            return Ok(());
+        }
         let has_content = next.is_some_and(|next| entry.path.contains(&next.path));
         let is_bucket = target.components().count() < 2;
         let is_implied = !entry.is_file() && (is_bucket || (has_content && entry.metadata.is_empty()));
@@ -232,8 +264,8 @@ async fn expand(
     };
     let mut last = root;
     if !is_file {
-        let mut pages =
-            client.list(&from, ListOptions { recursive: true, directories: true, ..ListOptions::default() });
+        let mut pages = client
+            .list_with_markers(&from, ListOptions { recursive: true, directories: true, ..ListOptions::default() });
         while let Some(page) = pages.next_page().await.map_err(|error| Failure::from(error).at(from.as_str()))? {
             for entry in page {
                 let previous = std::mem::replace(&mut last, entry);
@@ -269,13 +301,16 @@ async fn compare(
 }
 
 async fn is_same(client: &Client, source: &Entry, target: &Entry) -> Result<bool, Failure> {
-    let metadata = |entry: &Entry| entry.metadata.clone().into_iter().filter(|(key, _)| key != PARTS);
-    if !metadata(source).eq(metadata(target)) {
+    // Within a bucket, copying again is cheaper than reading a multipart object to compare it.
+    let may_read = (source.has_parts() || target.has_parts()) && source.path.bucket() != target.path.bucket();
+    if source.size() != target.size() || (source.digest() != target.digest() && !may_read) {
         return Ok(false);
     }
-    // Within a bucket, copying again is cheaper than reading a multipart object to compare it.
-    if source.path.bucket() == target.path.bucket() {
-        return Ok(source.digest() == target.digest());
-    }
-    client.have_same_content(source, target).await.map_err(|error| Failure::from(error).at(source.path.as_str()))
+    let at = |error| Failure::from(error).at(source.path.as_str());
+    let has_attributes = match client.has_attributes_of(target, source).await {
+        // A caller who may only list the target sees nothing but its metadata.
+        Err(error) if matches!(error.kind(), Kind::NotFound | Kind::Denied) => true,
+        compared => compared.map_err(at)?,
+    };
+    Ok(has_attributes && client.have_same_content(source, target).await.map_err(at)?)
 }

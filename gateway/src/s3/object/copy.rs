@@ -6,8 +6,9 @@ use std::ops::Range;
 use axum::http::HeaderMap;
 use axum::response::{IntoResponse, Response};
 use futures::{StreamExt, TryStreamExt};
+use proto::metadata::{CONTENT_TYPE, EXECUTABLE, for_copy};
 use proto::objects::v1::change::Action;
-use proto::objects::v1::{Change, CopyObject, Description, GetObjectRequest, Pair};
+use proto::objects::v1::{Change, CopyObject, Description, GetObjectRequest, Pair, VersioningState};
 use tokio::sync::Semaphore;
 
 use super::{ObjectInfo, StoredObject, conditions, description, get, set_header, store_object};
@@ -18,6 +19,8 @@ use crate::s3::error::{Code, Error, Result};
 use crate::s3::xml::write::Writer;
 
 const WINDOW_BYTES: u64 = 4 << 20;
+/// Limit on how many times a copy restarts because its source was replaced and released after the lookup.
+const RESTARTS_MAX: u32 = 10;
 
 /// The version that the header `x-amz-copy-source` names.
 pub(in crate::s3) struct CopySource {
@@ -26,8 +29,28 @@ pub(in crate::s3) struct CopySource {
 }
 
 impl CopySource {
+    /// Runs `copy` on the source. Starts again if that fails because another version has replaced the source.
+    pub(in crate::s3) async fn with_current<Fut: Future<Output = Result<Response>>>(
+        call: &Call,
+        copy: impl Fn(Self) -> Fut,
+    ) -> Result<Response> {
+        let mut source = Self::find(call).await?;
+        for _ in 0..RESTARTS_MAX {
+            let version = source.found.entry.version;
+            let error = match copy(source).await {
+                Err(error) if matches!(error.code, Code::NoSuchKey | Code::NoSuchVersion) => error,
+                outcome => return outcome,
+            };
+            source = Self::find(call).await?;
+            if source.found.entry.version == version {
+                return Err(error);
+            }
+        }
+        Err(Error::new(Code::SlowDown, "the source is being replaced too often"))
+    }
+
     /// Finds the source, and checks the conditions on it.
-    pub(in crate::s3) async fn find(call: &Call) -> Result<Self> {
+    async fn find(call: &Call) -> Result<Self> {
         let request = parse_source(call.header("x-amz-copy-source").unwrap_or_default())?;
         let found = ObjectInfo::get(call, request.clone()).await;
         let found = found.map_err(|error| error.recode(Code::MethodNotAllowed, Code::InvalidRequest))?;
@@ -40,8 +63,10 @@ impl CopySource {
     /// Starts to read `range` of the source.
     pub(in crate::s3) async fn read(&self, call: &Call, range: Range<u64>) -> Result<Payload> {
         let (version, read_offset) = (Some(self.found.entry.version), Some(range.start));
-        let found = ObjectInfo::get(call, GetObjectRequest { version, read_offset, ..self.request.clone() }).await;
-        let content = found.map_err(map_source_changed)?.content.unwrap_or_default();
+        // The path also finds a version that has gone to the trash since the lookup.
+        let request =
+            GetObjectRequest { version, read_offset, path: self.found.entry.path.clone(), ..self.request.clone() };
+        let content = ObjectInfo::get(call, request).await?.content.unwrap_or_default();
         let length = range.end - range.start;
         let pieces = get::read(call, content, range, WINDOW_BYTES).await?.into_data_stream();
         Ok(Payload::plain(Some(length), pieces.map_err(Error::internal).boxed()))
@@ -67,17 +92,24 @@ pub(in crate::s3) fn parse_source(text: &str) -> Result<GetObjectRequest> {
     let (bucket, key) = names.ok_or_else(|| Error::argument("x-amz-copy-source must be BUCKET/KEY"))?;
     let version = parse_query(query)?.into_iter().find(|(name, _)| name == "versionId");
     let version = version.map(|(_, id)| parse_version(&id)).transpose()?;
-    Ok(GetObjectRequest { bucket: bucket.to_owned(), key: key.to_owned(), version, read_offset: None })
-}
-
-/// Makes `error` retryable if the source was replaced or deleted after its lookup. A retry sees the source's new state.
-fn map_source_changed(error: Error) -> Error {
-    error.recode(Code::NoSuchVersion, Code::SlowDown)
+    Ok(GetObjectRequest { bucket: bucket.to_owned(), key: key.to_owned(), version, ..Default::default() })
 }
 
 pub(in crate::s3) async fn copy(call: &Call, streams: &Semaphore) -> Result<Response> {
-    let (mut description, settings) = description::from_request(call).await?;
-    let source = CopySource::find(call).await?;
+    let (description, settings) = description::from_request(call).await?;
+    CopySource::with_current(call, |source| {
+        copy_version(call, streams, source, description.clone(), settings.versioning())
+    })
+    .await
+}
+
+async fn copy_version(
+    call: &Call,
+    streams: &Semaphore,
+    source: CopySource,
+    mut description: Description,
+    versioning: VersioningState,
+) -> Result<Response> {
     inherit(call, &source, &mut description)?;
     let ObjectInfo { entry, attributes, .. } = &source.found;
     let kept_algorithm = source.found.checksum().map(|it| it.algorithm());
@@ -99,8 +131,7 @@ pub(in crate::s3) async fn copy(call: &Call, streams: &Semaphore) -> Result<Resp
     } else {
         let _permit = streams.acquire().await.map_err(Error::internal)?;
         let payload = source.read(call, 0..entry.size).await?;
-        let stored =
-            store_object(call, description, settings.versioning(), payload, ExpectedDigests::compute_only(algorithm));
+        let stored = store_object(call, description, versioning, payload, ExpectedDigests::compute_only(algorithm));
         let stored = stored.await?;
         let etag = stored.etag();
         (stored, etag, 0, call.caller.exchange.gateway.seams.clock.wall().as_millis())
@@ -118,14 +149,21 @@ fn inherit(call: &Call, source: &CopySource, description: &mut Description) -> R
         Some(_) => Err(Error::argument(format!("{header} must be COPY or REPLACE"))),
     };
     let (CopySource { request, found }, attributes) = (source, description.attributes.get_or_insert_default());
-    if !replaces("x-amz-metadata-directive")? {
+    if replaces("x-amz-metadata-directive")? {
+        // S3 clients cannot see this entry, so they cannot send it back.
+        description.metadata.extend(found.entry.metadata.get(EXECUTABLE).map(|value| Pair::new(EXECUTABLE, value)));
+    } else {
         let is_itself = request.bucket == call.address.bucket && request.key == call.address.key;
         let changes = ["x-amz-storage-class", "x-amz-checksum-algorithm", crate::s3::guard::ENCRYPTION];
         if is_itself && request.version.is_none() && !changes.iter().any(|name| call.headers.contains_key(*name)) {
             return Err(Error::request("a copy of an object to itself must change its metadata"));
         }
-        description.metadata = found.entry.metadata.iter().map(|(name, value)| Pair::new(name, value)).collect();
+        description.metadata =
+            for_copy(found.entry.metadata.clone()).into_iter().map(|(name, value)| Pair::new(name, value)).collect();
         attributes.headers.clone_from(&found.attributes.headers);
+        if attributes.headers.iter().all(|header| header.name != CONTENT_TYPE) {
+            attributes.headers.extend(description::implied_content_type(found).map(|it| Pair::new(CONTENT_TYPE, it)));
+        }
     }
     if !replaces("x-amz-tagging-directive")? {
         attributes.tags.clone_from(&found.attributes.tags);

@@ -116,8 +116,12 @@ async fn with_condition(call: &Call, mut change: Change, required: &DeleteCondit
     if *required == DeleteCondition::default() {
         return Ok(change);
     }
-    let request =
-        GetObjectRequest { bucket: call.bucket(), key: change.key.clone(), version: change.version, read_offset: None };
+    let request = GetObjectRequest {
+        bucket: call.bucket(),
+        key: change.key.clone(),
+        version: change.version,
+        ..Default::default()
+    };
     let found = match ObjectInfo::get(call, request).await {
         Err(error) if error.delete_marker.is_some() && change.version.is_none() && !required.is_wildcard() => {
             return Err(Error::precondition());

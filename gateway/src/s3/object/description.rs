@@ -2,6 +2,7 @@
 //! response headers of a read.
 
 use axum::http::HeaderMap;
+use proto::metadata::{CONTENT_TYPE, MODIFIED_NANOS, S3_MODIFIED, format_seconds, parse_seconds};
 use proto::objects::v1::{Attributes, BucketSettings, Description, Pair};
 
 use super::{ObjectInfo, lock, set_header, tags};
@@ -12,7 +13,6 @@ use crate::s3::timestamp;
 use crate::transfer::media_type;
 
 const METADATA_PREFIX: &str = "x-amz-meta-";
-const CONTENT_TYPE: &str = "content-type";
 /// The standard headers that are stored with an object.
 pub(in crate::s3) const STORED_HEADERS: [&str; 6] =
     ["cache-control", "content-disposition", "content-encoding", "content-language", CONTENT_TYPE, "expires"];
@@ -58,16 +58,18 @@ fn without_chunking(encodings: &str) -> String {
     others.collect::<Vec<_>>().join(",").trim().to_owned()
 }
 
+/// The content type that applies if `found` has no such header. An S3 object has only a declared type, whereas the type
+/// of any other file is also guessed from its name.
+pub(super) fn implied_content_type(ObjectInfo { entry, attributes, .. }: &ObjectInfo) -> Option<String> {
+    let entry = client::names::Entry::try_from(entry.clone()).ok();
+    let entry = entry.filter(|entry| attributes.digests.is_none() || entry.metadata.contains_key(CONTENT_TYPE));
+    entry.map(|entry| media_type::for_entry(&entry).to_string())
+}
+
 /// Adds the headers that describe `found`.
 pub(in crate::s3) fn add_headers(found: &ObjectInfo, headers: &mut HeaderMap) {
     let ObjectInfo { entry, attributes, .. } = found;
-    let is_from_s3 = attributes.digests.is_some();
-    let guessed = client::names::Entry::try_from(entry.clone()).ok().filter(|_| !is_from_s3);
-    set_header(
-        headers,
-        CONTENT_TYPE,
-        guessed.map_or("binary/octet-stream".into(), |it| media_type::for_entry(&it).to_string()),
-    );
+    set_header(headers, CONTENT_TYPE, implied_content_type(found).as_deref().unwrap_or("binary/octet-stream"));
     for Pair { name, value } in attributes.headers.iter().filter(|pair| STORED_HEADERS.contains(&pair.name.as_str())) {
         set_header(headers, name, value);
     }
@@ -77,6 +79,12 @@ pub(in crate::s3) fn add_headers(found: &ObjectInfo, headers: &mut HeaderMap) {
     };
     let shown = entry.metadata.iter().filter(of_user);
     let missing = shown.filter(|(key, value)| !set_header(headers, &format!("{METADATA_PREFIX}{key}"), value)).count();
+    // Keep the writer's own spelling of the time, and a value that is no time.
+    if let Some(nanos) = entry.metadata.get(MODIFIED_NANOS).and_then(|text| text.parse::<i64>().ok())
+        && entry.metadata.get(S3_MODIFIED).is_none_or(|text| parse_seconds(text).is_some_and(|other| other != nanos))
+    {
+        set_header(headers, &format!("{METADATA_PREFIX}{S3_MODIFIED}"), format_seconds(nanos));
+    }
     for (name, count) in [("x-amz-missing-meta", missing), ("x-amz-tagging-count", attributes.tags.len())] {
         if count > 0 {
             set_header(headers, name, count.to_string());

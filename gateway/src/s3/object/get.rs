@@ -22,8 +22,10 @@ pub(in crate::s3) async fn get(call: &Call, with_body: bool) -> Result<Response>
     let asked = call.header("range").and_then(range::parse);
     let first = if let Some(ByteRange::Between(first, _) | ByteRange::From(first)) = asked { first } else { 0 };
     let (bucket, key, version) = (call.bucket(), call.key(), call.version()?);
-    let found =
-        ObjectInfo::get(call, GetObjectRequest { bucket, key, version, read_offset: with_body.then_some(first) });
+    let found = ObjectInfo::get(
+        call,
+        GetObjectRequest { bucket, key, version, read_offset: with_body.then_some(first), path: String::new() },
+    );
     let mut found = found.await?;
     let mut headers = headers_of(call, &found)?;
     if !conditions::check_read(call, "", &found)? {

@@ -38,7 +38,8 @@ impl Call {
     /// The version that the request names, or the current one.
     pub(super) async fn object(&self) -> Result<ObjectInfo> {
         let (bucket, key) = (self.bucket(), self.key());
-        ObjectInfo::get(self, wire::GetObjectRequest { bucket, key, version: self.version()?, read_offset: None }).await
+        ObjectInfo::get(self, wire::GetObjectRequest { bucket, key, version: self.version()?, ..Default::default() })
+            .await
     }
 }
 

@@ -174,6 +174,7 @@ impl Run {
                 limit,
                 budget,
                 directories: false,
+                markers: false,
             })
             .ok()?;
             found.extend(page.entries.into_iter().map(|entry| entry.path));

@@ -30,6 +30,7 @@ pub(crate) async fn handle(call: Call, request: wire::ListRequest) -> Result<wir
                 limit,
                 budget: Budget::from_now(rows_max, &clock),
                 directories: request.directories,
+                markers: request.markers,
             };
             let mut page =
                 if request.recursive { recursive(tables, caller, &asked)? } else { flat(tables, caller, &asked)? };

@@ -29,9 +29,10 @@ pub(crate) async fn handle(call: Call, request: wire::RenameRequest) -> Result<w
     if request.replace {
         before(transition);
     }
-    session.propose(&call, Command::Rename(command)).await?;
+    let reply = session.propose(&call, Command::Rename(command)).await?;
     if request.replace {
         after(transition);
     }
-    read_entry(&call, session, to).await
+    let path = if let log::reply::Body::Renamed(renamed) = reply { convert::parse_path(&renamed.path)? } else { to };
+    read_entry(&call, session, path).await
 }

@@ -5,7 +5,7 @@
 //! In a bucket with versioning, a file goes to the history instead, unless the deletion is permanent.
 
 use common::error::Kind;
-use common::ids::{UserId, VersionId};
+use common::ids::{DirectoryId, UserId, VersionId};
 use common::path::RemotePath;
 use consensus::level_of_tables;
 use proto::error::ErrorCode;
@@ -21,8 +21,10 @@ use crate::machine::context::ApplyContext;
 use crate::machine::error::ApplyError;
 use crate::machine::fields::authorized_path;
 use crate::machine::levels;
-use crate::objects::slot::Slot;
+use crate::objects::read::below;
+use crate::objects::slot::{self, Slot};
 use crate::trash::trash_item::{self, Origin};
+use crate::trash::trash_part;
 use crate::uploads::core::publication::{Condition, check_condition};
 
 pub(crate) fn apply(at: ApplyContext<'_>, command: &log::Delete) -> Result<log::Done, ApplyError> {
@@ -32,9 +34,6 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::Delete) -> Result<log::
     }
     let user = UserId::new(command.caller.unwrap_or_default().user_id);
     let editor = Editor::new(at, bucket.clone(), user, command.wall_millis, command.trash_keep_millis)?;
-    let is_permanent = command.permanent;
-    let name = path.name().unwrap_or_default();
-    let origin = |directory| Origin { bucket: bucket.id, directory, name, path: path.as_str() };
     match tree::lookup(at.tables, &bucket, &path)? {
         PathLookup::Nothing { .. } | PathLookup::BelowFile(_) => return Err(Refusal::no_path(&path).into()),
         found @ PathLookup::File { version, .. } => {
@@ -43,12 +42,7 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::Delete) -> Result<log::
             check_condition(path.as_str(), condition, Some(version))?;
             let slot = Slot::of_path(at.tables, &path, found)?.ok_or_else(|| Refusal::no_path(&path))?;
             editor.check_movable(&slot, version)?;
-            if is_permanent {
-                editor.discard_current(&slot, version)?;
-                editor.mark_deleted(&slot)?;
-            } else {
-                editor.delete(&slot)?;
-            }
+            delete_file(&editor, &slot, version, command.permanent)?;
         }
         PathLookup::Directory(id) if id == bucket.directory && level_of_tables(at.tables)? >= levels::SHARING => {
             let refusal = Refusal::invalid(ErrorCode::Bucket, format!("{path} is a bucket"));
@@ -61,26 +55,71 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::Delete) -> Result<log::
         PathLookup::Directory(_) if command.if_version.is_some() => {
             return Err(Refusal::is_a_directory(path.as_str()).into());
         }
-        PathLookup::Directory(id) if tree::is_empty(at.tables, id)? => tree::remove(at.tables, id)?,
-        PathLookup::Directory(_) if !command.recursive => {
+        PathLookup::Directory(id) => delete_directory(&editor, id, &path, command)?,
+    }
+    Ok(log::Done {})
+}
+
+fn delete_file(editor: &Editor<'_>, slot: &Slot, version: VersionId, is_permanent: bool) -> rusqlite::Result<()> {
+    if !is_permanent {
+        return editor.delete(slot).map(drop);
+    }
+    editor.discard_current(slot, version)?;
+    editor.mark_deleted(slot)
+}
+
+fn delete_directory(
+    editor: &Editor<'_>,
+    id: DirectoryId,
+    path: &RemotePath,
+    command: &log::Delete,
+) -> Result<(), ApplyError> {
+    let (tables, name) = (editor.at.tables, path.name().unwrap_or_default());
+    if !command.recursive {
+        let marker = slot::marker_name(tables, id)?;
+        if trash_part::children(tables, id, "", 2)?.iter().any(|child| Some(&child.name) != marker.as_ref()) {
             return Err(Refusal::new(Kind::Conflict, ErrorCode::NotEmpty, format!("{path} is not empty"))
                 .hint("ask for a recursive deletion")
                 .into());
         }
-        PathLookup::Directory(id) => {
-            let needs_each_file =
-                if is_permanent { editor.settings.object_lock.is_some() } else { editor.keeps_history() };
-            if needs_each_file && subtree_totals::of(at.tables, id)?.files > 0 {
-                let message = format!("the bucket keeps versions, so the files in {path} must be deleted one by one");
-                return Err(Refusal::new(Kind::Conflict, ErrorCode::Versioned, message).into());
-            }
-            let parent = path.parent().unwrap_or_else(RemotePath::root);
-            let parent = match tree::lookup(at.tables, &bucket, &parent)? {
-                PathLookup::Directory(parent) => parent,
-                PathLookup::File { .. } | PathLookup::Nothing { .. } | PathLookup::BelowFile(_) => bucket.directory,
-            };
-            trash_item::put_directory(at.tables, id, &origin(parent), editor.trash)?;
-        }
     }
-    Ok(log::Done {})
+    let files = subtree_totals::of(tables, id)?.files;
+    if files > 0 && editor.keeps_history() {
+        end_histories(editor, path, files, command.permanent)?;
+    }
+    let parent = tree::parent_of(tables, id)?;
+    if tree::is_empty(tables, id)? {
+        tree::remove(tables, id)?;
+    } else {
+        let origin = Origin { bucket: editor.bucket.id, directory: parent, name, path: path.as_str() };
+        trash_item::put_directory(tables, id, &origin, editor.trash)?;
+    }
+    if editor.has_stable_keys()? {
+        slot::restore_name(tables, parent, name)?;
+    }
+    Ok(())
+}
+
+/// Records the deletion of the `files` below `path` in their histories. Refuses if the client must delete them one by
+/// one. Clients do not see directory markers, so this function deletes those.
+fn end_histories(editor: &Editor<'_>, path: &RemotePath, files: u64, is_permanent: bool) -> Result<(), ApplyError> {
+    let (tables, bucket) = (editor.at.tables, &editor.bucket);
+    let one_by_one = || {
+        let message = format!("the bucket keeps versions, so the files in {path} must be deleted one by one");
+        ApplyError::from(Refusal::new(Kind::Conflict, ErrorCode::Versioned, message))
+    };
+    let needs_each_file = !is_permanent || editor.settings.object_lock.is_some();
+    if !editor.has_stable_keys()? {
+        return if needs_each_file { Err(one_by_one()) } else { Ok(()) };
+    }
+    if !needs_each_file {
+        let slots = below::with_history(tables, bucket, path)?.ok_or_else(one_by_one)?;
+        return Ok(slots.iter().try_for_each(|slot| editor.mark_deleted(slot))?);
+    }
+    let keys =
+        below::markers(tables, bucket, path)?.filter(|keys| keys.len() as u64 == files).ok_or_else(one_by_one)?;
+    let slots = keys.iter().map(|key| Slot::of_key(tables, bucket, key)).collect::<Result<Vec<_>, _>>()?;
+    let markers = || slots.iter().filter_map(|slot| Some((slot, slot.current?)));
+    markers().try_for_each(|(slot, id)| editor.check_movable(slot, id))?;
+    Ok(markers().try_for_each(|(slot, id)| delete_file(editor, slot, id, is_permanent))?)
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use common::ids::{DirectoryId, UserId, VersionId};
 use common::path::{PATH_BYTES_MAX, RemotePath};
+use consensus::level_of_tables;
 use proto::names_log::v1 as log;
 use proto::objects::NULL_VERSION;
 use proto::objects::v1::{Attributes, BucketSettings, VersioningState};
@@ -23,9 +24,12 @@ use crate::files::tree;
 use crate::files::version::{self, Version};
 use crate::machine::context::ApplyContext;
 use crate::machine::error::ApplyError;
+use crate::machine::levels;
 use crate::objects::core::attributes::{self, CommandTime};
 use crate::objects::history::{self, Record, SelectedVersion};
+use crate::objects::read::below;
 use crate::objects::slot::{self, Slot};
+use crate::objects::{extents, trashed_keys};
 use crate::trash::trash_item::{self, Origin, TrashRetention};
 use crate::uploads::apply::open_upload;
 
@@ -54,6 +58,10 @@ impl<'a> Editor<'a> {
         CommandTime { now: self.at.now, wall_millis: self.wall_millis }
     }
 
+    pub(crate) fn has_stable_keys(&self) -> rusqlite::Result<bool> {
+        Ok(level_of_tables(self.at.tables)? >= levels::STABLE_KEYS)
+    }
+
     pub(crate) fn keeps_history(&self) -> bool {
         self.settings.versioning() != VersioningState::Off
     }
@@ -67,7 +75,7 @@ impl<'a> Editor<'a> {
         let attributes =
             attributes::prepare_for_new_version(asked.unwrap_or_default(), &self.settings, self.command_time())?;
         let attributes = Some(attributes).filter(|attributes| *attributes != Attributes::default());
-        Ok(Encoded(log::MetadataList { entries, attributes, write: None }))
+        Ok(Encoded(log::MetadataList { entries, attributes, ..log::MetadataList::default() }))
     }
 
     /// Checks that the version may be deleted or moved.
@@ -112,10 +120,33 @@ impl<'a> Editor<'a> {
     /// Adds a delete marker if the key of `slot` has a history. Call this after the current version was moved away or
     /// deleted permanently.
     pub(crate) fn mark_deleted(&self, slot: &Slot) -> rusqlite::Result<()> {
-        if self.keeps_history() && history::newest(self.at.tables, self.bucket.id, &slot.key)?.is_some() {
+        if self.has_history(slot)? {
+            if self.has_stable_keys()? {
+                self.discard_null_version(slot)?;
+            }
             self.add_marker(slot)?;
         }
         Ok(())
+    }
+
+    pub(crate) fn has_history(&self, slot: &Slot) -> rusqlite::Result<bool> {
+        Ok(self.keeps_history() && history::newest(self.at.tables, self.bucket.id, &slot.key)?.is_some())
+    }
+
+    /// Prepares the move of the file `id` away from `slot`. If the key has a history, that history ends as if the file
+    /// had been deleted, and a copy takes the file's place. Returns the version to move.
+    pub(crate) fn close_history(&self, slot: &Slot, id: VersionId) -> rusqlite::Result<VersionId> {
+        let (tables, row) = (self.at.tables, version::referenced(self.at.tables, id)?);
+        let is_enabled = self.settings.versioning() == VersioningState::Enabled;
+        if !self.has_stable_keys()? || !self.has_history(slot)? || !(is_enabled || row.is_versioned()) {
+            return self.mark_deleted(slot).map(|()| id);
+        }
+        let mut copy = Version { id: open_upload::next_id(self.at)?.version(), ..row.clone() };
+        copy.metadata.0.attributes.get_or_insert_default().versioned = is_enabled;
+        let copy = extents::share(tables, &row, copy)?;
+        self.insert(&copy)?;
+        self.delete(slot)?;
+        slot.link(tables, slot.above, copy.id).map(|()| copy.id)
     }
 
     /// Moves one version to the trash, or drops a delete marker. If the removed entry was the key's latest, the next
@@ -139,19 +170,20 @@ impl<'a> Editor<'a> {
 
     /// Moves the current version to the trash, bypassing the history.
     pub(crate) fn discard_current(&self, slot: &Slot, id: VersionId) -> rusqlite::Result<()> {
-        tree::unlink(self.at.tables, slot.above, &slot.name)?;
+        slot.unlink(self.at.tables)?;
         self.put_in_trash(slot, id)
     }
 
     /// Removes the directories above a deleted file that are now empty, because S3 has no directories. Keeps those that
-    /// have metadata, and those that `caller` may not delete.
+    /// `caller` may not delete. Keeps explicit directories too, except one whose marker `caller` has deleted.
     pub(crate) fn prune(&self, slot: &Slot, caller: Option<Caller>) -> rusqlite::Result<()> {
         let (tables, mut directory) = (self.at.tables, slot.above);
         let mut path: RemotePath = slot.directory_path.parse().map_err(unreadable)?;
+        let is_named = caller.is_some() && slot.rest() == Some("") && self.has_stable_keys()?;
         while slot.current.is_some()
             && directory != self.bucket.directory
             && tree::is_empty(tables, directory)?
-            && !tree::has_metadata(tables, directory)?
+            && ((is_named && directory == slot.above) || !tree::is_explicit(tables, directory)?)
             && caller.map_or(Ok(Rights::ALL), |caller| rules::rights(tables, caller, &path))?.contains(Rights::DELETE)
         {
             let parent = tree::parent_of(tables, directory)?;
@@ -165,21 +197,27 @@ impl<'a> Editor<'a> {
     /// Moves the current version to the history or the trash, to make room for a newer version or a delete marker.
     fn displace_current(&self, slot: &Slot) -> rusqlite::Result<()> {
         let tables = self.at.tables;
-        // While versioning is suspended, each new version or marker replaces the key's null version.
-        let is_suspended = self.settings.versioning() == VersioningState::Suspended;
-        if is_suspended && let Some(null) = history::find(tables, self.bucket.id, &slot.key, NULL_VERSION)? {
-            self.discard_earlier(slot, &null)?;
-        }
+        self.discard_null_version(slot)?;
         let Some(id) = slot.current else { return Ok(()) };
         if !self.keeps_history() {
             return self.discard_current(slot, id);
         }
         let versioned = version::referenced(tables, id)?.is_versioned();
-        if is_suspended && !versioned {
+        if self.settings.versioning() == VersioningState::Suspended && !versioned {
             return self.discard_current(slot, id);
         }
-        tree::unlink(tables, slot.above, &slot.name)?;
+        slot.unlink(tables)?;
         history::push(tables, Record { versioned, marker: false, ..self.marker_record(slot, id) })
+    }
+
+    /// While versioning is suspended, each new version or marker replaces the null version in the key's history.
+    fn discard_null_version(&self, slot: &Slot) -> rusqlite::Result<()> {
+        if self.settings.versioning() == VersioningState::Suspended
+            && let Some(null) = history::find(self.at.tables, self.bucket.id, &slot.key, NULL_VERSION)?
+        {
+            self.discard_earlier(slot, &null)?;
+        }
+        Ok(())
     }
 
     fn add_marker(&self, slot: &Slot) -> rusqlite::Result<VersionId> {
@@ -215,6 +253,15 @@ impl<'a> Editor<'a> {
         let path = Some(slot.path()).filter(|path| path.len() <= PATH_BYTES_MAX);
         let path = path.unwrap_or_else(|| format!("/{}/{}", self.bucket.name, slot.name));
         let origin = Origin { bucket: self.bucket.id, directory, name: &slot.name, path: &path };
-        trash_item::put_version(self.at.tables, id, &origin, self.trash)
+        let tables = self.at.tables;
+        match slot.rest() {
+            Some(rest) if self.has_stable_keys()? => {
+                // A directory marker has no content to restore.
+                let keep = if below::is_marker(tables, &slot.key, id)? { Duration::ZERO } else { self.trash.keep };
+                trash_item::put_version(tables, id, &origin, TrashRetention { keep, ..self.trash })?;
+                trashed_keys::insert(tables, id, rest)
+            }
+            _ => trash_item::put_version(tables, id, &origin, self.trash),
+        }
     }
 }

@@ -1,6 +1,7 @@
 //! Creates a directory and its missing parents. An existing directory is not an error: its metadata is replaced if the
 //! command has any.
 
+use consensus::level_of_tables;
 use prost::Message;
 use proto::names_log::v1 as log;
 use proto::rights::Rights;
@@ -12,6 +13,7 @@ use crate::files::tree::{self, PathLookup};
 use crate::machine::context::ApplyContext;
 use crate::machine::error::ApplyError;
 use crate::machine::fields::{authorized_path, check_entries};
+use crate::machine::levels;
 use crate::stores::kv_store;
 
 pub(crate) fn apply(at: ApplyContext<'_>, command: log::MakeDirectory) -> Result<log::Done, ApplyError> {
@@ -19,23 +21,29 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: log::MakeDirectory) -> Result
     kv_store::require_file_bucket(at.tables, &bucket)?;
     let metadata = log::MetadataList { entries: command.metadata, ..log::MetadataList::default() };
     let weight = entry_weight(metadata.encoded_len() as u64);
-    let directory = match tree::lookup(at.tables, &bucket, &path)? {
+    let (directory, created) = match tree::lookup(at.tables, &bucket, &path)? {
         PathLookup::Directory(id) => {
             if !metadata.entries.is_empty() {
                 let (_, before) = tree::bucket_and_weight(at.tables, id)?;
                 check_entries(at, bucket.owner, weight.saturating_sub(before) as usize)?;
             }
-            id
+            (id, 0)
         }
         PathLookup::File { .. } => return Err(Refusal::not_a_directory(path.as_str()).into()),
         PathLookup::BelowFile(file) => return Err(Refusal::not_a_directory(&file).into()),
         PathLookup::Nothing { above, missing } => {
             check_entries(at, bucket.owner, missing.len() + weight as usize - 1)?;
-            tree::create_directories(at.tables, bucket.id, above, &missing, command.wall_millis)?
+            (tree::create_directories(at.tables, bucket.id, above, &missing, command.wall_millis)?, missing.len())
         }
     };
     if !metadata.entries.is_empty() {
         tree::set_metadata(at.tables, directory, metadata)?;
+    }
+    if level_of_tables(at.tables)? >= levels::STABLE_KEYS {
+        (0..created.max(1)).try_fold(directory, |id, _| {
+            tree::make_explicit(at.tables, id)?;
+            tree::parent_of(at.tables, id)
+        })?;
     }
     Ok(log::Done {})
 }

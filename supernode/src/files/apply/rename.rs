@@ -1,14 +1,17 @@
 //! Moves a file or directory within one bucket, and creates missing parents. Only one row moves, whatever the directory
-//! contains.
+//! contains. With versioning, each moved key that has a history also keeps its last version and gets a delete marker.
 
 use common::error::Kind;
 use common::ids::{DirectoryId, VersionId};
 use common::path::RemotePath;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
+use proto::names_log::v1::reply::Body as Reply;
+use proto::objects::key_of_copy;
 use proto::rights::Rights;
 
 use super::editor::Editor;
+use crate::access::core::permission::Caller;
 use crate::access::rules;
 use crate::buckets::bucket::Bucket;
 use crate::buckets::restrictions;
@@ -18,10 +21,15 @@ use crate::files::tree::{self, PathLookup};
 use crate::machine::context::ApplyContext;
 use crate::machine::error::ApplyError;
 use crate::machine::fields::{caller, check_entries, parse_path};
-use crate::objects::slot::Slot;
+use crate::objects::access;
+use crate::objects::read::below;
+use crate::objects::slot::{self, Slot};
 use crate::stores::kv_store;
 
-pub(crate) fn apply(at: ApplyContext<'_>, command: &log::Rename) -> Result<log::Done, ApplyError> {
+/// A moved file that has a history adds a copy and a delete marker.
+const HISTORY_ENTRIES: usize = 2;
+
+pub(crate) fn apply(at: ApplyContext<'_>, command: &log::Rename) -> Result<Reply, ApplyError> {
     let caller = caller(at, command.caller)?;
     let (from, to) = (parse_path(&command.from)?, parse_path(&command.to)?);
     // Both paths are checked before the reply reveals anything about either (P9).
@@ -36,37 +44,101 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::Rename) -> Result<log::
     let source = tree::lookup(at.tables, &bucket, &from)?;
     if from == to {
         return match source {
-            PathLookup::Directory(_) | PathLookup::File { .. } => Ok(log::Done {}),
+            PathLookup::Directory(_) | PathLookup::File { .. } => Ok(Reply::Done(log::Done {})),
             PathLookup::Nothing { .. } | PathLookup::BelowFile(_) => Err(Refusal::no_path(&from).into()),
         };
     }
     let moved = check_source(&bucket, &from, &to, &source)?;
-    let destination = check_destination(at, &bucket, &to, moved, command.replace)?;
-    check_entries(at, bucket.owner, destination.parents.len())?;
     let editor = Editor::new(at, bucket, caller.id, command.wall_millis, command.trash_keep_millis)?;
     match moved {
-        MovedEntry::Directory(id) => {
-            subtree_totals::check_move(at.tables, id, &to)??;
-            if editor.settings.object_lock.is_some() && subtree_totals::of(at.tables, id)?.files > 0 {
-                let message = format!("{from} cannot be moved as a whole, because its bucket has object lock");
-                return Err(Refusal::new(Kind::Conflict, ErrorCode::Locked, message)
-                    .hint("move or copy its files")
-                    .into());
-            }
-            let parent = destination.make_parents(at.tables, &editor.bucket, command.wall_millis)?;
-            tree::move_directory(at.tables, id, parent, &destination.name)?;
-        }
+        MovedEntry::Directory(id) => move_directory(&editor, id, (&from, &to), command.replace)?,
         MovedEntry::File(version) => {
-            restrictions::of(at.tables, editor.bucket.id)?.check_name(&to)?;
             let source = Slot::of_path(at.tables, &from, source)?.ok_or_else(|| Refusal::no_path(&from))?;
-            editor.check_movable(&source, version)?;
-            let parent = editor.vacate(&destination)?;
-            tree::unlink(at.tables, source.above, &source.name)?;
-            destination.link(at.tables, parent, version)?;
-            editor.mark_deleted(&source)?;
+            let destination = match key_of_copy(&source.key, &from, &to) {
+                Some(key) if editor.has_stable_keys()? => check_key(&editor, caller, &to, &key)?,
+                _ => check_destination(at, &editor.bucket, &to, moved, command.replace)?,
+            };
+            move_file(&editor, version, (&source, &destination), &to, command.replace)?;
+            if destination.path() != to.as_str() {
+                return Ok(Reply::Renamed(log::Renamed { path: destination.path() }));
+            }
         }
     }
-    Ok(log::Done {})
+    Ok(Reply::Done(log::Done {}))
+}
+
+fn move_directory(
+    editor: &Editor<'_>,
+    id: DirectoryId,
+    (from, to): (&RemotePath, &RemotePath),
+    replace: bool,
+) -> Result<(), ApplyError> {
+    let Editor { at, bucket, .. } = editor;
+    let destination = check_destination(*at, bucket, to, MovedEntry::Directory(id), replace)?;
+    check_entries(*at, bucket.owner, destination.parents.len())?;
+    subtree_totals::check_move(at.tables, id, to)??;
+    if editor.settings.object_lock.is_some() && subtree_totals::of(at.tables, id)?.files > 0 {
+        let message = format!("{from} cannot be moved as a whole, because its bucket has object lock");
+        return Err(Refusal::new(Kind::Conflict, ErrorCode::Locked, message).hint("move or copy its files").into());
+    }
+    if editor.keeps_history() && editor.has_stable_keys()? {
+        let slots = below::with_history(at.tables, bucket, from)?.ok_or_else(|| too_much_history(from))?;
+        check_entries(*at, bucket.owner, destination.parents.len() + HISTORY_ENTRIES * slots.len())?;
+        for slot in &slots {
+            slot.current.map(|current| editor.close_history(slot, current)).transpose()?;
+        }
+    }
+    let (old_parent, parent) =
+        (tree::parent_of(at.tables, id)?, destination.make_parents(at.tables, bucket, editor.wall_millis)?);
+    tree::move_directory(at.tables, id, parent, &destination.name)?;
+    if editor.has_stable_keys()? {
+        slot::restore_name(at.tables, old_parent, from.name().unwrap_or_default())?;
+    }
+    Ok(())
+}
+
+fn too_much_history(from: &RemotePath) -> Refusal {
+    let message =
+        format!("{from} has more than {} files and as many histories, so it cannot move in one step", below::KEYS_MAX);
+    Refusal::new(Kind::Conflict, ErrorCode::Versioned, message)
+        .hint(format!("move its entries: dbfs mv '{from}/*' DST/"))
+}
+
+fn move_file(
+    editor: &Editor<'_>,
+    version: VersionId,
+    (source, destination): (&Slot, &Slot),
+    to: &RemotePath,
+    replace: bool,
+) -> Result<(), ApplyError> {
+    let Editor { at, bucket, .. } = editor;
+    if destination.current == Some(version) {
+        return Ok(slot::restore_name(at.tables, destination.above, &destination.name)?);
+    }
+    if destination.current.is_some() && !replace {
+        return Err(exists(&destination.path()).hint("set `replace` to overwrite it").into());
+    }
+    let keeps_copy = editor.has_stable_keys()? && editor.has_history(source)?;
+    check_entries(*at, bucket.owner, destination.parents.len() + if keeps_copy { HISTORY_ENTRIES } else { 0 })?;
+    restrictions::of(at.tables, bucket.id)?.check_name(to)?;
+    editor.check_movable(source, version)?;
+    let parent = editor.vacate(destination)?;
+    let moved = editor.close_history(source, version)?;
+    source.unlink(at.tables)?;
+    Ok(destination.link(at.tables, parent, moved)?)
+}
+
+/// The slot of `key`, for which the name of `to` is an alias.
+fn check_key(editor: &Editor<'_>, caller: Caller, to: &RemotePath, key: &str) -> Result<Slot, ApplyError> {
+    let Editor { at, bucket, .. } = editor;
+    if let PathLookup::BelowFile(file) = tree::lookup(at.tables, bucket, to)? {
+        return Err(Refusal::not_a_directory(&file).into());
+    }
+    access::authorize_key(at.tables, caller, bucket, key)
+}
+
+fn exists(path: &str) -> Refusal {
+    Refusal::new(Kind::Conflict, ErrorCode::Exists, format!("{path} exists already"))
 }
 
 #[derive(Clone, Copy)]
@@ -101,7 +173,7 @@ fn check_destination(
     moved: MovedEntry,
     replace: bool,
 ) -> Result<Slot, ApplyError> {
-    let exists = || Refusal::new(Kind::Conflict, ErrorCode::Exists, format!("{to} exists already"));
+    let exists = || exists(to.as_str());
     let refusal = match (tree::lookup(at.tables, bucket, to)?, moved) {
         (PathLookup::BelowFile(file), _) => Refusal::not_a_directory(&file),
         (PathLookup::File { .. }, _) if !replace => exists().hint("set `replace` to overwrite it"),

@@ -3,7 +3,7 @@
 use common::ids::{Digest, DirectoryId, VersionId};
 use common::path::RemotePath;
 use consensus::level_of_tables;
-use proto::metadata::PARTS;
+use proto::metadata::{MODIFIED_NANOS, PARTS, S3_MODIFIED, parse_seconds};
 use proto::names_log::v1 as log;
 use proto::objects::v1::Attributes;
 use proto::rights::Rights;
@@ -34,7 +34,7 @@ pub(crate) struct Entry {
     pub(crate) owner: String,
     /// When the file was modified, or the directory was created. For display only.
     pub(crate) modified_wall_millis: u64,
-    /// In order of key.
+    /// The stored entries in order of key, and then the derived ones.
     pub(crate) metadata: Vec<log::Metadata>,
     pub(crate) file: Option<File>,
 }
@@ -106,6 +106,12 @@ impl Entry {
         let (owner, modified_wall_millis) = (next(row, &mut at)?, next(row, &mut at)?);
         let log::MetadataList { entries: mut metadata, attributes, .. } = next::<Encoded<_>>(row, &mut at)?.0;
         file.attributes = attributes.map(Box::new);
+        let value_of = |key: &str| metadata.iter().find(|entry| entry.key == key).map(|entry| entry.value.as_str());
+        if let Some(nanos) =
+            value_of(S3_MODIFIED).filter(|_| value_of(MODIFIED_NANOS).is_none()).and_then(parse_seconds)
+        {
+            metadata.push(log::Metadata { key: MODIFIED_NANOS.to_owned(), value: nanos.to_string() });
+        }
         if file.extent_count() > 1 {
             metadata.push(log::Metadata { key: PARTS.to_owned(), value: file.extent_count().to_string() });
         }

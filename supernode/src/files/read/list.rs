@@ -26,6 +26,8 @@ pub(crate) struct Listing<'a> {
     pub(crate) prefix: &'a str,
     /// Whether a recursive listing includes directories as well as files.
     pub(crate) directories: bool,
+    /// Whether directory markers are listed as files.
+    pub(crate) markers: bool,
     /// Where the previous page ended.
     pub(crate) position: Option<&'a str>,
     /// Maximum number of entries in a page.
@@ -63,15 +65,16 @@ impl Page {
     }
 }
 
-/// Returns the starting point for a listing of `path`.
+/// Returns the starting point for a listing.
 /// Errors: `NotFound`: the path does not exist, or `caller` may not see it. `Conflict`: the path is a file.
-pub(crate) fn start(connection: &Connection, caller: Caller, path: &RemotePath) -> Result<Start, ApplyError> {
+pub(crate) fn start(connection: &Connection, caller: Caller, asked: &Listing<'_>) -> Result<Start, ApplyError> {
+    let Listing { path, markers, .. } = *asked;
     let (bucket, visible) = listable(connection, caller, path)?;
     let Some(bucket) = bucket else {
-        return Ok(Start { directory: DirectoryId::new(ROOT), visible });
+        return Ok(Start { directory: DirectoryId::new(ROOT), visible, markers });
     };
     match tree::lookup(connection, &bucket, path)? {
-        PathLookup::Directory(directory) => Ok(Start { directory, visible }),
+        PathLookup::Directory(directory) => Ok(Start { directory, visible, markers }),
         PathLookup::File { .. } if visible.covers("") => Err(Refusal::not_a_directory(path.as_str()).into()),
         PathLookup::File { .. } | PathLookup::Nothing { .. } | PathLookup::BelowFile(_) => {
             Err(Refusal::no_path(path).into())
@@ -98,7 +101,7 @@ pub(crate) fn listable(
 /// Lists all files below the path, and the directories if asked for, in order of their whole paths.
 pub(crate) fn recursive(connection: &Connection, caller: Caller, asked: &Listing<'_>) -> Result<Page, ApplyError> {
     let mut page = Page::default();
-    let position = walk_into(&mut page, connection, &start(connection, caller, asked.path)?, asked, |_| true)?;
+    let position = walk_into(&mut page, connection, &start(connection, caller, asked)?, asked, |_| true)?;
     Ok(page.with_next_position(position.as_deref()))
 }
 
@@ -143,7 +146,7 @@ pub(crate) fn join(path: &RemotePath, below: &str) -> String {
 
 /// Lists the entries of the directory itself.
 pub(crate) fn flat(connection: &Connection, caller: Caller, asked: &Listing<'_>) -> Result<Page, ApplyError> {
-    let start = start(connection, caller, asked.path)?;
+    let start = start(connection, caller, asked)?;
     let bound = Bound::new(asked.prefix, asked.position);
     let wanted = asked.limit as u64 + 1;
     // An entry's path holds only its name until the entry is added to the page.

@@ -50,6 +50,7 @@ fn list_all(bench: &TestGroup, user: &str, at: &str, prefix: &str, lister: Liste
             limit,
             budget: Budget::rows(500),
             directories: false,
+            markers: false,
         };
         let page = lister(&bench.tables, bench.as_caller(user), &asked).unwrap();
         assert!(page.entries.len() <= limit);
@@ -115,6 +116,7 @@ fn page_ends_early_at_byte_limit() {
             limit: 1000,
             budget: Budget::rows(5000),
             directories: false,
+            markers: false,
         };
         let page = lister(&bench.tables, bench.as_caller("ada"), &asked).unwrap();
         assert!(page.entries.len() < 300 && !page.token.is_empty());
@@ -126,8 +128,15 @@ fn page_ends_early_at_byte_limit() {
 fn listing_continues_after_changes_between_pages() {
     let mut bench = bench_with_files();
     let at = path("/ada");
-    let asked =
-        |position| Listing { path: &at, prefix: "", position, limit: 4, budget: Budget::rows(500), directories: false };
+    let asked = |position| Listing {
+        path: &at,
+        prefix: "",
+        position,
+        limit: 4,
+        budget: Budget::rows(500),
+        directories: false,
+        markers: false,
+    };
     let first = recursive(&bench.tables, bench.as_caller("ada"), &asked(None)).unwrap();
     assert_eq!(first.entries.last().unwrap().path, "/ada/ab-c");
     bench.delete("ada", "/ada/ab-c", false);
@@ -184,8 +193,15 @@ fn directories_keep_metadata() {
     assert!(kept("/ada/d").is_empty() && kept("/ada").is_empty());
     bench.rename("ada", "/ada/d/e", "/ada/f", false);
     let at = path("/ada");
-    let asked =
-        Listing { path: &at, prefix: "f", position: None, limit: 10, budget: Budget::rows(500), directories: true };
+    let asked = Listing {
+        path: &at,
+        prefix: "f",
+        position: None,
+        limit: 10,
+        budget: Budget::rows(500),
+        directories: true,
+        markers: false,
+    };
     for lister in [flat as Lister, recursive] {
         let page = lister(&bench.tables, bench.as_caller("ada"), &asked).unwrap();
         assert_eq!(page.entries.first().unwrap().metadata.first().unwrap().value, "2");
@@ -209,6 +225,7 @@ fn hidden_buckets_cannot_be_listed_searched_or_inferred() {
         limit: 10,
         budget: Budget::rows(500),
         directories: false,
+        markers: false,
     };
     let page = recursive(&bench.tables, bench.as_caller("ada"), &forged).unwrap();
     assert!(page.entries.is_empty());
@@ -250,6 +267,7 @@ fn search_all(bench: &TestGroup, user: &str, at: &str, pattern: &str, rows_max: 
             limit: 2,
             budget: Budget::rows(rows_max),
             directories: false,
+            markers: false,
         };
         let filter = Filter { pattern: &pattern, size_min: None, size_max: None, newer_wall_millis: None };
         let page = search(&bench.tables, bench.as_caller(user), &asked, &filter, |_, _| Ok(None)).unwrap();
@@ -300,8 +318,15 @@ fn search_filters_by_size_and_time() {
     }
     let (at, pattern) = (path("/ada"), Pattern::parse("*").unwrap());
     let found = |size_min, size_max, newer_wall_millis| {
-        let asked =
-            Listing { path: &at, prefix: "", position: None, limit: 10, budget: Budget::rows(100), directories: false };
+        let asked = Listing {
+            path: &at,
+            prefix: "",
+            position: None,
+            limit: 10,
+            budget: Budget::rows(100),
+            directories: false,
+            markers: false,
+        };
         let filter = Filter { pattern: &pattern, size_min, size_max, newer_wall_millis };
         let page = search(&bench.tables, bench.as_caller("ada"), &asked, &filter, |_, _| Ok(None)).unwrap();
         page.entries.into_iter().map(|entry| entry.path).collect::<Vec<_>>()
@@ -459,7 +484,7 @@ fn walk_resumes_from_its_position_after_its_time_runs_out() {
     }
     let (mut seen, mut position) = (Vec::new(), None::<String>);
     for _ in 0..100 {
-        let start = &Start { directory: DirectoryId::new(ROOT), visible: Visible::everything() };
+        let start = &Start { directory: DirectoryId::new(ROOT), visible: Visible::everything(), markers: true };
         let budget = Budget::expired();
         let mut walk = Walk::new(&bench.tables, start, "", position.as_deref(), budget).unwrap();
         let before = seen.len();

@@ -15,6 +15,7 @@ use crate::files::tree::{self, PathLookup};
 use crate::files::{subtree_totals, version};
 use crate::machine::error::ApplyError;
 use crate::machine::{counter, levels};
+use crate::objects::read::below;
 use crate::uploads::read::open_count;
 
 /// Open uploads are counted up to this number.
@@ -108,7 +109,12 @@ pub(crate) fn below(connection: &Connection, caller: Caller, path: &RemotePath) 
         }
         PathLookup::Directory(id) => {
             let found = subtree_totals::of(connection, id)?;
-            Ok(Total { files: found.files, bytes: found.bytes })
+            // The markers of a tree that is too large to read count as files.
+            let hides_markers =
+                level_of_tables(connection)? >= levels::STABLE_KEYS && found.files <= below::KEYS_MAX as u64;
+            let markers = if hides_markers { below::markers(connection, &permit.bucket, path)? } else { None };
+            let files = found.files.saturating_sub(markers.map_or(0, |keys| keys.len() as u64));
+            Ok(Total { files, bytes: found.bytes })
         }
         PathLookup::Nothing { .. } | PathLookup::BelowFile(_) => Err(Refusal::no_path(path).into()),
     }

@@ -23,6 +23,7 @@ use service::row::{self, sql};
 use super::entry::{Entry, FILE_COLUMNS, FILE_JOINS};
 use crate::access::core::visible::Visible;
 use crate::files::tree;
+use crate::objects::slot;
 
 /// Rows read at once from one directory.
 const ROWS_PER_FETCH: u32 = 128;
@@ -35,6 +36,8 @@ const UNNAMEABLE_SHOWN_BYTES: usize = 256;
 pub(crate) struct Start {
     pub(crate) directory: DirectoryId,
     pub(crate) visible: Visible,
+    /// Whether directory markers count as files.
+    pub(crate) markers: bool,
 }
 
 impl Start {
@@ -47,14 +50,15 @@ impl Start {
         bound: &Bound,
         limit: u64,
     ) -> rusqlite::Result<Vec<Entry>> {
+        let hidden = if self.markers { None } else { slot::marker_name(connection, directory)? }.unwrap_or_default();
         let Some(names) = self.visible.file_names_in(base) else {
-            return files(connection, directory, bound, limit);
+            return files(connection, directory, (bound, &hidden), limit);
         };
         let find = |name: &str| match tree::file(connection, directory, name)? {
             Some(version) => super::entry::of_version(connection, name.to_owned(), version),
             None => Ok(None),
         };
-        let names = names.into_iter().filter(|name| bound.admits(name));
+        let names = names.into_iter().filter(|name| bound.admits(name) && *name != hidden);
         names.filter_map(|name| find(name).transpose()).take(limit as usize).collect()
     }
 }
@@ -362,15 +366,21 @@ impl<'c> Walk<'c> {
     }
 }
 
-/// The files in `directory`, in order of name, at most `limit`. Each entry's path holds only its name.
-fn files(connection: &Connection, directory: DirectoryId, bound: &Bound, limit: u64) -> rusqlite::Result<Vec<Entry>> {
+/// The files in `directory`, in order of name, at most `limit`, without the name `hidden`. Each entry's path holds only
+/// its name.
+fn files(
+    connection: &Connection,
+    directory: DirectoryId,
+    (bound, hidden): (&Bound, &str),
+    limit: u64,
+) -> rusqlite::Result<Vec<Entry>> {
     let operator = bound.operator();
     connection
         .prepare_cached(&format!(
             "SELECT f.name, {FILE_COLUMNS} FROM files f CROSS JOIN versions v ON v.version_id = f.version_id {FILE_JOINS}
-             WHERE f.directory_id = ?1 AND f.name {operator} ?2 ORDER BY f.name LIMIT ?3"
+             WHERE f.directory_id = ?1 AND f.name {operator} ?2 AND f.name != ?4 ORDER BY f.name LIMIT ?3"
         ))?
-        .query_map((sql(directory), bound.text(), sql(limit)), |row| Entry::read_file(row.get(0)?, row, 1))?
+        .query_map((sql(directory), bound.text(), sql(limit), hidden), |row| Entry::read_file(row.get(0)?, row, 1))?
         .collect()
 }
 

@@ -12,7 +12,7 @@ use crate::machine::fixture::{KEEP_MILLIS, TestGroup};
 use crate::machine::schema::ROOT;
 
 pub(crate) fn all_files(bench: &TestGroup) -> Vec<String> {
-    let start = &Start { directory: DirectoryId::new(ROOT), visible: Visible::everything() };
+    let start = &Start { directory: DirectoryId::new(ROOT), visible: Visible::everything(), markers: true };
     let mut walk = Walk::new(&bench.tables, start, "", None, Budget::rows(100_000)).unwrap();
     let mut found = Vec::new();
     while let Step::File(file) = walk.step().unwrap() {

@@ -169,6 +169,7 @@ fn pages(bench: &TestGroup, path: &str, deep: bool, limit: usize) -> Vec<(String
             limit,
             budget: Budget::rows(1000),
             directories: false,
+            markers: false,
         };
         let page =
             if deep { recursive(&bench.tables, caller, &asked) } else { flat(&bench.tables, caller, &asked) }.unwrap();

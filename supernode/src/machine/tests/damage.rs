@@ -199,6 +199,7 @@ fn read_everything(tables: &Connection) -> Result<(), ApplyError> {
             path: &common::path::RemotePath::root(),
             prefix: "",
             directories: true,
+            markers: false,
             position: None,
             limit: 100,
             budget: Budget::rows(1000),

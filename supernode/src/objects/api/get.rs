@@ -1,27 +1,40 @@
 //! Returns one version of a key, or the settings of a bucket.
 
+use consensus::level_of_tables;
 use proto::error::RpcError;
 use proto::objects::v1 as wire;
 use proto::rights::Rights;
 use rusqlite::Connection;
 
 use super::{authenticate, to_wire};
-use crate::access::user;
+use crate::access::{rules, user};
+use crate::api::convert;
 use crate::api::serve::Call;
 use crate::buckets::settings;
 use crate::core::refusal::Refusal;
 use crate::files::api::resolve;
-use crate::files::read::resolve::locate;
-use crate::objects::access;
+use crate::files::read::resolve::{find_version, locate};
+use crate::machine::levels;
 use crate::objects::history::{self, SelectedVersion};
 use crate::objects::read::Object;
 use crate::objects::slot::Slot;
+use crate::objects::{access, real_key};
 use crate::status::encryption_status::all_servers_encrypt;
 
 pub(crate) async fn object(call: Call, request: wire::GetObjectRequest) -> Result<wire::GetObjectReply, RpcError> {
     let session = authenticate(&call).await?;
     let query = move |tables: &Connection| {
-        let wire::GetObjectRequest { bucket, key, version, read_offset } = request;
+        let wire::GetObjectRequest { bucket, key, version, read_offset, path } = request;
+        if !path.is_empty() && level_of_tables(tables)? >= levels::STABLE_KEYS {
+            let (caller, path) = (session.caller(tables)?, convert::parse_path(&path)?);
+            let permit = rules::authorize(tables, caller, &path, Rights::READ)?;
+            let row = find_version(tables, caller, &permit, &path, version)?;
+            let key = real_key::of_version(tables, &permit.bucket, &path, &row)?;
+            let latest = Slot::of_key(tables, &permit.bucket, &key)?.current == Some(row.id);
+            let object = Object { latest, ..Object::current(tables, key, path.to_string(), row.id)? };
+            let content = read_offset.map(|_| locate(tables, &permit, &path, &row, read_offset)).transpose()?;
+            return Ok((object, content, settings::of_bucket(tables, permit.bucket.id)?));
+        }
         let path = access::key_path(&bucket, &key)?;
         let permit = access::authorize(tables, session.caller(tables)?, &path, Rights::READ)?;
         let (bucket, slot) = (&permit.bucket, Slot::of_key(tables, &permit.bucket, &key)?);

@@ -1,36 +1,46 @@
 //! Creates a version that shares the content of another version of the same bucket. No bytes move.
 
-use common::lifecycle::Version as State;
+use common::path::RemotePath;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use proto::objects::v1::{Attributes, CopyFile, CopyObject, Outcome};
+use proto::objects::{is_name, key_of_copy, split_key};
 use proto::rights::Rights;
-use service::row::TableRow;
 
 use super::request::{AuthorizedPath, Request, outcome_of};
 use crate::access::rules;
-use crate::clusters::cluster::ClusterNumber;
 use crate::core::refusal::Refusal;
 use crate::files::core::metadata::Metadata;
 use crate::files::read::resolve::find_version;
 use crate::files::version::Version;
 use crate::machine::error::ApplyError;
 use crate::machine::fields::parse_path;
-use crate::objects::access;
-use crate::objects::extents::{self, Extent};
 use crate::objects::history::{self, SelectedVersion};
 use crate::objects::slot::Slot;
+use crate::objects::{access, extents, real_key};
 use crate::uploads::apply::open_upload;
 
 pub(super) fn by_key(request: Request<'_>, copy: &CopyObject) -> Result<Outcome, ApplyError> {
     let Request { at, caller, change, .. } = request;
     let from = access::key_path(&change.bucket, &copy.source_key)?;
-    access::authorize(at.tables, caller, &from, Rights::READ)?;
+    let permit = access::authorize(at.tables, caller, &from, Rights::READ)?;
     let target = request.authorize(Rights::WRITE)?;
     let bucket = &target.permit.bucket;
-    let source = Slot::of_key(at.tables, bucket, &copy.source_key)?;
-    let source = history::select(at.tables, bucket.id, &source, Some(copy.source_version))?;
-    let source = source.and_then(SelectedVersion::into_version).ok_or_else(|| Refusal::no_path(&from))?;
+    let of_source = Slot::of_key(at.tables, bucket, &copy.source_key)?;
+    let source = history::select(at.tables, bucket.id, &of_source, Some(copy.source_version))?;
+    let source = match source.and_then(SelectedVersion::into_version) {
+        Some(source) => source,
+        // The source may have been replaced since the caller looked it up.
+        None if target.editor.has_stable_keys()? => {
+            let found =
+                find_version(at.tables, caller, &permit, &parse_path(&of_source.path())?, Some(copy.source_version));
+            found.map_err(|error| match error {
+                ApplyError::Refused(_) => Refusal::no_path(&from).into(),
+                stop => stop,
+            })?
+        }
+        None => return Err(Refusal::no_path(&from).into()),
+    };
     let slot = request.new_version(&target, source.size_bytes, source.size_bytes)?.resolve_key(at, &change.key)?;
     let description = copy.description.clone().unwrap_or_default();
     let entries = Metadata::from_pairs(description.metadata)?.into_log();
@@ -50,21 +60,36 @@ pub(super) fn by_path(request: Request<'_>, copy: &CopyFile) -> Result<Outcome, 
     }
     let source = find_version(at.tables, caller, &of_source, &from, copy.from_version)?;
     let new = request.new_version(&target, source.size_bytes, source.size_bytes)?;
-    // A restored version returns to its key, even if that key has to be stored under an alias path.
-    let slot = match history::by_version(at.tables, source.id)?.filter(|_| from == to) {
-        Some(record) if !proto::objects::is_name(proto::objects::split_key(&record.key).1) => {
-            new.resolve_key(at, &record.key)?
+    let slot = match target_key(&target, &from, &source)? {
+        Some(key) => {
+            access::authorize(at.tables, caller, &access::key_path(&of_source.bucket.name, &key)?, Rights::WRITE)?;
+            new.resolve_key(at, &key)?
         }
-        _ => new.resolve_path(at)?,
+        None => new.resolve_path(at)?,
     };
     let Attributes { headers, tags, .. } = source.attributes();
-    store(
-        &target,
-        &slot,
-        &source,
-        source.metadata.0.entries.clone(),
-        Attributes { headers, tags, ..Default::default() },
-    )
+    let attributes = Attributes { headers, tags, ..Default::default() };
+    let outcome = store(&target, &slot, &source, source.metadata.0.entries.clone(), attributes)?;
+    let is_elsewhere = target.editor.has_stable_keys()? && slot.path() != to.as_str();
+    Ok(Outcome { path: if is_elsewhere { slot.path() } else { String::new() }, ..outcome })
+}
+
+/// The key for a copy of `source`, if the target's path does not determine it. A restored version returns to its key.
+fn target_key(
+    AuthorizedPath { path: to, editor, .. }: &AuthorizedPath<'_>,
+    from: &RemotePath,
+    source: &Version,
+) -> rusqlite::Result<Option<String>> {
+    let (tables, bucket) = (editor.at.tables, &editor.bucket);
+    if !editor.has_stable_keys()? {
+        let key = history::by_version(tables, source.id)?.map(|record| record.key);
+        return Ok(key.filter(|key| from == to && !is_name(split_key(key).1)));
+    }
+    let key = real_key::of_version(tables, bucket, from, source)?;
+    if from == to && real_key::collides_with_object(tables, bucket, to, Some(source.id))? {
+        return Ok(Some(key));
+    }
+    Ok(key_of_copy(&key, from, to))
 }
 
 fn store(
@@ -74,27 +99,15 @@ fn store(
     entries: Vec<log::Metadata>,
     asked: Attributes,
 ) -> Result<Outcome, ApplyError> {
-    let (tables, of_source) = (editor.at.tables, source.attributes());
-    let digests = asked.digests.clone().or(of_source.digests);
-    let mut metadata = editor.build_metadata(entries, Some(Attributes { digests, ..asked }))?;
-    let attributes = metadata.0.attributes.get_or_insert_default();
-    (attributes.parts, attributes.extents) = (of_source.parts, of_source.extents.max(1));
-    let id = open_upload::next_id(editor.at)?.version();
-    let shared = match source.extent_count() {
-        0 => vec![Extent { version: id, number: 1, blob: source.id, start_bytes: 0 }],
-        _ => extents::all(tables, source.id)?,
-    };
-    shared.into_iter().try_for_each(|extent| Extent { version: id, ..extent }.insert(tables))?;
-    let row = Version {
-        id,
-        state: State::Published,
-        user: editor.user,
-        cluster: ClusterNumber::NONE,
-        modified_wall_millis: editor.wall_millis,
-        metadata,
-        trash_id: 0,
-        ..source.clone()
-    };
+    let digests = asked.digests.clone().or(source.attributes().digests);
+    let metadata = editor.build_metadata(entries, Some(Attributes { digests, ..asked }))?;
+    let (id, user, modified_wall_millis) =
+        (open_upload::next_id(editor.at)?.version(), editor.user, editor.wall_millis);
+    let row = extents::share(
+        editor.at.tables,
+        source,
+        Version { id, user, modified_wall_millis, metadata, ..source.clone() },
+    )?;
     editor.insert(&row)?;
     editor.replace(slot, id)?;
     Ok(outcome_of(&row))

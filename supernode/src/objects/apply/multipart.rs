@@ -35,7 +35,7 @@ pub(super) fn create(request: Request<'_>, description: &Description) -> Result<
         bucket: editor.bucket.id,
         key: change.key.clone(),
         user: editor.user,
-        metadata: Encoded(log::MetadataList { entries, attributes, write: None }),
+        metadata: Encoded(log::MetadataList { entries, attributes, ..log::MetadataList::default() }),
         created_wall_millis: editor.wall_millis,
         touched: at.now,
     };

@@ -3,3 +3,4 @@
 pub(crate) mod attributes;
 pub(crate) mod expiry;
 pub(crate) mod key_pager;
+pub(crate) mod update;

@@ -4,7 +4,7 @@ use common::ids::VersionId;
 use common::path::RemotePath;
 use proto::error::ErrorCode;
 use proto::objects::v1::{ListMultipartUploadsRequest, ListObjectsRequest};
-use proto::objects::{NULL_VERSION, PAGE_ITEMS_MAX};
+use proto::objects::{NULL_VERSION, PAGE_ITEMS_MAX, key_of_path};
 use proto::rights::Rights;
 use rusqlite::Connection;
 use service::row::NUMBER_MAX;
@@ -39,7 +39,7 @@ pub(crate) fn objects(
     let ListObjectsRequest { delimiter, after_key, limit, .. } = request;
     let ((bucket, ranges), prefix) = match request.path.is_empty() {
         true => (visible_keys(tables, caller, &request.bucket, Rights::LIST)?, request.prefix.as_str()),
-        false => (key_of_path(tables, caller, &request.path)?, ""),
+        false => (keys_at_path(tables, caller, &request.path)?, ""),
     };
     let resume = request.after_version.filter(|_| request.versions);
     let mut pager = KeyPager::new(ranges, prefix, delimiter, PAGE_ITEMS_MAX.min(*limit), after_key, resume.is_some());
@@ -58,12 +58,12 @@ fn visible_keys(
     Ok((permit.bucket, KeyRanges::from_visible(&visible)))
 }
 
-fn key_of_path(tables: &Connection, caller: Caller, path: &str) -> Result<(Bucket, KeyRanges), ApplyError> {
+fn keys_at_path(tables: &Connection, caller: Caller, path: &str) -> Result<(Bucket, KeyRanges), ApplyError> {
     let path: RemotePath = path.parse().map_err(|error| Refusal::invalid(ErrorCode::Path, error))?;
     let bucket = rules::authorize(tables, caller, &path, Rights::LIST)?.bucket;
     let key = match Slot::of_path(tables, &path, tree::lookup(tables, &bucket, &path)?)? {
         Some(slot) => slot.key,
-        None => path.components().skip(1).collect::<Vec<_>>().join("/"),
+        None => key_of_path(&path),
     };
     Ok((bucket, KeyRanges::only(&key)))
 }

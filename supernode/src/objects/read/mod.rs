@@ -1,5 +1,6 @@
 //! Reads files by S3 key: one version, or a page of a listing.
 
+pub(crate) mod below;
 pub(crate) mod expired;
 mod keys;
 pub(crate) mod list;

@@ -2,3 +2,4 @@
 
 pub(crate) mod objects;
 mod objects_model;
+mod stable_keys;

@@ -41,7 +41,9 @@ impl TestGroup {
 
     pub(crate) fn put_key(&mut self, user: &str, key: &str, content: &[u8]) -> Result<u64, String> {
         let mut command = self.put_command(user, path_of_key("ada", key).unwrap().as_str(), content);
-        command.upload.as_mut().unwrap().write = Some(wire::Write { key: key.into(), ..Default::default() });
+        let attributes = Some(wire::Attributes { digests: Some(Default::default()), ..Default::default() });
+        command.upload.as_mut().unwrap().write =
+            Some(wire::Write { key: key.into(), attributes, ..Default::default() });
         match self.run(Command::PutFile(command)) {
             Ok(Reply::Upload(upload)) => Ok(upload.upload_id),
             other => Err(other.unwrap_err().code().to_owned()),
@@ -49,7 +51,7 @@ impl TestGroup {
     }
 
     pub(crate) fn put_part(&mut self, multipart: u64, part_number: u32, size: u64) -> u64 {
-        let write = wire::Write { key: "big".into(), attributes: None, multipart_id: Some(multipart), part_number };
+        let write = wire::Write { key: "big".into(), multipart_id: Some(multipart), part_number, ..Default::default() };
         let opening = log::OpenUpload { write: Some(write), ..self.open_command("ada", "/ada/big") };
         let id = self.open_with(opening).unwrap();
         assert_eq!(self.publish(id, size), "ok");

@@ -61,7 +61,8 @@ impl Supernode {
         let (mut pages, mut after) = (Vec::new(), None);
         while pages.is_empty() || after.is_some() {
             let (position, budget) = (after.as_deref(), Budget::rows(rows));
-            let asked = Listing { path: &at, prefix: "", position, limit: 7, budget, directories: false };
+            let asked =
+                Listing { path: &at, prefix: "", position, limit: 7, budget, directories: false, markers: false };
             let page = search(tables, self.group.as_caller(user), &asked, &filter, index).unwrap();
             let next = page::position(&page.token).unwrap();
             assert!(next.is_none() || next > after, "every page makes progress");

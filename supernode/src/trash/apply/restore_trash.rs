@@ -8,10 +8,12 @@ use common::path::RemotePath;
 use consensus::level_of_tables;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
+use proto::objects::key_of_copy;
 use proto::rights::Rights;
 
 use crate::access::core::permission::Caller;
 use crate::access::rules;
+use crate::buckets::bucket::Bucket;
 use crate::buckets::restrictions;
 use crate::core::refusal::Refusal;
 use crate::files::tree::{self, PathLookup};
@@ -20,10 +22,12 @@ use crate::machine::context::ApplyContext;
 use crate::machine::error::ApplyError;
 use crate::machine::fields::{caller, check_entries, parse_path};
 use crate::machine::levels;
+use crate::objects::slot::{self, Slot};
+use crate::objects::{access, real_key, trashed_keys};
 use crate::stores::kv_store;
 use crate::trash::trash_item::{self, Content};
 use crate::trash::trash_merge::{self, Merge};
-use crate::trash::trash_part;
+use crate::trash::trash_part::{self, Part};
 
 pub(crate) fn apply(at: ApplyContext<'_>, command: &log::RestoreTrash) -> Result<log::Restored, ApplyError> {
     let caller = caller(at, command.caller)?;
@@ -52,36 +56,71 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::RestoreTrash) -> Result
         Content::Directory(id) => subtree_totals::check_move(at.tables, id, &to)??,
         Content::Version(_) => restrictions::of(at.tables, bucket.id)?.check_name(&to)?,
     }
-    let (above, mut missing) = match tree::lookup(at.tables, &bucket, &to)? {
-        PathLookup::Nothing { above, missing } => (above, missing),
-        PathLookup::BelowFile(file) => return Err(Refusal::not_a_directory(&file).into()),
-        PathLookup::File { .. } => return Err(already_exists(&to)),
-        PathLookup::Directory(existing) => {
-            let above = tree::parent_of(at.tables, existing)?;
-            merge(at, content, existing, &to)?;
-            (above, Vec::from_iter(to.name().map(str::to_owned)))
+    let key = target_key(at, &bucket, (&parse_path(from)?, &to), content, part.as_ref())?;
+    let slot = match (&key, tree::lookup(at.tables, &bucket, &to)?) {
+        (Some(key), _) => access::authorize_key(at.tables, caller, &bucket, key)?,
+        (None, PathLookup::BelowFile(file)) => return Err(Refusal::not_a_directory(&file).into()),
+        (None, PathLookup::File { .. }) => return Err(already_exists(&to)),
+        (None, mut found) => {
+            if let PathLookup::Directory(existing) = found {
+                merge(at, content, existing, &to)?;
+                found = tree::lookup(at.tables, &bucket, &to)?;
+            }
+            Slot::of_path(at.tables, &to, found)?.ok_or_else(|| already_exists(&to))?
         }
     };
-    let name = missing.pop().unwrap_or_default();
-    check_entries(at, bucket.owner, missing.len())?;
-    let parent = tree::create_directories(at.tables, bucket.id, above, &missing, command.wall_millis)?;
-    match content {
+    if matches!(content, Content::Version(_)) && slot.current.is_some() {
+        return Err(already_exists(&parse_path(&slot.path())?));
+    }
+    check_entries(at, bucket.owner, slot.parents.len())?;
+    let parent = slot.make_parents(at.tables, &bucket, command.wall_millis)?;
+    let path = match content {
         Content::Version(id) => {
             match &part {
                 // A file inside a deleted directory is still in the published state.
                 Some(part) => tree::unlink(at.tables, part.parent, &part.name)?,
                 None => version::transition(at.tables, id, VersionEvent::Restore, 0)?,
             }
-            tree::link(at.tables, parent, &name, id)?;
+            slot.link(at.tables, parent, id).map(|()| slot.path())?
         }
-        Content::Directory(id) => tree::move_directory(at.tables, id, parent, &name)?,
-    }
+        Content::Directory(id) => {
+            let name = to.name().unwrap_or_default();
+            slot::free_for_directory(at.tables, parent, name)?;
+            tree::move_directory(at.tables, id, parent, name).map(|()| to.to_string())?
+        }
+    };
     match part {
         None => trash_item::remove(at.tables, item.id)?,
-        Some(part) if to.as_str() == from => trash_merge::record(at.tables, part.parent, parent, missing.len())?,
+        Some(part) if to.as_str() == from => trash_merge::record(at.tables, part.parent, parent, slot.parents.len())?,
         Some(_) => {}
     }
-    Ok(log::Restored { path: to.as_str().to_owned() })
+    Ok(log::Restored { path })
+}
+
+/// The key to restore `content` to, if the path `to` is an alias, or collides with an S3 object.
+fn target_key(
+    at: ApplyContext<'_>,
+    bucket: &Bucket,
+    (from, to): (&RemotePath, &RemotePath),
+    content: Content,
+    part: Option<&Part>,
+) -> rusqlite::Result<Option<String>> {
+    if level_of_tables(at.tables)? < levels::STABLE_KEYS {
+        return Ok(None);
+    }
+    let (file, rest) = match (content, part) {
+        (Content::Directory(_), _) => (None, None),
+        (Content::Version(id), Some(part)) => (Some(id), slot::key_of_alias(at.tables, part.parent, &part.name)?),
+        (Content::Version(id), None) => {
+            (Some(id), trashed_keys::rest(at.tables, version::referenced(at.tables, id)?.trash_id)?)
+        }
+    };
+    let key = real_key::with_rest(from, rest);
+    if from == to && real_key::collides_with_object(at.tables, bucket, to, file)? {
+        return Ok(Some(key));
+    }
+    let is_below_file = matches!(tree::lookup(at.tables, bucket, to)?, PathLookup::BelowFile(_));
+    Ok(key_of_copy(&key, from, to).filter(|_| !is_below_file))
 }
 
 /// The trash item that `command` names, if `caller` may list the item or the requested part of it.

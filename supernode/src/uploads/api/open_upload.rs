@@ -185,7 +185,7 @@ pub(super) fn build_open_command(
     });
     let write = request.metadata.remove(WRITE_KEY).map(|text| build_write(context, &text)).transpose()?;
     let metadata = Metadata::new(request.metadata)?.into_log();
-    let upload = log::OpenUpload {
+    let mut upload = log::OpenUpload {
         command_digest: Vec::new().into(),
         caller: Some(session.to_log_caller()),
         idempotency_key: key.bytes().to_vec().into(),
@@ -200,13 +200,19 @@ pub(super) fn build_open_command(
         source: None,
         write,
     };
-    Ok(log::OpenUpload { command_digest: fingerprint::of_upload(&upload), ..upload })
+    // The client derives an update's `Write` from the current file, so it may differ in a retry.
+    let update = upload.write.take_if(|write| write.is_update());
+    let command_digest = fingerprint::of_upload(&upload);
+    Ok(log::OpenUpload { command_digest, write: update.or(upload.write), ..upload })
 }
 
 fn build_write(context: &Context, text: &str) -> Result<Write, RpcError> {
     context.require_level(levels::OBJECTS, objects::api::FEATURES)?;
     let malformed = || Refusal::invalid(ErrorCode::Metadata, format!("the value of {WRITE_KEY} is malformed"));
     let write = Write::from_metadata(text).ok_or_else(malformed)?;
+    if write.by_path.is_some() {
+        context.require_level(levels::STABLE_KEYS, "S3 attributes in uploads by path")?;
+    }
     write.attributes.iter().try_for_each(attributes::check_size)?;
     Ok(write)
 }

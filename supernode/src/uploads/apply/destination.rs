@@ -2,9 +2,8 @@
 
 use common::path::RemotePath;
 use proto::error::ErrorCode;
+use proto::objects::PARTS_MAX;
 use proto::objects::v1::Write;
-use proto::objects::{KEY_BYTES_MAX, PARTS_MAX};
-use proto::rights::Rights;
 
 use crate::access::core::permission::Caller;
 use crate::access::core::quota::Quota;
@@ -13,7 +12,7 @@ use crate::core::refusal::Refusal;
 use crate::files::tree;
 use crate::machine::context::ApplyContext;
 use crate::machine::error::ApplyError;
-use crate::machine::fields::{check_more_entries, parse_path};
+use crate::machine::fields::check_more_entries;
 use crate::objects::access;
 use crate::objects::multipart::{self, Multipart};
 use crate::objects::slot::Slot;
@@ -45,7 +44,7 @@ impl NewVersion<'_> {
         at: ApplyContext<'_>,
         write: Option<&Write>,
     ) -> Result<Destination, ApplyError> {
-        let Some(write) = write else {
+        let Some(write) = write.filter(|write| write.by_path.is_none()) else {
             return self.resolve_path(at).map(Destination::File);
         };
         if access::key_path(&self.permit.bucket.name, &write.key)? != *self.path {
@@ -64,18 +63,13 @@ impl NewVersion<'_> {
 
     pub(crate) fn resolve_path(&self, at: ApplyContext<'_>) -> Result<Slot, ApplyError> {
         let found = tree::lookup(at.tables, &self.permit.bucket, self.path)?;
-        self.check(at, found.target(), found.new_entry_count())?;
-        Ok(Slot::of_path(at.tables, self.path, found)?.ok_or_else(|| Refusal::is_a_directory(self.path.as_str()))?)
+        let slot = Slot::of_path(at.tables, self.path, found.clone())?;
+        self.check(at, slot.as_ref().map_or_else(|| found.target(), Slot::target), found.new_entry_count())?;
+        Ok(slot.ok_or_else(|| Refusal::is_a_directory(self.path.as_str()))?)
     }
 
     pub(crate) fn resolve_key(&self, at: ApplyContext<'_>, key: &str) -> Result<Slot, ApplyError> {
-        if key.len() > KEY_BYTES_MAX {
-            return Err(Refusal::invalid(ErrorCode::Path, format!("a key has at most {KEY_BYTES_MAX} bytes")).into());
-        }
-        let slot = Slot::of_key(at.tables, &self.permit.bucket, key)?;
-        if let Some(blocker) = slot.blocker_path() {
-            access::authorize(at.tables, self.caller, &parse_path(blocker)?, Rights::WRITE)?;
-        }
+        let slot = access::slot_for_write(at.tables, self.caller, &self.permit.bucket, key)?;
         self.check(at, slot.target(), slot.parents.len() + 1)?;
         Ok(slot)
     }

@@ -104,8 +104,8 @@ pub(super) fn new_session(
         if_present: condition.if_present,
         metadata: Encoded(log::MetadataList {
             entries: upload.metadata.clone(),
-            attributes: None,
             write: upload.write.clone(),
+            ..log::MetadataList::default()
         }),
         opened: at.now,
         touched: at.now,

@@ -5,12 +5,12 @@
 //! decided does not block the others.
 
 use common::error::Kind;
-use common::ids::{ClusterGeneration, Digest, UploadId};
+use common::ids::{ClusterGeneration, Digest, UploadId, VersionId};
 use common::lifecycle::{Session as State, Version as VersionState};
 use consensus::level_of_tables;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
-use proto::objects::v1::Attributes;
+use proto::objects::v1::{Attributes, Write};
 use proto::rights::Rights;
 use service::row::{Encoded, NUMBER_MAX};
 
@@ -32,8 +32,10 @@ use crate::machine::context::ApplyContext;
 use crate::machine::error::ApplyError;
 use crate::machine::fields::{cluster, parse_path};
 use crate::machine::{counter, levels};
+use crate::objects::core::update;
 use crate::replication::apply::replicate::{self, Progress};
 use crate::replication::held::HeldUpload;
+use crate::uploads::core::publication::Condition;
 use crate::uploads::lost;
 use crate::uploads::session::{self, End, UploadSession};
 
@@ -260,15 +262,48 @@ pub(super) fn plan<'a>(
     };
     let destination = new.resolve_destination(at, write.as_ref())?;
     let editor = Editor::new(at, permit.bucket, session.user, item.modified_wall_millis, trash_keep_millis)?;
-    let asked = write.and_then(|write| write.attributes);
-    let metadata = match destination {
-        Destination::File(_) => editor.build_metadata(entries, asked)?,
+    let metadata = match &destination {
+        Destination::File(slot) => {
+            let replaced = slot.current.filter(|_| permit.sees_entry);
+            file_metadata(&editor, (entries, write), (replaced, condition), digest)?
+        }
         Destination::Part(..) => {
+            let asked = write.and_then(|write| write.attributes);
             let attributes = Attributes { digests: asked.and_then(|asked| asked.digests), ..Attributes::default() };
             Encoded(log::MetadataList { attributes: Some(attributes), ..log::MetadataList::default() })
         }
     };
     Ok(Plan { editor, destination, metadata, digest })
+}
+
+/// Builds the metadata of a file with the content `digest`. `replaced` is the current version, if the writer may see
+/// it.
+fn file_metadata(
+    editor: &Editor<'_>,
+    (mut entries, write): (Vec<log::Metadata>, Option<Write>),
+    (replaced, condition): (Option<VersionId>, Condition),
+    digest: Digest,
+) -> Result<Encoded<log::MetadataList>, ApplyError> {
+    let is_update = write.as_ref().is_some_and(Write::is_update);
+    // Earlier clients do not announce an update, but always give it a condition.
+    let may_be_update = write.is_none() && (condition.if_present || condition.if_version.is_some());
+    let Write { attributes, by_path, .. } = write.unwrap_or_default();
+    let mut attributes = attributes.unwrap_or_default();
+    if by_path.is_some_and(|it| !it.digest.is_empty() && it.digest.as_ref() != digest.bytes()) {
+        attributes.digests = None;
+    }
+    if let Some(id) = replaced.filter(|_| is_update || may_be_update)
+        && editor.has_stable_keys()?
+    {
+        let old = version::referenced(editor.at.tables, id)?;
+        if is_update || old.digest != digest {
+            update::drop_stale_entries(&mut entries, &old.metadata.0);
+        }
+        if is_update {
+            update::inherit(&mut entries, &mut attributes, &old.metadata.0);
+        }
+    }
+    Ok(editor.build_metadata(entries, Some(attributes))?)
 }
 
 fn owner(at: ApplyContext<'_>, bucket: &Bucket, uploader: User) -> Result<User, ApplyError> {

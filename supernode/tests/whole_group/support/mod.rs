@@ -292,8 +292,7 @@ impl Client {
                 recursive,
                 page_token,
                 limit: Some(2),
-                directories: false,
-                prefix: String::new(),
+                ..Default::default()
             };
             let page = self.list(request).await.unwrap();
             all.extend(page.entries.into_iter().map(|entry| entry.path));

@@ -22,7 +22,7 @@ use crate::transfer::send::send_one;
 use crate::transfer::stdin::StdinOptions;
 use crate::transfer::upload_plan::Item;
 use crate::transfer::walk::{Kind, LocalEntry};
-use crate::transfer::{attributes, symlink};
+use crate::transfer::{attributes, destination, symlink};
 use client::download::{DownloadOptions, DownloadReport};
 use client::names::DeleteOptions;
 use client::upload::UploadOptions;
@@ -95,7 +95,9 @@ impl Executor<'_> {
             symlink::upload(self.client, local, &to, options).await?
         } else {
             let only_changes = step.difference.remote.as_ref().is_some_and(|stored| stored.kind() == Kind::File);
-            options.metadata = attributes::read(local, self.preserve);
+            let replaced = if only_changes { destination::find(self.client, &to).await? } else { None };
+            options.metadata.extend(replaced.into_iter().flat_map(|entry| attributes::user_entries(entry.metadata)));
+            options.metadata.extend(attributes::read(local, self.preserve));
             let item = Item { local: Some(local.to_owned()), to, only_changes };
             Box::pin(send_one(self.client, &self.states, &item, StdinOptions::default(), options)).await?
         };
@@ -117,10 +119,11 @@ impl Executor<'_> {
             let mode = step.difference.remote.as_ref().and_then(|stored| stored.mode);
             self.client.download(from, self.target.sink(local, mode)?, options).await?
         };
-        // If no modification time was stored, use the upload time, so that the next run need not read the file. Such a
-        // file has no stored executable bit either, so the local bit is kept.
+        // If no modification time was stored, use the upload time, so that the next run need not read the file. If no
+        // executable bit was stored, keep the local one.
         let mut metadata = report.entry.metadata.clone();
-        if metadata.insert(MODIFIED_NANOS.to_owned(), scan::modified_nanos(&report.entry).to_string()).is_none()
+        metadata.insert(MODIFIED_NANOS.to_owned(), scan::modified_nanos(&report.entry).to_string());
+        if !attributes::has_executable_bit(&report.entry.metadata)
             && step.difference.local.as_ref().is_some_and(|old| old.kind() == Kind::File && old.mode & 0o100 != 0)
         {
             metadata.insert(EXECUTABLE.to_owned(), TRUE.to_owned());

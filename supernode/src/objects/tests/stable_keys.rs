@@ -1,0 +1,246 @@
+//! Commands by path keep the keys, the directories and the histories that S3 sees (P13).
+
+use proto::metadata::{CONTENT_TYPE, MODIFIED_NANOS, S3_MD5, S3_MODIFIED};
+use proto::names_log::v1 as log;
+use proto::names_log::v1::command::Body as Command;
+use proto::objects::v1::change::Action;
+use proto::objects::v1::{self as wire, Attributes, Pair, Unit, VersioningState};
+use proto::objects::{alias, path_of_key};
+
+use super::objects::change;
+use crate::files::read::entry::stat;
+use crate::files::read::list::{Listing, recursive};
+use crate::files::read::walk::Budget;
+use crate::machine::fixture::TestGroup;
+use crate::machine::{counter, levels};
+use crate::objects::read::below::KEYS_MAX;
+use crate::objects::read::list;
+use crate::trash::tests::trash_parts::restore;
+
+fn with_keys(mut group: TestGroup, keys: &[&str]) -> TestGroup {
+    for key in keys {
+        group.put_key("ada", key, if key.ends_with('/') { b"" } else { key.as_bytes() }).unwrap();
+    }
+    group
+}
+
+fn versioned() -> TestGroup {
+    let mut group = TestGroup::new();
+    group.configure(Action::SetVersioning(VersioningState::Enabled.into()));
+    group
+}
+
+/// Each version as `KEY=CONTENT`, and each delete marker as `KEY deleted`.
+fn objects(group: &TestGroup) -> Vec<String> {
+    group.check_accounts();
+    let request = wire::ListObjectsRequest { bucket: "ada".into(), limit: 1000, versions: true, ..Default::default() };
+    let listed = list::objects(&group.tables, group.as_caller("ada"), &request).unwrap().0.into_iter();
+    listed
+        .map(|it| match group.read(&it.entry.path, Some(it.version.get())) {
+            Some(content) => format!("{}={}", it.key, String::from_utf8(content).unwrap()),
+            None => format!("{} deleted", it.key),
+        })
+        .collect()
+}
+
+fn paths(group: &TestGroup) -> Vec<String> {
+    let (path, budget) = (&"/ada".parse().unwrap(), Budget::rows(1000));
+    let asked = Listing { path, prefix: "", directories: true, markers: false, position: None, limit: 100, budget };
+    recursive(&group.tables, group.as_caller("ada"), &asked).unwrap().entries.into_iter().map(|it| it.path).collect()
+}
+
+fn aliased(directory: &str, rest: &str) -> String {
+    format!("/ada/{directory}/{}", alias(rest, 0))
+}
+
+fn delete_key(group: &mut TestGroup, key: &str) {
+    group.change_object("ada", change(key, None, Action::Delete(Unit {}))).unwrap();
+}
+
+fn newest_trash(group: &TestGroup) -> u64 {
+    counter::TRASH.get(&group.tables).unwrap()
+}
+
+#[test]
+fn file_that_keeps_its_alias_keeps_its_key() {
+    let mut group = with_keys(TestGroup::new(), &["d/k", "d/k/x", "d//b"]);
+    let copy = wire::CopyFile { from: aliased("d", "k"), from_version: None, to: aliased("e", "k") };
+    assert_eq!(group.change_object("ada", change("", None, Action::CopyFile(copy))).unwrap().path, "/ada/e/k");
+    assert_eq!(group.rename("ada", &aliased("d", "k"), &aliased("e", "k"), false), "E_EXISTS");
+    let below_itself = format!("{}/{}", aliased("d", "k"), alias("k", 0));
+    assert_eq!(group.rename("ada", &aliased("d", "k"), &below_itself, false), "E_NOT_A_DIRECTORY");
+    assert_eq!(group.rename("ada", &aliased("d", "/b"), &aliased("f", "/b"), false), "ok");
+    assert_eq!(group.rename("ada", &aliased("d", "k"), "/ada/renamed", false), "ok");
+    assert_eq!(objects(&group), ["d/k/x=d/k/x", "e/k=d/k", "f//b=d//b", "renamed=d/k"]);
+}
+
+#[test]
+fn trash_restores_keys_in_any_order() {
+    let all = ["d//b=d//b", "d/k=d/k", "d/k/x=d/k/x"];
+    for order in [["d/k", "d/k/x", "d//b"], ["d/k/x", "d//b", "d/k"]] {
+        for is_reversed in [false, true] {
+            let mut group = with_keys(TestGroup::new(), &order);
+            let mut items = order.map(|key| {
+                delete_key(&mut group, key);
+                newest_trash(&group)
+            });
+            items.sort_by_key(|id| if is_reversed { u64::MAX - id } else { *id });
+            assert_eq!(items.map(|id| restore(&mut group, id, "", "")), ["ok"; 3]);
+            assert_eq!(objects(&group), all);
+        }
+    }
+    for part in [aliased("d", "k"), aliased("d", "/b"), "/ada/d/k".to_owned()] {
+        let mut group = with_keys(TestGroup::new(), &["d//b", "d/k", "d/k/x"]);
+        assert_eq!(group.delete("ada", "/ada/d", true), "ok");
+        let id = newest_trash(&group);
+        assert_eq!([part.as_str(), ""].map(|part| restore(&mut group, id, part, "")), ["ok"; 2], "{part}");
+        assert_eq!(objects(&group), all, "{part}");
+    }
+}
+
+#[test]
+fn file_gets_its_name_when_the_directory_leaves_and_an_upload_replaces_it() {
+    let mut group = with_keys(TestGroup::new(), &["d/k", "d/k/x"]);
+    assert_eq!(group.delete("ada", "/ada/d/k", true), "ok");
+    assert_eq!(paths(&group), ["/ada/d", "/ada/d/k"]);
+    let id = newest_trash(&group);
+    assert_eq!(restore(&mut group, id, "", ""), "ok");
+    assert_eq!(group.rename("ada", "/ada/d/k", "/ada/moved", false), "ok");
+    group.put_small("ada", "/ada/d/k", b"new");
+    assert_eq!(objects(&group), ["d/k=new", "moved/x=d/k/x"]);
+}
+
+#[test]
+fn migration_keeps_earlier_keys_and_empty_directories() {
+    let mut group = with_keys(TestGroup::at_level(levels::BUCKET_CONFIG), &["d//b", "d/k", "d/k/x"]);
+    assert_eq!([group.make_directory("ada", "/ada/kept"), group.delete("ada", "/ada/d/k", true)], ["ok"; 2]);
+    delete_key(&mut group, "d//b");
+    group.migrate(levels::STABLE_KEYS);
+    let id = newest_trash(&group);
+    assert_eq!(restore(&mut group, id, "", ""), "ok");
+    group.put_small("ada", "/ada/d/k", b"new");
+    group.put_key("ada", "kept/x", b"x").unwrap();
+    delete_key(&mut group, "kept/x");
+    assert_eq!(objects(&group), ["d//b=d//b", "d/k=new"]);
+    assert!(paths(&group).contains(&"/ada/kept".to_owned()));
+}
+
+#[test]
+fn empty_marker_is_its_directory() {
+    for group in [TestGroup::new(), versioned()] {
+        let mut group = with_keys(group, &["a/", "b/", "b/c/", "s3/"]);
+        group.put_key("ada", "full/", b"content").unwrap();
+        assert_eq!(paths(&group), ["/ada/a", "/ada/b", "/ada/b/c", "/ada/full", &aliased("full", ""), "/ada/s3"]);
+        for (path, recursive, code) in [
+            ("/ada/a", false, "ok"),
+            ("/ada/b", false, "E_NOT_EMPTY"),
+            ("/ada/b", true, "ok"),
+            ("/ada/full", false, "E_NOT_EMPTY"),
+        ] {
+            assert_eq!(group.delete("ada", path, recursive), code, "{path}");
+        }
+        assert_eq!(group.make_directory("ada", "/ada/s3"), "ok");
+        delete_key(&mut group, "s3/");
+        assert_eq!(paths(&group), ["/ada/full", &aliased("full", "")]);
+        let request = wire::ListObjectsRequest { bucket: "ada".into(), limit: 9, ..Default::default() };
+        assert_eq!(list::objects(&group.tables, group.as_caller("ada"), &request).unwrap().0.len(), 1);
+    }
+}
+
+#[test]
+fn deleting_the_last_object_keeps_the_directories_that_a_user_made() {
+    let mut group = with_keys(TestGroup::new(), &["later/x"]);
+    assert_eq!(["/ada/a/b", "/ada/later"].map(|path| group.make_directory("ada", path)), ["ok"; 2]);
+    assert_eq!(group.delete("ada", "/ada/a/b", false), "ok");
+    group.put_key("ada", "a/implied/x", b"x").unwrap();
+    delete_key(&mut group, "a/implied/x");
+    delete_key(&mut group, "later/x");
+    assert_eq!(paths(&group), ["/ada/a", "/ada/later"]);
+}
+
+#[test]
+fn moved_key_keeps_its_last_version_below_a_delete_marker() {
+    for (from, to) in [("/ada/dir", "/ada/new"), ("/ada/dir/doc", "/ada/new/doc")] {
+        let mut group = versioned();
+        let ids = [b"1", b"2", b"3"].map(|content| group.put_small("ada", "/ada/dir/doc", content).get());
+        let written = group.now;
+        group.now += 5;
+        assert_eq!(group.rename("ada", from, to, false), "ok");
+        assert_eq!(objects(&group), ["dir/doc deleted", "dir/doc=3", "dir/doc=2", "dir/doc=1", "new/doc=3"]);
+        assert_eq!(group.read("/ada/dir/doc", Some(ids[2])), Some(b"3".to_vec()));
+        let moved = stat(&group.tables, group.as_caller("ada"), &"/ada/new/doc".parse().unwrap()).unwrap();
+        assert_eq!(moved.modified_wall_millis, written);
+    }
+}
+
+#[test]
+fn permanently_deleted_directory_leaves_delete_markers() {
+    let mut group = with_keys(versioned(), &["d/twice", "d/twice", "d/once"]);
+    let (caller, path) = (Some(group.caller("ada")), "/ada/d".to_owned());
+    let command = log::Delete { caller, path, recursive: true, permanent: true, ..Default::default() };
+    assert_eq!(group.code(Command::Delete(command)), "ok");
+    assert_eq!(objects(&group), ["d/twice deleted", "d/twice=d/twice"]);
+}
+
+#[test]
+fn only_a_directory_with_too_many_histories_cannot_move_at_once() {
+    let mut group = versioned();
+    for number in 0..=KEYS_MAX {
+        let [many, new, gone] = ["many", "new", "gone"].map(|directory| format!("{directory}/{number}"));
+        group = with_keys(group, &[&many, &many, &new, &gone, "gone/kept"]);
+        delete_key(&mut group, &gone);
+    }
+    let before = objects(&group);
+    assert_eq!(group.rename("ada", "/ada/many", "/ada/to", false), "E_VERSIONED");
+    assert_eq!(objects(&group), before);
+    assert_eq!(
+        ["new", "gone"].map(|name| group.rename("ada", &format!("/ada/{name}"), &format!("/ada/to/{name}"), false)),
+        ["ok"; 2]
+    );
+}
+
+#[test]
+fn copy_by_key_finds_a_source_that_was_just_replaced() {
+    let mut group = TestGroup::new();
+    let [old, other] = ["source", "other"].map(|key| group.put_key("ada", key, b"old").unwrap());
+    let mut group = with_keys(group, &["source", "other"]);
+    let mut copy = |source_version| {
+        let copy = wire::CopyObject { source_key: "source".into(), source_version, description: None };
+        group.change_object("ada", change("copy", None, Action::CopyObject(copy))).map(drop)
+    };
+    assert_eq!([copy(other), copy(old)], [Err("E_NOT_FOUND".to_owned()), Ok(())]);
+    assert_eq!(group.read("/ada/copy", None), Some(b"old".to_vec()));
+}
+
+#[test]
+fn update_keeps_attributes_and_drops_what_describes_the_old_content() {
+    let entries = |pairs: &[(&str, &str)]| -> Vec<_> {
+        pairs.iter().map(|&(key, value)| log::Metadata { key: key.into(), value: value.into() }).collect()
+    };
+    let old = entries(&[("color", "red"), (CONTENT_TYPE, "a/b"), (S3_MD5, "old"), (S3_MODIFIED, "5")]);
+    let digests = |md5: &[u8]| Some(wire::Digests { md5: md5.to_vec().into(), checksum: None });
+    let stored = Attributes { digests: digests(b"old"), tags: vec![Pair::new("a", "b")], ..Default::default() };
+    let update = |hashed: &[u8]| wire::Write {
+        attributes: Some(Attributes { digests: digests(b"new"), ..Default::default() }),
+        by_path: Some(wire::ByPath { update: true, digest: blake3::hash(hashed).as_bytes().to_vec().into() }),
+        ..Default::default()
+    };
+    // The file has changed after the client hashed it in the second case. An earlier client sends the third.
+    for (write, md5) in [(Some(update(b"new")), Some(&b"new"[..])), (Some(update(b"other")), Some(b"")), (None, None)] {
+        let (mut group, path) = (TestGroup::new(), path_of_key("ada", "f").unwrap());
+        let first = wire::Write { key: "f".into(), attributes: Some(stored.clone()), ..Default::default() };
+        let mut put = |content: &[u8], write, if_present| {
+            let mut command = group.put_command("ada", "/ada/f", content);
+            let upload = command.upload.as_mut().unwrap();
+            (upload.metadata, upload.write) = (old.clone(), write);
+            upload.condition = Some(log::Condition { if_present, ..Default::default() });
+            assert_eq!(group.code(Command::PutFile(command)), "ok");
+            stat(&group.tables, group.as_caller("ada"), &path).unwrap()
+        };
+        assert_eq!(put(b"old", Some(first), false).metadata[4..], entries(&[(MODIFIED_NANOS, "5000000000")]));
+        let entry = put(b"new", write, true);
+        assert_eq!(entry.metadata, old[..2]);
+        let expected = md5.map(|md5| Box::new(Attributes { digests: digests(md5), ..stored.clone() }));
+        assert_eq!(entry.file.unwrap().attributes, expected);
+    }
+}

@@ -1,0 +1,170 @@
+"""The dbfs command keeps the keys, the attributes and the times of S3 objects (P13)."""
+
+import hashlib
+import os
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from harness import MIB, PART, Multipart, connect, content, dbfs, keys, read, rows
+
+IRREGULAR = ["d/", "d/a//b", "d/empty/", "d/k", "d/k/x", "d/k~f77d6db3.txt"]
+ATTRIBUTES = {
+    "ContentType": "text/csv",
+    "ContentEncoding": "gzip",
+    "CacheControl": "max-age=5",
+}
+TIME = 1_600_000_000
+
+
+@pytest.fixture
+def other(s3, bucket):
+    s3.create_bucket(Bucket=f"{bucket}-other")
+    return f"{bucket}-other"
+
+
+def put_described(s3, bucket, key, data, **metadata):
+    s3.put_object(
+        Bucket=bucket,
+        Key=key,
+        Body=data,
+        Tagging="a=b",
+        Metadata={"color": "red", **metadata},
+        **ATTRIBUTES,
+    )
+
+
+def check_described(s3, bucket, key, data):
+    head = s3.head_object(Bucket=bucket, Key=key)
+    assert {name: head.get(name) for name in ATTRIBUTES} == ATTRIBUTES, key
+    assert (
+        head["Metadata"]["color"] == "red"
+        and head["ETag"] == f'"{hashlib.md5(data).hexdigest()}"'
+    )
+    assert s3.get_object_tagging(Bucket=bucket, Key=key)["TagSet"] == [
+        {"Key": "a", "Value": "b"}
+    ]
+    assert read(s3, bucket, key) == data
+    return head["Metadata"]
+
+
+def test_keys_and_attributes_survive_copies_moves_and_the_trash(
+    s3, bucket, other, tmp_path
+):
+    contents = {key: b"" if key.endswith("/") else key.encode() for key in IRREGULAR}
+    for key, data in contents.items():
+        put_described(s3, bucket, key, data)
+    dbfs("cp", "-r", f"/{bucket}/d", f"/{bucket}/copy")
+    dbfs("--yes", "delete", "-r", f"/{bucket}/d")
+    dbfs("mv", f"/{bucket}/copy", f"/{other}/d")
+    assert (keys(s3, bucket), keys(s3, other)) == ([], IRREGULAR)
+
+    paths = [
+        entry["path"]
+        for entry in rows("list", "-r", f"/{other}")
+        if entry["kind"] == "file"
+    ]
+    assert len(paths) == 4
+    dbfs("--yes", "delete", *paths)
+    dbfs("trash", "restore", *paths)
+    assert keys(s3, other) == IRREGULAR
+    for key, data in contents.items():
+        check_described(s3, other, key, data)
+
+    dbfs("download", "-r", f"/{other}/d", tmp_path / "d")
+    assert list((tmp_path / "d/empty").iterdir()) == []
+    dbfs("--yes", "delete", f"/{other}/d/empty")
+    assert "d/empty/" not in keys(s3, other)
+
+
+def test_copy_is_repeated_if_only_the_tags_differ(s3, bucket, other):
+    put_described(s3, bucket, "file", b"data")
+    dbfs("cp", f"/{bucket}/file", f"/{other}/file")
+    assert not rows("cp", f"/{bucket}/file", f"/{other}/file")[0]["changed"]
+    s3.delete_object_tagging(Bucket=other, Key="file")
+    dbfs("cp", f"/{bucket}/file", f"/{other}/file")
+    check_described(s3, other, "file", b"data")
+
+
+@pytest.mark.parametrize("size", [10, 2 * MIB])
+@pytest.mark.parametrize(
+    "command",
+    [
+        ("update", "{local}/f", "{remote}/f"),
+        ("sync", "--up", "--preserve", "{local}", "{remote}"),
+    ],
+)
+def test_new_content_keeps_the_attributes_and_replaces_time_and_md5(
+    s3, bucket, tmp_path, command, size
+):
+    put_described(s3, bucket, "f", content(size), mtime=f"{TIME}.5", md5chksum="stale")
+    data = content(size, seed=1)
+    (tmp_path / "f").write_bytes(data)
+    os.utime(tmp_path / "f", (TIME + 7, TIME + 7))
+    dbfs(*(word.format(local=tmp_path, remote=f"/{bucket}") for word in command))
+    metadata = check_described(s3, bucket, "f", data)
+    assert metadata["mtime"] == str(TIME + 7) and "md5chksum" not in metadata
+
+
+def test_update_of_a_multipart_object_gives_rclone_an_md5(s3, bucket, tmp_path):
+    upload = Multipart(s3, bucket, "f", Metadata={"md5chksum": "stale"})
+    upload.put(1, content(PART))
+    upload.put(2, b"end")
+    upload.complete()
+    (tmp_path / "f").write_bytes(b"new")
+    dbfs("update", tmp_path / "f", f"/{bucket}/f")
+    head = s3.head_object(Bucket=bucket, Key="f")
+    assert (head["ETag"], head["Metadata"]) == (
+        f'"{hashlib.md5(b"new").hexdigest()}"',
+        {},
+    )
+
+
+def test_modification_time_is_the_same_in_both_directions(s3, bucket, tmp_path):
+    s3.put_object(
+        Bucket=bucket, Key="down", Body=b"x", Metadata={"mtime": f"{TIME}.25"}
+    )
+    dbfs("sync", "--down", tmp_path, f"/{bucket}")
+    assert (tmp_path / "down").stat().st_mtime == TIME + 0.25
+
+    (tmp_path / "up").write_bytes(b"y")
+    (tmp_path / "up").chmod(0o755)
+    os.utime(tmp_path / "up", (TIME, TIME + 0.5))
+    dbfs("sync", "--up", tmp_path, f"/{bucket}")
+    assert s3.head_object(Bucket=bucket, Key="up")["Metadata"] == {"mtime": f"{TIME}.5"}
+
+    # This is how rclone sets a time.
+    s3.copy_object(
+        Bucket=bucket,
+        Key="up",
+        CopySource=f"{bucket}/up",
+        MetadataDirective="REPLACE",
+        Metadata={"mtime": "9"},
+    )
+    metadata = rows("stat", f"/{bucket}/up")[0]["metadata"]
+    assert (metadata["dbfs.modified-nanos"], metadata["dbfs.executable"]) == (
+        "9000000000",
+        "true",
+    )
+
+
+def test_copy_of_a_key_that_is_being_overwritten_gets_one_version(s3, bucket, other):
+    contents, done = [content(100, seed) for seed in range(2)], threading.Event()
+    s3.put_object(Bucket=bucket, Key="hot", Body=contents[0])
+
+    def overwrite():
+        writer = connect()
+        while not done.is_set():
+            for data in contents:
+                writer.put_object(Bucket=bucket, Key="hot", Body=data)
+
+    with ThreadPoolExecutor() as pool:
+        writers = [pool.submit(overwrite) for _ in range(2)]
+        try:
+            for target in [bucket, other] * 15:
+                s3.copy_object(Bucket=target, Key="copy", CopySource=f"{bucket}/hot")
+                assert read(s3, target, "copy") in contents
+        finally:
+            done.set()
+    for writer in writers:
+        writer.result()
