@@ -29,6 +29,7 @@ mod full_disk;
 mod gateway;
 mod history_fixture;
 mod hot_files;
+mod interfaces;
 mod join;
 mod json;
 mod kv;

@@ -27,7 +27,7 @@ struct Run {
     repeats: bool,
 }
 
-const RUNS: [Run; 10] = [
+const RUNS: [Run; 11] = [
     // The runs `upgrade` and `torture` have the tests that this run skips, except for the one that writes a fixture.
     Run::once(
         "long",
@@ -38,6 +38,7 @@ const RUNS: [Run; 10] = [
     Run::once("torture", "--test real", "--include-ignored --nocapture a_plan_of_"),
     Run::repeated("fuzz", "--lib --bins", "fuzz::", &[("DBFS_FUZZ_SECONDS", "10")]),
     Run::repeated("properties", "--lib", "", &[]),
+    Run::repeated("interfaces", "--test real", "interfaces_agree", &[]),
     Run::repeated("linearizability", "--test whole_group", "histories_under_partitions", &[]),
     Run::repeated(
         "kv",

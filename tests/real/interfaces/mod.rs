@@ -1,0 +1,83 @@
+//! Applies random changes to one bucket through the client library, S3 and REST. After each change, all three must
+//! agree with a simple model (P13).
+
+mod check;
+mod model;
+mod s3;
+mod steps;
+
+use client::Client;
+use common::path::RemotePath;
+use common::random::Random;
+use tokio::runtime::Runtime;
+
+use crate::gateway::web::Web;
+use crate::tenant::Tenant;
+use model::Model;
+use s3::S3;
+
+const STEPS: usize = 100;
+/// Has room for about three files that are not stored inline.
+const QUOTA_BYTES: usize = 64 << 10;
+
+struct Bucket {
+    name: String,
+    runtime: Runtime,
+    client: Client,
+    s3: S3,
+    rest: Web,
+    random: Random,
+    model: Model,
+}
+
+impl Bucket {
+    /// The full form of a path below the bucket.
+    fn path(&self, below: &str) -> RemotePath {
+        format!("/{}/{below}", self.name).trim_end_matches('/').parse().unwrap()
+    }
+}
+
+fn run(name: &str, is_versioned: bool, quota: Option<usize>) {
+    let tenant = Tenant::new(&format!("user-{name}"));
+    let installation = tenant.installation();
+    let limit = quota.map(|bytes| format!(" --quota {bytes}")).unwrap_or_default();
+    let versioning = if is_versioned { " --versioning on" } else { "" };
+    installation.run(format!("bucket create {name}{limit}{versioning}").split(' ')).ok();
+    let key = installation.run(["--json", "key", "create", "--path", &format!("/{name}")]).ok().json();
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
+    let mut bucket = Bucket {
+        name: name.to_owned(),
+        client: runtime.block_on(crate::clients::connect(installation)),
+        runtime,
+        s3: S3::new(&installation.s3_url(0), name, &key),
+        rest: Web::new(&installation.gateway_url(1)).with_key(&key),
+        random: Random::seeded(dbfs_tests::seed(1) + name.len() as u64),
+        model: Model { is_versioned, quota, ..Model::default() },
+    };
+    for _ in 0..STEPS {
+        let before = bucket.model.keys.clone();
+        bucket.step();
+        bucket.check(|key, versions| before.get(key) != Some(versions));
+    }
+    bucket.check(|_, _| true);
+}
+
+#[test]
+fn interfaces_agree() {
+    run("plain", false, None);
+}
+
+#[test]
+fn interfaces_agree_with_a_quota() {
+    run("limited", false, Some(QUOTA_BYTES));
+}
+
+#[test]
+fn interfaces_agree_with_versioning() {
+    run("versioned", true, None);
+}
+
+#[test]
+fn interfaces_agree_with_versioning_and_a_quota() {
+    run("versioned-limited", true, Some(QUOTA_BYTES));
+}

@@ -1,0 +1,150 @@
+//! The expected state of a bucket: a map of keys, and a set of directories.
+
+use std::collections::BTreeMap;
+
+use proto::objects::{alias, is_name, split_key};
+
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(super) struct File {
+    /// The content is this byte, repeated.
+    pub(super) fill: u8,
+    pub(super) size: usize,
+    /// Identifies the declared content type, the user metadata, the Cache-Control header and the tag.
+    pub(super) content_type: Option<u64>,
+    pub(super) metadata: Option<u64>,
+    pub(super) header_and_tag: Option<u64>,
+    pub(super) modified_seconds: Option<u64>,
+    /// The servers choose the next two fields. They are `None` until the first check.
+    pub(super) version: Option<u64>,
+    pub(super) written_millis: Option<u64>,
+}
+
+impl File {
+    pub(super) fn content(&self) -> Vec<u8> {
+        vec![self.fill; self.size]
+    }
+
+    pub(super) fn copy(&self) -> Self {
+        Self { version: None, written_millis: None, ..self.clone() }
+    }
+}
+
+/// The versions of a key, newest first. `None` is a delete marker.
+pub(super) type Versions = Vec<Option<File>>;
+
+#[derive(Default)]
+pub(super) struct Model {
+    pub(super) is_versioned: bool,
+    pub(super) quota: Option<usize>,
+    pub(super) keys: BTreeMap<String, Versions>,
+    /// Each directory, and whether a user has created it explicitly.
+    pub(super) directories: BTreeMap<String, bool>,
+    /// The key and the file of each version that went to the trash by itself.
+    pub(super) trash: BTreeMap<u64, (String, File)>,
+}
+
+fn ancestors(key: &str) -> impl DoubleEndedIterator<Item = String> {
+    let names = split_key(key).0;
+    (1..=names.len()).map(move |count| names[..count].join("/"))
+}
+
+impl Model {
+    pub(super) fn current(&self, key: &str) -> Option<&File> {
+        self.keys.get(key)?[0].as_ref()
+    }
+
+    pub(super) fn files(&self) -> impl Iterator<Item = (&String, &File)> {
+        self.keys.iter().filter_map(|(key, versions)| Some((key, versions[0].as_ref()?)))
+    }
+
+    pub(super) fn is_marker(&self, key: &str) -> bool {
+        split_key(key).1.is_empty() && self.current(key).is_some_and(|file| file.size == 0)
+    }
+
+    /// The path of `key` below the bucket.
+    pub(super) fn path(&self, key: &str) -> String {
+        match split_key(key).1 {
+            rest if is_name(rest) && !self.directories.contains_key(key) => key.to_owned(),
+            rest => format!("{}{}", key.strip_suffix(rest).unwrap(), alias(rest, 0)),
+        }
+    }
+
+    /// Whether an ancestor of `key` is a file, so that only S3 can write the key.
+    pub(super) fn is_below_file(&self, key: &str) -> bool {
+        ancestors(key).any(|above| self.current(&above).is_some() && !self.directories.contains_key(&above))
+    }
+
+    /// Whether a write to the path of `key` writes that key.
+    pub(super) fn has_path(&self, key: &str) -> bool {
+        !self.is_marker(key) && (self.current(key).is_some() || (self.path(key) == key && !self.is_below_file(key)))
+    }
+
+    /// The bytes that no write may purge.
+    pub(super) fn held_bytes(&self) -> usize {
+        self.keys.values().flatten().flatten().map(|file| file.size).sum()
+    }
+
+    pub(super) fn create_parents(&mut self, key: &str, is_explicit: bool) {
+        for above in ancestors(key) {
+            self.directories.entry(above).or_insert(is_explicit);
+        }
+    }
+
+    /// Writes a file, or deletes it if `new` is `None`.
+    pub(super) fn write(&mut self, key: &str, new: Option<File>) {
+        if new.is_some() {
+            self.create_parents(key, false);
+        }
+        if !self.is_versioned && self.keys.contains_key(key) {
+            self.delete_version(key, 0);
+        }
+        if new.is_some() || self.is_versioned {
+            self.keys.entry(key.to_owned()).or_default().insert(0, new);
+        }
+    }
+
+    pub(super) fn delete_version(&mut self, key: &str, index: usize) {
+        let versions = self.keys.get_mut(key).unwrap();
+        if let Some(file) = versions.remove(index) {
+            self.trash.insert(file.version.unwrap(), (key.to_owned(), file));
+        }
+        match versions.first() {
+            None => drop(self.keys.remove(key)),
+            Some(Some(_)) => self.create_parents(key, false),
+            Some(None) => {}
+        }
+    }
+
+    /// Removes a file that is about to move. A key with a history keeps the version, and a copy moves.
+    pub(super) fn take(&mut self, key: &str) -> File {
+        if self.keys[key].len() == 1 {
+            return self.keys.remove(key).unwrap().remove(0).unwrap();
+        }
+        let copy = File { version: None, ..self.current(key).unwrap().clone() };
+        self.write(key, None);
+        copy
+    }
+
+    pub(super) fn keys_below(&self, directory: &str) -> Vec<String> {
+        self.files().map(|(key, _)| key.clone()).filter(|key| key.starts_with(&format!("{directory}/"))).collect()
+    }
+
+    /// Removes `directory` and the directories below it. Returns them with the rest of their paths.
+    pub(super) fn take_directories(&mut self, directory: &str) -> Vec<(String, bool)> {
+        let is_within = |path: &String, _: &mut bool| format!("{path}/").starts_with(&format!("{directory}/"));
+        let taken = self.directories.extract_if(.., is_within);
+        taken.map(|(path, is_explicit)| (path[directory.len()..].to_owned(), is_explicit)).collect()
+    }
+
+    /// Removes the directories that the deletion of `key` through S3 has left empty.
+    pub(super) fn prune(&mut self, key: &str) {
+        for above in ancestors(key).rev() {
+            let prefix = format!("{above}/");
+            let has_directories = self.directories.keys().any(|path| path.starts_with(&prefix));
+            if has_directories || !self.keys_below(&above).is_empty() || (self.directories[&above] && key != prefix) {
+                return;
+            }
+            self.directories.remove(&above);
+        }
+    }
+}

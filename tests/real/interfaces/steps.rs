@@ -1,0 +1,294 @@
+//! The random changes. Each one changes the bucket and the model, or does nothing if it does not apply.
+
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+
+use client::copy::CopyOptions;
+use client::names::DeleteOptions;
+use client::upload::{Source, UploadOptions};
+use common::ids::VersionId;
+use proto::error::ErrorCode;
+use proto::metadata::{CONTENT_TYPE, MODIFIED_NANOS};
+use proto::objects::split_key;
+use serde_json::{Value, json};
+
+use super::Bucket;
+use super::model::File;
+use crate::gateway::web::Reply;
+
+/// Some keys collide with a directory, and some are not valid paths.
+const KEYS: [&str; 10] = ["a", "d/", "d//b", "d/k", "d/k/x", "d/k/y.txt", "e/", "e/a", "e/k", "e/k/x"];
+const DIRECTORIES: [&str; 4] = ["d", "e", "d/k", "e/k"];
+const SIZES: [usize; 4] = [0, 10, 5000, 20_000];
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Interface {
+    Library,
+    S3,
+    Rest,
+}
+
+/// Returns false if the quota refused the change.
+fn accepted(reply: &Reply) -> bool {
+    let is_over_quota =
+        reply.status >= 400 && ["QuotaExceeded", "E_QUOTA"].iter().any(|code| reply.text().contains(code));
+    assert!(reply.status < 300 || is_over_quota, "{} {}", reply.status, reply.text());
+    !is_over_quota
+}
+
+impl Bucket {
+    pub(super) fn step(&mut self) {
+        let interface = self.pick([Interface::Library, Interface::S3, Interface::Rest]).unwrap();
+        let (key, directory) = (self.pick(KEYS).unwrap(), self.pick(DIRECTORIES).unwrap());
+        let existing = self.pick(self.model.files().map(|(key, _)| key.clone()));
+        let action = self.random.below(20);
+        println!("action {action} through {interface:?}: {existing:?}, {key}, {directory}");
+        match (action, existing) {
+            (0..6, _) | (_, None) => self.put(interface, key),
+            (6, Some(existing)) => self.update(&existing),
+            (7..9, Some(existing)) => self.copy(interface, &existing, key, directory),
+            (9..11, Some(existing)) => self.move_file(interface, &existing, key, directory),
+            (11, _) => self.move_directory(interface, directory),
+            (12..15, Some(existing)) => self.delete(interface, &existing),
+            (15, _) if interface == Interface::Library => self.make_directory(directory),
+            (15, _) => self.delete_directory(directory),
+            (16..18, _) if self.model.is_versioned => self.restore_version(interface),
+            (_, _) if self.model.is_versioned => self.delete_version(interface),
+            (_, _) => self.restore_from_trash(interface),
+        }
+    }
+
+    fn pick<T>(&self, choices: impl IntoIterator<Item = T>) -> Option<T> {
+        let mut choices: Vec<T> = choices.into_iter().collect();
+        (!choices.is_empty()).then(|| choices.swap_remove(self.random.below(choices.len() as u64) as usize))
+    }
+
+    fn library<T: Debug>(&self, call: impl Future<Output = Result<T, client::Error>>) -> bool {
+        let result = self.runtime.block_on(call);
+        assert!(result.as_ref().err().is_none_or(|error| error.error_code() == ErrorCode::Quota), "{result:?}");
+        result.is_ok()
+    }
+
+    fn post(&self, route: &str, body: &Value) -> bool {
+        let web = self.rest.with("content-type", "application/json");
+        accepted(&web.send("POST", &format!("/api/v1/{route}"), body.to_string()))
+    }
+
+    fn url(&self, key: &str) -> String {
+        format!("/api/v1/files{}", self.path(&self.model.path(key)).as_str().replace('%', "%25"))
+    }
+
+    /// Records a write. The trash must never make it fail.
+    fn record(&mut self, key: &str, file: File, is_accepted: bool) {
+        let (needed, quota) = (self.model.held_bytes() + file.size, self.model.quota.unwrap_or(usize::MAX));
+        let replaced = self.model.current(key).filter(|_| !self.model.is_versioned).map_or(0, |old| old.size);
+        assert!(is_accepted || needed > quota, "a write that fits was refused");
+        assert!(!is_accepted || file.size == 0 || needed - replaced <= quota, "the quota was exceeded");
+        if is_accepted {
+            self.model.write(key, Some(file));
+        }
+    }
+
+    fn new_file(&self) -> File {
+        let (number, size) = (self.random.below(1_000_000), self.pick(SIZES).unwrap());
+        let modified_seconds = Some(1_600_000_000 + number);
+        File { fill: number as u8, size, content_type: Some(number), modified_seconds, ..File::default() }
+    }
+
+    fn put(&mut self, interface: Interface, key: &str) {
+        let mut file = self.new_file();
+        let (number, seconds) = (file.content_type.unwrap(), file.modified_seconds.unwrap());
+        let content_type = format!("test/{number}");
+        let is_accepted = if interface == Interface::S3 || !self.model.has_path(key) {
+            (file.metadata, file.header_and_tag) = (Some(number), Some(number));
+            file.size = if key.ends_with('/') { 0 } else { file.size };
+            let headers = [
+                ("content-type", content_type),
+                ("cache-control", format!("max-age={number}")),
+                ("x-amz-tagging", format!("tag={number}")),
+                ("x-amz-meta-note", number.to_string()),
+                ("x-amz-meta-mtime", seconds.to_string()),
+            ];
+            accepted(&self.s3.send("PUT", key, &headers, &file.content()))
+        } else if interface == Interface::Rest {
+            file.modified_seconds = None;
+            accepted(&self.rest.with("content-type", content_type).send("PUT", &self.url(key), file.content()))
+        } else {
+            file.metadata = Some(number);
+            let entries = [
+                (CONTENT_TYPE, content_type),
+                ("note", number.to_string()),
+                (MODIFIED_NANOS, format!("{seconds}000000000")),
+            ];
+            let options = UploadOptions {
+                metadata: entries.map(|(key, value)| (key.to_owned(), value)).into(),
+                ..Default::default()
+            };
+            self.library(self.client.upload(Source::bytes(file.content()), &self.path(&self.model.path(key)), options))
+        };
+        self.record(key, file, is_accepted);
+    }
+
+    /// Sends the old metadata back with a new time, as `dbfs update` does.
+    fn update(&mut self, key: &str) {
+        if self.model.is_marker(key) {
+            return;
+        }
+        let File { fill, size, modified_seconds, .. } = self.new_file();
+        let file = File { fill, size, modified_seconds, ..self.model.current(key).unwrap().copy() };
+        let path = self.path(&self.model.path(key));
+        let mut metadata = self.runtime.block_on(self.client.stat(&path)).unwrap().metadata;
+        metadata.insert(MODIFIED_NANOS.to_owned(), format!("{}000000000", modified_seconds.unwrap()));
+        let options = UploadOptions { metadata, ..UploadOptions::default() };
+        let is_accepted = self.library(self.client.update(Source::bytes(file.content()), &path, None, options));
+        self.record(key, file, is_accepted);
+    }
+
+    /// The key and the path of a copy by path. A file with an alias keeps that name, and any other becomes `key`.
+    fn target(&self, from: &str, key: &str, directory: &str) -> Option<(String, String)> {
+        let path = self.model.path(from);
+        if path == from {
+            return (key != from && self.model.has_path(key)).then(|| (key.to_owned(), self.model.path(key)));
+        }
+        let key = format!("{directory}/{}", split_key(from).1);
+        let is_possible = key != from && !self.model.is_marker(from) && !self.model.is_below_file(&key);
+        is_possible.then(|| (key, format!("{directory}/{}", path.rsplit('/').next().unwrap())))
+    }
+
+    fn copy(&mut self, interface: Interface, from: &str, key: &str, directory: &str) {
+        let file = self.model.current(from).unwrap().copy();
+        if interface == Interface::S3 && key != from && !key.ends_with('/') {
+            let source = [("x-amz-copy-source", format!("{}/{from}", self.name))];
+            let is_accepted = accepted(&self.s3.send("PUT", key, &source, b""));
+            self.record(key, file, is_accepted);
+        } else if let Some((key, to)) = self.target(from, key, directory) {
+            let (from, to) = (self.path(&self.model.path(from)), self.path(&to));
+            let is_accepted = self.library(self.client.copy(&from, &to, CopyOptions::default()));
+            self.record(&key, file, is_accepted);
+        }
+    }
+
+    fn rename(&self, interface: Interface, from: &str, to: &str) {
+        let (from, to) = (self.path(from), self.path(to));
+        assert!(match interface {
+            Interface::Rest => self.post("move", &json!({"from": from.as_str(), "to": to.as_str(), "replace": true})),
+            Interface::Library | Interface::S3 => self.library(self.client.rename(&from, &to, true)),
+        });
+    }
+
+    fn move_file(&mut self, interface: Interface, from: &str, key: &str, directory: &str) {
+        let Some((key, to)) = self.target(from, key, directory) else { return };
+        self.rename(interface, &self.model.path(from), &to);
+        let file = self.model.take(from);
+        self.model.write(&key, Some(file));
+    }
+
+    fn move_directory(&mut self, interface: Interface, from: &str) {
+        let model = &self.model;
+        let is_free = |to: &&str| model.current(to).is_none() && model.has_path(to) && !to.starts_with(from);
+        let to = self.pick(DIRECTORIES.into_iter().chain(["m", "n"]).filter(is_free));
+        let Some(to) = to.filter(|_| model.directories.contains_key(from)) else { return };
+        self.rename(interface, from, to);
+        let directories = self.model.take_directories(from);
+        self.model.create_parents(to, false);
+        self.model
+            .directories
+            .extend(directories.into_iter().map(|(rest, is_explicit)| (format!("{to}{rest}"), is_explicit)));
+        for key in self.model.keys_below(from) {
+            let file = self.model.take(&key);
+            self.model.write(&key.replacen(from, to, 1), Some(file));
+        }
+    }
+
+    fn make_directory(&mut self, directory: &str) {
+        let inside = format!("{directory}/");
+        if !self.model.is_below_file(&inside) {
+            assert!(self.library(self.client.make_directory(&self.path(directory), BTreeMap::new())));
+            self.model.create_parents(&inside, true);
+            self.model.directories.insert(directory.to_owned(), true);
+        }
+    }
+
+    fn delete(&mut self, interface: Interface, key: &str) {
+        let is_s3 = interface == Interface::S3 || self.model.is_marker(key);
+        assert!(match interface {
+            _ if is_s3 => accepted(&self.s3.send("DELETE", key, &[], b"")),
+            Interface::Rest => accepted(&self.rest.send("DELETE", &self.url(key), "")),
+            _ => self.library(self.client.delete(&self.path(&self.model.path(key)), DeleteOptions::default())),
+        });
+        self.model.write(key, None);
+        if is_s3 {
+            self.model.prune(key);
+        }
+    }
+
+    fn delete_directory(&mut self, directory: &str) {
+        if !self.model.directories.contains_key(directory) {
+            return;
+        }
+        let (path, keys) = (self.path(directory), self.model.keys_below(directory));
+        let deletion = self.client.delete(&path, DeleteOptions { recursive: true, ..DeleteOptions::default() });
+        let files = keys.iter().filter(|key| !self.model.is_marker(key)).count();
+        assert_eq!(self.runtime.block_on(deletion).unwrap().files, files as u64);
+        keys.iter().for_each(|key| self.model.write(key, None));
+        self.model.take_directories(directory);
+    }
+
+    /// A key, and the index and the file of one of its versions.
+    fn pick_version(&self) -> Option<(String, usize, File)> {
+        self.pick(self.model.keys.iter().flat_map(|(key, versions)| {
+            versions.iter().enumerate().filter_map(|(index, file)| Some((key.clone(), index, file.clone()?)))
+        }))
+    }
+
+    /// Whether the path of `key` identifies the key in the history and the trash.
+    fn is_restorable(&self, key: &str) -> bool {
+        let is_collision = self.model.directories.contains_key(key) || self.model.is_below_file(key);
+        !is_collision && !key.ends_with('/')
+    }
+
+    fn restore_version(&mut self, interface: Interface) {
+        let Some((key, _, file)) = self.pick_version() else { return };
+        let (path, version) = (self.path(&self.model.path(&key)), file.version.unwrap());
+        let is_accepted = if interface == Interface::S3 || !self.is_restorable(&key) {
+            let source = [("x-amz-copy-source", format!("{}/{key}?versionId={version}", self.name))];
+            accepted(&self.s3.send("PUT", &key, &source, b""))
+        } else if interface == Interface::Rest {
+            self.post("versions/restore", &json!({"path": path.as_str(), "version": version}))
+        } else {
+            self.library(self.client.restore_version(&path, VersionId::new(version)))
+        };
+        self.record(&key, file.copy(), is_accepted);
+    }
+
+    fn delete_version(&mut self, interface: Interface) {
+        let Some((key, index, file)) = self.pick_version() else { return };
+        let version = file.version.unwrap();
+        assert!(match interface == Interface::Library && self.is_restorable(&key) {
+            true =>
+                self.library(self.client.delete_version(&self.path(&self.model.path(&key)), VersionId::new(version))),
+            false => accepted(&self.s3.send("DELETE", &format!("{key}?versionId={version}"), &[], b"")),
+        });
+        self.model.delete_version(&key, index);
+        if index == 0 {
+            self.model.prune(&key);
+        }
+    }
+
+    fn restore_from_trash(&mut self, interface: Interface) {
+        let items = self.runtime.block_on(self.client.trash(&self.path("")).next_page()).unwrap().unwrap_or_default();
+        let restorable = items.iter().filter_map(|item| {
+            let (key, file) = self.model.trash[&item.version?.get()].clone();
+            assert!(!key.ends_with('/'), "the trash shows a directory marker");
+            let has_alias = item.path != self.path(&key);
+            let is_possible = self.is_restorable(&key) || (has_alias && !self.model.is_below_file(&key));
+            (is_possible && self.model.current(&key).is_none()).then_some((item.id, key, file))
+        });
+        let Some((id, key, file)) = self.pick(restorable) else { return };
+        assert!(match interface {
+            Interface::Rest => self.post("trash/restore", &json!({"id": id})),
+            Interface::Library | Interface::S3 => self.library(self.client.restore(id, None)),
+        });
+        self.model.write(&key, Some(file));
+    }
+}
