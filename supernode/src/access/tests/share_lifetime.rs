@@ -54,8 +54,8 @@ fn delete_key(key: &str) -> objects::Change {
 }
 
 fn delete_and_copy_in_one_command(group: &mut TestGroup) {
-    group.put("ada", "/ada/a/d/g");
-    let copy = objects::CopyObject { source_key: "a/d/g".into(), ..Default::default() };
+    let source_version = group.put("ada", "/ada/a/d/g").get();
+    let copy = objects::CopyObject { source_key: "a/d/g".into(), source_version, description: None };
     let copy = objects::Change { action: Some(Action::CopyObject(copy)), ..delete_key("a/d/f") };
     let (caller, changes) = (Some(group.caller("ada")), vec![delete_key("a/d/f"), copy]);
     ok(group.code(Command::ChangeObjects(log::ChangeObjects { caller, changes, ..Default::default() })));
