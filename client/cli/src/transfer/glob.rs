@@ -82,7 +82,7 @@ impl Selection {
         self.folded.add(&fold(pattern))?;
         // For git and DBFS, `.git/**` is anchored. For rsync and rclone, it matches at any depth.
         match pattern.split_once('/') {
-            Some((name, "*" | "**" | "***")) if !name.is_empty() && !name.contains('*') => {
+            Some((name, "*" | "**")) if !name.is_empty() && !name.contains('*') => {
                 self.add_normalized(&format!("{name}/"), Effect::Protect)
             }
             _ => Ok(()),

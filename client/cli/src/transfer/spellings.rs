@@ -89,7 +89,7 @@ pub(crate) fn components(pattern: &str) -> impl Iterator<Item = &str> {
 /// Errors: the pattern can never match.
 pub(crate) fn normalize(pattern: &str) -> Result<String, String> {
     let never = |why: &str| Err(format!("the pattern {pattern:?} can never match: {why}"));
-    let names: Vec<&str> = components(pattern).collect();
+    let names: Vec<&str> = components(pattern).map(|name| if name == "***" { "**" } else { name }).collect();
     if names.is_empty() {
         return never("it names no entry inside the directory");
     }
