@@ -170,14 +170,16 @@ async fn try_seal(
     match cluster.commit(leadership.epoch, log::command::Command::Seal(command)).await? {
         Reply::Sealed(sealed) if sealed.result() == Sealed::Now => {
             cluster.metrics.sealed.inc();
-            cluster.metrics.kept_bytes.inc_by(kept.values().map(|chunk| chunk.length).sum());
+            let kept_bytes = kept.values().map(|chunk| chunk.length).sum();
+            cluster.metrics.kept_bytes.inc_by(kept_bytes);
             // The bucket's replication factor may have been raised since the update's base version was written.
             if kept.values().any(|chunk| chunk.nodes.len() < copies as usize) {
                 leadership.repairs.changed.notify_one();
             }
             leadership.repairs.add(deficits, cluster.clock.now());
-            let (upload, size) = (content.sealed.version.upload(), content.sealed.size);
-            leadership.write_quota.lock().record_seal(upload, &named, size, cluster.clock.now());
+            // Kept chunks take no new space.
+            let (upload, written) = (content.sealed.version.upload(), content.sealed.size.saturating_sub(kept_bytes));
+            leadership.write_quota.lock().record_seal(upload, &named, written, cluster.clock.now());
             Ok((sealed, Some(content)))
         }
         Reply::Sealed(other) => Ok((other, None)),

@@ -81,7 +81,11 @@ pub(crate) struct PlannedAttempt {
 
 /// The user's charges have reached the limit, and there is no earlier attempt at the chunk to reuse.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("unfinished uploads and deleted files of this user still take {} on the disks", ByteCount::new(*.bytes))]
+#[error(
+    "the write allowance of twice the quota is used up: unfinished and recent uploads take {} until their space can \
+     be reclaimed",
+    ByteCount::new(*.bytes)
+)]
 pub(crate) struct QuotaExhausted {
     bytes: u64,
 }
@@ -186,8 +190,8 @@ impl WriteQuota {
         self.accounts.entry(account).or_default().add(&attempt);
     }
 
-    /// Records that an upload was sealed with `size` bytes. `named` holds the attempts that the seal uses. The upload's
-    /// other attempts can be dropped.
+    /// Records that an upload was sealed with `size` newly written bytes. `named` holds the attempts that the seal
+    /// uses. The upload's other attempts can be dropped.
     pub(crate) fn record_seal(&mut self, upload: UploadId, named: &BTreeSet<AttemptId>, size: u64, now: Instant) {
         let Some(mut ended) = self.open.remove(&upload) else { return };
         let account = self.accounts.entry(ended.account).or_default();
