@@ -50,6 +50,13 @@ impl Client {
         self.0.trace.id().to_string()
     }
 
+    /// Calls `listener` with a sentence that says why a transfer or a call is waiting, for example for a busy server.
+    /// Waits are reported after 3 s, and at most every 10 s. Without a listener, they are logged. `listener` must not
+    /// block.
+    pub fn on_wait(&self, listener: impl Fn(&str) + Send + Sync + 'static) {
+        self.0.waits.set_listener(Arc::new(listener));
+    }
+
     /// The number of files that can be transferred in parallel, at least 1. It is derived from the number of file
     /// descriptors that were free when the client connected.
     pub fn files_at_once(&self) -> usize {

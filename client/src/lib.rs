@@ -25,6 +25,7 @@ mod shared_cache;
 mod task;
 mod throttle;
 mod ticket;
+mod waits;
 
 pub mod durable;
 

@@ -131,7 +131,9 @@ impl Context {
             },
             ..Settings::new(target.supernodes.clone(), target.ca_pem.clone())
         };
-        Ok(Client::connect(settings).await?)
+        let (client, console) = (Client::connect(settings).await?, self.console.clone());
+        client.on_wait(move |reason| console.note_above_bar(reason));
+        Ok(client)
     }
 
     /// Creates a logged-in client. The installation is determined by `named` (the profile prefix of a remote path), the

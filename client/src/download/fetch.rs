@@ -187,6 +187,7 @@ impl CopyReader {
         let mut rounds = ROUNDS.start();
         let mut busy = BusyBackoff::new();
         let mut renewals = 0;
+        let mut progressed = seams.clock.now();
         loop {
             let copies = self.rank_copies(&chunk, distrusted, seams);
             let mut race = Race::new(&self.router, &chunk, copies, &search);
@@ -196,6 +197,7 @@ impl CopyReader {
                     Ok(frame) => {
                         rounds.reset();
                         busy.record_progress();
+                        progressed = seams.clock.now();
                         renewals = 0;
                         if served.iter().all(|known| known.id() != copy.id()) {
                             // Another cluster had to serve this chunk, so avoid the original cluster for later chunks.
@@ -220,6 +222,7 @@ impl CopyReader {
                     break;
                 }
                 self.progress.record_retry();
+                self.router.waits.report(progressed, "read a chunk", &error);
                 if is_transient(&error) {
                     asked_to_wait = asked_to_wait.max(Some(error.retry_after()));
                 }

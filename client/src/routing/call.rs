@@ -8,9 +8,11 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use common::error::Kind;
 use common::ids::IdempotencyKey;
-use common::time::ClusterTime;
+use common::time::{ClusterTime, Instant};
 use common::tls::Role;
+use futures::TryFutureExt;
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use proto::control::{Answer, CallError, CallSpec, MemberChannel, Rpc};
 use proto::error::{ErrorCode, RpcError};
 use proto::names::v1 as names;
@@ -123,12 +125,17 @@ impl Router {
     /// Like [`Router::call`], but never logs in again.
     pub(super) fn call_without_renewal<'a>(&'a self, call: &'a Call<'_>) -> EncodedReply<'a> {
         Box::pin(async move {
+            let begun = self.settings.seams.clock.now();
+            // The error of the previous attempt, if it was answered.
+            let failed = &Mutex::new(None);
             let send = |member| -> Answer<'_, Bytes> {
+                self.report_retry(call, begun, failed.lock().take());
                 let attempt = self.prepare_attempt(call, member);
-                match call.observer {
+                let answer = match call.observer {
                     Some(observer) => observer(attempt),
                     None => attempt.send(),
-                }
+                };
+                Box::pin(answer.inspect_err(move |status| *failed.lock() = Some(RpcError::from(status.clone()))))
             };
             let spec = call.spec;
             self.groups.call(spec, &|| self.patience(), &send).await.map_err(|error| match error {
@@ -138,6 +145,14 @@ impl Router {
                 }
             })
         })
+    }
+
+    /// Reports why `call` is sent again. Outside a transfer, a call to a group that is down soon fails instead.
+    fn report_retry(&self, call: &Call<'_>, begun: Instant, error: Option<RpcError>) {
+        if self.has_moved_bytes() || error.as_ref().is_some_and(|error| error.kind == Kind::Busy) {
+            let reason = error.as_ref().map_or("a server does not answer", |error| error.message.as_str());
+            self.waits.report(begun, call.spec.call, &reason);
+        }
     }
 
     /// Adds the deadline, the token, the idempotency key and the trace to the message of `call`.

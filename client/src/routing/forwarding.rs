@@ -17,6 +17,7 @@ use super::session::Session;
 use crate::descriptors::DescriptorBudget;
 use crate::settings::Settings;
 use crate::throttle::Throttle;
+use crate::waits::WaitReporter;
 
 impl Router {
     /// The router for a gateway's own calls. `tls` presents the gateway's certificate.
@@ -49,6 +50,7 @@ impl Router {
             session: RwLock::new(Session { token, renewal: None }),
             trace: TraceParent::new(&settings.seams.random),
             throttle: Throttle::new(settings.seams.clock.clone(), settings.limits.bytes_per_second_max),
+            waits: WaitReporter::new(settings.seams.clock.clone()),
             clusters: Mutex::default(),
             reporting: TaskTracker::new(),
             moving: AtomicBool::new(false),

@@ -51,6 +51,7 @@ use crate::error::Error;
 use crate::settings::{Seams, Settings};
 use crate::shared_cache::SharedCache;
 use crate::throttle::Throttle;
+use crate::waits::WaitReporter;
 use login_pools::LoginPools;
 use request_queue::RequestQueues;
 use session::Session;
@@ -82,6 +83,7 @@ pub(crate) struct Router {
     chunk_bytes_min: Arc<Mutex<Option<u64>>>,
     queues: RequestQueues,
     pub(crate) throttle: Throttle,
+    pub(crate) waits: WaitReporter,
     /// Whether a transfer has moved bytes. From then on the client tolerates longer outages.
     moving: AtomicBool,
     /// The buffers that this client's transfers share. Streams have their own.
@@ -109,6 +111,7 @@ impl Router {
             SharedCache::new(&settings.cache, settings.seams.network.clone(), settings.seams.clock.clone());
         Self {
             throttle,
+            waits: WaitReporter::new(settings.seams.clock.clone()),
             shared_cache: shared_cache.map(Arc::new),
             moving: AtomicBool::new(false),
             buffers: BufferPool::default(),

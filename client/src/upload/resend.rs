@@ -74,6 +74,7 @@ pub(super) async fn seal_until_done(
                 need.len()
             )));
         }
+        session.router.waits.report(waiting_since, "seal", &"the nodes with some of the chunks are unreachable");
         clock.sleep(COPIES_AGAIN_AFTER).await;
     }
 }

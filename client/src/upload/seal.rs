@@ -80,6 +80,11 @@ async fn wait_for_outcome(session: &OpenedUpload) -> Result<SealOutcome, Error> 
         if let Some(sealed) = ask_outcome(session, SERVER_WAIT).await? {
             return Ok(sealed);
         }
+        let reason = match session.cluster_policy.cluster_ack {
+            ClusterAck::Sync => "other clusters are still copying the file",
+            _ => "the cluster has no answer from the supernodes yet",
+        };
+        session.router.waits.report(begun, "publish", &reason);
         if clock.now().since(begun) >= session.router.settings.limits.outcome_wait_max {
             if session.status().await.is_ok_and(|status| status.replicating) {
                 begun = clock.now();

@@ -170,6 +170,7 @@ impl ChunkSender {
         // The node that was busy in the last attempt. The next plan avoids it if another node is available.
         let mut busy: Option<NodeId> = None;
         let mut tries = 0;
+        let (waits, begun) = (&self.session.router.waits, settings.seams.clock.now());
         loop {
             let unwanted = avoid.iter().copied().chain(busy.take()).collect();
             let plan = self.plans.plan(job.index, unwanted).await?;
@@ -207,6 +208,7 @@ impl ChunkSender {
                             .attach_request_id(Box::new(FailureAttribution::of(&error, &plan).error)),
                     });
                 };
+                waits.report(begun, "store a chunk", data);
                 busy = Some(node).filter(|node| !avoid.contains(node));
                 settings.seams.clock.sleep(wait).await;
                 continue;
@@ -227,6 +229,7 @@ impl ChunkSender {
                 let source = self.session.router.attach_request_id(Box::new(blame.error));
                 return Err(Error::ChunkNotStored { index: job.index, tries, source });
             }
+            waits.report(begun, "store a chunk", &blame.error);
             for node in blame.nodes {
                 avoid.retain(|known| *known != node);
                 avoid.push(node);

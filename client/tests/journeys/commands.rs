@@ -72,6 +72,20 @@ async fn file_round_trips_through_upload_and_download() {
 }
 
 #[tokio::test]
+async fn upload_that_waits_says_why() {
+    let user = User::new().await;
+    let busy = RpcError::new(Kind::Busy, "E_BUSY", "the write allowance is used up");
+    for _ in 0..3 {
+        let refusal = busy.clone().retry_after(std::time::Duration::from_millis(1600));
+        user.fake.world.inject("plan chunks", Fault::Refuse(refusal));
+    }
+    let source = user.write("film.mov", &content(100_000, 1));
+    let ended = user.dbfs(&["upload", &source, "/me/film.mov"]).await;
+    assert!(ended.err.contains("waiting to plan chunks: the write allowance is used up"), "{ended:?}");
+    ended.succeeds();
+}
+
+#[tokio::test]
 async fn download_and_cat_warn_about_a_damaged_copy() {
     let user = User::new().await;
     let source = user.write("a", b"text\n");

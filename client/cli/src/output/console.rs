@@ -313,6 +313,14 @@ impl Console {
         }
     }
 
+    /// Like [`Console::note`], while a progress bar may be shown. The bar is redrawn below the note.
+    pub(crate) fn note_above_bar(&self, text: &str) {
+        if self.shown == Shown::Bar {
+            let _ = write!(self.err.lock(), "\r\u{1b}[2K");
+        }
+        self.note(text);
+    }
+
     /// Prints an important message to stderr, even with `-q`. With `--json`, prints the object `{"note": ...}`.
     pub fn message(&self, text: &str) {
         if self.json {
