@@ -11,6 +11,7 @@ use crate::clients::connect;
 use crate::repair::holders;
 use crate::settings::{DEAD_SOON, DROP_SOON, Overrides};
 use crate::sharing::actor::Actor;
+use crate::tenant::Tenant;
 
 const MIB: usize = 1 << 20;
 const THREE_NODES: Shape = Shape { supernodes: 1, clusters: 1, nodes: 3 };
@@ -97,6 +98,29 @@ fn only_changed_chunks_are_sent_and_the_file_is_salvaged() {
     let ran = installation.caller().run(["salvage".into(), names, alpha, beta, "--to".into(), out.join("disks")]);
     assert!(ran.code == 9 && ran.out.contains("not salvaged: /admin/copy"), "{ran:?}");
     assert!(std::fs::read(out.join("disks/admin/file")).unwrap() == content);
+}
+
+/// The updates total more than the write allowance, and their replaced versions more than the quota.
+#[test]
+fn repeated_updates_under_a_quota_neither_wait_nor_fail() {
+    let tenant = Tenant::new("appender");
+    tenant.installation().run(["user", "set", "appender", "--quota", "10MiB"]).ok();
+    let file = tenant.scratch().join("log");
+    let (source, mut content) = (file.to_str().unwrap(), vec![7; 3 * MIB]);
+    for verb in ["upload"].into_iter().chain(["update"; 12]) {
+        content.extend([1, 2]);
+        std::fs::write(source, &content).unwrap();
+        let ran = tenant.run([verb, source, "/appender/log"]).ok();
+        assert!(!ran.err.contains("allowance"), "{ran:?}");
+    }
+    let trash = || -> Vec<u64> {
+        let listed = tenant.run(["trash", "list"]).ok().out;
+        listed.lines().map(|line| line.split_whitespace().next().unwrap().parse().unwrap()).collect()
+    };
+    let [newer, older] = trash()[..] else { panic!("two replaced versions fit") };
+    assert!(tenant.run(["whoami"]).ok().out.contains("of trash"));
+    tenant.run(["trash", "empty", "--yes", &newer.to_string()]).ok();
+    assert_eq!(trash(), [older], "an id selects one item of its path");
 }
 
 #[test]

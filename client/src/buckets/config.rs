@@ -13,7 +13,7 @@ use crate::versions::Versioning;
 /// The settings of a bucket. A field that is `None` stays unchanged, or gets its default in a new bucket. `Some(None)`
 /// removes a limit.
 ///
-/// The history settings, from `versioning` on, need the right `manage` at the bucket. All others need an administrator,
+/// The settings from `versioning` on need the right `manage` at the bucket. All others need an administrator,
 /// except that any user may choose the quota of a bucket that they create.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
@@ -48,6 +48,15 @@ pub struct BucketConfig {
     pub keep_versions_for: Option<Option<Duration>>,
     /// Whether versions can be locked. Turns on versioning. Neither can be turned off afterwards.
     pub object_lock: Option<bool>,
+    /// How long deleted and replaced files stay in the trash, including those that are already there. Zero turns the
+    /// trash off. Initially the supernodes' default.
+    pub trash: Option<Duration>,
+    /// Whether a write that would exceed a quota is refused, instead of purging the oldest trash.
+    pub trash_strict: Option<bool>,
+    /// Whether share links can be created and used.
+    pub links: Option<bool>,
+    /// The longest lifetime of a share link.
+    pub link_max_age: Option<Option<Duration>>,
 }
 
 /// Whether a [`BucketConfig`] is meant for a new or an existing bucket.
@@ -94,6 +103,10 @@ impl BucketConfig {
             keep_versions: differing(self.keep_versions, current.keep_versions.as_ref()),
             keep_versions_for: differing(self.keep_versions_for, current.keep_versions_for.as_ref()),
             object_lock: differing(self.object_lock, current.object_lock.as_ref()),
+            trash: differing(self.trash, current.trash.as_ref()),
+            trash_strict: differing(self.trash_strict, current.trash_strict.as_ref()),
+            links: differing(self.links, current.links.as_ref()),
+            link_max_age: differing(self.link_max_age, current.link_max_age.as_ref()),
         }
     }
 }
@@ -122,6 +135,10 @@ impl From<BucketConfig> for wire::BucketConfig {
             keep_versions: config.keep_versions.map(|limit| limit.map(u64::from).into()),
             keep_versions_millis: config.keep_versions_for.map(|limit| limit.map(millis).into()),
             object_lock: config.object_lock,
+            trash_millis: config.trash.map(millis),
+            trash_strict: config.trash_strict,
+            links: config.links,
+            link_millis_max: config.link_max_age.map(|limit| limit.map(millis).into()),
         }
     }
 }

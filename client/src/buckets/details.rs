@@ -44,6 +44,51 @@ pub struct BucketDetails {
     /// Versioning, its limits and object lock.
     #[serde(flatten)]
     pub history: HistorySettings,
+    /// How long deleted and replaced files stay in the trash. Zero: the trash is off. `None`: the supernodes' default.
+    #[serde(rename = "trash_millis", serialize_with = "json::millis")]
+    pub trash: Option<Duration>,
+    /// Whether a write that would exceed a quota is refused, instead of purging the oldest trash. This field and
+    /// `links` are `None` if the supernodes do not report them.
+    pub trash_strict: Option<bool>,
+    /// Whether share links can be created and used.
+    pub links: Option<bool>,
+    /// The longest lifetime of a share link; `None` if unlimited.
+    #[serde(rename = "link_max_age_millis", serialize_with = "json::millis")]
+    pub link_max_age: Option<Duration>,
+    /// The parts of `used`. `None` if the usage is hidden, or if the supernodes do not report them.
+    #[serde(rename = "bucket_usage")]
+    pub usage: Option<UsageBreakdown>,
+}
+
+/// The bytes that count against a quota, by kind.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
+#[non_exhaustive]
+pub struct UsageBreakdown {
+    /// Current versions.
+    pub file_bytes: u64,
+    /// Earlier versions.
+    pub history_bytes: u64,
+    /// Deleted and replaced files in the trash.
+    pub trash_bytes: u64,
+    /// The parts of unfinished multipart uploads.
+    pub part_bytes: u64,
+}
+
+impl std::iter::Sum for UsageBreakdown {
+    fn sum<I: Iterator<Item = Self>>(buckets: I) -> Self {
+        buckets.fold(Self::default(), |sum, more| Self {
+            file_bytes: sum.file_bytes.saturating_add(more.file_bytes),
+            history_bytes: sum.history_bytes.saturating_add(more.history_bytes),
+            trash_bytes: sum.trash_bytes.saturating_add(more.trash_bytes),
+            part_bytes: sum.part_bytes.saturating_add(more.part_bytes),
+        })
+    }
+}
+
+impl From<wire::UsageBreakdown> for UsageBreakdown {
+    fn from(wire::UsageBreakdown { file_bytes, history_bytes, trash_bytes, part_bytes }: wire::UsageBreakdown) -> Self {
+        Self { file_bytes, history_bytes, trash_bytes, part_bytes }
+    }
 }
 
 impl BucketDetails {
@@ -67,6 +112,10 @@ impl BucketDetails {
             keep_versions: Some(self.history.keep_versions),
             keep_versions_for: Some(self.history.keep_versions_for),
             object_lock: Some(self.history.object_lock),
+            trash: self.trash,
+            trash_strict: self.trash_strict,
+            links: self.links,
+            link_max_age: self.links.map(|_| self.link_max_age),
         }
     }
 }
@@ -79,7 +128,16 @@ impl From<wire::Bucket> for BucketDetails {
             keep_versions_for: config.keep_versions_millis.and_then(|limit| limit.max).map(Duration::from_millis),
             object_lock: config.object_lock(),
         });
-        Self { history: history.unwrap_or_default(), ..names::Bucket::from(wire).into() }
+        let config = wire.config.as_ref();
+        Self {
+            history: history.unwrap_or_default(),
+            trash: config.and_then(|config| config.trash_millis).map(Duration::from_millis),
+            trash_strict: config.and_then(|config| config.trash_strict),
+            links: config.and_then(|config| config.links),
+            link_max_age: config.and_then(|config| config.link_millis_max?.max).map(Duration::from_millis),
+            usage: wire.usage.and_then(|usage| usage.breakdown).map(UsageBreakdown::from),
+            ..names::Bucket::from(wire).into()
+        }
     }
 }
 
@@ -96,6 +154,11 @@ impl From<names::Bucket> for BucketDetails {
             allowed_extensions: wire.allowed_extensions.clone(),
             tier: wire.tier_policy.clone().map(TierPolicy::from),
             history: HistorySettings::default(),
+            trash: None,
+            trash_strict: None,
+            links: None,
+            link_max_age: None,
+            usage: None,
             bucket: wire.into(),
         }
     }

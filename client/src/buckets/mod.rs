@@ -10,4 +10,4 @@ mod config;
 mod details;
 
 pub use config::{BucketConfig, ConfigureMode};
-pub use details::BucketDetails;
+pub use details::{BucketDetails, UsageBreakdown};

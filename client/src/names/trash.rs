@@ -145,6 +145,16 @@ impl Client {
         self.change("restore from the trash", request).await?.try_into()
     }
 
+    /// Permanently deletes only the trash item `id`, which was at or below `path`. If the item is a deleted directory
+    /// that contains `path`, deletes only that part of it.
+    ///
+    /// # Errors
+    /// `NotFound` if the item is gone or was elsewhere, `Denied`.
+    pub async fn purge_trash_item(&self, id: u64, path: &RemotePath) -> Result<(), Error> {
+        let request = wire::EmptyRequest { path: path.to_string(), trash_id: Some(id), trash_id_max: None };
+        self.0.ask(CallSpec::leader("empty the trash", self.0.supernodes()), request).await.map(drop)
+    }
+
     /// Permanently deletes the trash items at or below `path`. If `path` was inside a deleted directory, also deletes
     /// that part of the directory. Returns the number of deleted items and parts. If the caller may not list the trash,
     /// the call also deletes items that enter the trash while it runs.

@@ -1,5 +1,16 @@
 import assert from "node:assert/strict";
-import { button, checkAccessibility, chooseFromMenu, scenario, see, store, stored, submit, visit } from "./browser.js";
+import {
+  api,
+  button,
+  checkAccessibility,
+  chooseFromMenu,
+  scenario,
+  see,
+  store,
+  stored,
+  submit,
+  visit,
+} from "./browser.js";
 
 scenario("a file is renamed, moved, found, previewed, deleted and restored", async (page, folder) => {
   await store(page, `${folder}/draft.txt`, "Ship on Friday");
@@ -27,6 +38,26 @@ scenario("a file is renamed, moved, found, previewed, deleted and restored", asy
   await button(page, `Restore ${folder}/plans/roadmap.txt`).click();
   await see(page, "Restored");
   assert.equal(`${await stored(page, `${folder}/plans/roadmap.txt`)}`, "Ship on Friday");
+});
+
+scenario("one row of the trash is purged alone, and no restore is promised once the trash is off", async (page) => {
+  await api(page, "POST", "buckets", { name: "purged" });
+  for (const content of ["1", "22", "333"]) await store(page, "/purged/a.txt", content);
+  await visit(page, "trash");
+  await button(page, "Delete /purged/a.txt permanently").first().click();
+  await submit(page, "Delete permanently");
+  const { items } = await (await api(page, "GET", "trash?path=/purged")).json();
+  assert.deepEqual(
+    items.map(({ size }) => size),
+    [1],
+  );
+
+  await visit(page, "buckets");
+  await button(page, "Trash and links of purged").click();
+  await submit(page, "Save", { "Days in the trash": "0" });
+  await visit(page, "files/purged");
+  await chooseFromMenu(page, "Actions for a.txt", "Delete");
+  await see(page, "This cannot be undone.");
 });
 
 scenario("markup in names stays text, and images are shown", async (page, folder) => {

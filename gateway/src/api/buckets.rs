@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use client::buckets::{BucketConfig, BucketDetails, ConfigureMode};
+use client::buckets::{BucketConfig, BucketDetails, ConfigureMode, UsageBreakdown};
 use client::replication::ClusterAck;
 use client::tier::{TierMode, TierPolicy};
 use common::units::ByteCount;
@@ -40,6 +40,10 @@ pub(super) struct Bucket {
     bucket_quota_bytes: Option<u64>,
     /// The bytes in this bucket, including its trash and history.
     bucket_used_bytes: u64,
+    /// The parts of `bucket_used_bytes`: `file_bytes`, `history_bytes`, `trash_bytes` and `part_bytes` (unfinished
+    /// multipart uploads). Null if the usage is hidden.
+    #[schema(value_type = Option<Object>)]
+    bucket_usage: Option<UsageBreakdown>,
     /// Whether the caller uses the bucket through a grant or an access key. If so, quotas are null and usage is 0.
     usage_hidden: bool,
     /// Whether downloads are recorded in the audit log.
@@ -57,6 +61,14 @@ pub(super) struct Bucket {
     keep_versions_for_millis: Option<u64>,
     /// Whether versions can be locked.
     object_lock: bool,
+    /// How long deleted and replaced files stay in the trash. 0: the trash is off. Null: the supernodes' default.
+    trash_millis: Option<u64>,
+    /// Whether a write that would exceed a quota is refused, instead of purging the oldest trash. This field and
+    /// `links` are null until all supernodes support them.
+    trash_strict: Option<bool>,
+    /// Whether share links can be created and used.
+    links: Option<bool>,
+    link_max_age_millis: Option<u64>,
 }
 
 impl From<BucketDetails> for Bucket {
@@ -81,6 +93,11 @@ impl From<BucketDetails> for Bucket {
             keep_versions: history.keep_versions,
             keep_versions_for_millis: history.keep_versions_for.map(millis),
             object_lock: history.object_lock,
+            bucket_usage: details.usage,
+            trash_millis: details.trash.map(millis),
+            trash_strict: details.trash_strict,
+            links: details.links,
+            link_max_age_millis: details.link_max_age.map(millis),
         }
     }
 }
@@ -138,6 +155,14 @@ macro_rules! body_with_settings {
             keep_versions_for_millis: Option<Option<u64>>,
             /// Turns on versioning, and cannot be undone.
             object_lock: Option<bool>,
+            /// 0 turns the trash off. Also applies to the items in the trash.
+            trash_millis: Option<u64>,
+            /// If true, a write never purges the trash to stay within a quota.
+            trash_strict: Option<bool>,
+            links: Option<bool>,
+            #[serde(default, deserialize_with = "nullable")]
+            #[schema(value_type = Option<u64>, minimum = 1)]
+            link_max_age_millis: Option<Option<u64>>,
         }
 
         impl $body {
@@ -158,6 +183,10 @@ macro_rules! body_with_settings {
                 config.keep_versions = self.keep_versions;
                 config.keep_versions_for = self.keep_versions_for_millis.map(|limit| limit.map(Duration::from_millis));
                 config.object_lock = self.object_lock;
+                config.trash = self.trash_millis.map(Duration::from_millis);
+                config.trash_strict = self.trash_strict;
+                config.links = self.links;
+                config.link_max_age = self.link_max_age_millis.map(|limit| limit.map(Duration::from_millis));
                 check_limits(self.keep_versions, self.keep_versions_for_millis)?;
                 check(&config).map(|()| config)
             }
@@ -176,7 +205,7 @@ fn check(config: &BucketConfig) -> Result<(), Problem> {
 }
 
 body_with_settings! {
-    /// Any user may set the quota, versioning, its limits and object lock. The other settings need an administrator.
+    /// Any user may set the quota and the settings of the history, the trash and links. Others need an administrator.
     struct NewBucket {
         #[schema(example = "photos")]
         name: String,
@@ -199,8 +228,8 @@ body_with_settings! {
     struct BucketChange {}
 }
 
-/// Changes a bucket. Versioning, its limits and object lock need the right `manage`; the other settings need an
-/// administrator.
+/// Changes a bucket. The settings of the history, the trash and links need the right `manage`; the others need
+/// an administrator.
 #[utoipa::path(patch, path = "/api/v1/buckets/{name}", tag = "buckets", request_body = BucketChange,
     params(("name" = String, Path, example = "team")),
     responses((status = OK, description = "The changed bucket", body = Bucket)))]

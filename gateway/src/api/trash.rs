@@ -4,10 +4,10 @@ use client::names::TrashEntry;
 use common::ids::VersionId;
 use common::units::ByteCount;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
 use super::entries::Entry;
-use super::input::{PathQuery, SubtreeQuery, parse_path, parse_path_or_root};
+use super::input::{SubtreeQuery, parse_path, parse_path_or_root};
 use super::output::millis;
 use super::page::Page;
 use crate::auth::Caller;
@@ -91,10 +91,23 @@ pub(super) struct Emptied {
     items: u64,
 }
 
-/// Permanently deletes the items at or below a path.
-#[utoipa::path(delete, path = "/api/v1/trash", tag = "trash", params(PathQuery),
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+pub(super) struct EmptyQuery {
+    #[param(example = "/team/docs")]
+    path: String,
+    /// Deletes only this item. If it is a deleted directory that contains `path`, deletes only that part.
+    id: Option<u64>,
+}
+
+/// Permanently deletes the items at or below a path, or one of them.
+#[utoipa::path(delete, path = "/api/v1/trash", tag = "trash", params(EmptyQuery),
     responses((status = OK, description = "The items are deleted", body = Emptied)))]
-pub(super) async fn empty_trash(caller: Caller, Query(query): Query<PathQuery>) -> Result<Json<Emptied>, Problem> {
+pub(super) async fn empty_trash(caller: Caller, Query(query): Query<EmptyQuery>) -> Result<Json<Emptied>, Problem> {
     let path = parse_path(&query.path)?;
-    Ok(Json(Emptied { items: caller.empty_trash(&path).await?, path: path.to_string() }))
+    let items = match query.id {
+        Some(id) => caller.purge_trash_item(id, &path).await.map(|()| 1)?,
+        None => caller.empty_trash(&path).await?,
+    };
+    Ok(Json(Emptied { items, path: path.to_string() }))
 }

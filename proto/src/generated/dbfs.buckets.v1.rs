@@ -52,6 +52,19 @@ pub struct BucketConfig {
     /// Whether versions can be locked. Turns on versioning. Neither can be turned off afterwards.
     #[prost(bool, optional, tag = "15")]
     pub object_lock: ::core::option::Option<bool>,
+    /// How long deleted and replaced files stay in the trash, including those that are already there. 0 turns the trash
+    /// off. At most 100 years. Absent in a reply: the supernodes' default.
+    #[prost(uint64, optional, tag = "16")]
+    pub trash_millis: ::core::option::Option<u64>,
+    /// Whether a write that would exceed a quota is refused, instead of purging the oldest trash.
+    #[prost(bool, optional, tag = "17")]
+    pub trash_strict: ::core::option::Option<bool>,
+    /// Whether share links can be created and used.
+    #[prost(bool, optional, tag = "18")]
+    pub links: ::core::option::Option<bool>,
+    /// The longest lifetime of a share link; from 1 ms to 100 years.
+    #[prost(message, optional, tag = "19")]
+    pub link_millis_max: ::core::option::Option<Limit>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Limit {
@@ -87,6 +100,24 @@ pub struct Usage {
     /// Absent: no limit.
     #[prost(uint64, optional, tag = "3")]
     pub owner_quota_bytes: ::core::option::Option<u64>,
+    /// Absent below feature level 13.
+    #[prost(message, optional, tag = "4")]
+    pub breakdown: ::core::option::Option<UsageBreakdown>,
+}
+/// The parts of `Usage.used_bytes`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UsageBreakdown {
+    /// Current versions.
+    #[prost(uint64, tag = "1")]
+    pub file_bytes: u64,
+    /// Earlier versions.
+    #[prost(uint64, tag = "2")]
+    pub history_bytes: u64,
+    #[prost(uint64, tag = "3")]
+    pub trash_bytes: u64,
+    /// The parts of unfinished multipart uploads.
+    #[prost(uint64, tag = "4")]
+    pub part_bytes: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListBucketConfigsRequest {

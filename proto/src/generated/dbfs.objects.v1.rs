@@ -134,6 +134,12 @@ pub struct BucketSettings {
     /// S3 writes are refused unless all servers encrypt their data.
     #[prost(bool, tag = "4")]
     pub requires_encryption: bool,
+    /// A write that would exceed a quota purges the bucket's oldest trash. Set in buckets created at this level or later.
+    #[prost(bool, tag = "5")]
+    pub purges_trash: bool,
+    /// How long deleted and replaced files stay in the trash; 0: not at all. Absent: `supernode.timings.trash_keep`.
+    #[prost(uint64, optional, tag = "6")]
+    pub trash_millis: ::core::option::Option<u64>,
     /// No share link can be created or used in the bucket.
     #[prost(bool, tag = "7")]
     pub forbids_links: bool,

@@ -71,7 +71,8 @@ pub struct EmptyRequest {
     /// A bucket or a path in it.
     #[prost(string, tag = "1")]
     pub path: ::prost::alloc::string::String,
-    /// Only this item, which was at or below the path.
+    /// Only this item, which was at or below the path. If the item is a deleted directory that contains the path, only
+    /// that part of it.
     #[prost(uint64, optional, tag = "2")]
     pub trash_id: ::core::option::Option<u64>,
     /// Only items with ids up to this one, so that a retry releases nothing that was deleted meanwhile. Absent: all.

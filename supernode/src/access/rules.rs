@@ -9,11 +9,12 @@ use proto::rights::Rights;
 use rusqlite::Connection;
 
 use super::core::permission::{Action, Caller, Rules, check};
-use super::core::quota::Quota;
+use super::core::quota::{Quota, Scope};
 use super::core::visible::Visible;
 use super::user::User;
 use super::{access_key, grant};
 use crate::buckets::bucket::{self, Bucket};
+use crate::buckets::usage;
 use crate::core::refusal::Refusal;
 use crate::machine::error::ApplyError;
 use crate::machine::levels;
@@ -36,7 +37,15 @@ impl Permit {
     /// this upload has reserved.
     pub(crate) fn quota(&self, tables: &Connection, owner: &User, own_reservation: u64) -> rusqlite::Result<Quota> {
         let details = bucket::details(tables, self.bucket.id)?.unwrap_or_default();
-        let quota = owner.quota(own_reservation).tighter(Quota::new(details.quota_bytes, details.used_bytes, 0));
+        let mut of_owner = owner.quota(own_reservation);
+        let mut of_bucket = Quota::new(details.quota_bytes, details.used_bytes, 0);
+        if of_owner.is_limited() && level_of_tables(tables)? >= levels::TRASH_RULES {
+            of_owner = of_owner.with_usage(Scope::Owner, usage::of_owner(tables, owner.id)?);
+        }
+        if of_bucket.is_limited() && level_of_tables(tables)? >= levels::TRASH_RULES {
+            of_bucket = of_bucket.with_usage(Scope::Bucket, usage::of_bucket(tables, &self.bucket)?);
+        }
+        let quota = of_owner.tighter(of_bucket);
         Ok(if self.delegated { quota.hide_usage() } else { quota })
     }
 }

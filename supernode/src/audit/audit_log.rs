@@ -42,7 +42,7 @@ impl Class {
         match record.action.as_str() {
             _ if record.denied => DENIALS,
             "login" | "logout" | "download" | "share.open" | "share.download" => READS,
-            "upload" | "mkdir" | "move" | "delete" | "trash.restore" | "trash.empty" => DATA,
+            "upload" | "mkdir" | "move" | "delete" | "trash.restore" | "trash.empty" | "trash.purge" => DATA,
             _ => PERMISSIONS,
         }
     }

@@ -41,6 +41,13 @@ pub(crate) fn details(config: &BucketConfig) -> Vec<String> {
         vec![versioning],
         vec![limit("keep_versions", config.keep_versions), limit("keep_versions_millis", config.keep_versions_millis)],
         vec![choice("object_lock", config.object_lock, "on", "off")],
+        vec![
+            config
+                .trash_millis
+                .map(|millis| if millis == 0 { "trash=off".to_owned() } else { format!("trash={millis}ms") }),
+            choice("trash_strict", config.trash_strict, "on", "off"),
+        ],
+        vec![choice("links", config.links, "on", "off"), limit("link_max_age_millis", config.link_millis_max)],
     ];
     let joined = groups.into_iter().map(|words| words.into_iter().flatten().collect::<Vec<_>>().join(" "));
     joined.filter(|detail| !detail.is_empty()).collect()

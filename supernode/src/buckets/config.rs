@@ -7,7 +7,7 @@ use proto::rights::Rights;
 use rusqlite::Connection;
 
 use super::bucket::{self, Bucket};
-use super::{restrictions, settings};
+use super::{restrictions, settings, usage};
 use crate::access::core::permission::Caller;
 use crate::access::{rules, user};
 use crate::core::refusal::Refusal;
@@ -44,10 +44,19 @@ pub(super) fn is_visible(tables: &Connection, caller: Caller, name: &str) -> rus
 pub(super) fn read(tables: &Connection, caller: Caller, bucket: &Bucket) -> Result<wire::Bucket, ApplyError> {
     let owner = user::by_id(tables, bucket.owner)?.ok_or_else(|| Refusal::no_bucket(&bucket.name))?;
     let details = bucket::details(tables, bucket.id)?;
+    let has_trash_rules = level_of_tables(tables)? >= levels::TRASH_RULES;
+    let breakdown =
+        (has_trash_rules && caller.controls(owner.id)).then(|| usage::of_bucket(tables, bucket)).transpose()?;
     let usage = caller.controls(owner.id).then(|| wire::Usage {
         used_bytes: details.map_or(owner.used_bytes, |details| details.used_bytes),
         owner_used_bytes: owner.used_bytes,
         owner_quota_bytes: owner.quota_bytes,
+        breakdown: breakdown.map(|it| wire::UsageBreakdown {
+            file_bytes: it.files,
+            history_bytes: it.history,
+            trash_bytes: it.trash,
+            part_bytes: it.parts,
+        }),
     });
     let details = details.unwrap_or_default();
     let restrictions = restrictions::of(tables, bucket.id)?;
@@ -72,6 +81,10 @@ pub(super) fn read(tables: &Connection, caller: Caller, bucket: &Bucket) -> Resu
         keep_versions: Some(limits.versions_max.map(u64::from).into()),
         keep_versions_millis: Some(limits.age_millis_max.into()),
         object_lock: Some(settings.object_lock.is_some()),
+        trash_millis: settings.trash_millis,
+        trash_strict: has_trash_rules.then_some(!settings.purges_trash),
+        links: has_trash_rules.then_some(!settings.forbids_links),
+        link_millis_max: has_trash_rules.then(|| settings.link_millis_max.into()),
     };
     Ok(wire::Bucket { name: bucket.name.clone(), config: Some(config), usage })
 }

@@ -8,6 +8,7 @@
 pub(crate) mod bucket;
 pub(crate) mod restrictions;
 pub(crate) mod settings;
+pub(crate) mod usage;
 
 pub(crate) mod audit;
 mod config;

@@ -19,6 +19,20 @@ service::row! {
     }
 }
 
+/// The settings of a new bucket. Older buckets have no `purges_trash`, so their trash stays strict.
+pub(super) fn initial(tables: &Connection) -> rusqlite::Result<BucketSettings> {
+    Ok(BucketSettings { purges_trash: level_of_tables(tables)? >= levels::TRASH_RULES, ..BucketSettings::default() })
+}
+
+/// Stores the settings of a new bucket, unless they are the default.
+pub(super) fn insert_initial(tables: &Connection, bucket: BucketId) -> rusqlite::Result<()> {
+    let settings = initial(tables)?;
+    if settings == BucketSettings::default() {
+        return Ok(());
+    }
+    store(tables, Configuration { bucket, revision: 0, settings: Encoded(settings), rules: Encoded::default() })
+}
+
 /// Reads only the settings, which are small.
 pub(crate) fn of_bucket(tables: &Connection, bucket: BucketId) -> rusqlite::Result<BucketSettings> {
     if level_of_tables(tables)? < levels::OBJECTS {

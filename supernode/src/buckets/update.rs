@@ -30,8 +30,10 @@ use crate::replication::{condition, policy, scan};
 use crate::stores::kv_store;
 use crate::tiers::tier_table::{self, Policy};
 
-/// 100 years.
-const TIER_AFTER_MILLIS_MAX: u64 = 36_500 * 86_400_000;
+/// The provisional id of a bucket that has no row yet.
+const NEW_BUCKET: BucketId = BucketId::new(0);
+/// The longest delay, period or lifetime: 100 years.
+const SPAN_MILLIS_MAX: u64 = 36_500 * 86_400_000;
 /// The size limit of a bucket's lifecycle rules, CORS rules and tags together.
 const RULES_BYTES_MAX: usize = 64 << 10;
 
@@ -66,12 +68,20 @@ impl Update {
 
     /// For a bucket that [`Update::create`] will insert. No row has its provisional id, so all lookups return defaults.
     pub(super) fn of_new(name: &str, owner: UserId) -> Self {
-        let (id, directory) = (BucketId::new(0), DirectoryId::new(0));
+        let (id, directory) = (NEW_BUCKET, DirectoryId::new(0));
         Self::of(Bucket { id, name: name.to_owned(), owner, directory, copies: COPIES_DEFAULT })
     }
 
     pub(super) fn current_settings(&self, tables: &Connection) -> rusqlite::Result<BucketSettings> {
-        settings::of_bucket(tables, self.bucket.id)
+        match &self.settings {
+            Some(edited) => Ok(edited.settings.0),
+            None if self.bucket.id == NEW_BUCKET => settings::initial(tables),
+            None => settings::of_bucket(tables, self.bucket.id),
+        }
+    }
+
+    pub(super) const fn bucket_id(&self) -> BucketId {
+        self.bucket.id
     }
 
     /// Sets the quota, the auditing of reads and the restrictions, as far as `config` contains them.
@@ -160,12 +170,29 @@ impl Update {
         if !moves && config.tier_after_millis.is_some() {
             return Err(invalid("a delay applies only to the tier mode `move`"));
         }
-        if after_millis > TIER_AFTER_MILLIS_MAX {
+        if after_millis > SPAN_MILLIS_MAX {
             return Err(invalid("the delay must be at most 100 years"));
         }
         let policy = tier.map(|tier| Policy { bucket: self.bucket.id, tier, moves, after_millis });
         self.tier = (policy != current).then_some(policy);
         Ok(())
+    }
+
+    pub(super) fn set_trash_and_links(&mut self, tables: &Connection, config: &BucketConfig) -> Result<(), ApplyError> {
+        if config.trash_millis > Some(SPAN_MILLIS_MAX) {
+            return Err(invalid("the trash period must be at most 100 years"));
+        }
+        let link_millis_max = config.link_millis_max.map(|limit| limit.max);
+        if link_millis_max.flatten().is_some_and(|millis| !(1..=SPAN_MILLIS_MAX).contains(&millis)) {
+            return Err(invalid("the maximum age of links must be above 0 and at most 100 years"));
+        }
+        self.edit_settings(tables, |it| {
+            let new = &mut it.settings.0;
+            new.trash_millis = config.trash_millis.or(new.trash_millis);
+            new.purges_trash = config.trash_strict.map_or(new.purges_trash, |strict| !strict);
+            new.forbids_links = config.links.map_or(new.forbids_links, |allowed| !allowed);
+            new.link_millis_max = link_millis_max.unwrap_or(new.link_millis_max);
+        })
     }
 
     /// Changes the settings and rules that are stored as protobuf messages.
@@ -175,8 +202,9 @@ impl Update {
         edit: impl FnOnce(&mut Configuration),
     ) -> Result<(), ApplyError> {
         kv_store::require_file_bucket(tables, &self.bucket)?;
+        let before = self.current_settings(tables)?;
         let mut new = self.settings.take().map_or_else(|| settings::configuration(tables, self.bucket.id), Ok)?;
-        let before = new.settings.0;
+        new.settings.0 = before;
         edit(&mut new);
         check_settings(&before, &new.settings.0)?;
         if new.rules.0.encoded_len() > RULES_BYTES_MAX {

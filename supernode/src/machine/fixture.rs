@@ -372,6 +372,15 @@ impl TestGroup {
             .unwrap();
         assert_eq!(below, named, "files below buckets and below directories in the trash");
         self.check_rows();
+        if level_of_tables(&self.tables).unwrap() >= levels::TRASH_RULES {
+            let wrong = "bucket_usage u WHERE
+                history_bytes != (SELECT coalesce(sum(size_bytes), 0) FROM history h JOIN versions USING (version_id)
+                                  WHERE h.bucket_id = u.bucket_id)
+                OR part_bytes != (SELECT coalesce(sum(size_bytes), 0) FROM multiparts m
+                                  JOIN extents e ON e.version_id = multipart_id JOIN versions v ON v.version_id = blob_id
+                                  WHERE m.bucket_id = u.bucket_id)";
+            assert_eq!(self.count(wrong), 0, "the breakdown of the usage is inconsistent");
+        }
     }
 
     /// Creates views of the tables of level `OBJECTS`. Below that level, the views are empty.

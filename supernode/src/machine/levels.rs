@@ -3,6 +3,7 @@
 //! A level that added several features has a name for each. `schema.rs` lists the migrations.
 
 use consensus::FeatureLevel;
+use proto::buckets::v1::BucketConfig;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
 use proto::names_log::v1::change_replication::Change as ReplicationChange;
@@ -63,7 +64,7 @@ pub(crate) const LATEST: FeatureLevel = TRASH_RULES;
 /// assigned a level. A new field needs an arm with a guard, because older members exit when they meet an unknown field.
 pub(super) fn level_of(command: &Command) -> FeatureLevel {
     match command {
-        Command::ConfigureBucket(_) => BUCKET_CONFIG,
+        Command::ConfigureBucket(command) => command.config.as_ref().map_or(BUCKET_CONFIG, level_of_config),
         Command::ChangeObjects(_) | Command::ExpireObjects(_) => OBJECTS,
         Command::Delete(command) if command.wall_millis != 0 || command.permanent => OBJECTS,
         _ if uploads(command).flat_map(|upload| &upload.write).any(|write| write.by_path.is_some()) => STABLE_KEYS,
@@ -129,6 +130,12 @@ pub(super) fn level_of(command: &Command) -> FeatureLevel {
         | Command::SettleRetired(_)
         | Command::RotateSigningKey(_) => FeatureLevel::FIRST,
     }
+}
+
+/// The lowest level that knows every setting of `config`.
+pub(crate) const fn level_of_config(config: &BucketConfig) -> FeatureLevel {
+    let sets_trash = config.trash_millis.is_some() || config.trash_strict.is_some();
+    if sets_trash || config.links.is_some() || config.link_millis_max.is_some() { TRASH_RULES } else { BUCKET_CONFIG }
 }
 
 /// The requests to open an upload that `command` carries.

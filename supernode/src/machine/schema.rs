@@ -293,6 +293,7 @@ pub(crate) fn migrate(connection: &Connection, to: FeatureLevel) -> rusqlite::Re
         levels::TIERS => connection.execute_batch(include_str!("../tiers/tables.sql")),
         levels::OBJECTS => connection.execute_batch(include_str!("../objects/tables.sql")),
         levels::TRASH_RULES => {
+            connection.execute_batch(include_str!("../trash/tables.sql"))?;
             connection.execute_batch(include_str!("../access/share_targets.sql"))?;
             connection.execute_batch(EXPLICIT_DIRECTORIES)?;
             trashed_keys::migrate(connection)

@@ -12,7 +12,7 @@ use server::background::Step;
 use service::recovery::is_reclaim_paused;
 use service::transition::{after, before};
 
-use super::trash_item;
+use super::apply::expire_trash;
 use crate::context::Context;
 
 /// Maximum number of rows that one command changes. The limit is small, so that the command does not delay requests.
@@ -21,7 +21,7 @@ const ROWS_PER_STEP: u32 = 500;
 pub(crate) async fn expire(context: Arc<Context>, epoch: Epoch) -> Result<Step, RpcError> {
     let now = context.now();
     let due = context
-        .read_local(move |tables| Ok(trash_item::due(tables, now)?.is_some() && !is_reclaim_paused(tables)?))
+        .read_local(move |tables| Ok(expire_trash::has_work(tables, now)? && !is_reclaim_paused(tables)?))
         .await?;
     let mut more = due;
     let (mut files, mut bytes) = (0_u64, 0_u64);

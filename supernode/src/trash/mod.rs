@@ -5,6 +5,10 @@
 pub(crate) mod trash_item;
 mod trash_merge;
 pub(crate) mod trash_part;
+mod work;
+
+pub(crate) mod purge;
+pub(crate) mod reschedule;
 
 pub(crate) mod api;
 pub(crate) mod apply;

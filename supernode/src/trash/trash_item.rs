@@ -164,9 +164,20 @@ pub(crate) fn items_of_all(connection: &Connection, before: u64, limit: u32) -> 
     row::all(connection, query, (sql(before), limit))
 }
 
-/// Makes an item due now.
-pub(crate) fn expire_now(connection: &Connection, trash_id: u64, now: ClusterTime) -> rusqlite::Result<()> {
-    row::execute(connection, "UPDATE trash SET due_millis = ?2 WHERE trash_id = ?1", (sql(trash_id), sql(now)))
+/// Like [`due`], within one bucket.
+pub(super) fn due_in(connection: &Connection, bucket: BucketId, now: ClusterTime) -> rusqlite::Result<Option<Item>> {
+    let query = "SELECT * FROM trash WHERE bucket_id = ?1 AND due_millis <= ?2 ORDER BY due_millis, trash_id LIMIT 1";
+    row::first(connection, query, (sql(bucket), sql(now)))
+}
+
+/// The oldest item of a bucket that has a path, and an id above `after`.
+pub(super) fn oldest_after(connection: &Connection, bucket: BucketId, after: u64) -> rusqlite::Result<Option<Item>> {
+    let query = "SELECT * FROM trash WHERE bucket_id = ?1 AND path != '' AND trash_id > ?2 ORDER BY trash_id LIMIT 1";
+    row::first(connection, query, (sql(bucket), sql(after)))
+}
+
+pub(crate) fn set_due(connection: &Connection, trash_id: u64, due: ClusterTime) -> rusqlite::Result<()> {
+    row::execute(connection, "UPDATE trash SET due_millis = ?2 WHERE trash_id = ?1", (sql(trash_id), sql(due)))
 }
 
 pub(crate) fn remove(connection: &Connection, trash_id: u64) -> rusqlite::Result<()> {

@@ -433,9 +433,8 @@ async fn user_over_quota_can_free_space_and_disabled_user_learns_outcomes() {
     let version = cluster.put(&bob, "/bob/x").await;
     let more = bob.opening("/bob/y").await;
     assert_eq!(code(bob.open_upload(more.clone()).await), "E_QUOTA");
-    // The trash counts against the quota; its items can still be listed, restored and released.
+    // The items in the trash can be listed, restored and released.
     bob.delete_path("/bob/x", false, false).await.unwrap();
-    assert_eq!(code(bob.open_upload(more.clone()).await), "E_QUOTA");
     let items = bob.trash("/bob").await.unwrap();
     assert_eq!((items[0].version, items[0].size), (Some(version), Some(100)));
     assert_eq!(bob.restore(items[0].trash_id).await.unwrap().version, version);

@@ -41,8 +41,8 @@ Examples:
   dbfs delete --permanent /me/x      also removes /me/x from the trash
 
 A path that exists is never treated as a pattern. In scripts, use --no-glob, so that a missing path is not \
-treated as one either. `dbfs trash` lists and restores deleted files. In a bucket with versioning they stay in the \
-history instead: see `dbfs versions`.")]
+treated as one either. `dbfs trash` lists and restores deleted files, unless the bucket's trash is off. In a \
+bucket with versioning they stay in the history instead: see `dbfs versions`.")]
 pub struct Args {
     /// Remote files, directories or patterns in quotes
     #[arg(required = true, value_name = "PATH")]

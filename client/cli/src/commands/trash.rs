@@ -40,6 +40,7 @@ Examples:
   dbfs trash restore '/me/logs/**'      a pattern in quotes
   dbfs trash restore 42 --to /me/old    by the ID that the list shows
   dbfs trash empty /me/logs             frees the space permanently
+  dbfs trash empty 42                   only this item
 
 A path or pattern can also name something inside a deleted directory. An ID always means the whole item.
 
@@ -72,8 +73,8 @@ enum Verb {
     Restore(RestoreArgs),
     /// Deletes items from the trash permanently, and frees their space
     Empty {
-        /// Delete only items from these paths or quoted patterns, or from below them (default: the buckets
-        /// that you own)
+        /// Delete only the items with these IDs, or those from these paths or quoted patterns or from below them
+        /// (default: the buckets that you own)
         #[arg(value_name = "PATH")]
         paths: Vec<String>,
         /// Print what would be deleted
@@ -369,12 +370,19 @@ fn literal_prefix(path: &RemotePath) -> RemotePath {
     above.into_iter().find(|path| !has_wildcard(path.as_str())).unwrap_or_else(RemotePath::root)
 }
 
-async fn empty(context: &Context, paths: &[String], dry_run: bool) -> Result<(), Failure> {
-    let remotes = parse_remotes(paths)?;
+async fn empty(context: &Context, what: &[String], dry_run: bool) -> Result<(), Failure> {
+    let (ids, paths): (Vec<String>, Vec<String>) = what.iter().cloned().partition(|text| text.parse::<u64>().is_ok());
+    let remotes = parse_remotes(&paths)?;
     let connection = context.connection(profile_of(&remotes)?).await?;
     let place = SpoolStorage::from_context(context);
     let chosen = Spool::new(&place);
-    if remotes.is_empty() {
+    let mut items = Vec::new();
+    let mut add = |item| {
+        items.push(item);
+        Ok(())
+    };
+    choose_by_id(&connection, ids, &mut add).await?;
+    if what.is_empty() {
         let buckets = list::default_paths(context, &connection).await?;
         if buckets.is_empty() {
             return Ok(());
@@ -391,6 +399,7 @@ async fn empty(context: &Context, paths: &[String], dry_run: bool) -> Result<(),
     }
     let console = &context.console;
     if dry_run {
+        items.iter().try_for_each(|item| console.print_planned(&item.path))?;
         for path in chosen.reader() {
             let print =
                 |entry: &TrashEntry| console.print_planned(entry.item.path.as_str()).map(|()| WalkControl::Skip);
@@ -398,14 +407,19 @@ async fn empty(context: &Context, paths: &[String], dry_run: bool) -> Result<(),
         }
         return Ok(());
     }
-    let shown = chosen.reader().take(SHOWN_MAX).map(|path| Ok(console.name(&path?)));
+    let by_id = items.iter().map(|item| Ok(format!("{} (only item {})", console.name(&item.path), item.id)));
+    let shown = by_id.chain(chosen.reader().map(|path| Ok(console.name(&path?)))).take(SHOWN_MAX);
     let shown = shown.collect::<Result<Vec<_>, Failure>>()?.join(", ");
-    let more = match chosen.count().saturating_sub(SHOWN_MAX as u64) {
+    let more = match (chosen.count() + items.len() as u64).saturating_sub(SHOWN_MAX as u64) {
         0 => String::new(),
         more => format!(" and {more} more"),
     };
     context.confirm(format!("Permanently delete the trash of {shown}{more}?")).await?;
     let mut parts = BatchResult::new(context, "emptied");
+    for item in &items {
+        let purged = connection.client.purge_trash_item(item.id, &item.path.parse()?).await;
+        parts.add(&item.name, purged, |()| print_emptied(console, &item.path, 1))?;
+    }
     for path in chosen.reader() {
         let path = path?;
         let emptied = connection.client.empty_trash(&path.parse()?).await;

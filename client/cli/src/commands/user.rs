@@ -5,6 +5,7 @@ use common::units::ByteCount;
 use proto::error::ErrorCode;
 use serde_json::json;
 
+use crate::commands::bucket::row::describe_breakdown;
 use crate::commands::preflight::{self, parse_name};
 use crate::commands::quota::Quota;
 use crate::context::Context;
@@ -13,6 +14,7 @@ use crate::output::human;
 use crate::output::json::WithExtra;
 use crate::secret;
 use client::Client;
+use client::buckets::UsageBreakdown;
 use client::names::{NewUser, Role, User};
 
 /// Creates, lists, changes and removes users.
@@ -169,20 +171,27 @@ pub(crate) async fn whoami(context: &Context) -> Result<(), Failure> {
     let connection = context.connection(None).await?;
     let user = connection.client.whoami().await?;
     let Some(id) = connection.access_key_id else {
-        return print(context, &user);
+        let buckets = connection.client.list_bucket_details().await?;
+        let own = buckets.iter().filter(|details| details.bucket.owner == user.name);
+        let usage: Option<UsageBreakdown> = own.map(|details| details.usage).sum();
+        let holders = usage.and_then(describe_breakdown).map(|text| format!("; {text}")).unwrap_or_default();
+        let text = || describe(context, &user) + &holders;
+        return context.console.answer(&WithExtra { extra: json!({ "usage": usage }), object: &user }, text);
     };
     let text = || context.console.name_out(&format!("{}  access key {id}", user.name));
     context.console.answer(&WithExtra { extra: json!({ "access_key_id": id }), object: &user }, text)
 }
 
 fn print(context: &Context, user: &User) -> Result<(), Failure> {
-    context.console.answer(user, || {
-        let quota = user.quota.map_or_else(|| "no quota".to_owned(), |quota| format!("quota {quota}"));
-        let disabled = if user.enabled { "" } else { ", disabled" };
-        let name = context.console.name_out(&user.name);
-        let (role, used, entries) = (human::word(&user.role), user.used, user.entries);
-        format!("{name}  {role}, {used} stored, {quota}, {entries} files and directories{disabled}")
-    })
+    context.console.answer(user, || describe(context, user))
+}
+
+fn describe(context: &Context, user: &User) -> String {
+    let quota = user.quota.map_or_else(|| "no quota".to_owned(), |quota| format!("quota {quota}"));
+    let disabled = if user.enabled { "" } else { ", disabled" };
+    let name = context.console.name_out(&user.name);
+    let (role, used, entries) = (human::word(&user.role), user.used, user.entries);
+    format!("{name}  {role}, {used} stored, {quota}, {entries} files and directories{disabled}")
 }
 
 fn row(context: &Context, user: &User) -> Vec<String> {

@@ -323,7 +323,7 @@ codes! {
     Output, Other, "The command cannot write to stdout.", "";
     OutputClosed, Ok, "The process that reads the output, such as `head`, exited first. The command exits silently.", "";
     OverReservation, Full, "The upload sent more bytes than the quota allowed when it began. \
-        Nothing was stored.", "delete files, then upload the file again";
+        Nothing was stored.", "`dbfs bucket list` shows what holds the space; free some, then upload the file again";
     PageToken, Usage, "The page token does not belong to this listing.", "start the listing again";
     Panic, Other, "A server or this command panicked. This is always a bug.", "report it with the message and the log of the server";
     Part, Usage, "A part that the request names was not uploaded, was replaced, or is out of order.",
@@ -353,9 +353,9 @@ codes! {
     Published, Conflict, "The upload cannot be aborted, because its file is already published.", "delete the \
         file instead";
     PutShape, Usage, "The blocks of a chunk are inconsistent. The sender runs an incompatible version.", "";
-    Quota, Full, "The quota of the bucket or of its owner is exhausted. Deleted files count until they leave the \
-        version history and the trash.",
-        "delete files and run `dbfs trash empty /BUCKET`, or ask an administrator for a larger quota";
+    Quota, Full, "The quota of the bucket or of its owner is exhausted. Earlier versions, unfinished uploads and \
+        strict trash count too.",
+        "see `dbfs bucket list`; delete files and run `dbfs trash empty /BUCKET`, or ask an administrator for a larger quota";
     Range, Usage, "The requested byte range is outside the file.",
         "check the size of the file with a HEAD request";
     ReadsBusy, Unavailable, "The node has too many concurrent reads. The client uses another copy, or \

@@ -49,7 +49,7 @@ pub(super) async fn configure(
         ConfigureMode::Create => (config.owner.take(), config.quota.take().flatten()),
         ConfigureMode::Change => (config.owner.clone(), None),
     };
-    let requests = Requests::new(name, config);
+    let requests = Requests::new(name, config)?;
     if dry_run || mode == ConfigureMode::Create {
         check_users(client, owner.as_deref(), requests.needs_admin()).await?;
     }
@@ -83,7 +83,7 @@ struct Requests<'a> {
 }
 
 impl<'a> Requests<'a> {
-    fn new(name: &'a str, config: BucketConfig) -> Self {
+    fn new(name: &'a str, config: BucketConfig) -> Result<Self, Error> {
         fn non_empty<T: Default + PartialEq>(request: T) -> Option<T> {
             (request != T::default()).then_some(request)
         }
@@ -104,7 +104,15 @@ impl<'a> Requests<'a> {
             keep_versions,
             keep_versions_for,
             object_lock,
+            trash,
+            trash_strict,
+            links,
+            link_max_age,
         } = config;
+        if trash.is_some() || trash_strict.is_some() || links.is_some() || link_max_age.is_some() {
+            let message = "the trash and link settings of buckets need feature level 13 of the supernodes";
+            return Err(refuse(Kind::Invalid, ErrorCode::FeatureLevel, message.to_owned()));
+        }
         let update = non_empty(access::UpdateBucketRequest {
             name: String::new(),
             owner,
@@ -114,7 +122,7 @@ impl<'a> Requests<'a> {
             allowed_extensions: allowed_extensions.map(|extensions| access::Extensions { extensions }),
         });
         let enable_object_lock = object_lock == Some(true);
-        Self {
+        Ok(Self {
             name,
             update: update.map(|update| access::UpdateBucketRequest { name: name.to_owned(), ..update }),
             copies,
@@ -122,7 +130,7 @@ impl<'a> Requests<'a> {
             tier: non_empty(TierPolicyChange { tier, mode: tier_mode, after: tier_after }),
             history: non_empty(HistoryChange { versioning, keep_versions, keep_versions_for, enable_object_lock }),
             disables_lock: object_lock == Some(false),
-        }
+        })
     }
 
     const fn needs_admin(&self) -> bool {

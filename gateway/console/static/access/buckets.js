@@ -14,6 +14,7 @@ import { table } from "../ui/table.js";
 import { patchChanged } from "./changes.js";
 import { editHistory } from "./history.js";
 import { limitInput, usage } from "./quota.js";
+import { editTrashAndLinks } from "./trash-and-links.js";
 
 /** @import { Bucket } from "../api/documents.js" */
 
@@ -26,7 +27,10 @@ export function bucketsPage({ user, isAdmin, signal }) {
     empty: emptyState("bucket", "No buckets", "Create a bucket to store files."),
     actions(bucket) {
       /** @type {import("../ui/buttons.js").MenuItem[]} */
-      const items = [[`Versioning of ${bucket.name}`, "clock", () => editHistory(bucket)]];
+      const items = [
+        [`Versioning of ${bucket.name}`, "clock", () => editHistory(bucket)],
+        [`Trash and links of ${bucket.name}`, "restore", () => editTrashAndLinks(bucket)],
+      ];
       if (isAdmin) items.push([`Edit ${bucket.name}`, "edit", () => edit(bucket)]);
       if (isAdmin || bucket.owner === user) items.push([`Delete ${bucket.name}`, "trash", () => remove(bucket)]);
       return items;
@@ -43,11 +47,27 @@ function cells({ name, owner, max_file_bytes, usage_hidden, ...bucket }) {
   return {
     Name: h("a", { href: folderUrl(`/${name}`) }, pathLabel(name, "bucket")),
     Owner: owner,
-    Storage: !usage_hidden && usage(bucket.bucket_used_bytes, bucket.bucket_quota_bytes),
+    Storage:
+      !usage_hidden &&
+      h("div", {}, usage(bucket.bucket_used_bytes, bucket.bucket_quota_bytes), breakdown(bucket.bucket_usage)),
     "Owner’s quota": !usage_hidden && ownerQuota,
     Redundancy: `${count(bucket.copies, "replica")}, ${count(bucket.clusters, "cluster")}`,
     Accepts: (bucket.allowed_extensions.join(", ") || "Any file") + sizeLimit,
   };
+}
+
+/** Says what holds the space, unless only current files do. @param {Bucket["bucket_usage"]} parts */
+function breakdown(parts) {
+  if (!parts || parts.history_bytes + parts.trash_bytes + parts.part_bytes === 0) return false;
+  const { file_bytes, history_bytes, trash_bytes, part_bytes } = parts;
+  const named = {
+    Files: file_bytes,
+    "Earlier versions": history_bytes,
+    Trash: trash_bytes,
+    "Unfinished uploads": part_bytes,
+  };
+  const lines = Object.entries(named).filter(([, size]) => size > 0);
+  return h("div", "muted", ...lines.map(([name, size]) => h("div", {}, h("small", {}, `${name}: ${bytes(size)}`))));
 }
 
 function create() {

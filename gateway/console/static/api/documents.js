@@ -87,6 +87,11 @@
  * @property {boolean} audit_reads
  * @property {number | null} max_file_bytes
  * @property {string[]} allowed_extensions
+ * @property {{file_bytes: number, history_bytes: number, trash_bytes: number, part_bytes: number} | null} bucket_usage
+ * @property {number | null} trash_millis
+ * @property {boolean | null} trash_strict
+ * @property {boolean | null} links
+ * @property {number | null} link_max_age_millis
  */
 
 /**

@@ -56,7 +56,8 @@ export async function remove(entries) {
     request(`${contentUrl(path)}?recursive=${kind !== "file"}`, { method: "DELETE" }),
   );
   const place = await recoveryPlace(entries.map(({ path }) => path));
-  const fields = [h("p", {}, `You can restore deleted files from ${place} until they expire.`), bar];
+  const text = place ? `You can restore deleted files from ${place} until they expire.` : "This cannot be undone.";
+  const fields = [h("p", {}, text), bar];
   if (await ask({ title: `Delete ${subject(entries)}?`, action: "Delete", style: "danger", fields, submit }))
     toast(`Deleted ${subject(entries)}.`);
 }

@@ -27,7 +27,7 @@ export function trashPage({ user, signal }) {
     }),
     actions: (item) => [
       [`Restore ${item.path}`, "restore", () => restore(item)],
-      [`Delete ${item.path} permanently`, "trash", () => purge(item.path)],
+      [`Delete ${item.path} permanently`, "trash", () => purgeItem(item)],
     ],
   });
   const empty = button(
@@ -38,7 +38,7 @@ export function trashPage({ user, signal }) {
   return [
     heading(
       "Trash",
-      "Items in the trash count against quotas. With versioning, look under a folder’s Deleted files.",
+      "Writes that need quota purge the oldest items, unless a bucket’s trash is strict. With versioning, look under a folder’s Deleted files.",
       empty,
     ),
     element,
@@ -56,6 +56,18 @@ async function restore({ id, path }) {
     const submit = () => send("POST", "trash/restore", { id, to: to.value });
     await ask({ title: "The original path is in use", action: "Restore", fields: [field("Restore as", to)], submit });
   }
+}
+
+/** @param {TrashItem} item */
+function purgeItem({ id, path, trashed_ago_millis }) {
+  const text = `This deletes only the item that left ${path} ${duration(trashed_ago_millis)} ago. It cannot be undone.`;
+  return ask({
+    title: "Delete permanently?",
+    action: "Delete permanently",
+    style: "danger",
+    fields: [h("p", {}, text)],
+    submit: () => send("DELETE", `trash${queryString({ path, id })}`),
+  });
 }
 
 /** @param {string} suggestedPath */

@@ -1,21 +1,23 @@
-// Tells where replaced and deleted files go, which depends on the versioning of their bucket.
+// Tells where replaced and deleted files go, which depends on the versioning and the trash of their bucket.
 
 import { get } from "../api/http.js";
 
-/** @import { History } from "../api/documents.js" */
+/** @import { Bucket } from "../api/documents.js" */
 
-/** The state that the buckets of all `paths` share; undefined if they differ or it is unknown. @param {string[]} paths */
-export async function versioningOf(paths) {
-  const buckets = new Set(paths.map((path) => path.split("/")[1]));
-  /** @type {Promise<History>[]} */
-  const requests = [...buckets].map((name) => get(`buckets/${name}/history`));
-  const states = (await Promise.all(requests).catch(() => [])).map(({ versioning }) => versioning);
-  return new Set(states).size === 1 ? states[0] : undefined;
+/** The buckets of `paths`; empty if they are unknown. @param {string[]} paths @returns {Promise<Bucket[]>} */
+export async function bucketsOf(paths) {
+  const names = new Set(paths.map((path) => path.split("/")[1]));
+  const { items } = await get("buckets").catch(() => ({ items: [] }));
+  return items.filter((/** @type {Bucket} */ { name }) => names.has(name));
 }
 
-/** Names the place from which these files can be restored after a deletion or replacement. @param {string[]} paths */
+/**
+ * Names the place from which these files can be restored after a deletion or replacement. Undefined if some may be lost.
+ * @param {string[]} paths
+ */
 export async function recoveryPlace(paths) {
-  const state = await versioningOf(paths);
-  if (state === "off") return "the trash";
-  return state === "on" ? "the version history" : "the version history or the trash";
+  const buckets = await bucketsOf(paths);
+  if (buckets.length === 0 || buckets.some((it) => it.versioning !== "on" && it.trash_millis === 0)) return undefined;
+  if (buckets.every((it) => it.versioning === "off")) return "the trash";
+  return buckets.every((it) => it.versioning === "on") ? "the version history" : "the version history or the trash";
 }

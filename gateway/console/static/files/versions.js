@@ -9,7 +9,7 @@ import { bytes, date, describe } from "../ui/format.js";
 import { table } from "../ui/table.js";
 import { download } from "./actions.js";
 import { pathLabel } from "./kinds.js";
-import { versioningOf } from "./versioning.js";
+import { bucketsOf } from "./versioning.js";
 
 /** @import { Version } from "../api/documents.js" */
 /** @import { MenuItem } from "../ui/buttons.js" */
@@ -92,9 +92,10 @@ function openHistory(title, subject, list) {
   }
   const dialog = openDialog(title, list(closed.signal, restore).element, status);
   dialog.classList.add("medium");
-  versioningOf([subject]).then((state) => {
-    if (state === "off")
-      notify("accent", "Versioning is off in this bucket. Replaced and deleted files go to the trash.");
+  bucketsOf([subject]).then(([bucket]) => {
+    if (bucket?.versioning !== "off") return;
+    const fate = bucket.trash_millis === 0 ? "cannot be restored" : "go to the trash";
+    notify("accent", `Versioning is off in this bucket. Replaced and deleted files ${fate}.`);
   });
   return new Promise((resolve) => dialog.addEventListener("close", () => resolve(closed.abort())));
 }

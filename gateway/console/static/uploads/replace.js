@@ -17,12 +17,13 @@ export function replacePrompt(batchSize) {
   async function prompt(path) {
     const forAll = checkbox();
     const place = await recoveryPlace([path]);
+    const fate = place ? `moves to ${place}` : "cannot be restored";
     const answer = await ask({
       title: `Replace ${nameOf(path)}?`,
       action: "Replace",
       cancel: "Skip",
       fields: [
-        h("p", {}, `${parentOf(path)} already has a file with this name. A replaced file moves to ${place}.`),
+        h("p", {}, `${parentOf(path)} already has a file with this name. A replaced file ${fate}.`),
         batchSize > 1 && checkField(forAll, "Do the same for the other files"),
       ],
     });

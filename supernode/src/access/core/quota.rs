@@ -1,11 +1,45 @@
 //! A user's space usage. It consists of the stored bytes and the bytes that open uploads have reserved. Files in the
-//! trash count until they are released.
+//! trash count until they are released, unless a write may purge them.
+
+use std::cmp::Reverse;
 
 use common::error::Kind;
 use common::units::ByteCount;
 use proto::error::ErrorCode;
 
 use crate::core::refusal::Refusal;
+
+/// The stored bytes of one or more buckets.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Usage {
+    pub(crate) files: u64,
+    pub(crate) history: u64,
+    /// The parts of unfinished multipart uploads.
+    pub(crate) parts: u64,
+    pub(crate) trash: u64,
+    /// The part of `trash` that a write may purge.
+    pub(crate) purgeable: u64,
+}
+
+impl Usage {
+    pub(crate) const fn plus(self, other: Self) -> Self {
+        Self {
+            files: self.files.saturating_add(other.files),
+            history: self.history.saturating_add(other.history),
+            parts: self.parts.saturating_add(other.parts),
+            trash: self.trash.saturating_add(other.trash),
+            purgeable: self.purgeable.saturating_add(other.purgeable),
+        }
+    }
+}
+
+/// The holder of a quota.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Scope {
+    Bucket,
+    /// The owner of the bucket, with all of their buckets.
+    Owner,
+}
 
 /// A quota and the part of it that is in use, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,12 +49,28 @@ pub(crate) struct Quota {
     reserved: u64,
     /// Whether the usage is hidden from the caller (P9).
     concealed: bool,
+    /// `None` below level `TRASH_RULES`, whose errors must not change.
+    breakdown: Option<(Scope, Usage)>,
 }
 
 impl Quota {
     /// A `limit` of `None` means no limit.
     pub(crate) const fn new(limit: Option<u64>, used: u64, reserved: u64) -> Self {
-        Self { limit, used, reserved, concealed: false }
+        Self { limit, used, reserved, concealed: false, breakdown: None }
+    }
+
+    /// Adds the breakdown of the used bytes. Trash that may be purged no longer counts.
+    pub(crate) const fn with_usage(self, scope: Scope, usage: Usage) -> Self {
+        Self { breakdown: Some((scope, usage)), ..self.without(usage.purgeable) }
+    }
+
+    /// Stops counting `bytes` that the write can free.
+    pub(crate) const fn without(self, bytes: u64) -> Self {
+        Self { used: self.used.saturating_sub(bytes), ..self }
+    }
+
+    pub(crate) const fn is_limited(self) -> bool {
+        self.limit.is_some()
     }
 
     /// Hides the usage in errors and tickets.
@@ -30,7 +80,14 @@ impl Quota {
 
     /// Returns whichever quota has less room left.
     pub(crate) fn tighter(self, other: Self) -> Self {
-        std::cmp::min_by_key(self, other, |quota| quota.room().unwrap_or(u64::MAX))
+        // Of two exceeded quotas, the one with the larger excess is still tighter after `without`.
+        let excess =
+            |quota: &Self| quota.breakdown.and(quota.limit).map_or(0, |limit| quota.taken().saturating_sub(limit));
+        std::cmp::min_by_key(self, other, |quota| (quota.room().unwrap_or(u64::MAX), Reverse(excess(quota))))
+    }
+
+    const fn taken(self) -> u64 {
+        self.used.saturating_add(self.reserved)
     }
 
     /// The size limit to put in an upload ticket. The uploader can read the ticket, so the limit must not reveal hidden
@@ -61,6 +118,7 @@ impl Quota {
     /// Errors: `Full`, with the quota and what is left of it.
     pub(crate) fn admit(self, size: u64) -> Result<(), Refusal> {
         match self.limit.zip(self.room()) {
+            Some((limit, room)) if size > room && self.breakdown.is_some() => Err(self.explain(size, limit, room)),
             Some((_, room)) if size > room && self.concealed => {
                 let message = format!("cannot store {}: the quota would be exceeded", ByteCount::new(size));
                 Err(Refusal::new(Kind::Full, ErrorCode::Quota, message).hint("ask the bucket's owner to free space"))
@@ -79,6 +137,40 @@ impl Quota {
             .hint("files in the trash count too: empty it with `dbfs trash empty`, or ask an administrator for a larger quota")),
             Some(_) | None => Ok(()),
         }
+    }
+
+    /// The refusal of `size` bytes, which says what holds the space. The breakdown is part of the message, because a
+    /// refused publication has no hint.
+    fn explain(self, size: u64, limit: u64, room: u64) -> Refusal {
+        let [size, limit, room] = [size, limit, room].map(ByteCount::new);
+        let Some((scope, usage)) = self.breakdown.filter(|_| !self.concealed) else {
+            let message = format!(
+                "cannot store {size}: the quota would be exceeded; it counts files, earlier versions, unfinished \
+                 uploads and strict trash"
+            );
+            let hint = "ask the bucket's owner to free space; `dbfs bucket list` shows them what holds it";
+            return Refusal::new(Kind::Full, ErrorCode::Quota, message).hint(hint);
+        };
+        let holders = [
+            (usage.files, "current files", "delete files"),
+            (usage.history, "earlier versions", "limit the history with `dbfs bucket set NAME --keep-versions N`"),
+            (usage.trash.saturating_sub(usage.purgeable), "trash that writes cannot purge", "run `dbfs trash empty`"),
+            (usage.purgeable, "trash that is too small to make room", ""),
+            (usage.parts, "parts of unfinished uploads", "abort multipart uploads"),
+        ];
+        let holders = holders.into_iter().filter(|(bytes, ..)| *bytes > 0);
+        let held: Vec<_> =
+            holders.clone().map(|(bytes, name, _)| format!("{} of {name}", ByteCount::new(bytes))).collect();
+        let held = if held.is_empty() { "nothing".to_owned() } else { held.join(", ") };
+        let subject = match scope {
+            Scope::Bucket => "the bucket holds",
+            Scope::Owner => "the owner's buckets hold",
+        };
+        let reserved = self.reservation_note();
+        let message = format!("{size} do not fit: {room} of the quota of {limit} are left; {subject} {held}{reserved}");
+        let remedies = holders.map(|(.., remedy)| remedy).filter(|remedy| !remedy.is_empty());
+        let remedies: Vec<_> = remedies.chain(["ask an administrator for a larger quota"]).collect();
+        Refusal::new(Kind::Full, ErrorCode::Quota, message).hint(remedies.join(", or "))
     }
 }
 

@@ -10,11 +10,12 @@ use proto::buckets::v1::BucketConfig;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use proto::objects::v1::{BucketSettings, HistoryLimits, ObjectLock, VersioningState};
+use proto::rights::Rights;
 use rusqlite::Connection;
 
 use super::create_delete::{check_new, find};
 use crate::access::core::permission::{Action, Caller, check};
-use crate::access::user;
+use crate::access::{rules, user};
 use crate::audit::audit_record::{add_caller, bucket_event, store};
 use crate::buckets::update::{Update, invalid};
 use crate::buckets::{audit, config};
@@ -22,14 +23,21 @@ use crate::core::refusal::Refusal;
 use crate::machine::context::ApplyContext;
 use crate::machine::error::ApplyError;
 use crate::machine::fields::caller;
-use crate::objects::access::authorize_manage;
+use crate::machine::levels;
+use crate::objects::access::{authorize_manage, bucket_path};
+use crate::trash::reschedule;
 
 pub(crate) fn apply(at: ApplyContext<'_>, command: &log::ConfigureBucket) -> Result<log::Done, ApplyError> {
     let mut config = command.config.clone().unwrap_or_default();
     let validated =
         caller(at, command.caller).and_then(|caller| validate(at, caller, &command.name, &mut config, command.create));
+    let trash_millis = config.trash_millis;
     record(at, command, config, validated.as_ref().err())?;
-    if command.create { validated?.create(at, command.wall_millis) } else { validated?.write(at.tables) }?;
+    let update = validated?;
+    if let Some(keep_millis) = trash_millis.filter(|_| !command.create) {
+        reschedule::begin(at, update.bucket_id(), keep_millis)?;
+    }
+    if command.create { update.create(at, command.wall_millis) } else { update.write(at.tables) }?;
     Ok(log::Done {})
 }
 
@@ -59,6 +67,9 @@ pub(crate) fn validate(
     if *config != admin_settings(config) {
         set_history(at.tables, &mut update, config)?;
     }
+    if levels::level_of_config(config) >= levels::TRASH_RULES {
+        update.set_trash_and_links(at.tables, config)?;
+    }
     Ok(update)
 }
 
@@ -69,6 +80,10 @@ fn admin_settings(config: &BucketConfig) -> BucketConfig {
         keep_versions: None,
         keep_versions_millis: None,
         object_lock: None,
+        trash_millis: None,
+        trash_strict: None,
+        links: None,
+        link_millis_max: None,
         ..config.clone()
     }
 }
@@ -96,6 +111,10 @@ fn authorize(at: ApplyContext<'_>, caller: Caller, name: &str, config: &BucketCo
     }
     if !config::is_visible(at.tables, caller, name)? {
         return Err(Refusal::no_bucket(name).mark_denied(&format!("/{name}")).into());
+    }
+    if config.trash_millis.is_some() || config.trash_strict.is_some() {
+        // The trash protects against programs, so a key with the default rights is not enough to weaken it.
+        rules::authorize(at.tables, caller, &bucket_path(name)?, Rights::MANAGE)?;
     }
     Ok(Update::of(authorize_manage(at.tables, caller, name)?.bucket))
 }

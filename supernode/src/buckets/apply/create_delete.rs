@@ -18,6 +18,7 @@ use crate::access::core::permission::{Action, Caller, check};
 use crate::access::grant;
 use crate::access::user::{self, UsageDelta, User};
 use crate::buckets::bucket::{self, Bucket, Details};
+use crate::buckets::settings;
 use crate::core::refusal::Refusal;
 use crate::files::subtree_totals::SubtreeTotals;
 use crate::files::tree;
@@ -46,6 +47,7 @@ pub(crate) fn insert(at: ApplyContext<'_>, name: &str, owner: UserId, wall_milli
     let directory = DirectoryId::new(counter::DIRECTORY.next(at.tables)?);
     Bucket { id, name: name.to_owned(), owner, directory, copies: COPIES_DEFAULT }.insert(at.tables)?;
     tree::insert(at.tables, (directory, id, DirectoryId::new(ROOT)), name, wall_millis, SubtreeTotals::NOTHING)?;
+    settings::insert_initial(at.tables, id)?;
     Ok(id)
 }
 

@@ -22,9 +22,10 @@ fn delete(name: &str) -> Change {
 }
 
 #[test]
-fn a_bucket_quota_counts_all_writers_and_the_trash() {
-    let mut group = TestGroup::new();
+fn a_bucket_quota_counts_all_writers_and_strict_trash() {
+    let mut group = TestGroup::at_level(levels::BUCKET_CONFIG);
     assert_eq!(group.change("ada", create("lab", Some(150))), "ok");
+    group.migrate(levels::LATEST);
     group.grant("ada", "/lab", "bob", Rights::WRITE);
     let (first, second) = (group.open("ada", "/lab/a"), group.open("bob", "/lab/b"));
     assert_eq!([group.publish(first, 100), group.publish(second, 100)], ["ok", "E_QUOTA"]);

@@ -63,6 +63,10 @@ fn everything() -> BucketConfig {
         keep_versions: Some(Some(4).into()),
         keep_versions_millis: Some(Some(70).into()),
         object_lock: Some(true),
+        trash_millis: Some(80),
+        trash_strict: Some(true),
+        links: Some(false),
+        link_millis_max: Some(Some(90).into()),
     }
 }
 
@@ -125,6 +129,8 @@ fn one_bad_setting_changes_nothing() {
         (BucketConfig { tier: Some("warm".into()), ..everything() }, "E_TIER_NOT_FOUND"),
         (BucketConfig { tier_moves: Some(false), ..everything() }, "E_INVALID"),
         (BucketConfig { tier_after_millis: Some(u64::MAX), ..everything() }, "E_INVALID"),
+        (BucketConfig { trash_millis: Some(u64::MAX), ..everything() }, "E_INVALID"),
+        (BucketConfig { link_millis_max: Some(Some(0).into()), ..everything() }, "E_INVALID"),
         (BucketConfig { versioning: Some(9), ..everything() }, "E_INVALID"),
         (BucketConfig { versioning: Some(VersioningState::Off.into()), ..everything() }, "E_BUCKET_STATE"),
         (BucketConfig { keep_versions: Some(Some(1 << 32).into()), ..everything() }, "E_INVALID"),
@@ -159,7 +165,9 @@ fn retry_gets_the_first_reply_and_changes_nothing() {
 #[test]
 fn older_commands_write_the_same_rows_and_audit_records() {
     let (mut old, mut new) = (group(), group());
-    assert_eq!(create(&mut new, "root", "lab", everything()), "ok");
+    let older =
+        BucketConfig { trash_millis: None, trash_strict: None, links: None, link_millis_max: None, ..everything() };
+    assert_eq!(create(&mut new, "root", "lab", older), "ok");
 
     let (name, caller) = (|| "lab".to_owned(), Some(old.caller("root")));
     old.change(

@@ -63,8 +63,7 @@ pub(super) async fn commit(
     before(VersionEvent::Trash.transition());
     call.propose(command, dedupe).await?;
     after(VersionEvent::Trash.transition());
-    if request.permanent {
-        context.trash_due.notify_one();
-    }
+    // The item has already expired if the deletion is permanent, or if the bucket's trash is off.
+    context.trash_due.notify_one();
     Ok(wire::DeleteReply { files: total.files, bytes: total.bytes })
 }

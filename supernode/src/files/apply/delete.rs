@@ -4,6 +4,8 @@
 //!
 //! In a bucket with versioning, a file goes to the history instead, unless the deletion is permanent.
 
+use std::time::Duration;
+
 use common::error::Kind;
 use common::ids::{DirectoryId, UserId, VersionId};
 use common::path::RemotePath;
@@ -33,7 +35,10 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::Delete) -> Result<log::
         return Err(Refusal::needs_rights(path.as_str(), Rights::READ).into());
     }
     let user = UserId::new(command.caller.unwrap_or_default().user_id);
-    let editor = Editor::new(at, bucket.clone(), user, command.wall_millis, command.trash_keep_millis)?;
+    let mut editor = Editor::new(at, bucket.clone(), user, command.wall_millis, command.trash_keep_millis)?;
+    if command.permanent {
+        editor.trash.keep = Duration::ZERO;
+    }
     match tree::lookup(at.tables, &bucket, &path)? {
         PathLookup::Nothing { .. } | PathLookup::BelowFile(_) => return Err(Refusal::no_path(&path).into()),
         found @ PathLookup::File { version, .. } => {

@@ -30,6 +30,7 @@ use crate::objects::history::{self, Record, SelectedVersion};
 use crate::objects::read::below;
 use crate::objects::slot::{self, Slot};
 use crate::objects::{extents, trashed_keys};
+use crate::trash::purge;
 use crate::trash::trash_item::{self, Origin, TrashRetention};
 use crate::uploads::apply::open_upload;
 
@@ -50,8 +51,10 @@ impl<'a> Editor<'a> {
         wall_millis: u64,
         trash_keep_millis: u64,
     ) -> rusqlite::Result<Self> {
-        let trash = TrashRetention { now: at.now, keep: Duration::from_millis(trash_keep_millis) };
-        Ok(Self { at, settings: settings::of_bucket(at.tables, bucket.id)?, bucket, user, wall_millis, trash })
+        let settings = settings::of_bucket(at.tables, bucket.id)?;
+        let keep = Duration::from_millis(settings.trash_millis.unwrap_or(trash_keep_millis));
+        let trash = TrashRetention { now: at.now, keep };
+        Ok(Self { at, settings, bucket, user, wall_millis, trash })
     }
 
     pub(crate) const fn command_time(&self) -> CommandTime {
@@ -108,7 +111,13 @@ impl<'a> Editor<'a> {
 
     /// Makes `id` the current version of `slot`.
     pub(crate) fn replace(&self, slot: &Slot, id: VersionId) -> rusqlite::Result<()> {
-        slot.link(self.at.tables, self.vacate(slot)?, id)
+        slot.link(self.at.tables, self.vacate(slot)?, id)?;
+        self.make_room()
+    }
+
+    /// Purges trash if a new version has exceeded a quota.
+    pub(crate) fn make_room(&self) -> rusqlite::Result<()> {
+        purge::make_room(self.at, &self.bucket, self.user, self.wall_millis)
     }
 
     /// Deletes the current version of `slot`, if there is one. Returns the delete marker, if the bucket gets one.

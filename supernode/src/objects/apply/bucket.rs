@@ -95,7 +95,7 @@ fn discard_some(at: ApplyContext<'_>, bucket: &Bucket) -> Result<(), ApplyError>
         }
     }
     for item in trash_item::items(at.tables, bucket.id, service::row::NUMBER_MAX, ROWS_PER_STEP)? {
-        trash_item::expire_now(at.tables, item.id, item.due.min(at.now))?;
+        trash_item::set_due(at.tables, item.id, item.due.min(at.now))?;
     }
     expire_trash::apply(at, &log::ExpireTrash { limit: 2 * ROWS_PER_STEP }).map(drop)
 }

@@ -61,7 +61,7 @@ pub(crate) async fn handle(call: Call, request: wire::EmptyRequest) -> Result<wi
     Ok(wire::EmptyReply { items })
 }
 
-/// Expires one item immediately.
+/// Expires one item immediately, or the part of it at `path`.
 async fn expire_item(
     call: &Call,
     session: LoginSession,
@@ -73,7 +73,7 @@ async fn expire_item(
         caller: Some(session.to_log_caller()),
         path: path.as_str().to_owned(),
         trash_ids: vec![trash_id],
-        parts: false,
+        parts: call.context.group.level() >= levels::TRASH_PARTS,
     };
     match call.propose(Command::EmptyTrash(command), None).await? {
         Reply::Worked(worked) if worked.count > 0 => {

@@ -29,7 +29,7 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::EmptyTrash) -> Result<l
             continue;
         }
         if item.was_within(&path)? {
-            trash_item::expire_now(at.tables, item.id, at.now)?;
+            trash_item::set_due(at.tables, item.id, at.now)?;
             count += 1;
         } else if command.parts
             && let Some(Part { parent, name, content }) = trash_part::find(at.tables, &item, &path)?

@@ -25,6 +25,7 @@ use crate::machine::levels;
 use crate::objects::slot::{self, Slot};
 use crate::objects::{access, real_key, trashed_keys};
 use crate::stores::kv_store;
+use crate::trash::purge;
 use crate::trash::trash_item::{self, Content};
 use crate::trash::trash_merge::{self, Merge};
 use crate::trash::trash_part::{self, Part};
@@ -52,6 +53,7 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::RestoreTrash) -> Result
         return Err(Refusal::invalid(ErrorCode::OtherBucket, message).into());
     }
     let content = part.as_ref().map_or_else(|| item.content(), |part| Ok(part.content))?;
+    purge::admit_restore(at, &bucket, content)?;
     match content {
         Content::Directory(id) => subtree_totals::check_move(at.tables, id, &to)??,
         Content::Version(_) => restrictions::of(at.tables, bucket.id)?.check_name(&to)?,

@@ -3,13 +3,14 @@
 use common::path::RemotePath;
 use proto::error::ErrorCode;
 use proto::objects::PARTS_MAX;
-use proto::objects::v1::Write;
+use proto::objects::v1::{VersioningState, Write};
 
 use crate::access::core::permission::Caller;
 use crate::access::core::quota::Quota;
 use crate::access::rules::Permit;
+use crate::buckets::{settings, usage};
 use crate::core::refusal::Refusal;
-use crate::files::tree;
+use crate::files::{tree, version};
 use crate::machine::context::ApplyContext;
 use crate::machine::error::ApplyError;
 use crate::machine::fields::check_more_entries;
@@ -76,10 +77,45 @@ impl NewVersion<'_> {
 
     fn check(&self, at: ApplyContext<'_>, target: Target, new_entries: usize) -> Result<(), ApplyError> {
         let Self { condition, size_bytes, quota, .. } = *self;
+        let quota = without_replaced(at, self.permit, quota, &target)?;
         if !self.permit.sees_entry {
             check_blind_condition(self.path.as_str(), condition, &target)?;
         }
         check_publication(&Publication { path: self.path.as_str(), target, condition, size_bytes, quota })?;
         check_more_entries(at, self.entries, new_entries)
     }
+}
+
+/// The quota that limits the size of an upload to `path`, for its ticket.
+pub(super) fn quota_at(
+    at: ApplyContext<'_>,
+    permit: &Permit,
+    quota: Quota,
+    path: &RemotePath,
+    write: Option<&Write>,
+) -> rusqlite::Result<Quota> {
+    let target = match write {
+        _ if !quota.is_limited() => Target::Nothing,
+        None => tree::lookup(at.tables, &permit.bucket, path)?.target(),
+        Some(write) if write.multipart_id.is_some() => Target::Nothing,
+        Some(write) => Slot::of_key(at.tables, &permit.bucket, &write.key)?.target(),
+    };
+    without_replaced(at, permit, quota, &target)
+}
+
+/// Stops counting the version at `target` if the write moves it to a trash that may be purged. A caller who may not see
+/// that version gets no such room, because the room would reveal its size (P9).
+fn without_replaced(at: ApplyContext<'_>, permit: &Permit, quota: Quota, target: &Target) -> rusqlite::Result<Quota> {
+    let id = match target {
+        Target::File(id) if quota.is_limited() && permit.sees_entry => *id,
+        _ => return Ok(quota),
+    };
+    let (settings, replaced) = (settings::of_bucket(at.tables, permit.bucket.id)?, version::referenced(at.tables, id)?);
+    let goes_to_trash = match settings.versioning() {
+        VersioningState::Off => true,
+        VersioningState::Suspended => !replaced.is_versioned(),
+        VersioningState::Enabled => false,
+    };
+    let is_freed = goes_to_trash && usage::may_purge(at.tables, &settings)?;
+    Ok(if is_freed { quota.without(replaced.size_bytes) } else { quota })
 }

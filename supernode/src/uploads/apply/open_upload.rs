@@ -15,7 +15,7 @@ use proto::rights::Rights;
 use proto::ticket::Principal;
 use service::row::Encoded;
 
-use super::destination::NewVersion;
+use super::destination::{NewVersion, quota_at};
 use crate::access::core::permission::Caller;
 use crate::access::core::quota::Quota;
 use crate::access::rules::{self, Permit};
@@ -196,7 +196,7 @@ fn check_opening(
     if !policy::is_attainable(at.tables, policy)? {
         return Err(Refusal::not_enough_clusters(policy.clusters, "too few clusters accept files").into());
     }
-    Ok(terms(&permit, quota, policy))
+    Ok(terms(&permit, quota_at(at, &permit, quota, &path, command.write.as_ref())?, policy))
 }
 
 fn condition(upload: &log::OpenUpload) -> Condition {
@@ -243,6 +243,7 @@ fn renewed_terms(at: ApplyContext<'_>, caller: Caller, session: &UploadSession) 
     let permit = rules::authorize(at.tables, caller, &path, Rights::WRITE)?;
     let owner = user::by_id(at.tables, permit.bucket.owner)?.ok_or_else(|| Refusal::no_path(&path))?;
     let quota = permit.quota(at.tables, &owner, session.bytes_reserved_for(owner.id))?;
+    let quota = quota_at(at, &permit, quota, &path, session.metadata.0.write.as_ref())?;
     Ok(terms(&permit, quota, policy::of(at.tables, permit.bucket.id)?))
 }
 

@@ -338,7 +338,10 @@ pub(super) fn publish_version(
     editor.insert(&row)?;
     match destination {
         Destination::File(slot) => editor.replace(&slot, row.id),
-        Destination::Part(upload, number) => upload.add_part(editor.at.tables, number, row.id, editor.at.now),
+        Destination::Part(upload, number) => {
+            upload.add_part(editor.at.tables, number, row.id, editor.at.now)?;
+            editor.make_room()
+        }
     }
 }
 

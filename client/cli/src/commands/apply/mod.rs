@@ -56,6 +56,10 @@ An example file with every key:
       keep_versions: 10              # or all
       keep_versions_for: 90d         # or forever
       object_lock: false             # true cannot be undone
+      trash: 7d                      # or off
+      trash_strict: off              # on: a write never purges the trash
+      links: on                      # or off
+      link_max_age: 30d              # or forever
   groups:
     - name: team
       members: [ada]                 # exactly these users

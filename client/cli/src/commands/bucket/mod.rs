@@ -2,7 +2,7 @@
 
 mod deletion;
 pub(crate) mod options;
-mod row;
+pub(crate) mod row;
 pub(crate) mod setting;
 
 use client::Client;
@@ -26,12 +26,12 @@ pub struct Args {
 
 #[derive(Clone, Debug, clap::Subcommand)]
 enum Verb {
-    /// Creates a bucket (any user may set its quota and versioning; the other settings need an admin)
+    /// Creates a bucket (any user may set its quota, versioning, trash and links; the other settings need an admin)
     Create(ConfigureArgs),
     /// Lists all buckets (admin), or those that you can access
     #[command(visible_alias = "ls")]
     List,
-    /// Changes a bucket (admin; the owner may change its versioning)
+    /// Changes a bucket (admin; the owner may change its versioning, trash and links)
     Set(ConfigureArgs),
     /// Deletes a bucket and its grants (owner or admin)
     Delete(deletion::Args),
@@ -124,6 +124,10 @@ fn notes(config: &BucketConfig, bucket: &BucketDetails, is_new: bool) -> impl It
         (
             versioning == (Some(Versioning::Off), Versioning::Suspended),
             "versioning cannot return to off, so it is suspended; --keep-versions 0 removes the existing history",
+        ),
+        (
+            config.trash.is_some_and(|period| period.is_zero()) && !is_new,
+            "the items in the trash are deleted permanently, and so is every file that would go there",
         ),
         (sets_limits && versioning == (None, Versioning::Off), "the limits have no effect until --versioning on"),
     ];

@@ -72,6 +72,18 @@ pub(crate) struct BucketOptions {
     /// Let S3 clients lock versions. Turns on versioning, and cannot be undone
     #[arg(long, action = clap::ArgAction::SetTrue, value_parser = BoolValueParser::new().map(|on| on.then_some(true)))]
     object_lock: Flag,
+    /// Keep deleted and replaced files this long, for example 7d, or `off`. Also applies to the items in the trash
+    #[arg(long, value_name = "PERIOD")]
+    trash: Option<TrashPeriod>,
+    /// Refuse a write that would exceed a quota (on), or first purge the oldest trash (off, the initial state)
+    #[arg(long, value_name = "STATE")]
+    trash_strict: Option<Switch>,
+    /// Allow share links (on, the initial state), or forbid them (off)
+    #[arg(long, value_name = "STATE")]
+    links: Option<Switch>,
+    /// Limit the lifetime of share links, for example to 30d, or `forever`
+    #[arg(long, value_name = "AGE")]
+    link_max_age: Option<Limit<Span>>,
 }
 
 /// An option without a value, which is `None` if absent. The alias hides the `Option` from clap, which would fill it.
@@ -95,6 +107,10 @@ impl BucketOptions {
         config.keep_versions = self.keep_versions.map(|limit| limit.0);
         config.keep_versions_for = self.keep_versions_for.map(|limit| limit.0.map(Span::get));
         config.object_lock = self.object_lock;
+        config.trash = self.trash.map(|period| period.0.get());
+        config.trash_strict = self.trash_strict.map(|switch| switch.0);
+        config.links = self.links.map(|switch| switch.0);
+        config.link_max_age = self.link_max_age.map(|limit| limit.0.map(Span::get));
         config
     }
 }
@@ -117,6 +133,47 @@ fn deserialize_versioning<'de, D: Deserializer<'de>>(deserializer: D) -> Result<
     text.as_deref().map(parse_versioning).transpose().map_err(de::Error::custom)
 }
 
+/// `on` or `off`.
+#[derive(Clone, Copy, Debug)]
+struct Switch(bool);
+
+impl FromStr for Switch {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        match text.to_ascii_lowercase().as_str() {
+            "on" | "true" => Ok(Self(true)),
+            "off" | "false" => Ok(Self(false)),
+            _ => Err("expected `on` or `off`"),
+        }
+    }
+}
+
+impl<'de> Deserialize<'de> for Switch {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        String::deserialize(deserializer)?.parse().map_err(de::Error::custom)
+    }
+}
+
+/// A duration, or `off` for zero.
+#[derive(Clone, Copy, Debug)]
+struct TrashPeriod(Span);
+
+impl FromStr for TrashPeriod {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let period = if text.eq_ignore_ascii_case("off") { Ok(Span::millis(0)) } else { text.parse::<Span>() };
+        period.map(Self).map_err(|error| format!("{error}; `off` turns the trash off"))
+    }
+}
+
+impl<'de> Deserialize<'de> for TrashPeriod {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        String::deserialize(deserializer)?.parse().map_err(de::Error::custom)
+    }
+}
+
 /// A value, or a keyword that means unlimited (`None`).
 #[derive(Clone, Copy, Debug)]
 struct Limit<T>(Option<T>);
@@ -137,7 +194,9 @@ impl<T: LimitValue> FromStr for Limit<T> {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let value = (text != T::UNLIMITED).then(|| text.parse()).transpose();
+        let value = (![T::UNLIMITED, "unlimited"].iter().any(|word| text.eq_ignore_ascii_case(word)))
+            .then(|| text.parse())
+            .transpose();
         value.map(Self).map_err(|error| format!("{error}; `{}` means no limit", T::UNLIMITED))
     }
 }
@@ -214,7 +273,8 @@ mod tests {
     fn every_setting_has_an_option_and_a_key_with_the_same_meaning() {
         let line = "b --owner ada --quota 1KiB --copies 3 --clusters 2 --cluster-ack sync --tier cold --tier-mode move \
                     --tier-after 2d --audit-reads true --max-file-size 9 --allowed-extensions .PDF,txt --versioning on \
-                    --keep-versions 0 --keep-versions-for 2m --object-lock";
+                    --keep-versions 0 --keep-versions-for 2m --object-lock --trash off --trash-strict on --links off \
+                    --link-max-age 3d";
         let config = from_options(line).unwrap();
         let settings = setting::list(&config);
         let keys: Vec<_> = settings.iter().map(|it| format!("{}: '{}'", it.key, it.text)).collect();
@@ -228,15 +288,23 @@ mod tests {
     fn keywords_and_plain_yaml_values_are_accepted() {
         for (line, keys) in [
             ("b --keep-versions all --keep-versions-for forever", "keep_versions: all, keep_versions_for: forever"),
+            ("b --trash OFF --trash-strict off --links on", "trash: off, trash_strict: false, links: on"),
+            ("b --trash 7d --link-max-age unlimited", "trash: 7d, link_max_age: forever"),
             ("b --tier none --allowed-extensions any", "tier: none, allowed_extensions: []"),
             ("b --versioning on --keep-versions 4", "versioning: on, keep_versions: 4"),
             ("b --versioning off --allowed-extensions pdf,7z", "versioning: off, allowed_extensions: [.PDF, 7z]"),
         ] {
             assert_eq!(from_yaml(keys), Some(from_options(line).unwrap()), "{keys}");
         }
-        for (key, value) in
-            [("keep_versions", "-1"), ("keep_versions_for", "30"), ("versioning", "yes"), ("tier_mode", "copy")]
-        {
+        for (key, value) in [
+            ("keep_versions", "-1"),
+            ("keep_versions_for", "30"),
+            ("versioning", "yes"),
+            ("tier_mode", "copy"),
+            ("trash", "7"),
+            ("trash", "on"),
+            ("links", "maybe"),
+        ] {
             assert!(from_options(&format!("b --{}={value}", key.replace('_', "-"))).is_err(), "{key}");
             assert_eq!(from_yaml(&format!("{key}: {value}")), None, "{key}");
         }

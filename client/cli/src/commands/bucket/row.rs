@@ -1,11 +1,11 @@
 //! A bucket as one row of text.
 
-use client::buckets::BucketDetails;
+use client::buckets::{BucketDetails, UsageBreakdown};
 use client::tier::TierMode;
 use client::versions::{HistorySettings, Versioning};
 use common::units::{ByteCount, Span};
 
-use super::setting::span;
+use super::setting::{span, trash_period};
 use crate::output::console::Console;
 use crate::output::human;
 
@@ -31,6 +31,18 @@ fn usage(details: &BucketDetails) -> String {
     }
 }
 
+/// Says what holds the space. Returns `None` if only current files do.
+pub(crate) fn describe_breakdown(usage: UsageBreakdown) -> Option<String> {
+    let others = [
+        (usage.history_bytes, "earlier versions"),
+        (usage.trash_bytes, "trash"),
+        (usage.part_bytes, "unfinished uploads"),
+    ];
+    let others = others.into_iter().filter(|(bytes, _)| *bytes > 0);
+    let others: Vec<_> = others.map(|(bytes, name)| format!("{} of {name}", ByteCount::new(bytes))).collect();
+    (!others.is_empty()).then(|| format!("holds {} of files, {}", ByteCount::new(usage.file_bytes), others.join(", ")))
+}
+
 pub(super) fn cells(console: &Console, details: &BucketDetails) -> Vec<String> {
     let mut row = vec![
         console.name_out(&details.bucket.name),
@@ -51,6 +63,13 @@ pub(super) fn cells(console: &Console, details: &BucketDetails) -> Vec<String> {
         (!details.allowed_extensions.is_empty()).then(|| format!("only {}", details.allowed_extensions.join(","))),
     );
     row.extend(history_cells(details.history));
+    row.extend(details.trash.map(|period| format!("trash {}", trash_period(period))));
+    row.extend((details.trash_strict == Some(true)).then(|| "strict trash".to_owned()));
+    row.extend(match details.links {
+        Some(false) => Some("no links".to_owned()),
+        _ => details.link_max_age.map(|age| format!("links up to {}", span(age))),
+    });
+    row.extend(details.usage.and_then(describe_breakdown));
     row
 }
 

@@ -46,12 +46,24 @@ pub(crate) fn list(config: &BucketConfig) -> Vec<Setting> {
         config.keep_versions.map(|it| plain("keep_versions", count(it), it)),
         config.keep_versions_for.map(|it| age("keep_versions_for", "keep_versions_for_millis", it)),
         config.object_lock.map(|it| plain("object_lock", it, it)),
+        config.trash.map(|it| with_unit("trash", "trash_millis", trash_period(it), span(it).as_millis())),
+        config.trash_strict.map(|it| switch("trash_strict", it)),
+        config.links.map(|it| switch("links", it)),
+        config.link_max_age.map(|it| age("link_max_age", "link_max_age_millis", it)),
     ];
     settings.into_iter().flatten().collect()
 }
 
 pub(super) fn span(age: Duration) -> Span {
     Span::millis(u64::try_from(age.as_millis()).unwrap_or(u64::MAX))
+}
+
+pub(super) fn trash_period(period: Duration) -> String {
+    if period.is_zero() { "off".to_owned() } else { span(period).to_string() }
+}
+
+fn switch(key: &'static str, on: bool) -> Setting {
+    plain(key, if on { "on" } else { "off" }, on)
 }
 
 fn plain(key: &'static str, text: impl ToString, value: impl Serialize) -> Setting {

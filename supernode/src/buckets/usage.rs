@@ -1,0 +1,36 @@
+//! Breaks the usage of buckets down into files, earlier versions, parts and trash. Needs level `TRASH_RULES`.
+//!
+//! Invariant: every byte that counts against a quota is in exactly one of the four. The trash is therefore computed as
+//! the remainder, and includes expired items that are not yet released.
+
+use common::ids::UserId;
+use proto::objects::v1::BucketSettings;
+use rusqlite::Connection;
+use service::recovery::is_reclaim_paused;
+use service::row::{self, sql};
+
+use super::bucket::{self, Bucket};
+use super::settings;
+use crate::access::core::quota::Usage;
+use crate::files::subtree_totals;
+
+pub(crate) fn of_bucket(tables: &Connection, bucket: &Bucket) -> rusqlite::Result<Usage> {
+    let query = "SELECT history_bytes, part_bytes FROM bucket_usage WHERE bucket_id = ?1";
+    let (history, parts): (u64, u64) = row::one(tables, query, [sql(bucket.id)])?;
+    let files = subtree_totals::of(tables, bucket.directory)?.bytes;
+    let used = bucket::details(tables, bucket.id)?.unwrap_or_default().used_bytes;
+    let trash = used.saturating_sub(files).saturating_sub(history).saturating_sub(parts);
+    let is_purgeable = trash > 0 && may_purge(tables, &settings::of_bucket(tables, bucket.id)?)?;
+    Ok(Usage { files, history, parts, trash, purgeable: if is_purgeable { trash } else { 0 } })
+}
+
+pub(crate) fn of_owner(tables: &Connection, owner: UserId) -> rusqlite::Result<Usage> {
+    let buckets = bucket::of_owner(tables, owner)?;
+    buckets.iter().try_fold(Usage::default(), |sum, bucket| Ok(sum.plus(of_bucket(tables, bucket)?)))
+}
+
+/// Whether a write may purge the trash of a bucket with `settings`. If the trash is off, it holds only expired items.
+/// Nothing is released while a recovery awaits confirmation (P6). Works at every feature level.
+pub(crate) fn may_purge(tables: &Connection, settings: &BucketSettings) -> rusqlite::Result<bool> {
+    Ok((settings.purges_trash || settings.trash_millis == Some(0)) && !is_reclaim_paused(tables)?)
+}

@@ -1,0 +1,209 @@
+//! Tests the trash period of a bucket, and purging the trash to stay within a quota.
+
+use common::time::ClusterTime;
+use proto::buckets::v1::BucketConfig;
+use proto::names_log::v1 as log;
+use proto::names_log::v1::command::Body as Command;
+use proto::names_log::v1::reply::Body as Reply;
+use proto::objects::v1::change::Action;
+use proto::objects::v1::{Change, CopyFile, Description, VersioningState, Write};
+use proto::rights::Rights;
+use service::row::{self, sql};
+
+use super::trash_parts::restore;
+use crate::audit::audit_log;
+use crate::machine::fixture::{KEEP_MILLIS, TestGroup};
+use crate::machine::levels;
+
+macro_rules! only {
+    ($($setting:ident: $value:expr),*) => {
+        BucketConfig { $($setting: Some($value.into()),)* ..BucketConfig::default() }
+    };
+}
+
+fn configure(group: &mut TestGroup, user: &str, name: &str, config: BucketConfig, create: bool) -> String {
+    let (caller, name, config) = (Some(group.caller(user)), name.to_owned(), Some(config));
+    group.code(Command::ConfigureBucket(log::ConfigureBucket { caller, name, config, create, ..Default::default() }))
+}
+
+fn set(group: &mut TestGroup, config: BucketConfig) {
+    assert_eq!(configure(group, "root", "ada", config, false), "ok");
+}
+
+fn with_quota(bytes: u64) -> TestGroup {
+    let mut group = TestGroup::new();
+    set(&mut group, only!(quota_bytes: Some(bytes)));
+    group
+}
+
+fn put_and_delete(group: &mut TestGroup, path: &str, size: usize) {
+    assert_eq!([group.try_put("ada", path, size), group.delete("ada", path, false)], ["ok"; 2], "{path}");
+}
+
+/// The items that can be restored, oldest first.
+fn trash(group: &TestGroup) -> Vec<String> {
+    let query = "SELECT path FROM trash WHERE path != '' AND due_millis > ?1 ORDER BY trash_id";
+    row::all(&group.tables, query, [sql(ClusterTime::from_millis(group.now))]).unwrap()
+}
+
+fn purges(group: &TestGroup) -> Vec<String> {
+    let records = audit_log::after(&group.tables, 0, 1000).unwrap().map(Result::unwrap);
+    records.filter(|it| it.action == "trash.purge").map(|it| format!("{} {} {}", it.user, it.path, it.detail)).collect()
+}
+
+fn refusal(group: &mut TestGroup, user: &str, path: &str, size: usize) -> String {
+    let command = group.put_command(user, path, &vec![1; size]);
+    group.run(Command::PutFile(command)).unwrap_err().to_string()
+}
+
+/// Returns the version of the outcome.
+fn change(group: &mut TestGroup, key: &str, action: Action) -> u64 {
+    let changes = vec![Change { bucket: "ada".into(), key: key.into(), action: Some(action), ..Change::default() }];
+    let caller = Some(group.caller("ada"));
+    let command = log::ChangeObjects { caller, changes, trash_keep_millis: KEEP_MILLIS, ..Default::default() };
+    let Ok(Reply::ObjectsChanged(reply)) = group.run(Command::ChangeObjects(command)) else { panic!("refused") };
+    assert_eq!(reply.outcomes[0].refusal, None);
+    reply.outcomes[0].version
+}
+
+/// Uploads a part of 100 bytes.
+fn put_part(group: &mut TestGroup) {
+    let id = change(group, "big", Action::CreateMultipart(Description::default()));
+    let write = Some(Write { key: "big".into(), multipart_id: Some(id), part_number: 1, ..Write::default() });
+    let opening = log::OpenUpload { write, ..group.open_command("ada", "/ada/big") };
+    let upload = group.open_with(opening).unwrap();
+    assert_eq!(group.publish(upload, 100), "ok");
+}
+
+#[test]
+fn every_kind_of_write_purges_only_the_oldest_trash_that_it_needs() {
+    let mut group = with_quota(500);
+    for name in ["a", "b", "c", "d", "e"] {
+        put_and_delete(&mut group, &format!("/ada/{name}"), 100);
+    }
+    assert_eq!(group.try_put("ada", "/ada/huge", 501), "E_QUOTA");
+    let opened = group.open("ada", "/ada/chunked");
+    assert_eq!(trash(&group).len(), 5, "refused and unfinished writes purge nothing");
+    assert_eq!(group.publish(opened, 100), "ok");
+    assert_eq!(group.try_put("ada", "/ada/inline", 100), "ok");
+    let copy = CopyFile { from: "/ada/inline".into(), to: "/ada/copy".into(), ..CopyFile::default() };
+    change(&mut group, "", Action::CopyFile(copy));
+    put_part(&mut group);
+    assert_eq!(trash(&group), ["/ada/e"]);
+    assert_eq!(purges(&group), ["a", "b", "c", "d"].map(|name| format!("ada /ada/{name} size=100 quota=bucket")));
+    assert_eq!(group.user("ada").used_bytes, 500);
+    group.check_accounts();
+}
+
+#[test]
+fn owner_quota_purges_across_buckets_but_never_strict_trash() {
+    let mut group = TestGroup::at_level(levels::BUCKET_CONFIG);
+    assert_eq!(configure(&mut group, "ada", "ada", only!(trash_strict: false), false), "E_FEATURE_LEVEL");
+    group.migrate(levels::LATEST);
+    group.tables.execute("UPDATE users SET quota_bytes = 300 WHERE name = 'ada'", []).unwrap();
+    assert_eq!(configure(&mut group, "ada", "one", BucketConfig::default(), true), "ok");
+    assert_eq!(configure(&mut group, "ada", "two", only!(keep_versions: Some(1)), true), "ok");
+    for path in ["/ada/old", "/two/x", "/one/y"] {
+        put_and_delete(&mut group, path, 100);
+    }
+    assert_eq!(group.try_put("ada", "/ada/new", 201), "E_QUOTA");
+    assert_eq!(group.try_put("ada", "/one/new", 1), "ok");
+    assert_eq!(trash(&group), ["/ada/old", "/one/y"]);
+    assert_eq!(purges(&group), ["ada /two/x size=100 quota=owner"]);
+    group.check_accounts();
+}
+
+#[test]
+fn overwrite_may_use_the_space_of_a_version_that_it_can_purge() {
+    for (config, code) in [
+        (only!(trash_strict: false), "ok"),
+        (only!(trash_strict: true, trash_millis: 0_u64), "ok"),
+        (only!(versioning: VersioningState::Suspended), "ok"),
+        (only!(trash_strict: true), "E_QUOTA"),
+        (only!(versioning: VersioningState::Enabled), "E_QUOTA"),
+    ] {
+        let mut group = with_quota(150);
+        set(&mut group, config.clone());
+        group.put("ada", "/ada/f");
+        group.grant("ada", "/ada", "bob", Rights::WRITE);
+        assert_eq!(group.try_put("bob", "/ada/f", 100), "E_QUOTA", "the size of a hidden file stays hidden");
+        let stream = log::OpenUpload { size_hint: None, ..group.open_command("ada", "/ada/f") };
+        let Ok(Reply::Upload(opened)) = group.run(Command::OpenUpload(stream)) else { panic!("refused") };
+        assert_eq!(opened.size_max, Some(if code == "ok" { 150 } else { 50 }), "{config:?}");
+        assert_eq!(group.try_put("ada", "/ada/f", 100), code, "{config:?}");
+        assert_eq!(group.user("ada").used_bytes, 100);
+        group.check_accounts();
+    }
+}
+
+#[test]
+fn large_purge_continues_in_the_background_and_cannot_be_undone_by_a_restore() {
+    let mut group = with_quota(400);
+    for number in 0..20 {
+        group.put_small("ada", &format!("/ada/tree/{}/{number}", number % 2), &[1; 10]);
+    }
+    group.delete("ada", "/ada/tree", true);
+    put_and_delete(&mut group, "/ada/second", 100);
+    put_and_delete(&mut group, "/ada/third", 100);
+    assert_eq!(group.try_put("ada", "/ada/new", 300), "ok");
+    assert!(group.user("ada").used_bytes > 400, "one write does bounded work");
+    assert_eq!([restore(&mut group, 3, "", ""), restore(&mut group, 2, "", "")], ["ok", "E_QUOTA"]);
+    group.expire(1);
+    assert_eq!((group.user("ada").used_bytes, group.count("trash_purges")), (400, 0));
+    assert_eq!(purges(&group), ["ada /ada/tree size=200 quota=bucket", "ada /ada/second size=100 quota=bucket"]);
+    group.check_accounts();
+}
+
+#[test]
+fn new_period_applies_to_the_items_in_the_trash() {
+    let mut group = TestGroup::new();
+    put_and_delete(&mut group, "/ada/expired", 1);
+    group.now += KEEP_MILLIS;
+    (0..20).for_each(|number| put_and_delete(&mut group, &format!("/ada/{number}"), 1));
+    set(&mut group, only!(trash_millis: 3 * KEEP_MILLIS));
+    put_and_delete(&mut group, "/ada/later", 1);
+    group.put("ada", "/ada/gone");
+    let (caller, path) = (Some(group.caller("ada")), "/ada/gone".to_owned());
+    group.run(Command::Delete(log::Delete { caller, path, permanent: true, ..Default::default() })).unwrap();
+    assert_eq!(group.expire(5).0, 2);
+    group.now += 3 * KEEP_MILLIS - 1;
+    assert_eq!(trash(&group).len(), 21);
+
+    set(&mut group, only!(trash_millis: 0_u64));
+    put_and_delete(&mut group, "/ada/off", 1);
+    assert_eq!((group.expire(5).0, group.count("trash")), (22, 0));
+    group.check_accounts();
+}
+
+#[test]
+fn key_with_the_default_rights_cannot_weaken_the_trash() {
+    let mut group = TestGroup::new();
+    let default = group.create_key("ada", "/", Rights::ALL.without(Rights::MANAGE)).unwrap();
+    let managing = group.create_key("ada", "/ada", Rights::ALL).unwrap();
+    for config in [only!(trash_millis: 0_u64), only!(trash_strict: false)] {
+        let codes =
+            [default.as_str(), &managing, "ada"].map(|user| configure(&mut group, user, "ada", config.clone(), false));
+        assert_eq!(codes, ["E_DENIED", "ok", "ok"]);
+    }
+}
+
+#[test]
+fn quota_error_names_the_holders_only_to_the_owner() {
+    let mut group = TestGroup::at_level(levels::BUCKET_CONFIG);
+    set(&mut group, only!(quota_bytes: Some(200)));
+    put_and_delete(&mut group, "/ada/deleted", 30);
+    set(&mut group, only!(versioning: VersioningState::Enabled));
+    group.put_small("ada", "/ada/f", &[1; 20]);
+    group.put_small("ada", "/ada/f", &[1; 10]);
+    put_part(&mut group);
+    assert_eq!(refusal(&mut group, "ada", "/ada/g", 41), "41 B do not fit: 40 B of the quota of 200 B are left");
+    group.migrate(levels::LATEST);
+    assert_eq!(
+        refusal(&mut group, "ada", "/ada/g", 41),
+        "41 B do not fit: 40 B of the quota of 200 B are left; the bucket holds 10 B of current files, 20 B of earlier \
+         versions, 30 B of trash that writes cannot purge, 100 B of parts of unfinished uploads"
+    );
+    group.grant("ada", "/ada", "bob", Rights::WRITE);
+    assert_eq!(refusal(&mut group, "bob", "/ada/g", 41).matches(char::is_numeric).collect::<String>(), "41");
+    group.check_accounts();
+}
