@@ -85,4 +85,15 @@ fn owner_controls_the_links_of_a_reader_and_moves_warn_about_them() {
     assert!(note.contains("do not follow the move") && !note.contains(&id), "{note}");
     put();
     web.get(&own).expect(404);
+
+    let (_, capped) = share(&owner, "/linkowner/d/f");
+    owner.run("bucket set linkowner --link-max-age 1h --yes").ok();
+    for link in [&capped, &share(&owner, "/linkowner/d").1] {
+        assert!(web.get(&format!("{link}?info=true")).json()["expires_in_millis"].as_u64().unwrap() <= 3_600_000);
+    }
+    let codes = |line: &str| ["share", "share -n"].map(|command| owner.run(&format!("{command} {line}")).code);
+    assert_eq!(codes("/linkowner/d --expires 7d"), [2, 2]);
+    owner.run("bucket set linkowner --links off --yes").ok();
+    assert_eq!(codes("/linkowner/d"), [4, 4]);
+    web.get(&capped).expect(404);
 }

@@ -122,6 +122,7 @@ async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
     let purpose = format!("{} {}", if new.upload { "uploads to" } else { "downloads of" }, new.path);
     if args.dry_run {
         check_new(&client, &new).await?;
+        check_bucket(&client, &new.path, args.expires).await?;
         return print_planned(console, new.path.as_str(), &format!("create a link for {purpose}"));
     }
     let CreatedShare { share, secret, .. } = client.create_share(new).await?;
@@ -154,6 +155,22 @@ async fn check_new(client: &Client, new: &NewShare) -> Result<(), Failure> {
     match needs.without(client.explain_rights(path, None).await?.rights) {
         Rights::NONE => Ok(()),
         missing => Err(Failure::of(ErrorCode::Denied, format!("missing rights at {path}: {missing}"))),
+    }
+}
+
+/// For a dry run, checks that the bucket of `path` allows a link with the lifetime `expires`.
+async fn check_bucket(client: &Client, path: &RemotePath, expires: Option<Span>) -> Result<(), Failure> {
+    let name = path.bucket().unwrap_or_default();
+    let Some(bucket) = client.find_bucket(name).await? else { return Ok(()) };
+    if bucket.links == Some(false) {
+        return Err(Failure::of(ErrorCode::Denied, format!("bucket '{name}' forbids share links")));
+    }
+    match bucket.link_max_age.zip(expires) {
+        Some((max, expires)) if expires.get() > max => {
+            let message = format!("share links in bucket '{name}' may last at most {}", human::span(max));
+            Err(Failure::of(ErrorCode::Invalid, message))
+        }
+        _ => Ok(()),
     }
 }
 

@@ -78,10 +78,10 @@ pub(crate) struct BucketOptions {
     /// Refuse a write that would exceed a quota (on), or first purge the oldest trash (off, the initial state)
     #[arg(long, value_name = "STATE")]
     trash_strict: Option<Switch>,
-    /// Allow share links (on, the initial state), or forbid them (off)
+    /// Allow share links (on, the initial state), or forbid them and end the existing ones permanently (off)
     #[arg(long, value_name = "STATE")]
     links: Option<Switch>,
-    /// Limit the lifetime of share links, for example to 30d, or `forever`
+    /// Limit the lifetime of new and existing share links, for example to 30d, or `forever`
     #[arg(long, value_name = "AGE")]
     link_max_age: Option<Limit<Span>>,
 }
