@@ -151,7 +151,7 @@ impl Tree<'_> {
     fn strip_root(&self, pattern: &str) -> Option<String> {
         let splits = pattern.match_indices('/').filter_map(|(at, _)| pattern.split_at_checked(at));
         let has_name = |part: &str| spellings::components(part).next().is_some();
-        let mut splits = splits.filter(|(root, rest)| has_name(root) && has_name(rest));
+        let mut splits = splits.filter(|(root, rest)| has_name(root) && has_name(rest) && !rest.contains("/../"));
         splits.find(|(root, _)| self.is_root(root) || self.is_root(&literal(root))).map(|(_, rest)| rest.to_owned())
     }
 
