@@ -61,7 +61,7 @@ pub(super) fn resume(at: ApplyContext<'_>, work: &mut Work) -> rusqlite::Result<
     Ok(())
 }
 
-pub(super) fn next(tables: &Connection) -> rusqlite::Result<Option<Purge>> {
+pub(crate) fn next(tables: &Connection) -> rusqlite::Result<Option<Purge>> {
     row::first(tables, "SELECT * FROM trash_purges ORDER BY bucket_id LIMIT 1", [])
 }
 

@@ -37,7 +37,7 @@ pub(super) fn resume(at: ApplyContext<'_>, work: &mut Work) -> rusqlite::Result<
     Ok(())
 }
 
-pub(super) fn next(tables: &Connection) -> rusqlite::Result<Option<Reschedule>> {
+pub(crate) fn next(tables: &Connection) -> rusqlite::Result<Option<Reschedule>> {
     row::first(tables, "SELECT * FROM trash_reschedules ORDER BY bucket_id LIMIT 1", [])
 }
 

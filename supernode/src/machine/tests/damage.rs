@@ -1,6 +1,6 @@
 //! If a row holds a value that no build writes, every reader returns an error and none substitutes a default (P5).
 
-use common::ids::{BucketId, ClusterId, DirectoryId, IdempotencyKey, UploadId, UserId, VersionId};
+use common::ids::{ClusterId, DirectoryId, IdempotencyKey, UploadId, UserId, VersionId};
 use common::time::ClusterTime;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
@@ -12,7 +12,7 @@ use rusqlite::Connection;
 use crate::access::{access_key, grant, key, revocation, share, share_target, user};
 use crate::audit::audit_log;
 use crate::backups::{backup, recovery};
-use crate::buckets::{bucket, restrictions, settings};
+use crate::buckets::{bucket, restrictions, settings, usage};
 use crate::clusters::cluster::{self, ClusterNumber};
 use crate::files::read::entry::stat;
 use crate::files::read::list::{Listing, recursive};
@@ -30,7 +30,7 @@ use crate::replication::tests::World;
 use crate::replication::{backlog, policy};
 use crate::stores::kv_store;
 use crate::tiers::tier_table;
-use crate::trash::trash_item;
+use crate::trash::{purge, reschedule, trash_item};
 use crate::uploads::{lost, moves, progress, session};
 
 /// Columns that identify rows. Changing their value makes a query find a different row or none, rather than fail.
@@ -144,10 +144,17 @@ fn fill_object_tables(bench: &mut TestGroup) {
     bench.put_key("ada", "twice//written", b"second").unwrap();
     let upload = bench.change_object("ada", change("big", None, Action::CreateMultipart(Default::default()))).unwrap();
     bench.put_part(upload.version, 1, 5);
+    let unfinished = "INSERT INTO trash_purges VALUES (1, 1, 1); INSERT INTO trash_reschedules VALUES (1, 1, 1)";
+    bench.tables.execute_batch(unfinished).unwrap();
 }
 
 fn read_object_tables(tables: &Connection) -> rusqlite::Result<()> {
-    settings::next_after(tables, BucketId::new(0))?;
+    for one in bucket::all(tables, 100)? {
+        settings::configuration(tables, one.id)?;
+        usage::of_bucket(tables, &one)?;
+    }
+    purge::next(tables)?;
+    reschedule::next(tables)?;
     for id in ids(tables, "SELECT version_id FROM history") {
         history::by_version(tables, VersionId::new(id))?;
     }
