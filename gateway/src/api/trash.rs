@@ -96,8 +96,8 @@ pub(super) struct Emptied {
 pub(super) struct EmptyQuery {
     #[param(example = "/team/docs")]
     path: String,
-    /// Deletes only this item. If it is a deleted directory that contains `path`, deletes only that part.
-    id: Option<u64>,
+    /// Deletes only the item with this id. Of a deleted directory that contains `path`, deletes only that part.
+    item: Option<u64>,
 }
 
 /// Permanently deletes the items at or below a path, or one of them.
@@ -105,7 +105,7 @@ pub(super) struct EmptyQuery {
     responses((status = OK, description = "The items are deleted", body = Emptied)))]
 pub(super) async fn empty_trash(caller: Caller, Query(query): Query<EmptyQuery>) -> Result<Json<Emptied>, Problem> {
     let path = parse_path(&query.path)?;
-    let items = match query.id {
+    let items = match query.item {
         Some(id) => caller.purge_trash_item(id, &path).await.map(|()| 1)?,
         None => caller.empty_trash(&path).await?,
     };

@@ -66,7 +66,7 @@ function purgeItem({ id, path, trashed_ago_millis }) {
     action: "Delete permanently",
     style: "danger",
     fields: [h("p", {}, text)],
-    submit: () => send("DELETE", `trash${queryString({ path, id })}`),
+    submit: () => send("DELETE", `trash${queryString({ path, item: id })}`),
   });
 }
 
