@@ -60,7 +60,8 @@ fn owner_controls_the_links_of_a_reader_and_moves_warn_about_them() {
     let listed = owner.run("share list /linkowner/d/f --json").ok().json();
     assert_eq!([&listed["id"], &listed["user"]], [&id, "linkreader"]);
     assert!(owner.run("share list").ok().err.contains("share list /"));
-    assert_eq!(reader.web.get("/api/v1/shares?path=/linkowner/d/f").expect(200).json()["items"][0]["id"], id);
+    let manager = web.with_key(&owner.run("key create --json --rights manage").ok().json());
+    assert_eq!(manager.get("/api/v1/shares?path=/linkowner/d/f").expect(200).json()["items"][0]["id"], id);
 
     owner.run("bucket create linkother").ok();
     for line in ["mv -n /linkowner/d /linkowner/e", "mv -n --json /linkowner/d /linkother/d"] {
