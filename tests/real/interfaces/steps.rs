@@ -9,7 +9,7 @@ use client::upload::{Source, UploadOptions};
 use common::ids::VersionId;
 use proto::error::ErrorCode;
 use proto::metadata::{CONTENT_TYPE, MODIFIED_NANOS};
-use proto::objects::split_key;
+use proto::objects::{key_of_path, split_key};
 use serde_json::{Value, json};
 
 use super::Bucket;
@@ -280,7 +280,7 @@ impl Bucket {
         let restorable = items.iter().filter_map(|item| {
             let (key, file) = self.model.trash[&item.version?.get()].clone();
             assert!(!key.ends_with('/'), "the trash shows a directory marker");
-            let has_alias = item.path != self.path(&key);
+            let has_alias = key_of_path(&item.path) != key;
             let is_possible = self.is_restorable(&key) || (has_alias && !self.model.is_below_file(&key));
             (is_possible && self.model.current(&key).is_none()).then_some((item.id, key, file))
         });

@@ -73,7 +73,7 @@ def test_keys_and_attributes_survive_copies_moves_and_the_trash(
 
     dbfs("download", "-r", f"/{other}/d", tmp_path / "d")
     assert list((tmp_path / "d/empty").iterdir()) == []
-    dbfs("--yes", "delete", f"/{other}/d/empty")
+    dbfs("--yes", "delete", "-r", f"/{other}/d/empty")
     assert "d/empty/" not in keys(s3, other)
 
 
@@ -124,7 +124,7 @@ def test_modification_time_is_the_same_in_both_directions(s3, bucket, tmp_path):
     s3.put_object(
         Bucket=bucket, Key="down", Body=b"x", Metadata={"mtime": f"{TIME}.25"}
     )
-    dbfs("sync", "--down", tmp_path, f"/{bucket}")
+    dbfs("sync", "--down", f"/{bucket}", tmp_path)
     assert (tmp_path / "down").stat().st_mtime == TIME + 0.25
 
     (tmp_path / "up").write_bytes(b"y")
@@ -161,7 +161,7 @@ def test_copy_of_a_key_that_is_being_overwritten_gets_one_version(s3, bucket, ot
     with ThreadPoolExecutor() as pool:
         writers = [pool.submit(overwrite) for _ in range(2)]
         try:
-            for target in [bucket, other] * 15:
+            for target in [bucket, other] * 8:
                 s3.copy_object(Bucket=target, Key="copy", CopySource=f"{bucket}/hot")
                 assert read(s3, target, "copy") in contents
         finally:

@@ -94,7 +94,7 @@ pub(super) fn quota_at(
     path: &RemotePath,
     write: Option<&Write>,
 ) -> rusqlite::Result<Quota> {
-    let target = match write {
+    let target = match write.filter(|write| write.by_path.is_none()) {
         _ if !quota.is_limited() => Target::Nothing,
         None => tree::lookup(at.tables, &permit.bucket, path)?.target(),
         Some(write) if write.multipart_id.is_some() => Target::Nothing,
