@@ -104,10 +104,10 @@ fn only_changed_chunks_are_sent_and_the_file_is_salvaged() {
 #[test]
 fn repeated_updates_under_a_quota_neither_wait_nor_fail() {
     let tenant = Tenant::new("appender");
-    tenant.installation().run(["user", "set", "appender", "--quota", "10MiB"]).ok();
+    tenant.installation().run(["user", "set", "appender", "--quota", "26MiB"]).ok();
     let file = tenant.scratch().join("log");
-    let (source, mut content) = (file.to_str().unwrap(), vec![7; 3 * MIB]);
-    for verb in ["upload"].into_iter().chain(["update"; 12]) {
+    let (source, mut content) = (file.to_str().unwrap(), vec![7; 8 * MIB]);
+    for verb in ["upload"].into_iter().chain(["update"; 9]) {
         content.extend([1, 2]);
         std::fs::write(source, &content).unwrap();
         let ran = tenant.run([verb, source, "/appender/log"]).ok();
