@@ -42,6 +42,11 @@ const OF_ALL_USERS: [&str; 11] = [
     "SELECT coalesce(sum(used_bytes), 0) FROM users",
     "SELECT coalesce(sum(d.files_below), 0) FROM buckets b CROSS JOIN directories d ON d.directory_id = b.directory_id",
 ];
+/// Statements that run once, when the group raises its feature level.
+const MIGRATIONS: [&str; 2] = [
+    "UPDATE directories SET metadata = x'2001' WHERE files_below = 0 AND metadata = x'';",
+    "SELECT target, name FROM trash WHERE kind = 1 AND instr(name, '~') ORDER BY trash_id",
+];
 
 #[test]
 fn no_statement_scans_an_unbounded_table() {
@@ -54,7 +59,7 @@ fn no_statement_scans_an_unbounded_table() {
     let all = statements(&sources, &variants);
     assert!(all.len() > 70, "only {} statements were found", all.len());
     let mut bad = Vec::new();
-    for one in all.iter().filter(|one| !OF_ALL_USERS.contains(&one.sql.as_str())) {
+    for one in all.iter().filter(|one| !OF_ALL_USERS.iter().chain(&MIGRATIONS).any(|allowed| *allowed == one.sql)) {
         let plan = plan(&tables, &one.sql);
         let lines = unbounded(&one.sql, &plan, &SMALL);
         if !lines.is_empty() {
