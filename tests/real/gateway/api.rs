@@ -166,6 +166,8 @@ fn check_that_all_interfaces_accept_the_same_settings(team: &Team) {
     assert_eq!([apply(), apply()], ["create", "unchanged"]);
 
     let mut buckets = cli_items(team, "bucket list");
+    let first = buckets.iter().find(|bucket| bucket["name"] == "admin").unwrap();
+    assert_eq!(first["trash_strict"], false, "the first bucket of a new installation is a new bucket");
     buckets.retain(|bucket| bucket["name"].as_str().unwrap().starts_with("same-"));
     assert_eq!(buckets.len(), 5);
     for bucket in buckets {

@@ -1,6 +1,7 @@
 //! Creates the first administrator from the configuration, if the installation has none.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use common::error::Kind;
 use common::ids::Epoch;
@@ -15,7 +16,12 @@ use zeroize::Zeroizing;
 use crate::access::core::user_name::{check_name, check_password};
 use crate::access::user;
 use crate::context::Context;
+use crate::machine::levels;
 use crate::names_group::unexpected_reply;
+
+/// How long to wait for the latest feature level, which a group with an older member never reaches.
+const LEVEL_WAIT_MAX: Duration = Duration::from_secs(10);
+const LEVEL_POLL_PERIOD: Duration = Duration::from_millis(20);
 
 pub(crate) async fn create(context: Arc<Context>, epoch: Epoch) -> Result<Step, RpcError> {
     let admin = &context.config.admin;
@@ -36,6 +42,11 @@ pub(crate) async fn create(context: Arc<Context>, epoch: Epoch) -> Result<Step, 
         wall_millis: context.clock.wall().as_millis(),
         bootstrap: true,
     };
+    // A new group begins at the first feature level, where the administrator's bucket would get outdated settings.
+    let begun = context.clock.now();
+    while context.group.level() < levels::LATEST && context.clock.now().since(begun) < LEVEL_WAIT_MAX {
+        context.clock.sleep(LEVEL_POLL_PERIOD).await;
+    }
     let Reply::UserMade(made) = context.propose_in(epoch, Command::CreateUser(command)).await? else {
         return Err(unexpected_reply());
     };
