@@ -362,7 +362,7 @@ chunkserver:
     uploads_open_max: 100000
     # Bytes that a user with a quota may have in unfinished uploads, beyond twice the quota. Further writes are refused
     # with Busy. For a user without a quota: bytes that may be resent, beyond 25 % of the free space.
-    quota_spare_bytes: 8 MiB
+    quota_spare_bytes: 256 MiB
     # Memory for cached manifests. They are immutable, so cached ones are always valid.
     manifest_cache_bytes_max: 64 MiB
     # Threads for Raft and requests from other nodes. Client control requests get a separate pool of the same size.

@@ -160,7 +160,7 @@ common::settings! {
         pub uploads_open_max: u64 = 100_000,
         /// Bytes that a user with a quota may have in unfinished uploads, in addition to twice the quota. A user
         /// without a quota may have this many bytes of retried chunks, in addition to a quarter of the free space.
-        pub quota_spare_bytes: ByteCount = ByteCount::mib(8),
+        pub quota_spare_bytes: ByteCount = ByteCount::mib(256),
         /// Memory for cached manifests. Manifests are immutable, so the cache is never stale.
         pub manifest_cache_bytes_max: ByteCount = ByteCount::mib(64),
         /// Threads for Raft and for requests from other nodes. Control requests from clients get a separate pool of the

@@ -22,10 +22,11 @@ use proto::names::v1::names_client::NamesClient;
 
 use crate::rights::callers::Caller;
 use crate::rights::calls::{PASSWORD, hello, login, open};
+use crate::settings::SMALL_ALLOWANCE;
 
 const MIB: u64 = 1 << 20;
 const QUOTA: u64 = 4 * MIB;
-/// Twice the quota, plus `quota_spare_bytes`, all stored on two nodes.
+/// Twice the quota, plus [`SMALL_ALLOWANCE`], all stored on two nodes.
 const HOSTILE_BYTES_MAX: u64 = 2 * (2 * QUOTA + 8 * MIB);
 /// Without enforcement, each round would store twice the quota on two nodes.
 const ROUNDS: u64 = 8;
@@ -192,7 +193,7 @@ fn used_bytes(installation: &Installation) -> u64 {
 #[ignore = "soak"]
 async fn quota_limits_disk_usage() {
     let shape = Shape { supernodes: 1, clusters: 1, nodes: 3 };
-    let installation = Arc::new(Installation::start_with(shape, &TIMINGS));
+    let installation = Arc::new(Installation::start_with(shape, &[&TIMINGS, SMALL_ALLOWANCE].concat()));
     let mut hostile = HostileClient::new(&installation).await;
     let source = installation.scratch().join("source");
     write_generated(&source, NORMAL_BYTES, 1);

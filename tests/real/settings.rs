@@ -22,3 +22,6 @@ pub(crate) const DROP_SOON: Overrides =
 
 /// For tests that wait for a pass of the scrubber.
 pub(crate) const SCRUB_SOON: Overrides = &[("DBFS__CHUNKSERVER__TIMINGS__SCRUB_PERIOD", "4s")];
+
+/// A user can write little more than twice the quota before uploads wait.
+pub(crate) const SMALL_ALLOWANCE: Overrides = &[("DBFS__CHUNKSERVER__LIMITS__QUOTA_SPARE_BYTES", "8MiB")];

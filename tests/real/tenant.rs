@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tempfile::TempDir;
 
 use crate::rights::calls::PASSWORD;
-use crate::settings::SMALL_CHUNKS;
+use crate::settings::{SMALL_ALLOWANCE, SMALL_CHUNKS};
 
 /// A tenant's commands count as this many processes against the process limit.
 const PROCESSES: u32 = 2;
@@ -22,13 +22,18 @@ static SHARED: Mutex<Weak<Installation>> = Mutex::new(Weak::new());
 fn shared_installation() -> Arc<Installation> {
     let mut shared = SHARED.lock();
     shared.upgrade().unwrap_or_else(|| {
-        let started = Arc::new(Installation::start_with_gateways(Shape::ONE_CLUSTER, GATEWAYS, SMALL_CHUNKS));
+        let started = Arc::new(Installation::start_with_gateways(
+            Shape::ONE_CLUSTER,
+            GATEWAYS,
+            &[SMALL_CHUNKS, SMALL_ALLOWANCE].concat(),
+        ));
         *shared = Arc::downgrade(&started);
         started
     })
 }
 
-/// A user of the shared installation, which has [`Shape::ONE_CLUSTER`], two gateways and [`SMALL_CHUNKS`].
+/// A user of the shared installation, which has [`Shape::ONE_CLUSTER`], two gateways, [`SMALL_CHUNKS`] and
+/// [`SMALL_ALLOWANCE`].
 ///
 /// A tenant must not stop processes, change settings of the installation, or rely on totals and metrics.
 pub(crate) struct Tenant {

@@ -1,4 +1,4 @@
-"""The dbfs command keeps the keys, the attributes and the times of S3 objects (P13)."""
+"""Keys, attributes, times and quotas work the same through S3 and the dbfs command (P13)."""
 
 import hashlib
 import os
@@ -6,7 +6,7 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from harness import MIB, PART, Multipart, connect, content, dbfs, keys, read, rows
+from harness import MIB, PART, Multipart, connect, content, dbfs, error_of, keys, read, rows
 
 IRREGULAR = ["d/", "d/a//b", "d/empty/", "d/k", "d/k/x", "d/k~f77d6db3.txt"]
 ATTRIBUTES = {
@@ -168,3 +168,12 @@ def test_copy_of_a_key_that_is_being_overwritten_gets_one_version(s3, bucket, ot
             done.set()
     for writer in writers:
         writer.result()
+
+
+def test_deleted_objects_never_fill_a_quota(s3):
+    dbfs("bucket", "create", "pruned", "--quota", "12MiB")
+    for _ in range(10):
+        s3.put_object(Bucket="pruned", Key="pack", Body=content(5 * MIB))
+        s3.delete_object(Bucket="pruned", Key="pack")
+    dbfs("bucket", "set", "pruned", "--trash-strict", "on")
+    assert error_of(s3.put_object, Bucket="pruned", Key="pack", Body=content(5 * MIB)) == "QuotaExceeded"
