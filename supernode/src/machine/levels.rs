@@ -57,8 +57,11 @@ pub(crate) const SHARE_TARGETS: FeatureLevel = TRASH_RULES;
 /// Moves, copies, updates and restores keep the key, the attributes and the history of a file (P13).
 pub(crate) const STABLE_KEYS: FeatureLevel = TRASH_RULES;
 
+/// The supernodes record which content is lost (P14).
+pub(crate) const LOST_CONTENT: FeatureLevel = FeatureLevel::new(14);
+
 /// The highest feature level that this build knows.
-pub(crate) const LATEST: FeatureLevel = TRASH_RULES;
+pub(crate) const LATEST: FeatureLevel = LOST_CONTENT;
 
 /// The lowest level at which `command` may be proposed. The match has no wildcard, so that every new command must be
 /// assigned a level. A new field needs an arm with a guard, because older members exit when they meet an unknown field.
