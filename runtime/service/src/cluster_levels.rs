@@ -16,6 +16,8 @@ pub const KV_STORES: FeatureLevel = FeatureLevel::new(5);
 pub const TIERS: FeatureLevel = FeatureLevel::new(6);
 /// Adds seals that keep chunks of another version.
 pub const KEPT_CHUNKS: FeatureLevel = FeatureLevel::new(7);
+/// Adds the origins of versions, and manifests that are rebuilt from the disks.
+pub const ORIGINS: FeatureLevel = FeatureLevel::new(8);
 
 /// The highest feature level that this build knows.
-pub const LATEST: FeatureLevel = KEPT_CHUNKS;
+pub const LATEST: FeatureLevel = ORIGINS;

@@ -172,6 +172,11 @@ const MIGRATIONS: [&str; LATEST.get() as usize - 1] = [
     include_str!("tiering/schema.sql"),
     // KEPT_CHUNKS
     "",
+    // ORIGINS. origin: an `Origin` of backup.proto.
+    "CREATE TABLE origins (version INTEGER PRIMARY KEY, origin BLOB NOT NULL) STRICT;
+     CREATE TRIGGER origin_removed AFTER DELETE ON versions BEGIN
+         DELETE FROM origins WHERE version = old.version;
+     END;",
 ];
 
 /// Migrates the tables from the level below `to` to the level `to`.
