@@ -12,6 +12,8 @@ use common::path::RemotePath;
 use common::units::ByteCount;
 use proto::error::{ErrorCode, RpcError};
 use proto::names::v1 as names;
+use proto::objects::WRITE_KEY;
+use proto::objects::v1::Write;
 
 use super::failed_upload::{abort_by_key, content_mismatch_error, is_login_error, not_started_error, proves_absence};
 use super::receipt::{CopyPlace, UploadReceipt};
@@ -34,7 +36,9 @@ pub(super) async fn store(
     options: &UploadOptions,
 ) -> Result<Option<UploadReceipt>, Error> {
     let bytes_max = router.small_file_bytes_max();
-    if bytes_max == 0 || source.size() > bytes_max {
+    let write = options.metadata.get(WRITE_KEY).and_then(|text| Write::from_metadata(text));
+    let needs_cluster = source.size() > 0 && write.is_some_and(|write| write.is_later_part());
+    if bytes_max == 0 || source.size() > bytes_max || needs_cluster {
         return Ok(None);
     }
     let Some(bytes) = read(router, &source).await.map_err(|error| not_started_error(path, error))? else {

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::error::Kind;
-use common::ids::{ClusterId, Epoch, NodeId};
+use common::ids::{ClusterId, Epoch, NodeId, VersionId};
 use common::random::Random;
 use common::time::{Clock, Instant};
 use consensus::FeatureLevel;
@@ -25,6 +25,7 @@ use proto::names::v1::ClusterStatus;
 use proto::no_space;
 
 use super::cluster::Cluster;
+use super::core::part_placement::{self, Choice, Part};
 use super::core::placement::{Candidate, Policy, choose, load_bytes, refusal_reason};
 use crate::core::refusal::Refusal;
 
@@ -37,6 +38,18 @@ pub(crate) struct ClusterReports {
 
 /// A cluster's leader is forgotten after this much silence. A deposed leader stops reporting in less time than this.
 const LEADER_SILENCE_MAX: Duration = Duration::from_secs(10);
+/// The number of multipart uploads whose cluster is remembered. The oldest uploads are forgotten first.
+const MULTIPARTS_MAX: usize = 10_000;
+
+/// An unfinished multipart upload, according to the tables.
+#[derive(Clone, Debug)]
+pub(crate) struct MultipartView {
+    pub(crate) id: VersionId,
+    /// The cluster of its last published part.
+    pub(crate) stored_in: Option<ClusterId>,
+    /// All clusters that are not retired.
+    pub(crate) clusters: Vec<ClusterId>,
+}
 
 #[derive(Debug, Default)]
 struct EpochReports {
@@ -44,6 +57,8 @@ struct EpochReports {
     since: Instant,
     reports: BTreeMap<ClusterId, Report>,
     conflicts: BTreeMap<ClusterId, EpochConflict>,
+    /// The cluster that the latest part of each multipart upload was assigned to.
+    multiparts: BTreeMap<VersionId, ClusterId>,
 }
 
 /// Tracks reports from an earlier epoch of a cluster that keep arriving while a later leader also reports.
@@ -168,9 +183,48 @@ impl ClusterReports {
         let home = candidates.iter().find(|one| Some(one.id) == home && one.can_take(size_hint, policy));
         let chosen = home.map_or_else(|| choose(&candidates, size_hint, policy, random), |home| Ok(home.id));
         let chosen = chosen.map_err(|refusal| current.add_full_disk_hint(refusal))?;
-        if let Some(Report { assigned_since, .. }) = current.reports.get_mut(&chosen) {
-            assigned_since.load = assigned_since.load.saturating_add(load_bytes(size_hint));
-            assigned_since.known = assigned_since.known.saturating_add(size_hint.unwrap_or(0));
+        current.count_assignment(chosen, size_hint);
+        Ok(chosen)
+    }
+
+    /// Like [`ClusterReports::assign`], for a part of `multipart`.
+    pub(crate) fn assign_part(
+        &self,
+        ours: Epoch,
+        multipart: &MultipartView,
+        size_hint: Option<u64>,
+        home: Option<ClusterId>,
+        policy: Policy,
+        random: &Random,
+    ) -> Result<ClusterId, Refusal> {
+        let now = self.clock.now();
+        let mut current = self.lock_for_epoch(ours);
+        let candidates: Vec<_> = current.reports.iter().map(|(id, report)| report.candidate(*id, now)).collect();
+        let is_new_leader = now.since(current.since) <= policy.silence_max;
+        let unreported = multipart.clusters.iter().filter(|id| is_new_leader && !current.reports.contains_key(*id));
+        let pausing = current.reports.iter().filter(|(_, report)| {
+            report.refuses_briefly(now, policy) && !no_space::is_reason(&report.status.refuses_because)
+        });
+        let part = Part {
+            multipart: multipart.id,
+            size_hint,
+            earlier: multipart.stored_in.into_iter().chain(current.multiparts.get(&multipart.id).copied()).collect(),
+            home,
+            unreported: unreported.copied().collect(),
+            pausing: pausing.map(|(id, _)| *id).collect(),
+        };
+        let chosen = match part_placement::choose(&candidates, &part, policy) {
+            Choice::Cluster(id) => id,
+            Choice::Wait => return Err(Refusal::no_available_cluster()),
+            // The ordinary placement gives the reason.
+            Choice::Nowhere => {
+                choose(&candidates, size_hint, policy, random).map_err(|refusal| current.add_full_disk_hint(refusal))?
+            }
+        };
+        current.count_assignment(chosen, size_hint);
+        current.multiparts.insert(multipart.id, chosen);
+        if current.multiparts.len() > MULTIPARTS_MAX {
+            current.multiparts.pop_first();
         }
         Ok(chosen)
     }
@@ -200,7 +254,7 @@ impl ClusterReports {
             let use_own = !own.is_empty() && now.since(report.received) <= policy.silence_max;
             let shown = ReportView {
                 level: report.level,
-                refuses_briefly: !report.status.accepts_files && now.since(report.accepted) <= policy.silence_max,
+                refuses_briefly: report.refuses_briefly(now, policy),
                 strength: report.candidate(*id, now).strength(),
                 status: Arc::clone(&report.status),
                 age: now.since(report.received),
@@ -228,6 +282,13 @@ impl ClusterReports {
 }
 
 impl EpochReports {
+    fn count_assignment(&mut self, id: ClusterId, size_hint: Option<u64>) {
+        if let Some(Report { assigned_since, .. }) = self.reports.get_mut(&id) {
+            assigned_since.load = assigned_since.load.saturating_add(load_bytes(size_hint));
+            assigned_since.known = assigned_since.known.saturating_add(size_hint.unwrap_or(0));
+        }
+    }
+
     /// If a metadata disk is full, names that disk in the hint of an out-of-space refusal. Adding chunk disks would not
     /// help in that case.
     fn add_full_disk_hint(&self, refusal: Refusal) -> Refusal {
@@ -271,6 +332,10 @@ impl EpochReports {
 }
 
 impl Report {
+    fn refuses_briefly(&self, now: Instant, policy: Policy) -> bool {
+        !self.status.accepts_files && now.since(self.accepted) <= policy.silence_max
+    }
+
     fn candidate(&self, id: ClusterId, now: Instant) -> Candidate<ClusterId> {
         let load = self.status.load.unwrap_or_default();
         Candidate {
@@ -295,150 +360,4 @@ impl Report {
 }
 
 #[cfg(test)]
-mod tests {
-    use common::ids::ClusterGeneration;
-    use common::time::ManualTime;
-    use proto::names::v1::Load;
-    use service::row::Encoded;
-
-    use super::*;
-    use crate::clusters::cluster::ClusterNumber;
-
-    const POLICY: Policy = Policy { silence_max: Duration::from_secs(5), high_water_permille: 900 };
-    const OURS: Epoch = Epoch::new(1);
-
-    fn status(leader: u64) -> ClusterStatus {
-        ClusterStatus {
-            accepts_files: true,
-            leader_node_id: Some(leader),
-            load: Some(Load { capacity_bytes: 1 << 40, free_bytes: 1 << 39, ..Load::default() }),
-            ..ClusterStatus::default()
-        }
-    }
-
-    fn row(number: u8) -> Cluster {
-        Cluster {
-            number: ClusterNumber::new(number.into()),
-            id: id(number),
-            name: String::new(),
-            generation: ClusterGeneration::new(1),
-            site: String::new(),
-            members: Encoded::default(),
-            releases_made: 0,
-            releases_recorded: 0,
-            retired: false,
-        }
-    }
-
-    fn id(number: u8) -> ClusterId {
-        ClusterId::new([number; 16])
-    }
-
-    #[test]
-    fn report_from_an_earlier_cluster_epoch_is_refused() {
-        let time = ManualTime::default();
-        let reports = ClusterReports::new(time.clock());
-        reports.record_report(OURS, Epoch::new(7), FeatureLevel::FIRST, status(3), row(1)).unwrap();
-        let late = reports.record_report(OURS, Epoch::new(6), FeatureLevel::FIRST, status(2), row(1)).unwrap_err();
-        assert_eq!(late.code(), "E_CLUSTER_EPOCH");
-        assert_eq!(reports.leader_of(id(1)), Some(NodeId::new(3)));
-        assert!(reports.check_epoch(OURS, id(1), Epoch::new(6)).is_err());
-        assert!(reports.check_epoch(OURS, id(1), Epoch::new(7)).is_ok());
-        assert!(reports.check_epoch(OURS, id(2), Epoch::new(1)).is_ok());
-    }
-
-    #[test]
-    fn forged_high_epoch_locks_out_the_leader_only_temporarily() {
-        let time = ManualTime::default();
-        let reports = ClusterReports::new(time.clock());
-        let mut accepted = Vec::new();
-        for second in 0..60 {
-            reports
-                .record_report(OURS, Epoch::new(u64::MAX - 60 + second), FeatureLevel::FIRST, status(9), row(1))
-                .unwrap();
-            if reports.record_report(OURS, Epoch::new(7), FeatureLevel::FIRST, status(3), row(1)).is_ok() {
-                accepted.push(second);
-                assert_eq!(reports.leader_of(id(1)), Some(NodeId::new(3)));
-            }
-            time.advance(Duration::from_secs(1));
-        }
-        assert_eq!(accepted, (11..60).collect::<Vec<_>>());
-    }
-
-    #[test]
-    fn files_spread_between_two_heartbeats() {
-        let time = ManualTime::default();
-        let reports = ClusterReports::new(time.clock());
-        let random = Random::seeded(4);
-        for number in [1, 2] {
-            reports.record_report(OURS, Epoch::new(1), FeatureLevel::FIRST, status(1), row(number)).unwrap();
-        }
-        let mut counts = BTreeMap::new();
-        for _ in 0..10 {
-            let chosen = reports.assign(OURS, Some(200 << 20), None, POLICY, &random).unwrap();
-            *counts.entry(chosen).or_insert(0) += 1;
-        }
-        assert_eq!(counts.into_values().collect::<Vec<_>>(), [5, 5]);
-    }
-
-    #[test]
-    fn small_files_and_unknown_sizes_do_not_exhaust_estimated_space() {
-        let time = ManualTime::default();
-        let reports = ClusterReports::new(time.clock());
-        let random = Random::seeded(4);
-        let mut small = status(1);
-        if let Some(load) = &mut small.load {
-            (load.capacity_bytes, load.free_bytes) = (200 << 20, 200 << 20);
-        }
-        reports.record_report(OURS, Epoch::new(1), FeatureLevel::FIRST, small, row(1)).unwrap();
-        for size in [Some(0), None, Some(1000)] {
-            for _ in 0..1000 {
-                reports.assign(OURS, size, None, POLICY, &random).unwrap();
-            }
-        }
-        let refusal = reports.assign(OURS, Some(100 << 20), None, POLICY, &random).unwrap_err();
-        assert_eq!(refusal.code(), "E_NO_SPACE");
-    }
-
-    #[test]
-    fn refusing_cluster_shows_its_reason_until_heartbeats_stop() {
-        let time = ManualTime::default();
-        let reports = ClusterReports::new(time.clock());
-        let full = ClusterStatus { accepts_files: false, refuses_because: "it is full".to_owned(), ..status(1) };
-        reports.record_report(OURS, Epoch::new(1), FeatureLevel::FIRST, full, row(1)).unwrap();
-        assert_eq!(reports.all(POLICY)[&id(1)].refuses_because.as_deref(), Some("it is full"));
-        time.advance(Duration::from_secs(6));
-        assert_eq!(reports.all(POLICY)[&id(1)].refuses_because.as_deref(), Some("no heartbeat for 6 s"));
-    }
-
-    #[test]
-    fn a_cluster_with_full_disks_is_full_and_not_unavailable() {
-        let time = ManualTime::default();
-        let reports = ClusterReports::new(time.clock());
-        let assign = || reports.assign(OURS, Some(1), None, POLICY, &Random::seeded(1)).unwrap_err();
-        for refuses_because in [no_space::CHUNK_DISKS.to_owned(), no_space::node_metadata("alpha-2")] {
-            let full = ClusterStatus { accepts_files: false, refuses_because, ..status(1) };
-            reports.record_report(OURS, Epoch::new(1), FeatureLevel::FIRST, full, row(1)).unwrap();
-            assert_eq!((assign().kind(), assign().code()), (Kind::Full, "E_NO_SPACE"));
-        }
-        assert!(assign().hint_text().contains("alpha-2"));
-        time.advance(Duration::from_secs(6));
-        assert_eq!(assign().kind(), Kind::Retry);
-    }
-
-    #[test]
-    fn reports_expire_after_silence_or_an_epoch_change() {
-        let time = ManualTime::default();
-        let reports = ClusterReports::new(time.clock());
-        let random = Random::seeded(4);
-        reports.record_report(OURS, Epoch::new(1), FeatureLevel::FIRST, status(1), row(1)).unwrap();
-        assert!(reports.all(POLICY)[&id(1)].refuses_because.is_none());
-        time.advance(Duration::from_secs(6));
-        assert!(reports.all(POLICY)[&id(1)].refuses_because.as_ref().unwrap().contains("no heartbeat"));
-        assert!(reports.assign(OURS, Some(1), None, POLICY, &random).is_err());
-        reports.record_report(OURS, Epoch::new(1), FeatureLevel::FIRST, status(1), row(1)).unwrap();
-        assert!(reports.assign(OURS, Some(1), None, POLICY, &random).is_ok());
-        assert!(reports.assign(Epoch::new(9), Some(1), None, POLICY, &random).is_err());
-        assert!(reports.all(POLICY).is_empty());
-    }
-}
+mod tests;

@@ -59,6 +59,8 @@ pub(crate) const STABLE_KEYS: FeatureLevel = TRASH_RULES;
 
 /// The supernodes record which content is lost (P14).
 pub(crate) const LOST_CONTENT: FeatureLevel = FeatureLevel::new(14);
+/// Replication and drains send the parts of a multipart object to the same cluster.
+pub(crate) const PARTS_TOGETHER: FeatureLevel = LOST_CONTENT;
 
 /// The highest feature level that this build knows.
 pub(crate) const LATEST: FeatureLevel = LOST_CONTENT;

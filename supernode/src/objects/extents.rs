@@ -33,6 +33,22 @@ pub(crate) fn after(tables: &Connection, version: VersionId, after: u32, limit: 
     row::all(tables, query, (sql(version), after, limit))
 }
 
+/// Up to `limit` extents of `version` before the number `before`, nearest first.
+pub(crate) fn before(
+    tables: &Connection,
+    version: VersionId,
+    before: u32,
+    limit: u32,
+) -> rusqlite::Result<Vec<Extent>> {
+    let query = "SELECT * FROM extents WHERE version_id = ?1 AND number < ?2 ORDER BY number DESC LIMIT ?3";
+    row::all(tables, query, (sql(version), before, limit))
+}
+
+/// The extent that refers to `blob` in the oldest version or multipart upload that has one.
+pub(crate) fn oldest_of_blob(tables: &Connection, blob: VersionId) -> rusqlite::Result<Option<Extent>> {
+    row::first(tables, "SELECT * FROM extents WHERE blob_id = ?1 ORDER BY version_id LIMIT 1", [sql(blob)])
+}
+
 pub(crate) fn all(tables: &Connection, version: VersionId) -> rusqlite::Result<Vec<Extent>> {
     after(tables, version, 0, u32::MAX)
 }

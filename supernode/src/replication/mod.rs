@@ -15,6 +15,7 @@ pub(crate) mod location;
 pub(crate) mod policy;
 pub(crate) mod reconcile;
 pub(crate) mod scan;
+mod siblings;
 
 pub(crate) mod api;
 pub(crate) mod apply;

@@ -8,11 +8,14 @@ use super::backlog::{self, Task, TaskKind};
 use super::condition::{self, ClusterCondition};
 use super::core::next_step::{Candidate, CopyState, NextStep, next_step};
 use super::location::{self, Location};
-use super::{held, policy};
+use super::{held, policy, siblings};
 use crate::clusters::cluster::ClusterNumber;
 use crate::files::version;
 use crate::machine::counter::LOCATIONS_IN_DOUBT;
 use crate::uploads::session::{self, End};
+
+/// After this many failed copies, a part may go to another cluster than the other parts of its object.
+const FAILURES_BEFORE_ANY_TARGET: u32 = 3;
 
 /// A version or a held upload whose content is in at least one cluster.
 pub(crate) struct StoredFile {
@@ -37,7 +40,7 @@ impl StoredFile {
         Ok(Some(Self { bucket, size_bytes, digest, locations, held: first == ClusterNumber::NONE }))
     }
 
-    fn candidate<'a>(&self, cluster: &'a ClusterCondition) -> Candidate<'a, ClusterNumber> {
+    fn candidate<'a>(&self, cluster: &'a ClusterCondition, has_sibling: bool) -> Candidate<'a, ClusterNumber> {
         let content = match self.locations.iter().find(|location| location.cluster == cluster.number) {
             None => CopyState::Absent,
             // A damaged location of a held upload counts as intact, because it is replaced only after publication.
@@ -45,7 +48,7 @@ impl StoredFile {
             Some(_) => CopyState::Intact,
         };
         let &ClusterCondition { number, reports, draining, weight, .. } = cluster;
-        Candidate { id: number, site: &cluster.site, reports, draining, weight, content }
+        Candidate { id: number, site: &cluster.site, reports, draining, weight, content, has_sibling }
     }
 }
 
@@ -76,8 +79,11 @@ impl<'a> Reconciler<'a> {
         };
         let earlier = backlog::find(self.tables, id)?;
         let failures = earlier.map_or(0, |task| task.failures);
-        let candidates: Vec<_> = self.clusters.iter().map(|cluster| file.candidate(cluster)).collect();
-        let step = next_step(&candidates, policy::of(self.tables, file.bucket)?.clusters, placement_seed(id, failures));
+        let siblings = siblings::find(self.tables, id, file.held)?.filter(|_| failures < FAILURES_BEFORE_ANY_TARGET);
+        let has_sibling = |number| siblings.as_ref().is_some_and(|it| it.clusters.contains(&number));
+        let candidates: Vec<_> = self.clusters.iter().map(|one| file.candidate(one, has_sibling(one.number))).collect();
+        let seed = siblings.as_ref().map_or_else(|| placement_seed(id, failures), |it| placement_seed(it.object, 0));
+        let step = next_step(&candidates, policy::of(self.tables, file.bucket)?.clusters, seed);
         let releases = matches!(&step, NextStep::Release(surplus) if !surplus.is_empty());
         let step = if releases && LOCATIONS_IN_DOUBT.get(self.tables)? > 0 { NextStep::KeepSurplus } else { step };
         self.release_locations(id, &file, &step)?;

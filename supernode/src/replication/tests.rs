@@ -8,6 +8,8 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::change_replication::Change;
 use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
+use proto::objects::v1::Write;
+use proto::objects::v1::change::Action;
 use service::row;
 
 use super::backlog::{self, TaskKind};
@@ -17,6 +19,7 @@ use crate::clusters::cluster::{self, ClusterNumber};
 use crate::files::version;
 use crate::machine::fixture::{ALPHA, KEEP_MILLIS, TestGroup};
 use crate::machine::levels;
+use crate::objects::tests::objects::change;
 use crate::uploads::read::stranded;
 
 const NAMES: [&str; 3] = ["alpha", "beta", "gamma"];
@@ -345,4 +348,56 @@ fn only_idle_moves_and_copies_of_deleted_files_are_stranded() {
     world.group.expire(10);
     let expected = [begun.moves[0].upload_id, copies[0].1.items[0].upload_id];
     assert_eq!(by_cluster(&world.group), expected.map(|id| vec![UploadId::new(id)]));
+}
+
+/// Publishes `parts` parts of a new multipart upload in alpha, and returns their ids. The weights of the other clusters
+/// change between the parts.
+fn upload_parts(world: &mut World, parts: u32) -> Vec<VersionId> {
+    let create = change("big", None, Action::CreateMultipart(Default::default()));
+    let multipart_id = Some(world.group.change_object("ada", create).unwrap().version);
+    let upload = |part_number| {
+        let seen = log::ClusterCondition {
+            cluster_id: IDS[1].to_vec().into(),
+            reports: true,
+            weight: 1 + part_number % 3,
+            damaged: Vec::new(),
+        };
+        world.group.run(Command::PlanCopies(log::PlanCopies { conditions: vec![seen], scan_limit: 0 })).unwrap();
+        let write = Some(Write { key: "big".into(), multipart_id, part_number, ..Write::default() });
+        let opening = log::OpenUpload { write, ..world.group.open_command("ada", "/ada/big") };
+        let id = world.group.open_with(opening).unwrap();
+        let sealed = SealedUpload(0, world.group.publish_command(id, 100));
+        if world.publish(&sealed) == "E_REPLICATING" {
+            for at in 1..3 {
+                world.copy(at).iter().for_each(|copy| assert_eq!(world.publish(copy), "ok"));
+            }
+        }
+        assert_eq!(world.publish(&sealed), "ok");
+        id.version()
+    };
+    (1..=parts).map(upload).collect()
+}
+
+#[test]
+fn replication_and_drains_keep_the_parts_of_an_object_together() {
+    for (clusters, sync) in [(2, false), (2, true), (1, false)] {
+        let mut world = World::new(TestGroup::new(), 3);
+        world.settle(3);
+        assert_eq!(world.set_policy(clusters, sync), "ok");
+        let objects: Vec<_> = (0..8).map(|_| upload_parts(&mut world, 4)).collect();
+        if clusters == 1 {
+            assert_eq!(world.change(Change::Drain("alpha".into())), "ok");
+        }
+        // Each round copies a limited number of files.
+        (0..3).for_each(|_| world.settle(3));
+        let place = |part: &VersionId| {
+            let file = StoredFile::find(&world.group.tables, *part).unwrap().unwrap();
+            Vec::from_iter(file.locations.iter().map(|location| location.cluster))
+        };
+        for parts in &objects {
+            assert_eq!(BTreeSet::from_iter(parts.iter().map(place)).len(), 1, "{clusters} {sync}");
+        }
+        let targets = BTreeSet::from_iter(objects.iter().map(|parts| *place(&parts[0]).last().unwrap()));
+        assert_eq!(targets, BTreeSet::from([number(1), number(2)]), "{clusters} {sync}");
+    }
 }

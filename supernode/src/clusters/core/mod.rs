@@ -1,3 +1,4 @@
 //! The pure decision logic for clusters.
 
+pub(crate) mod part_placement;
 pub(crate) mod placement;

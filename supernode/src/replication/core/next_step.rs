@@ -37,6 +37,8 @@ pub(crate) struct Candidate<'a, Id> {
     /// Its relative share of new copies; 0 if it accepts none.
     pub(crate) weight: u32,
     pub(crate) content: CopyState,
+    /// Whether it stores, or is about to receive, another part of the same object.
+    pub(crate) has_sibling: bool,
 }
 
 /// The state of the version in one cluster, worst first.
@@ -102,10 +104,12 @@ pub(crate) fn next_step<Id: Copy + Eq>(clusters: &[Candidate<'_, Id>], wanted: u
 }
 
 /// Prefers an available cluster, then a site without a copy, then a cluster with a damaged copy, because the intact
-/// chunks of that copy need not cross the network. Breaks ties by a weighted random choice.
+/// chunks of that copy need not cross the network, then a cluster with another part of the object. Breaks ties by a
+/// weighted random choice.
 fn choose_target<Id: Copy>(clusters: &[Candidate<'_, Id>], counted: &[&Candidate<'_, Id>], chance: u64) -> Option<Id> {
-    let rank =
-        |one: &Candidate<'_, Id>| (one.weight > 0, counted.iter().all(|held| held.site != one.site), one.content);
+    let rank = |one: &Candidate<'_, Id>| {
+        (one.weight > 0, counted.iter().all(|held| held.site != one.site), one.content, one.has_sibling)
+    };
     let eligible = clusters.iter().filter(|one| !one.draining && !one.counts_as_copy());
     let best_rank = eligible.clone().map(rank).max()?;
     let best = eligible.filter(|one| rank(one) == best_rank).map(|one| (one.id, u64::from(one.weight.max(1))));
@@ -125,7 +129,7 @@ mod tests {
     use super::*;
 
     fn cluster(id: u8, site: &str, content: CopyState) -> Candidate<'_, u8> {
-        Candidate { id, site, reports: true, draining: false, weight: 10, content }
+        Candidate { id, site, reports: true, draining: false, weight: 10, content, has_sibling: false }
     }
 
     #[test]

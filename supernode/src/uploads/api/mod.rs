@@ -5,6 +5,7 @@ pub(crate) mod batch_open_upload;
 pub(crate) mod begin_moves;
 pub(crate) mod get_upload;
 pub(crate) mod open_upload;
+mod placement;
 pub(crate) mod progress;
 pub(crate) mod publish;
 pub(crate) mod put_files;

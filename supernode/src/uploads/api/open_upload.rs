@@ -21,6 +21,7 @@ use proto::objects::v1::Write;
 use proto::rights::Rights;
 use proto::ticket::{self, Purpose};
 
+use super::placement::Placement;
 use crate::access::api::session::LoginSession;
 use crate::access::core::key_id::scope_idempotency_key;
 use crate::access::core::permission::Caller;
@@ -61,11 +62,12 @@ pub(crate) async fn open(
     let home = ClusterId::try_from(request.home_cluster_id.as_ref()).ok();
     let mut command =
         log::OpenUpload { source: call.trail.source(), ..build_open_command(context, session, &path, request)? };
+    let placement = Placement::read(context, &command, home).await?;
     if repeatable && context.sessions.by_key(epoch, user, key).is_some() {
         // Renewing an in-memory session proposes no command, so check the right to write here.
         call.read(move |tables| rules::authorize(tables, session.caller(tables)?, &path, Rights::WRITE)).await?;
     }
-    if repeatable && let Some(known) = open_in_memory(context, epoch, user, key, &command, home).await? {
+    if repeatable && let Some(known) = open_in_memory(context, epoch, user, key, &command, &placement).await? {
         if known.path() != command.path || known.command_digest() != command.command_digest.as_ref() {
             return Err(Refusal::key_reused().into());
         }
@@ -76,7 +78,7 @@ pub(crate) async fn open(
         return reply(context, epoch, session, known.reply(), chunk_bytes).await;
     }
     session.check(context).await?;
-    if let Some(chosen) = choose_cluster(context, epoch, user, key, command.size_hint, home).await? {
+    if let Some(chosen) = choose_cluster(context, epoch, user, key, &placement).await? {
         command.cluster_id = chosen.bytes().to_vec().into();
     }
     match call.propose(Command::OpenUpload(command), None).await? {
@@ -93,7 +95,7 @@ async fn open_in_memory(
     user: UserId,
     key: IdempotencyKey,
     command: &log::OpenUpload,
-    home: Option<ClusterId>,
+    placement: &Placement,
 ) -> Result<Option<Arc<OpenSession>>, RpcError> {
     context.sessions.begin_epoch(context, epoch).await?;
     if let Some(known) = context.sessions.by_key(epoch, user, key) {
@@ -102,7 +104,7 @@ async fn open_in_memory(
     let Some(of_user) = context.sessions.user_count_if_room(epoch, user, key) else {
         return Ok(None);
     };
-    let chosen = context.reports.assign(epoch, command.size_hint, home, context.policy(), &context.random);
+    let chosen = placement.assign(context, epoch);
     let (Ok(chosen), Ok(())) = (chosen, context.group.check_space()) else {
         return Ok(None);
     };
@@ -142,10 +144,9 @@ async fn choose_cluster(
     epoch: Epoch,
     user: UserId,
     key: IdempotencyKey,
-    size_hint: Option<u64>,
-    home: Option<ClusterId>,
+    placement: &Placement,
 ) -> Result<Option<ClusterId>, RpcError> {
-    match context.reports.assign(epoch, size_hint, home, context.policy(), &context.random) {
+    match placement.assign(context, epoch) {
         Ok(cluster) => Ok(Some(cluster)),
         Err(refusal) => {
             let known = context.read_local(move |tables| Ok(session::by_key(tables, user, key)?.is_some())).await?;

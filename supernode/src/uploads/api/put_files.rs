@@ -70,8 +70,12 @@ async fn put(
         repeatable: true,
         ..wire::OpenUploadRequest::default()
     };
+    let upload = build_open_command(context, session, &path, opening)?;
+    if !file.content.is_empty() && upload.write.as_ref().is_some_and(|write| write.is_later_part()) {
+        return Err(Refusal::not_inline("it is a part of a multipart upload").into());
+    }
     let command = log::PutFile {
-        upload: Some(build_open_command(context, session, &path, opening)?),
+        upload: Some(upload),
         content: file.content,
         digest: file.digest,
         modified_wall_millis: context.clock.wall().as_millis(),

@@ -1,0 +1,56 @@
+//! Collects the facts from which the leader chooses the cluster of a new upload.
+
+use common::ids::{ClusterId, Epoch};
+use proto::error::RpcError;
+use proto::names_log::v1 as log;
+use rusqlite::Connection;
+
+use crate::clusters::cluster;
+use crate::clusters::cluster_reports::MultipartView;
+use crate::context::Context;
+use crate::core::refusal::Refusal;
+use crate::files::version;
+use crate::objects::{extents, multipart};
+
+pub(super) struct Placement {
+    size_hint: Option<u64>,
+    home: Option<ClusterId>,
+    /// Set if the upload is a part.
+    multipart: Option<MultipartView>,
+}
+
+impl Placement {
+    pub(super) async fn read(
+        context: &Context,
+        upload: &log::OpenUpload,
+        home: Option<ClusterId>,
+    ) -> Result<Self, RpcError> {
+        let multipart = match upload.write.as_ref().and_then(|write| write.multipart_id) {
+            Some(id) => context.read_local(move |tables| Ok(read_multipart(tables, id)?)).await?,
+            None => None,
+        };
+        Ok(Self { size_hint: upload.size_hint, home, multipart })
+    }
+
+    /// Chooses the cluster, and counts the upload in its load.
+    pub(super) fn assign(&self, context: &Context, epoch: Epoch) -> Result<ClusterId, Refusal> {
+        let (reports, policy, random) = (&context.reports, context.policy(), &context.random);
+        match &self.multipart {
+            Some(multipart) => reports.assign_part(epoch, multipart, self.size_hint, self.home, policy, random),
+            None => reports.assign(epoch, self.size_hint, self.home, policy, random),
+        }
+    }
+}
+
+fn read_multipart(tables: &Connection, id: u64) -> rusqlite::Result<Option<MultipartView>> {
+    let Some(upload) = multipart::by_id(tables, id)? else { return Ok(None) };
+    let mut clusters = cluster::all(tables)?;
+    clusters.retain(|cluster| !cluster.retired);
+    let mut stored_in = None;
+    // The last part may be inline, so the part before it counts too.
+    for extent in extents::before(tables, upload.id, u32::MAX, 2)? {
+        let number = version::referenced(tables, extent.blob)?.cluster;
+        stored_in = stored_in.or(clusters.iter().find(|cluster| cluster.number == number).map(|cluster| cluster.id));
+    }
+    Ok(Some(MultipartView { id: upload.id, stored_in, clusters: clusters.iter().map(|cluster| cluster.id).collect() }))
+}
