@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use common::human;
 use common::tls::Role;
-use proto::no_space;
+use proto::{no_key, no_space};
 use serde::Serialize;
 
 use crate::names::{
@@ -249,6 +249,7 @@ fn check_accepts_files(cluster: &ClusterState, found: &mut Vec<Problem>) {
     } else {
         let fix = match no_space::is_node_metadata(reason) {
             true => FREE_METADATA,
+            false if reason == no_key::CLUSTER => no_key::REMEDY,
             false => "start its nodes, or add nodes or disks if it is full",
         };
         Problem::new(Health::Degraded, format!("cluster {name} accepts no new files: {reason}"), fix)
@@ -263,6 +264,10 @@ fn check_nodes_and_disks(cluster: &ClusterState, found: &mut Vec<Problem>) {
     let name = &cluster.name;
     for node in &cluster.nodes {
         let text = |what: &str| format!("node {} of cluster {name} is {what}", node.member.name);
+        if node.disks.iter().any(|disk| disk.refuses_because == no_key::NODE) {
+            let text = text("not encrypted, so it receives no data of this encrypted installation");
+            found.push(Problem::new(Health::Degraded, text, no_key::REMEDY));
+        }
         match node.state {
             NodeState::Live | NodeState::Gone => {}
             NodeState::Suspect => found.push(Problem::new(Health::Degraded, text("silent"), CHECK_SERVER)),
@@ -302,7 +307,7 @@ fn check_nodes_and_disks(cluster: &ClusterState, found: &mut Vec<Problem>) {
                 format!("disk {path} of node {name} is {}", describe_disk_drain(disk)),
                 "once the disk is empty, run `dbfs node disk remove` on its machine",
             ));
-        } else if !reason.is_empty() {
+        } else if !reason.is_empty() && reason != no_key::NODE {
             found.push(Problem::new(
                 Health::Degraded,
                 format!("disk {path} of node {name} takes no new data: {reason}"),

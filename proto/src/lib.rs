@@ -50,6 +50,7 @@ pub mod account;
 pub mod extensions;
 pub mod metadata;
 
+pub mod no_key;
 pub mod no_space;
 pub mod rights;
 

@@ -23,7 +23,7 @@ pub(crate) fn start(context: &Arc<Context>) -> Loops<Arc<Context>> {
 
     loops.start(every(second, "signing_keys"), signing_keys::refresh);
     loops.start(every(second, "search_index"), search::background::update);
-    loops.start(every(second * 2, "peer_encryption"), peer_encryption::inspect);
+    loops.start(every(second, "peer_encryption"), peer_encryption::inspect);
     loops.start_own(clusters::background::run);
     loops.start(every(second * 10, "census"), |it| run_as_leader(it, census::count));
 

@@ -21,6 +21,7 @@ use tokio::sync::Semaphore;
 use super::entry::{ChunkInfo, Entry};
 use super::transfer::{CacheReader, CacheWriter};
 use super::{AdmitOutcome, ReadCache, blocking};
+use crate::node::NamesView;
 
 /// The limit on concurrent fills from one kind of origin. Each holds two frames of 1 MiB (P10).
 const FILLS_MAX: usize = 32;
@@ -63,14 +64,16 @@ pub(crate) struct CacheAccess {
     fills: Arc<Semaphore>,
     /// Counts the gets by outcome.
     gets: IntCounterVec,
+    /// Set if the cache does not encrypt. It then stores nothing while the installation is encrypted.
+    rule: Option<NamesView>,
 }
 
 impl CacheAccess {
-    pub(crate) fn new(cache: Arc<ReadCache>, gets: IntCounterVec) -> Self {
+    pub(crate) fn new(cache: Arc<ReadCache>, gets: IntCounterVec, rule: Option<NamesView>) -> Self {
         for outcome in ["hit", "miss", "relayed"] {
             gets.with_label_values(&[outcome]);
         }
-        Self { cache, fills: Arc::new(Semaphore::new(FILLS_MAX)), gets }
+        Self { cache, fills: Arc::new(Semaphore::new(FILLS_MAX)), gets, rule }
     }
 
     pub(crate) fn get<O: Origin>(&self, origin: O) -> ReadThrough<O> {
@@ -90,7 +93,8 @@ impl CacheAccess {
         }
         let permit = Arc::clone(&self.fills).acquire_owned().await;
         let (chunk, found) = origin.find().await?;
-        let is_wanted = origin.is_worth_caching(chunk, left);
+        let is_forbidden = self.rule.as_ref().is_some_and(|names| names.requires_encryption() == Some(true));
+        let is_wanted = !is_forbidden && origin.is_worth_caching(chunk, left);
         let may_share = is_wanted && cache.bytes_max() > 0 && chunk.aliases_max() > 0;
         let shared_key = if may_share { origin.shared_key(&found).await } else { None };
         let stored = ChunkInfo { key: shared_key.unwrap_or(key), ..chunk };

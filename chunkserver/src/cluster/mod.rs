@@ -15,6 +15,7 @@ mod admin_orders;
 mod affiliation;
 mod commit;
 mod duties;
+mod encryption_rule;
 mod growth;
 mod handle;
 mod kv_stores;

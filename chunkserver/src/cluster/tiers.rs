@@ -44,7 +44,7 @@ pub(super) async fn commit_definitions(
 
 /// `None` if there are no tiers.
 pub(super) fn report(cluster: &Cluster, leadership: &Leadership, summary: &Summary) -> Option<wire::ClusterReport> {
-    let (health, encrypts) = (leadership.tiers.lock(), cluster.group.master_keys().is_some());
+    let (health, encrypts) = (leadership.tiers.lock(), cluster.encrypts_tiers());
     let of_tier = |tier: &TierRow| wire::TierReport {
         id: tier.id,
         removing: tier.definition.0.removing,

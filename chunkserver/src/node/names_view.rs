@@ -40,6 +40,7 @@ struct View {
     good_until: Instant,
     keys: Vec<VerifyingKey>,
     ended: EndedLogins,
+    requires_encryption: Option<bool>,
 }
 
 impl NamesView {
@@ -75,6 +76,7 @@ impl NamesView {
         view.time = time.max(view.time);
         view.as_of = self.clock.now();
         view.keys = keys.collect();
+        view.requires_encryption = Some(rules.requires_encryption);
         view.ended.add(&rules.revocations, time);
         if !rules.more {
             view.good_until = view.good_until.max(asked + RULES_LIFETIME);
@@ -84,6 +86,11 @@ impl NamesView {
     /// The latest timeline on which a supernode has answered.
     pub(crate) fn timeline(&self) -> u64 {
         self.view.read().timeline
+    }
+
+    /// Whether only nodes with a master key may store data. `None` until a supernode has answered.
+    pub(crate) fn requires_encryption(&self) -> Option<bool> {
+        self.view.read().requires_encryption
     }
 
     /// Whether a supernode has answered within [`RULES_LIFETIME`].

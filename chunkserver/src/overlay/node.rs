@@ -67,7 +67,7 @@ impl Overlay {
         );
         Arc::new(Self {
             peers: Peers::new(&cluster, network, data_tls, DEADLINES),
-            access: CacheAccess::new(Arc::clone(&cache), cluster.metrics.cache_reads.clone()),
+            access: CacheAccess::new(Arc::clone(&cache), cluster.metrics.cache_reads.clone(), cluster.cache_rule()),
             cluster,
             cache,
             rings: Mutex::default(),

@@ -54,7 +54,7 @@ impl Tiering {
         data_tls: Reloadable<ClientConfig>,
     ) -> Arc<Self> {
         Arc::new(Self {
-            cache: CacheAccess::new(cache, cluster.metrics.cache_reads.clone()),
+            cache: CacheAccess::new(cache, cluster.metrics.cache_reads.clone(), cluster.cache_rule()),
             peers: Peers::new(&cluster, network, data_tls, Deadlines::default()),
             cluster,
             clients: Mutex::default(),

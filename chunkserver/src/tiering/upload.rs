@@ -59,7 +59,7 @@ impl Uploads {
         let (config, now) = (&cluster.config.tier, cluster.clock.now());
         self.skipped.retain(|_, failed| now.since(*failed) < SKIPPED_PERIODS * config.period.get());
         let shrunk_by = cluster.group.now().as_millis().checked_sub(config.repack_after.as_millis());
-        let (shrunk_by, encrypts) = (shrunk_by.map(ClusterTime::from_millis), cluster.group.master_keys().is_some());
+        let (shrunk_by, encrypts) = (shrunk_by.map(ClusterTime::from_millis), cluster.encrypts_tiers());
         let query =
             move |tables: &Connection| select(tables, id, after, &objects_to_rewrite(tables, id, shrunk_by, encrypts)?);
         let Selection { mut chunks, next, has_more_repacks } = cluster.scan_local(query).await?;
@@ -134,7 +134,7 @@ fn pack(chunks: Vec<ChunkDescriptor>) -> Vec<Vec<ChunkDescriptor>> {
 
 /// Writes one object. Returns the chunks that were left out of the object because they could not be read.
 async fn upload(round: &Round<'_>, chunks: Vec<ChunkDescriptor>) -> Result<Vec<AttemptId>, RpcError> {
-    let (tier, encrypted) = (&round.tier, round.cluster().group.master_keys().is_some());
+    let (tier, encrypted) = (&round.tier, round.cluster().encrypts_tiers());
     let read =
         |described: ChunkDescriptor| async move { (described, Box::pin(encode(round, described, encrypted)).await) };
     let mut records = stream::iter(chunks).map(read).buffered(READS_MAX);

@@ -29,6 +29,8 @@ pub struct Report {
     /// One message for each running Raft group that the installation refuses. A group is refused if it was founded
     /// twice or belongs to another installation.
     pub group_conflicts: Vec<String>,
+    /// The names of the retired clusters, which cannot be used again. Empty if the servers are too old to list them.
+    pub retired_clusters: Vec<String>,
     /// `None` if the caller is not an administrator, or until all supernodes support shared access.
     pub access: Option<AccessStatus>,
     /// `None` if the caller is not an administrator, or until all supernodes support backups.
@@ -75,6 +77,7 @@ impl From<Installation> for Report {
             safety: BTreeMap::new(),
             backup: None,
             group_conflicts: Vec::new(),
+            retired_clusters: Vec::new(),
             access: None,
             replication: None,
             gateways: Vec::new(),
@@ -89,6 +92,7 @@ impl TryFrom<wire::StatusReply> for Report {
     type Error = Error;
     fn try_from(mut wire: wire::StatusReply) -> Result<Self, Error> {
         let group_conflicts = std::mem::take(&mut wire.group_conflicts);
+        let retired_clusters = std::mem::take(&mut wire.retired_clusters);
         let access = wire.access.take().map(AccessStatus::from);
         let replication = wire.replication.take().map(ReplicationStatus::from);
         let backup = wire.backup.take().map(BackupStatus::from);
@@ -103,6 +107,7 @@ impl TryFrom<wire::StatusReply> for Report {
             safety,
             backup,
             group_conflicts,
+            retired_clusters,
             access,
             replication,
             gateways,

@@ -713,6 +713,9 @@ pub struct StatusReply {
     /// Only for administrators.
     #[prost(message, repeated, tag = "12")]
     pub tiers: ::prost::alloc::vec::Vec<super::super::tier::v1::TierStatus>,
+    /// The names of the retired clusters, which cannot be used again.
+    #[prost(string, repeated, tag = "140")]
+    pub retired_clusters: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// An undirected link between two clusters that are not retired. `first` sorts before `second`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -13,7 +13,7 @@ pub struct Command {
     pub source: ::core::option::Option<super::super::audit::v1::Source>,
     #[prost(
         oneof = "command::Body",
-        tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 44, 30, 31, 32, 33, 34, 35, 40, 41, 42, 43, 50, 60, 61, 62, 70, 63, 64, 65, 66, 90, 67, 68, 71, 72, 73"
+        tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 44, 30, 31, 32, 33, 34, 35, 40, 41, 42, 43, 50, 60, 61, 62, 70, 63, 64, 65, 66, 90, 67, 68, 71, 72, 73, 140"
     )]
     pub body: ::core::option::Option<command::Body>,
 }
@@ -115,6 +115,9 @@ pub mod command {
         /// Since feature level 12.
         #[prost(message, tag = "73")]
         ConfigureBucket(super::ConfigureBucket),
+        /// Since feature level 14.
+        #[prost(message, tag = "140")]
+        RequireEncryption(super::RequireEncryption),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1191,4 +1194,10 @@ pub struct ExpiredVersion {
     /// changed since.
     #[prost(bool, tag = "3")]
     pub latest: bool,
+}
+/// Starts or ends the rule that only nodes with a master key receive data.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RequireEncryption {
+    #[prost(bool, tag = "1")]
+    pub required: bool,
 }

@@ -285,6 +285,9 @@ pub struct TicketRules {
     /// Only on request.
     #[prost(message, optional, tag = "6")]
     pub graph: ::core::option::Option<ClusterGraph>,
+    /// The installation is encrypted: nodes without a master key must store no data.
+    #[prost(bool, tag = "140")]
+    pub requires_encryption: bool,
 }
 /// The clusters that are not retired, and the links between them.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -79,6 +79,7 @@ pub(crate) fn describe(
         | Command::Forget(_)
         | Command::ForgetStores(_)
         | Command::ForgetTier(_)
+        | Command::RequireEncryption(_)
         | Command::CloseUploads(_)
         | Command::ReserveUploads(_)
         | Command::RecordUploads(_)

@@ -26,7 +26,7 @@ use service::row::unreadable;
 use super::context::{ApplyContext, reply};
 use super::error::ApplyError;
 use super::levels::level_of;
-use super::{change_access, numbers, requests};
+use super::{change_access, counter, numbers, requests};
 use crate::access::apply::{
     create_user, logout, review_shares, rotate_signing_key, set_password, set_quota, set_role, set_user_enabled,
 };
@@ -97,6 +97,10 @@ fn dispatch(at: ApplyContext<'_>, body: Command) -> Result<Reply, ApplyError> {
         Command::ChangeReplication(command) => Reply::Done(change_replication::apply(at, &command)?),
         Command::ChangeTiers(command) => Reply::Done(tiers::apply::apply(at, &command)?),
         Command::ForgetTier(command) => Reply::Done(tiers::apply::forget(at, &command)?),
+        Command::RequireEncryption(command) => {
+            counter::ENCRYPTION_REQUIRED.set(at.tables, command.required.into())?;
+            Reply::Done(log::Done {})
+        }
         Command::PlanCopies(command) => Reply::Done(plan_copies::apply(at, &command)?),
         Command::LeaseCopies(command) => Reply::Done(lease_copies::apply(at, &command)?),
         Command::Publish(command) => Reply::Outcomes(publish::apply(at, &command)?),

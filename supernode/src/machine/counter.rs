@@ -28,6 +28,8 @@ pub(crate) const REVOCATION: Counter = Counter("revocation");
 /// Set to 1 when any group is rebuilt, and cleared when the rebuild is confirmed. In between, a cluster may lack a copy
 /// that the tables list, so no location is treated as surplus (P6).
 pub(crate) const LOCATIONS_IN_DOUBT: Counter = Counter("locations_in_doubt");
+/// 1 while only nodes with a master key may receive data (`status/encryption_rule.rs`).
+pub(crate) const ENCRYPTION_REQUIRED: Counter = Counter("encryption_required");
 /// Sequence numbers of audit records.
 pub(crate) const AUDIT: Counter = Counter("audit");
 

@@ -61,6 +61,8 @@ pub(crate) const STABLE_KEYS: FeatureLevel = TRASH_RULES;
 pub(crate) const LOST_CONTENT: FeatureLevel = FeatureLevel::new(14);
 /// Replication and drains send the parts of a multipart object to the same cluster.
 pub(crate) const PARTS_TOGETHER: FeatureLevel = LOST_CONTENT;
+/// An encrypted installation gives its data only to nodes that encrypt.
+pub(crate) const ENCRYPTION_RULE: FeatureLevel = LOST_CONTENT;
 
 /// The highest feature level that this build knows.
 pub(crate) const LATEST: FeatureLevel = LOST_CONTENT;
@@ -75,6 +77,7 @@ pub(super) fn level_of(command: &Command) -> FeatureLevel {
         _ if uploads(command).flat_map(|upload| &upload.write).any(|write| write.by_path.is_some()) => STABLE_KEYS,
         _ if uploads(command).any(|upload| upload.write.is_some()) => OBJECTS,
         Command::ChangeTiers(_) | Command::ForgetTier(_) => TIERS,
+        Command::RequireEncryption(_) => ENCRYPTION_RULE,
         Command::ChangeReplication(log::ChangeReplication { change: Some(ReplicationChange::Link(_)), .. }) => {
             CLUSTER_LINKS
         }

@@ -105,13 +105,14 @@ fn check_length(request: &wire::HeartbeatRequest) -> Result<(), RpcError> {
 }
 
 fn parse_report(cluster: &Cluster, request: &wire::HeartbeatRequest) -> NodeReport {
+    let is_excluded = !request.encrypted && cluster.requires_encryption();
     let disks = request.disks.iter().cloned().map(|disk| names::DiskStatus {
         disk_id: disk.disk_id,
         path: disk.path,
         capacity_bytes: disk.capacity_bytes,
         used_bytes: disk.used_bytes,
         free_bytes: disk.free_bytes,
-        refuses_because: disk.refuses_because,
+        refuses_because: if is_excluded { proto::no_key::NODE.to_owned() } else { disk.refuses_because },
         failing: disk.failing,
         read_micros: disk.read_micros,
         write_micros: disk.write_micros,

@@ -16,6 +16,7 @@ use crate::api::serve::Call;
 use crate::clusters::api::affiliation;
 use crate::clusters::cluster;
 use crate::context::Context;
+use crate::machine::counter;
 use crate::replication::cluster_link;
 
 const REVOCATIONS_MAX: u32 = 10_000;
@@ -26,12 +27,13 @@ pub(crate) async fn handle(call: Call, request: wire::TicketRulesRequest) -> Res
     let known = convert::check_number(request.revocations_known)?;
     affiliation::check_group(context, &request.cluster, request.affiliation.as_ref()).await?;
     let name = request.cluster.clone();
-    let (ended, seeds, registered) = context
+    let (ended, seeds, registered, requires_encryption) = context
         .read(move |tables| {
             Ok((
                 revocation::after(tables, known, REVOCATIONS_MAX)?,
                 key::all(tables)?,
                 cluster::by_name(tables, &name)?,
+                counter::ENCRYPTION_REQUIRED.get(tables)? > 0,
             ))
         })
         .await?;
@@ -47,6 +49,7 @@ pub(crate) async fn handle(call: Call, request: wire::TicketRulesRequest) -> Res
     let graph = if request.wants_graph { Some(graph(context).await?) } else { None };
     Ok(wire::TicketRules {
         graph,
+        requires_encryption,
         names_timeline: context.group.timeline().get(),
         names_time_millis: context.now().as_millis(),
         keys: keys

@@ -26,6 +26,7 @@ use crate::core::refusal::Refusal;
 use crate::machine::error::ApplyError;
 use crate::names_group::unexpected_reply;
 use crate::replication::read::Overview;
+use crate::status::encryption_rule;
 use crate::stores::api::heartbeat;
 use crate::tiers::tier_table;
 use crate::uploads;
@@ -52,12 +53,18 @@ pub(crate) async fn handle(call: Call, request: wire::HeartbeatRequest) -> Resul
     }
     let epoch = Epoch::new(request.epoch);
     context.reports.check_epoch(ours, id, epoch)?;
+    // A new cluster without keys must not prevent the rule from starting, so update the rule first.
+    let requires_keys = encryption_rule::update(context, ours).await?;
     let registered = register(&call, ours, id, &status, request.affiliation.as_ref()).await?;
     context.conflicts.set_fence(None);
     affiliation::record_foreign(context, &request.foreign_supernodes);
     let level = FeatureLevel::new(request.feature_level).max(FeatureLevel::FIRST);
     let recorded = registered.releases_recorded;
     let replication = context.read_local(|tables| Ok(Overview::read(tables)?)).await?;
+    let is_excluded = requires_keys && encryption_rule::excludes(&status);
+    if is_excluded {
+        (status.accepts_files, status.refuses_because) = (false, proto::no_key::CLUSTER.to_owned());
+    }
     if replication.iter().flat_map(|it| &it.clusters).any(|cluster| cluster.id == id && cluster.draining) {
         (status.accepts_files, status.refuses_because) = (false, "it is draining".to_owned());
     }
@@ -83,6 +90,7 @@ pub(crate) async fn handle(call: Call, request: wire::HeartbeatRequest) -> Resul
         }
     };
     let (stores, dropped_stores) = heartbeat::exchange(context, id, &request.stores_dropped).await?;
+    let replicates = replicates && !is_excluded;
     let order = context.cluster_orders.next(id, request.last_order.unwrap_or_default());
     Ok(wire::HeartbeatReply { order, replicates, stores, dropped_stores, ..reply(&call, id, abandoned).await? })
 }

@@ -91,6 +91,7 @@ pub(crate) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::S
         gateways: gateways::status(context, facts.uploads_open.is_some()),
         links: context.read_local(|tables| Ok(cluster_link::all(tables)?)).await?,
         tiers: facts.tiers.status(context),
+        retired_clusters: facts.clusters.iter().filter(|one| one.retired).map(|one| one.name.clone()).collect(),
         group_conflicts: context.conflicts.current(),
         access: facts.access.map(|AccessTotals { buckets, groups, grants, access_keys, audit_bytes }| {
             let audit_bytes_max = context.config.limits.audit_bytes_max.get();

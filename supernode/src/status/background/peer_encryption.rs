@@ -13,13 +13,15 @@ use proto::server::v1::InspectRequest;
 use server::background::Step;
 
 use crate::context::Context;
+use crate::status::encryption_rule;
 
 const PATIENCE: Patience = Patience::of(Duration::from_secs(1));
 
 pub(crate) async fn inspect(context: Arc<Context>) -> Result<Step, RpcError> {
-    // Without a key of its own, this supernode already knows that not all servers encrypt.
-    if context.group.master_keys().is_none() {
-        return Ok(Step::Done);
+    // Without a key of its own, this supernode already knows that not all servers encrypt. It then needs the
+    // answers only to end the encryption rule.
+    if context.group.master_keys().is_none() && !encryption_rule::is_in_force(&context).await? {
+        return Ok(Step::Idle);
     }
     let group = context.group.status();
     let others = group.members.iter().filter(|member| member.node_id != group.node_id);

@@ -1,13 +1,16 @@
 //! Collects the facts from which [`crate::stores::core::store_placement`] chooses a cluster.
 
+use common::error::Kind;
 use common::ids::ClusterId;
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use proto::names::v1::{NodeState, NodeStatus};
+use proto::no_key;
 
 use crate::clusters::cluster_reports::ReportView;
 use crate::context::Context;
 use crate::core::refusal::Refusal;
 use crate::replication::condition::{self, ClusterCondition};
+use crate::status::encryption_rule;
 use crate::stores::core::store_placement::{self, Candidate, Report, STARTUP_MAX};
 use crate::stores::kv_store;
 
@@ -26,6 +29,15 @@ pub(super) async fn choose(
         return Err(Refusal::no_cluster(&wanted).into());
     }
     let reports = context.reports.all(policy);
+    let requires_keys = encryption_rule::is_in_force(context).await?;
+    let is_excluded = |cluster: &ClusterCondition| {
+        requires_keys && reports.get(&cluster.id).is_some_and(|report| encryption_rule::excludes(&report.status))
+    };
+    if let Some(cluster) = clusters.first().filter(|_| clusters.iter().all(is_excluded)) {
+        let message = format!("cluster {} accepts no stores: {}", cluster.name, no_key::CLUSTER);
+        return Err(Refusal::new(Kind::Conflict, ErrorCode::MasterKey, message).hint(no_key::REMEDY).into());
+    }
+    clusters.retain(|cluster| !is_excluded(cluster));
     let candidate = |cluster: ClusterCondition| {
         let recent = reports.get(&cluster.id).filter(|report| report.age <= policy.silence_max);
         let own = stores.iter().filter(|store| store.cluster == cluster.number);
@@ -35,7 +47,7 @@ pub(super) async fn choose(
             name: cluster.name,
             draining: cluster.draining,
             replicas: own.map(|store| u64::from(store.shards) * u64::from(store.replicas)).sum(),
-            report: recent.map(summarize),
+            report: recent.map(|report| summarize(report, requires_keys)),
             starting: waited <= STARTUP_MAX,
         }
     };
@@ -43,8 +55,8 @@ pub(super) async fn choose(
     Ok(store_placement::choose(&candidates, shards, replicas)?)
 }
 
-fn summarize(report: &ReportView) -> Report {
-    let nodes = || report.status.nodes.iter();
+fn summarize(report: &ReportView, requires_keys: bool) -> Report {
+    let nodes = || report.status.nodes.iter().filter(|node| !(requires_keys && encryption_rule::lacks_key(node)));
     let is_pending = |node: &&NodeStatus| {
         let silent_millis = node.heartbeat_age_millis.map_or(report.reporting_for.as_millis(), u128::from);
         matches!(node.state(), NodeState::Joining | NodeState::Suspect) && silent_millis <= STARTUP_MAX.as_millis()
