@@ -9,8 +9,8 @@ use cli::options::{Options, is_dry_run};
 use cli::output::failure::{Exit, Failure};
 
 use crate::{
-    backup, bench, cert, completion, debug, demo, doctor, encryption, help, k8s, local, man, monitoring, node, role,
-    salvage,
+    backup, bench, cert, cluster, completion, debug, demo, doctor, encryption, help, k8s, local, man, monitoring, node,
+    role, salvage,
 };
 
 /// A replicated, self-healing distributed file system in one binary.
@@ -45,6 +45,7 @@ pub(crate) struct CommandLine {
 pub(crate) enum Command {
     #[command(flatten)]
     Client(cli::Command),
+    Cluster(cluster::Args),
     Node(node::Args),
     Backup(backup::Args),
     Up(local::up::Args),

@@ -22,6 +22,7 @@ mod k8s;
 
 mod backup;
 mod bench;
+mod cluster;
 mod debug;
 mod demo;
 mod doctor;
@@ -169,6 +170,7 @@ async fn run(context: &Context, line: CommandLine) -> Result<(), Failure> {
         Command::Doctor(args) => run_interruptible(context, grace, doctor::run(context, args)).await,
         Command::Debug(args) => run_interruptible(context, grace, debug::run(context, args)).await,
         Command::Salvage(args) => run_interruptible(context, grace, Box::pin(salvage::run(context, args))).await,
+        Command::Cluster(args) => cluster::run(context, args).await,
         Command::Node(args) => node::run(context, args).await,
         Command::Backup(args) => run_interruptible(context, grace, Box::pin(backup::run(context, args))).await,
         Command::Cert(args) => cert::run(context, args).await,

@@ -89,7 +89,9 @@ pub enum Command {
     Share(share::Args),
     Audit(audit::Args),
     Apply(apply::Args),
-    Cluster(cluster::Args),
+    /// Parsed by the `dbfs` crate, which adds the subcommand that writes the files of new nodes.
+    #[command(skip)]
+    Cluster(cluster::Verb),
     /// Parsed by the `dbfs` crate, which adds the subcommands that run on the node's own machine.
     #[command(skip)]
     Node(node::Verb),
@@ -132,7 +134,7 @@ const fn changes_something(command: &Command) -> bool {
         Command::Rebalance(args) => args.changes_something(),
         Command::Replication(args) => args.changes_something(),
         Command::Tier(args) => args.changes_something(),
-        Command::Cluster(args) => args.changes_something(),
+        Command::Cluster(verb) => verb.changes_something(),
         Command::Node(verb) => verb.changes_something(),
         Command::List(_)
         | Command::Search(_)
@@ -230,7 +232,7 @@ async fn dispatch(context: &Context, command: Command) -> Result<(), Failure> {
         Command::Share(args) => share::run(context, args).await,
         Command::Audit(args) => audit::run(context, args).await,
         Command::Apply(args) => apply::run(context, args).await,
-        Command::Cluster(args) => cluster::run(context, args).await,
+        Command::Cluster(verb) => cluster::run(context, verb).await,
         Command::Node(verb) => node::run(context, verb).await,
         Command::Replication(args) => replication::run(context, args).await,
         Command::Tier(args) => tier::run(context, args).await,

@@ -19,7 +19,7 @@ pub(super) struct CaDirectory {
 }
 
 /// Opens the CA in `directory`. Fails if there is none.
-pub(super) fn open_authority(directory: &Path) -> Result<Authority, Failure> {
+pub(crate) fn open_authority(directory: &Path) -> Result<Authority, Failure> {
     if !directory.join("ca.key").exists() {
         let message = format!("there is no CA in {}", directory.display());
         return Err(Failure::new(Exit::NotFound, ErrorCode::Identity, message)

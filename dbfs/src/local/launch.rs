@@ -97,7 +97,7 @@ impl LocalProcesses {
             if self.running.processes.contains_key(&process.name) {
                 continue;
             }
-            if let Err(failure) = self.start(&process.name, kind, founds && !plan.founded) {
+            if let Err(failure) = self.start(&process.name, kind, founds && !plan.is_founded(kind)) {
                 let (name, reason) = (process.name.clone(), failure.message);
                 missing.push(ExitedProcess { name, reason, log_tail: String::new() });
             }

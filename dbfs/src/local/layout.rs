@@ -72,6 +72,9 @@ pub(crate) struct Cluster {
     pub(crate) name: String,
     /// The first entry is the founder of the group.
     pub(crate) nodes: Vec<Process>,
+    /// Whether `dbfs cluster add` has added the cluster, and it has not had a leader yet.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) unfounded: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -137,11 +140,6 @@ impl Size {
         }
         Ok(())
     }
-
-    /// The number of voters in each cluster.
-    pub(crate) const fn voters(self) -> u32 {
-        voters(self.nodes)
-    }
 }
 
 /// The number of voters among `nodes`: odd, at most five.
@@ -185,7 +183,7 @@ impl Plan {
                     ..Process::default()
                 });
             }
-            clusters.push(Cluster { name, nodes });
+            clusters.push(Cluster { name, nodes, unfounded: false });
         }
         Some(Self { format: FORMAT, supernodes, clusters, gateways: None, durability, founded: false })
     }
@@ -194,6 +192,29 @@ impl Plan {
     pub(super) fn unused_addresses(&self, ports: impl Iterator<Item = u16>) -> impl Iterator<Item = String> {
         let used = self.addresses();
         ports.map(|port| format!("127.0.0.1:{port}")).filter(move |one| !used.contains(&one.as_str()))
+    }
+
+    /// Plans a further cluster on those `ports` that the plan does not use yet; `None` if there are too few.
+    pub(super) fn new_cluster(&self, name: &str, nodes: u32, ports: impl Iterator<Item = u16>) -> Option<Cluster> {
+        let mut free = self.unused_addresses(ports);
+        let node = |at| {
+            let (control, data, metrics, resp) = (free.next()?, free.next()?, free.next()?, free.next()?);
+            Some(Process { name: format!("{name}-{at}"), control, data, metrics, resp, ..Process::default() })
+        };
+        Some(Cluster { name: name.to_owned(), nodes: (1..=nodes).map(node).collect::<Option<_>>()?, unfounded: true })
+    }
+
+    /// Whether the group of a process of this `kind` has been founded.
+    pub(crate) const fn is_founded(&self, kind: Kind<'_>) -> bool {
+        self.founded && !matches!(kind, Kind::Chunkserver(Cluster { unfounded: true, .. }))
+    }
+
+    /// Records that the clusters `led` have had a leader. Returns whether the plan has changed.
+    pub(super) fn record_founding(&mut self, led: &[String]) -> bool {
+        let before = self.clone();
+        self.founded |= led.len() == self.clusters.len();
+        self.clusters.iter_mut().for_each(|cluster| cluster.unfounded &= !led.contains(&cluster.name));
+        *self != before
     }
 
     /// Gives each node one of the unused `ports` for the Redis protocol; `None` if there are too few. These ports
@@ -432,6 +453,14 @@ fn parse_plan(text: &[u8]) -> Result<Plan, String> {
         Some(text) => Err(format!("'{text}' appears twice")),
         None => Ok(plan),
     }
+}
+
+/// The installation that commands connect to, if `dbfs up` created it.
+pub(crate) fn connected_installation(context: &Context) -> Option<InstallationDir> {
+    let target = context.target(None).ok()?;
+    let home = InstallationDir::new(target.profile?.1.data_dir?);
+    let plan = home.plan().ok()??;
+    target.supernodes.iter().any(|address| plan.addresses().contains(&address.as_str())).then_some(home)
 }
 
 /// The directory that the user named, or the default directory.

@@ -7,6 +7,7 @@
 
 pub(crate) mod layout;
 
+pub(crate) mod clusters;
 pub(crate) mod encrypt;
 mod gateways;
 mod ports;

@@ -16,7 +16,7 @@ use common::units::ByteCount;
 use proto::error::ErrorCode;
 use serde_json::Value;
 
-use super::layout::{Cluster, Durability, InstallationDir, Kind, Plan, Process, threads_per_runtime};
+use super::layout::{Cluster, Durability, InstallationDir, Kind, Plan, Process, threads_per_runtime, voters};
 use super::ready::ADMIN;
 use crate::config::{Config, host};
 
@@ -35,8 +35,7 @@ pub(crate) fn create_files(
     create_private(home.path())?;
     let authority = Authority::open_or_create(&ensure_directory(home.ca())?)?;
     ensure_password(home, random)?;
-    let nodes = u64::from(plan.size().clusters * plan.size().nodes);
-    let capacity = ByteCount::new(free_space(home.path())?.get() / 1000 * SHARED_PERMILLE / nodes.max(1));
+    let capacity = node_capacity(home, plan)?;
     for (process, kind, _) in plan.processes() {
         let (role, mut config) = match kind {
             Kind::Supernode => (Role::Supernode, supernode(home, plan, process)),
@@ -50,6 +49,30 @@ pub(crate) fn create_files(
         }
         tune(&mut config);
         create_process(home, &authority, &process.name, &role, &config)?;
+    }
+    home.save(plan)
+}
+
+/// Each node's share of the free disk space.
+fn node_capacity(home: &InstallationDir, plan: &Plan) -> Result<ByteCount, Failure> {
+    let nodes: u64 = plan.clusters.iter().map(|cluster| cluster.nodes.len() as u64).sum();
+    Ok(ByteCount::new(free_space(home.path())?.get() / 1000 * SHARED_PERMILLE / nodes.max(1)))
+}
+
+/// Creates the files of `cluster`, which is new in `plan`, and saves the plan.
+pub(crate) fn create_cluster(
+    home: &InstallationDir,
+    authority: &Authority,
+    plan: &Plan,
+    cluster: &Cluster,
+    tune: impl Fn(&mut Config),
+) -> Result<(), Failure> {
+    let capacity = node_capacity(home, plan)?;
+    for process in &cluster.nodes {
+        let mut config = chunkserver(home, plan, cluster, process, capacity);
+        ensure_directory(home.data(&process.name))?;
+        tune(&mut config);
+        create_process(home, authority, &process.name, &Role::Chunkserver(cluster.name.clone()), &config)?;
     }
     home.save(plan)
 }
@@ -165,7 +188,7 @@ fn chunkserver(
     own.listen.data.clone_from(&process.data);
     own.kv.listen.clone_from(&process.resp);
     own.join = peer_addresses(&cluster.nodes, process);
-    own.voters = plan.size().voters();
+    own.voters = voters(cluster.nodes.len() as u32);
     let threads = threads_per_runtime();
     own.limits.control_threads = own.limits.control_threads.min(threads);
     own.limits.data_threads = own.limits.data_threads.min(threads);

@@ -11,7 +11,7 @@ use client::names::{ClusterState, GatewayState, Installation, Login, NodeInfo, N
 use proto::error::ErrorCode;
 
 use super::launch::{ExitedProcess, LocalProcesses};
-use super::layout::{Cluster, InstallationDir, Plan, Process, voters};
+use super::layout::{Cluster, InstallationDir, Kind, Plan, Process, voters};
 use super::start_status::{Row, StartStatus};
 
 /// The longest wait for readiness. After it, the start fails unless the installation can already serve requests.
@@ -43,8 +43,8 @@ pub(crate) struct Readiness {
     pub(crate) missing: Vec<ExitedProcess>,
     /// Processes that run but are not ready, each with its state.
     pub(crate) waiting: Vec<String>,
-    /// Whether every group has a leader, so that no founder needs `--found` any more.
-    pub(crate) is_founded: bool,
+    /// The clusters that have a leader, so that their founders no longer need `--found`.
+    pub(crate) led: Vec<String>,
 }
 
 /// The addresses and CA of the installation in `home`, and the administrator's password if its file can be read.
@@ -118,13 +118,12 @@ pub(crate) async fn wait(
             || now.since(began) > READY_TIMEOUT
             || is_locked_out && now.since(began) > LOCKED_OUT_AFTER;
         if is_over {
-            let led = status.as_ref().map_or(0, |status| clusters_with_leader(plan, status));
+            let led = status.as_ref().map(|status| clusters_with_leader(plan, status)).unwrap_or_default();
             return match known {
-                // Without the administrator's login, the status of the clusters cannot be read, so the number of
+                // Without the administrator's login, the status of the clusters cannot be read, so the list of
                 // clusters with a leader (`led`) is ignored.
-                Some((client, login)) if led > 0 || login.is_none() => {
-                    let is_founded = led == plan.clusters.len();
-                    Ok(Readiness { client, login, missing, waiting, is_founded })
+                Some((client, login)) if !led.is_empty() || login.is_none() => {
+                    Ok(Readiness { client, login, missing, waiting, led })
                 }
                 _ => Err(cannot_serve(&missing, &waiting)),
             };
@@ -163,12 +162,12 @@ async fn all_accept_connections(context: &Context, plan: &Plan) -> bool {
     true
 }
 
-/// The number of clusters with a leader; 0 if the names group has none.
-fn clusters_with_leader(plan: &Plan, status: &Installation) -> usize {
+/// The names of the clusters with a leader; empty if the names group has none.
+fn clusters_with_leader(plan: &Plan, status: &Installation) -> Vec<String> {
     let has_leader = |cluster: &&Cluster| recent_state(cluster, status).is_some_and(|state| state.leader.is_some());
     match status.names.leader {
-        Some(_) => plan.clusters.iter().filter(has_leader).count(),
-        None => 0,
+        Some(_) => plan.clusters.iter().filter(has_leader).map(|cluster| cluster.name.clone()).collect(),
+        None => Vec::new(),
     }
 }
 
@@ -247,10 +246,12 @@ fn rows(plan: &Plan, status: Option<&Installation>) -> Vec<Row> {
     supernodes.chain(clusters).collect()
 }
 
-/// Whether `cluster` is retired. Once the installation is founded, every cluster has registered, so a cluster that is
-/// missing from the status must be retired.
+/// Whether `cluster` is retired. A founded cluster has registered, so it must be retired if it is missing from the
+/// status.
 fn is_retired(plan: &Plan, cluster: &Cluster, status: &Installation) -> bool {
-    plan.founded && !status.clusters.is_empty() && status.clusters.iter().all(|state| state.name != cluster.name)
+    plan.is_founded(Kind::Chunkserver(cluster))
+        && !status.clusters.is_empty()
+        && status.clusters.iter().all(|state| state.name != cluster.name)
 }
 
 fn node_row(process: &Process, cluster: &Cluster, state: Option<&ClusterState>) -> Row {

@@ -58,14 +58,14 @@ pub(super) async fn start_missing(
     }
     // Withdraws the request, so that it is not carried out much later.
     let _ = std::fs::remove_file(&request);
-    if !left.is_empty() {
+    if !left.is_empty() || plan.clusters.iter().any(|cluster| cluster.unfounded) {
         let left = left.iter().map(|name| ExitedProcess::new(home, name, "it cannot be started")).collect();
         check_serves(context, home, plan, left).await?;
     }
     report_already_running(context, home, plan)
 }
 
-/// Prints a warning for each `missing` process. Fails if the installation cannot serve requests without them.
+/// Waits for new clusters, and prints a warning for each `missing` process. Fails if the installation cannot serve requests without them.
 async fn check_serves(
     context: &Context,
     home: &InstallationDir,
@@ -78,7 +78,8 @@ async fn check_serves(
     for ended in &ready.missing {
         context.console.warn(&ended.to_string());
     }
-    Ok(())
+    let mut plan = plan.clone();
+    if plan.record_founding(&ready.led) { home.save(&plan) } else { Ok(()) }
 }
 
 pub(super) fn report_already_running(context: &Context, home: &InstallationDir, plan: &Plan) -> Result<(), Failure> {

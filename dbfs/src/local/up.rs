@@ -142,7 +142,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     }
     // Ignore a failure to print the banner: a closed stdout must not stop the installation.
     let missing = up.missing.into_iter().map(|ended| ended.name).collect();
-    let supervised = supervise(context, &home, &plan, &mut processes, missing).await;
+    let supervised = supervise(context, &home, plan, &mut processes, missing).await;
     context.console.note("stopping");
     processes.stop(&context.seams.clock).await;
     drop(lock);
@@ -238,8 +238,7 @@ pub(crate) async fn bring_up(
     let (target, password) = ready::target(home, plan)?;
     let missing = processes.start_all(plan);
     let ready = ready::wait(context, &target, password.as_deref(), plan, processes, missing).await?;
-    if !plan.founded && ready.is_founded {
-        plan.founded = true;
+    if plan.record_founding(&ready.led) {
         home.save(plan)?;
     }
     for ended in &ready.missing {
@@ -320,11 +319,14 @@ fn print_banner(
         0 => String::new(),
         missing => format!(" without {missing} of its processes"),
     };
+    let nodes = match plan.size().nodes as usize {
+        first if plan.clusters.iter().all(|it| it.nodes.len() == first) => human::count(first as u64, "node"),
+        _ => "different sizes".to_owned(),
+    };
     let heading = format!(
-        "DBFS is up{without}: {}, {} of {}, TLS, {copies}",
+        "DBFS is up{without}: {}, {} of {nodes}, TLS, {copies}",
         human::count(plan.supernodes.len() as u64, "supernode"),
         human::count(plan.clusters.len() as u64, "cluster"),
-        human::count(u64::from(plan.size().nodes), "node"),
     );
     console.line("")?;
     console.line(&console.paint_out(Colour::Bold, &heading))?;
@@ -361,7 +363,7 @@ fn print_banner(
 async fn supervise(
     context: &Context,
     home: &InstallationDir,
-    plan: &Plan,
+    mut plan: Plan,
     processes: &mut LocalProcesses,
     missing: Vec<String>,
 ) -> Result<(), Failure> {
@@ -382,6 +384,11 @@ async fn supervise(
             });
         }
         if home.start_request_file().exists() {
+            // `dbfs cluster add` may have extended the plan.
+            plan = home.plan().ok().flatten().unwrap_or(plan);
+            for (process, ..) in plan.processes().into_iter().filter(|(it, ..)| !processes.is_running(&it.name)) {
+                restarts.record_start_failure(process.name.clone(), clock.now());
+            }
             restarts.cancel_delays();
             // If the file cannot be removed, the only effect is another harmless attempt to start the processes.
             let _ = std::fs::remove_file(home.start_request_file());
@@ -392,7 +399,7 @@ async fn supervise(
             }
             // A founder that failed at the first start still needs `--found`. Without the flag, the process would wait
             // forever to join a group that does not exist.
-            if let Err(failure) = processes.start(&process.name, kind, founds && !plan.founded) {
+            if let Err(failure) = processes.start(&process.name, kind, founds && !plan.is_founded(kind)) {
                 context.console.warn(&failure.message);
                 restarts.record_start_failure(process.name.clone(), clock.now());
             } else if !has_warned_of_upgrade && is_replaced() {

@@ -4,26 +4,22 @@
 
 use std::path::{Path, PathBuf};
 
-use chunkserver::config::{Addresses, Durability};
-use chunkstore::config::DirectoryConfig;
+use chunkserver::config::Durability;
 use cli::context::Context;
-use cli::encryption::ask_servers;
 use cli::output::failure::Failure;
 use client::names::{GroupState, Installation, Member};
-use common::encryption::MasterKeys;
-use common::tls::{CertificateContent, Identity, Role};
+use common::tls::Role;
 use proto::SUPERNODES;
 use proto::error::ErrorCode;
 use serde_json::json;
 
-use crate::cert;
+use super::new_server::{KeyArgs, NewNode, absolute, address, check_absent, issue_identity};
 use crate::config::Config;
+use crate::local::encrypt::configured_source;
+use crate::local::layout::connected_installation;
 use crate::local::provision::{create_for_server, write_config};
 
 const SUPERNODE_PORT: u16 = 7001;
-const CONTROL_PORT: u16 = 7101;
-const DATA_PORT: u16 = 7102;
-const RESP_PORT: u16 = 7103;
 
 /// Writes the identity and configuration for a new node or supernode.
 #[derive(Clone, Debug, clap::Args)]
@@ -61,9 +57,8 @@ pub(crate) struct Args {
     /// The directory of the installation's CA, to issue the identity
     #[arg(long, value_name = "DIR", env = "DBFS_CA_DIR")]
     ca_dir: Option<PathBuf>,
-    /// The file with the master keys, to encrypt the new server's data
-    #[arg(long, value_name = "FILE")]
-    key_file: Option<PathBuf>,
+    #[command(flatten)]
+    keys: KeyArgs,
     /// Print what would be written
     #[arg(short = 'n', long)]
     dry_run: bool,
@@ -72,10 +67,7 @@ pub(crate) struct Args {
 pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let directory = absolute(&args.directory)?;
     let file = directory.join("config.yaml");
-    if file.exists() {
-        let message = format!("{} already exists and was not changed", file.display());
-        return Err(Failure::of(ErrorCode::Exists, message).hint("use another directory for another node"));
-    }
+    check_absent(&file)?;
     let installation = context.connection(None).await?.client.status().await?;
     let (mut config, role, command, heading) = if args.cluster == SUPERNODES {
         let config = configure_supernode(&args, &directory, &installation.names)?;
@@ -85,15 +77,11 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         let heading = format!("Node {} of cluster {}.", args.name, args.cluster);
         (config, Role::Chunkserver(args.cluster.clone()), "chunkserver", heading)
     };
-    if let Some(key_file) = &args.key_file {
-        MasterKeys::read_file(key_file)?;
-        config.encryption.key_file = absolute(key_file)?;
-    } else if ask_servers(context, &installation).await?.iter().any(|server| server.key_id.is_some()) {
-        context.console.warn("other servers encrypt their data: set encryption.key_file before you start this one");
-    }
+    let inherited = connected_installation(context).and_then(|home| configured_source(context, &home));
+    config.encryption = args.keys.choose(context, inherited, Some(&installation)).await?;
     if !args.dry_run {
         create_for_server(&directory)?;
-        issue_identity(&args, role, &directory.join("identity"))?;
+        issue_identity(args.ca_dir.as_deref(), role, &args.host, &directory.join("identity"))?;
         write_config(&file, &heading, &config)?;
     }
     let path = file.display().to_string();
@@ -102,14 +90,6 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         true => format!("{path} would be written"),
         false => format!("{path} is written; start the node: dbfs {command} --config {path}"),
     })
-}
-
-fn absolute(path: &Path) -> Result<PathBuf, Failure> {
-    std::path::absolute(path).map_err(|error| Failure::local("cannot use", path, &error))
-}
-
-fn address(host: &str, port: u16) -> String {
-    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
 fn check_name<'a>(args: &Args, mut members: impl Iterator<Item = &'a Member>) -> Result<(), Failure> {
@@ -142,42 +122,15 @@ fn configure_node(args: &Args, directory: &Path, installation: &Installation) ->
         || Failure::of(ErrorCode::ClusterNotFound, format!("there is no cluster {}", args.cluster)).at(&args.cluster);
     let cluster = installation.clusters.iter().find(|cluster| cluster.name == args.cluster).ok_or_else(unknown)?;
     check_name(args, cluster.nodes.iter().map(|node| &node.member))?;
-    let mut config = Config::default();
+    let (host, control, data, disks) = (args.host.as_str(), args.control, args.data, args.disk.clone());
+    let node = NewNode { cluster: &args.cluster, name: &args.name, directory, host, control, data, disks };
+    let mut config = node.configure(installation)?;
     let own = &mut config.chunkserver;
-    own.cluster.clone_from(&args.cluster);
-    own.node.clone_from(&args.name);
-    own.data_dir = directory.join("data");
-    own.identity_dir = directory.join("identity");
-    own.listen = Addresses {
-        control: address(&args.host, args.control.unwrap_or(CONTROL_PORT)),
-        data: address(&args.host, args.data.unwrap_or(DATA_PORT)),
-    };
-    // Use the standard port for the Redis protocol only if no ports were given. Explicit ports suggest that several
-    // nodes share the machine, so the Redis listener takes any free port in that case.
-    if args.control.is_none() && args.data.is_none() {
-        own.kv.listen = address(&args.host, RESP_PORT);
-    }
     own.join = cluster.nodes.iter().map(|node| node.member.control.clone()).collect();
-    own.supernodes = installation.names.members.iter().map(|member| member.control.clone()).collect();
     own.voters = cluster.voters_wanted;
     if cluster.durability.reduced {
         own.durability = Durability::Reduced;
     }
-    let disks = if args.disk.is_empty() { vec![directory.join("disk")] } else { args.disk.clone() };
-    let entry = |path: PathBuf| Ok(DirectoryConfig { path: absolute(&path)?, capacity_bytes: None });
-    own.store.directories = disks.into_iter().map(entry).collect::<Result<_, Failure>>()?;
     own.validate().map_err(|invalid| Failure::of(ErrorCode::Config, invalid.to_string()))?;
     Ok(config)
-}
-
-/// Issues the identity, or validates an existing one.
-fn issue_identity(args: &Args, role: Role, identity: &Path) -> Result<(), Failure> {
-    if let Some(ca) = &args.ca_dir {
-        return cert::identity::issue(ca, &CertificateContent::new(role, std::slice::from_ref(&args.host)), identity);
-    }
-    let there = Identity::load(identity).map(drop);
-    there.map_err(|error| {
-        let failure = Failure::of(ErrorCode::Identity, common::error::chain(&error));
-        failure.hint("pass --ca-dir, or run `dbfs cert issue` elsewhere and copy the identity to DIR/identity")
-    })
 }

@@ -3,6 +3,7 @@
 mod disk;
 pub(crate) mod disk_list;
 mod join;
+pub(crate) mod new_server;
 mod recover;
 mod reset;
 

@@ -94,6 +94,7 @@ pub(super) const SUCCESSES: &[(&str, &[&str])] = &[
     ("node drain", &["node", "drain", "--wait", "alpha-1"]),
     ("node drain --dry-run", &["node", "decommission", "-n", "alpha-1"]),
     ("node drain", &["node", "undrain", "alpha/alpha-1"]),
+    ("cluster add", &["cluster", "add", "new", "-n"]),
     ("node join", &["node", "join", "alpha", "new", "NEW", "--host", "127.0.0.1", "-n"]),
     ("node join", &["node", "join", "supernodes", "new", "NEW", "--host", "127.0.0.1", "-n"]),
     ("whoami", &["whoami"]),

@@ -39,6 +39,8 @@ const S3: &str = "docs/s3.md";
 /// leaves.
 const FOR_OPERATORS: [&str; 3] =
     ["docs/operate/nodes-and-disks.md", "docs/operate/recovery.md", "docs/operate/upgrade-and-certificates.md"];
+/// A page that adds a cluster to the manually created installation.
+const ADD_CLUSTER: &str = "docs/operate/add-cluster.md";
 const BY_HAND: &str = "docs/install/by-hand.md";
 
 /// A page that starts and deletes an installation with three clusters.
@@ -171,6 +173,11 @@ fn operator_examples_work() {
 }
 
 #[test]
+fn add_cluster_examples_work() {
+    PageRunner::install_by_hand(Shape::FULL.processes()).run_page(ADD_CLUSTER);
+}
+
+#[test]
 #[ignore = "soak"]
 fn alert_examples_work() {
     let mut reader = PageRunner::install_by_hand(Shape::ONE_CLUSTER.processes());
@@ -197,7 +204,7 @@ fn ports() -> [(&'static str, String); 3] {
 fn every_page_with_commands_is_run_or_says_why_not() {
     let known: BTreeSet<&str> = FOR_USERS
         .into_iter()
-        .chain([BY_HAND])
+        .chain([BY_HAND, ADD_CLUSTER])
         .chain(FOR_OPERATORS)
         .chain(REBUILDS)
         .chain([QUICK_START, KEY_VALUE, S3, SALVAGE, LOST_CLUSTER, OVERLAY, ENCRYPTION, TIER, ALERTS, machines::PAGE])

@@ -10,15 +10,9 @@ use crate::connection::Connection;
 use crate::context::Context;
 use crate::output::failure::Failure;
 
-/// Links, drains and retires clusters, and changes Raft voters and leaders.
-#[derive(Clone, Debug, clap::Args)]
-pub struct Args {
-    #[command(subcommand)]
-    verb: Verb,
-}
-
+/// The subcommands that connect to the installation.
 #[derive(Clone, Debug, clap::Subcommand)]
-enum Verb {
+pub enum Verb {
     /// Makes two clusters neighbours in the search for a file's nearest copy (admin). Once a link exists, only linked
     /// clusters are neighbours
     Link(LinkArgs),
@@ -48,7 +42,7 @@ enum Verb {
 }
 
 #[derive(Clone, Debug, clap::Args)]
-struct MemberArgs {
+pub struct MemberArgs {
     /// The cluster's name, or `supernodes`
     group: String,
     /// The name or number of the member
@@ -58,14 +52,14 @@ struct MemberArgs {
     dry_run: bool,
 }
 
-impl Args {
+impl Verb {
     pub(crate) const fn changes_something(&self) -> bool {
-        !matches!(self.verb, Verb::Links)
+        !matches!(self, Verb::Links)
     }
 }
 
-pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
-    match args.verb {
+pub(crate) async fn run(context: &Context, verb: Verb) -> Result<(), Failure> {
+    match verb {
         Verb::Link(args) => cluster_links::change(context, args, true).await,
         Verb::Unlink(args) => cluster_links::change(context, args, false).await,
         Verb::Links => cluster_links::list(context).await,

@@ -10,7 +10,7 @@ use crate::output::console::Console;
 use crate::output::failure::Failure;
 
 #[derive(Clone, Debug, clap::Args)]
-pub(super) struct LinkArgs {
+pub struct LinkArgs {
     /// A cluster's name, as `dbfs status` shows it
     first: String,
     /// The other cluster's name

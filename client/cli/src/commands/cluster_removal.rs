@@ -18,7 +18,7 @@ const RUNNING_REPORT_AGE_MAX: Duration = Duration::from_secs(2);
 const LOSS: &str = "Files that only this cluster stores become unreadable.";
 
 #[derive(Clone, Debug, clap::Args)]
-pub(super) struct DrainArgs {
+pub struct DrainArgs {
     /// The cluster's name, as `dbfs status` shows it
     name: String,
     /// Wait until the cluster stores no file
@@ -33,7 +33,7 @@ pub(super) struct DrainArgs {
 }
 
 #[derive(Clone, Debug, clap::Args)]
-pub(super) struct RetireArgs {
+pub struct RetireArgs {
     /// The cluster's name, as `dbfs status` shows it
     name: String,
     /// Print what would be done

@@ -4,7 +4,7 @@ pub(crate) mod apply;
 pub(crate) mod audit;
 pub(crate) mod bucket;
 pub(crate) mod check;
-pub(crate) mod cluster;
+pub mod cluster;
 mod cluster_links;
 mod cluster_removal;
 pub(crate) mod cp;
