@@ -142,8 +142,8 @@ impl v1::Write {
         Self::decode(BASE64_STANDARD.decode(value).ok()?.as_slice()).ok()
     }
 
-    /// Whether the upload is a part that may follow other parts. Such a part is never stored inline: it would move to an
-    /// arbitrary cluster later, apart from the other parts.
+    /// Whether the upload is a part that may follow other parts. Such a part is never stored inline: it would move to
+    /// an arbitrary cluster later, apart from the other parts.
     pub const fn is_later_part(&self) -> bool {
         self.multipart_id.is_some() && self.part_number > 1
     }

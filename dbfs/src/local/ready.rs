@@ -275,8 +275,11 @@ fn node_row(process: &Process, cluster: &Cluster, state: Option<&ClusterState>) 
     let expected = voters(u32::try_from(cluster.nodes.len()).unwrap_or(u32::MAX)) as usize;
     let has_voters = state.nodes.iter().filter(|node| node.member.voter).count() >= expected;
     // An installation that is out of space must still start, so that files can be deleted.
-    let is_serving =
-        state.accepts_files || client::health::is_draining(state) || proto::no_space::is_reason(&state.refuses_because);
+    // A cluster that lacks master keys stays idle until an administrator adds them.
+    let is_serving = state.accepts_files
+        || state.refuses_because == proto::no_key::CLUSTER
+        || client::health::is_draining(state)
+        || proto::no_space::is_reason(&state.refuses_because);
     row(
         format!("{}, {role}{refuses}", human::word(&node.state)),
         is_live && has_voters && state.leader.is_some() && is_serving,

@@ -65,7 +65,8 @@ pub(super) async fn start_missing(
     report_already_running(context, home, plan)
 }
 
-/// Waits for new clusters, and prints a warning for each `missing` process. Fails if the installation cannot serve requests without them.
+/// Waits for new clusters, and prints a warning for each `missing` process. Fails if the installation cannot serve
+/// requests without them.
 async fn check_serves(
     context: &Context,
     home: &InstallationDir,

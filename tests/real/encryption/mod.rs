@@ -1,5 +1,7 @@
 //! Encryption at rest on real processes: conversion, unusable keys, and the commands that read stored data.
 
+mod added_nodes;
+
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 

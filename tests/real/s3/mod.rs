@@ -42,6 +42,11 @@ fn cli_keeps_the_keys_and_attributes_of_objects() {
 }
 
 #[test]
+fn parts_of_an_upload_share_a_cluster() {
+    run("test_parts.py", Shape { clusters: 2, ..WITH_INLINE_FILES }, 2, &[]);
+}
+
+#[test]
 fn bad_input_stores_nothing() {
     run("test_bad_input.py", WITH_INLINE_FILES, 1, &[]);
 }

@@ -1,3 +1,5 @@
+//! Tests how the leader keeps the clusters' reports and assigns uploads.
+
 use common::ids::ClusterGeneration;
 use common::time::ManualTime;
 use proto::names::v1::Load;
