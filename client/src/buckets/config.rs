@@ -48,7 +48,7 @@ pub struct BucketConfig {
     pub keep_versions_for: Option<Option<Duration>>,
     /// Whether versions can be locked. Turns on versioning. Neither can be turned off afterwards.
     pub object_lock: Option<bool>,
-    /// How long deleted and replaced files stay in the trash, including those that are already there. Zero turns the
+    /// How long deleted and replaced files stay in the trash. Earlier items get only a longer period. Zero turns the
     /// trash off. Initially the supernodes' default.
     pub trash: Option<Duration>,
     /// Whether a write that would exceed a quota is refused, instead of purging the oldest trash.

@@ -155,7 +155,7 @@ macro_rules! body_with_settings {
             keep_versions_for_millis: Option<Option<u64>>,
             /// Turns on versioning, and cannot be undone.
             object_lock: Option<bool>,
-            /// 0 turns the trash off. Also applies to the items in the trash.
+            /// 0 turns the trash off. Earlier items get only a longer period.
             trash_millis: Option<u64>,
             /// If true, a write never purges the trash to stay within a quota.
             trash_strict: Option<bool>,

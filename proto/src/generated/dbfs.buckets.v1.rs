@@ -52,7 +52,7 @@ pub struct BucketConfig {
     /// Whether versions can be locked. Turns on versioning. Neither can be turned off afterwards.
     #[prost(bool, optional, tag = "15")]
     pub object_lock: ::core::option::Option<bool>,
-    /// How long deleted and replaced files stay in the trash, including those that are already there. 0 turns the trash
+    /// How long deleted and replaced files stay in the trash. Earlier items get only a longer period. 0 turns the trash
     /// off. At most 100 years. Absent in a reply: the supernodes' default.
     #[prost(uint64, optional, tag = "16")]
     pub trash_millis: ::core::option::Option<u64>,

@@ -1,4 +1,5 @@
-//! Applies a bucket's new trash period to the items that are already in its trash, counted from their deletion.
+//! Extends the items that are already in a bucket's trash to its new trash period, counted from their deletion. A
+//! shorter period leaves them alone, because a change of a setting must not destroy files (P14).
 //!
 //! The oldest items come first, because they would be the first to expire. An item that has expired stays expired.
 
@@ -49,7 +50,7 @@ fn run(at: ApplyContext<'_>, mut job: Reschedule, work: &mut Work) -> rusqlite::
         }
         if item.due > at.now {
             let due = item.trashed.as_millis().saturating_add(job.keep_millis).min(NUMBER_MAX);
-            trash_item::set_due(at.tables, item.id, ClusterTime::from_millis(due))?;
+            trash_item::set_due(at.tables, item.id, item.due.max(ClusterTime::from_millis(due)))?;
         }
         (job.after_id, work.left) = (item.id, work.left - 1);
     }

@@ -24,7 +24,7 @@ export function editTrashAndLinks(before) {
     title: `Trash and links of ${before.name}`,
     action: "Save",
     fields: [
-      field("Days in the trash", period, "Also applies to the items in the trash: 0 deletes them and turns it off."),
+      field("Days in the trash", period, "0 turns the trash off. Earlier items get only a longer period."),
       checkField(strict, "Strict trash: refuse writes over a quota instead of purging the oldest items"),
       checkField(links, "Allow share links"),
       field("Maximum days of a link", linkAge),

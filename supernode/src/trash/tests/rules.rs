@@ -155,7 +155,7 @@ fn large_purge_continues_in_the_background_and_cannot_be_undone_by_a_restore() {
 }
 
 #[test]
-fn new_period_applies_to_the_items_in_the_trash() {
+fn new_period_extends_but_never_shortens_the_items_in_the_trash() {
     let mut group = TestGroup::new();
     put_and_delete(&mut group, "/ada/expired", 1);
     group.now += KEEP_MILLIS;
@@ -171,7 +171,9 @@ fn new_period_applies_to_the_items_in_the_trash() {
 
     set(&mut group, only!(trash_millis: 0_u64));
     put_and_delete(&mut group, "/ada/off", 1);
-    assert_eq!((group.expire(5).0, group.count("trash")), (22, 0));
+    assert_eq!((group.expire(5).0, trash(&group).len()), (1, 21));
+    group.now += 1;
+    assert_eq!((group.expire(5).0, group.count("trash")), (21, 0));
     group.check_accounts();
 }
 

@@ -127,7 +127,7 @@ fn notes(config: &BucketConfig, bucket: &BucketDetails, is_new: bool) -> impl It
         ),
         (
             config.trash.is_some_and(|period| period.is_zero()) && !is_new,
-            "the items in the trash are deleted permanently, and so is every file that would go there",
+            "deleted files can no longer be restored; `dbfs trash empty` removes the items that are already in the trash",
         ),
         (sets_limits && versioning == (None, Versioning::Off), "the limits have no effect until --versioning on"),
     ];

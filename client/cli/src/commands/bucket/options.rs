@@ -72,7 +72,7 @@ pub(crate) struct BucketOptions {
     /// Let S3 clients lock versions. Turns on versioning, and cannot be undone
     #[arg(long, action = clap::ArgAction::SetTrue, value_parser = BoolValueParser::new().map(|on| on.then_some(true)))]
     object_lock: Flag,
-    /// Keep deleted and replaced files this long, for example 7d, or `off`. Also applies to the items in the trash
+    /// Keep deleted and replaced files this long, for example 7d, or `off`. Earlier items get only a longer period
     #[arg(long, value_name = "PERIOD")]
     trash: Option<TrashPeriod>,
     /// Refuse a write that would exceed a quota (on), or first purge the oldest trash (off, the initial state)
