@@ -36,7 +36,7 @@ use crate::time::WallTime;
 pub use authority::{Authority, Replacement, certificate_in};
 pub use certificate::{
     CertificateContent, Error, Role, expected_name, expiry_of, fingerprint, is_cluster_name, key_of, peer_has_role,
-    to_pem,
+    to_pem, validity_in,
 };
 use certificate::{digest_of_key, is_issued_by, parse_certificates, read_text, write_file};
 pub use trust::own_authorities;

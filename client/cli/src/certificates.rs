@@ -16,7 +16,7 @@ use client::health::members;
 use client::names::Installation;
 
 /// Certificates that expire within this time are reported.
-const SOON: Duration = Duration::from_secs(30 * 86_400);
+pub const SOON: Duration = Duration::from_secs(30 * 86_400);
 /// The timeout for the handshake with one server.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
 /// The number of concurrent handshakes.

@@ -227,6 +227,18 @@ pub fn expiry_of(certificate: &CertificateDer<'_>) -> Option<WallTime> {
     parse(certificate).map(|certificate| wall_time(certificate.validity().not_after))
 }
 
+/// The start and the end of the validity of each certificate in the PEM file at `path`, in the file's order.
+///
+/// # Errors
+/// The file is unreadable, has no certificate, or has a malformed one.
+pub fn validity_in(path: &Path) -> Result<Vec<(WallTime, WallTime)>, Error> {
+    let period = |certificate: &CertificateDer<'_>| {
+        parse(certificate).map(|it| (wall_time(it.validity().not_before), wall_time(it.validity().not_after)))
+    };
+    let periods: Option<Vec<_>> = parse_certificates(path, &read_text(path)?)?.iter().map(period).collect();
+    periods.ok_or_else(|| Error::Pem { path: path.to_owned(), what: "certificate" })
+}
+
 /// Parses a certificate without verifying it. Returns `None` if it is malformed or followed by other bytes.
 pub(super) fn parse<'a>(certificate: &'a CertificateDer<'_>) -> Option<X509Certificate<'a>> {
     let (rest, parsed) = x509_parser::parse_x509_certificate(certificate).ok()?;

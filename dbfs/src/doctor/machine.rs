@@ -13,14 +13,15 @@ use cli::output::failure::Failure;
 use cli::output::human;
 use common::error::chain;
 use common::private::is_in_memory;
-use common::time::Clock;
-use common::tls::{Identity, Role, certificate_in, peer_has_role};
+use common::time::{Clock, WallTime};
+use common::tls::{Role, certificate_in, peer_has_role};
 use common::units::ByteCount;
 use futures::future::join_all;
 use proto::error::ErrorCode;
 use rustix::fs::{FsWord, statfs, statvfs};
 use rustix::process::{Resource, getrlimit};
 
+use super::certificates::{check_identity, check_public};
 use super::finding::Finding;
 use super::ports::{self, Port};
 use crate::config::{self, Config};
@@ -48,7 +49,7 @@ struct ServerDirectory {
 pub(super) async fn check(context: &Context, file: &Path) -> Result<Vec<Finding>, Failure> {
     let config = config::load(file, &context.environment, &[])?;
     let mut findings = super::encryption::check_keys(context, &config).await;
-    let (mut places, mut peers) = (Vec::new(), Vec::new());
+    let (mut places, mut peers, now) = (Vec::new(), Vec::new(), context.seams.clock.wall());
     let Config { supernode, chunkserver, gateway, metrics, .. } = config;
     // The ports of each server, and the directory of its Raft group.
     let mut servers = Vec::new();
@@ -56,7 +57,8 @@ pub(super) async fn check(context: &Context, file: &Path) -> Result<Vec<Finding>
     let is_supernode = !supernode.data_dir.as_os_str().is_empty();
     if is_supernode {
         let valid = supernode.validate().map_err(|error| chain(&error));
-        findings.extend([check_config("supernode", valid), check_identity(&supernode.identity_dir)]);
+        findings.push(check_config("supernode", valid));
+        findings.extend(check_identity(&supernode.identity_dir, now));
         servers.push((
             vec![port("listen", &supernode.listen), port("metrics.listen", &metrics.listen)],
             supernode.data_dir.clone(),
@@ -70,12 +72,21 @@ pub(super) async fn check(context: &Context, file: &Path) -> Result<Vec<Finding>
     }
     let is_gateway = gateway != gateway::Config::default();
     if is_gateway {
-        findings.extend(check_gateway(&gateway, &metrics.listen));
+        findings.extend(check_gateway(&gateway, &metrics.listen, now));
         peers.extend(gateway.supernodes);
     }
     if !chunkserver.data_dir.as_os_str().is_empty() || !(is_supernode || is_gateway) {
         let valid = chunkserver.validate().map_err(|error| chain(&error));
-        findings.extend([check_config("chunkserver", valid), check_identity(&chunkserver.identity_dir)]);
+        findings.push(check_config("chunkserver", valid));
+        findings.extend(check_identity(&chunkserver.identity_dir, now));
+        if chunkserver.kv.tls {
+            findings.extend(check_public(
+                "chunkserver.kv",
+                &chunkserver.kv.certificate_file,
+                &chunkserver.kv.key_file,
+                now,
+            ));
+        }
         let (control, data) = (&chunkserver.listen.control, &chunkserver.listen.data);
         let own = vec![
             port("listen.control", control),
@@ -108,19 +119,16 @@ pub(super) async fn check(context: &Context, file: &Path) -> Result<Vec<Finding>
     Ok(findings)
 }
 
-fn check_gateway(config: &gateway::Config, metrics: &str) -> Vec<Finding> {
+fn check_gateway(config: &gateway::Config, metrics: &str, now: WallTime) -> Vec<Finding> {
     let valid = config.validate().map_err(|error| chain(&error));
-    let mut findings = vec![check_config("gateway", valid), check_identity(&config.identity_dir)];
+    let mut findings = vec![check_config("gateway", valid)];
+    findings.extend(check_identity(&config.identity_dir, now));
     if certificate_in(&config.identity_dir).is_ok_and(|own| !peer_has_role(Some(&[own]), &Role::Gateway)) {
         let fix = "`dbfs cert issue --gateway` writes a new identity";
         findings.push(Finding::problem("the certificate was not issued for a gateway", fix));
     }
-    let files = [&config.tls.certificate_file, &config.tls.key_file];
-    for file in files.into_iter().filter(|file| config.tls.enabled && !file.as_os_str().is_empty()) {
-        if let Err(error) = File::open(file) {
-            let text = format!("cannot read {}: {error}", file.display());
-            findings.push(Finding::problem(text, "correct gateway.tls, or make the server's user the file's owner"));
-        }
+    if config.tls.enabled {
+        findings.extend(check_public("gateway.tls", &config.tls.certificate_file, &config.tls.key_file, now));
     }
     let port = |key, address: &str| Port { key, address: address.to_owned() };
     let own = [port("listen", &config.listen), port("s3.listen", &config.s3.listen), port("metrics.listen", metrics)];
@@ -132,15 +140,6 @@ fn check_config(role: &str, valid: Result<(), String>) -> Finding {
     match valid {
         Ok(()) => Finding::ok(format!("the configuration of the {role} is valid")),
         Err(reason) => Finding::problem(reason, "correct the file; `dbfs config-defaults` explains every key"),
-    }
-}
-
-fn check_identity(directory: &Path) -> Finding {
-    match Identity::load(directory) {
-        Ok(_) => {
-            Finding::ok(format!("the identity in {} is complete, and only its owner can read it", directory.display()))
-        }
-        Err(error) => Finding::problem(chain(&error), "`dbfs cert issue` writes a new identity"),
     }
 }
 

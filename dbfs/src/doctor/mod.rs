@@ -1,6 +1,7 @@
 //! `dbfs doctor`: checks an installation or a server's machine, and suggests fixes. It changes nothing, except that it
 //! writes a temporary file to time each disk.
 
+mod certificates;
 mod encryption;
 mod finding;
 mod installation;
@@ -25,7 +26,7 @@ Without --config, checks the installation that you are logged in to: health, rem
 copies are on different machines, disks, certificates that expire within 30 days, and whether every server is \
 reachable. It also compares the versions, feature levels and clocks of the servers.
 
-With --config, checks this machine for that server, whether or not the server is running.
+With --config, checks this machine and the certificates for that server, whether or not the server is running.
 
 Examples:
   dbfs doctor
