@@ -26,6 +26,14 @@ pub struct BackupStatus {
     pub overdue: bool,
     /// The groups that were recovered or restored, and that reclaim no data until an administrator confirms the result.
     pub unconfirmed: Vec<String>,
+    /// The id of the supernodes' current master key, if no complete backup was written with it.
+    pub key_without_backup: Option<String>,
+}
+
+/// The warning for [`BackupStatus::key_without_backup`].
+#[doc(hidden)]
+pub fn describe_key_without_backup(key: &str) -> String {
+    format!("no complete backup has the current master key {}", key.replace(char::is_control, " "))
 }
 
 impl From<wire::BackupStatus> for BackupStatus {
@@ -35,6 +43,7 @@ impl From<wire::BackupStatus> for BackupStatus {
             interval_millis: wire.interval_millis,
             overdue: wire.overdue,
             unconfirmed: wire.unconfirmed,
+            key_without_backup: wire.key_without_backup,
         }
     }
 }

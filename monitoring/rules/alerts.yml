@@ -155,6 +155,13 @@ groups:
         annotations:
           summary: "{{ $labels.node }} dropped audit records"
           runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfsauditrecordsdropped"
+      - alert: DbfsBackupKeyMissing
+        expr: max by (namespace, cluster) (dbfs_backup_key_missing) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "No complete backup has the current master key"
+          runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfsbackupkeymissing"
       - alert: DbfsBackupOverdue
         expr: max by (namespace, cluster) (dbfs_backup_overdue) > 0
         for: 5m
@@ -190,6 +197,20 @@ groups:
         annotations:
           summary: "Store {{ $labels.store }} has shards without a leader"
           runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfskvshardunavailable"
+      - alert: DbfsKvShardLost
+        expr: max by (namespace, cluster, store) (dbfs_kv_shards_lost) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Store {{ $labels.store }} has lost shards"
+          runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfskvshardlost"
+      - alert: DbfsKvStoreStranded
+        expr: max by (namespace, cluster, store) (dbfs_kv_store_stranded) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Store {{ $labels.store }} is unregistered, or its cluster is retired"
+          runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfskvstorestranded"
       - alert: DbfsKvShardDegraded
         expr: max by (namespace, cluster, store) (dbfs_kv_shards_degraded) > 0
         for: 10m

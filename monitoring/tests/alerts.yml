@@ -261,6 +261,18 @@ tests:
           - exp_labels: {cluster: 'supernodes', node: 's1', severity: 'warning'}
             exp_annotations: {summary: "s1 dropped audit records", runbook_url: docs/operate/alerts.md#dbfsauditrecordsdropped}
       - {eval_time: 70m, alertname: DbfsAuditRecordsDropped}
+  - name: DbfsBackupKeyMissing
+    interval: 1m
+    input_series:
+      - {series: 'dbfs_backup_key_missing{cluster="supernodes", node="s1"}', values: '0x3 1x30 0x10'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: DbfsBackupKeyMissing}
+      - eval_time: 30m
+        alertname: DbfsBackupKeyMissing
+        exp_alerts:
+          - exp_labels: {cluster: 'supernodes', severity: 'warning'}
+            exp_annotations: {summary: "No complete backup has the current master key", runbook_url: docs/operate/alerts.md#dbfsbackupkeymissing}
+      - {eval_time: 40m, alertname: DbfsBackupKeyMissing}
   - name: DbfsBackupOverdue
     interval: 1m
     input_series:
@@ -322,6 +334,30 @@ tests:
           - exp_labels: {cluster: 'c1', store: 'cache', severity: 'critical'}
             exp_annotations: {summary: "Store cache has shards without a leader", runbook_url: docs/operate/alerts.md#dbfskvshardunavailable}
       - {eval_time: 30m, alertname: DbfsKvShardUnavailable}
+  - name: DbfsKvShardLost
+    interval: 1m
+    input_series:
+      - {series: 'dbfs_kv_shards_lost{cluster="c1", node="a1", store="cache"}', values: '0x3 1x30 0x10'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: DbfsKvShardLost}
+      - eval_time: 30m
+        alertname: DbfsKvShardLost
+        exp_alerts:
+          - exp_labels: {cluster: 'c1', store: 'cache', severity: 'critical'}
+            exp_annotations: {summary: "Store cache has lost shards", runbook_url: docs/operate/alerts.md#dbfskvshardlost}
+      - {eval_time: 40m, alertname: DbfsKvShardLost}
+  - name: DbfsKvStoreStranded
+    interval: 1m
+    input_series:
+      - {series: 'dbfs_kv_store_stranded{cluster="supernodes", node="s1", store="cache"}', values: '0x3 1x30 0x10'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: DbfsKvStoreStranded}
+      - eval_time: 30m
+        alertname: DbfsKvStoreStranded
+        exp_alerts:
+          - exp_labels: {cluster: 'supernodes', store: 'cache', severity: 'warning'}
+            exp_annotations: {summary: "Store cache is unregistered, or its cluster is retired", runbook_url: docs/operate/alerts.md#dbfskvstorestranded}
+      - {eval_time: 40m, alertname: DbfsKvStoreStranded}
   - name: DbfsKvShardDegraded
     interval: 1m
     input_series:

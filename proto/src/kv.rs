@@ -98,6 +98,15 @@ pub fn check_size(part: &str, bytes: usize, bytes_max: usize) -> Result<usize, R
     Err(RpcError::new(Kind::Invalid, ErrorCode::TooLarge, message))
 }
 
+/// The permanent error for a request to a lost shard.
+pub fn lost_error(store: &str, shard: u32) -> RpcError {
+    let message = format!("shard {shard} of store '{store}' is lost: too few of its replicas still have their data");
+    RpcError::new(Kind::Corrupt, ErrorCode::KvLost, message).hint(format!(
+        "an administrator restores it with `dbfs backup restore DIR --kv {store}`, or empties it with `dbfs kv reset \
+         {store}`"
+    ))
+}
+
 impl v1::Operation {
     /// The rights that the operation needs.
     pub fn needs(&self) -> Rights {

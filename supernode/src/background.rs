@@ -35,7 +35,7 @@ pub(crate) fn start(context: &Arc<Context>) -> Loops<Arc<Context>> {
     let plan_copies = every(second, "plan_copies").or_on_notify(&context.copies.plan_due);
     loops.start(plan_copies, |it| run_as_leader(it, replication::background::plan));
     loops.start(every(second, "watch_tiers"), |it| run_as_leader(it, tiers::background::watch));
-    loops.start(every(tidy, "backup"), |it| run_as_leader(it, backups::background::write_if_due));
+    loops.start(every(second, "backup"), |it| run_as_leader(it, backups::background::write_if_due));
     loops.start(every(tidy, "backup_status"), |it| run_as_leader(it, backups::background::refresh_metrics));
     let lifecycle = every(context.config.timings.lifecycle_period.get(), "lifecycle").or_on_notify(&context.expiry_due);
     loops.start(lifecycle, |it| run_as_leader(it, objects::background::expire));

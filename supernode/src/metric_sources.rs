@@ -96,6 +96,10 @@ fn set_backup_metrics(metrics: &BackupMetrics, context: &Context) {
     if let Some(status) = context.backups.last_status.lock().as_ref().filter(|_| context.group.epoch().is_some()) {
         metrics.age.set([], status.age_millis.unwrap_or(context.now().as_millis()) as f64 / 1000.0);
         metrics.overdue.set([], f64::from(u8::from(status.overdue)));
+        metrics.key_missing.set([], f64::from(u8::from(status.key_without_backup.is_some())));
+        for (store, is_stranded) in context.backups.stranded_stores.lock().iter() {
+            metrics.stranded.set([store.as_str()], f64::from(u8::from(*is_stranded)));
+        }
         metrics.unconfirmed.set([], status.unconfirmed.len() as f64);
     }
 }

@@ -120,6 +120,10 @@ server::metrics! {
         age: ReadGauge = "dbfs_backup_age_seconds",
         /// 1 if backups are scheduled and none has succeeded for twice the interval, otherwise 0.
         overdue: ReadGauge = "dbfs_backup_overdue",
+        /// 1 if the supernodes encrypt and no complete backup has their current master key, otherwise 0.
+        key_missing: ReadGauge = "dbfs_backup_key_missing",
+        /// 1 if only its cluster knows the key-value store, or if its cluster is retired, otherwise 0.
+        stranded: ReadGauge = "dbfs_kv_store_stranded" ["store"],
         /// Raft groups that reclaim no space until an administrator confirms a recovery or restore.
         unconfirmed: ReadGauge = "dbfs_recovery_unconfirmed_groups",
     }

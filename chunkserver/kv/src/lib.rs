@@ -13,6 +13,7 @@ pub mod core;
 mod shard;
 
 mod cluster;
+mod directory;
 mod lifecycle;
 mod node;
 mod replica;

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use common::net::Greeting;
 use common::shutdown::Shutdown;
+use consensus::rebuild::StoppedMember;
 use consensus::{Error, Group, Hosting, Limits, MemberRecord, Settings, Timings};
 use parking_lot::{Mutex, RwLock};
 use proto::kv_log::v1::ShardPlacement;
@@ -17,7 +18,7 @@ use crate::node::Node;
 use crate::replica::{Assignment, Replica};
 use crate::shard::machine::ShardMachine;
 use crate::shard::requests::Shard;
-use crate::upkeep;
+use crate::{directory, upkeep};
 
 /// The wait before a failed replica is opened again.
 const REOPEN_AFTER: Duration = Duration::from_secs(3);
@@ -52,6 +53,7 @@ impl Replica {
             let report = KvReplicaReport {
                 replica_id: self.assignment.id,
                 error: failure.to_string(),
+                lacks_data: self.report().lacks_data,
                 retired: failure.retired_member().is_some(),
                 ..KvReplicaReport::default()
             };
@@ -66,7 +68,7 @@ impl Replica {
         self.stopped.trigger();
     }
 
-    async fn open(&self, node: &Node) -> Result<Shard, Error> {
+    async fn open(self: &Arc<Self>, node: &Node) -> Result<Shard, Error> {
         let mut settings = self.settings(node);
         if settings.greeting() == Greeting::WithoutGroup {
             let placement = self.stop.guard(self.confirm_placement(node)).await.ok_or(Error::Closed)?;
@@ -75,8 +77,17 @@ impl Replica {
             }
         }
         // The member reads and syncs files as it opens. This I/O must not delay the heartbeats of the other groups.
-        let runtime = tokio::runtime::Handle::current();
-        let opening = tokio::task::spawn_blocking(move || runtime.block_on(Group::open(settings, ShardMachine)));
+        let (runtime, replica, stopped) = (tokio::runtime::Handle::current(), Arc::clone(self), self.settings(node));
+        let opening = tokio::task::spawn_blocking(move || {
+            // Report a loss first: a member without data does not open until a leader accepts it.
+            let loss = StoppedMember::open::<ShardMachine>(stopped).and_then(|member| member.find_loss());
+            replica.report.lock().lacks_data = matches!(loss, Ok(Some(_)));
+            let shard = runtime.block_on(Group::open(settings, ShardMachine))?;
+            if let Err(error) = directory::describe(&replica.assignment.directory, &replica.assignment.description) {
+                tracing::warn!(%error, "cannot describe a key-value replica; a restored cluster would not find it");
+            }
+            Ok(shard)
+        });
         opening.await.map_err(|error| Error::Fatal { reason: error.to_string() })?
     }
 

@@ -41,6 +41,8 @@ server::metrics! {
         shards: ReadGauge = "dbfs_kv_shards" ["store"],
         /// Shards without a leader.
         unavailable: ReadGauge = "dbfs_kv_shards_unavailable" ["store"],
+        /// Shards that have lost the data of most replicas, and cannot elect a leader again.
+        lost: ReadGauge = "dbfs_kv_shards_lost" ["store"],
         /// Shards that have a leader, but too few up-to-date replicas.
         degraded: ReadGauge = "dbfs_kv_shards_degraded" ["store"],
         /// Keys in the store.
@@ -65,27 +67,28 @@ pub(crate) fn register_replicas(
     })
 }
 
-/// `stores` returns the status and the quota of each store.
+/// `stores` returns the status of each store.
 pub(crate) fn register_stores(
     registry: &Registry,
-    stores: impl Fn() -> Vec<(StoreStatus, Option<u64>)> + Send + Sync + 'static,
+    stores: impl Fn() -> Vec<StoreStatus> + Send + Sync + 'static,
 ) -> Result<(), PrometheusError> {
     StoreMetrics::read_with(registry, &[], move |metrics| {
-        stores().iter().for_each(|(status, quota_bytes)| set_store_gauges(metrics, status, *quota_bytes));
+        stores().iter().for_each(|status| set_store_gauges(metrics, status));
     })
 }
 
-fn set_store_gauges(metrics: &StoreMetrics, status: &StoreStatus, quota_bytes: Option<u64>) {
+fn set_store_gauges(metrics: &StoreMetrics, status: &StoreStatus) {
     let (name, shards) = ([status.name.as_str()], &status.shards);
     let in_state = |shard: &ShardStatus, state| shard.replicas.iter().filter(|it| it.state() == state).count();
     let led = shards.iter().filter(|shard| in_state(shard, ReplicaState::Leader) > 0);
     let degraded = led.clone().filter(|shard| in_state(shard, ReplicaState::Follower) + 1 < status.replicas as usize);
     metrics.shards.set(name, shards.len() as f64);
     metrics.unavailable.set(name, (shards.len() - led.count()) as f64);
+    metrics.lost.set(name, shards.iter().filter(|shard| shard.lost).count() as f64);
     metrics.degraded.set(name, degraded.count() as f64);
     metrics.keys.set(name, shards.iter().map(|shard| shard.keys as f64).sum());
     metrics.bytes.set(name, shards.iter().map(|shard| shard.bytes as f64).sum());
-    if let Some(quota_bytes) = quota_bytes {
+    if let Some(quota_bytes) = status.quota_bytes {
         let fullest = shards.iter().map(|shard| shard.bytes).max().unwrap_or(0);
         metrics.fullest.set(name, fullest as f64 * shards.len() as f64 / quota_bytes.max(1) as f64);
     }

@@ -12,7 +12,7 @@ use proto::control::GroupClient;
 use proto::kv::WriteSessions;
 use proto::kv::v1::{StoreDefinition, StoreStatus};
 use proto::kv_log::v1::ShardPlacement;
-use proto::nodes::v1::{KvDirectory, KvReport};
+use proto::nodes::v1::{KvDirectory, KvReport, KvStoredReplica};
 use server::admission::Admission;
 use server::dispatch::Dispatcher;
 use server::metrics::{MetricTable, PrometheusError};
@@ -75,6 +75,8 @@ pub struct Node {
     pub(crate) stores: RwLock<BTreeMap<u64, Arc<Store>>>,
     /// Guards the ids of the removed replicas whose files have been deleted.
     pub(crate) deleted: Mutex<Vec<u64>>,
+    /// Guards the replicas on this node's disk that no placement mentions.
+    pub(crate) unplaced: Mutex<Vec<KvStoredReplica>>,
     /// Guards the latest routing hints from the cluster's leader.
     pub(crate) directory: RwLock<KvDirectory>,
     resp_address: Mutex<String>,
@@ -121,6 +123,7 @@ impl Node {
             sessions: WriteSessions::default(),
             stores: RwLock::default(),
             deleted: Mutex::default(),
+            unplaced: Mutex::default(),
             directory: RwLock::default(),
             resp_address: Mutex::default(),
         });
@@ -136,20 +139,18 @@ impl Node {
 
     /// Registers the metrics of whole stores. `stores` returns each store's status if this node leads the cluster.
     pub fn register_stores(
-        self: &Arc<Self>,
+        &self,
         stores: impl Fn() -> Vec<StoreStatus> + Send + Sync + 'static,
     ) -> Result<(), PrometheusError> {
-        let node = Arc::downgrade(self);
-        let quota_of = move |id| node.upgrade()?.store(id).ok()?.definition.quota_bytes;
-        metrics::register_stores(&self.seams.metrics, move || {
-            stores().into_iter().map(|status| (status.clone(), quota_of(status.store_id))).collect()
-        })
+        metrics::register_stores(&self.seams.metrics, stores)
     }
 
-    /// The report for the node's heartbeat; `None` while the cluster has no store.
+    /// The report for the node's heartbeat; `None` while the node knows of no store.
     pub fn report(&self) -> Option<KvReport> {
         let stores = self.stores.read();
-        (!stores.is_empty()).then(|| KvReport {
+        let unplaced = self.unplaced.lock().clone();
+        (!stores.is_empty() || !unplaced.is_empty()).then(|| KvReport {
+            unplaced,
             replicas: stores.values().flat_map(|store| store.local_reports()).collect(),
             deleted: self.deleted.lock().clone(),
             resp: self.resp_address.lock().clone(),

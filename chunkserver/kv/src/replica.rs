@@ -6,15 +6,16 @@ use common::shutdown::Shutdown;
 use consensus::Member;
 use parking_lot::{Mutex, RwLock};
 use proto::kv_log::v1::ShardPlacement;
-use proto::nodes::v1::KvReplicaReport;
+use proto::nodes::v1::{KvReplicaReport, KvStoredReplica};
 
 use crate::shard::requests::Shard;
 
 /// The settings that can change only when the replica restarts.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Assignment {
     pub(crate) id: u64,
     pub(crate) directory: PathBuf,
+    pub(crate) description: KvStoredReplica,
     /// The id of the replica that founds the group.
     pub(crate) founder: u64,
     pub(crate) voters: usize,

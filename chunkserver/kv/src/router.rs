@@ -17,7 +17,7 @@ use proto::rights::Rights;
 use service::row::NUMBER_MAX;
 
 use crate::access::Access;
-use crate::node::{Node, ShardView};
+use crate::node::{Node, ShardView, Store};
 use crate::shard::requests::{self, Shard};
 
 /// A request is no longer retried once it has taken this long.
@@ -119,6 +119,9 @@ impl Node {
             let view = store.shard(route.shard)?;
             let outcome = match (view.local_shard(stale), self.next_address(view, attempts)) {
                 (Some(shard), _) => self.run_with_metrics(&route, local(shard)).await,
+                (None, _) if self.is_lost(&store, route.shard, stale) => {
+                    Err(proto::kv::lost_error(&store.definition.name, route.shard))
+                }
                 (None, Some(address)) if !route.target.redirect => {
                     let timeout = FIRST_ATTEMPT_TIMEOUT + clock.now().since(begun) / 2;
                     let target = Target { redirect: true, ..route.target.clone() };
@@ -139,6 +142,14 @@ impl Node {
             clock.sleep(PAUSE_MAX.min(Duration::from_millis(10) * attempts)).await;
             store = self.store(store.definition.id)?;
         }
+    }
+
+    /// Whether the cluster's leader has declared the shard lost. A surviving replica can still answer `stale` reads.
+    fn is_lost(&self, store: &Store, shard: u32, stale: bool) -> bool {
+        let wanted = store.shard(shard).ok().map(|view| (store.definition.id, shard, view.placement.founder));
+        let directory = self.directory.read();
+        let found = directory.lost.iter().find(|lost| Some((lost.store_id, lost.shard, lost.founder)) == wanted);
+        found.is_some_and(|lost| !(stale && lost.has_survivor))
     }
 
     async fn run_with_metrics<R>(

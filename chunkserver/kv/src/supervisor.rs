@@ -1,11 +1,11 @@
 //! Makes the replicas of this node match the committed placements.
 //!
 //! Invariant (P6): the files of a replica are deleted only if a placement lists the replica as removed, the undo window
-//! has passed, and a linearizable read has confirmed both. A directory that no placement mentions is kept.
+//! has passed, and a linearizable read has confirmed both. A directory that no placement mentions is kept, and
+//! reported to the leader.
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::Path;
 use std::sync::Arc;
 
 use common::error::Kind;
@@ -15,12 +15,14 @@ use futures::future::{BoxFuture, join_all};
 use proto::error::{ErrorCode, RpcError};
 use proto::kv::v1::StoreDefinition;
 use proto::kv_log::v1::{Placement, ShardPlacement};
+use proto::nodes::v1::KvStoredReplica;
 use server::background::{PeriodicLoop, Step};
 use tokio::runtime::Handle;
 
+use crate::core::loss;
 use crate::node::{Node, ShardView, Store};
 use crate::replica::{Assignment, Replica};
-use crate::resp;
+use crate::{directory, resp};
 
 struct Supervisor {
     node: Arc<Node>,
@@ -67,13 +69,13 @@ pub fn start(
 impl Supervisor {
     async fn update_replicas(&mut self) -> Result<Step, RpcError> {
         let placements = self.node.cluster.placements().await?;
-        if placements.is_empty() && self.known.is_none() {
-            return Ok(Step::Idle);
-        }
         let inputs = (placements, self.node.cluster.members());
         let has_quorums = self.running.values().all(|replica| has_quorum(replica));
         if has_quorums && self.known.as_ref() == Some(&inputs) {
             return Ok(Step::Idle);
+        }
+        if self.known.as_ref().is_none_or(|known| known.0 != inputs.0) {
+            self.find_unplaced(&inputs.0).await;
         }
         let mut stores = BTreeMap::new();
         let mut previous = self.running.clone();
@@ -98,6 +100,13 @@ impl Supervisor {
         Ok(Step::Idle)
     }
 
+    async fn find_unplaced(&self, placements: &[Placement]) {
+        let parent = self.node.replica_settings.directory.clone();
+        let mut found = tokio::task::spawn_blocking(move || directory::find_all(&parent)).await.unwrap_or_default();
+        found.retain(|stored| !placements.iter().any(|placement| loss::mentions(placement, stored.replica_id)));
+        *self.node.unplaced.lock() = found;
+    }
+
     fn other_nodes(&self, shard: &ShardPlacement, members: &[Member]) -> BTreeMap<u64, String> {
         let holds = |id: u64| id != self.node.cluster.node_id() && shard.replicas.iter().any(|it| it.node_id == id);
         let holders = members.iter().filter(|member| holds(member.node_id.get()));
@@ -113,9 +122,12 @@ impl Supervisor {
         others: &BTreeMap<u64, String>,
     ) -> Option<Assignment> {
         let own = shard.replicas.iter().find(|replica| replica.node_id == self.node.cluster.node_id())?;
+        let (definition, founder) = (Some(store.clone()), shard.founder);
+        let description = KvStoredReplica { definition, shard: index as u32, replica_id: own.id, founder };
         (shard.founded || shard.founder == own.id).then(|| Assignment {
             id: own.id,
-            directory: self.node.replica_settings.directory.join(format!("{}-{index}-{}", store.id, own.id)),
+            directory: self.node.replica_settings.directory.join(directory::name_of(&description)),
+            description,
             founder: shard.founder,
             // A sole voter can leave only after its successor has become a voter too. Raise the target number of
             // voters, so that the group promotes the successor.
@@ -152,8 +164,8 @@ impl Supervisor {
             return Ok(Step::Idle);
         }
         let due = self.due_for_deletion(&self.node.cluster.confirmed_placements().await?);
-        let (directory, ids) = (self.node.replica_settings.directory.clone(), due.clone());
-        let deleting = tokio::task::spawn_blocking(move || delete_directories(&directory, &ids));
+        let (parent, ids) = (self.node.replica_settings.directory.clone(), due.clone());
+        let deleting = tokio::task::spawn_blocking(move || directory::delete(&parent, &ids));
         deleting.await.map_err(io::Error::other).and_then(|outcome| outcome).map_err(|error| {
             RpcError::new(Kind::Fatal, ErrorCode::DataDir, format!("cannot delete a key-value replica: {error}"))
         })?;
@@ -171,20 +183,4 @@ impl Supervisor {
 
 fn has_quorum(replica: &Replica) -> bool {
     replica.shard().is_some_and(|shard| shard.sees_quorum())
-}
-
-/// Deletes the directories of the replicas `ids`.
-fn delete_directories(parent: &Path, ids: &[u64]) -> io::Result<()> {
-    if !parent.try_exists()? {
-        return Ok(());
-    }
-    for entry in std::fs::read_dir(parent)? {
-        let path = entry?.path();
-        let id = path.file_name().and_then(|name| name.to_str()?.rsplit_once('-')?.1.parse().ok());
-        if id.is_some_and(|id| ids.contains(&id)) {
-            std::fs::remove_dir_all(&path)?;
-            tracing::info!(directory = %path.display(), "deleted a removed key-value replica");
-        }
-    }
-    common::disk::sync_directory(parent)
 }

@@ -70,6 +70,7 @@ async fn maintain(node: &Node, replica: &Replica, shard: &Shard) -> Error {
             keys: summary.totals.keys,
             bytes: summary.totals.bytes,
             epoch: status.epoch.map_or(0, |epoch| epoch.get()),
+            voters: status.members.iter().filter(|member| member.voter).count() as u32,
             members: members.into_iter().map(|(_, member)| member).collect(),
             ..KvReplicaReport::default()
         };

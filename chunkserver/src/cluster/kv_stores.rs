@@ -1,13 +1,16 @@
 //! The leader's part in key-value stores: it commits the placements that [`kv::core`] plans, and reports on them.
 //!
 //! Invariant (P6): a store is dropped only if the supernodes list it as dropped, never merely because it is missing
-//! from their reply.
+//! from their reply. A store that has existed is never created anew without an administrator's order (P14).
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use common::lifecycle::Node;
+use kv::core::loss;
 use kv::core::nodes::{Availability, NodeView, Nodes};
 use kv::core::placement::Planner;
+use proto::backup::v1::ResetShards;
 use proto::cluster_log::v1::command::Command as C;
 use proto::error::RpcError;
 use proto::kv::v1::StoreDefinition;
@@ -49,17 +52,22 @@ fn all_nodes(cluster: &Cluster, leadership: &Leadership, topology: &ClusterTopol
     Nodes(topology.nodes.values().map(|row| (row.node.get(), view(row))).collect())
 }
 
-/// Places new stores, updates quotas and drops stores, as the supernodes have ordered.
+/// Places new stores, updates quotas and drops stores, as the supernodes have ordered. The stores in `earlier` existed
+/// before a group was rebuilt.
 pub(super) async fn apply_store_orders(
     cluster: &Cluster,
     leadership: &Leadership,
     wanted: &[StoreDefinition],
+    earlier: &[u64],
     dropped: Vec<u64>,
 ) -> Result<(), RpcError> {
     if !(wanted.is_empty() && dropped.is_empty()) && cluster.group.level() >= cluster_levels::KV_STORES {
         let plan = |planner: &mut Planner<'_>, placements: &[Placement]| {
             let find = |id: u64| placements.iter().find(|it| store_id(it) == id).cloned();
             let follow = |definition: &StoreDefinition| match find(definition.id) {
+                placed if earlier.contains(&definition.id) && placed.as_ref().is_none_or(|it| it.shards.is_empty()) => {
+                    Some(planner.place_again(definition, placed))
+                }
                 Some(placed) => Some(Placement { definition: Some(definition.clone()), ..placed }),
                 None => planner.place(definition),
             };
@@ -77,17 +85,33 @@ pub(super) async fn apply_store_orders(
     Ok(())
 }
 
-/// The loop that moves the replicas and leaders of shards.
+/// The loop that moves the replicas and leaders of shards. It also places the stores that only the nodes' disks know.
 pub(super) async fn revise_placements(
     (cluster, leadership): (Arc<Cluster>, Arc<Leadership>),
 ) -> Result<Step, RpcError> {
-    if !cluster.topology.view().await?.stores.is_empty() {
+    let topology = cluster.topology.view().await?;
+    let nodes = all_nodes(&cluster, &leadership, &topology);
+    let found = loss::unplaced(&nodes).filter_map(|(_, stored)| stored.definition.as_ref());
+    let found: BTreeMap<u64, &StoreDefinition> = found.map(|definition| (definition.id, definition)).collect();
+    if !(topology.stores.is_empty() && found.is_empty()) && cluster.group.level() >= cluster_levels::KV_STORES {
         let plan = |planner: &mut Planner<'_>, placements: &[Placement]| {
-            placements.iter().map(|placement| planner.revise(placement.clone())).collect()
+            let mut planned = Vec::from_iter(placements.iter().map(|placement| planner.revise(placement.clone())));
+            let forgotten = found.values().filter(|store| placements.iter().all(|it| store_id(it) != store.id));
+            planned.extend(forgotten.map(|definition| planner.place_again(definition, None)));
+            planned
         };
         commit_plan(&cluster, &leadership, plan).await?;
     }
     Ok(Step::Idle)
+}
+
+/// Replaces lost shards with empty ones.
+pub(super) async fn reset(cluster: &Cluster, leadership: &Leadership, order: &ResetShards) -> Result<(), RpcError> {
+    let plan = |planner: &mut Planner<'_>, placements: &[Placement]| {
+        let placed = placements.iter().filter(|placement| store_id(placement) == order.store_id);
+        placed.map(|placement| planner.reset(placement.clone(), &order.shards)).collect()
+    };
+    commit_plan(cluster, leadership, plan).await
 }
 
 /// Commits each placement that `plan` returns, unless it equals the current placement.

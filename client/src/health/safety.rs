@@ -18,6 +18,11 @@ impl Report {
         }
         self.stores.iter().for_each(|store| super::stores::check(store, &mut found));
         self.tiers.iter().for_each(|tier| super::tiers::check(tier, &mut found));
+        if let Some(key) = self.backup.as_ref().and_then(|backup| backup.key_without_backup.as_deref()) {
+            // The servers work, and a rolling restart waits for a healthy installation between its steps.
+            let fix = "run `dbfs backup create`, and keep the earlier keys until it has succeeded";
+            found.push(Problem::new(Health::Healthy, crate::backup::describe_key_without_backup(key), fix));
+        }
         super::gateways::check(&self.gateways, &mut found);
         let remedy = "see \"Group founded twice\" in docs/operate/recovery.md";
         found.extend(

@@ -7,12 +7,13 @@ use common::units::ByteCount;
 use proto::error::{ErrorCode, RpcError};
 use proto::kv::v1 as wire;
 
-use super::{StoreInfo, StoreState};
+use super::{ReplicaState, ShardInfo, StoreInfo, StoreState};
 use crate::client::Client;
 use crate::error::Error;
 use crate::routing::CallSpec;
 
 const READY_POLL: Duration = Duration::from_millis(100);
+const RESET_AGAIN: Duration = Duration::from_secs(5);
 /// How long a healthy store may take to report an address for the Redis protocol.
 const RESP_WAIT_MAX: Duration = Duration::from_secs(5);
 
@@ -80,7 +81,7 @@ impl Client {
     /// If no node can serve that protocol, the store still works, and the call returns an empty [`StoreInfo::resp`].
     ///
     /// # Errors
-    /// `NotFound`, or `E_KV_NOT_READY` after [`crate::Limits::outcome_wait_max`].
+    /// `NotFound`, `E_KV_LOST`, or `E_KV_NOT_READY` after [`crate::Limits::outcome_wait_max`].
     pub async fn wait_for_store(&self, name: &str) -> Result<StoreInfo, Error> {
         let (clock, wait_max) = (&self.0.settings.seams.clock, self.0.settings.limits.outcome_wait_max);
         let (begun, mut healthy_since) = (clock.now(), None);
@@ -94,6 +95,11 @@ impl Client {
                             return Ok(info);
                         }
                         "no node serves the Redis protocol yet".to_owned()
+                    }
+                    StoreState::Lost => {
+                        let shard = info.lost_shards().first().copied().unwrap_or(0);
+                        let source = Box::new(proto::kv::lost_error(name, shard));
+                        return Err(Error::Call { call: "wait for the store", source });
                     }
                     StoreState::Unknown => format!("cluster {} has not started it", info.cluster),
                     _ => "some replicas do not run".to_owned(),
@@ -110,7 +116,8 @@ impl Client {
         }
     }
 
-    /// Lists the stores in which the caller has a right, in order of name.
+    /// Lists the stores in which the caller has a right, in order of name. For an administrator, the
+    /// [unregistered](StoreState::Unregistered) stores follow.
     ///
     /// # Errors
     /// `Denied` without a valid token.
@@ -146,12 +153,65 @@ impl Client {
         self.change("drop store", request).await.map(drop)
     }
 
+    /// Admin: replaces the lost shards among `shards` with empty ones, and waits until they have leaders. The store
+    /// keeps its other shards, its grants and its access keys. Any surviving replicas of the lost shards are deleted.
+    ///
+    /// # Errors
+    /// `Denied`, `NotFound`, or `E_KV_NOT_READY` after [`crate::Limits::outcome_wait_max`].
+    pub async fn reset_lost_shards(&self, name: &str, shards: &[u32]) -> Result<StoreInfo, Error> {
+        let (clock, wait_max) = (&self.0.settings.seams.clock, self.0.settings.limits.outcome_wait_max);
+        let (begun, mut ordered) = (clock.now(), None);
+        loop {
+            // The cluster ignores an order if the store's placement changes at the same time, so repeat it.
+            if ordered.is_none_or(|at| clock.now().since(at) >= RESET_AGAIN) {
+                let request = wire::RecoverStoreRequest { name: name.to_owned(), adopt: None, shards: shards.to_vec() };
+                self.change("reset store", request).await?;
+                ordered = Some(clock.now());
+            }
+            let info = self.store_info(name).await?;
+            let is_writable = |shard: &ShardInfo| {
+                let followers = shard.replicas.iter().filter(|it| it.state == ReplicaState::Follower).count();
+                shard.leader.is_some() && followers >= info.replicas as usize / 2
+            };
+            if info.shards.iter().filter(|shard| shards.contains(&shard.index)).all(is_writable) {
+                return Ok(info);
+            }
+            if clock.now().since(begun) >= wait_max {
+                let message = format!("the new shards of store '{name}' are not ready: too few replicas run");
+                let source = Box::new(RpcError::new(Kind::Retry, ErrorCode::KvNotReady, message));
+                return Err(Error::Call { call: "reset store", source });
+            }
+            clock.sleep(READY_POLL).await;
+        }
+    }
+
+    /// Admin: registers the [unregistered](StoreState::Unregistered) store `name` as `new_name`, with the caller as its
+    /// owner. If a lost store has `new_name`, the adopted store takes over that store's owner, grants and access keys.
+    ///
+    /// # Errors
+    /// `Denied`, `NotFound`, or `Conflict` if a bucket or an intact store has `new_name`.
+    pub async fn adopt_store(&self, name: &str, new_name: &str) -> Result<StoreInfo, Error> {
+        let mut all = self.ask_for_stores("").await?.unregistered.into_iter().filter_map(|store| store.definition);
+        let found = all.find(|store| store.name == name).ok_or_else(|| {
+            let message = format!("there is no unregistered store '{name}'");
+            let source = Box::new(RpcError::new(Kind::NotFound, ErrorCode::KvStoreNotFound, message));
+            Error::Call { call: "adopt store", source }
+        })?;
+        let request =
+            wire::RecoverStoreRequest { name: new_name.to_owned(), adopt: Some(found.id), shards: Vec::new() };
+        self.change("adopt store", request).await?.try_into()
+    }
+
     async fn list_stores(&self, name: &str) -> Result<Vec<StoreInfo>, Error> {
+        let reply = self.ask_for_stores(name).await?;
+        reply.stores.into_iter().chain(reply.unregistered).map(StoreInfo::try_from).collect()
+    }
+
+    async fn ask_for_stores(&self, name: &str) -> Result<wire::ListStoresReply, Error> {
         // Only the leader receives the reports of the clusters.
         let spec = CallSpec::leader("list stores", self.0.supernodes());
         let request = wire::ListStoresRequest { name: name.to_owned() };
-        let reply = self.0.ask(spec, request).await?;
-        reply.stores.into_iter().map(StoreInfo::try_from).collect()
+        self.0.ask(spec, request).await
     }
 }
 

@@ -102,7 +102,7 @@ fn had_no_effect(status: &Status) -> bool {
     let error = RpcError::from(status.clone());
     match error.error_code() {
         ErrorCode::OutcomeUnknown | ErrorCode::KeyExpired | ErrorCode::Transport | ErrorCode::Deadline => false,
-        ErrorCode::KvNotReady | ErrorCode::TicketKey => true,
+        ErrorCode::KvNotReady | ErrorCode::KvLost | ErrorCode::TicketKey => true,
         _ => matches!(
             error.kind,
             Kind::NotLeader | Kind::Busy | Kind::Denied | Kind::NotFound | Kind::Full | Kind::Invalid

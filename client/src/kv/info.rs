@@ -51,6 +51,8 @@ pub struct ShardInfo {
     pub keys: u64,
     /// As [`StoreInfo::bytes`].
     pub bytes: u64,
+    /// Whether too few replicas have data for the shard to elect a leader again.
+    pub lost: bool,
     /// Empty if the state of the store is unknown.
     pub replicas: Vec<ReplicaInfo>,
 }
@@ -99,6 +101,10 @@ pub enum StoreState {
     Unavailable,
     /// The cluster has not reported on the store recently.
     Unknown,
+    /// Some shard has lost the data of most replicas, or the store's cluster is retired.
+    Lost,
+    /// The cluster has the store, but the supernodes were rolled back to a time before its creation.
+    Unregistered,
 }
 
 /// A store in the status of the installation.
@@ -123,6 +129,8 @@ pub struct StoreSummary {
     pub degraded_shards: u64,
     /// The number of shards without a leader.
     pub unavailable_shards: u64,
+    /// The number of those shards that are lost.
+    pub lost_shards: u64,
 }
 
 impl StoreSummary {
@@ -133,8 +141,13 @@ impl StoreSummary {
         let degraded = led.iter().filter(|shard| 1 + count(shard, Follower) < status.replicas as usize).count();
         let keys = status.shards.iter().map(|shard| shard.keys).fold(0, u64::saturating_add);
         let mut replicas = status.shards.iter().flat_map(|shard| &shard.replicas);
-        let is_new = keys == 0 && replicas.all(|replica| replica.state() != Down && !replica.leaving);
+        let is_new = keys == 0
+            && replicas.all(|replica| replica.state() != Down && !replica.leaving)
+            && leaderless.iter().all(|shard| !shard.founded);
+        let lost = status.shards.iter().filter(|shard| shard.lost).count();
         let state = match (leaderless.len(), degraded) {
+            _ if status.unregistered => StoreState::Unregistered,
+            _ if lost > 0 => StoreState::Lost,
             (0, 0) if !led.is_empty() => StoreState::Healthy,
             _ if is_new => StoreState::Starting,
             (0, _) => StoreState::Degraded,
@@ -150,7 +163,29 @@ impl StoreSummary {
             shards: status.shards.len() as u64,
             degraded_shards: degraded as u64,
             unavailable_shards: leaderless.len() as u64,
+            lost_shards: lost as u64,
         }
+    }
+}
+
+impl StoreInfo {
+    /// The indices of the lost shards.
+    pub fn lost_shards(&self) -> Vec<u32> {
+        self.shards.iter().filter(|shard| shard.lost).map(|shard| shard.index).collect()
+    }
+
+    /// Describes the data that [`Client::reset_lost_shards`](crate::Client::reset_lost_shards) destroys.
+    pub fn describe_reset(&self) -> String {
+        let (name, lost) = (&self.name, self.shards.iter().filter(|shard| shard.lost));
+        let shards = format!("{} of {}", lost.clone().count(), common::human::count(self.shards.len() as u64, "shard"));
+        let left = match lost.map(|shard| shard.keys).fold(0, u64::saturating_add) {
+            0 => "any files that are left of them are deleted".to_owned(),
+            keys => format!(
+                "their surviving replicas are deleted with {}, which `dbfs kv scan {name} --stale` can save first",
+                common::human::count(keys, "key")
+            ),
+        };
+        format!("store {name} has lost {shards}; when these are replaced, {left}")
     }
 }
 
@@ -188,7 +223,8 @@ impl ShardInfo {
     fn new(index: u32, wire: wire::ShardStatus) -> Self {
         let replicas: Vec<ReplicaInfo> = wire.replicas.into_iter().map(ReplicaInfo::from).collect();
         let leader = replicas.iter().find(|replica| replica.state == ReplicaState::Leader);
-        Self { index, leader: leader.map(|leader| leader.node.clone()), keys: wire.keys, bytes: wire.bytes, replicas }
+        let leader = leader.map(|leader| leader.node.clone());
+        Self { index, leader, keys: wire.keys, bytes: wire.bytes, lost: wire.lost, replicas }
     }
 }
 
@@ -212,9 +248,20 @@ mod tests {
 
     fn state(keys: u64, shards: &[[wire::ReplicaState; 3]]) -> StoreState {
         let replica = |state: wire::ReplicaState| wire::ReplicaStatus { state: state.into(), ..Default::default() };
-        let shards = shards.iter().map(|it| wire::ShardStatus { replicas: it.map(replica).into(), keys, bytes: keys });
+        let shards =
+            shards.iter().map(|it| wire::ShardStatus { replicas: it.map(replica).into(), keys, ..Default::default() });
         let status = wire::StoreStatus { replicas: 3, shards: shards.collect(), ..Default::default() };
         StoreSummary::new("alpha", &status).state
+    }
+
+    #[test]
+    fn store_that_has_had_a_leader_is_never_starting_without_one() {
+        let state = |lost| {
+            let replicas = vec![wire::ReplicaStatus { state: Joining.into(), ..Default::default() }; 3];
+            let shards = vec![wire::ShardStatus { replicas, founded: true, lost, ..Default::default() }];
+            StoreSummary::new("alpha", &wire::StoreStatus { replicas: 3, shards, ..Default::default() }).state
+        };
+        assert_eq!([false, true].map(state), [StoreState::Unavailable, StoreState::Lost]);
     }
 
     #[test]

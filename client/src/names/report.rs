@@ -39,7 +39,7 @@ pub struct Report {
     pub replication: Option<ReplicationStatus>,
     /// The registered gateways, in order of name. Empty while the supernodes have no leader.
     pub gateways: Vec<GatewayStatus>,
-    /// The key-value stores that the clusters report, in order of name. Empty if the caller is not an administrator.
+    /// The key-value stores, in order of name. Empty if the caller is not an administrator.
     pub stores: Vec<StoreSummary>,
     /// The links between the clusters, and their read caches.
     pub overlay: OverlayStatus,
@@ -98,7 +98,13 @@ impl TryFrom<wire::StatusReply> for Report {
         let backup = wire.backup.take().map(BackupStatus::from);
         let gateways = wire.gateways.drain(..).map(GatewayStatus::from).collect();
         let safety = wire.clusters.iter().map(|cluster| (cluster.name.clone(), Safety::from(cluster))).collect();
-        let mut stores: Vec<StoreSummary> = wire.clusters.iter().flat_map(stores_of).collect();
+        let stranded = wire.stranded_stores.iter().filter_map(|store| Some((&store.cluster, store.status.as_ref()?)));
+        let mut stores = Vec::from_iter(stranded.clone().map(|(cluster, status)| StoreSummary::new(cluster, status)));
+        let stranded = Vec::from_iter(stranded.map(|(_, status)| status.store_id));
+        for cluster in &mut wire.clusters {
+            cluster.stores.retain(|status| !stranded.contains(&status.store_id));
+        }
+        stores.extend(wire.clusters.iter().flat_map(stores_of));
         stores.sort_by(|a, b| a.name.cmp(&b.name));
         let overlay = OverlayStatus::from(&wire);
         let tiers = wire.tiers.drain(..).map(TierStatus::from).collect();

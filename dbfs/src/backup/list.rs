@@ -24,32 +24,49 @@ struct ListedBackup {
 
 pub(super) async fn run(context: &Context, directory: Option<PathBuf>) -> Result<(), Failure> {
     let console = &context.console;
-    let all: Vec<ListedBackup> = match directory {
-        Some(directory) => stored::find(&directory).map_err(to_failure)?.iter().map(|path| verify(path)).collect(),
+    let (all, key_without_backup): (Vec<ListedBackup>, _) = match directory {
+        Some(directory) => {
+            let all = Vec::from_iter(stored::find(&directory).map_err(to_failure)?.iter().map(|path| verify(path)));
+            // Listing needs no key, so a key that cannot be loaded is not an error.
+            let key = super::keys::load(context, None).await.ok().flatten().map(|keys| keys.current().to_string());
+            let is_usable =
+                |it: &ListedBackup| it.damage.is_none() && !it.record.lacks_stores && it.record.key_id == key;
+            let is_covered = all.iter().any(is_usable);
+            (all, key.filter(|_| !is_covered))
+        }
         None => {
             let history = context.connection(None).await?.client.list_backups(ListBackupsRequest {}).await?;
-            history.backups.into_iter().map(|record| ListedBackup { record, manifest: None, damage: None }).collect()
+            let all = history.backups.into_iter().map(|record| ListedBackup { record, manifest: None, damage: None });
+            (all.collect(), history.key_without_backup)
         }
     };
     if console.is_json() {
         console.document(&json!({ "backups": all.iter().map(to_json).collect::<Vec<_>>() }))?;
     } else {
+        let shows_keys = all.iter().any(|listed| !listed.record.key_id().is_empty());
         let row = |ListedBackup { record, damage, .. }: &ListedBackup| {
             let kind = if record.scheduled { "scheduled" } else { "manual" };
-            vec![
+            let mut row = vec![
                 human::date(WallTime::from_millis(record.created_wall_millis)),
                 ByteCount::new(record.bytes).to_string(),
                 if damage.is_some() { "damaged" } else { kind }.to_owned(),
                 console.name_out(&record.host),
                 console.name_out(&record.path),
-            ]
+            ];
+            row.extend(shows_keys.then(|| match record.key_id.as_deref() {
+                None => "unknown".to_owned(),
+                Some("") => "none".to_owned(),
+                Some(key) => console.name_out(key),
+            }));
+            row
         };
         let rows: Vec<_> = all.iter().map(row).collect();
-        console.table_with_header(
-            &["CREATED", "SIZE", "KIND", "HOST", "PATH"],
-            &rows,
-            &[false, true, false, false, false],
-        )?;
+        let mut header = vec!["CREATED", "SIZE", "KIND", "HOST", "PATH"];
+        header.extend(shows_keys.then_some("KEY"));
+        console.table_with_header(&header, &rows, &[false, true])?;
+    }
+    if let Some(key) = key_without_backup {
+        warn_of_key(context, &key);
     }
     for ListedBackup { record, manifest, .. } in &all {
         for store in manifest.iter().flat_map(|manifest| &manifest.missing_stores) {
@@ -57,6 +74,11 @@ pub(super) async fn run(context: &Context, directory: Option<PathBuf>) -> Result
         }
     }
     all.into_iter().find_map(|listed| listed.damage).map_or(Ok(()), Err)
+}
+
+pub(crate) fn warn_of_key(context: &Context, key: &str) {
+    let text = client::backup::describe_key_without_backup(key);
+    context.console.warn(&format!("{text}: keep the earlier keys, and run `dbfs backup create`"));
 }
 
 fn verify(path: &Path) -> ListedBackup {
@@ -80,7 +102,7 @@ fn verify(path: &Path) -> ListedBackup {
 fn to_json(ListedBackup { record, manifest, damage }: &ListedBackup) -> Value {
     let stores = manifest.as_ref().map(|it| Vec::from_iter(it.stores.iter().map(|store| &store.name)));
     let missing = manifest.as_ref().map(|it| Vec::from_iter(it.missing_stores.iter().map(|store| &store.name)));
-    let key_id = manifest.as_ref().and_then(|it| Some(it.data_key.as_ref()?.master().to_string()));
+    let key_id = record.key_id.as_ref().filter(|key| !key.is_empty());
     json!({
         "path": record.path, "host": record.host, "created_millis": record.created_wall_millis, "size": record.bytes,
         "scheduled": record.scheduled, "damage": damage.as_ref().map(|failure| &failure.message),

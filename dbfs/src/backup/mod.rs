@@ -9,11 +9,13 @@ mod report;
 mod restore;
 mod restore_store;
 mod shard_file;
+mod stores;
 
 use std::path::PathBuf;
 
 use cli::context::Context;
 use cli::output::failure::Failure;
+pub(crate) use list::warn_of_key;
 
 /// Backs up and restores metadata and key-value stores (admin).
 #[derive(Clone, Debug, clap::Args)]

@@ -16,6 +16,8 @@ struct Findings {
     /// The number of versions that no file refers to.
     unreferenced_versions: u64,
     unreferenced_bytes: u64,
+    #[serde(flatten)]
+    stores: super::stores::StoreFindings,
 }
 
 impl Findings {
@@ -28,7 +30,7 @@ impl Findings {
 
 pub(super) async fn show(context: &Context) -> Result<(), Failure> {
     let console = &context.console;
-    let findings = examine(&context.connection(None).await?.client).await?;
+    let findings = examine(context, &context.connection(None).await?.client).await?;
     if console.is_json() {
         return console.document(&findings);
     }
@@ -40,7 +42,7 @@ pub(super) async fn show(context: &Context) -> Result<(), Failure> {
 
 pub(super) async fn confirm(context: &Context, dry_run: bool) -> Result<(), Failure> {
     let client = &context.connection(None).await?.client;
-    let findings = examine(client).await?;
+    let findings = examine(context, client).await?;
     if !dry_run {
         let question =
             format!("Found {}. Permanently delete all data that belongs to no readable file?", findings.summary());
@@ -53,7 +55,7 @@ pub(super) async fn confirm(context: &Context, dry_run: bool) -> Result<(), Fail
     context.console.answer(&json, || format!("{verb}: {}", findings.summary()))
 }
 
-async fn examine(client: &Client) -> Result<Findings, Failure> {
+async fn examine(context: &Context, client: &Client) -> Result<Findings, Failure> {
     let mut findings = reconcile(client, false).await?;
     let mut next = Some(ListAffectedRequest::default());
     while let Some(request) = next {
@@ -62,6 +64,7 @@ async fn examine(client: &Client) -> Result<Findings, Failure> {
         next = page.next;
     }
     findings.affected.sort();
+    findings.stores = super::stores::examine(context, client).await?;
     Ok(findings)
 }
 

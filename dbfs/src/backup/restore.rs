@@ -28,7 +28,7 @@ Stop all members of a lost group. Then run this on the machine of one member, as
 --config, it restores the installation of `dbfs up`. Nothing is reclaimed until `dbfs backup confirm`.
 
 With --kv, the installation must be running. The keys are written into an existing store, which may have any number \
-of shards.
+of shards. If that store has lost shards, only those are replaced and refilled.
 
 Examples:
   dbfs backup restore /mnt/backups --config /etc/dbfs/config.yaml
@@ -52,6 +52,10 @@ pub(crate) struct Args {
     /// The store that receives the keys. Default: the store named by --kv
     #[arg(long, value_name = "STORE", requires = "kv", conflicts_with_all = ["config", "data", "group", "set"])]
     into: Option<String>,
+    /// Restore only the keys that belong to this shard of the receiving store (repeatable). Default: its lost shards,
+    /// or all if none is lost
+    #[arg(long, value_name = "N", requires = "kv", conflicts_with_all = ["config", "data", "group", "set"])]
+    shard: Vec<u32>,
     /// The file with the master key of an encrypted backup. Default: the keys of the server or of `dbfs up`
     #[arg(long, value_name = "FILE")]
     key_file: Option<PathBuf>,
@@ -79,7 +83,8 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     if let Some(store) = &args.kv {
         let into = args.into.as_ref().unwrap_or(store);
         let (directory, key_file) = (&args.directory, args.key_file.as_deref());
-        let request = Request { directory, key_file, store, into, force: args.force, dry_run: args.dry_run };
+        let request =
+            Request { directory, key_file, store, into, shards: &args.shard, force: args.force, dry_run: args.dry_run };
         return restore_store::run(context, &request).await;
     }
     let console = &context.console;

@@ -1,7 +1,7 @@
 //! `dbfs backup restore --kv`: writes the keys of a key-value store from a backup into a running store.
 //!
 //! Invariant: every shard file is verified before the first write. Keys are only put, never deleted, so an interrupted
-//! restore can be repeated.
+//! restore can be repeated. If the store has lost shards, its other shards keep their more recent keys.
 
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
@@ -13,7 +13,8 @@ use cli::context::Context;
 use cli::output::failure::Failure;
 use cli::output::human;
 use cli::output::progress::{ProgressDisplay, Reading};
-use client::kv::Store;
+use client::Client;
+use client::kv::{ReplicaState, Store, StoreInfo};
 use common::human::count;
 use consensus::rebuild::BackupFile;
 use futures::{StreamExt, TryStreamExt};
@@ -34,8 +35,31 @@ pub(super) struct Request<'a> {
     pub(super) key_file: Option<&'a Path>,
     pub(super) store: &'a str,
     pub(super) into: &'a str,
+    /// The shards of the target to restore. Empty: the lost ones, or all if none is lost.
+    pub(super) shards: &'a [u32],
     pub(super) force: bool,
     pub(super) dry_run: bool,
+}
+
+/// The shards of the target that receive keys.
+struct Selection {
+    /// Empty: all.
+    shards: Vec<u32>,
+    shards_total: u32,
+}
+
+impl Selection {
+    fn new(target: &StoreInfo, wanted: &[u32]) -> Result<Self, Failure> {
+        let shards_total = target.shards.len() as u32;
+        if let Some(shard) = wanted.iter().find(|shard| **shard >= shards_total) {
+            return Err(Failure::usage(format!("store {} has no shard {shard}", target.name)));
+        }
+        Ok(Self { shards: if wanted.is_empty() { target.lost_shards() } else { wanted.to_vec() }, shards_total })
+    }
+
+    fn has(&self, key: &[u8]) -> bool {
+        self.shards.is_empty() || self.shards.contains(&proto::kv::shard_of(key, self.shards_total))
+    }
 }
 
 pub(super) async fn run(context: &Context, request: &Request<'_>) -> Result<(), Failure> {
@@ -48,13 +72,21 @@ pub(super) async fn run(context: &Context, request: &Request<'_>) -> Result<(), 
     let files: Result<Vec<BackupFile>, Failure> =
         tokio::task::spawn_blocking(verify).await.map_err(client::Error::of_task)?;
     let files = files?;
+    let client = context.connection(None).await?.client;
+    let info = client.store_info(into).await.map_err(|error| match error.error_code() {
+        ErrorCode::KvStoreNotFound => Failure::from(error)
+            .hint(format!("create it first, for example with `dbfs kv create {into} --shards {shards}`")),
+        _ => error.into(),
+    })?;
+    let selection = Selection::new(&info, request.shards)?;
     // The suggested command names this backup, because a later backup may contain the partly restored store.
     let key = request.key_file.map(|file| format!(" --key-file {}", file.display())).unwrap_or_default();
-    let repeat = format!("dbfs backup restore {path} --kv {store} --into {into}{key} --force");
-    let target = open_target(context, request, shards, &repeat).await?;
+    let only = String::from_iter(selection.shards.iter().map(|shard| format!(" --shard {shard}")));
+    let repeat = format!("dbfs backup restore {path} --kv {store} --into {into}{only}{key} --force");
     console.message(&format!("Using the backup of {}.", human::date(created)));
+    let target = open_target(context, &client, request, &info, &selection, &repeat).await?;
     let keys = tokio::select! {
-        copied = copy_keys(context, files, (!dry_run).then_some(&target)) => copied,
+        copied = copy_keys(context, files, target.as_ref(), &selection) => copied,
         () = context.shutdown.triggered() => Err(Failure::interrupted()),
     };
     if keys.is_err() && !dry_run {
@@ -82,28 +114,56 @@ fn find_latest(context: &Context, request: &Request<'_>) -> Result<(Backup, Stor
     Err(Failure::of(ErrorCode::NotFound, message).hint("`dbfs backup list DIR --json` lists the stores in each backup"))
 }
 
-/// Opens the target, and checks that it is empty or may be overwritten.
-async fn open_target(context: &Context, request: &Request<'_>, shards: usize, repeat: &str) -> Result<Store, Failure> {
-    let (client, into) = (context.connection(None).await?.client, request.into);
-    let target = client.open_store(into).await.map_err(|error| match error.error_code() {
-        ErrorCode::KvStoreNotFound => Failure::from(error)
-            .hint(format!("create it first, for example with `dbfs kv create {into} --shards {shards}`")),
-        _ => error.into(),
-    })?;
-    let keys = target.count().await?;
+/// Checks that the selected shards are empty, lost or may be overwritten. Unless this is a dry run, replaces the lost
+/// ones and opens the target.
+async fn open_target(
+    context: &Context,
+    client: &Client,
+    request: &Request<'_>,
+    info: &StoreInfo,
+    selection: &Selection,
+    repeat: &str,
+) -> Result<Option<Store>, Failure> {
+    let into = request.into;
+    let selected = info.shards.iter().filter(|shard| selection.shards.contains(&shard.index));
+    let lost = Vec::from_iter(selected.clone().filter(|shard| shard.lost).map(|shard| shard.index));
+    let keys = match selection.shards.is_empty() {
+        true => client.open_store(into).await?.count().await?,
+        false => selected.filter(|shard| !shard.lost).map(|shard| shard.keys).fold(0, u64::saturating_add),
+    };
     if keys > 0 && !request.force {
         let hint = format!("use --into with an empty store; to complete an interrupted restore, run `{repeat}`");
         return Err(Failure::of(ErrorCode::NotEmpty, format!("store {into} has {}", count(keys, "key"))).hint(hint));
     }
-    if keys > 0 && !request.dry_run {
+    if !lost.is_empty() {
+        context.console.warn(&info.describe_reset());
+    }
+    if request.dry_run {
+        return Ok(None);
+    }
+    if keys > 0 {
         let question = format!("Store {into} has {}. Overwrite those that the backup contains?", count(keys, "key"));
         context.confirm(question).await?;
     }
-    Ok(target)
+    if !lost.is_empty() {
+        // Ask only if a surviving replica may have keys that the backup lacks.
+        let mut replicas = info.shards.iter().filter(|shard| shard.lost).flat_map(|shard| &shard.replicas);
+        if replicas.any(|replica| replica.state != ReplicaState::Down) {
+            context.confirm(format!("Replace {} of store {into}?", count(lost.len() as u64, "lost shard"))).await?;
+        }
+        context.console.message(&format!("If the restore is interrupted, complete it with `{repeat}`."));
+        client.reset_lost_shards(into, &lost).await?;
+    }
+    Ok(Some(client.open_store(into).await?))
 }
 
-/// Writes the keys in `files` to `target`, and returns their number. Without a target, only counts them.
-async fn copy_keys(context: &Context, files: Vec<BackupFile>, target: Option<&Store>) -> Result<u64, Failure> {
+/// Writes the selected keys in `files` to `target`, and returns their number. Without a target, only counts them.
+async fn copy_keys(
+    context: &Context,
+    files: Vec<BackupFile>,
+    target: Option<&Store>,
+    selection: &Selection,
+) -> Result<u64, Failure> {
     let scratch = tempfile::Builder::new().prefix("dbfs-restore-").permissions(Permissions::from_mode(0o700)).tempdir();
     let scratch = scratch.map_err(|error| shard_file::scratch_failure(&error))?;
     let (sender, mut receiver) = tokio::sync::mpsc::channel(WRITES_MAX);
@@ -128,6 +188,7 @@ async fn copy_keys(context: &Context, files: Vec<BackupFile>, target: Option<&St
         Ok::<_, client::Error>(())
     };
     let entries = futures::stream::poll_fn(move |task| receiver.poll_recv(task));
+    let entries = entries.filter(|entry| std::future::ready(selection.has(&entry.key)));
     entries.map(Ok).try_for_each_concurrent(WRITES_MAX, write).await?;
     reading.await.map_err(client::Error::of_task)??;
     Ok(done.load(Ordering::Relaxed))

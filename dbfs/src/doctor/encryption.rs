@@ -1,12 +1,13 @@
 //! Checks that a server can get its master key, and that all servers encrypt if one does.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use cli::context::Context;
 use cli::encryption::{ask_servers, summarize};
 use cli::output::failure::Failure;
 use client::names::Installation;
-use common::encryption::key_file;
+use common::encryption::{MasterKeys, key_file};
+use service::backup::stored::{self, Backup};
 
 use super::finding::Finding;
 use crate::config::Config;
@@ -30,8 +31,28 @@ pub(super) async fn check_keys(context: &Context, config: &Config) -> Vec<Findin
     let errors = directories.iter().filter_map(|directory| key_file::read(directory, keys.as_ref()).err());
     let problems: Vec<Finding> = errors.map(|error| problem(error.into())).collect();
     match keys {
-        Some(keys) if problems.is_empty() => vec![Finding::ok(format!("master key {} is usable", keys.current()))],
+        Some(keys) if problems.is_empty() => {
+            let usable = Finding::ok(format!("master key {} is usable", keys.current()));
+            std::iter::once(usable).chain(check_latest_backup(&config.supernode.backup.directory, &keys)).collect()
+        }
         _ => problems,
+    }
+}
+
+/// Reports a latest backup in `directory` that lacks the current key. A restore takes that backup.
+fn check_latest_backup(directory: &Path, keys: &MasterKeys) -> Option<Finding> {
+    let latest = Backup::open(stored::find(directory).ok()?.last()?).ok()?;
+    let (path, fix) = (latest.path.display(), "keep the earlier keys until `dbfs backup list` shows the current one");
+    match latest.key() {
+        Some(key) if key == keys.current() => None,
+        Some(key) if keys.ids().contains(&key) => {
+            Some(Finding::hint(format!("the latest backup, {path}, needs the earlier master key {key}"), fix))
+        }
+        Some(key) => Some(Finding::problem(
+            format!("the latest backup, {path}, needs master key {key}, which this server does not have"),
+            "add that key below the current one, or write a new backup there with `dbfs backup create`",
+        )),
+        None => Some(Finding::hint(format!("the latest backup, {path}, is not encrypted"), "run `dbfs backup create`")),
     }
 }
 

@@ -72,6 +72,7 @@ fn rotate(context: &Context, file: &Path, dry_run: bool) -> Result<(), Failure> 
     }
     let keys = key_file::rotate(file)?;
     context.console.message("Update your copies of the file, then restart the servers one at a time.");
+    context.console.message("Existing backups need an earlier key. Keep it until a backup has the new one.");
     report(context, file, Some(&keys), false, format!("added master key {} to {}", keys.current(), file.display()))
 }
 
@@ -88,8 +89,11 @@ fn report(
 
 async fn show_status(context: &Context) -> Result<(), Failure> {
     let console = &context.console;
-    let installation = context.connection_without_quorum().await?.client.report().await?.installation;
-    let servers = encryption::ask_servers(context, &installation).await?;
+    let report = context.connection_without_quorum().await?.client.report().await?;
+    let servers = encryption::ask_servers(context, &report.installation).await?;
+    if let Some(key) = report.backup.and_then(|backup| backup.key_without_backup) {
+        crate::backup::warn_of_key(context, &key);
+    }
     if console.is_json() {
         return console.document(&json!({ "servers": servers }));
     }

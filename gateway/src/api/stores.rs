@@ -31,7 +31,8 @@ pub(super) struct Store {
     shards: Vec<Shard>,
 }
 
-/// A store is degraded if a shard lacks a replica, and unavailable if a shard has no leader.
+/// A store is degraded if a shard lacks a replica, unavailable if a shard has no leader, and lost if a shard has lost
+/// its data. Only its cluster knows an unregistered store.
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 enum StoreState {
@@ -40,6 +41,8 @@ enum StoreState {
     Degraded,
     Unavailable,
     Unknown,
+    Lost,
+    Unregistered,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -49,6 +52,8 @@ struct Shard {
     leader: Option<String>,
     keys: u64,
     bytes: u64,
+    /// Whether too few replicas have data for the shard to elect a leader again.
+    lost: bool,
     replicas: Vec<ShardReplica>,
 }
 
@@ -86,6 +91,8 @@ impl From<StoreInfo> for Store {
                 kv::StoreState::Healthy => StoreState::Healthy,
                 kv::StoreState::Degraded => StoreState::Degraded,
                 kv::StoreState::Unavailable => StoreState::Unavailable,
+                kv::StoreState::Lost => StoreState::Lost,
+                kv::StoreState::Unregistered => StoreState::Unregistered,
                 _ => StoreState::Unknown,
             },
             resp: store.resp,
@@ -98,7 +105,14 @@ impl From<StoreInfo> for Store {
 impl From<ShardInfo> for Shard {
     fn from(shard: ShardInfo) -> Self {
         let replicas = shard.replicas.into_iter().map(ShardReplica::from).collect();
-        Self { index: shard.index, leader: shard.leader, keys: shard.keys, bytes: shard.bytes, replicas }
+        Self {
+            index: shard.index,
+            leader: shard.leader,
+            keys: shard.keys,
+            bytes: shard.bytes,
+            lost: shard.lost,
+            replicas,
+        }
     }
 }
 

@@ -136,6 +136,7 @@ error_codes! {
     KvCondition = "E_KV_CONDITION",
     KvCrossSlot = "E_KV_CROSS_SLOT",
     KvKeyNotFound = "E_KV_KEY_NOT_FOUND",
+    KvLost = "E_KV_LOST",
     KvNotANumber = "E_KV_NOT_A_NUMBER",
     KvNotReady = "E_KV_NOT_READY",
     KvOverflow = "E_KV_OVERFLOW",

@@ -38,6 +38,12 @@ pub struct BackupRecord {
     pub bytes: u64,
     #[prost(bool, tag = "5")]
     pub scheduled: bool,
+    /// Since feature level 14. The id of the master key that opens the backup; empty if it is not encrypted.
+    #[prost(string, optional, tag = "130")]
+    pub key_id: ::core::option::Option<::prost::alloc::string::String>,
+    /// Since feature level 14. A key-value store could not be copied.
+    #[prost(bool, tag = "131")]
+    pub lacks_stores: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RecordBackupRequest {
@@ -59,6 +65,9 @@ pub struct ListBackupsReply {
     /// Whether the answering supernode encrypts its data.
     #[prost(bool, tag = "40")]
     pub encrypted: bool,
+    /// As in BackupStatus.
+    #[prost(string, optional, tag = "130")]
+    pub key_without_backup: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// The position after which the page begins; empty for the first page.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -114,7 +123,7 @@ pub struct ClusterRequest {
     pub names_timeline: u64,
     #[prost(uint64, tag = "3")]
     pub cluster_timeline: u64,
-    #[prost(oneof = "cluster_request::Question", tags = "4, 5, 6, 7")]
+    #[prost(oneof = "cluster_request::Question", tags = "4, 5, 6, 7, 130")]
     pub question: ::core::option::Option<cluster_request::Question>,
 }
 /// Nested message and enum types in `ClusterRequest`.
@@ -131,7 +140,17 @@ pub mod cluster_request {
         FindUnreadable(super::Versions),
         #[prost(message, tag = "7")]
         Confirm(super::ConfirmRecoveryRequest),
+        #[prost(message, tag = "130")]
+        ResetShards(super::ResetShards),
     }
+}
+/// Replaces shards of a key-value store with empty ones. Those that are not lost stay unchanged.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ResetShards {
+    #[prost(uint64, tag = "1")]
+    pub store_id: u64,
+    #[prost(uint32, repeated, tag = "2")]
+    pub shards: ::prost::alloc::vec::Vec<u32>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Versions {
@@ -172,6 +191,9 @@ pub struct BackupStatus {
     /// The groups whose rebuild no administrator has confirmed yet.
     #[prost(string, repeated, tag = "4")]
     pub unconfirmed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The id of the leader's master key, if no complete backup was written with it.
+    #[prost(string, optional, tag = "130")]
+    pub key_without_backup: ::core::option::Option<::prost::alloc::string::String>,
 }
 crate::control::unary_service! {
     "dbfs.backup.v1.Backups", backups_client::BackupsClient, backups_server::{Backups, BackupsServer};

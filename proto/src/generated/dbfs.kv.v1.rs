@@ -47,6 +47,11 @@ pub struct StoreStatus {
     pub resp: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(bool, tag = "6")]
     pub resp_tls: bool,
+    #[prost(uint64, optional, tag = "130")]
+    pub quota_bytes: ::core::option::Option<u64>,
+    /// Set by the supernodes if they have no record of the store, which happens after they were rolled back.
+    #[prost(bool, tag = "131")]
+    pub unregistered: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ShardStatus {
@@ -58,6 +63,12 @@ pub struct ShardStatus {
     /// The total size of the keys and values.
     #[prost(uint64, tag = "3")]
     pub bytes: u64,
+    /// The shard has had a leader, so it may have had keys.
+    #[prost(bool, tag = "130")]
+    pub founded: bool,
+    /// Too few replicas have data for the shard to elect a leader again.
+    #[prost(bool, tag = "131")]
+    pub lost: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReplicaStatus {
@@ -117,6 +128,20 @@ pub struct ListStoresRequest {
 pub struct ListStoresReply {
     #[prost(message, repeated, tag = "1")]
     pub stores: ::prost::alloc::vec::Vec<Store>,
+    /// The stores that only their clusters know. Only in an administrator's list of all stores.
+    #[prost(message, repeated, tag = "130")]
+    pub unregistered: ::prost::alloc::vec::Vec<Store>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RecoverStoreRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The id of the unregistered store that gets the name. The name must be free, or belong to a lost store.
+    #[prost(uint64, optional, tag = "2")]
+    pub adopt: ::core::option::Option<u64>,
+    /// Without `adopt`: the shards to replace. Those that are not lost stay unchanged.
+    #[prost(uint32, repeated, tag = "3")]
+    pub shards: ::prost::alloc::vec::Vec<u32>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct OpenStoreRequest {
@@ -389,6 +414,7 @@ crate::control::unary_service! {
     create_store "/dbfs.kv.v1.Stores/CreateStore" (crate::kv::v1::CreateStoreRequest) -> crate::kv::v1::Store, is_idempotent: false;
     update_store "/dbfs.kv.v1.Stores/UpdateStore" (crate::kv::v1::UpdateStoreRequest) -> crate::kv::v1::Store, is_idempotent: false;
     drop_store "/dbfs.kv.v1.Stores/DropStore" (crate::kv::v1::DropStoreRequest) -> crate::kv::v1::DropStoreReply, is_idempotent: false;
+    recover_store "/dbfs.kv.v1.Stores/RecoverStore" (crate::kv::v1::RecoverStoreRequest) -> crate::kv::v1::Store, is_idempotent: false;
     list_stores "/dbfs.kv.v1.Stores/ListStores" (crate::kv::v1::ListStoresRequest) -> crate::kv::v1::ListStoresReply, is_idempotent: true;
     open_store "/dbfs.kv.v1.Stores/OpenStore" (crate::kv::v1::OpenStoreRequest) -> crate::kv::v1::OpenStoreReply, is_idempotent: true;
 }

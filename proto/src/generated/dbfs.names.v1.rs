@@ -716,6 +716,9 @@ pub struct StatusReply {
     /// The names of the retired clusters, which cannot be used again.
     #[prost(string, repeated, tag = "140")]
     pub retired_clusters: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// For administrators: the unregistered key-value stores, and those of retired clusters.
+    #[prost(message, repeated, tag = "130")]
+    pub stranded_stores: ::prost::alloc::vec::Vec<super::super::kv::v1::Store>,
 }
 /// An undirected link between two clusters that are not retired. `first` sorts before `second`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -778,7 +778,7 @@ pub struct ChangeAccess {
     pub wall_millis: u64,
     #[prost(
         oneof = "change_access::Change",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 130"
     )]
     pub change: ::core::option::Option<change_access::Change>,
 }
@@ -821,6 +821,9 @@ pub mod change_access {
         UpdateStore(super::UpdateStore),
         #[prost(string, tag = "25")]
         DropStore(::prost::alloc::string::String),
+        /// Since feature level 14. Gives the name, owner and grants of a lost store to another store. Ignores `owner`.
+        #[prost(message, tag = "130")]
+        ReplaceStore(super::CreateStore),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -281,6 +281,22 @@ pub struct KvReport {
     pub resp: ::prost::alloc::string::String,
     #[prost(bool, tag = "4")]
     pub resp_tls: bool,
+    /// The replicas on the node's disk that no placement mentions.
+    #[prost(message, repeated, tag = "130")]
+    pub unplaced: ::prost::alloc::vec::Vec<KvStoredReplica>,
+}
+/// Describes a replica. It is also stored in the replica's directory, so that a rolled-back cluster finds the replica.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KvStoredReplica {
+    #[prost(message, optional, tag = "1")]
+    pub definition: ::core::option::Option<super::super::kv::v1::StoreDefinition>,
+    #[prost(uint32, tag = "2")]
+    pub shard: u32,
+    #[prost(uint64, tag = "3")]
+    pub replica_id: u64,
+    /// The id of the replica that founded the group.
+    #[prost(uint64, tag = "4")]
+    pub founder: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct KvReplicaReport {
@@ -305,6 +321,12 @@ pub struct KvReplicaReport {
     /// From a leader: the members of the group.
     #[prost(message, repeated, tag = "8")]
     pub members: ::prost::alloc::vec::Vec<KvMember>,
+    /// It has no usable data, and can get it only from a leader.
+    #[prost(bool, tag = "130")]
+    pub lacks_data: bool,
+    /// The number of voters that a running replica knows.
+    #[prost(uint32, tag = "131")]
+    pub voters: u32,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KvMember {
@@ -324,6 +346,21 @@ pub struct KvDirectory {
     /// The ids of the replicas that lead their shards.
     #[prost(uint64, repeated, tag = "2")]
     pub leaders: ::prost::alloc::vec::Vec<u64>,
+    #[prost(message, repeated, tag = "130")]
+    pub lost: ::prost::alloc::vec::Vec<KvLostShard>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KvLostShard {
+    #[prost(uint64, tag = "1")]
+    pub store_id: u64,
+    #[prost(uint32, tag = "2")]
+    pub shard: u32,
+    /// Distinguishes the shard from its replacement.
+    #[prost(uint64, tag = "3")]
+    pub founder: u64,
+    /// A replica still runs, and answers stale reads.
+    #[prost(bool, tag = "4")]
+    pub has_survivor: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KvNode {

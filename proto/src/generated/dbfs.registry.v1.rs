@@ -170,6 +170,9 @@ pub struct HeartbeatReply {
     /// The ids of dropped stores; repeated until the cluster lists them in `stores_dropped`.
     #[prost(uint64, repeated, tag = "13")]
     pub dropped_stores: ::prost::alloc::vec::Vec<u64>,
+    /// The ids of the `stores` that existed before a group was rebuilt. The cluster must not create these anew.
+    #[prost(uint64, repeated, tag = "130")]
+    pub earlier_stores: ::prost::alloc::vec::Vec<u64>,
     /// Absent below feature level 10.
     #[prost(message, optional, tag = "14")]
     pub tiers: ::core::option::Option<super::super::tier::v1::Definitions>,

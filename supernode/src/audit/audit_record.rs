@@ -179,6 +179,7 @@ fn describe_change(change: &Change) -> Record {
                 &join_words([pair("owner", &it.owner), Some(layout), Some(quota(it.quota_bytes))]),
             )
         }
+        Change::ReplaceStore(it) => bucket_event("kv.recover", &it.name, "replaced"),
         Change::UpdateStore(it) => bucket_event("kv.set", &it.name, &quota(it.quota_bytes)),
         Change::DropStore(name) => bucket_event("kv.drop", name, ""),
         Change::RemoveUser(name) => event("user.remove", "", &format!("user:{name}"), ""),

@@ -146,6 +146,7 @@ fn action(call: &str) -> String {
         "SaveUploadProgress" | "LoadUploadProgress" => "upload",
         "CreateStore" => "kv.create",
         "UpdateStore" => "kv.set",
+        "RecoverStore" => "kv.recover",
         "DropStore" => "kv.drop",
         "ListStores" => "kv.list",
         "OpenStore" => "kv.open",

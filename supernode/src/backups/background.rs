@@ -1,5 +1,6 @@
 //! Writes scheduled backups, copies them to a tier, and deletes the oldest ones after each success.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,16 +16,21 @@ use tier::bucket::Buckets;
 use super::backup;
 use crate::context::Context;
 use crate::machine::counter::TIER_ADDED;
+use crate::stores::stranded;
 use crate::tiers::tier_table;
 
 /// The longest wait after a failure. Each attempt may copy gigabytes.
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(600);
+const URGENT_RETRY_PAUSE: Duration = Duration::from_secs(15);
 const TIER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Refreshes the backup metrics. This runs in a separate loop, so that the metrics report a hung backup as overdue.
 pub(crate) async fn refresh_metrics(context: Arc<Context>, _: Epoch) -> Result<Step, RpcError> {
     let status = context.backup_status().await?;
     *context.backups.last_status.lock() = status;
+    let mut stores = BTreeMap::from_iter(context.kv_stores().await?.into_iter().map(|store| (store.name, false)));
+    stores.extend(stranded::all(&context).await?.iter().map(|store| (stranded::name_of(store), true)));
+    *context.backups.stranded_stores.lock() = stores;
     Ok(Step::Idle)
 }
 
@@ -37,8 +43,8 @@ pub(crate) async fn write_if_due(context: Arc<Context>, _: Epoch) -> Result<Step
         context.read_local(|tables| Ok((backup::LATEST_SCHEDULED.get(tables)?, TIER_ADDED.get(tables)?))).await?;
     // A new tier makes a backup due. Earlier backups do not contain the tier's key, so they cannot restore the files
     // that are moved there.
-    let is_due =
-        tier_added > latest || context.now().as_millis().saturating_sub(latest) >= schedule.interval.as_millis();
+    let age = Duration::from_millis(context.now().as_millis().saturating_sub(latest));
+    let is_due = tier_added > latest || age >= schedule.interval.get() || context.is_due_for_key(age).await?;
     // While a rebuild is unconfirmed, do not write or delete backups: the operator may want to restore another backup.
     if is_due
         && context.backup_status().await?.is_some_and(|status| status.unconfirmed.is_empty())
@@ -46,7 +52,10 @@ pub(crate) async fn write_if_due(context: Arc<Context>, _: Epoch) -> Result<Step
     {
         context.metrics.backup_failures.inc();
         tracing::error!(%error, "the scheduled backup failed");
-        context.clock.sleep(schedule.interval.get().min(RETRY_PAUSE_MAX)).await;
+        // A key changes during a rolling restart, which can interrupt a backup. Such a failure passes quickly.
+        let is_urgent = error.code != ErrorCode::LocalFile && context.key_without_backup().await?.is_some();
+        let pause = if is_urgent { URGENT_RETRY_PAUSE } else { RETRY_PAUSE_MAX };
+        context.clock.sleep(schedule.interval.get().min(pause)).await;
     }
     Ok(Step::Idle)
 }
@@ -69,7 +78,7 @@ async fn write(context: &Context) -> Result<(), RpcError> {
         context.metrics.backup_missing_stores.inc();
         tracing::error!(store = missing.name, reason = missing.reason, "the scheduled backup lacks a key-value store");
     }
-    context.commit_recovery(None, RecordBackup(backup.record(host))).await?;
+    context.commit_recovery(None, RecordBackup(context.storable(backup.record(host)))).await?;
     if !schedule.tier.is_empty() {
         let problem = Box::pin(copy_to_tier(context, &backup)).await.err();
         let problem = problem.map(|error| format!("the last backup was not copied: {}", error.message));
@@ -80,7 +89,7 @@ async fn write(context: &Context) -> Result<(), RpcError> {
         *context.backups.tier_problem.lock() = problem;
     }
     for deleted in writer.prune(backup, schedule.keep as usize).await.map_err(local)? {
-        context.commit_recovery(None, ForgetBackup(deleted.record(host))).await?;
+        context.commit_recovery(None, ForgetBackup(context.storable(deleted.record(host)))).await?;
     }
     Ok(())
 }

@@ -18,6 +18,8 @@ pub(crate) struct BackupState {
     pub(crate) shards: Mutex<BTreeMap<(u64, u32), Arc<RemoteGroup>>>,
     /// Why the last backup could not be copied to its tier, if the copy failed.
     pub(crate) tier_problem: Mutex<Option<String>>,
+    /// Guards, for the metrics, whether each key-value store is stranded.
+    pub(crate) stranded_stores: Mutex<BTreeMap<String, bool>>,
     /// Guards the status that the metrics show.
     pub(crate) last_status: Mutex<Option<BackupStatus>>,
 }

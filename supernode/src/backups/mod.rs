@@ -4,6 +4,7 @@
 
 pub(crate) mod backup;
 pub(crate) mod backup_state;
+mod master_key;
 pub(crate) mod recovery;
 mod snapshots;
 

@@ -15,6 +15,7 @@ use crate::machine::counter::{
 use crate::machine::{levels, schema};
 use crate::objects::extents;
 use crate::replication::{location, scan};
+use crate::stores::kv_store;
 use crate::uploads::session::{self, End};
 use crate::uploads::{lost, moves};
 
@@ -45,6 +46,7 @@ pub(crate) fn start_timeline(tables: &Connection, at: &RebuildContext) -> rusqli
     ];
     service::recovery::begin(tables, at, &ids)?;
     LOCATIONS_IN_DOUBT.set(tables, 1)?;
+    kv_store::mark_earlier(tables, None)?;
     for known in cluster::all(tables)? {
         // Mark all outcomes as recorded, because clusters do not resend acknowledgements that the rebuild lost.
         for upload in session::ended_unrecorded(tables, known.number, u32::MAX)? {
@@ -89,6 +91,7 @@ pub(super) fn raise_cluster_timeline(
     timeline: u64,
 ) -> rusqlite::Result<()> {
     LOCATIONS_IN_DOUBT.set(tables, 1)?;
+    kv_store::mark_earlier(tables, Some(cluster))?;
     let statement = "INSERT INTO cluster_timelines (cluster, timeline) VALUES (?1, ?2)
                      ON CONFLICT (cluster) DO UPDATE SET timeline = max(timeline, excluded.timeline)";
     row::execute(tables, statement, (sql(cluster), sql(timeline)))

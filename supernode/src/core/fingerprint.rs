@@ -73,7 +73,9 @@ pub(crate) fn of_request(body: &Command) -> Bytes {
             match &mut command.change {
                 Some(Change::CreateKey(key)) => (key.key_id, key.secret) = (0, Bytes::new()),
                 Some(Change::CreateShare(share)) => (share.key_id, share.key_secret) = (0, Bytes::new()),
-                Some(Change::CreateStore(store)) => (store.store_id, store.cluster_id) = (0, Bytes::new()),
+                Some(Change::CreateStore(store) | Change::ReplaceStore(store)) => {
+                    (store.store_id, store.cluster_id) = (0, Bytes::new())
+                }
                 _ => {}
             }
         }

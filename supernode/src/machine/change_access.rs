@@ -32,6 +32,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::ChangeAccess) -> Result
         Change::RevokeShare(id) => shares::revoke(at, caller, *id)?,
         Change::CountDownload(id) => shares::count_download(at, *id)?,
         Change::CreateStore(store) => stores::apply::create(at, caller, store, command.wall_millis)?,
+        Change::ReplaceStore(store) => stores::apply::replace(at, caller, store)?,
         Change::UpdateStore(store) => stores::apply::update(at, caller, store)?,
         Change::DropStore(name) => stores::apply::delete(at, caller, name)?,
         Change::RevokeKey(id) => access_keys::revoke(at, caller, *id)?,

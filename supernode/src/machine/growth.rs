@@ -90,6 +90,7 @@ fn access_space_use(change: &Change) -> SpaceUse {
         Change::UpdateBucket(_)
         | Change::DeleteBucket(_)
         | Change::UpdateStore(_)
+        | Change::ReplaceStore(_)
         | Change::DropStore(_)
         | Change::RemoveUser(_)
         | Change::DeleteGroup(_)

@@ -8,6 +8,7 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
 use proto::names_log::v1::change_replication::Change as ReplicationChange;
 use proto::names_log::v1::command::Body as Command;
+use proto::names_log::v1::recovery::Step;
 
 /// Small files are stored inline.
 pub(crate) const INLINE_FILES: FeatureLevel = FeatureLevel::new(2);
@@ -63,6 +64,10 @@ pub(crate) const LOST_CONTENT: FeatureLevel = FeatureLevel::new(14);
 pub(crate) const PARTS_TOGETHER: FeatureLevel = LOST_CONTENT;
 /// An encrypted installation gives its data only to nodes that encrypt.
 pub(crate) const ENCRYPTION_RULE: FeatureLevel = LOST_CONTENT;
+/// Lost key-value stores can be replaced, and no store is created anew after a rebuild.
+pub(crate) const STORE_RECOVERY: FeatureLevel = LOST_CONTENT;
+/// The record of a backup names its master key.
+pub(crate) const BACKUP_KEYS: FeatureLevel = LOST_CONTENT;
 
 /// The highest feature level that this build knows.
 pub(crate) const LATEST: FeatureLevel = LOST_CONTENT;
@@ -80,6 +85,12 @@ pub(super) fn level_of(command: &Command) -> FeatureLevel {
         Command::RequireEncryption(_) => ENCRYPTION_RULE,
         Command::ChangeReplication(log::ChangeReplication { change: Some(ReplicationChange::Link(_)), .. }) => {
             CLUSTER_LINKS
+        }
+        Command::ChangeAccess(log::ChangeAccess { change: Some(Change::ReplaceStore(_)), .. }) => STORE_RECOVERY,
+        Command::Recovery(log::Recovery { step: Some(Step::RecordBackup(it) | Step::ForgetBackup(it)), .. })
+            if it.key_id.is_some() || it.lacks_stores =>
+        {
+            BACKUP_KEYS
         }
         Command::ForgetStores(_)
         | Command::ChangeAccess(log::ChangeAccess {

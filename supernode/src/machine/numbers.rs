@@ -211,6 +211,7 @@ impl LargestNumber {
                 replicas: _,
                 quota_bytes,
             }) => Some(*store_id).max(*quota_bytes),
+            Change::ReplaceStore(store) => Some(store.store_id).max(store.quota_bytes),
             Change::UpdateStore(log::UpdateStore { name: _, quota_bytes }) => *quota_bytes,
             Change::DeleteBucket(_)
             | Change::DropStore(_)

@@ -298,6 +298,7 @@ pub(crate) fn migrate(connection: &Connection, to: FeatureLevel) -> rusqlite::Re
             connection.execute_batch(EXPLICIT_DIRECTORIES)?;
             trashed_keys::migrate(connection)
         }
+        levels::LOST_CONTENT => connection.execute_batch(include_str!("../stores/recovery.sql")),
         _ => Ok(()),
     }
 }

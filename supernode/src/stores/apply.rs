@@ -4,6 +4,7 @@
 //! list in a heartbeat reply. A tombstone stays until the cluster has committed the drop or is retired.
 
 use common::error::Kind;
+use consensus::level_of_tables;
 use proto::account::check_name_of;
 use proto::error::ErrorCode;
 use proto::kv::{SHARDS_MAX, STORES_MAX};
@@ -19,7 +20,7 @@ use crate::clusters::cluster::ClusterNumber;
 use crate::core::refusal::Refusal;
 use crate::machine::context::ApplyContext;
 use crate::machine::error::ApplyError;
-use crate::machine::fields;
+use crate::machine::{fields, levels};
 use crate::replication::condition;
 
 /// Checks the name, shard count and replica count of a new store.
@@ -50,19 +51,45 @@ pub(crate) fn create(
     }
     let cluster = accepting_cluster(at, &command.cluster_id)?;
     let id = command.store_id;
-    if stores.iter().any(|store| store.id == id) || kv_store::tombstones(at.tables, cluster, u32::MAX)?.contains(&id) {
-        let refusal = Refusal::new(Kind::Conflict, ErrorCode::Exists, "the generated store id is in use");
-        return Err(refusal.hint("try again").into());
-    }
+    require_unused(at, cluster, id)?;
     let bucket = buckets::apply::create_delete::insert(at, &command.name, owner.id, wall_millis)?;
     // Add a restrictions row. Uploads check whether a bucket belongs to a store only if the bucket has such a row.
     restrictions::set(at.tables, bucket, &Restrictions::default())?;
-    Ok(row::execute(
+    row::execute(
         at.tables,
         "INSERT INTO kv_stores (store_id, bucket_id, cluster, shards, replicas, quota_bytes)
          VALUES (?1, ?2, ?3, ?4, ?5, ?6)",
         (sql(id), sql(bucket), sql(cluster), command.shards, command.replicas, sql(command.quota_bytes)),
+    )?;
+    if level_of_tables(at.tables)? >= levels::STORE_RECOVERY {
+        row::execute(at.tables, "UPDATE kv_stores SET earlier = 0 WHERE store_id = ?1", [sql(id)])?;
+    }
+    Ok(())
+}
+
+/// Gives the bucket of a store, and so its name, owner, grants and access keys, to another store. The replaced store
+/// gets no tombstone: its cluster keeps any shards that are left, as an unregistered store.
+pub(crate) fn replace(at: ApplyContext<'_>, caller: Caller, command: &log::CreateStore) -> Result<(), ApplyError> {
+    check(caller, Action::Administer("recover key-value stores"))?;
+    validate(command)?;
+    let old = kv_store::by_name(at.tables, &command.name)?.ok_or_else(|| Refusal::no_store(&command.name))?;
+    let (id, cluster) = (command.store_id, accepting_cluster(at, &command.cluster_id)?);
+    require_unused(at, cluster, id)?;
+    Ok(row::execute(
+        at.tables,
+        "UPDATE kv_stores SET store_id = ?2, cluster = ?3, shards = ?4, replicas = ?5, quota_bytes = ?6, earlier = 0
+         WHERE store_id = ?1",
+        (sql(old.id), sql(id), sql(cluster), command.shards, command.replicas, sql(command.quota_bytes)),
     )?)
+}
+
+fn require_unused(at: ApplyContext<'_>, cluster: ClusterNumber, id: u64) -> Result<(), ApplyError> {
+    let is_registered = kv_store::all(at.tables)?.iter().any(|store| store.id == id);
+    if is_registered || kv_store::tombstones(at.tables, cluster, u32::MAX)?.contains(&id) {
+        let refusal = Refusal::new(Kind::Conflict, ErrorCode::Exists, "the generated store id is in use");
+        return Err(refusal.hint("try again").into());
+    }
+    Ok(())
 }
 
 /// Returns the cluster that the proposer chose. Fails if its drain or retirement was committed in the meantime.

@@ -11,6 +11,7 @@ use service::row::{self, sql};
 use crate::buckets::bucket::Bucket;
 use crate::clusters::cluster::ClusterNumber;
 use crate::core::refusal::Refusal;
+use crate::machine::counter::LOCATIONS_IN_DOUBT;
 use crate::machine::error::ApplyError;
 use crate::machine::levels;
 
@@ -26,7 +27,7 @@ service::row! {
         pub(crate) quota_bytes: Option<u64>,
         pub(crate) cluster: ClusterNumber,
         pub(crate) cluster_id: ClusterId,
-        /// Whether its cluster is retired. Such a store can only be dropped.
+        /// Whether its cluster is retired. Such a store can only be dropped or replaced.
         pub(crate) is_lost: bool = retired,
     }
 }
@@ -68,6 +69,24 @@ pub(crate) fn tombstones(tables: &Connection, cluster: ClusterNumber, limit: u32
     } else {
         Ok(Vec::new())
     }
+}
+
+/// The ids of the stores of `cluster` that existed before a group was rebuilt. If the cluster has no placement for such
+/// a store, the store has lost its keys (P14).
+pub(crate) fn earlier(tables: &Connection, cluster: ClusterNumber) -> rusqlite::Result<Vec<u64>> {
+    if level_of_tables(tables)? >= levels::STORE_RECOVERY {
+        return row::all(tables, "SELECT store_id FROM kv_stores WHERE cluster = ?1 AND earlier", [sql(cluster)]);
+    }
+    let stores = if LOCATIONS_IN_DOUBT.get(tables)? > 0 { of_cluster(tables, cluster)? } else { Vec::new() };
+    Ok(stores.iter().map(|store| store.id).collect())
+}
+
+/// Records that `cluster` was rebuilt, or the supernodes if it is `None`.
+pub(crate) fn mark_earlier(tables: &Connection, cluster: Option<ClusterNumber>) -> rusqlite::Result<()> {
+    if level_of_tables(tables)? < levels::STORE_RECOVERY {
+        return Ok(());
+    }
+    row::execute(tables, "UPDATE kv_stores SET earlier = 1 WHERE ?1 IS NULL OR cluster = ?1", [sql(cluster)])
 }
 
 /// Whether `bucket` is the bucket of a store.

@@ -3,6 +3,7 @@
 //! Read `kv_store.rs` first, then `apply.rs`.
 
 pub(crate) mod kv_store;
+pub(crate) mod stranded;
 
 pub(crate) mod api;
 pub(crate) mod apply;

@@ -185,3 +185,20 @@ fn changes_of_stores_are_audited() {
     ];
     assert_eq!(lines.collect::<Vec<_>>(), expected);
 }
+
+#[test]
+fn replaced_store_keeps_its_grants_and_is_new_until_the_next_rebuild() {
+    let mut group = with_store();
+    group.grant("ada", "/db", "bob", Rights::ALL);
+    let earlier = |group: &TestGroup| kv_store::earlier(&group.tables, ClusterNumber::new(1)).unwrap();
+    assert!(earlier(&group).is_empty());
+    let step = Some(log::recovery::Step::ClusterTimeline(5));
+    assert_eq!(group.code(Command::Recovery(log::Recovery { cluster_id: ALPHA.to_vec().into(), step })), "ok");
+    assert_eq!(create(&mut group, store("later", 8)), "ok");
+    assert_eq!(earlier(&group), [7]);
+    let attempts = [("ada", "db", 9), ("root", "db", 8), ("root", "absent", 9), ("root", "db", 9)];
+    let codes = attempts.map(|(user, name, id)| group.change(user, Change::ReplaceStore(store(name, id))));
+    assert_eq!(codes, ["E_DENIED", "E_EXISTS", "E_KV_STORE_NOT_FOUND", "ok"]);
+    assert_eq!((kv_store::by_name(&group.tables, "db").unwrap().unwrap().id, group.count("grants")), (9, 1));
+    assert!(earlier(&group).is_empty() && tombstones(&group).is_empty());
+}

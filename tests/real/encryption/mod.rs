@@ -147,6 +147,40 @@ fn servers_convert_one_at_a_time_and_then_store_no_markers() {
 }
 
 #[test]
+fn new_master_key_gets_a_backup_at_once_and_is_reported_without_one() {
+    let mut installation = Installation::start(Shape { supernodes: 1, clusters: 1, nodes: 1 });
+    let (key, backups) = (create_key(&installation, "key"), installation.scratch().join("backups"));
+    let restart = |installation: &mut Installation, directory: &str| {
+        installation.process("supernode-1").kill();
+        installation
+            .restart("supernode-1", &[(KEY_FILE, text(&key)), ("DBFS__SUPERNODE__BACKUP__DIRECTORY", directory)]);
+    };
+    let wait_for_backup = |installation: &Installation, key_id: &serde_json::Value| {
+        until("a backup with the key", || {
+            let listed = installation.try_run(["backup", "list", "--json"])?;
+            (listed.json()["backups"].as_array()?.last()?["key_id"] == *key_id && listed.err.is_empty()).then_some(())
+        });
+    };
+    let current = |installation: &Installation, verb| {
+        installation.run(["encryption", verb, "--json", text(&key)]).ok().json()["key_ids"][0].clone()
+    };
+    restart(&mut installation, text(&backups));
+    wait_for_backup(&installation, &current(&installation, "create-key"));
+
+    let rotated = current(&installation, "rotate");
+    restart(&mut installation, "");
+    until("the warning", || (installation.status()?["backup"]["key_without_backup"] == rotated).then_some(()));
+    until("the metric", || installation.metrics("supernode-1").contains("dbfs_backup_key_missing").then_some(()));
+    assert_eq!(installation.metric("supernode-1", "dbfs_backup_key_missing"), 1.0);
+    for command in [&["status"][..], &["doctor"], &["backup", "list"], &["encryption", "status"]] {
+        let ran = installation.run(command);
+        assert!((ran.out + &ran.err).contains("no complete backup has the current master key"), "{command:?}");
+    }
+    restart(&mut installation, text(&backups));
+    wait_for_backup(&installation, &rotated);
+}
+
+#[test]
 fn node_without_room_to_convert_still_starts_without_a_key() {
     let mut installation = Installation::start(Shape { supernodes: 1, clusters: 1, nodes: 1 });
     let (key, chunks) = (create_key(&installation, "key"), installation.scratch().join("chunks"));

@@ -7,6 +7,7 @@ mod direct;
 mod full_disk;
 mod history;
 mod linearizable;
+mod loss;
 mod moves;
 mod operations;
 mod redis;

@@ -48,6 +48,9 @@ impl Stores {
             // Without a name, the request fails after the permission check.
             "Stores/CreateStore" => ask!(StoresClient.create_store(kv::CreateStoreRequest::default())),
             "Stores/UpdateStore" => ask!(StoresClient.update_store(kv::UpdateStoreRequest { name, quota_bytes: None })),
+            "Stores/RecoverStore" => {
+                ask!(StoresClient.recover_store(kv::RecoverStoreRequest { name, ..Default::default() }))
+            }
             "Stores/DropStore" => {
                 ask!(StoresClient.drop_store(kv::DropStoreRequest { name: DOOMED.to_owned() }))?;
                 self.create(DOOMED).await;

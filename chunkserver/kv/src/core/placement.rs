@@ -4,14 +4,15 @@
 //! The shard's own leader then makes the new member a voter and retires the old member (`upkeep.rs`). Finally, the
 //! planner removes the old replica from the placement.
 //!
-//! Invariant (P6): a replica is removed in only three cases: its group has retired it, its group has not been founded
-//! yet, or its store is dropped.
+//! Invariant (P6): a replica is removed in only four cases: its group has retired it, its group has not been founded
+//! yet, its store is dropped, or an administrator has reset its lost shard.
 
 use std::collections::BTreeMap;
 
 use proto::kv::v1::StoreDefinition;
 use proto::kv_log::v1::{Placement, RemovedReplica, ReplicaPlacement, ShardPlacement};
 
+use super::loss;
 use super::nodes::{Availability, Nodes};
 
 /// Plans changes of placements. Each decision immediately updates the planner's counts per node, so that consecutive
@@ -52,6 +53,25 @@ impl<'a> Planner<'a> {
         (live >= definition.replicas as usize).then(|| self.revise(empty))
     }
 
+    /// Places a store that has existed before, on the replicas that the nodes still have. No shard is founded anew, so
+    /// a shard without replicas is lost instead of empty. `dropped` is the store's placement, if it has one.
+    pub fn place_again(&mut self, definition: &StoreDefinition, dropped: Option<Placement>) -> Placement {
+        let shards = vec![ShardPlacement { founded: true, ..ShardPlacement::default() }; definition.shards as usize];
+        self.revise(Placement { definition: Some(definition.clone()), shards, ..dropped.unwrap_or_default() })
+    }
+
+    /// Replaces the lost shards among `indices` with empty ones.
+    pub fn reset(&mut self, mut placement: Placement, indices: &[u32]) -> Placement {
+        for index in indices.iter().map(|index| *index as usize) {
+            if loss::is_lost(self.nodes, &placement, index)
+                && let Some(old) = placement.shards.get_mut(index).map(std::mem::take)
+            {
+                placement.removed.extend(old.replicas.iter().map(|replica| self.removal(replica)));
+            }
+        }
+        self.revise(placement)
+    }
+
     /// Removes all replicas of a store.
     pub fn drop_store(&self, mut placement: Placement) -> Placement {
         let replicas = std::mem::take(&mut placement.shards).into_iter().flat_map(|shard| shard.replicas);
@@ -62,6 +82,19 @@ impl<'a> Planner<'a> {
     /// Returns the placement with all changes that are due.
     pub fn revise(&mut self, mut placement: Placement) -> Placement {
         let (nodes, wanted) = (self.nodes, placement.definition.as_ref().map_or(0, |it| it.replicas as usize));
+        for index in 0..placement.shards.len() {
+            if loss::has_successor(nodes, &placement, index)
+                && let Some(old) = placement.shards.get_mut(index).map(|shard| std::mem::take(&mut shard.replicas))
+            {
+                placement.removed.extend(old.iter().map(|replica| self.removal(replica)));
+            }
+            while let Some((node_id, stored)) = loss::find_hidden(nodes, &placement, index)
+                && let Some(shard) = placement.shards.get_mut(index)
+            {
+                shard.founder = stored.founder;
+                shard.replicas.push(ReplicaPlacement { id: stored.replica_id, node_id, leaving: false, lost: false });
+            }
+        }
         for shard in &mut placement.shards {
             let removed = self.take_removable(shard);
             placement.removed.extend(removed.iter().map(|replica| self.removal(replica)));

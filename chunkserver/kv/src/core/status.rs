@@ -2,19 +2,23 @@
 
 use proto::kv::v1::{ReplicaState, ReplicaStatus, ShardStatus, StoreStatus};
 use proto::kv_log::v1::{Placement, ReplicaPlacement, ShardPlacement};
-use proto::nodes::v1::{KvDirectory, KvNode, KvReplicaReport, KvReport};
+use proto::nodes::v1::{KvDirectory, KvLostShard, KvNode, KvReplicaReport, KvReport};
 
+use super::loss;
 use super::nodes::{Availability, Nodes};
 
 /// The status of all stores that are not dropped.
 pub fn of_stores(placements: &[Placement], nodes: &Nodes) -> Vec<StoreStatus> {
     let of_store = |placement: &Placement| {
         let definition = placement.definition.as_ref().filter(|_| !placement.shards.is_empty())?;
+        let shards = placement.shards.iter().enumerate();
         Some(StoreStatus {
             store_id: definition.id,
             name: definition.name.clone(),
             replicas: definition.replicas,
-            shards: placement.shards.iter().map(|shard| shard_status(shard, nodes)).collect(),
+            shards: shards.map(|(at, shard)| shard_status(shard, nodes, loss::is_lost(nodes, placement, at))).collect(),
+            quota_bytes: definition.quota_bytes,
+            unregistered: false,
             resp: resp_nodes(nodes).map(|(_, report)| report.resp.clone()).collect(),
             resp_tls: resp_nodes(nodes).all(|(_, report)| report.resp_tls),
         })
@@ -27,14 +31,25 @@ pub fn directory(placements: &[Placement], nodes: &Nodes) -> KvDirectory {
     KvDirectory {
         nodes: resp_nodes(nodes).map(|(node_id, report)| KvNode { node_id, resp: report.resp.clone() }).collect(),
         leaders: shards.filter_map(|shard| nodes.leader_of(shard)).map(|leader| leader.replica_id).collect(),
+        lost: placements.iter().flat_map(|placement| lost_shards(placement, nodes)).collect(),
     }
+}
+
+fn lost_shards(placement: &Placement, nodes: &Nodes) -> impl Iterator<Item = KvLostShard> {
+    let lost = placement.shards.iter().enumerate().filter(|(index, _)| loss::is_lost(nodes, placement, *index));
+    lost.map(|(index, shard)| KvLostShard {
+        store_id: placement.definition.as_ref().map_or(0, |store| store.id),
+        shard: index as u32,
+        founder: shard.founder,
+        has_survivor: loss::voters_known(nodes, shard).is_some(),
+    })
 }
 
 fn resp_nodes(nodes: &Nodes) -> impl Iterator<Item = (u64, &KvReport)> {
     nodes.0.iter().filter_map(|(id, node)| Some((*id, node.report.as_ref().filter(|it| !it.resp.is_empty())?)))
 }
 
-fn shard_status(shard: &ShardPlacement, nodes: &Nodes) -> ShardStatus {
+fn shard_status(shard: &ShardPlacement, nodes: &Nodes, lost: bool) -> ShardStatus {
     let leader = nodes.leader_of(shard);
     let counted =
         leader.or_else(|| shard.replicas.iter().filter_map(|it| nodes.report_of(it)).max_by_key(|it| it.keys));
@@ -42,18 +57,24 @@ fn shard_status(shard: &ShardPlacement, nodes: &Nodes) -> ShardStatus {
         let report = nodes.report_of(replica);
         // A live node reports a new replica only with its next heartbeat.
         let is_starting = report.is_none() && nodes.availability(replica.node_id) == Availability::Live;
+        let is_empty = lost && report.is_some_and(|report| report.lacks_data);
         ReplicaStatus {
             node_id: replica.node_id,
             node: nodes.0.get(&replica.node_id).map(|node| node.name.clone()).unwrap_or_default(),
-            state: if is_starting { ReplicaState::Joining } else { state(report, leader) }.into(),
+            state: if is_starting { ReplicaState::Joining } else { state(report.filter(|_| !is_empty), leader) }.into(),
             leaving: replica.leaving,
-            error: report.map(|report| report.error.clone()).unwrap_or_default(),
+            error: match is_empty {
+                true => "its data is missing or damaged".to_owned(),
+                false => report.map(|report| report.error.clone()).unwrap_or_default(),
+            },
         }
     };
     ShardStatus {
         replicas: shard.replicas.iter().map(of_replica).collect(),
         keys: counted.map_or(0, |report| report.keys),
         bytes: counted.map_or(0, |report| report.bytes),
+        founded: shard.founded,
+        lost,
     }
 }
 

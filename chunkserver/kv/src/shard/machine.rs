@@ -17,7 +17,7 @@ pub(super) const RETRY_WINDOW_MILLIS: u64 = 600_000;
 /// The interval between removals of old sessions.
 const SESSION_SWEEP_MILLIS: u64 = 60_000;
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ShardMachine;
 
 impl Machine for ShardMachine {

@@ -40,6 +40,9 @@ async fn answer(cluster: Arc<Cluster>, is_supernode: bool, request: ClusterReque
         let message = format!("this node of cluster {} does not follow these supernodes", cluster.config.cluster);
         return Err(RpcError::new(Kind::Retry, ErrorCode::NamesGroup, message));
     }
+    if let Some(Question::ResetShards(order)) = &request.question {
+        return crate::cluster::kv_stores::reset(&cluster, &leadership, order).await.map(|()| ClusterReply::default());
+    }
     let is_snapshot = matches!(request.question, Some(Question::Snapshot(_)));
     if !is_snapshot && !leadership.is_all_compared(&*cluster.topology.view().await?) {
         return Err(busy("the cluster is still comparing its disks with its metadata"));
@@ -66,7 +69,7 @@ async fn answer(cluster: Arc<Cluster>, is_supernode: bool, request: ClusterReque
             leadership.reclaimable.notify_one();
         }
         Some(Question::Confirm(_)) => {}
-        Some(Question::FindUnreadable(_)) | None => {
+        Some(Question::FindUnreadable(_) | Question::ResetShards(_)) | None => {
             return Err(RpcError::new(Kind::Invalid, ErrorCode::Invalid, "the query is unknown or too large"));
         }
     }

@@ -206,6 +206,8 @@ codes! {
     KvCrossSlot, Usage, "The keys of an atomic batch belong to different hash slots.",
         "give them the same hash tag, as in {user1}.name and {user1}.mail";
     KvKeyNotFound, NotFound, "The store has no such key. The key may have expired.", "`dbfs kv scan` shows the keys";
+    KvLost, Integrity, "A shard of the key-value store has lost the data of most of its replicas. Retrying does not help.",
+        "an administrator runs `dbfs backup restore DIR --kv STORE` or `dbfs kv reset STORE`";
     KvNotANumber, Usage, "The value cannot be incremented, because it is not a decimal number.",
         "set it to a number with `dbfs kv put`";
     KvNotReady, Unavailable, "The key-value store is starting, or too few of its replicas have joined.",

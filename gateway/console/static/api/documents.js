@@ -231,7 +231,7 @@
  * @property {number | null} quota_bytes
  * @property {number} keys
  * @property {number} bytes
- * @property {"starting" | "healthy" | "degraded" | "unavailable" | "unknown"} state
+ * @property {"starting" | "healthy" | "degraded" | "unavailable" | "unknown" | "lost" | "unregistered"} state
  * @property {string[]} resp
  * @property {boolean} resp_tls
  * @property {Shard[]} shards
@@ -243,6 +243,7 @@
  * @property {string | null} leader
  * @property {number} keys
  * @property {number} bytes
+ * @property {boolean} lost
  * @property {ShardReplica[]} replicas
  */
 

@@ -16,6 +16,8 @@ const STORE_TONES = /** @type {const} */ ({
   degraded: "warn",
   unavailable: "bad",
   unknown: "warn",
+  lost: "bad",
+  unregistered: "warn",
 });
 const REPLICA_TONES = /** @type {const} */ ({ leader: "good", follower: "neutral", joining: "warn", down: "bad" });
 
@@ -51,7 +53,7 @@ function storeCard(store) {
   const facts = [
     ...(isKnown ? [count(store.keys, "key"), bytes(store.bytes)] : []),
     quota,
-    `owner ${store.owner}`,
+    ...(store.owner ? [`owner ${store.owner}`] : []),
     `cluster ${store.cluster}`,
   ];
   const protocol = `Redis protocol (${store.resp_tls ? "TLS" : "no TLS"}): ${store.resp.join(", ")}`;
@@ -60,6 +62,8 @@ function storeCard(store) {
     "card padded stack",
     h("div", "row wrap", h("h2", "grow clip", store.name), state),
     h("p", {}, facts.join(" · ")),
+    store.state === "lost" && h("p", "notice bad", `Restore it with “dbfs backup restore DIR --kv ${store.name}”.`),
+    store.state === "unregistered" && h("p", "notice", `Register it with “dbfs kv adopt ${store.name}”.`),
     store.resp.length > 0 && h("p", "muted", protocol),
     isKnown
       ? h("ul", "servers", ...store.shards.map(shardTile))
@@ -70,10 +74,11 @@ function storeCard(store) {
 /** @param {Shard} shard */
 function shardTile(shard) {
   const usage = h("small", {}, `${count(shard.keys, "key")} · ${bytes(shard.bytes)}`);
+  const problem = badge(shard.lost ? "Lost" : "No leader", "bad");
   return h(
     "li",
     shard.leader ? "server stack tight" : "server stack tight bad",
-    h("div", "row", h("h3", "grow", `Shard ${shard.index}`), shard.leader ? usage : badge("No leader", "bad")),
+    h("div", "row", h("h3", "grow", `Shard ${shard.index}`), shard.leader ? usage : problem),
     ...shard.replicas.flatMap(replicaRows),
   );
 }

@@ -24,7 +24,7 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use common::encryption::{self, MasterKeys, WrappedKey};
+use common::encryption::{self, KeyId, MasterKeys, WrappedKey};
 use common::time::WallTime;
 use consensus::rebuild::BackupFile;
 use proto::backup::v1::BackupRecord;
@@ -158,6 +158,11 @@ impl Backup {
         WallTime::from_millis(self.manifest.created_wall_millis)
     }
 
+    /// The master key that opens this backup, if it is encrypted.
+    pub fn key(&self) -> Option<KeyId> {
+        self.manifest.data_key.as_ref().map(WrappedKey::master)
+    }
+
     /// This backup's entry in the backup history. `host` is the machine that stores the backup.
     pub fn record(&self, host: &str) -> BackupRecord {
         BackupRecord {
@@ -166,6 +171,8 @@ impl Backup {
             path: self.path.display().to_string(),
             bytes: self.manifest.databases().map(|group| group.bytes).fold(0, u64::saturating_add),
             scheduled: self.manifest.scheduled,
+            key_id: Some(self.key().map(|key| key.to_string()).unwrap_or_default()),
+            lacks_stores: !self.manifest.missing_stores.is_empty(),
         }
     }
 

@@ -200,17 +200,20 @@ impl Writer {
 
     /// Deletes all but the newest `keep` scheduled backups, and returns the deleted ones. Considers only backups of the
     /// same installation as `latest`. For each store that is missing from `latest`, the most recent scheduled backup
-    /// that has the store also remains.
+    /// that has the store also remains. So does the most recent one of each earlier master key that the writer still
+    /// has, because the new key may not have been copied to a safe place yet.
     pub async fn prune(&self, latest: Backup, keep: usize) -> Result<Vec<Backup>, Error> {
         let partial = self.partial.clone();
+        let earlier_keys = Vec::from_iter(self.keys.iter().flat_map(MasterKeys::ids).skip(1));
         blocking(&self.directory, move |directory| {
             let owner = |backup: &Backup| backup.manifest.groups.first().map(|names| names.id.clone());
             let found = stored::find(directory).map_err(io::Error::other)?;
             let mut old: Vec<Backup> = found.iter().filter_map(|path| Backup::open(path).ok()).collect();
             old.retain(|one| one.manifest.scheduled && one.path != latest.path && owner(one) == owner(&latest));
             let last_with = |store: &MissingStore| old.iter().rfind(|one| one.manifest.store(&store.name).is_some());
-            let needed: Vec<PathBuf> =
-                latest.manifest.missing_stores.iter().filter_map(last_with).map(|one| one.path.clone()).collect();
+            let of_keys = earlier_keys.iter().filter_map(|key| old.iter().rfind(|one| one.key() == Some(*key)));
+            let of_stores = latest.manifest.missing_stores.iter().filter_map(last_with);
+            let needed: Vec<PathBuf> = of_stores.chain(of_keys).map(|one| one.path.clone()).collect();
             old.truncate((old.len() + 1).saturating_sub(keep));
             old.retain(|one| !needed.contains(&one.path));
             for backup in &old {

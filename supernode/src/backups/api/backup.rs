@@ -14,7 +14,7 @@ use crate::core::refusal::Refusal;
 use crate::machine::levels;
 use crate::names_group::group_error;
 
-/// Limit on the combined length of the host name and the path in a backup record.
+/// Limit on the combined length of the host name, the path and the key id in a backup record.
 const PLACE_BYTES_MAX: usize = 8192;
 
 /// Checks that the caller is an administrator, and that this is the leader of a group that supports backups.
@@ -42,10 +42,11 @@ pub(crate) async fn record(
     request: wire::RecordBackupRequest,
 ) -> Result<wire::RecordBackupReply, RpcError> {
     admit(&call).await?;
-    let backup = request.backup.filter(|backup| backup.host.len() + backup.path.len() <= PLACE_BYTES_MAX);
+    let backup = request.backup.filter(|it| it.host.len() + it.path.len() + it.key_id().len() <= PLACE_BYTES_MAX);
     let backup = backup.ok_or_else(|| Refusal::invalid(ErrorCode::Invalid, "the record is missing or too long"))?;
     let detail = format!("{}:{}", backup.host, backup.path);
-    call.context.commit_recovery(None, Step::RecordBackup(wire::BackupRecord { scheduled: false, ..backup })).await?;
+    let backup = call.context.storable(wire::BackupRecord { scheduled: false, ..backup });
+    call.context.commit_recovery(None, Step::RecordBackup(backup)).await?;
     call.trail.record(Record { detail, ..Record::default() });
     Ok(wire::RecordBackupReply {})
 }
@@ -54,5 +55,7 @@ pub(crate) async fn list(call: Call, _: wire::ListBackupsRequest) -> Result<wire
     admit(&call).await?;
     let backups = call.context.read(|tables| Ok(backup::all(tables)?)).await?;
     let clusters = call.context.active_clusters().await?.into_iter().map(|cluster| cluster.name).collect();
-    Ok(wire::ListBackupsReply { backups, clusters, encrypted: call.context.group.master_keys().is_some() })
+    let (encrypted, key_without_backup) =
+        (call.context.group.master_keys().is_some(), call.context.key_without_backup().await?);
+    Ok(wire::ListBackupsReply { backups, clusters, encrypted, key_without_backup })
 }

@@ -89,10 +89,17 @@ pub(crate) async fn handle(call: Call, request: wire::HeartbeatRequest) -> Resul
             Vec::new()
         }
     };
-    let (stores, dropped_stores) = heartbeat::exchange(context, id, &request.stores_dropped).await?;
+    let (stores, earlier_stores, dropped_stores) = heartbeat::exchange(context, id, &request.stores_dropped).await?;
     let replicates = replicates && !is_excluded;
     let order = context.cluster_orders.next(id, request.last_order.unwrap_or_default());
-    Ok(wire::HeartbeatReply { order, replicates, stores, dropped_stores, ..reply(&call, id, abandoned).await? })
+    Ok(wire::HeartbeatReply {
+        order,
+        replicates,
+        stores,
+        earlier_stores,
+        dropped_stores,
+        ..reply(&call, id, abandoned).await?
+    })
 }
 
 /// Registers the cluster, or commits changes to its registration. Returns its row.
@@ -216,6 +223,7 @@ async fn reply(call: &Call, id: ClusterId, abandoned: Vec<u64>) -> Result<wire::
         reclaim_paused: unrecorded.reclaim_paused,
         replicates: false,
         stores: Vec::new(),
+        earlier_stores: Vec::new(),
         dropped_stores: Vec::new(),
         tiers: unrecorded.tiers,
         names_group_id: affiliation::own_group(&call.context).bytes().to_vec().into(),

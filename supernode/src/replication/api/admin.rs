@@ -28,6 +28,10 @@ pub(crate) async fn drain(
     call: Call,
     request: wire::DrainClusterRequest,
 ) -> Result<names::ReplicationStatus, RpcError> {
+    if !request.cancel {
+        authorize(&call).await?;
+        crate::stores::stranded::require_none_in(&call.context, &request.name).await?;
+    }
     let change = if request.cancel { Change::CancelDrain(request.name) } else { Change::Drain(request.name) };
     commit(&call, change, request.dry_run).await?;
     read_status(&call).await

@@ -28,6 +28,7 @@ use crate::machine::error::ApplyError;
 use crate::replication;
 use crate::replication::read::Overview;
 use crate::replication::{cluster_link, location};
+use crate::stores::stranded;
 use crate::tiers::tier_status;
 use crate::uploads::read::open_count;
 
@@ -80,6 +81,7 @@ pub(crate) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::S
     let requests_queued = if facts.uploads_open.is_some() { lanes.iter().map(|lane| lane.queued()).sum() } else { 0 };
     Ok(wire::StatusReply {
         backup: if facts.uploads_open.is_some() { context.backup_status().await? } else { None },
+        stranded_stores: if facts.uploads_open.is_some() { stranded::all(context).await? } else { Vec::new() },
         names: Some(group_status(context)),
         clusters,
         files: facts.total.files,

@@ -15,18 +15,19 @@ use crate::stores::kv_store;
 /// Maximum number of dropped stores in one reply.
 const DROPPED_MAX: u32 = 1000;
 
-/// Deletes the tombstones of the stores that the cluster has dropped (`committed`). Returns the cluster's stores, and
-/// the ids of the stores that it still has to drop.
+/// Deletes the tombstones of the stores that the cluster has dropped (`committed`). Returns the cluster's stores, the
+/// ids of those that are [`kv_store::earlier`], and the ids of the stores that it still has to drop.
 pub(crate) async fn exchange(
     context: &Context,
     id: ClusterId,
     committed: &[u64],
-) -> Result<(Vec<StoreDefinition>, Vec<u64>), RpcError> {
+) -> Result<(Vec<StoreDefinition>, Vec<u64>, Vec<u64>), RpcError> {
     let query = move |tables: &Connection| {
         let cluster = cluster::number_of(tables, id)?.ok_or_else(Refusal::unknown_cluster)?;
-        Ok((kv_store::of_cluster(tables, cluster)?, kv_store::tombstones(tables, cluster, DROPPED_MAX)?))
+        let tombstones = kv_store::tombstones(tables, cluster, DROPPED_MAX)?;
+        Ok((kv_store::of_cluster(tables, cluster)?, kv_store::earlier(tables, cluster)?, tombstones))
     };
-    let (stores, tombstones) = context.read_local(query).await?;
+    let (stores, earlier, tombstones) = context.read_local(query).await?;
     let (store_ids, dropped): (Vec<u64>, Vec<u64>) = tombstones.into_iter().partition(|id| committed.contains(id));
     if !store_ids.is_empty() {
         let command = log::ForgetStores { cluster_id: id.bytes().to_vec().into(), store_ids };
@@ -34,5 +35,5 @@ pub(crate) async fn exchange(
             tracing::warn!(cluster = %id, %error, "cannot forget dropped stores; they are sent again");
         }
     }
-    Ok((stores.iter().map(kv_store::KvStore::definition).collect(), dropped))
+    Ok((stores.iter().map(kv_store::KvStore::definition).collect(), earlier, dropped))
 }

@@ -12,11 +12,18 @@ use crate::api::serve::Call;
 use crate::clusters::cluster;
 use crate::machine::error::ApplyError;
 use crate::stores::kv_store::{self, KvStore};
+use crate::stores::stranded;
 
 pub(crate) async fn handle(call: Call, request: wire::ListStoresRequest) -> Result<wire::ListStoresReply, RpcError> {
     let session = LoginSession::authenticate(&call).await?;
     call.context.require_leader()?;
-    Ok(wire::ListStoresReply { stores: read(&call, session, request.name).await? })
+    let is_admin = move |tables: &Connection| {
+        let caller = session.caller(tables)?;
+        Ok(caller.admin && caller.key.is_none())
+    };
+    let sees_all = request.name.is_empty() && call.context.read_local(is_admin).await?;
+    let unregistered = if sees_all { stranded::unregistered(&call.context).await? } else { Vec::new() };
+    Ok(wire::ListStoresReply { stores: read(&call, session, request.name).await?, unregistered })
 }
 
 /// The store `name`, or all visible stores if the name is empty.
@@ -29,11 +36,12 @@ pub(crate) async fn read(call: &Call, session: LoginSession, name: String) -> Re
         let show = |(store, rights): (KvStore, Rights)| {
             let reported = reports.get(&store.cluster_id).into_iter().flat_map(|report| &report.status.stores);
             let mut status = reported.filter(|status| status.store_id == store.id).cloned();
+            let status = if store.is_lost { Some(stranded::lost_status(&store)) } else { status.next() };
             Ok(wire::Store {
                 definition: Some(store.definition()),
                 owner: user::by_id(tables, store.owner)?.map(|owner| owner.name).unwrap_or_default(),
                 cluster: cluster::by_number(tables, store.cluster)?.map(|cluster| cluster.name).unwrap_or_default(),
-                status: status.next().map(|status| redact(status, caller, rights)),
+                status: status.map(|status| redact(status, caller, rights)),
             })
         };
         visible_stores(tables, caller, &name)?.into_iter().map(show).collect()

@@ -5,6 +5,7 @@ pub(crate) mod heartbeat;
 pub(crate) mod list;
 pub(crate) mod open;
 mod placement;
+pub(crate) mod recover;
 
 use common::path::RemotePath;
 use proto::rights::Rights;

@@ -55,5 +55,5 @@ fn store_of_key(tables: &Connection, caller: Caller) -> Result<String, ApplyErro
 
 fn store_lost_error(name: &str) -> Refusal {
     Refusal::new(Kind::Conflict, ErrorCode::ClusterRetired, format!("store '{name}' is lost: its cluster was retired"))
-        .hint(format!("delete it with `dbfs kv drop {name}`, then restore it from a backup"))
+        .hint(format!("an administrator restores it with `dbfs backup restore DIR --kv {name}`"))
 }

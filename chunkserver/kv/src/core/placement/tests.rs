@@ -1,4 +1,6 @@
-use proto::nodes::v1::{KvMember, KvReplicaReport, KvReport};
+//! Placement, moves, loss and recovery of shards, on simulated reports.
+
+use proto::nodes::v1::{KvMember, KvReplicaReport, KvReport, KvStoredReplica};
 
 use super::*;
 use crate::core::nodes::NodeView;
@@ -52,6 +54,18 @@ impl World {
         let view = self.nodes.0.get_mut(&node).unwrap();
         (view.availability, view.report) = (availability, None);
         self.revise();
+    }
+
+    /// Simulates a report without a leader from each replica of the first shard: `e` is empty, `r` runs, and `-` is on
+    /// a silent node. Returns whether the shard is lost.
+    fn is_lost_with(&mut self, states: &str, voters: u32) -> bool {
+        for (replica, state) in self.placement.shards[0].replicas.iter().zip(states.chars()) {
+            let (running, lacks_data) = (state == 'r', state == 'e');
+            let report = KvReplicaReport { replica_id: replica.id, running, lacks_data, voters, ..Default::default() };
+            self.nodes.0.get_mut(&replica.node_id).unwrap().report =
+                (state != '-').then(|| KvReport { replicas: vec![report], ..Default::default() });
+        }
+        loss::is_lost(&self.nodes, &self.placement, 0)
     }
 
     /// The nodes of the first shard. The flag says whether the node's replica is leaving.
@@ -117,4 +131,60 @@ fn the_founder_changes_only_before_the_group_is_founded() {
     world.set(1, Availability::Gone);
     let shard = &world.placement.shards[0];
     assert!(shard.founded && shard.founder == second && shard.replicas[0].lost);
+}
+
+#[test]
+fn shard_is_lost_only_if_no_majority_can_have_data() {
+    let mut world = World::new("abc", 1, 3).unwrap();
+    assert!(!world.is_lost_with("eee", 0), "the shard is not founded yet");
+    world.report_members(&[0, 1, 2]);
+    for (states, lost) in [("eee", true), ("ree", true), ("rre", false), ("re-", false), ("-ee", false), ("---", false)]
+    {
+        assert_eq!(world.is_lost_with(states, 3), lost, "{states}");
+    }
+    assert!(!world.is_lost_with("ree", 1), "the founder is still the only voter");
+    world.set(2, Availability::Gone);
+    assert!(world.is_lost_with("re-", 3));
+}
+
+#[test]
+fn reset_replaces_only_lost_shards() {
+    let mut world = World::new("abc", 2, 3).unwrap();
+    world.report_members(&[0, 1, 2]);
+    world.placement.shards[1].founded = true;
+    assert!(world.is_lost_with("ree", 3));
+    let (before, mut ids) = (world.placement.clone(), 2000..);
+    let after = Planner::new(&world.nodes, &[], 77, &mut || ids.next().unwrap()).reset(before.clone(), &[0, 1, 9]);
+    assert!(!after.shards[0].founded && after.shards[0].founder >= 2000);
+    assert_eq!((&after.shards[1].replicas, after.removed.len()), (&before.shards[1].replicas, 3));
+}
+
+#[test]
+fn forgotten_store_gets_its_replicas_back_and_is_never_founded_again() {
+    let mut world = World::new("abc", 2, 3).unwrap();
+    let definition = world.placement.definition.clone();
+    world.placement = Planner::new(&world.nodes, &[], 0, &mut || 1).place_again(definition.as_ref().unwrap(), None);
+    for node in 0..3 {
+        assert!(!loss::is_lost(&world.nodes, &world.placement, 1), "node {node} has not reported");
+        let stored = KvStoredReplica { definition: definition.clone(), shard: 0, replica_id: 10 + node, founder: 11 };
+        world.nodes.0.get_mut(&node).unwrap().report = Some(KvReport { unplaced: vec![stored], ..Default::default() });
+        world.revise();
+    }
+    assert_eq!((world.holders(), world.placement.shards[0].founder), (vec![(0, false), (1, false), (2, false)], 11));
+    assert_eq!([0, 1].map(|index| loss::is_lost(&world.nodes, &world.placement, index)), [false, true]);
+}
+
+#[test]
+fn lost_shard_is_replaced_by_the_group_that_a_forgotten_reset_founded() {
+    let mut world = World::new("abc", 1, 3).unwrap();
+    world.report_members(&[0, 1, 2]);
+    assert!(world.is_lost_with("eee", 0));
+    for (node, view) in &mut world.nodes.0 {
+        let definition = world.placement.definition.clone();
+        let stored = KvStoredReplica { definition, shard: 0, replica_id: 10 + node, founder: 11 };
+        view.report.as_mut().unwrap().unplaced.push(stored);
+    }
+    world.revise();
+    assert_eq!((world.holders().len(), world.placement.shards[0].founder), (3, 11));
+    assert!(!loss::is_lost(&world.nodes, &world.placement, 0));
 }

@@ -2,6 +2,7 @@
 
 mod encoding;
 mod keys;
+mod recover;
 pub(crate) mod show;
 mod stores;
 
@@ -41,6 +42,10 @@ enum Verb {
     Set(stores::SetArgs),
     /// Deletes a store with its keys and grants (owner or admin)
     Drop(stores::DropArgs),
+    /// Replaces the lost shards of a store with empty ones (admin). `dbfs backup restore --kv` also refills them
+    Reset(recover::ResetArgs),
+    /// Registers a store that its cluster still has after the supernodes were restored (admin)
+    Adopt(recover::AdoptArgs),
     /// Sets the value of a key
     Put(keys::PutArgs),
     /// Prints the value of a key
@@ -70,6 +75,8 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         }
         Verb::Set(args) => stores::set(context, args).await,
         Verb::Drop(args) => stores::drop(context, args).await,
+        Verb::Reset(args) => recover::reset(context, args).await,
+        Verb::Adopt(args) => recover::adopt(context, args).await,
         Verb::Put(args) => keys::put(context, args).await,
         Verb::Get(args) => keys::get(context, args).await,
         Verb::Delete(args) => keys::delete(context, args).await,

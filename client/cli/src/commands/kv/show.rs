@@ -49,7 +49,8 @@ pub(super) fn info(console: &Console, store: &StoreInfo) -> Result<(), Failure> 
     let row = |shard: &ShardInfo| {
         let replicas: Vec<String> = shard.replicas.iter().map(replica).collect();
         let (keys, bytes) = (human::count(shard.keys, "key"), ByteCount::new(shard.bytes));
-        vec![format!("shard {}", shard.index), keys, bytes.to_string(), human::plain(&replicas.join(", "))]
+        let lost = if shard.lost { " (lost)" } else { "" };
+        vec![format!("shard {}{lost}", shard.index), keys, bytes.to_string(), human::plain(&replicas.join(", "))]
     };
     let rows: Vec<Vec<String>> = store.shards.iter().map(row).collect();
     console.table_with_header(&["SHARD", "KEYS", "USED", "REPLICAS"], &rows, &[])
@@ -79,7 +80,7 @@ fn state(console: &Console, state: StoreState) -> String {
     let word = human::word(&state);
     match state {
         StoreState::Healthy | StoreState::Starting => word,
-        StoreState::Unavailable => console.paint_out(Colour::Red, &word),
+        StoreState::Unavailable | StoreState::Lost => console.paint_out(Colour::Red, &word),
         _ => console.paint_out(Colour::Yellow, &word),
     }
 }

@@ -163,7 +163,7 @@ pub(super) async fn drop(context: &Context, args: DropArgs) -> Result<(), Failur
     console.answer(&json!({ "name": name, "changed": true }), || format!("store {name} dropped"))
 }
 
-async fn require_admin(connection: &Connection) -> Result<(), Failure> {
+pub(super) async fn require_admin(connection: &Connection) -> Result<(), Failure> {
     require_login(connection)?;
     preflight::require_admin(&connection.client).await?;
     Ok(())

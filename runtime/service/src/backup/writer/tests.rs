@@ -65,3 +65,18 @@ async fn backup_without_stores_has_the_first_format() {
     let text = std::fs::read_to_string(backup.path.join(MANIFEST)).unwrap();
     assert!(text.contains("\"format\": 1") && !text.contains("stores"), "{text}");
 }
+
+#[tokio::test]
+async fn last_backup_of_an_earlier_key_survives_pruning_until_that_key_is_removed() {
+    let (directory, old, new) = (tempfile::tempdir().unwrap(), "1".repeat(64), "2".repeat(64));
+    let rotated = format!("{new}\n{old}");
+    for (text, kept) in [(&old, 1), (&old, 1), (&rotated, 2), (&rotated, 2), (&new, 1)] {
+        let keys = MasterKeys::read(text.as_bytes()).unwrap();
+        let writer =
+            Writer::open(directory.path(), Some(keys.clone()), Clock::real(), Random::seeded(1)).await.unwrap();
+        let backup = write(&writer, &[], |_| false).await;
+        assert_eq!(backup.record("host").key_id, Some(keys.current().to_string()));
+        writer.prune(backup, 1).await.unwrap();
+        assert_eq!(stored::find(directory.path()).unwrap().len(), kept);
+    }
+}

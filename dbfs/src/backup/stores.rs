@@ -1,0 +1,43 @@
+//! The key-value stores in `dbfs backup report` and `dbfs backup confirm`. Neither command changes a store.
+
+use cli::context::Context;
+use cli::output::failure::Failure;
+use client::Client;
+use client::kv::StoreState;
+use common::human::count;
+use proto::error::ErrorCode;
+use serde::Serialize;
+
+#[derive(Default, Serialize)]
+pub(super) struct StoreFindings {
+    lost_stores: Vec<String>,
+    unregistered_stores: Vec<String>,
+}
+
+/// Finds the stores that need an administrator, and prints the remedy for each.
+pub(super) async fn examine(context: &Context, client: &Client) -> Result<StoreFindings, Failure> {
+    let (console, mut findings) = (&context.console, StoreFindings::default());
+    let stores = match client.stores().await {
+        Err(error) if error.error_code() == ErrorCode::FeatureLevel => Vec::new(),
+        stores => stores?,
+    };
+    for store in stores {
+        let (name, keys) = (&store.name, count(store.keys, "key"));
+        let text = match store.state {
+            StoreState::Lost => {
+                findings.lost_stores.push(name.clone());
+                format!("store {name} is lost: restore it with `dbfs backup restore DIR --kv {name}`")
+            }
+            StoreState::Unregistered => {
+                findings.unregistered_stores.push(name.clone());
+                format!("store {name} ({keys}) is unregistered, and is kept: register it with `dbfs kv adopt {name}`")
+            }
+            StoreState::Unavailable | StoreState::Unknown => {
+                format!("store {name} is not available: see `dbfs kv list`")
+            }
+            _ => continue,
+        };
+        console.warn(&console.name(&text));
+    }
+    Ok(findings)
+}

@@ -1,0 +1,79 @@
+//! Replaces the lost shards of a store, or adopts an unregistered store. A repeated request changes nothing.
+
+use common::error::Kind;
+use proto::audit::v1::Record;
+use proto::backup::v1::ResetShards;
+use proto::backup::v1::cluster_request::Question;
+use proto::error::{ErrorCode, RpcError};
+use proto::kv::v1 as wire;
+use proto::names_log::v1 as log;
+use proto::names_log::v1::change_access::Change;
+use service::row::NUMBER_MAX;
+
+use super::{list, placement};
+use crate::access::api::change::commit;
+use crate::access::api::session::LoginSession;
+use crate::api::serve::Call;
+use crate::core::refusal::Refusal;
+use crate::machine::levels;
+use crate::names_group::unexpected_reply;
+use crate::stores::kv_store::KvStore;
+use crate::stores::stranded;
+
+pub(crate) async fn handle(call: Call, request: wire::RecoverStoreRequest) -> Result<wire::Store, RpcError> {
+    let (session, context) = (LoginSession::authenticate(&call).await?, &call.context);
+    session.require_admin(context, "recover key-value stores").await?;
+    context.require_leader()?;
+    context.require_level(levels::STORE_RECOVERY, "the recovery of key-value stores")?;
+    let wire::RecoverStoreRequest { name, adopt, shards } = request;
+    match (context.kv_stores().await?.into_iter().find(|store| store.name == name), adopt) {
+        (Some(store), Some(id)) if store.id == id => {}
+        (present, Some(id)) => adopt_store(&call, session, &name, id, present.is_some()).await?,
+        (Some(_), None) if shards.is_empty() => {}
+        (Some(store), None) => reset(&call, session, store, shards).await?,
+        (None, None) => return Err(Refusal::no_store(&name).into()),
+    }
+    list::read(&call, session, name).await?.pop().ok_or_else(unexpected_reply)
+}
+
+async fn reset(call: &Call, session: LoginSession, store: KvStore, shards: Vec<u32>) -> Result<(), RpcError> {
+    let context = &call.context;
+    let Some(cluster) = context.active_clusters().await?.into_iter().find(|it| it.id == store.cluster_id) else {
+        // The store's cluster is retired, so another cluster gets the empty store.
+        let cluster = placement::choose(context, String::new(), store.shards, store.replicas).await?;
+        let id = (context.random.number() & NUMBER_MAX).max(1);
+        let command = to_command(wire::StoreDefinition { id, ..store.definition() }, cluster);
+        return commit(call, session, Change::ReplaceStore(command)).await.map(drop);
+    };
+    if let Some(shard) = shards.iter().find(|shard| **shard >= store.shards) {
+        return Err(Refusal::invalid(ErrorCode::Invalid, format!("store '{}' has no shard {shard}", store.name)).into());
+    }
+    let shards = Vec::from_iter((0..store.shards).filter(|shard| shards.contains(shard)));
+    let detail = format!("shards={}", Vec::from_iter(shards.iter().map(u32::to_string)).join(","));
+    context.ask_cluster(&cluster, Question::ResetShards(ResetShards { store_id: store.id, shards })).await?;
+    call.trail.record(Record { target: format!("/{}", store.name), detail, ..Record::default() });
+    Ok(())
+}
+
+async fn adopt_store(call: &Call, session: LoginSession, name: &str, id: u64, is_taken: bool) -> Result<(), RpcError> {
+    let mut all = stranded::unregistered(&call.context).await?.into_iter();
+    let found = all.find_map(|store| Some((store.definition.filter(|it| it.id == id)?, store.cluster)));
+    let (definition, cluster) = found.ok_or_else(|| Refusal::no_store(name))?;
+    let cluster = call.context.active_cluster(&cluster).await?.id;
+    let command = to_command(wire::StoreDefinition { name: name.to_owned(), ..definition }, cluster);
+    if is_taken {
+        let status = list::read(call, session, name.to_owned()).await?.pop().and_then(|store| store.status);
+        if !status.is_some_and(|status| status.shards.iter().any(|shard| shard.lost)) {
+            let message = format!("another store has the name '{name}', and it is not lost");
+            return Err(RpcError::new(Kind::Conflict, ErrorCode::BucketExists, message));
+        }
+    }
+    let change = if is_taken { Change::ReplaceStore(command) } else { Change::CreateStore(command) };
+    commit(call, session, change).await.map(drop)
+}
+
+fn to_command(definition: wire::StoreDefinition, cluster: common::ids::ClusterId) -> log::CreateStore {
+    let wire::StoreDefinition { id, name, shards, replicas, quota_bytes } = definition;
+    let cluster_id = cluster.bytes().to_vec().into();
+    log::CreateStore { name, owner: String::new(), store_id: id, cluster_id, shards, replicas, quota_bytes }
+}
