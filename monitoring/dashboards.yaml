@@ -56,6 +56,7 @@
     - row: S3 tiers
       panels:
         - {title: Tier failing, unit: bool, queries: {'{{tier}}': 'max by (namespace, tier) (dbfs_tier_failing{@namespace})'}}
+        - {title: Tier read-only, unit: bool, queries: {'{{tier}}': 'max by (namespace, tier) (dbfs_tier_read_only{@namespace})'}}
         - {title: Tier size, unit: bytes, queries: {'{{tier}}': 'max by (namespace, tier) (dbfs_tier_bytes{@namespace})'}}
         - {title: Bytes only in the tier, unit: bytes, queries: {'{{tier}}': 'max by (namespace, tier) (dbfs_tier_moved_bytes{@namespace})'}}
         - {title: Upload backlog, unit: bytes, queries: {'{{tier}}': 'max by (namespace, tier) (dbfs_tier_waiting_bytes{@namespace})'}}

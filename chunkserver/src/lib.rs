@@ -35,6 +35,7 @@ mod replica_sum;
 mod run;
 
 pub use cache::config::CacheConfig;
+pub use cluster::cluster_machine;
 pub use config::Config;
 pub use run::{Disks, RestoredNode, open_stopped, restore, run};
 pub use server::seams::Seams;

@@ -82,6 +82,8 @@ pub struct TierStatus {
     pub replica_url: Option<String>,
     /// Whether the tier is being removed, and its data is being copied back to the nodes.
     pub removing: bool,
+    /// Whether the tier waits for [`Client::take_over_tier`] after a restore or recovery.
+    pub read_only: bool,
     /// How many DBFS buckets use the tier.
     pub buckets: u64,
     /// The objects that hold chunks.
@@ -121,6 +123,18 @@ pub struct Verification {
     pub damaged: u64,
 }
 
+/// The consequences of taking over a tier.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
+#[non_exhaustive]
+pub struct Takeover {
+    /// The objects that no file uses. They are deleted.
+    pub objects: u64,
+    /// Their total size.
+    pub bytes: u64,
+    /// Examples of objects that another installation has written since the restore.
+    pub foreign_writes: Vec<String>,
+}
+
 impl From<wire::TierStatus> for TierStatus {
     fn from(wire: wire::TierStatus) -> Self {
         let (Location { primary, replica, prefix, .. }, usage) =
@@ -135,6 +149,7 @@ impl From<wire::TierStatus> for TierStatus {
             url: primary.map(url).unwrap_or_default(),
             replica_url: replica.map(url),
             removing: wire.removing,
+            read_only: wire.read_only,
             buckets: wire.buckets,
             objects: usage.objects,
             bytes: usage.bytes,
@@ -179,7 +194,7 @@ impl Client {
     /// Detaches all DBFS buckets from a tier. The tier stays listed until the buckets' data is back on the nodes.
     ///
     /// # Errors
-    /// `Denied`, `NotFound`, `Invalid` if backups are copied to the tier.
+    /// `Denied`, `NotFound`, `Invalid` if backups are copied to the tier, `Conflict` if it is read-only.
     pub async fn remove_tier(&self, name: &str, dry_run: bool) -> Result<(), Error> {
         self.change_tiers(Change::Remove(name.to_owned()), dry_run).await
     }
@@ -192,9 +207,30 @@ impl Client {
         self.change_tiers(Change::Verify(name.to_owned()), false).await
     }
 
+    /// Lets a restored or recovered installation write to a tier, and delete the objects that none of its files uses.
+    /// An original that still runs loses files. Returns `None` if the tier is not read-only. With `dry_run`, only
+    /// examines the tier.
+    ///
+    /// # Errors
+    /// `Denied`, `NotFound`. `Conflict` if the recovery is unconfirmed, or if there are
+    /// [`Takeover::foreign_writes`] and neither `force` nor `dry_run` is set.
+    pub async fn take_over_tier(&self, name: &str, force: bool, dry_run: bool) -> Result<Option<Takeover>, Error> {
+        // Older supernodes do not know the request. None of their tiers is read-only.
+        if self.list_tiers().await?.iter().any(|tier| tier.name == name && !tier.read_only) {
+            return Ok(None);
+        }
+        let change = Change::TakeOver(wire::TakeOver { name: name.to_owned(), force });
+        let found = self.request_tier_change(change, dry_run).await?.takeover;
+        Ok(found.map(|wire::Takeover { objects, bytes, foreign_writes }| Takeover { objects, bytes, foreign_writes }))
+    }
+
     pub(crate) async fn change_tiers(&self, change: Change, dry_run: bool) -> Result<(), Error> {
+        self.request_tier_change(change, dry_run).await.map(drop)
+    }
+
+    async fn request_tier_change(&self, change: Change, dry_run: bool) -> Result<wire::ChangeTiersReply, Error> {
         let request = wire::ChangeTiersRequest { change: Some(wire::Change { change: Some(change) }), dry_run };
         let spec = CallSpec::leader("change tiers", self.0.supernodes()).within(CHANGE_TIMEOUT);
-        self.change_with(spec, request).await.map(drop)
+        self.change_with(spec, request).await
     }
 }

@@ -409,6 +409,18 @@ tests:
           - exp_labels: {tier: 'cold', severity: 'warning'}
             exp_annotations: {summary: "Tier cold is failing or has lost chunks", runbook_url: docs/operate/alerts.md#dbfstierfailing}
       - {eval_time: 30m, alertname: DbfsTierFailing}
+  - name: DbfsTierReadOnly
+    interval: 1m
+    input_series:
+      - {series: 'dbfs_tier_read_only{cluster="supernodes", node="s1", tier="cold"}', values: '0x3 1x70 0x10'}
+    alert_rule_test:
+      - {eval_time: 6m, alertname: DbfsTierReadOnly}
+      - eval_time: 70m
+        alertname: DbfsTierReadOnly
+        exp_alerts:
+          - exp_labels: {tier: 'cold', severity: 'warning'}
+            exp_annotations: {summary: "Tier cold has not been taken over since a restore", runbook_url: docs/operate/alerts.md#dbfstierreadonly}
+      - {eval_time: 80m, alertname: DbfsTierReadOnly}
   - name: DbfsTierBacklog
     interval: 1m
     input_series:

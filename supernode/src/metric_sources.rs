@@ -116,6 +116,7 @@ fn set_tier_metrics(metrics: &TierMetrics, context: &Context) {
     for tier in context.tiers.lock().iter().filter(|_| context.group.epoch().is_some()) {
         let (name, usage) = ([tier.name.as_str()], tier.usage.unwrap_or_default());
         metrics.failing.set(name, f64::from(u8::from(!tier.problems.is_empty() || usage.damaged_chunks > 0)));
+        metrics.read_only.set(name, f64::from(u8::from(tier.read_only)));
         metrics.bytes.set(name, usage.bytes as f64);
         metrics.moved_bytes.set(name, usage.moved_bytes as f64);
         metrics.waiting_bytes.set(name, usage.waiting_bytes as f64);

@@ -142,6 +142,8 @@ server::metrics! {
     pub(crate) struct TierMetrics {
         /// 1 while requests to the tier fail or time out, or it has lost chunks, otherwise 0.
         failing: ReadGauge = "dbfs_tier_failing" ["tier"],
+        /// 1 from a restore or recovery until `dbfs tier take-over`, otherwise 0.
+        read_only: ReadGauge = "dbfs_tier_read_only" ["tier"],
         /// Size of the objects that hold chunks.
         bytes: ReadGauge = "dbfs_tier_bytes" ["tier"],
         /// Bytes of the chunks whose replicas are dropped.

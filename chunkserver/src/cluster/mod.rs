@@ -38,4 +38,5 @@ mod tests;
 pub(crate) use handle::{Cluster, Parts};
 pub(crate) use leadership::Leadership;
 pub(crate) use store::ClusterMachine;
+pub use store::cluster_machine;
 pub(crate) use supernodes::Supernodes;

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use proto::tier::v1::Survey;
+
 /// The limit on the objects in one [`SuspectObjects`].
 const SUSPECTS_MAX: usize = 64;
 
@@ -19,6 +21,8 @@ pub(crate) struct TierHealth {
     pub(crate) problems: BTreeMap<(u64, Activity), String>,
     /// The tiers whose buckets this leader has compared with the tables.
     pub(crate) audited: BTreeSet<u64>,
+    /// For each tier that is read-only and audited.
+    pub(crate) surveys: BTreeMap<u64, Survey>,
     pub(crate) suspects: SuspectObjects,
 }
 

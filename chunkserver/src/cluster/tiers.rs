@@ -28,11 +28,19 @@ pub(super) async fn commit_definitions(
     offered: Option<wire::Definitions>,
 ) -> Result<(), RpcError> {
     let Some(mut wanted) = offered.filter(|_| cluster.group.level() >= cluster_levels::TIERS) else { return Ok(()) };
-    let known = &cluster.overview.current().await?.tiering;
+    let overview = cluster.overview.current().await?;
+    let known = &overview.tiering;
     for tier in known.tiers.iter().filter(|tier| !known.is_unused(tier)) {
         if wanted.tiers.iter().all(|definition| definition.id != tier.id) {
-            wanted.tiers.push(wire::Definition { removing: true, ..tier.definition.0.clone() });
+            // Nobody can take over a tier that the supernodes do not list. The cluster deletes its objects there only
+            // if it was not rebuilt itself.
+            let owner = tier.definition.0.owner.unwrap_or_default();
+            let owner = Some(wire::Owner { names_timeline: overview.names_timeline, ..owner });
+            wanted.tiers.push(wire::Definition { removing: true, owner, ..tier.definition.0.clone() });
         }
+    }
+    if cluster.group.level() < cluster_levels::TIER_TAKEOVER {
+        wanted.tiers.iter_mut().for_each(|definition| definition.owner = None);
     }
     wanted.tiers.sort_by_key(|definition| definition.id);
     let is_same = wanted.tiers.iter().eq(known.tiers.iter().map(|tier| &tier.definition.0));
@@ -53,6 +61,7 @@ pub(super) fn report(cluster: &Cluster, leadership: &Leadership, summary: &Summa
         moving: summary.has_moves_due(tier.id, cluster.group.now())
             || encrypts && summary.unencrypted.contains(&tier.id),
         problem: health.problem(tier.id).cloned().unwrap_or_default(),
+        survey: health.surveys.get(&tier.id).copied(),
     };
     let recalls = summary.tiers_with(Task::Recall).chain(summary.tiers_with(Task::Release)).next().is_some();
     (!summary.tiers.is_empty()).then(|| wire::ClusterReport {

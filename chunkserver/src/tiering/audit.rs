@@ -12,8 +12,8 @@ use proto::error::RpcError;
 use proto::tier::v1::Verification;
 use proto::tier_log::v1::{EndVerification, step::Step};
 use rusqlite::Connection;
+use tier::object::file_name;
 
-use super::node::file_name;
 use super::verify::{Condition, Round};
 use crate::cluster::Cluster;
 use crate::cluster::store::tiering::objects::{self, ObjectRow, StrayReason};
@@ -116,6 +116,7 @@ async fn handle_strays(round: &Round<'_>, listed: BTreeMap<u64, u64>) -> Result<
     for (number, size, stray) in round.cluster().scan_local(query).await? {
         match stray {
             StrayReason::Lost => round.adopt(number, size).await?,
+            StrayReason::Deleted if round.is_read_only => {}
             StrayReason::Deleted => round.tier.buckets.primary.delete(&round.tier.object_name(number)).await?,
             StrayReason::Foreign => {}
         }

@@ -17,6 +17,7 @@ use proto::tier::v1::Definition;
 use rusqlite::Connection;
 use rustls::ClientConfig;
 use tier::bucket::Buckets;
+use tier::object::file_name;
 
 use crate::cache::ReadCache;
 use crate::cache::read_through::CacheAccess;
@@ -72,11 +73,7 @@ impl Tiering {
         let tier = Arc::new(Tier {
             definition: definition.clone(),
             buckets: Buckets::open(&location, &cluster.clock, cluster.config.tier.timeout.get())?,
-            directory: format!(
-                "{}/{:032x}",
-                tier::object::DIRECTORY,
-                u128::from_be_bytes(*cluster.cluster_id().bytes())
-            ),
+            directory: tier::object::directory(cluster.cluster_id()),
             avoid_primary_until: Mutex::default(),
             key: DataKey::from_bytes(key),
         });
@@ -97,11 +94,6 @@ impl Tier {
     pub(super) fn object_name(&self, number: u64) -> String {
         format!("{}/{}", self.directory, file_name(number))
     }
-}
-
-/// Returns the name of the object `number`. Names have a fixed width, so they sort in numeric order.
-pub(super) fn file_name(number: u64) -> String {
-    format!("{number:016x}")
 }
 
 /// Everything needed to read and verify one chunk.

@@ -53,7 +53,7 @@ impl Uploads {
     /// Uploads the next chunks. Returns whether more are waiting.
     pub(super) async fn step(&mut self, round: &Round<'_>) -> Result<bool, RpcError> {
         let (cluster, id, after) = (round.cluster(), round.tier.definition.id, self.cursor);
-        if round.tier.definition.removing {
+        if round.tier.definition.removing || round.is_read_only {
             return Ok(false);
         }
         let (config, now) = (&cluster.config.tier, cluster.clock.now());
@@ -157,7 +157,7 @@ async fn upload(round: &Round<'_>, chunks: Vec<ChunkDescriptor>) -> Result<Vec<A
     let header = Header::new(encrypted, &Vec::from_iter(included.iter().map(|it| (it.chunk.attempt, it.chunk.length))));
     parts.insert(0, header.encode());
     let bytes = parts.iter().map(|part| part.len() as u64).sum();
-    // A tier that is being removed accepts no object.
+    // A tier that is being removed or is read-only accepts no object.
     let Reply::Object(number @ 1..) = round.commit(Step::BeginObject(tier.definition.id)).await? else {
         return Ok(unreadable);
     };

@@ -22,6 +22,8 @@ pub(super) struct Round<'a> {
     pub(super) tiering: &'a Tiering,
     pub(super) leadership: &'a Leadership,
     pub(super) tier: Arc<Tier>,
+    /// Whether the tier must not be changed, because nobody has taken it over since a rebuild.
+    pub(super) is_read_only: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

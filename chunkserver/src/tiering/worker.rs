@@ -90,13 +90,16 @@ impl Worker {
 
     /// Runs every step even if an earlier one fails, because a server may refuse only one kind of request.
     async fn round(&self, uploads: &mut Uploads, audit: &mut Audit) -> Result<Step, RpcError> {
-        let round = Round { tiering: &self.tiering, leadership: &self.leadership, tier: self.tier().await? };
+        let is_read_only = self.tiering.cluster.overview.current().await?.tiering.read_only.contains(&self.id);
+        let tier = self.tier().await?;
+        let round = Round { tiering: &self.tiering, leadership: &self.leadership, tier, is_read_only };
         let outcomes = [
             Box::pin(delete_empty(&round, audit)).await,
             Box::pin(verify_suspects(&round)).await.map(|()| false),
             Box::pin(uploads.step(&round)).await,
             Box::pin(move_due(&round)).await,
             Box::pin(audit.step(&round)).await,
+            Box::pin(survey(&round)).await.map(|()| false),
         ];
         let has_more = outcomes.into_iter().collect::<Result<Vec<bool>, _>>()?.contains(&true);
         Ok(if has_more { Step::More } else { Step::Idle })
@@ -108,7 +111,7 @@ async fn delete_empty(round: &Round<'_>, audit: &mut Audit) -> Result<bool, RpcE
     let (cluster, id) = (round.cluster(), round.tier.definition.id);
     let query = move |tables: &Connection| objects::unreferenced(tables, id, DELETIONS_MAX);
     let empty = cluster.read_local(query).await?;
-    if empty.is_empty() || cluster.overview.current().await?.tiering.is_held {
+    if empty.is_empty() || round.is_read_only || cluster.overview.current().await?.tiering.is_held {
         return Ok(false);
     }
     if empty.iter().any(|object| object.state == ObjectState::Writing) {
@@ -125,6 +128,19 @@ async fn delete_empty(round: &Round<'_>, audit: &mut Audit) -> Result<bool, RpcE
     let has_more = numbers.len() == DELETIONS_MAX as usize;
     round.commit(TierStep::Forget(Objects { objects: numbers })).await?;
     Ok(has_more)
+}
+
+/// Counts the objects that a takeover of the tier would delete.
+async fn survey(round: &Round<'_>) -> Result<(), RpcError> {
+    let (id, health) = (round.tier.definition.id, &round.leadership.tiers);
+    let is_audited = health.lock().audited.contains(&id);
+    if round.is_read_only && is_audited {
+        let survey = round.cluster().scan_local(move |tables| objects::survey(tables, id)).await?;
+        health.lock().surveys.insert(id, survey);
+    } else {
+        health.lock().surveys.remove(&id);
+    }
+    Ok(())
 }
 
 /// Verifies the objects of this tier that nodes have failed to read (P5).
@@ -145,7 +161,7 @@ async fn verify_suspects(round: &Round<'_>) -> Result<(), RpcError> {
 async fn move_due(round: &Round<'_>) -> Result<bool, RpcError> {
     let (cluster, id) = (round.cluster(), round.tier.definition.id);
     let (overview, now) = (cluster.overview.current().await?, cluster.group.now());
-    if !overview.tiering.has_moves_due(id, now) || overview.tiering.is_held {
+    if !overview.tiering.has_moves_due(id, now) || overview.tiering.is_held || round.is_read_only {
         return Ok(false);
     }
     let mut due = cluster.read_local(move |tables| chunks::pending_moves(tables, id, MOVES_MAX)).await?;

@@ -8,6 +8,11 @@ pub(super) fn check(tier: &TierStatus, found: &mut Vec<Problem>) {
         let text = format!("tier {}: {}", tier.name, problem.replace(char::is_control, " "));
         found.push(Problem::new(Health::Degraded, text, "check the S3 server, the bucket and the credentials"));
     }
+    if tier.read_only {
+        let name = &tier.name;
+        let text = format!("tier {name} is read-only after a restore, until `dbfs tier take-over {name}`");
+        found.push(Problem::new(Health::Degraded, text, "take it over only if the original is permanently stopped"));
+    }
     if tier.damaged_chunks > 0 {
         let text = format!("tier {} has lost {}", tier.name, common::human::count(tier.damaged_chunks, "chunk"));
         let fix = "wait until they are uploaded again; `dbfs heal status --files` lists files without another copy";

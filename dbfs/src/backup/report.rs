@@ -43,6 +43,7 @@ pub(super) async fn show(context: &Context) -> Result<(), Failure> {
 pub(super) async fn confirm(context: &Context, dry_run: bool) -> Result<(), Failure> {
     let client = &context.connection(None).await?.client;
     let findings = examine(context, client).await?;
+    cli::commands::tier::note_read_only(&context.console, &client.list_tiers().await.unwrap_or_default());
     if !dry_run {
         let question =
             format!("Found {}. Permanently delete all data that belongs to no readable file?", findings.summary());

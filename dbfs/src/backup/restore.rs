@@ -25,7 +25,8 @@ use crate::stopped::{Server, group_failure};
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "\
 Stop all members of a lost group. Then run this on the machine of one member, as the user that runs the server. Without \
---config, it restores the installation of `dbfs up`. Nothing is reclaimed until `dbfs backup confirm`.
+--config, it restores the installation of `dbfs up`. Nothing is reclaimed until `dbfs backup confirm`, and S3 tiers are \
+read-only until `dbfs tier take-over`. To check a backup without restoring it, use `dbfs backup test`.
 
 With --kv, the installation must be running. The keys are written into an existing store, which may have any number \
 of shards. If that store has lost shards, only those are replaced and refilled.
@@ -109,7 +110,7 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         }
         console.message(
             "Start the servers. `dbfs backup report` then lists the affected files. Nothing is reclaimed until \
-             `dbfs backup confirm`.",
+             `dbfs backup confirm`, and S3 tiers are read-only until `dbfs tier take-over`.",
         );
     }
     let json = json!({ "path": latest.display().to_string(), "groups": groups, "dry_run": args.dry_run });

@@ -246,6 +246,13 @@ spec:
           annotations:
             summary: "Tier {{ $labels.tier }} is failing or has lost chunks"
             runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfstierfailing"
+        - alert: DbfsTierReadOnly
+          expr: max by (namespace, tier) (dbfs_tier_read_only) > 0
+          for: 60m
+          labels: {severity: warning}
+          annotations:
+            summary: "Tier {{ $labels.tier }} has not been taken over since a restore"
+            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfstierreadonly"
         - alert: DbfsTierBacklog
           # Under steady uploads the backlog is never empty, so it is compared with the write rate of all tiers.
           expr: |

@@ -251,6 +251,7 @@ error_codes! {
     Tier = "E_TIER",
     TierExists = "E_TIER_EXISTS",
     TierNotFound = "E_TIER_NOT_FOUND",
+    TierReadOnly = "E_TIER_READ_ONLY",
     Tls = "E_TLS",
     TokenExpired = "E_TOKEN_EXPIRED",
     TokenRevoked = "E_TOKEN_REVOKED",

@@ -979,6 +979,9 @@ pub struct ChangeTiers {
     pub tier_id: u64,
     #[prost(bytes = "bytes", tag = "4")]
     pub secret: ::prost::bytes::Bytes,
+    /// The new tier's location is empty, so rebuilt groups may write to it at once. Feature level 14.
+    #[prost(bool, tag = "120")]
+    pub is_empty: bool,
 }
 /// Deletes a tier that is being removed and that no cluster uses. Has no effect if the policies have changed.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -39,7 +39,7 @@ pub struct ChangeTiersRequest {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Change {
-    #[prost(oneof = "change::Change", tags = "1, 2, 3, 4")]
+    #[prost(oneof = "change::Change", tags = "1, 2, 3, 4, 120")]
     pub change: ::core::option::Option<change::Change>,
 }
 /// Nested message and enum types in `Change`.
@@ -55,7 +55,18 @@ pub mod change {
         Verify(::prost::alloc::string::String),
         #[prost(message, tag = "4")]
         Policy(super::SetPolicy),
+        #[prost(message, tag = "120")]
+        TakeOver(super::TakeOver),
     }
+}
+/// Lets the rebuilt groups write to a tier and delete from it. Feature level 14.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TakeOver {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Proceeds even if the tier was written to after the rebuild.
+    #[prost(bool, tag = "2")]
+    pub force: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AddTier {
@@ -80,8 +91,24 @@ pub struct SetPolicy {
     #[prost(uint64, optional, tag = "4")]
     pub after_millis: ::core::option::Option<u64>,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ChangeTiersReply {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ChangeTiersReply {
+    /// Only for `take_over`. Absent if the tier was not read-only.
+    #[prost(message, optional, tag = "120")]
+    pub takeover: ::core::option::Option<Takeover>,
+}
+/// The consequences of taking over a tier.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Takeover {
+    /// The objects that no file uses. They are deleted.
+    #[prost(uint64, tag = "1")]
+    pub objects: u64,
+    #[prost(uint64, tag = "2")]
+    pub bytes: u64,
+    /// Names of objects that were written after the rebuild, and so by another installation. At most one per group.
+    #[prost(string, repeated, tag = "3")]
+    pub foreign_writes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
 /// How a bucket uses a tier.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Policy {
@@ -127,6 +154,9 @@ pub struct TierStatus {
     /// The age of the oldest report that this status is based on.
     #[prost(uint64, tag = "9")]
     pub report_age_millis: u64,
+    /// Whether a group was rebuilt, and the tier has not been taken over since.
+    #[prost(bool, tag = "120")]
+    pub read_only: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Usage {
@@ -187,6 +217,17 @@ pub struct Definition {
     pub removing: bool,
     #[prost(uint64, tag = "6")]
     pub verify_order: u64,
+    /// Absent if both timelines are 0. In a cluster's log: feature level 8.
+    #[prost(message, optional, tag = "120")]
+    pub owner: ::core::option::Option<Owner>,
+}
+/// The timelines at the last takeover of a tier. A cluster that knows a later timeline only reads the tier.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Owner {
+    #[prost(uint64, tag = "1")]
+    pub names_timeline: u64,
+    #[prost(uint64, tag = "2")]
+    pub cluster_timeline: u64,
 }
 /// Cluster -> supernode: the state of its tiers.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -216,6 +257,21 @@ pub struct TierReport {
     /// The current failure; may be empty.
     #[prost(string, tag = "6")]
     pub problem: ::prost::alloc::string::String,
+    /// Present while the tier is read-only, once the cluster has compared it with its tables.
+    #[prost(message, optional, tag = "120")]
+    pub survey: ::core::option::Option<Survey>,
+}
+/// A cluster's objects in a read-only tier.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Survey {
+    /// The objects that no chunk refers to.
+    #[prost(uint64, tag = "1")]
+    pub unused_objects: u64,
+    #[prost(uint64, tag = "2")]
+    pub unused_bytes: u64,
+    /// The highest object number that the cluster knows.
+    #[prost(uint64, tag = "3")]
+    pub last_object: u64,
 }
 /// The policy for one version.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -18,6 +18,8 @@ pub const TIERS: FeatureLevel = FeatureLevel::new(6);
 pub const KEPT_CHUNKS: FeatureLevel = FeatureLevel::new(7);
 /// Adds the origins of versions, and manifests that are rebuilt from the disks.
 pub const ORIGINS: FeatureLevel = FeatureLevel::new(8);
+/// A tier is read-only after a rebuild, until an administrator takes it over.
+pub const TIER_TAKEOVER: FeatureLevel = ORIGINS;
 
 /// The highest feature level that this build knows.
 pub const LATEST: FeatureLevel = ORIGINS;

@@ -7,6 +7,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use common::disk;
+use common::time::WallTime;
 use futures::TryStreamExt;
 use tokio::fs::{self, File};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -70,6 +71,12 @@ async fn upload(bucket: &Bucket, name: &str, path: &Path) -> Result<blake3::Hash
         return Err(error);
     }
     Ok(hasher.finalize())
+}
+
+/// The creation time and the directory of the newest backup of `group`, complete or not.
+pub async fn newest(bucket: &Bucket, group: &str) -> Result<Option<(WallTime, String)>, Error> {
+    let newest = list(bucket).await?.remove(group).and_then(|backups| backups.into_keys().next_back());
+    Ok(newest.map(|(millis, backup)| (WallTime::from_millis(millis), format!("{DIRECTORY}/{group}/{backup}"))))
 }
 
 /// Keeps the newest `keep` complete backups of `group`, and deletes the group's other backups.

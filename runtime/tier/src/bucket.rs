@@ -102,6 +102,17 @@ impl Bucket {
         Ok(self.list(directory, "").next().await.transpose()?.is_some())
     }
 
+    /// When the object `name` was written, by the S3 server's clock. `None` if it does not exist.
+    pub async fn modified(&self, name: &str) -> Result<Option<common::time::WallTime>, Error> {
+        let head = async {
+            match self.store.head(&self.path(name)).await {
+                Err(object_store::Error::NotFound { .. }) => Ok(None),
+                found => found.map(|object| u64::try_from(object.last_modified.timestamp_millis()).ok()),
+            }
+        };
+        Ok(self.request("read", name, 0, head).await?.map(common::time::WallTime::from_millis))
+    }
+
     /// Checks that an object can be written, read and deleted. `unique` goes into the object's name, so that concurrent
     /// checks do not collide.
     pub async fn check_writable(&self, unique: u64) -> Result<(), Error> {

@@ -25,7 +25,7 @@ use bytes::{Buf, BufMut, Bytes};
 use common::checksum::{block_checksum, crc64};
 use common::encryption::DataKey;
 use common::encryption::object::{Opener, SALT_BYTES, SEALED_FRAME_BYTES, Sealer};
-use common::ids::AttemptId;
+use common::ids::{AttemptId, ClusterId};
 use common::units::{BLOCK_BYTES, CHUNK_BYTES_MAX};
 
 use crate::Error;
@@ -45,6 +45,16 @@ const ENTRY_BYTES: usize = 24;
 const CHECKSUM_BYTES: usize = 8;
 const TAG_BYTES: usize = SEALED_FRAME_BYTES - BLOCK_BYTES;
 const BLOCK: u64 = BLOCK_BYTES as u64;
+
+/// The directory of the objects of `cluster`.
+pub fn directory(cluster: ClusterId) -> String {
+    format!("{DIRECTORY}/{:032x}", u128::from_be_bytes(*cluster.bytes()))
+}
+
+/// Returns the name of the object `number`. Names have a fixed width, so they sort in numeric order.
+pub fn file_name(number: u64) -> String {
+    format!("{number:016x}")
+}
 
 /// Where a chunk is in its object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

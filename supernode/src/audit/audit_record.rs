@@ -240,6 +240,9 @@ fn describe_tiers(command: &log::ChangeTiers) -> Record {
         Some(TierChange::Add(it)) => of_tier("tier.add", &it.name),
         Some(TierChange::Remove(name)) => of_tier("tier.remove", name),
         Some(TierChange::Verify(name)) => of_tier("tier.verify", name),
+        Some(TierChange::TakeOver(it)) => {
+            event("tier.take-over", "", &format!("tier:{}", it.name), if it.force { "forced" } else { "" })
+        }
         Some(TierChange::Policy(it)) => bucket_change(&it.bucket, &compat::of_tier_policy(it)),
     }
 }

@@ -17,7 +17,7 @@ use super::backup;
 use crate::context::Context;
 use crate::machine::counter::TIER_ADDED;
 use crate::stores::stranded;
-use crate::tiers::tier_table;
+use crate::tiers::{ownership, tier_table};
 
 /// The longest wait after a failure. Each attempt may copy gigabytes.
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(600);
@@ -100,7 +100,12 @@ async fn copy_to_tier(context: &Context, backup: &stored::Backup) -> Result<(), 
     let found =
         found.ok_or_else(|| RpcError::new(Kind::NotFound, ErrorCode::TierNotFound, "the tier does not exist"))?;
     let bucket = Buckets::open(&found.location.0, &context.clock, TIER_TIMEOUT)?.primary;
-    let group = hex::encode(context.group.status().cluster_id.bytes());
+    let (id, group) = (found.id, context.backup_group());
+    let rebuilt = context.read_local(move |tables| Ok(ownership::rebuilt_groups(tables, id)?)).await?;
+    if rebuilt.iter().any(|(group, _)| *group == ownership::SUPERNODES) {
+        tracing::warn!(tier = found.name, "the backup is not copied, because the tier is read-only");
+        return Ok(());
+    }
     tier::backups::store(&bucket, &group, &backup.path).await?;
     // Delete older backups only if this backup includes every key-value store. Otherwise an older backup may hold the
     // only copy of a missing store. The local backup directory has the same safeguard.

@@ -38,6 +38,11 @@ impl Context {
         self.ask_cluster(&cluster, Question::Snapshot(request)).await?.piece.ok_or_else(unexpected_reply)
     }
 
+    /// The name under which a tier holds the backups of this installation.
+    pub(crate) fn backup_group(&self) -> String {
+        hex::encode(self.group.status().cluster_id.bytes())
+    }
+
     pub(crate) async fn kv_stores(&self) -> Result<Vec<KvStore>, RpcError> {
         self.read_local(|tables| Ok(kv_store::all(tables)?)).await
     }

@@ -40,7 +40,7 @@ pub(crate) fn of_request(body: &Command) -> Bytes {
         Command::ChangeReplication(command) => clear_login(&mut command.caller),
         Command::ChangeTiers(command) => {
             clear_login(&mut command.caller);
-            (command.tier_id, command.secret) = (0, Bytes::new());
+            (command.tier_id, command.secret, command.is_empty) = (0, Bytes::new(), false);
         }
         Command::RetireCluster(command) => clear_login(&mut command.caller),
         Command::MakeDirectory(command) => {

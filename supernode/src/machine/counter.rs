@@ -43,7 +43,7 @@ pub(crate) const BACKLOG_SCAN: Counter = Counter("backlog_scan");
 pub(crate) const TIER_POLICY: Counter = Counter("tier_policy");
 /// Sequence numbers of the orders to verify a tier.
 pub(crate) const TIER_VERIFY: Counter = Counter("tier_verify");
-/// The cluster time at which a tier was last added or replaced.
+/// The cluster time at which a tier was last added, replaced or taken over.
 pub(crate) const TIER_ADDED: Counter = Counter("tier_added_millis");
 /// Sequence numbers of the rows of the version history.
 pub(crate) const HISTORY: Counter = Counter("history");

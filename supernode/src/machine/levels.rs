@@ -9,6 +9,7 @@ use proto::names_log::v1::change_access::Change;
 use proto::names_log::v1::change_replication::Change as ReplicationChange;
 use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::recovery::Step;
+use proto::tier::v1 as tier;
 
 /// Small files are stored inline.
 pub(crate) const INLINE_FILES: FeatureLevel = FeatureLevel::new(2);
@@ -68,6 +69,8 @@ pub(crate) const ENCRYPTION_RULE: FeatureLevel = LOST_CONTENT;
 pub(crate) const STORE_RECOVERY: FeatureLevel = LOST_CONTENT;
 /// The record of a backup names its master key.
 pub(crate) const BACKUP_KEYS: FeatureLevel = LOST_CONTENT;
+/// A tier is read-only after a rebuild, until an administrator takes it over.
+pub(crate) const TIER_TAKEOVER: FeatureLevel = LOST_CONTENT;
 
 /// The highest feature level that this build knows.
 pub(crate) const LATEST: FeatureLevel = LOST_CONTENT;
@@ -81,6 +84,10 @@ pub(super) fn level_of(command: &Command) -> FeatureLevel {
         Command::Delete(command) if command.wall_millis != 0 || command.permanent => OBJECTS,
         _ if uploads(command).flat_map(|upload| &upload.write).any(|write| write.by_path.is_some()) => STABLE_KEYS,
         _ if uploads(command).any(|upload| upload.write.is_some()) => OBJECTS,
+        Command::ChangeTiers(
+            log::ChangeTiers { is_empty: true, .. }
+            | log::ChangeTiers { change: Some(tier::Change { change: Some(tier::change::Change::TakeOver(_)) }), .. },
+        ) => TIER_TAKEOVER,
         Command::ChangeTiers(_) | Command::ForgetTier(_) => TIERS,
         Command::RequireEncryption(_) => ENCRYPTION_RULE,
         Command::ChangeReplication(log::ChangeReplication { change: Some(ReplicationChange::Link(_)), .. }) => {

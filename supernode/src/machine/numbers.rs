@@ -138,7 +138,7 @@ impl LargestNumber {
             // `buckets/update.rs` checks the numbers in the configuration.
             Command::ConfigureBucket(command) => self.observe(command.caller, &[command.wall_millis]),
             Command::ChangeAccess(command) => self.visit_access(command),
-            Command::ChangeTiers(log::ChangeTiers { caller, change: _, tier_id, secret: _ }) => {
+            Command::ChangeTiers(log::ChangeTiers { caller, change: _, tier_id, secret: _, is_empty: _ }) => {
                 self.observe(*caller, &[*tier_id])
             }
             // The ids in the changes are only compared, or clamped where they are looked up.

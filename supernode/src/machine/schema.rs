@@ -298,7 +298,10 @@ pub(crate) fn migrate(connection: &Connection, to: FeatureLevel) -> rusqlite::Re
             connection.execute_batch(EXPLICIT_DIRECTORIES)?;
             trashed_keys::migrate(connection)
         }
-        levels::LOST_CONTENT => connection.execute_batch(include_str!("../stores/recovery.sql")),
+        levels::LOST_CONTENT => {
+            connection.execute_batch(include_str!("../stores/recovery.sql"))?;
+            connection.execute_batch(include_str!("../tiers/owners.sql"))
+        }
         _ => Ok(()),
     }
 }

@@ -15,7 +15,9 @@ use service::row::NUMBER_MAX;
 use tier::bucket::Buckets;
 
 use super::apply::validate as validate_tier_change;
-use super::{tier_status, tier_table};
+use super::ownership::{self, GroupTimeline};
+use super::tier_table::Tier;
+use super::{takeover, tier_status, tier_table};
 use crate::access::api::session::LoginSession;
 use crate::api::convert;
 use crate::api::serve::Call;
@@ -33,21 +35,29 @@ const VERSIONS_MAX: usize = 1000;
 pub(crate) async fn change(call: Call, request: wire::ChangeTiersRequest) -> Result<wire::ChangeTiersReply, RpcError> {
     let (context, session) = (&call.context, authorize(&call).await?);
     context.require_level(levels::TIERS, "tiers")?;
-    let command = log::ChangeTiers {
+    let mut command = log::ChangeTiers {
         caller: Some(session.to_log_caller()),
         change: request.change.clone(),
         tier_id: 1 + context.random.below(NUMBER_MAX),
         secret: context.random.bytes::<32>().to_vec().into(),
+        is_empty: false,
     };
     let checked = command.clone();
     let change = request.change.and_then(|change| change.change);
-    if request.dry_run || matches!(change, Some(Change::Add(_))) {
+    if request.dry_run || matches!(change, Some(Change::Add(_) | Change::TakeOver(_))) {
         call.read(move |tables| validate_tier_change(tables, &checked)).await?;
     }
+    let mut reply = wire::ChangeTiersReply::default();
     match change {
         Some(Change::Add(add)) => {
             let buckets = Buckets::open(&add.location.unwrap_or_default(), &context.clock, CHECK_TIMEOUT)?;
-            check_access(context, &buckets, request.dry_run).await?;
+            let (known, rebuilt) = find(&call, &add.name).await?;
+            check_access(context, &buckets, request.dry_run || !rebuilt.is_empty()).await?;
+            // The original may have added a tier at this location after the backup.
+            command.is_empty = known.is_none() && !rebuilt.is_empty() && is_empty(context, &buckets).await?;
+            if command.is_empty {
+                check_access(context, &buckets, request.dry_run).await?;
+            }
             check_objects_remain(&call, &add.name, &buckets).await?;
         }
         Some(Change::Remove(name)) if !name.is_empty() && name == context.config.backup.tier => {
@@ -55,15 +65,66 @@ pub(crate) async fn change(call: Call, request: wire::ChangeTiersRequest) -> Res
                 RpcError::new(Kind::Invalid, ErrorCode::Invalid, format!("backups are copied to tier {name}"));
             return Err(refusal.hint("first remove `supernode.backup.tier` from the configuration"));
         }
+        Some(Change::Remove(name)) => {
+            if let (Some(_), rebuilt) = find(&call, &name).await?
+                && !rebuilt.is_empty()
+            {
+                let message = format!("tier {name} is read-only after a restore, so its objects cannot be deleted");
+                return Err(RpcError::new(Kind::Conflict, ErrorCode::TierReadOnly, message));
+            }
+        }
+        Some(Change::TakeOver(wanted)) => {
+            reply.takeover = Box::pin(prepare_takeover(&call, &wanted, request.dry_run)).await?;
+            if reply.takeover.is_none() {
+                return Ok(reply);
+            }
+        }
         _ => {}
     }
     if !request.dry_run {
         session.propose(&call, Command::ChangeTiers(command)).await?;
     }
-    Ok(wire::ChangeTiersReply {})
+    Ok(reply)
 }
 
-/// Checks that the S3 buckets of a new tier are accessible. A dry run writes nothing to them.
+/// The tier `name` if it exists, and the groups that do not own it. A new tier has no owner.
+async fn find(call: &Call, name: &str) -> Result<(Option<Tier>, Vec<GroupTimeline>), RpcError> {
+    let name = name.to_owned();
+    let query = move |tables: &Connection| {
+        let tier = tier_table::by_name(tables, &name)?;
+        let rebuilt = ownership::rebuilt_groups(tables, tier.as_ref().map_or(0, |tier| tier.id))?;
+        Ok((tier, rebuilt))
+    };
+    call.read(query).await
+}
+
+/// Whether the location has no chunks, and no backups of this installation.
+async fn is_empty(context: &Context, Buckets { primary, .. }: &Buckets) -> Result<bool, RpcError> {
+    Ok(!primary.has_objects(tier::object::DIRECTORY).await?
+        && tier::backups::newest(primary, &context.backup_group()).await?.is_none())
+}
+
+/// Checks that the tier can be taken over. Returns `None` if it is not read-only. A dry run reports the writes of
+/// another installation instead of failing.
+async fn prepare_takeover(
+    call: &Call,
+    wanted: &wire::TakeOver,
+    dry_run: bool,
+) -> Result<Option<wire::Takeover>, RpcError> {
+    let (context, (known, rebuilt)) = (&call.context, find(call, &wanted.name).await?);
+    let Some(known) = known.filter(|_| !rebuilt.is_empty()) else { return Ok(None) };
+    let buckets = Buckets::open(&known.location.0, &context.clock, CHECK_TIMEOUT)?;
+    let found = takeover::examine(context, known.id, &buckets.primary, &rebuilt).await?;
+    if let Some(object) = found.foreign_writes.first().filter(|_| !dry_run && !wanted.force) {
+        let message = format!("another installation wrote {object} to tier {} after the restore", known.name);
+        let hint = "the original would lose its files; if it is now permanently stopped, use --force";
+        return Err(RpcError::new(Kind::Conflict, ErrorCode::TierReadOnly, message).hint(hint));
+    }
+    check_access(context, &buckets, dry_run).await?;
+    Ok(Some(found))
+}
+
+/// Checks that the S3 buckets of a tier are accessible. A dry run writes nothing to them.
 async fn check_access(context: &Context, buckets: &Buckets, dry_run: bool) -> Result<(), RpcError> {
     // Not retryable, because the usual cause is a typing error.
     let refuse = |role: &str, error: tier::Error| {

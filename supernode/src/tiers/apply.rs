@@ -9,6 +9,7 @@ use proto::tier::v1::change::Change;
 use rusqlite::Connection;
 use service::row::Encoded;
 
+use super::ownership;
 use super::tier_table::{self, Tier};
 use crate::access::core::permission::{Action, check};
 use crate::buckets::compat::apply::validate_tier_policy;
@@ -27,6 +28,7 @@ enum ValidatedChange {
     Add(Tier),
     Remove(Tier),
     Verify(Tier),
+    TakeOver(Tier),
     Policy(Box<Update>),
 }
 
@@ -37,6 +39,14 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::ChangeTiers) -> Result<
         ValidatedChange::Unchanged => {}
         ValidatedChange::Add(tier) => {
             tier_table::set(tables, &tier)?;
+            if command.is_empty && tier.id == command.tier_id {
+                ownership::take_over(tables, tier.id)?;
+            }
+            TIER_ADDED.set(tables, at.now.as_millis())?;
+        }
+        ValidatedChange::TakeOver(tier) => {
+            ownership::take_over(tables, tier.id)?;
+            // Makes a scheduled backup due, because none was copied to the tier while it was read-only.
             TIER_ADDED.set(tables, at.now.as_millis())?;
         }
         ValidatedChange::Remove(tier) => {
@@ -57,6 +67,7 @@ pub(crate) fn forget(at: ApplyContext<'_>, command: &log::ForgetTier) -> Result<
     let is_removing = tier_table::all(at.tables)?.iter().any(|tier| tier.id == command.tier_id && tier.removing);
     if is_removing && TIER_POLICY.get(at.tables)? == command.policy_revision {
         tier_table::delete(at.tables, command.tier_id)?;
+        ownership::forget(at.tables, command.tier_id)?;
     }
     Ok(log::Done {})
 }
@@ -73,6 +84,7 @@ fn validate_change(tables: &Connection, command: &log::ChangeTiers) -> Result<Va
         Some(Change::Remove(name)) => tier_table::require_by_name(tables, name)
             .map(|tier| if tier.removing { ValidatedChange::Unchanged } else { ValidatedChange::Remove(tier) }),
         Some(Change::Verify(name)) => tier_table::require_by_name(tables, name).map(ValidatedChange::Verify),
+        Some(Change::TakeOver(it)) => tier_table::require_by_name(tables, &it.name).map(ValidatedChange::TakeOver),
         Some(Change::Policy(wanted)) => Ok(ValidatedChange::Policy(Box::new(validate_tier_policy(tables, wanted)?))),
     }
 }

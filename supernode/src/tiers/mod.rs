@@ -2,6 +2,8 @@
 //!
 //! Read `tier_table.rs` first, then `apply.rs`.
 
+pub(crate) mod ownership;
+mod takeover;
 pub(crate) mod tier_status;
 pub(crate) mod tier_table;
 

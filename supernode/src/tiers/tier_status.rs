@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
+use common::ids::ClusterId;
 use proto::tier::v1 as wire;
 use rusqlite::Connection;
 use service::cluster_levels;
 
+use super::ownership;
 use super::tier_table::{self, Tier};
 use crate::clusters::cluster::{self, Cluster};
 use crate::clusters::cluster_reports::ReportView;
@@ -19,6 +21,8 @@ const REPORT_AGE_MAX: Duration = Duration::from_secs(10);
 pub(crate) struct Rows {
     /// Each tier with the number of buckets that use it.
     tiers: Vec<(Tier, u64)>,
+    /// The ids of the tiers that wait for a takeover.
+    read_only: Vec<u64>,
     /// The clusters that are not retired.
     clusters: Vec<Cluster>,
     pub(crate) policy_revision: u64,
@@ -32,7 +36,11 @@ impl Rows {
             return Ok(Self::default());
         }
         let clusters = cluster::all(tables)?.into_iter().filter(|cluster| !cluster.retired).collect();
-        Ok(Self { tiers, clusters, policy_revision: TIER_POLICY.get(tables)? })
+        let mut read_only = Vec::new();
+        for (tier, _) in &tiers {
+            read_only.extend(ownership::rebuilt_groups(tables, tier.id)?.first().map(|_| tier.id));
+        }
+        Ok(Self { tiers, read_only, clusters, policy_revision: TIER_POLICY.get(tables)? })
     }
 
     /// Each cluster's name, with its report if that is recent.
@@ -69,6 +77,7 @@ impl Rows {
                 problems: backup_problem.iter().filter(|_| tier.name == context.config.backup.tier).cloned().collect(),
                 settled: true,
                 report_age_millis: 0,
+                read_only: self.read_only.contains(&tier.id),
             };
             reports.iter().for_each(|(cluster, report)| self.add(&mut status, tier, cluster, report.as_ref()));
             status
@@ -91,10 +100,19 @@ impl Rows {
         if report.is_some_and(needs_upgrade) {
             status.problems.push(format!("cluster {cluster} needs an upgrade to use tiers"));
         }
+        if status.read_only && report.is_some_and(|report| report.level < cluster_levels::TIER_TAKEOVER) {
+            status.problems.push(format!("cluster {cluster} needs an upgrade to treat the tier as read-only"));
+        }
         if let Some(own) = own.filter(|own| !own.problem.is_empty()) {
             status.problems.push(format!("cluster {cluster}: {}", own.problem));
         }
     }
+}
+
+/// The survey of the read-only tier `id` in a recent report of `cluster`.
+pub(super) fn survey(context: &Context, cluster: ClusterId, id: u64) -> Option<wire::Survey> {
+    let report = context.reports.all(context.policy()).remove(&cluster).filter(|it| it.age <= REPORT_AGE_MAX)?;
+    tier_report(&report, id)?.survey
 }
 
 fn tier_report(report: &ReportView, id: u64) -> Option<&wire::TierReport> {

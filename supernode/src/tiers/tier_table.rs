@@ -8,6 +8,8 @@ use proto::tier::v1 as wire;
 use rusqlite::Connection;
 use service::row::{self, Encoded, TableRow, sql};
 
+use super::ownership;
+use crate::clusters::cluster::Cluster;
 use crate::core::refusal::Refusal;
 use crate::machine::counter::TIER_POLICY;
 use crate::machine::error::ApplyError;
@@ -39,10 +41,18 @@ service::row! {
 impl Tier {
     /// Builds the tier definition to send to `cluster`. The encryption key in the definition cannot decrypt the objects
     /// of other clusters (P9).
-    fn definition(self, cluster: ClusterId) -> wire::Definition {
+    fn definition(self, cluster: ClusterId, owner: Option<wire::Owner>) -> wire::Definition {
         let key = blake3::derive_key("dbfs tier key 1", &[self.secret.as_slice(), cluster.bytes()].concat());
         let Self { id, name, location, removing, verify_order, .. } = self;
-        wire::Definition { id, name, location: Some(location.0), key: key.to_vec().into(), removing, verify_order }
+        wire::Definition {
+            id,
+            name,
+            location: Some(location.0),
+            key: key.to_vec().into(),
+            removing,
+            verify_order,
+            owner,
+        }
     }
 }
 
@@ -65,11 +75,13 @@ pub(crate) fn require_by_name(tables: &Connection, name: &str) -> Result<Tier, A
 }
 
 /// `None` below level `TIERS`.
-pub(crate) fn definitions(tables: &Connection, cluster: ClusterId) -> rusqlite::Result<Option<wire::Definitions>> {
+pub(crate) fn definitions(tables: &Connection, cluster: &Cluster) -> rusqlite::Result<Option<wire::Definitions>> {
     if level_of_tables(tables)? < levels::TIERS {
         return Ok(None);
     }
-    let tiers = all(tables)?.into_iter().map(|tier| tier.definition(cluster)).collect();
+    let define =
+        |tier: Tier| ownership::owner(tables, tier.id, cluster.number).map(|owner| tier.definition(cluster.id, owner));
+    let tiers = all(tables)?.into_iter().map(define).collect::<rusqlite::Result<_>>()?;
     Ok(Some(wire::Definitions { tiers, policy_revision: TIER_POLICY.get(tables)? }))
 }
 

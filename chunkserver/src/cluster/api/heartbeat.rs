@@ -235,12 +235,14 @@ async fn due_drops(
     }
     let is_held = leadership.repairs.findings.lock().held_because.is_some();
     let surplus = (!is_held && leadership.is_all_compared(topology)).then(|| Arc::clone(topology));
-    let (now, working_tiers) = (cluster.group.now(), leadership.tiers.lock().working());
+    let (now, mut working_tiers) = (cluster.group.now(), leadership.tiers.lock().working());
+    let overview = cluster.overview.current().await?;
+    working_tiers.retain(|tier| !overview.tiering.read_only.contains(tier));
     cluster
         .read_local(move |connection| {
             let mut orders = Vec::new();
             for replica in drop_order::due(connection, node, surplus.as_deref(), now, ORDERS_PER_REPLY_MAX)? {
-                // A chunk that was moved to a tier keeps its last replicas while that tier is not working.
+                // A chunk that was moved to a tier keeps its last replicas while that tier is failing or read-only.
                 let record = tiering::chunks::find_with_record(connection, replica.attempt())?;
                 orders.extend(record.is_none_or(|it| !it.moved || working_tiers.contains(&it.tier)).then_some(replica));
             }

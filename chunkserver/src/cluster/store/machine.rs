@@ -3,6 +3,7 @@
 use consensus::{CommandContext, FeatureLevel, Machine, RebuildContext, SpaceUse};
 use proto::cluster_log::v1 as log;
 use proto::cluster_log::v1::command::Command as C;
+use proto::tier_log::v1::{Step as TierStep, step::Step};
 use rusqlite::Transaction;
 use service::cluster_levels;
 
@@ -13,6 +14,11 @@ use crate::cluster::growth::space_use;
 /// Applies commands to the tables. It has no other state.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ClusterMachine;
+
+/// The state machine of a cluster, for commands that open a copy of its tables.
+pub fn cluster_machine() -> impl Machine {
+    ClusterMachine
+}
 
 impl Machine for ClusterMachine {
     type Command = log::Command;
@@ -33,6 +39,9 @@ impl Machine for ClusterMachine {
             C::BindNamesGroup(_) => cluster_levels::NAMES_BINDING,
             C::FollowNames(_) | C::AdoptReplicas(_) | C::ConfirmRecovery(_) => cluster_levels::RECOVERY,
             C::PlaceStore(_) => cluster_levels::KV_STORES,
+            C::Tier(TierStep { step: Some(Step::Define(it)) }) if it.tiers.iter().any(|tier| tier.owner.is_some()) => {
+                cluster_levels::TIER_TAKEOVER
+            }
             C::Tier(_) => cluster_levels::TIERS,
             C::Seal(seal) if seal.chunks.iter().any(|chunk| chunk.copies.is_empty()) => cluster_levels::KEPT_CHUNKS,
             C::ReserveNumbers(_)

@@ -38,3 +38,4 @@ mod machine;
 mod tests;
 
 pub(crate) use machine::ClusterMachine;
+pub use machine::cluster_machine;

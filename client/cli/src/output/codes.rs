@@ -420,6 +420,8 @@ codes! {
     TierExists, Conflict, "A tier with this name exists, and it has another location or is being removed.", "use \
         --replace to change it";
     TierNotFound, NotFound, "No tier has this name.", "`dbfs tier list` shows the tiers";
+    TierReadOnly, Conflict, "After a restore or recovery, a tier is read-only until it is taken over, because the \
+        original installation may still use it.", "if the original is permanently stopped, run `dbfs tier take-over`";
     Tls, Other, "TLS cannot be set up: a certificate or key is missing, damaged, or does not match the \
         others.", "";
     TokenExpired, Denied, "Your login has expired. Profiles that `dbfs up` created log in again \

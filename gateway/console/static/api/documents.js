@@ -148,6 +148,7 @@
  * @property {number} waiting_bytes
  * @property {number} damaged_chunks
  * @property {boolean} removing
+ * @property {boolean} read_only
  * @property {boolean} settled
  * @property {string[]} problems
  */

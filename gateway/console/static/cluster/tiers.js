@@ -30,9 +30,10 @@ export function tierTable(tiers) {
 }
 
 /** @param {Tier} tier */
-function stateBadge({ problems, damaged_chunks, removing, settled }) {
+function stateBadge({ problems, damaged_chunks, read_only, removing, settled }) {
   if (problems.length > 0) return badge("Failing", "bad");
   if (damaged_chunks > 0) return badge(`${count(damaged_chunks, "chunk")} lost`, "bad");
+  if (read_only) return badge("Read-only", "warn");
   if (removing) return badge("Removing", "warn");
   return settled ? badge("Up to date", "good") : badge("Busy");
 }

@@ -35,7 +35,13 @@ fn group() -> TestGroup {
 fn change_tiers(group: &mut TestGroup, change: TierChange) {
     let (caller, change) = (Some(group.caller("root")), Some(tier::Change { change: Some(change) }));
     group
-        .run(Command::ChangeTiers(log::ChangeTiers { caller, change, tier_id: 9, secret: vec![1; 32].into() }))
+        .run(Command::ChangeTiers(log::ChangeTiers {
+            caller,
+            change,
+            tier_id: 9,
+            secret: vec![1; 32].into(),
+            is_empty: false,
+        }))
         .unwrap();
 }
 

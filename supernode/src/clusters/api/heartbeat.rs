@@ -199,7 +199,7 @@ fn read_pending_notices(tables: &Connection, id: ClusterId, now: ClusterTime) ->
     aborted.extend(uploads::read::stranded(tables, cluster.number, now)?);
     aborted.truncate(UPLOADS_MAX);
     Ok(PendingNotices {
-        tiers: tier_table::definitions(tables, id)?,
+        tiers: tier_table::definitions(tables, &cluster)?,
         releases_forgotten: cluster.releases_recorded,
         reclaim_paused: service::recovery::is_reclaim_paused(tables)?,
         releases: releases

@@ -35,7 +35,8 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::Step) -> rusqlite::Resu
         Some(Step::Scan(limit)) => queue::scan(tables, *limit)?,
         Some(Step::Assign(it)) => it.versions.iter().try_for_each(|version| assign(at, version))?,
         Some(Step::BeginObject(tier)) => {
-            let is_open = summary::find(tables, *tier)?.is_some_and(|tier| !tier.definition.0.removing);
+            let is_open = summary::find(tables, *tier)?.is_some_and(|tier| !tier.definition.0.removing)
+                && !summary::is_read_only(tables, *tier)?;
             return Ok(Reply::Object(if is_open { objects::begin(tables, *tier)? } else { 0 }));
         }
         Some(Step::EndObject(it)) => end_object(at, it)?,
@@ -49,7 +50,9 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::Step) -> rusqlite::Resu
         Some(Step::Release(it)) => release(at, it)?,
         Some(Step::Doom(it)) => {
             for object in find_objects(tables, it)?.into_iter().filter(|object| object.chunks == 0) {
-                objects::set(tables, ObjectRow { state: ObjectState::Doomed, shrunk: None, ..object })?;
+                if !summary::is_read_only(tables, object.tier)? {
+                    objects::set(tables, ObjectRow { state: ObjectState::Doomed, shrunk: None, ..object })?;
+                }
             }
         }
         Some(Step::Forget(it)) => {
@@ -153,7 +156,7 @@ fn record_verification(at: ApplyContext<'_>, command: &log::Verified) -> rusqlit
             // The chunk has no replicas, and its record is damaged. After the recall, repair tries to read the chunk
             // from the tier's replica bucket. If that fails too, the file is reported as damaged.
             next = recall(tables, next)?;
-        } else if !record.damaged && !row.moved && is_due && !is_held {
+        } else if !record.damaged && !row.moved && is_due && !is_held && !summary::is_read_only(tables, row.tier)? {
             drop_replicas(at, attempt, command.drop_delay_millis)?;
             next.moved = true;
         }

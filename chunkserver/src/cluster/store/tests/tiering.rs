@@ -1,14 +1,14 @@
 //! Tests that after any tier command, every chunk still has its replicas or an intact copy in a tier (P6).
 
 use proto::cluster_log::v1::{ForgetUploads, PublishOutcomes, command::Command as C, reply::Reply};
-use proto::tier::v1::{Definition, Definitions};
+use proto::tier::v1::{Definition, Definitions, Owner};
 use proto::tier_log::v1::{self as wire, step::Step};
 use service::recovery;
 
 use super::log::{Log, attempt, attempt_bytes, chunk as sealed_chunk, seal_with_copies};
-use crate::cluster::store::chunk;
 use crate::cluster::store::tiering::chunks::{self, TierChunk};
 use crate::cluster::store::tiering::objects::{self, ObjectState};
+use crate::cluster::store::{chunk, counter};
 use crate::tiering::node::ChunkDescriptor;
 
 const TIER: u64 = 7;
@@ -21,6 +21,18 @@ impl Log {
     fn end_object(&mut self, object: u64, damaged: bool) {
         let verified = Some(verified(object, damaged));
         self.step(Step::EndObject(wire::EndObject { tier_id: TIER, bytes: 100, encrypted: false, verified }));
+    }
+
+    /// Returns the state of `object` after an attempt to doom it.
+    fn doom_object(&mut self, object: u64) -> ObjectState {
+        self.step(Step::Doom(wire::Objects { objects: vec![object] }));
+        objects::find(&self.connection, object).unwrap().unwrap().state
+    }
+
+    fn take_over(&mut self, names_timeline: u64, cluster_timeline: u64) {
+        let owner = Some(Owner { names_timeline, cluster_timeline });
+        let tiers = vec![Definition { id: TIER, owner, ..Definition::default() }];
+        self.step(Step::Define(Definitions { tiers, policy_revision: 1 }));
     }
 
     fn tier_chunk(&self) -> TierChunk {
@@ -58,6 +70,42 @@ fn object_is_either_doomed_or_used_whichever_is_committed_first() {
     log.end_object(1, false);
     log.step(doom());
     assert_eq!(objects::find(&log.connection, 1).unwrap().unwrap().state, ObjectState::Stored);
+}
+
+#[test]
+fn unconfirmed_recovery_dooms_no_object_and_moves_no_chunk() {
+    let mut log = log_with_pending_move();
+    assert_eq!(log.step(Step::BeginObject(TIER)), Reply::Object(2));
+    recovery::pause_reclaim(&log.connection).unwrap();
+    log.end_object(1, false);
+    assert_eq!((log.doom_object(2), log.tier_chunk().moved), (ObjectState::Writing, false));
+
+    recovery::confirm(&log.connection).unwrap();
+    log.step(Step::Verified(verified(1, false)));
+    assert_eq!((log.doom_object(2), log.tier_chunk().moved), (ObjectState::Doomed, true));
+}
+
+#[test]
+fn tier_is_read_only_after_a_confirmed_rebuild_until_it_is_taken_over() {
+    for (timeline, names, cluster) in [(recovery::TIMELINE, 0, 100), (counter::NAMES_TIMELINE, 100, 0)] {
+        let mut log = log_with_pending_move();
+        assert_eq!(log.step(Step::BeginObject(TIER)), Reply::Object(2));
+        timeline.set(&log.connection, 100).unwrap();
+        log.end_object(1, false);
+        assert_eq!(log.step(Step::BeginObject(TIER)), Reply::Object(0));
+        assert_eq!((log.doom_object(2), log.tier_chunk().moved), (ObjectState::Writing, false));
+        let survey = objects::survey(&log.connection, TIER).unwrap();
+        assert_eq!((survey.unused_objects, survey.last_object), (1, 2));
+
+        log.take_over(names, cluster);
+        log.step(Step::Verified(verified(1, false)));
+        assert_eq!((log.doom_object(2), log.tier_chunk().moved), (ObjectState::Doomed, true));
+        assert_ne!(log.step(Step::BeginObject(TIER)), Reply::Object(0));
+
+        // A takeover does not extend to a later rebuild.
+        timeline.set(&log.connection, 200).unwrap();
+        assert_eq!(log.step(Step::BeginObject(TIER)), Reply::Object(0));
+    }
 }
 
 #[test]

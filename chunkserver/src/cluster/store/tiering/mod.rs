@@ -5,6 +5,7 @@
 //!   Object numbers are never reused.
 //! - (P1, P6) A chunk's replication factor is 0 exactly while its row says `moved`. That flag is set only by the
 //!   command that confirms a successful read of the chunk from its tier.
+//! - (P14) After a rebuild, no object is begun or doomed and no chunk is moved until the tier is taken over.
 //!
 //! Read `chunks.rs` first. The commands are in `../apply/tier_step.rs`.
 

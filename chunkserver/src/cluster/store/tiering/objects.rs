@@ -1,6 +1,7 @@
 //! Rows of the objects in tiers.
 
 use common::time::ClusterTime;
+use proto::tier::v1::Survey;
 use rusqlite::Connection;
 use service::recovery::TIMELINE;
 use service::row::{self, TableRow, sql};
@@ -71,6 +72,13 @@ pub(crate) fn page(tables: &Connection, tier: u64, after: u64, limit: u32) -> ru
 pub(crate) fn unreferenced(tables: &Connection, tier: u64, limit: u32) -> rusqlite::Result<Vec<ObjectRow>> {
     let query = "SELECT * FROM tier_objects WHERE tier = ?1 AND chunks = 0 ORDER BY object LIMIT ?2";
     row::all(tables, query, (sql(tier), limit))
+}
+
+pub(crate) fn survey(tables: &Connection, tier: u64) -> rusqlite::Result<Survey> {
+    let unused = "SELECT count(*), coalesce(sum(bytes), 0) FROM tier_objects WHERE tier = ?1 AND chunks = 0";
+    let (unused_objects, unused_bytes) = row::one(tables, unused, [sql(tier)])?;
+    let last = "SELECT object FROM tier_objects WHERE tier = ?1 ORDER BY object DESC LIMIT 1";
+    Ok(Survey { unused_objects, unused_bytes, last_object: row::first(tables, last, [sql(tier)])?.unwrap_or(0) })
 }
 
 /// The objects of `tier` that have had unused records since `time` or earlier.

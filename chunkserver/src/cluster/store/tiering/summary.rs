@@ -10,7 +10,7 @@ use service::row::{self, Encoded, TableRow, sql};
 
 use super::chunks::{self, Task};
 use super::{objects, queue};
-use crate::cluster::store::counter::TIER_POLICY;
+use crate::cluster::store::counter::{NAMES_TIMELINE, TIER_POLICY};
 use crate::cluster::store::node;
 
 service::row! {
@@ -45,6 +45,8 @@ pub(crate) struct Summary {
     pub(crate) has_unassigned: bool,
     /// See [`is_held`].
     pub(crate) is_held: bool,
+    /// The ids of the tiers that are [read-only](is_read_only).
+    pub(crate) read_only: Vec<u64>,
     /// The ids of the tiers that hold unencrypted chunks.
     pub(crate) unencrypted: Vec<u64>,
     totals: Vec<Total>,
@@ -56,6 +58,16 @@ pub(crate) struct Summary {
 /// released or deleted (P6).
 pub(crate) fn is_held(tables: &Connection) -> rusqlite::Result<bool> {
     Ok(recovery::is_unconfirmed(tables)? || node::is_reclaim_held(tables, None)?)
+}
+
+/// Whether this cluster or the names group was rebuilt after the tier `id` was last taken over. The original may still
+/// be running: it needs objects that these tables do not list, and deletes objects that they do list (P14).
+pub(crate) fn is_read_only(tables: &Connection, id: u64) -> rusqlite::Result<bool> {
+    if level_of_tables(tables)? < cluster_levels::TIER_TAKEOVER {
+        return Ok(false);
+    }
+    let owner = find(tables, id)?.and_then(|tier| tier.definition.0.owner).unwrap_or_default();
+    Ok(recovery::TIMELINE.get(tables)? > owner.cluster_timeline || NAMES_TIMELINE.get(tables)? > owner.names_timeline)
 }
 
 pub(crate) fn find(tables: &Connection, id: u64) -> rusqlite::Result<Option<TierRow>> {
@@ -80,8 +92,9 @@ impl Summary {
         if tiers.is_empty() {
             return Ok(Self::default());
         }
-        let (mut next_moves, mut unencrypted) = (Vec::new(), Vec::new());
+        let (mut next_moves, mut unencrypted, mut read_only) = (Vec::new(), Vec::new(), Vec::new());
         for tier in &tiers {
+            read_only.extend(is_read_only(tables, tier.id)?.then_some(tier.id));
             unencrypted.extend(objects::unencrypted(tables, tier.id, 1)?.first().map(|_| tier.id));
             next_moves.extend(
                 chunks::pending_moves(tables, tier.id, 1)?.iter().filter_map(|it| Some((tier.id, it.move_at?))),
@@ -93,6 +106,7 @@ impl Summary {
             has_unassigned: queue::has_work(tables)?,
             is_held: is_held(tables)?,
             totals: row::all(tables, "SELECT * FROM tier_totals", [])?,
+            read_only,
             next_moves,
             unencrypted,
         })

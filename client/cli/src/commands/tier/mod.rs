@@ -1,6 +1,7 @@
-//! `dbfs tier`: adds, shows, verifies and removes S3 tiers.
+//! `dbfs tier`: adds, shows, verifies, takes over and removes S3 tiers.
 
 pub mod location;
+mod take_over;
 
 use std::time::Duration;
 
@@ -49,6 +50,23 @@ enum Verb {
         /// The name of the tier
         #[arg(value_parser = parse_name)]
         name: String,
+    },
+    /// Lets a restored installation write to a tier, and deletes the objects that none of its files uses
+    #[command(
+        alias = "takeover",
+        after_help = "After `dbfs backup restore` or `dbfs node recover`, tiers are read-only, because the original \
+installation may still use them. Run this after `dbfs backup confirm`, and never in a trial restore."
+    )]
+    TakeOver {
+        /// The name of the tier
+        #[arg(value_parser = parse_name)]
+        name: String,
+        /// Proceed even if another installation has written to the tier since the restore
+        #[arg(long)]
+        force: bool,
+        /// Print what would be deleted
+        #[arg(short = 'n', long)]
+        dry_run: bool,
     },
     /// Brings a tier's data back to the nodes, deletes its objects, and removes it
     Remove {
@@ -102,12 +120,25 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
             if dry_run {
                 return print_planned(console, &name, &format!("add tier {name}"));
             }
+            let tiers = client.list_tiers().await.unwrap_or_default();
+            note_read_only(console, tiers.iter().filter(|tier| tier.name == name));
             console.answer(&json!({ "name": name, "state": "active" }), || format!("tier {name} is ready"))
         }
         Verb::List => list(console, &client.list_tiers().await?),
         Verb::Status { name, wait } => status(context, client, name.as_deref(), wait).await,
         Verb::Verify { name } => verify(context, client, &name).await,
+        Verb::TakeOver { name, force, dry_run } => take_over::run(context, client, &name, force, dry_run).await,
         Verb::Remove { name, no_wait, dry_run } => remove(context, client, &name, no_wait, dry_run).await,
+    }
+}
+
+/// Names the command that ends the read-only state, for each of `tiers` that is in it.
+pub fn note_read_only<'a>(console: &Console, tiers: impl IntoIterator<Item = &'a TierStatus>) {
+    for TierStatus { name, .. } in tiers.into_iter().filter(|tier| tier.read_only) {
+        console.message(&format!(
+            "Tier {name} is read-only: nothing is uploaded or deleted there. If the original installation is \
+             permanently stopped, run `dbfs tier take-over {name}`."
+        ));
     }
 }
 
@@ -127,7 +158,11 @@ async fn status(context: &Context, client: &Client, name: Option<&str>, wait: bo
     let begun = clock.now();
     // A cluster's report from before this command started may not include the latest uploads.
     let is_done = |tier: &TierStatus| !wait || tier.settled && tier.report_age + POLL_PERIOD < clock.now().since(begun);
-    let tiers = wait_until(context, client, name, |tiers| tiers.iter().all(is_done)).await?;
+    let is_stuck = |tier: &TierStatus| wait && tier.read_only && !tier.settled;
+    let tiers = wait_until(context, client, name, |tiers| tiers.iter().all(|it| is_done(it) || is_stuck(it))).await?;
+    if let Some(TierStatus { name, .. }) = tiers.iter().find(|tier| is_stuck(tier)) {
+        return Err(Failure::of(ErrorCode::TierReadOnly, format!("cannot wait for tier {name}, which is read-only")));
+    }
     if let Some(name) = name.filter(|_| tiers.is_empty()) {
         return Err(not_found(name));
     }
@@ -142,7 +177,10 @@ async fn status(context: &Context, client: &Client, name: Option<&str>, wait: bo
     status_lines(console, &tiers, "")
         .into_iter()
         .chain(problems.map(|it| human::plain(&it)))
-        .try_for_each(|line| console.line(&line))
+        .try_for_each(|line| console.line(&line))?;
+    console.flush()?;
+    note_read_only(console, &tiers);
+    Ok(())
 }
 
 async fn verify(context: &Context, client: &Client, name: &str) -> Result<(), Failure> {
@@ -158,6 +196,7 @@ async fn verify(context: &Context, client: &Client, name: &str) -> Result<(), Fa
     };
     let text = || format!("verified {}: {missing} missing, {damaged} damaged", human::count(objects, "object"));
     context.console.answer(&result, text)?;
+    note_read_only(&context.console, [tier]);
     if missing == 0 && damaged == 0 {
         return Ok(());
     }
@@ -227,6 +266,7 @@ pub(super) fn status_lines(console: &Console, tiers: &[TierStatus], indent: &str
         let state = match tier {
             _ if !tier.problems.is_empty() => "failing".to_owned(),
             _ if tier.damaged_chunks > 0 => format!("{} lost", human::count(tier.damaged_chunks, "chunk")),
+            _ if tier.read_only => "read-only".to_owned(),
             _ if tier.removing => "removing".to_owned(),
             _ => if tier.settled { "up to date" } else { "busy" }.to_owned(),
         };

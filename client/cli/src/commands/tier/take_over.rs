@@ -1,0 +1,48 @@
+//! `dbfs tier take-over`: ends the read-only state of a tier after a restore or recovery.
+
+use client::Client;
+use client::tier::Takeover;
+use common::units::ByteCount;
+use serde_json::json;
+
+use crate::context::Context;
+use crate::output::failure::Failure;
+use crate::output::human;
+
+pub(super) async fn run(
+    context: &Context,
+    client: &Client,
+    name: &str,
+    force: bool,
+    dry_run: bool,
+) -> Result<(), Failure> {
+    let console = &context.console;
+    let mut found = client.take_over_tier(name, force, true).await?;
+    if let Some(preview) = &found {
+        for object in &preview.foreign_writes {
+            let object = human::plain(object);
+            console.warn(&format!("the original seems to be running: {object} was written after the restore"));
+        }
+        if !dry_run {
+            context.confirm(format!("Take over tier {name}, and permanently delete {}?", deletions(preview))).await?;
+            // If the reply was lost, the retry finds the tier taken over.
+            found = client.take_over_tier(name, force, false).await?.or(found);
+        } else {
+            console.message("If the original installation still runs, it loses the files in these objects.");
+        }
+    }
+    let Takeover { objects, bytes, foreign_writes, .. } = found.clone().unwrap_or_default();
+    let json = json!({
+        "name": name, "was_read_only": found.is_some(), "objects": objects, "bytes": bytes,
+        "foreign_writes": foreign_writes, "dry_run": dry_run,
+    });
+    console.answer(&json, || match &found {
+        None => format!("tier {name} is not read-only"),
+        Some(found) if dry_run => format!("would take over tier {name}, and delete {}", deletions(found)),
+        Some(found) => format!("took over tier {name}; deleting {}", deletions(found)),
+    })
+}
+
+fn deletions(found: &Takeover) -> String {
+    format!("{} ({}) that no file here uses", human::count(found.objects, "object"), ByteCount::new(found.bytes))
+}
