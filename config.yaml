@@ -84,6 +84,9 @@ supernode:
     session_idle_max: 1d
     # How often the key that signs tickets is replaced.
     signing_key_period: 7d
+    # If all known nodes of a cluster are silent for this long, any node with a certificate of the cluster is accepted.
+    # Shorten it only while you restore a cluster onto nodes with new identities.
+    new_identity_wait: 10m
     # How often expired trash and idle sessions are cleaned up.
     tidy_period: 5s
   # Scheduled backups of all metadata. The leader writes them, so configure all supernodes alike.

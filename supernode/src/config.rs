@@ -100,6 +100,9 @@ common::settings! {
         pub session_idle_max: Span = Span::seconds(24 * 3600),
         /// How often the leader replaces the key that signs tickets.
         pub signing_key_period: Span = Span::seconds(7 * 24 * 3600),
+        /// If all known members of a cluster are silent for this long, their keys may have changed. Any process with a
+        /// certificate of the cluster is then accepted.
+        pub new_identity_wait: Span = Span::seconds(600),
         /// How often the leader expires trash and sessions.
         pub tidy_period: Span = Span::seconds(5),
     }

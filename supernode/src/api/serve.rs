@@ -3,7 +3,6 @@
 
 use std::future::Future;
 use std::sync::Arc;
-use std::time::Duration;
 
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
@@ -197,7 +196,7 @@ impl Call {
         let own = self.peer.as_ref().and_then(Peer::public_key);
         if keys.is_empty()
             || own.is_some_and(|own| valid.any(|key| key.public_key.as_ref() == own.bytes()))
-            || self.context.reports.silence(ours, cluster.id) > MEMBERS_SILENCE_MAX
+            || self.context.reports.silence(ours, cluster.id) > self.context.config.timings.new_identity_wait.get()
         {
             return Ok(());
         }
@@ -211,10 +210,6 @@ impl Call {
         Err(RpcError::new(Kind::Denied, ErrorCode::Certificate, message))
     }
 }
-
-/// If all known members of a cluster are silent for this long, their keys may have changed. Any process with a
-/// certificate of the cluster is then accepted.
-const MEMBERS_SILENCE_MAX: Duration = Duration::from_secs(600);
 
 /// Serves one call named `name` with `handle`, after `lane` has admitted it.
 pub(crate) fn serve<'a, Q, R, H, F>(
