@@ -1,4 +1,4 @@
-//! `dbfs backup`: writes, lists and restores backups, and concludes a restore or a recovery.
+//! `dbfs backup`: writes, lists, tests and restores backups, and concludes a restore or a recovery.
 
 mod create;
 mod failure;
@@ -10,6 +10,7 @@ mod restore;
 mod restore_store;
 mod shard_file;
 mod stores;
+mod trial;
 
 use std::path::PathBuf;
 
@@ -36,6 +37,8 @@ enum Verb {
     },
     /// Downloads the latest scheduled backup from the S3 bucket of a tier, and verifies it. Needs no running server
     Fetch(fetch::Args),
+    #[command(alias = "verify")]
+    Test(trial::Args),
     Restore(restore::Args),
     /// Lists the files whose content is lost after a restore or `dbfs node recover`
     Report,
@@ -52,6 +55,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         Verb::Create(args) => create::run(context, args).await,
         Verb::List { directory } => list::run(context, directory).await,
         Verb::Fetch(args) => fetch::run(context, args).await,
+        Verb::Test(args) => trial::run(context, args).await,
         Verb::Restore(args) => restore::run(context, args).await,
         Verb::Report => report::show(context).await,
         Verb::Confirm { dry_run } => report::confirm(context, dry_run).await,

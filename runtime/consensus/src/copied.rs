@@ -9,16 +9,17 @@ use std::path::Path;
 
 use common::encryption::{Cipher, DataKey};
 use common::ids::{ClusterId, Epoch, LogIndex};
-use common::time::ClusterTime;
+use common::time::{ClusterTime, WallTime};
 use prost::Message;
 use rusqlite::Connection;
 
 use crate::backup_file::BackupFile;
-use crate::machine::{CommandContext, FeatureLevel, Machine};
+use crate::machine::{CommandContext, FeatureLevel, Machine, RebuildContext};
 use crate::member::conversion::copy_encrypting;
 use crate::schema::{self, Entry, Identity, Kind, Leadership, LogId, Membership, Owner, Position, meta_key};
 use crate::sqlite::{self, failure};
 use crate::state::{migrate, set_level_of_tables, with_suffix};
+use crate::timeline::Timeline;
 
 /// The term and the index of a log entry. A greater value is more recent.
 pub type EntryId = (u64, u64);
@@ -124,6 +125,34 @@ impl StateCopy {
         position.level = position.level.max(FeatureLevel::FIRST.get());
         let voters = count_voters(&read_sealed(&tables, "SELECT membership FROM consensus_state")?);
         Ok(Self { tables, position, voters })
+    }
+
+    /// Checks every page of the copy.
+    ///
+    /// # Errors
+    /// A page is damaged.
+    pub fn check_pages(&self) -> io::Result<()> {
+        let found: String = self.tables.query_row("PRAGMA quick_check(1)", [], |row| row.get(0)).map_err(failure)?;
+        if found == "ok" { Ok(()) } else { Err(schema::invalid(format!("the database is damaged ({found})"))) }
+    }
+
+    /// Changes the tables as a restore at the time `wall` would: migrates them, and starts a new timeline.
+    ///
+    /// # Errors
+    /// This build cannot restore the tables.
+    pub fn rehearse_restore(&mut self, machine: &impl Machine, wall: WallTime) -> io::Result<()> {
+        if self.position.level > machine.level().get() {
+            return Err(schema::newer_build_error(format!(
+                "feature level {} needs a newer build",
+                self.position.level
+            )));
+        }
+        let now = ClusterTime::from_millis(self.position.cluster_time);
+        let at = RebuildContext { timeline: Timeline::starting_at(wall), now, from_backup: true };
+        let tx = self.tables.transaction().map_err(failure)?;
+        machine.check(&tx).map_err(failure)?;
+        migrate(machine, &tx, &mut self.position, machine.level()).map_err(failure)?;
+        machine.start_timeline(&tx, &at).and_then(|()| tx.commit()).map_err(failure)
     }
 
     /// Creates a new file at `path` with the initial state, to which no log entry has been applied.

@@ -253,6 +253,7 @@ impl Contract {
         let backups = format!("{data}/backups");
         self.check_success("backup create", &["backup", "create", &backups]);
         self.check_success("backup list", &["backup", "list"]);
+        self.check_success("backup test", &["backup", "test", &backups]);
         self.check_success("findings", &["backup", "report"]);
         self.check_success("backup confirm", &["backup", "confirm", "--yes"]);
         self.installation.process("beta-1").kill();

@@ -5,8 +5,8 @@ use dbfs_tests::{Installation, S3Server, Shape, until, write_generated};
 use super::Contract;
 
 /// The commands that succeed only in this module's test.
-pub(super) const COMMANDS: [&str; 6] =
-    ["tier-add", "tier-list", "tier-status", "tier-verify", "tier-remove", "backup-fetch"];
+pub(super) const COMMANDS: [&str; 7] =
+    ["tier-add", "tier-list", "tier-status", "tier-verify", "tier-take-over", "tier-remove", "backup-fetch"];
 
 #[test]
 fn tier_commands_print_json_as_documented() {
@@ -27,6 +27,7 @@ fn tier_commands_print_json_as_documented() {
         ("tier status", "tier status cold --wait"),
         ("placement", "placement /admin/f"),
         ("tier verify", "tier verify cold"),
+        ("tier take-over", "tier take-over cold"),
         ("tier status", "tier list"),
         ("status", "status"),
         ("tier --dry-run", "tier remove -n cold"),

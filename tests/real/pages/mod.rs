@@ -56,6 +56,9 @@ const ENCRYPTION: &str = "docs/operate/encryption.md";
 /// A page that starts and deletes an installation, and needs an S3 server.
 const TIER: &str = "docs/operate/s3-tier.md";
 
+/// Pages that restore the manually created installation, and need an S3 server.
+const RESTORES: [&str; 2] = ["docs/operate/trial-restore.md", "docs/operate/lost-site.md"];
+
 /// A page that works on a fixture.
 const SALVAGE: &str = "docs/operate/salvage.md";
 
@@ -193,6 +196,16 @@ fn recovery_and_backup_examples_work() {
     REBUILDS.into_iter().for_each(|page| reader.run_page(page));
 }
 
+#[test]
+#[ignore = "soak"]
+fn trial_restore_and_lost_site_examples_work() {
+    let Some(server) = S3Server::start() else { return };
+    // The trial adds a supernode and a node.
+    let mut reader = PageRunner::install_by_hand(Shape::ONE_CLUSTER.processes() + 2);
+    reader.replaced.push(("127.0.0.1:9000".to_owned(), server.address().to_owned()));
+    RESTORES.into_iter().for_each(|page| reader.run_page(page));
+}
+
 /// Maps each port prefix used in the pages (such as `700` for ports 7000 to 7009) to the prefix of a free block of ten
 /// ports.
 fn ports() -> [(&'static str, String); 3] {
@@ -207,6 +220,7 @@ fn every_page_with_commands_is_run_or_says_why_not() {
         .chain([BY_HAND, ADD_CLUSTER])
         .chain(FOR_OPERATORS)
         .chain(REBUILDS)
+        .chain(RESTORES)
         .chain([QUICK_START, KEY_VALUE, S3, SALVAGE, LOST_CLUSTER, OVERLAY, ENCRYPTION, TIER, ALERTS, machines::PAGE])
         .chain(NOT_RUN.map(|(page, _)| page))
         .collect();

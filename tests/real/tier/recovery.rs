@@ -1,6 +1,7 @@
 //! Backups in a tier, and restores that involve moved files.
 
 use dbfs_tests::{Ran, S3Server, until};
+use serde_json::json;
 
 use super::proxy::Fault;
 use super::{LENGTH, ONE_NODE, RECLAIM_SOON, TierFixture, WITH_CACHE};
@@ -96,8 +97,63 @@ fn restore_finds_chunks_that_were_moved_after_the_backup() {
 
     // The restored bucket `later` has no tier, so its chunks return to the node.
     tiered.run("backup confirm --yes").ok();
+    tiered.run("tier take-over cold --yes").ok();
     until("the objects of `later` to be deleted", || tiered.objects.list("chunks").len() == 3);
     tiered.assert_readable();
+}
+
+#[test]
+fn restored_installation_leaves_the_tier_alone_until_it_is_taken_over() {
+    let Some(mut tiered) = TierFixture::start(ONE_NODE, &[RECLAIM_SOON]) else { return };
+    let backups = tiered.installation.scratch().join("backups").display().to_string();
+    tiered.upload("/admin/before", LENGTH);
+    tiered.set_mode("move");
+    tiered.run(&format!("backup create {backups}")).ok();
+    tiered.upload("/admin/after", LENGTH);
+    tiered.wait_until_idle();
+    tiered.files.remove("/admin/after");
+    let contents = tiered.run(&format!("backup test {backups} --json")).ok().json();
+    assert_eq!(contents["buckets"], json!([{ "name": "admin", "files": 1, "bytes": LENGTH }]));
+    let original = tiered.objects.list("chunks");
+    assert_eq!(original.len(), 6);
+
+    let schedule = [("DBFS__SUPERNODE__BACKUP__TIER", "cold"), ("DBFS__SUPERNODE__BACKUP__INTERVAL", "5s")];
+    lose_everything_and_restore(&mut tiered, &backups, &schedule);
+    until("the report", || tiered.installation.try_run(["backup", "report"]));
+    assert!(tiered.run("tier take-over cold --yes").err.contains("not confirmed"));
+    assert!(tiered.run("backup confirm --yes").ok().err.contains("dbfs tier take-over cold"));
+    tiered.upload("/admin/new", LENGTH);
+    tiered.wait_for_status("the new chunks to wait", |status| status["waiting_chunks"] == 3);
+    until("a scheduled backup", || {
+        tiered.installation.status()?["backup"]["age_millis"].as_u64().filter(|it| *it < 5000)
+    });
+    // A verification ends after the other steps of the worker's round.
+    tiered.run_with_timeout("tier verify cold").ok();
+    tiered.assert_readable();
+    assert_eq!((tiered.objects.list("chunks"), tiered.objects.list("backups")), (original.clone(), Vec::new()));
+    assert!(tiered.run("status").out.contains("dbfs tier take-over cold"));
+    assert_eq!(tiered.metric_sum("dbfs_tier_read_only"), 1);
+    assert!(tiered.run_with_timeout("tier status --wait").err.contains("E_TIER_READ_ONLY"));
+    let preview = || tiered.run("tier take-over cold -n --json").ok().json();
+    let (found, bytes) = (preview(), original[3..].iter().map(|(_, size)| size).sum::<u64>());
+    assert_eq!([&found["objects"], &found["bytes"], &found["foreign_writes"]], [&json!(3), &json!(bytes), &json!([])]);
+
+    // The original writes its next object. S3 reports times in whole seconds.
+    let next = format!("{}7", original[5].0.strip_suffix('6').unwrap());
+    until("the write to be noticed", || {
+        tiered.objects.put(&next, b"object");
+        preview()["foreign_writes"] == json!([next])
+    });
+    assert!(tiered.run("tier take-over cold --yes").err.contains("another installation wrote"));
+    tiered.objects.delete(&next);
+    tiered.run("tier take-over cold --yes").ok();
+    until("the unused objects to be replaced by the new ones", || {
+        let objects = tiered.objects.list("chunks");
+        objects.len() == 6 && original[3..].iter().all(|object| !objects.contains(object))
+    });
+    wait_for_backup(&tiered);
+    tiered.assert_readable();
+    assert!(tiered.run("audit").ok().out.contains("tier.take-over"));
 }
 
 #[test]
