@@ -5,12 +5,15 @@
 //! - Files never go into a bucket that belongs to another user in the target (P9).
 //! - Quotas and restrictions are set after the files are copied, because older files may violate them.
 
+use std::time::Duration;
+
 use cli::output::failure::Failure;
 use client::access::{BucketChange, BucketDetails, Grantee, Rights};
 use client::names::{Role, User};
 use common::units::ByteCount;
 use proto::error::ErrorCode;
-use service::row::FromRow;
+use proto::objects::v1::{BucketRules, BucketSettings};
+use service::row::{self, Encoded, FromRow};
 
 use super::installation::Installation;
 use super::names::Names;
@@ -80,8 +83,29 @@ impl<'a> Accounts<'a> {
             if existing.is_none_or(|found| found.used.get() == 0 && found.bucket.copies != *copies) {
                 self.apply_change(&subject, client.set_bucket_copies(name, *copies))?;
             }
+            self.set_trash_and_links(name)?;
         }
         Ok(())
+    }
+
+    /// A bucket without a row of settings predates them, so its trash is strict. A bucket of the target keeps its
+    /// tighter rules, and keeps its trash period unless it is empty.
+    fn set_trash_and_links(&self, name: &str) -> Result<(), Failure> {
+        let query = "SELECT settings FROM bucket_settings JOIN buckets USING (bucket_id) WHERE name = ?1";
+        let Encoded::<BucketSettings>(settings) = row::one(self.names.tables(), query, [name]).unwrap_or_default();
+        let (existing, mut change) = (self.bucket(name), BucketChange::default());
+        let (is_empty, link_max_age) =
+            (existing.is_none_or(|found| found.used.get() == 0), existing.and_then(|found| found.link_max_age));
+        change.trash_strict = (!settings.purges_trash).then_some(true);
+        change.trash = settings.trash_millis.filter(|_| is_empty).map(Duration::from_millis);
+        change.links = settings.forbids_links.then_some(false);
+        let limit = settings.link_millis_max.map(Duration::from_millis);
+        change.link_max_age = limit.filter(|limit| link_max_age.is_none_or(|own| *limit < own)).map(Some);
+        // In a target from before these settings, every trash is strict.
+        if self.buckets.iter().any(|found| found.trash_strict.is_none()) {
+            change.trash_strict = None;
+        }
+        if change.is_empty() { Ok(()) } else { self.update_bucket(name, |empty| *empty = change) }
     }
 
     /// Fails if the bucket exists in the target with a different owner. The exception is an empty target bucket that is
@@ -133,10 +157,15 @@ impl<'a> Accounts<'a> {
         if !self.rows::<bool>("shares", "SELECT 1 FROM shares ORDER BY key_id")?.is_empty() {
             self.report.console.warn("share links are not carried over; create new ones with `dbfs share`");
         }
-        let query = "SELECT name FROM bucket_settings JOIN buckets USING (bucket_id) ORDER BY bucket_id";
-        for name in self.rows::<String>("bucket_settings", query)? {
-            let warning = format!("the versioning, object lock and S3 rules of bucket {name} are not carried over");
-            self.report.console.warn(&warning);
+        let query =
+            "SELECT name, settings, rules FROM bucket_settings JOIN buckets USING (bucket_id) ORDER BY bucket_id";
+        for (name, Encoded(settings), Encoded(rules)) in
+            self.rows::<(String, Encoded<BucketSettings>, Encoded<BucketRules>)>("bucket_settings", query)?
+        {
+            if settings.versioning != 0 || settings.requires_encryption || rules != BucketRules::default() {
+                let warning = format!("the versioning, object lock and S3 rules of bucket {name} are not carried over");
+                self.report.console.warn(&warning);
+            }
         }
         self.restrict()?;
         self.create_groups_and_grants()

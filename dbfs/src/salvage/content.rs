@@ -23,6 +23,7 @@ const COMBINATIONS_MAX: usize = 4096;
 const TRIALS_MAX: usize = 8;
 
 /// The metadata and data found for a version with its own content. Copies and multipart uploads are not such versions.
+#[derive(Clone)]
 pub(super) struct Content {
     pub(super) size: u64,
     pub(super) digest: Digest,

@@ -7,6 +7,7 @@ use cli::output::failure::Failure;
 use common::path::{self, RemotePath};
 use parking_lot::Mutex;
 use proto::error::ErrorCode;
+use proto::objects::is_name;
 
 use super::directory::LocalDirectory;
 use super::installation::Installation;
@@ -41,17 +42,20 @@ impl Copier<'_> {
         let check = || fatal.get().cloned().map_or_else(|| self.report.check_interrupt(), Err);
         let work = || {
             for entry in std::iter::from_fn(|| receiver.lock().recv().ok()).filter(|_| check().is_ok()) {
-                let copied = self.copy_entry(&entry, place);
-                if let Err(failure) =
-                    copied.or_else(|failure| self.report.record_lost_entry(entry.path.as_str(), entry.origin, failure))
-                {
+                if let Err(failure) = self.copy_or_report(&entry, place) {
                     fatal.get_or_init(|| failure);
                 }
             }
         };
+        // A key that collides with a directory must come after it, or it would take the directory's name.
+        let mut colliding = Vec::new();
         std::thread::scope(|scope| {
-            let mut workers = Vec::new();
+            let (mut workers, colliding) = (Vec::new(), &mut colliding);
             walk(&mut move |entry| {
+                if entry.rest.as_deref().is_some_and(is_name) {
+                    colliding.push(entry);
+                    return check();
+                }
                 if workers.len() < WORKERS_MAX {
                     workers.push(scope.spawn(work));
                 }
@@ -59,7 +63,13 @@ impl Copier<'_> {
                 check()
             })
         })?;
+        colliding.iter().try_for_each(|entry| check().and_then(|()| self.copy_or_report(entry, place)))?;
         check()
+    }
+
+    fn copy_or_report(self, entry: &Entry, place: PathMapper<'_>) -> Result<(), Failure> {
+        let copied = self.copy_entry(entry, place);
+        copied.or_else(|failure| self.report.record_lost_entry(entry.path.as_str(), entry.origin, failure))
     }
 
     fn copy_entry(self, entry: &Entry, place: PathMapper<'_>) -> Result<(), Failure> {
@@ -73,18 +83,18 @@ impl Copier<'_> {
         };
         let shutdown = &self.report.shutdown;
         let is_same = match self.target {
+            Target::Directory(_) if entry.is_marker() => return Ok(()),
             Target::Directory(directory) => directory.compare(&to, content, shutdown)?,
-            Target::Installation(installation) => installation.compare(&to, content)?,
+            Target::Installation(installation) => installation.compare(&to, entry, content)?,
         };
         let outcome = match is_same {
             Some(true) => Outcome::Present,
             Some(false) => return Err(Failure::of(ErrorCode::Exists, "the target has other content at this path")),
             None => {
-                let reader = content.open(shutdown)?;
                 match self.target {
-                    _ if self.report.is_dry_run => reader.verify(),
-                    Target::Directory(directory) => directory.write(&to, entry, reader),
-                    Target::Installation(installation) => installation.upload(&to, entry, content.size(), reader),
+                    _ if self.report.is_dry_run => content.open(shutdown)?.verify(),
+                    Target::Directory(directory) => directory.write(&to, entry, content.open(shutdown)?),
+                    Target::Installation(installation) => installation.write(&to, entry, content),
                 }?;
                 Outcome::Salvaged
             }

@@ -12,6 +12,7 @@ use cli::restore_attributes;
 use common::disk::{create_directories, parent};
 use common::path::RemotePath;
 use common::shutdown::Shutdown;
+use proto::metadata::{MODIFIED_NANOS, S3_MODIFIED, parse_seconds};
 
 use super::file::{FileContent, FileReader};
 use super::tree::Entry;
@@ -92,7 +93,11 @@ impl LocalDirectory {
         if let Some(millis) = entry.modified_millis {
             file.as_file().set_modified(SystemTime::UNIX_EPOCH + Duration::from_millis(millis)).map_err(fail)?;
         }
-        restore_attributes(file.path(), &entry.metadata)?;
+        let mut metadata = entry.metadata.clone();
+        if let Some(nanos) = metadata.get(S3_MODIFIED).and_then(|text| parse_seconds(text)) {
+            metadata.entry(MODIFIED_NANOS.to_owned()).or_insert_with(|| nanos.to_string());
+        }
+        restore_attributes(file.path(), &metadata)?;
         client::durable::sync(file.as_file(), &local).map_err(fail)?;
         file.persist_noclobber(&local).map(drop).map_err(|error| fail(error.error))
     }

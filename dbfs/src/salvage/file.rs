@@ -27,12 +27,8 @@ impl From<Content> for FileContent {
 impl FileContent {
     /// Fails unless `extents` make up a version with `size` and `digest`.
     pub(super) fn from_extents(size: u64, digest: Digest, extents: Vec<Content>) -> Result<Self, Failure> {
-        let found = match extents.as_slice() {
-            [only] => only.digest,
-            several => digest_of_parts(several.iter().map(|extent| (extent.size, extent.digest))),
-        };
         let file = Self { extents: extents.into() };
-        if (file.size(), found) == (size, digest) {
+        if (file.size(), file.digest_of_parts()) == (size, digest) {
             Ok(file)
         } else {
             Err(damaged("its parts do not match its digest"))
@@ -41,6 +37,19 @@ impl FileContent {
 
     pub(super) fn size(&self) -> u64 {
         self.extents.iter().map(|extent| extent.size).fold(0, u64::saturating_add)
+    }
+
+    /// Each extent as a file of its own.
+    pub(super) fn parts(&self) -> impl Iterator<Item = Self> {
+        self.extents.iter().cloned().map(Self::from)
+    }
+
+    /// The digest of a multipart upload with these extents.
+    pub(super) fn digest_of_parts(&self) -> Digest {
+        match &*self.extents {
+            [only] => only.digest,
+            several => digest_of_parts(several.iter().map(|extent| (extent.size, extent.digest))),
+        }
     }
 
     /// The BLAKE3 digest of the whole content. Reads the file if it has several extents.

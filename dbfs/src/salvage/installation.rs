@@ -1,5 +1,6 @@
 //! A running installation as the target. Files are ordinary uploads by an administrator.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
@@ -15,6 +16,11 @@ use common::error::Kind;
 use common::path::RemotePath;
 use common::shutdown::Shutdown;
 use proto::error::ErrorCode;
+use proto::objects::v1::change::Action;
+use proto::objects::v1::{
+    Attributes, ByPath, Change, CompleteMultipart, Description, Digests, GetObjectRequest, Pair, Write,
+};
+use proto::objects::{KEY_BYTES_MAX, key_of_path, path_of_key};
 use tokio::io::{AsyncRead, ReadBuf};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
@@ -60,30 +66,112 @@ impl Installation {
         }
     }
 
-    /// Whether the file at `path` has this content; `None` if nothing is there.
-    pub(super) fn compare(&self, path: &RemotePath, content: &FileContent) -> Result<Option<bool>, Failure> {
-        let Some(found) = self.stat(path)? else { return Ok(None) };
-        Ok(Some(found.size().get() == content.size() && found.digest() == Some(content.digest(&self.shutdown)?)))
+    /// Whether the file that `entry` would become at `path` has this content; `None` if nothing is there.
+    pub(super) fn compare(
+        &self,
+        path: &RemotePath,
+        entry: &Entry,
+        content: &FileContent,
+    ) -> Result<Option<bool>, Failure> {
+        let found = match entry.rest {
+            Some(_) => self.stat_key(path, entry)?,
+            None => self.stat(path)?,
+        };
+        let Some(found) = found else { return Ok(None) };
+        Ok(Some(
+            found.size().get() == content.size()
+                && (found.digest() == Some(content.digest_of_parts())
+                    || found.digest() == Some(content.digest(&self.shutdown)?)),
+        ))
+    }
+
+    fn stat_key(&self, path: &RemotePath, entry: &Entry) -> Result<Option<names::Entry>, Failure> {
+        let (bucket, key) = (path.bucket().unwrap_or_default().to_owned(), key_of(path, entry));
+        match self.runtime.block_on(self.client.objects().get(GetObjectRequest { bucket, key, ..Default::default() })) {
+            Err(error) if error.kind() == Kind::NotFound => Ok(None),
+            reply => {
+                let found = reply?.object.filter(|object| !object.delete_marker).and_then(|object| object.entry);
+                Ok(found.map(names::Entry::try_from).transpose()?)
+            }
+        }
     }
 
     pub(super) fn make_directory(&self, path: &RemotePath, entry: &Entry) -> Result<(), Failure> {
         self.wait(self.client.make_directory(path, entry.metadata.clone())).map(drop)
     }
 
-    pub(super) fn upload(
-        &self,
-        path: &RemotePath,
-        entry: &Entry,
-        size: u64,
-        mut reader: FileReader,
-    ) -> Result<(), Failure> {
+    /// Writes a file with its S3 key, headers, tags and ETag (P13).
+    pub(super) fn write(&self, path: &RemotePath, entry: &Entry, content: &FileContent) -> Result<(), Failure> {
         // Pre-release builds did not reserve any metadata keys. If this build refuses an entry, prefix its key.
         let rename = |(key, value): (&String, &String)| {
             let prefix = if proto::metadata::is_allowed(key, value) { "" } else { "salvaged." };
             (format!("{prefix}{key}"), value.clone())
         };
-        let (metadata, shutdown) = (entry.metadata.iter().map(rename).collect(), self.shutdown.clone());
-        let options = UploadOptions { condition: Condition::Absent, metadata, shutdown, ..UploadOptions::default() };
+        let mut metadata: BTreeMap<String, String> = entry.metadata.iter().map(rename).collect();
+        let Attributes { digests, headers, tags, parts, .. } = entry.attributes.clone();
+        let (bucket, key) = (path.bucket().unwrap_or_default(), key_of(path, entry));
+        let mut attributes = Attributes { headers, tags, ..Attributes::default() };
+        if parts > 0 && key.len() <= KEY_BYTES_MAX {
+            let metadata = metadata.into_iter().map(|(name, value)| Pair::new(name, value)).collect();
+            return self.write_parts(
+                (bucket, &key),
+                Description { metadata, attributes: Some(attributes) },
+                digests,
+                content,
+            );
+        }
+        attributes.digests = digests.filter(|_| parts == 0);
+        let (is_plain, attributes) = (attributes == Attributes::default(), Some(attributes));
+        let mut path = path.clone();
+        if entry.rest.is_some() {
+            path = path_of_key(bucket, &key)?;
+            metadata.extend([Write { key, attributes, ..Write::default() }.to_metadata()]);
+        } else if !is_plain {
+            metadata.extend([Write { attributes, by_path: Some(ByPath::default()), ..Write::default() }.to_metadata()]);
+        }
+        self.upload(&path, metadata, Condition::Absent, content).map(drop)
+    }
+
+    /// Repeats a multipart upload, because its ETag depends on the parts.
+    fn write_parts(
+        &self,
+        (bucket, key): (&str, &str),
+        description: Description,
+        digests: Option<Digests>,
+        content: &FileContent,
+    ) -> Result<(), Failure> {
+        let change = |action, condition| {
+            let (bucket, key, action) = (bucket.to_owned(), key.to_owned(), Some(action));
+            self.wait(self.client.objects().change(Change { bucket, key, action, condition, ..Change::default() }))
+        };
+        let path = path_of_key(bucket, key)?;
+        let multipart_id = change(Action::CreateMultipart(description), None)?.version;
+        let put = |(part_number, part): (u32, FileContent)| {
+            let write =
+                Write { key: key.to_owned(), multipart_id: Some(multipart_id), part_number, ..Write::default() };
+            self.upload(&path, [write.to_metadata()].into(), Condition::default(), &part)
+        };
+        let completed = (1..).zip(content.parts()).map(put).collect::<Result<_, _>>().and_then(|parts| {
+            let action = Action::CompleteMultipart(CompleteMultipart { multipart_id, parts, digests });
+            change(action, Some(Condition::Absent.into()))
+        });
+        if completed.is_err() {
+            // An upload that cannot be aborted expires.
+            let _ = change(Action::AbortMultipart(multipart_id), None);
+        }
+        completed.map(drop)
+    }
+
+    /// Returns the id of the new version.
+    fn upload(
+        &self,
+        path: &RemotePath,
+        metadata: BTreeMap<String, String>,
+        condition: Condition,
+        content: &FileContent,
+    ) -> Result<u64, Failure> {
+        let (size, mut reader, shutdown) = (content.size(), content.open(&self.shutdown)?, self.shutdown.clone());
+        let options = UploadOptions { condition, metadata, shutdown, ..UploadOptions::default() };
         let failure = Arc::new(OnceLock::new());
         let (source, _permit) = if size <= BUFFERED_BYTES_MAX {
             let blocks: Vec<_> = std::iter::from_fn(|| reader.read().transpose()).collect::<Result<_, _>>()?;
@@ -93,7 +181,16 @@ impl Installation {
             (Source::stream(stream), Some(self.runtime.block_on(self.streams.acquire())))
         };
         let uploaded = self.wait(self.client.upload(source, path, options));
-        uploaded.map(drop).map_err(|other| failure.get().cloned().unwrap_or(other))
+        uploaded.map(|receipt| receipt.version.get()).map_err(|other| failure.get().cloned().unwrap_or(other))
+    }
+}
+
+/// The S3 key that `entry` gets at `path`.
+fn key_of(path: &RemotePath, entry: &Entry) -> String {
+    let key = key_of_path(path);
+    match (&entry.rest, key.strip_suffix(path.name().unwrap_or_default())) {
+        (Some(rest), Some(directory)) => format!("{directory}{rest}"),
+        _ => key,
     }
 }
 

@@ -8,7 +8,8 @@ use cli::output::failure::Failure;
 use common::ids::{Digest, VersionId};
 use common::path::RemotePath;
 use proto::names_log::v1::MetadataList;
-use proto::objects::path_of_key;
+use proto::objects::v1::Attributes;
+use proto::objects::{alias, is_name, path_of_key, remainder_of_alias, split_key};
 use service::row::{self, Encoded, sql};
 
 use super::chunks::ChunkIndex;
@@ -28,6 +29,22 @@ pub(super) struct Entry {
     pub(super) content: Option<FileContent>,
     pub(super) modified_millis: Option<u64>,
     pub(super) origin: Origin,
+    /// The S3 key relative to the file's directory, if the file's name is an alias.
+    pub(super) rest: Option<String>,
+    pub(super) attributes: Attributes,
+}
+
+impl Entry {
+    /// An entry without metadata and attributes.
+    pub(super) fn bare(path: RemotePath, content: Option<FileContent>, origin: Origin) -> Self {
+        let (metadata, attributes) = Default::default();
+        Self { path, metadata, content, modified_millis: None, origin, rest: None, attributes }
+    }
+
+    /// Whether this is the empty S3 object `dir/`, which stands for its directory.
+    pub(super) fn is_marker(&self) -> bool {
+        self.rest.as_deref() == Some("") && self.content.as_ref().is_some_and(|content| content.size() == 0)
+    }
 }
 
 /// Receives the entries of a walk.
@@ -43,6 +60,15 @@ pub(super) struct Item {
     target: u64,
     /// `None` for a directory.
     pub(super) size: Option<u64>,
+    /// As in [`Entry`].
+    rest: Option<String>,
+}
+
+impl Item {
+    /// False for a directory marker.
+    fn has_content(&self) -> bool {
+        (self.rest.as_deref(), self.size) != (Some(""), Some(0))
+    }
 }
 
 service::row! {
@@ -86,15 +112,30 @@ impl<'a> Tree<'a> {
         let mut items = Vec::new();
         for (id, text, target) in rows {
             let query = "SELECT size_bytes FROM trash t JOIN versions ON version_id = target WHERE t.trash_id = ?1 AND kind = 1";
-            match (text.parse(), row::first(self.names.tables(), query, [sql(id)])) {
-                (Ok(path), Ok(size)) => items.push(Item { origin: Origin::Trash, id, path, target, size }),
+            match (text.parse::<RemotePath>(), row::first::<u64>(self.names.tables(), query, [sql(id)])) {
+                (Ok(path), Ok(size)) => {
+                    let rest = size.and_then(|_| self.trashed_key(id, &path));
+                    // The item no longer collides with anything, so it gets the first choice among its names.
+                    let name = rest.as_ref().map(|rest| if is_name(rest) { rest.clone() } else { alias(rest, 0) });
+                    let path = name.and_then(|name| path.parent()?.join(&name).ok()).unwrap_or(path);
+                    items.push(Item { origin: Origin::Trash, id, path, target, size, rest });
+                }
                 _ => self.report.record_lost_entry(&text, Origin::Trash, damaged("its metadata is unreadable"))?,
             }
         }
+        items.retain(Item::has_content);
         Ok(items)
     }
 
-    /// The earlier versions of all files, without delete markers.
+    /// The remainder of the key of a file that entered the trash under an alias.
+    fn trashed_key(&self, id: u64, path: &RemotePath) -> Option<String> {
+        if !self.names.has_table("trashed_keys") {
+            return remainder_of_alias(path.name()?).filter(|_| self.names.has_table("aliases"));
+        }
+        row::one(self.names.tables(), "SELECT rest FROM trashed_keys WHERE trash_id = ?1", [sql(id)]).ok()
+    }
+
+    /// The earlier versions of all files, without delete markers and directory markers.
     pub(super) fn history(&self) -> Result<Vec<Item>, Failure> {
         let query = "SELECT version_id, name, key FROM history JOIN buckets USING (bucket_id) WHERE NOT marker ORDER BY version_id";
         let (rows, is_complete) = self.names.readable_rows::<(VersionId, String, String)>(query, ());
@@ -105,7 +146,10 @@ impl<'a> Tree<'a> {
         for (version, bucket, key) in rows {
             let (origin, id) = (Origin::History(version), version.get());
             match (path_of_key(&bucket, &key), self.version(version)) {
-                (Ok(path), Ok(row)) => items.push(Item { origin, id, path, target: id, size: Some(row.size_bytes) }),
+                (Ok(path), Ok(row)) => {
+                    let rest = Some(split_key(&key).1.to_owned()).filter(|rest| !is_name(rest));
+                    items.push(Item { origin, id, path, target: id, size: Some(row.size_bytes), rest });
+                }
                 _ => self.report.record_lost_entry(
                     &format!("/{bucket}/{key}"),
                     origin,
@@ -113,6 +157,7 @@ impl<'a> Tree<'a> {
                 )?,
             }
         }
+        items.retain(Item::has_content);
         Ok(items)
     }
 
@@ -122,7 +167,9 @@ impl<'a> Tree<'a> {
 
     pub(super) fn walk_item(&mut self, item: &Item, visit: Visit<'_>) -> Result<(), Failure> {
         match item.size {
-            Some(_) => self.visit_file(VersionId::new(item.target), item.path.clone(), item.origin, visit),
+            Some(_) => self.visit_file(VersionId::new(item.target), item.path.clone(), item.origin, &mut |entry| {
+                visit(Entry { rest: item.rest.clone(), ..entry })
+            }),
             None => self.walk(item.target, item.path.clone(), item.origin, visit),
         }
     }
@@ -133,11 +180,15 @@ impl<'a> Tree<'a> {
             if id != ROOT {
                 let query = "SELECT metadata FROM directories WHERE directory_id = ?1";
                 let metadata = to_map(row::one(self.names.tables(), query, [sql(id)]).unwrap_or_default());
-                visit(Entry { path: path.clone(), metadata, content: None, modified_millis: None, origin })?;
+                visit(Entry { metadata, ..Entry::bare(path.clone(), None, origin) })?;
             }
+            let aliases = "SELECT name, rest FROM aliases WHERE directory_id = ?1 ORDER BY rest";
+            let mut aliases = BTreeMap::from_iter(self.names.readable_rows::<(String, String)>(aliases, [sql(id)]).0);
             let files = "SELECT version_id, name FROM files WHERE directory_id = ?1 ORDER BY name";
             for (version, path) in self.children(files, id, &path, origin)? {
-                self.visit_file(VersionId::new(version), path, origin, visit)?;
+                let rest = aliases.remove(path.name().unwrap_or_default());
+                let mut with_key = |entry| visit(Entry { rest: rest.clone(), ..entry });
+                self.visit_file(VersionId::new(version), path, origin, &mut with_key)?;
             }
             let directories = "SELECT directory_id, name FROM directories WHERE parent_id = ?1 ORDER BY name";
             let mut children = self.children(directories, id, &path, origin)?;
@@ -193,8 +244,9 @@ impl<'a> Tree<'a> {
         } else {
             self.own_content(id, &path, &version)?.into()
         };
+        let attributes = version.metadata.0.attributes.clone().unwrap_or_default();
         let (metadata, modified_millis) = (to_map(version.metadata), Some(version.modified_wall_millis));
-        visit(Entry { path, metadata, content: Some(content), modified_millis, origin })
+        visit(Entry { metadata, modified_millis, attributes, ..Entry::bare(path, Some(content), origin) })
     }
 
     fn version(&self, id: VersionId) -> Result<VersionRow, Failure> {

@@ -3,7 +3,7 @@
 //! Each file goes to `/lost+found`, under the original path that its chunk headers record. It is not restored to the
 //! original path itself, because the file may have been renamed, replaced or deleted after the upload.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use cli::output::failure::Failure;
 use common::ids::{Digest, VersionId};
@@ -42,7 +42,9 @@ pub(super) fn walk(tree: &mut Tree<'_>, sources: &Sources, scratch: &Scratch, vi
         let state = scratch.copy(path, sources, StateCopy::open, &report.console)?;
         clusters.extend(state.filter(|state| state.tables.table_exists(None, "manifest").unwrap_or(false)));
     }
-    let has_names = names.is_intact && names.state.applied().is_some();
+    // Until their rebuild is confirmed, the supernodes may lack versions that a rebuilt cluster lacks too.
+    let is_rolled_back = service::recovery::is_unconfirmed(names.tables()).unwrap_or(false);
+    let has_names = names.is_intact && names.state.applied().is_some() && !is_rolled_back;
     for id in unknown.into_iter().rev() {
         let query = "SELECT state, size, digest FROM versions WHERE version = ?1";
         let rows =
@@ -60,9 +62,7 @@ pub(super) fn walk(tree: &mut Tree<'_>, sources: &Sources, scratch: &Scratch, vi
             None => Content::from_records(replicas, &report.shutdown),
         };
         match content.map(|content| Some(content.into())) {
-            Ok(content) => {
-                visit(Entry { path, metadata: BTreeMap::new(), content, modified_millis: None, origin: Origin::Tree })?
-            }
+            Ok(content) => visit(Entry::bare(path, content, Origin::Tree))?,
             Err(failure) => report.record_loss(path.as_str(), failure)?,
         }
     }

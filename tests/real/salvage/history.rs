@@ -1,11 +1,15 @@
 //! Tests salvage of copied files, multipart uploads, aliases and earlier versions.
 
 use std::path::Path;
+use std::time::{Duration, UNIX_EPOCH};
 
+use client::upload::{Source, UploadOptions};
 use dbfs_tests::{Installation, Shape};
+use proto::objects::{path_of_key, v1 as objects};
 use serde_json::Value;
 
 use super::stopped::{Files, StoppedInstallation, files_in};
+use crate::clients::connect;
 use crate::history_fixture::{self, BUCKET, IDS_FILE};
 use crate::settings::SMALL_SEGMENTS;
 
@@ -71,6 +75,71 @@ fn check_migration(data: &Path, mut earlier: Vec<&str>) {
     trashed.sort_unstable();
     earlier.sort_unstable();
     assert_eq!(trashed, earlier);
+}
+
+/// Writes a directory marker, a key that collides with it, an alias in the trash, and a file with S3 attributes.
+fn write_objects(source: &Installation) {
+    source.run(["bucket", "create", "keys", "--trash", "3d", "--trash-strict", "on", "--links", "off"]).ok();
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let client = connect(source).await;
+        for key in ["d/", "d", "x//y", "x//y", "plain"] {
+            let attributes = Some(objects::Attributes {
+                digests: Some(objects::Digests { md5: vec![7; 16].into(), checksum: None }),
+                headers: vec![objects::Pair::new("cache-control", "no-cache")],
+                tags: vec![objects::Pair::new("key", key)],
+                ..Default::default()
+            });
+            let write = objects::Write { key: key.into(), attributes, ..Default::default() }.to_metadata();
+            let options =
+                UploadOptions { metadata: [write, ("mtime".into(), "1000.5".into())].into(), ..Default::default() };
+            let content = Source::bytes(if key == "d/" { Vec::new() } else { key.into() });
+            client.upload(content, &path_of_key("keys", key).unwrap(), options).await.unwrap();
+        }
+    });
+}
+
+/// The settings of the bucket `keys`, the paths in its trash, and the keys of both buckets with their attributes.
+fn describe_objects(installation: &Installation) -> Vec<String> {
+    let trash = json_lines(&installation.run(["trash", "list", "/keys", "--json"]).ok().out);
+    let mut lines: Vec<String> = trash.iter().map(|item| item["path"].to_string()).collect();
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let client = connect(installation).await;
+        let bucket = client.find_bucket("keys").await.unwrap().unwrap();
+        lines.push(format!("{:?}", (bucket.trash, bucket.trash_strict, bucket.links)));
+        for bucket in ["keys", BUCKET].map(str::to_owned) {
+            let request = objects::ListObjectsRequest { bucket: bucket.clone(), limit: 100, ..Default::default() };
+            for objects::Object { key, .. } in client.objects().list(request).await.unwrap().objects {
+                let request = objects::GetObjectRequest { bucket: bucket.clone(), key, ..Default::default() };
+                let object = client.objects().get(request).await.unwrap().object.unwrap();
+                let objects::Attributes { digests, headers, tags, parts, .. } = object.attributes.unwrap_or_default();
+                lines.push(format!("{:?}", (object.key, digests, headers, tags, parts)));
+            }
+        }
+    });
+    lines
+}
+
+#[test]
+fn keys_attributes_and_bucket_rules_are_salvaged() {
+    let mut source = Installation::start_with(SHAPE, SMALL_SEGMENTS);
+    history_fixture::write(&source);
+    write_objects(&source);
+    let expected = describe_objects(&source);
+    source.kill_all();
+    let copy = StoppedInstallation::copy_of(&source.data());
+    drop(source);
+
+    copy.run("salvage data --to out").ok();
+    assert_eq!(std::fs::read_dir(copy.path("out/keys/d")).unwrap().count(), 0);
+    let modified = copy.path("out/keys/plain").metadata().unwrap().modified().unwrap();
+    assert_eq!(modified, UNIX_EPOCH + Duration::from_millis(1_000_500));
+
+    let target = Installation::start_with(SHAPE, SMALL_SEGMENTS);
+    for _ in 0..2 {
+        let ran = target.run(["salvage", copy.path("data").to_str().unwrap(), "--to", "/"]).ok();
+        assert!(!ran.err.contains("bucket keys"), "{}", ran.err);
+        assert_eq!(describe_objects(&target), expected);
+    }
 }
 
 /// If any table is damaged, salvage searches for versions that have no name. That search must skip the parts of
