@@ -79,6 +79,7 @@ fn transitions(command: &C) -> Vec<&'static str> {
         | C::FollowNames(_)
         | C::AdoptReplicas(_)
         | C::ConfirmRecovery(_)
+        | C::RebuildVersion(_)
         | C::PlaceStore(_)
         | C::Tier(_)
         | C::ForgetUploads(_)

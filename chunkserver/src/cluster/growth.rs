@@ -12,7 +12,7 @@ pub(super) fn space_use(command: &Command) -> SpaceUse {
         return SpaceUse::Adds;
     };
     match command {
-        C::ReserveNumbers(_) | C::OpenUpload(_) | C::Seal(_) | C::BeginCopies(_) => SpaceUse::Adds,
+        C::ReserveNumbers(_) | C::OpenUpload(_) | C::Seal(_) | C::BeginCopies(_) | C::RebuildVersion(_) => SpaceUse::Adds,
         C::Tier(step) => match step.step {
             Some(Step::Scan(_) | Step::Assign(_) | Step::BeginObject(_)) => SpaceUse::Adds,
             _ => SpaceUse::Frees,

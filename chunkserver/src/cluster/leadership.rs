@@ -25,6 +25,7 @@ use super::core::placement::Candidate;
 use super::core::presence::LastHeartbeat;
 use super::core::redundancy::ReplicaAvailability;
 use super::core::reported_copies::ReportedCopies;
+use super::core::strays::Strays;
 use super::core::write_quota::{self, WriteQuota};
 use super::open_uploads::KnownUploads;
 use super::publish::unpublished::PublishQueue;
@@ -67,6 +68,8 @@ pub(crate) struct Leadership {
     pub(crate) tiers: Mutex<TierHealth>,
     /// Guards the list of replicas that readers could not read.
     pub(crate) reported: Mutex<ReportedCopies>,
+    /// Guards the replicas that belong to no manifest after a rebuild of the group.
+    pub(crate) strays: Mutex<Strays>,
     /// Guards the accounts of the disk space charged to each user.
     pub(crate) write_quota: Mutex<WriteQuota>,
     /// The upload numbers that are reserved but not assigned yet.
@@ -167,6 +170,7 @@ impl Leadership {
             last_order: Mutex::default(),
             last_status: Mutex::default(),
             reported: Mutex::default(),
+            strays: Mutex::default(),
             write_quota: Mutex::new(WriteQuota::new(write_terms)),
             numbers: ReservedNumbers::default(),
             keys: RwLock::new(Arc::new(keys)),

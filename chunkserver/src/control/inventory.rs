@@ -11,6 +11,7 @@
 //! abandoned recently. If a settled chunk is released later, the leader sends a drop order for it. Everything is
 //! compared again periodically, so that a lost drop order does not leak space permanently (P8).
 
+mod describe;
 mod ranges;
 
 use std::collections::BTreeSet;
@@ -85,7 +86,12 @@ pub(crate) async fn report_changes(reporter: &Reporter, settled: &mut SettledRan
     if outcome.is_ok() {
         let disk_ids = id_list::encode(disks.iter().map(|disk| *disk.bytes()));
         let compared = wire::InventoryRequest { complete: true, disk_ids, ..empty_request(reporter) };
-        reporter.link.report_inventory(compared).await?;
+        let mut reply = reporter.link.report_inventory(compared).await?;
+        while !reply.describe.is_empty() {
+            let described = Box::pin(describe::records(&reporter.store, reply.describe)).await;
+            reply =
+                reporter.link.report_inventory(wire::InventoryRequest { described, ..empty_request(reporter) }).await?;
+        }
     }
     failure.map_or(outcome, Err)
 }

@@ -174,6 +174,12 @@ impl Store {
         self.0.stored(attempt).await
     }
 
+    /// Returns the metadata of one replica and its path hint, which is empty if the header is damaged.
+    /// Errors: those of [`Store::stored`].
+    pub async fn describe(&self, replica: ReplicaId) -> Result<(Stored, String), Error> {
+        self.0.describe(replica).await
+    }
+
     /// Begins to read the blocks that cover `range` (bytes of the chunk, not empty, within its length) from the newest
     /// replica of `attempt`. Suspect replicas are the last resort, and serve their intact blocks.
     /// Errors: those of [`Store::stored`], and [`Error::Invalid`] if the range is empty or exceeds the chunk.

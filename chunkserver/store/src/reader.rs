@@ -179,6 +179,15 @@ impl StoreState {
         Ok(self.open_record(replica, ReadFrom::Cache).await?.stored())
     }
 
+    pub(super) async fn describe(&self, replica: ReplicaId) -> Result<(Stored, String), Error> {
+        let record = self.open_record(replica, ReadFrom::Cache).await?;
+        let file = record.handle.disk.open_for_reading(record.entry.segment, ReadFrom::Cache).await?;
+        let place = self.place(&record.handle, &record.entry)?;
+        let head = self.read_or_suspect(&record, &file, place.offset, PAGE_BYTES, "header").await?;
+        let hint = Header::decode(head.as_slice(), place).map(|header| header.meta.path_hint);
+        Ok((record.stored(), hint.unwrap_or_default()))
+    }
+
     pub(super) async fn open_read(self: &Arc<Self>, attempt: AttemptId, range: Range<u64>) -> Result<Reader, Error> {
         let record = self.open_newest(attempt, Access::Blocks).await?;
         let length = u64::from(record.entry.length);

@@ -5,6 +5,7 @@ mod failure;
 mod fetch;
 mod keys;
 mod list;
+mod recoverable;
 mod report;
 mod restore;
 mod restore_store;
@@ -40,14 +41,11 @@ enum Verb {
     #[command(alias = "verify")]
     Test(trial::Args),
     Restore(restore::Args),
-    /// Lists the files whose content is lost after a restore or `dbfs node recover`
+    /// Lists the files whose content is lost after a restore or `dbfs node recover`, and those that can be recovered
     Report,
-    /// Accepts the result of a restore or `dbfs node recover`, and deletes the data that belongs to no file
-    Confirm {
-        /// Print what would be done
-        #[arg(short = 'n', long)]
-        dry_run: bool,
-    },
+    /// Accepts the result of a restore or `dbfs node recover`: recovers the files that were written after the backup,
+    /// and deletes the data that belongs to no file
+    Confirm(report::ConfirmArgs),
 }
 
 pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
@@ -58,6 +56,6 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         Verb::Test(args) => trial::run(context, args).await,
         Verb::Restore(args) => restore::run(context, args).await,
         Verb::Report => report::show(context).await,
-        Verb::Confirm { dry_run } => report::confirm(context, dry_run).await,
+        Verb::Confirm(args) => report::confirm(context, args).await,
     }
 }

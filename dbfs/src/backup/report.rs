@@ -1,15 +1,37 @@
 //! `dbfs backup report` and `dbfs backup confirm`: compare the groups with each other after one was rolled back.
+//!
+//! Invariant (P14): without `--force` or `--discard`, a confirmation deletes no file that `dbfs salvage` could return.
 
 use cli::context::Context;
+use cli::output::console::Console;
 use cli::output::failure::Failure;
 use client::Client;
 use common::human::count;
 use common::units::ByteCount;
 use proto::backup::v1::{ConfirmRecoveryRequest, ListAffectedRequest, ListBackupsRequest, ReconcileRequest};
+use proto::error::ErrorCode;
 use serde::Serialize;
 use serde_json::json;
 
-#[derive(Default, Serialize)]
+use super::recoverable::{self, File, SALVAGE, Tally};
+
+/// The most recoverable files that a preview names. `--json` lists all.
+const FILES_SHOWN_MAX: usize = 20;
+
+#[derive(Clone, Copy, Debug, clap::Args)]
+pub(super) struct ConfirmArgs {
+    /// Recover nothing: permanently delete the files that were written after the backup
+    #[arg(long)]
+    discard: bool,
+    /// Also delete chunks from which only `dbfs salvage` might recover a file
+    #[arg(long)]
+    force: bool,
+    /// Print what would be done
+    #[arg(short = 'n', long)]
+    dry_run: bool,
+}
+
+#[derive(Serialize)]
 struct Findings {
     /// Files that have a name but no readable content.
     affected: Vec<String>,
@@ -18,6 +40,19 @@ struct Findings {
     unreferenced_bytes: u64,
     #[serde(flatten)]
     stores: super::stores::StoreFindings,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    recoverable: Vec<File>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unrecoverable: Option<Unrecoverable>,
+    /// Why only `dbfs salvage` may recover some files.
+    #[serde(skip)]
+    obstacle: Option<Failure>,
+}
+
+#[derive(Serialize)]
+struct Unrecoverable {
+    versions: u64,
+    bytes: u64,
 }
 
 impl Findings {
@@ -26,60 +61,152 @@ impl Findings {
             (count(self.affected.len() as u64, "file"), count(self.unreferenced_versions, "version"));
         format!("{files} without content; {versions} without a name ({})", ByteCount::new(self.unreferenced_bytes))
     }
+
+    /// Says what a confirmation recovers and deletes.
+    fn preview(&self, console: &Console, discard: bool) {
+        if console.is_json() {
+            return;
+        }
+        let amount = recoverable::amount(&self.recoverable);
+        match (self.recoverable.is_empty(), discard) {
+            (true, _) => {}
+            (false, false) => console.message(&format!("the confirmation recovers {amount}:")),
+            (false, true) => console.warn(&format!("--discard permanently deletes {amount} that can be recovered:")),
+        }
+        for File { path, version, .. } in self.recoverable.iter().take(FILES_SHOWN_MAX) {
+            let name =
+                path.as_ref().map_or_else(|| format!("version {version}"), |path| console.name(path).to_string());
+            console.message(&format!("  {name}"));
+        }
+        if let more @ 1.. = self.recoverable.len().saturating_sub(FILES_SHOWN_MAX) {
+            console.message(&format!("  and {more} more; --json lists all"));
+        }
+        if let Some(Unrecoverable { versions, bytes }) = self.unrecoverable {
+            console.message(&format!(
+                "the confirmation permanently deletes {} ({}) of deleted or incomplete files; to examine the disks \
+                 first, {SALVAGE}",
+                count(versions, "version"),
+                ByteCount::new(bytes)
+            ));
+        }
+    }
 }
 
 pub(super) async fn show(context: &Context) -> Result<(), Failure> {
     let console = &context.console;
     let findings = examine(context, &context.connection(None).await?.client).await?;
     if console.is_json() {
-        return console.document(&findings);
+        console.document(&findings)?;
+    } else {
+        findings.affected.iter().try_for_each(|path| console.line(&console.name_out(path)))?;
+        console.flush()?;
+        console.message(&findings.summary());
+        findings.preview(console, false);
     }
-    findings.affected.iter().try_for_each(|path| console.line(&console.name_out(path)))?;
-    console.flush()?;
-    console.message(&findings.summary());
+    if let Some(obstacle) = &findings.obstacle {
+        console.warn(&format!("{}; before you confirm, {SALVAGE}", obstacle.message));
+    }
     Ok(())
 }
 
-pub(super) async fn confirm(context: &Context, dry_run: bool) -> Result<(), Failure> {
-    let client = &context.connection(None).await?.client;
+pub(super) async fn confirm(context: &Context, args: ConfirmArgs) -> Result<(), Failure> {
+    let ConfirmArgs { discard, force, dry_run } = args;
+    let (console, client) = (&context.console, &context.connection(None).await?.client);
     let findings = examine(context, client).await?;
-    cli::commands::tier::note_read_only(&context.console, &client.list_tiers().await.unwrap_or_default());
+    cli::commands::tier::note_read_only(console, &client.list_tiers().await.unwrap_or_default());
+    findings.preview(console, discard);
+    match findings.obstacle.clone() {
+        Some(obstacle) if force || discard => console.warn(&obstacle.message),
+        Some(obstacle) => return Err(obstacle.hint(format!("{SALVAGE}, then confirm with --force"))),
+        None => {}
+    }
+    let mut adopted = Vec::new();
     if !dry_run {
-        let question =
-            format!("Found {}. Permanently delete all data that belongs to no readable file?", findings.summary());
-        context.confirm(question).await?;
-        reconcile(client, true).await?;
-        client.confirm_recovery(ConfirmRecoveryRequest {}).await?;
+        let recovers = !discard && !findings.recoverable.is_empty();
+        let action = match recovers {
+            true => format!("Recover {}, and permanently delete", recoverable::amount(&findings.recoverable)),
+            false => "Permanently delete".to_owned(),
+        };
+        context
+            .confirm(format!("Found {}. {action} all data that belongs to no readable file?", findings.summary()))
+            .await?;
+        adopted = apply(console, client, discard).await?;
     }
     let verb = if dry_run { "would confirm" } else { "confirmed" };
-    let json = json!({ "report": findings, "dry_run": dry_run });
-    context.console.answer(&json, || format!("{verb}: {}", findings.summary()))
+    let json = json!({ "report": findings, "adopted": adopted, "dry_run": dry_run });
+    console.answer(&json, || match (findings.recoverable.is_empty() || discard, dry_run) {
+        (false, false) => format!("{verb}: recovered {}", recoverable::amount(&findings.recoverable)),
+        _ => format!("{verb}: {}", findings.summary()),
+    })
+}
+
+/// Runs the steps of a confirmation. Returns the files that got their names back.
+async fn apply(console: &Console, client: &Client, discard: bool) -> Result<Vec<File>, Failure> {
+    let (mut tally, mut adopted) = (Tally::default(), Vec::new());
+    if !discard {
+        reconcile(client, ReconcileRequest { strays: true, rebuild: true, ..Default::default() }, &mut tally).await?;
+        // A rebuilt version may be a copy, which must be recorded before the locations are checked.
+        reconcile(client, ReconcileRequest::default(), &mut tally).await?;
+    }
+    reconcile(client, ReconcileRequest { apply: true, discard, ..Default::default() }, &mut tally).await?;
+    loop {
+        let page = client.confirm_recovery(ConfirmRecoveryRequest { paged: true }).await?;
+        for file in page.adopted {
+            if !console.is_json() {
+                let note = if file.superseded { " (as an earlier version)" } else { "" };
+                console.line(&format!("adopted {}{note}", console.name_out(&file.path)))?;
+            }
+            adopted.push(file.into());
+        }
+        if !page.more {
+            return Ok(adopted);
+        }
+    }
 }
 
 async fn examine(context: &Context, client: &Client) -> Result<Findings, Failure> {
-    let mut findings = reconcile(client, false).await?;
-    let mut next = Some(ListAffectedRequest::default());
+    let mut tally = Tally::default();
+    reconcile(client, ReconcileRequest::default(), &mut tally).await?;
+    // Earlier releases ignore `strays`, and would count the unreferenced versions again.
+    let is_outdated = tally.is_unexamined;
+    if !is_outdated {
+        reconcile(client, ReconcileRequest { strays: true, ..Default::default() }, &mut tally).await?;
+    }
+    let (mut affected, mut next) = (Vec::new(), Some(ListAffectedRequest::default()));
     while let Some(request) = next {
         let page = client.list_affected(request).await?;
-        findings.affected.extend(page.paths);
+        affected.extend(page.paths);
         next = page.next;
     }
-    findings.affected.sort();
-    findings.stores = super::stores::examine(context, client).await?;
-    Ok(findings)
+    affected.sort();
+    let obstacle = if is_outdated {
+        let message = "the supernodes cannot recover files that were written after the backup until all are upgraded";
+        (tally.unreferenced_versions > 0 || !affected.is_empty()).then(|| Failure::of(ErrorCode::FeatureLevel, message))
+    } else if tally.is_unexamined {
+        let message = "a cluster cannot examine all chunks that were written after the backup: it has too many of \
+                       them, or not all its nodes are upgraded";
+        Some(Failure::of(ErrorCode::FeatureLevel, message))
+    } else {
+        let message = format!("the disks have only some of the chunks of {}", count(tally.deleted_named, "file"));
+        (tally.deleted_named > 0).then(|| Failure::of(ErrorCode::Damaged, message))
+    };
+    let Tally { unreferenced_versions, unreferenced_bytes, deleted_versions: versions, deleted_bytes: bytes, .. } =
+        tally;
+    let recoverable = if is_outdated { Vec::new() } else { tally.files() };
+    let unrecoverable = (versions > 0).then_some(Unrecoverable { versions, bytes });
+    let stores = super::stores::examine(context, client).await?;
+    Ok(Findings { affected, stores, unreferenced_versions, unreferenced_bytes, recoverable, unrecoverable, obstacle })
 }
 
-/// Counts the unreferenced versions of all clusters, and releases them if `apply` is set.
-async fn reconcile(client: &Client, apply: bool) -> Result<Findings, Failure> {
-    let mut findings = Findings::default();
+/// Sends `first` and the following pages for every cluster.
+async fn reconcile(client: &Client, first: ReconcileRequest, tally: &mut Tally) -> Result<(), Failure> {
     for cluster in client.list_backups(ListBackupsRequest {}).await?.clusters {
-        let mut next = Some(ReconcileRequest { cluster, apply, ..ReconcileRequest::default() });
+        let mut next = Some(ReconcileRequest { cluster, ..first.clone() });
         while let Some(request) = next {
-            let page = client.reconcile(request).await?;
-            findings.unreferenced_versions += page.unreferenced_versions;
-            findings.unreferenced_bytes = findings.unreferenced_bytes.saturating_add(page.unreferenced_bytes);
-            next = page.next;
+            let mut page = client.reconcile(request).await?;
+            next = page.next.take();
+            tally.add(page);
         }
     }
-    Ok(findings)
+    Ok(())
 }

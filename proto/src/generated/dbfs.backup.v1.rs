@@ -89,7 +89,8 @@ pub struct ListAffectedReply {
 pub struct ReconcileRequest {
     #[prost(string, tag = "1")]
     pub cluster: ::prost::alloc::string::String,
-    /// Releases the unreferenced versions, and orders new copies of replicated files that the cluster has lost.
+    /// Keeps the recoverable versions for adoption, and releases the other unreferenced versions. Also orders new copies
+    /// of replicated files that the cluster has lost.
     #[prost(bool, tag = "2")]
     pub apply: bool,
     /// Positions in the cluster's versions and in the supernodes' locations; 0 for the first page.
@@ -97,8 +98,18 @@ pub struct ReconcileRequest {
     pub version_after: u64,
     #[prost(uint64, tag = "4")]
     pub location_after: u64,
+    /// With `apply`: releases the recoverable versions too.
+    #[prost(bool, tag = "110")]
+    pub discard: bool,
+    /// Examines the cluster's stray versions instead: those with chunks on its disks, but no manifest. Never set `apply`
+    /// with it, because servers below feature level 14 ignore this field.
+    #[prost(bool, tag = "111")]
+    pub strays: bool,
+    /// With `strays`: rebuilds their manifests.
+    #[prost(bool, tag = "112")]
+    pub rebuild: bool,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReconcileReply {
     /// Versions in the cluster that belong to no file.
     #[prost(uint64, tag = "1")]
@@ -108,12 +119,86 @@ pub struct ReconcileReply {
     /// Absent after the last page.
     #[prost(message, optional, tag = "3")]
     pub next: ::core::option::Option<ReconcileRequest>,
+    /// Whether the supernodes and the cluster could examine everything that the request covers.
+    #[prost(bool, tag = "110")]
+    pub examined: bool,
+    /// Each part of a multipart upload, and each copy in a cluster, is listed by itself.
+    #[prost(message, repeated, tag = "111")]
+    pub recoverable: ::prost::alloc::vec::Vec<RecoveredFile>,
+    /// The versions that a confirmation deletes even without `discard`.
+    #[prost(uint64, tag = "112")]
+    pub deleted_versions: u64,
+    #[prost(uint64, tag = "113")]
+    pub deleted_bytes: u64,
+    /// How many of the deleted versions are stray versions of files that still have a name.
+    #[prost(uint64, tag = "114")]
+    pub deleted_named: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RecoveredFile {
+    /// Before the adoption, the upload path; empty if it is unknown.
+    #[prost(string, tag = "1")]
+    pub path: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub version: u64,
+    #[prost(uint64, tag = "3")]
+    pub size: u64,
+    /// Not 0 for a part.
+    #[prost(uint64, tag = "4")]
+    pub multipart_id: u64,
+    /// After the adoption: the path has a newer version, so this one is in the history or the trash.
+    #[prost(bool, tag = "5")]
+    pub superseded: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ConfirmRecoveryRequest {}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ConfirmRecoveryReply {}
+pub struct ConfirmRecoveryRequest {
+    /// The caller repeats the request while `more` is set.
+    #[prost(bool, tag = "110")]
+    pub paged: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ConfirmRecoveryReply {
+    /// Only with `paged`.
+    #[prost(message, repeated, tag = "110")]
+    pub adopted: ::prost::alloc::vec::Vec<RecoveredFile>,
+    /// The recovery is not confirmed yet.
+    #[prost(bool, tag = "111")]
+    pub more: bool,
+}
+/// Where a version was published. Clusters store it, so that rolled-back supernodes can name the version again. A
+/// persistent format: a new field needs a new feature level.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Origin {
+    /// The id of the file's version. For a copy, it differs from the id in the cluster.
+    #[prost(uint64, tag = "1")]
+    pub version: u64,
+    /// Empty if unknown.
+    #[prost(string, tag = "2")]
+    pub path: ::prost::alloc::string::String,
+    /// 0 if `path` is only the hint of a chunk's record, which a client can choose freely.
+    #[prost(uint64, tag = "3")]
+    pub bucket_id: u64,
+    /// The bucket's owner, and the uploader.
+    #[prost(uint64, tag = "4")]
+    pub owner_id: u64,
+    #[prost(uint64, tag = "5")]
+    pub user_id: u64,
+    /// Empty for a file that was written by path.
+    #[prost(string, tag = "6")]
+    pub key: ::prost::alloc::string::String,
+    /// Not 0 for a part.
+    #[prost(uint64, tag = "7")]
+    pub multipart_id: u64,
+    #[prost(uint32, tag = "8")]
+    pub part_number: u32,
+    /// A MetadataList of names_log.proto. Part 1 has that of its multipart upload. Empty if it is too large.
+    #[prost(bytes = "bytes", tag = "9")]
+    pub metadata: ::prost::bytes::Bytes,
+    /// The manifest was rebuilt from the disks, and further chunks may have followed the last one.
+    #[prost(bool, tag = "10")]
+    pub maybe_partial: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ClusterRequest {
     #[prost(bytes = "bytes", tag = "1")]
     pub cluster_id: ::prost::bytes::Bytes,
@@ -123,12 +208,12 @@ pub struct ClusterRequest {
     pub names_timeline: u64,
     #[prost(uint64, tag = "3")]
     pub cluster_timeline: u64,
-    #[prost(oneof = "cluster_request::Question", tags = "4, 5, 6, 7, 130")]
+    #[prost(oneof = "cluster_request::Question", tags = "4, 5, 6, 7, 110, 111, 130")]
     pub question: ::core::option::Option<cluster_request::Question>,
 }
 /// Nested message and enum types in `ClusterRequest`.
 pub mod cluster_request {
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Question {
         #[prost(message, tag = "4")]
         Snapshot(super::ReadSnapshotRequest),
@@ -140,6 +225,12 @@ pub mod cluster_request {
         FindUnreadable(super::Versions),
         #[prost(message, tag = "7")]
         Confirm(super::ConfirmRecoveryRequest),
+        /// Lists up to 100 stray versions above this id. Their size is that of the chunks that were found.
+        #[prost(uint64, tag = "110")]
+        StraysAfter(u64),
+        /// Returns the versions whose manifests were rebuilt.
+        #[prost(message, tag = "111")]
+        Rebuild(super::RebuildManifests),
         #[prost(message, tag = "130")]
         ResetShards(super::ResetShards),
     }
@@ -151,6 +242,14 @@ pub struct ResetShards {
     pub store_id: u64,
     #[prost(uint32, repeated, tag = "2")]
     pub shards: ::prost::alloc::vec::Vec<u32>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RebuildManifests {
+    /// At most 100 stray versions. The size, the digest and the time are absent for a version that no file refers to.
+    #[prost(message, repeated, tag = "1")]
+    pub versions: ::prost::alloc::vec::Vec<StoredVersion>,
+    #[prost(bool, tag = "2")]
+    pub dry_run: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Versions {
@@ -167,6 +266,18 @@ pub struct StoredVersion {
     pub published: bool,
     #[prost(bytes = "bytes", tag = "4")]
     pub digest: ::prost::bytes::Bytes,
+    /// In the log of the supernodes, the remaining fields need feature level 14.
+    #[prost(uint64, tag = "110")]
+    pub modified_wall_millis: u64,
+    /// An Origin; empty if the cluster has none.
+    #[prost(bytes = "bytes", tag = "111")]
+    pub origin: ::prost::bytes::Bytes,
+    /// The replication factor.
+    #[prost(uint32, tag = "112")]
+    pub copies: u32,
+    /// A chunk is lost.
+    #[prost(bool, tag = "113")]
+    pub unreadable: bool,
 }
 /// Only the field that answers the ClusterRequest is set.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -177,6 +288,9 @@ pub struct ClusterReply {
     pub versions: ::prost::alloc::vec::Vec<StoredVersion>,
     #[prost(uint64, repeated, tag = "3")]
     pub unreadable: ::prost::alloc::vec::Vec<u64>,
+    /// With `strays_after`: there are further stray versions, which the cluster cannot examine.
+    #[prost(bool, tag = "110")]
+    pub unexamined: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BackupStatus {

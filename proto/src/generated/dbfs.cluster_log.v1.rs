@@ -4,7 +4,7 @@
 pub struct Command {
     #[prost(
         oneof = "command::Command",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 45, 70, 71, 72, 24, 25"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 45, 70, 71, 72, 24, 25, 110"
     )]
     pub command: ::core::option::Option<command::Command>,
 }
@@ -73,6 +73,9 @@ pub mod command {
         /// Feature level 6.
         #[prost(message, tag = "25")]
         Tier(super::super::super::tier_log::v1::Step),
+        /// Feature level 8.
+        #[prost(message, tag = "110")]
+        RebuildVersion(super::RebuildVersion),
     }
 }
 /// Reserves a block of upload numbers, so that the leader can assign them without a commit per upload.
@@ -163,6 +166,55 @@ pub struct Outcome {
     pub refused_code: ::prost::alloc::string::String,
     #[prost(string, tag = "4")]
     pub refused_message: ::prost::alloc::string::String,
+    /// An Origin of backup.proto. Feature level 8.
+    #[prost(bytes = "bytes", tag = "110")]
+    pub origin: ::prost::bytes::Bytes,
+}
+/// Records a published version whose seal was lost in a rebuild of the group. Replies with the number of new versions.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RebuildVersion {
+    #[prost(uint64, tag = "1")]
+    pub version: u64,
+    #[prost(uint64, tag = "2")]
+    pub size: u64,
+    #[prost(bytes = "bytes", tag = "3")]
+    pub digest: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "4")]
+    pub modified_wall_millis: u64,
+    #[prost(uint64, tag = "5")]
+    pub chunk_bytes: u64,
+    #[prost(uint32, tag = "6")]
+    pub copies: u32,
+    /// In order of index, from 0, without gaps.
+    #[prost(message, repeated, tag = "7")]
+    pub chunks: ::prost::alloc::vec::Vec<RebuiltChunk>,
+    /// An Origin of backup.proto.
+    #[prost(bytes = "bytes", tag = "8")]
+    pub origin: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RebuiltChunk {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub attempt: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "2")]
+    pub length: u64,
+    #[prost(bytes = "bytes", tag = "3")]
+    pub digest: ::prost::bytes::Bytes,
+    /// The version that the chunk was written for.
+    #[prost(uint64, tag = "4")]
+    pub version: u64,
+    /// Ignored if the chunk has a row.
+    #[prost(message, repeated, tag = "5")]
+    pub replicas: ::prost::alloc::vec::Vec<RebuiltReplica>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RebuiltReplica {
+    #[prost(uint64, tag = "1")]
+    pub node_id: u64,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub disk_id: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "3")]
+    pub generation: u64,
 }
 /// These uploads will never be sealed. Unknown uploads are also recorded as abandoned, so that a late plan cannot open
 /// them.

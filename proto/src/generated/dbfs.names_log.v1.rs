@@ -131,7 +131,7 @@ pub struct Reply {
     pub denied: bool,
     #[prost(
         oneof = "reply::Body",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 110"
     )]
     pub body: ::core::option::Option<reply::Body>,
 }
@@ -165,6 +165,8 @@ pub mod reply {
         ObjectsChanged(super::super::super::objects::v1::ChangeObjectsReply),
         #[prost(message, tag = "22")]
         Renamed(super::Renamed),
+        #[prost(message, tag = "110")]
+        Adopted(super::super::super::backup::v1::ConfirmRecoveryReply),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1048,7 +1050,7 @@ pub struct Recovery {
     /// The cluster that the step concerns, if any.
     #[prost(bytes = "bytes", tag = "1")]
     pub cluster_id: ::prost::bytes::Bytes,
-    #[prost(oneof = "recovery::Step", tags = "2, 3, 4, 5, 6, 7, 8")]
+    #[prost(oneof = "recovery::Step", tags = "2, 3, 4, 5, 6, 7, 8, 110, 111")]
     pub step: ::core::option::Option<recovery::Step>,
 }
 /// Nested message and enum types in `Recovery`.
@@ -1073,7 +1075,23 @@ pub mod recovery {
         Confirm(super::Done),
         #[prost(message, tag = "8")]
         AdoptCopies(super::AdoptCopies),
+        /// Keeps those of the cluster's versions for `adopt_files` that are recoverable. Feature level 14.
+        #[prost(message, tag = "110")]
+        StageAdoptions(super::AdoptCopies),
+        #[prost(message, tag = "111")]
+        AdoptFiles(super::AdoptFiles),
     }
+}
+/// Gives names to the oldest of the staged versions. Feature level 14.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AdoptFiles {
+    /// The administrator who receives `lost+found`.
+    #[prost(uint64, tag = "1")]
+    pub user_id: u64,
+    #[prost(uint64, tag = "2")]
+    pub wall_millis: u64,
+    #[prost(uint64, tag = "3")]
+    pub trash_keep_millis: u64,
 }
 /// Adds a cluster's unreferenced versions as locations of the files that have the same content.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -242,8 +242,33 @@ pub struct InventoryRequest {
     /// the preceding range.
     #[prost(message, repeated, tag = "11")]
     pub ranges: ::prost::alloc::vec::Vec<ReplicaRange>,
+    /// Answers the `describe` of the previous reply.
+    #[prost(message, repeated, tag = "110")]
+    pub described: ::prost::alloc::vec::Vec<RecordDescription>,
+}
+/// A replica that belongs to no manifest after a rebuild of the cluster's group.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RecordQuery {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub replica: ::prost::bytes::Bytes,
+    /// Also read the chunk, because it may be a whole file.
+    #[prost(bool, tag = "2")]
+    pub with_file_digest: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RecordDescription {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub replica: ::prost::bytes::Bytes,
+    /// The chunk's digest; empty if the record is unreadable.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub digest: ::prost::bytes::Bytes,
+    /// The digest of a file that consists of this chunk alone; empty unless it was asked for.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub file_digest: ::prost::bytes::Bytes,
+    #[prost(string, tag = "4")]
+    pub path_hint: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct InventoryReply {
     #[prost(uint64, tag = "1")]
     pub epoch: u64,
@@ -267,6 +292,9 @@ pub struct InventoryReply {
     /// log has no replica between it and the previous range.
     #[prost(uint32, repeated, tag = "6")]
     pub equal_ranges: ::prost::alloc::vec::Vec<u32>,
+    /// Only in reply to `complete` or `described`.
+    #[prost(message, repeated, tag = "110")]
+    pub describe: ::prost::alloc::vec::Vec<RecordQuery>,
 }
 /// The key-value replicas of a node.
 #[derive(Clone, PartialEq, ::prost::Message)]

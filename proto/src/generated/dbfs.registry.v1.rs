@@ -346,6 +346,9 @@ pub struct PublishOutcome {
     /// not act on it. The other uploads in the batch are still decided.
     #[prost(bool, tag = "5")]
     pub undecided: bool,
+    /// When published: an Origin of backup.proto, which the cluster stores with the version. May be empty.
+    #[prost(bytes = "bytes", tag = "110")]
+    pub origin: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PublishReply {

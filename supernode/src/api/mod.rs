@@ -310,9 +310,9 @@ calls! {
         list_affected(backup::ListAffectedRequest) -> backup::ListAffectedReply
             = "ListAffected" backups::api::recovery::list_affected in clients;
         reconcile(backup::ReconcileRequest) -> backup::ReconcileReply
-            = "Reconcile" backups::api::recovery::reconcile in clients;
+            = "Reconcile" backups::api::reconcile::reconcile in clients;
         confirm_recovery(backup::ConfirmRecoveryRequest) -> backup::ConfirmRecoveryReply
-            = "ConfirmRecovery" backups::api::recovery::confirm in clients;
+            = "ConfirmRecovery" backups::api::reconcile::confirm in clients;
     }
 }
 

@@ -1,15 +1,16 @@
 //! Records backups, and applies the steps that follow the rebuild of a group.
 
 use common::ids::VersionId;
-use proto::names_log::v1::{self as log, recovery::Step};
+use proto::names_log::v1::{self as log, recovery::Step, reply::Body as Reply};
 
+use super::adopt::{self, staged};
 use super::{backup, recovery};
 use crate::clusters::cluster::add_release;
 use crate::machine::context::ApplyContext;
 use crate::machine::error::ApplyError;
 use crate::machine::fields::cluster;
 
-pub(crate) fn apply(at: ApplyContext<'_>, command: log::Recovery) -> Result<log::Done, ApplyError> {
+pub(crate) fn apply(at: ApplyContext<'_>, command: log::Recovery) -> Result<Reply, ApplyError> {
     let number = || cluster(at, &command.cluster_id).map(|cluster| cluster.number);
     match command.step {
         Some(Step::RecordBackup(record)) => backup::record(at.tables, record, at.now)?,
@@ -21,6 +22,7 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: log::Recovery) -> Result<log:
                 // The proposer's check may be outdated, so check again that nothing references the version (P6).
                 if !recovery::is_referenced(at.tables, cluster, id)? {
                     add_release(at.tables, cluster, id)?;
+                    staged::remove(at.tables, id)?;
                 }
             }
         }
@@ -28,11 +30,16 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: log::Recovery) -> Result<log:
             let cluster = number()?;
             copies.versions.iter().try_for_each(|stored| recovery::adopt_copy(at.tables, cluster, stored))?;
         }
+        Some(Step::StageAdoptions(found)) => {
+            let cluster = number()?;
+            found.versions.into_iter().try_for_each(|stored| staged::add(at.tables, cluster, stored))?;
+        }
+        Some(Step::AdoptFiles(command)) => return Ok(Reply::Adopted(adopt::apply(at, &command)?)),
         Some(Step::CopyAgain(versions)) => recovery::mark_damaged(at.tables, number()?, &versions.ids)?,
         Some(Step::Confirm(_)) => recovery::confirm(at.tables)?,
         None => {}
     }
-    Ok(log::Done {})
+    Ok(Reply::Done(log::Done {}))
 }
 
 /// The integers in `step` that are passed to SQLite.
@@ -40,7 +47,15 @@ pub(crate) fn numbers(step: &Option<Step>) -> &[u64] {
     match step {
         Some(Step::ClusterTimeline(timeline)) => std::slice::from_ref(timeline),
         Some(Step::ReleaseUnreferenced(versions) | Step::CopyAgain(versions)) => &versions.ids,
-        // `adopt_copy` checks its ids.
-        Some(Step::AdoptCopies(_) | Step::RecordBackup(_) | Step::ForgetBackup(_) | Step::Confirm(_)) | None => &[],
+        // The steps that adopt versions check their numbers.
+        Some(
+            Step::StageAdoptions(_)
+            | Step::AdoptFiles(_)
+            | Step::AdoptCopies(_)
+            | Step::RecordBackup(_)
+            | Step::ForgetBackup(_)
+            | Step::Confirm(_),
+        )
+        | None => &[],
     }
 }

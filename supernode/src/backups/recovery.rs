@@ -10,7 +10,8 @@ use service::row::{self, sql};
 use crate::clusters::cluster::{self, ClusterNumber};
 use crate::files::version;
 use crate::machine::counter::{
-    self, AUDIT, BUCKET, LOCATIONS_IN_DOUBT, REVOCATION, SIGNING_KEY, TRASH, UPLOAD, UPLOADS_CLOSED, USER,
+    self, AUDIT, BUCKET, LOCATIONS_IN_DOUBT, REVOCATION, SIGNING_KEY, TRASH, UPLOAD, UPLOADS_CLOSED, UPLOADS_IN_DOUBT,
+    USER,
 };
 use crate::machine::{levels, schema};
 use crate::objects::extents;
@@ -25,10 +26,19 @@ pub(crate) const DIGEST_INDEX: &str = "CREATE INDEX IF NOT EXISTS versions_by_di
 
 pub(crate) fn start_timeline(tables: &Connection, at: &RebuildContext) -> rusqlite::Result<()> {
     let first = at.timeline.get();
+    let mut in_doubt = UPLOADS_CLOSED.get(tables)? + 1;
+    if service::recovery::is_unconfirmed(tables)? {
+        in_doubt = in_doubt.min(UPLOADS_IN_DOUBT.get(tables)?);
+    }
     // Abort all open uploads, because commands that were lost in the rebuild may already have decided their outcomes.
     // If a cluster asks about such an upload again, it gets a refusal.
     for open in session::idle(tables, at.now, u32::MAX)? {
         session::end(tables, &open, &End::Aborted { recorded: true }, at.now)?;
+        in_doubt = in_doubt.min(open.id.get());
+    }
+    UPLOADS_IN_DOUBT.set(tables, in_doubt)?;
+    if level_of_tables(tables)? >= levels::ADOPTION {
+        row::execute(tables, "DELETE FROM adoptions WHERE stored_as >= 0", [])?;
     }
     lost::close(tables, u64::MAX, at.now)?;
     lost::add(tables, UPLOAD.get(tables)? + 1, first, at.now)?;
@@ -127,6 +137,11 @@ pub(crate) fn is_referenced(tables: &Connection, cluster: ClusterNumber, id: Ver
         || session::by_id(tables, id.upload())?.is_some_and(|upload| upload.state == Session::Open))
 }
 
+pub(super) fn is_being_released(tables: &Connection, cluster: ClusterNumber, id: VersionId) -> rusqlite::Result<bool> {
+    let query = "SELECT sequence FROM outbox WHERE cluster = ?1 AND version_id = ?2 LIMIT 1";
+    Ok(row::first::<u64>(tables, query, (sql(cluster), sql(id)))?.is_some())
+}
+
 /// Adds `stored` as a location of a file with the same content, if such a file exists. `stored` may be the file's only
 /// copy. Commands that were lost in the rebuild may have copied the file to `cluster`, and then released the location
 /// that these tables still list (P6).
@@ -140,10 +155,9 @@ pub(super) fn adopt_copy(tables: &Connection, cluster: ClusterNumber, stored: &S
                         ORDER BY version_id DESC LIMIT 1";
     let found: Option<version::Version> =
         row::first(tables, same_content, (stored.digest.as_ref(), sql(stored_as), sql(cluster)))?;
-    let release = "SELECT sequence FROM outbox WHERE cluster = ?1 AND version_id = ?2 LIMIT 1";
     if let Some(file) = found
         && !is_referenced(tables, cluster, stored_as)?
-        && row::first::<u64>(tables, release, (sql(cluster), sql(stored_as)))?.is_none()
+        && !is_being_released(tables, cluster, stored_as)?
     {
         let mut locations = location::of(tables, file.id, file.cluster)?;
         locations.push(location::Location { version: file.id, cluster, stored_as, damaged: false });

@@ -121,7 +121,7 @@ fn dispatch(at: ApplyContext<'_>, body: Command) -> Result<Reply, ApplyError> {
         Command::ReleasesRecorded(command) => Reply::Done(releases_recorded::apply(at, &command)?),
         Command::RegisterCluster(command) => Reply::Done(register_cluster::apply(at, command)?),
         Command::RetireCluster(command) => Reply::Done(retire_cluster::apply(at, &command)?),
-        Command::Recovery(command) => Reply::Done(backups::apply::apply(at, command)?),
+        Command::Recovery(command) => backups::apply::apply(at, command)?,
         Command::SettleRetired(command) => Reply::Worked(retire_cluster::clear(at, &command)?),
         Command::ChangeAccess(command) => Reply::AccessChanged(change_access::apply(at, &command)?),
         Command::ForgetStores(command) => Reply::Done(stores::apply::forget(at, &command)?),

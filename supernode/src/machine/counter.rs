@@ -30,6 +30,8 @@ pub(crate) const REVOCATION: Counter = Counter("revocation");
 pub(crate) const LOCATIONS_IN_DOUBT: Counter = Counter("locations_in_doubt");
 /// 1 while only nodes with a master key may receive data (`status/encryption_rule.rs`).
 pub(crate) const ENCRYPTION_REQUIRED: Counter = Counter("encryption_required");
+/// After a rebuild, the lowest id of an upload whose outcome may have been lost.
+pub(crate) const UPLOADS_IN_DOUBT: Counter = Counter("uploads_in_doubt");
 /// Sequence numbers of audit records.
 pub(crate) const AUDIT: Counter = Counter("audit");
 

@@ -71,6 +71,8 @@ pub(crate) const STORE_RECOVERY: FeatureLevel = LOST_CONTENT;
 pub(crate) const BACKUP_KEYS: FeatureLevel = LOST_CONTENT;
 /// A tier is read-only after a rebuild, until an administrator takes it over.
 pub(crate) const TIER_TAKEOVER: FeatureLevel = LOST_CONTENT;
+/// Files that were written after a backup get their names back when its restore is confirmed.
+pub(crate) const ADOPTION: FeatureLevel = LOST_CONTENT;
 
 /// The highest feature level that this build knows.
 pub(crate) const LATEST: FeatureLevel = LOST_CONTENT;
@@ -125,6 +127,7 @@ pub(super) fn level_of(command: &Command) -> FeatureLevel {
         _ if uploads(command).any(|upload| upload.source.is_some()) => AUDIT_LOG,
         Command::RestoreTrash(command) if !command.part.is_empty() => TRASH_PARTS,
         Command::EmptyTrash(command) if command.parts => TRASH_PARTS,
+        Command::Recovery(log::Recovery { step: Some(Step::StageAdoptions(_) | Step::AdoptFiles(_)), .. }) => ADOPTION,
         Command::Recovery(_) => BACKUPS,
         Command::BeginMoves(_) => INLINE_MOVES,
         Command::PutFile(_) => INLINE_FILES,

@@ -50,7 +50,8 @@ fn restoring_one_backup_twice_reuses_no_ids_and_reclaims_nothing_until_confirmed
 
     destroy_and_restore(&mut installation, "supernode");
     let second = put(&installation, "second", CHUNKED);
-    let expected = json!({ "affected": [], "unreferenced_versions": 1, "unreferenced_bytes": CHUNKED });
+    let recoverable = json!([{ "path": "/admin/first", "version": first, "size": CHUNKED }]);
+    let expected = json!({ "affected": [], "unreferenced_versions": 1, "unreferenced_bytes": CHUNKED, "recoverable": recoverable });
     assert_eq!(report(&installation), expected);
     purge(&installation, "kept");
     // If reclamation were not paused, the replicas would be deleted within 15 inventories, which take 5 s.
@@ -68,8 +69,67 @@ fn restoring_one_backup_twice_reuses_no_ids_and_reclaims_nothing_until_confirmed
     assert_eq!(report(&installation)["affected"], json!([]));
     assert_eq!(replicas(&installation), 8.0);
     confirm(&installation);
+    // Only the disks know these two files, so their paths are mere hints.
+    for name in ["first", "second"] {
+        assert_intact_at(&installation, &format!("/admin/lost+found/admin/{name}"), name);
+        purge(&installation, &format!("lost+found/admin/{name}"));
+    }
     wait_for_replicas(&installation, 4);
     ["inline", "kept", "third"].iter().for_each(|name| assert_intact(&installation, name));
+}
+
+#[test]
+fn confirmation_recovers_the_files_that_were_written_after_the_backup() {
+    const LARGE: u64 = (2 << 20) + 5;
+    let mut installation = Installation::start_with(Shape { clusters: 2, ..SMALLEST }, &settings());
+    let update = |installation: &Installation, name: &str, byte| {
+        let source = installation.scratch().join(name);
+        let mut content = std::fs::read(&source).unwrap();
+        content[1 << 20] ^= byte;
+        std::fs::write(&source, content).unwrap();
+        installation.run(["update", source.to_str().unwrap(), &format!("/admin/{name}")]).ok();
+    };
+    put(&installation, "replaced", CHUNKED);
+    put(&installation, "updated", LARGE);
+    create(&installation);
+    put(&installation, "replaced", CHUNKED + 1);
+    put(&installation, "large", LARGE);
+    update(&installation, "updated", 1);
+    update(&installation, "large", 2);
+    let names = ["large", "replaced", "updated"];
+
+    // The clusters lose the manifests.
+    destroy(&mut installation, "beta");
+    destroy_and_restore(&mut installation, "alpha");
+    let found = report(&installation);
+    assert_eq!(found["affected"], json!(names.map(|name| format!("/admin/{name}"))));
+    assert_eq!((found["recoverable"].as_array().unwrap().len(), &found["unrecoverable"]), (4, &json!(null)), "{found}");
+    confirm(&installation);
+    names.iter().for_each(|name| assert_intact(&installation, name));
+    assert_eq!(report(&installation)["affected"], json!([]));
+
+    // The supernodes lose the names.
+    installation.run(["bucket", "set", "admin", "--clusters", "2"]).ok();
+    installation.run(["replication", "status", "--wait"]).ok();
+    create(&installation);
+    installation.run(["bucket", "create", "later"]).ok();
+    put(&installation, "replaced", CHUNKED + 2);
+    update(&installation, "large", 4);
+    let source = installation.scratch().join("large");
+    installation.run(["upload", source.to_str().unwrap(), "/later/file"]).ok();
+    installation.run(["replication", "status", "--wait"]).ok();
+    put(&installation, "last", 20_000);
+    installation.run(["replication", "status", "--wait"]).ok();
+    destroy_and_restore(&mut installation, "supernode");
+    report(&installation);
+    let preview = installation.run(["backup", "confirm", "-n"]).ok();
+    assert!(preview.err.contains("recovers 4 files") && preview.err.contains("/later/file"), "{preview:?}");
+    assert_eq!(installation.run(["stat", "/admin/last"]).code, 3);
+    confirm(&installation);
+    assert_intact_at(&installation, "/admin/lost+found/later/file", "large");
+    installation.run(["replication", "status", "--wait"]).ok();
+    kill(&mut installation, "alpha");
+    ["large", "last", "replaced", "updated"].iter().for_each(|name| assert_intact(&installation, name));
 }
 
 #[test]
@@ -108,8 +168,8 @@ fn a_restored_cluster_gets_replicated_files_again() {
     create(&installation);
     put(&installation, "late", CHUNKED);
     destroy_and_restore(&mut installation, "alpha");
-    assert_eq!(report(&installation), json!({ "affected": [], "unreferenced_versions": 0, "unreferenced_bytes": 0 }));
-    confirm(&installation);
+    assert_eq!(report(&installation)["affected"], json!([]));
+    confirm_with(&installation, &["--discard"]);
     installation.run(["replication", "status", "--wait"]).ok();
     kill(&mut installation, "beta");
     assert_intact(&installation, "early");

@@ -33,8 +33,12 @@ fn put(installation: &Installation, name: &str, bytes: u64) -> u64 {
 }
 
 fn assert_intact(installation: &Installation, name: &str) {
+    assert_intact_at(installation, &format!("/admin/{name}"), name);
+}
+
+fn assert_intact_at(installation: &Installation, path: &str, name: &str) {
     let back = installation.scratch().join("back");
-    until("a download", || installation.try_run(["download", &format!("/admin/{name}"), back.to_str().unwrap()]));
+    until("a download", || installation.try_run(["download", path, back.to_str().unwrap()]));
     assert_eq!(digest_of(&back), digest_of(&installation.scratch().join(name)), "{name}");
     std::fs::remove_file(back).unwrap();
 }
@@ -63,7 +67,11 @@ fn report(installation: &Installation) -> Value {
 }
 
 fn confirm(installation: &Installation) {
-    installation.run(["backup", "confirm", "--yes"]).ok();
+    confirm_with(installation, &[]);
+}
+
+fn confirm_with(installation: &Installation, flags: &[&str]) {
+    installation.run([&["backup", "confirm", "--yes"], flags].concat()).ok();
     until("the confirmation", || installation.status()?["backup"]["unconfirmed"].as_array()?.is_empty().then_some(()));
 }
 

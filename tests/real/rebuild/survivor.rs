@@ -70,7 +70,8 @@ fn a_lagging_supernode_reuses_no_ids_and_fences_the_former_majority() {
     installation.restart("supernode-3", &[]);
 
     assert!(put(&installation, "new", CHUNKED) > lost_version);
-    let expected = json!({ "affected": ["/admin/purged"], "unreferenced_versions": 1, "unreferenced_bytes": CHUNKED });
+    let expected = json!({ "affected": ["/admin/purged"], "unreferenced_versions": 1, "unreferenced_bytes": CHUNKED,
+        "recoverable": [{ "path": "/admin/late", "version": lost_version, "size": CHUNKED }] });
     assert_eq!(report(&installation), expected);
     // The cluster has recorded a release that the survivor never saw, and must still apply the following release.
     purge(&installation, "new");
@@ -78,7 +79,7 @@ fn a_lagging_supernode_reuses_no_ids_and_fences_the_former_majority() {
 
     check_fence(&mut installation, "supernode", "rebuilt without this one");
     assert_eq!(installation.run(["stat", "/admin/late"]).code, 3);
-    confirm(&installation);
+    confirm_with(&installation, &["--discard"]);
     wait_for_replicas(&installation, 2);
     assert_intact(&installation, "inline");
     assert_intact(&installation, "kept");
@@ -112,7 +113,7 @@ fn a_lagging_node_replays_its_log_and_keeps_unknown_chunks_until_confirmed() {
     put(&installation, "new", CHUNKED);
     purge(&installation, "new");
     wait_for_replicas(&installation, 4);
-    confirm(&installation);
+    confirm_with(&installation, &["--discard"]);
     wait_for_replicas(&installation, 2);
     assert_intact(&installation, "logged");
 }

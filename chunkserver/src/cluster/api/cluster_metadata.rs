@@ -12,6 +12,7 @@ use proto::error::{ErrorCode, RpcError};
 use server::admission::busy;
 use server::control::Peer;
 
+use super::strays;
 use crate::cluster::Cluster;
 use crate::cluster::store::recovery;
 
@@ -66,10 +67,15 @@ async fn answer(cluster: Arc<Cluster>, is_supernode: bool, request: ClusterReque
         }
         Some(Question::Confirm(_)) if overview.recovery_unconfirmed => {
             cluster.commit(leadership.epoch, C::ConfirmRecovery(ConfirmRecovery {})).await?;
+            std::mem::take(&mut *leadership.strays.lock());
             leadership.reclaimable.notify_one();
         }
         Some(Question::Confirm(_)) => {}
-        Some(Question::FindUnreadable(_) | Question::ResetShards(_)) | None => {
+        Some(Question::StraysAfter(after)) => reply = strays::list(&cluster, leadership, after).await?,
+        Some(Question::Rebuild(asked)) if asked.versions.len() <= strays::VERSIONS_MAX => {
+            reply.versions = strays::rebuild(&cluster, leadership, asked).await?;
+        }
+        Some(Question::FindUnreadable(_) | Question::Rebuild(_) | Question::ResetShards(_)) | None => {
             return Err(RpcError::new(Kind::Invalid, ErrorCode::Invalid, "the query is unknown or too large"));
         }
     }

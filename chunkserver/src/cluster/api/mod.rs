@@ -22,6 +22,7 @@ mod formation;
 mod kept_chunks;
 pub(crate) mod locations;
 pub(crate) mod status;
+mod strays;
 pub(crate) mod ticket;
 
 mod dispatch;

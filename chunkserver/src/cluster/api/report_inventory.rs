@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 use common::error::Kind;
 use common::ids::{AttemptId, ClusterUploadSeq, DiskId, Epoch, NodeId, ReplicaId, VersionId};
-use common::lifecycle::{Node, Replica};
+use common::lifecycle::{Node, Replica, Upload};
 use common::time::ClusterTime;
 use prost::bytes::Bytes;
 use proto::COPIES_DEFAULT;
@@ -29,9 +29,11 @@ use rusqlite::Connection;
 use service::recovery;
 
 use super::heartbeat::check_process;
+use super::strays;
 use crate::cluster::Cluster;
 use crate::cluster::core::orphans::{self, AttemptVerdict, Item, RecordedUpload};
 use crate::cluster::core::redundancy::has_enough;
+use crate::cluster::core::strays::StrayReplica;
 use crate::cluster::leadership::Leadership;
 use crate::cluster::repair::chunk_copies::suspect_copies;
 use crate::cluster::store::node::{self, UnplannedChunks};
@@ -50,6 +52,8 @@ const RECORDED_MAX: u32 = 20_000;
 struct InventoryVerdict {
     /// Unrecorded replicas from before a rebuild of the group.
     adopted: Vec<ReplicaId>,
+    /// Replicas whose seals may have been lost in that rebuild.
+    strays: BTreeSet<ReplicaId>,
     dead: Vec<ReplicaId>,
     beyond: Vec<ReplicaId>,
     /// Number of replicas that need not be reported again: their chunks are recorded, so only a drop order can remove
@@ -176,6 +180,8 @@ pub(crate) async fn report_inventory(
     let is_young = age < cluster.config.timings.mark_undo_window.get();
     let certain_from = if is_young { epoch } else { Epoch::default() };
     let judged = cluster.read(move |connection| evaluate(connection, &items, &part, before, certain_from)).await?;
+    note_strays(&leadership, &request, &judged.strays);
+    let describe = strays::exchange(&leadership, &request);
     if !judged.adopted.is_empty() {
         let replicas = id_list::encode(judged.adopted.into_iter().map(ReplicaId::to_bytes));
         let command = log::AdoptReplicas { node_id: request.node_id, disk_id: request.disk_id, replicas };
@@ -196,7 +202,19 @@ pub(crate) async fn report_inventory(
         settled: judged.settled,
         missing: id_list::encode(judged.missing.into_iter().map(ReplicaId::to_bytes)),
         equal_ranges: Vec::new(),
+        describe,
     })
+}
+
+fn note_strays(leadership: &Leadership, request: &wire::InventoryRequest, found: &BTreeSet<ReplicaId>) {
+    let Some(disk) = DiskId::try_from(request.disk_id.as_ref()).ok().filter(|_| !found.is_empty()) else { return };
+    let mut strays = leadership.strays.lock();
+    for item in &request.items {
+        if let Some(replica) = ReplicaId::try_from(item.replica.as_ref()).ok().filter(|it| found.contains(it)) {
+            let (version, index, length) = (VersionId::new(item.version), item.index, item.length);
+            strays.add(NodeId::new(request.node_id), disk, StrayReplica { replica, version, index, length });
+        }
+    }
 }
 
 /// Returns the items that can be parsed. The others are ignored.
@@ -253,6 +271,10 @@ fn evaluate(
             state: row.state,
             since: row.ended.unwrap_or(row.heard),
         });
+        let is_sealed = has_chunk || known.is_some_and(|known| known.state == Upload::Sealed);
+        if is_unconfirmed && !is_sealed && replica.attempt().epoch().get() < timeline && item.number <= high_water {
+            judged.strays.insert(*replica);
+        }
         match orphans::evaluate(*item, has_chunk, known, high_water, abandoned_before) {
             // An unrecorded copy: its node was unavailable when the version was sealed.
             AttemptVerdict::Keep

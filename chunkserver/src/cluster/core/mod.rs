@@ -17,3 +17,4 @@ pub(crate) mod orphans;
 pub(crate) mod outage;
 pub(crate) mod presence;
 pub(crate) mod reported_copies;
+pub(crate) mod strays;

@@ -24,6 +24,7 @@ use proto::cluster_log::v1 as log;
 use proto::cluster_log::v1::reply::Reply;
 use proto::error::{ErrorCode, RpcError};
 use proto::registry::v1 as wire;
+use service::cluster_levels;
 use tokio::sync::mpsc;
 
 use super::Cluster;
@@ -41,6 +42,8 @@ const REQUESTS_MAX: usize = 4;
 const FOUND_MAX: u32 = 1000;
 /// Limit on answered requests whose outcomes are not committed here yet.
 const UNRECORDED_MAX: usize = 16;
+/// Limit on the size of the origins in one commit, which keeps it below the limit of a command.
+const ORIGIN_BYTES_MAX: usize = 4 << 20;
 /// How long answers are collected for one commit.
 const GATHER: Duration = Duration::from_millis(20);
 /// How often the tables are scanned for versions that this leadership does not know.
@@ -268,7 +271,14 @@ async fn request_publish(
 }
 
 async fn commit_outcomes(cluster: &Cluster, leadership: &Leadership, answered: PublishResult) -> Result<(), RpcError> {
-    let PublishResult { outcomes, acknowledged } = answered;
+    let PublishResult { mut outcomes, acknowledged } = answered;
+    let mut room = if cluster.group.level() >= cluster_levels::ORIGINS { ORIGIN_BYTES_MAX } else { 0 };
+    for outcome in &mut outcomes {
+        match room.checked_sub(outcome.origin.len()) {
+            Some(left) => room = left,
+            None => outcome.origin.clear(),
+        }
+    }
     let refused = outcomes.iter().filter(|outcome| !outcome.published).count();
     let published = outcomes.len() - refused;
     let command = log::PublishOutcomes {
@@ -296,6 +306,7 @@ fn to_log(outcome: wire::PublishOutcome) -> log::Outcome {
         published: outcome.published,
         refused_code: refusal_code(&outcome),
         refused_message: outcome.refused_message,
+        origin: outcome.origin,
     }
 }
 

@@ -44,6 +44,10 @@ impl Machine for ClusterMachine {
             }
             C::Tier(_) => cluster_levels::TIERS,
             C::Seal(seal) if seal.chunks.iter().any(|chunk| chunk.copies.is_empty()) => cluster_levels::KEPT_CHUNKS,
+            C::PublishOutcomes(it) if it.outcomes.iter().any(|outcome| !outcome.origin.is_empty()) => {
+                cluster_levels::ORIGINS
+            }
+            C::RebuildVersion(_) => cluster_levels::ORIGINS,
             C::ReserveNumbers(_)
             | C::OpenUpload(_)
             | C::TouchUploads(_)

@@ -21,6 +21,7 @@ pub(crate) mod kv_placement;
 pub(crate) mod manifest;
 pub(crate) mod names_group;
 pub(crate) mod node;
+pub(crate) mod origin;
 pub(crate) mod overview;
 pub(crate) mod recovery;
 pub(crate) mod replica;

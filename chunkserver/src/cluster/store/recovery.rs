@@ -11,7 +11,7 @@ use service::row::{self, NUMBER_MAX, amount, sql};
 
 use super::replica::{self, ReplicaRow, Role};
 use super::tiering::objects::{self, ObjectState};
-use super::{chunk, counter, disk, tiering, version};
+use super::{chunk, counter, disk, origin, tiering, version};
 use crate::id_list;
 
 pub(super) fn start_timeline(tables: &Connection, at: &RebuildContext) -> rusqlite::Result<()> {
@@ -78,13 +78,18 @@ pub(super) fn adopt_replicas(tables: &Connection, command: &log::AdoptReplicas) 
 /// The first `limit` sealed or published versions above `after`.
 pub(crate) fn versions_after(tables: &Connection, after: u64, limit: u32) -> rusqlite::Result<Vec<StoredVersion>> {
     let query = "SELECT * FROM versions WHERE version > ?1 AND state <= 2 ORDER BY version LIMIT ?2";
-    let describe = |row: version::VersionRow| StoredVersion {
-        id: row.version.get(),
-        size: row.size,
-        published: row.state == Version::Published,
-        digest: row.digest.bytes().to_vec().into(),
+    let describe = |row: version::VersionRow| {
+        Ok(StoredVersion {
+            id: row.version.get(),
+            size: row.size,
+            published: row.state == Version::Published,
+            digest: row.digest.bytes().to_vec().into(),
+            modified_wall_millis: row.modified.as_millis(),
+            origin: origin::of(tables, row.version)?.into(),
+            ..StoredVersion::default()
+        })
     };
-    Ok(row::all(tables, query, (sql(after), limit))?.into_iter().map(describe).collect())
+    row::all(tables, query, (sql(after), limit))?.into_iter().map(describe).collect()
 }
 
 /// Returns the ids in `versions` whose version has no manifest, or has a chunk that is intact neither on a disk nor in

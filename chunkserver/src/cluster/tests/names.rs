@@ -275,7 +275,7 @@ impl Registry for FakeNames {
                 published: !refused,
                 refused_code: if refused { "E_CONDITION".to_owned() } else { String::new() },
                 refused_message: if refused { "it changed".to_owned() } else { String::new() },
-                undecided: false,
+                ..wire::PublishOutcome::default()
             });
         }
         if state.lost_answers > 0 && !request.items.is_empty() {

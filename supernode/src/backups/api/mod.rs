@@ -1,4 +1,5 @@
 //! The RPC handlers for backups and rebuilt groups.
 
 pub(crate) mod backup;
+pub(crate) mod reconcile;
 pub(crate) mod recovery;

@@ -115,6 +115,20 @@ impl<'a> Editor<'a> {
         self.make_room()
     }
 
+    /// Stores the new version `id` as if the later writes to `slot` had replaced it. Those have ids above `written`.
+    pub(crate) fn add_earlier(&self, slot: &Slot, id: VersionId, written: VersionId) -> rusqlite::Result<()> {
+        if self.settings.versioning() != VersioningState::Enabled {
+            return self.put_in_trash(slot, id);
+        }
+        let (tables, mut records) = (self.at.tables, Vec::new());
+        while let Some(later) = history::newest(tables, self.bucket.id, &slot.key)?.filter(|it| it.version > written) {
+            history::remove(tables, &later)?;
+            records.push(later);
+        }
+        records.push(Record { marker: false, ..self.marker_record(slot, id) });
+        records.into_iter().rev().try_for_each(|record| history::push(tables, record))
+    }
+
     /// Purges trash if a new version has exceeded a quota.
     pub(crate) fn make_room(&self) -> rusqlite::Result<()> {
         purge::make_room(self.at, &self.bucket, self.user, self.wall_millis)

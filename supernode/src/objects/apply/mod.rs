@@ -7,7 +7,7 @@ mod bucket;
 mod copy;
 mod delete;
 pub(crate) mod expire;
-mod multipart;
+pub(crate) mod multipart;
 mod request;
 
 use proto::error::{ErrorCode, RpcError};

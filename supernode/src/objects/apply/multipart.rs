@@ -16,6 +16,7 @@ use service::row::{Encoded, TableRow};
 use super::request::{Request, outcome_of};
 use crate::clusters::cluster::ClusterNumber;
 use crate::core::refusal::Refusal;
+use crate::files::apply::editor::Editor;
 use crate::files::core::metadata::Metadata;
 use crate::files::version::{self, Version};
 use crate::machine::error::ApplyError;
@@ -58,7 +59,20 @@ pub(super) fn complete(request: Request<'_>, complete: &CompleteMultipart) -> Re
     let slot = request.new_version(&target, size_bytes, 0)?.resolve_key(at, &change.key)?;
     let log::MetadataList { entries, attributes, .. } = upload.metadata.0.clone();
     let attributes = Attributes { digests: complete.digests.clone(), ..attributes.unwrap_or_default() };
-    let mut metadata = editor.build_metadata(entries, Some(attributes))?;
+    let row = assemble(editor, &upload, &parts, editor.build_metadata(entries, Some(attributes))?)?;
+    editor.insert(&row)?;
+    editor.replace(&slot, row.id)?;
+    Ok(outcome_of(&row))
+}
+
+/// Ends `upload`, discards its other parts, and returns the row to insert for the version that consists of `parts`.
+pub(crate) fn assemble(
+    editor: &Editor<'_>,
+    upload: &Multipart,
+    parts: &BTreeMap<u32, Version>,
+    mut metadata: Encoded<log::MetadataList>,
+) -> rusqlite::Result<Version> {
+    let (tables, size_bytes) = (editor.at.tables, parts.values().map(|part| part.size_bytes).sum());
     let attributes = metadata.0.attributes.get_or_insert_default();
     (attributes.parts, attributes.extents) = (parts.len() as u32, parts.len() as u32);
 
@@ -77,7 +91,7 @@ pub(super) fn complete(request: Request<'_>, complete: &CompleteMultipart) -> Re
         Some(only) if parts.len() == 1 => only.digest,
         _ => digest_of_parts(parts.values().map(|part| (part.size_bytes, part.digest))),
     };
-    let row = Version {
+    Ok(Version {
         id: upload.id,
         state: State::Published,
         bucket: upload.bucket,
@@ -88,10 +102,7 @@ pub(super) fn complete(request: Request<'_>, complete: &CompleteMultipart) -> Re
         modified_wall_millis: editor.wall_millis,
         metadata,
         trash_id: 0,
-    };
-    editor.insert(&row)?;
-    editor.replace(&slot, row.id)?;
-    Ok(outcome_of(&row))
+    })
 }
 
 /// The parts whose version ids are in `chosen`, keyed by part number.

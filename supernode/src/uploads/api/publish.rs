@@ -3,6 +3,7 @@
 use common::error::Kind;
 use common::ids::{Epoch, UploadId};
 use common::lifecycle::{SessionEvent, VersionEvent};
+use prost::Message;
 use proto::error::{ErrorCode, RpcError};
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
@@ -10,11 +11,13 @@ use proto::names_log::v1::reply::Body as Reply;
 use proto::registry::v1 as wire;
 use proto::trace::TraceParent;
 use proto::trace_span;
+use rusqlite::Connection;
 use service::transition::{after, before};
 use tracing::Span;
 
 use crate::api::convert;
 use crate::api::serve::Call;
+use crate::backups::origin;
 use crate::clusters::api::affiliation;
 use crate::context::Context;
 use crate::names_group::unexpected_reply;
@@ -59,12 +62,17 @@ pub(crate) async fn handle(call: Call, request: wire::PublishRequest) -> Result<
     let with_row = all.outcomes.iter().filter(|it| !it.undecided || it.refused_code == ErrorCode::Replicating);
     context.sessions.mark_recorded(ours, with_row.map(|outcome| UploadId::new(outcome.upload_id)));
     context.copies.backlog_changed.notify_waiters();
-    if decides {
-        let published = all.outcomes.iter().any(|outcome| outcome.published);
-        let refused = all.outcomes.iter().any(|outcome| !outcome.published && !outcome.undecided);
-        trigger_fail_points(after, published, refused);
+    if !decides {
+        return Ok(wire::PublishReply::default());
     }
-    Ok(wire::PublishReply { outcomes: all.outcomes.into_iter().map(outcome_to_wire).collect() })
+    let published = all.outcomes.iter().any(|outcome| outcome.published);
+    let refused = all.outcomes.iter().any(|outcome| !outcome.published && !outcome.undecided);
+    trigger_fail_points(after, published, refused);
+    let convert = move |tables: &Connection| {
+        let outcomes: rusqlite::Result<_> = all.outcomes.into_iter().map(|it| outcome_to_wire(tables, it)).collect();
+        Ok(wire::PublishReply { outcomes: outcomes? })
+    };
+    context.read_local(convert).await
 }
 
 /// Creates a span for each item, in the trace of the client's seal request.
@@ -110,12 +118,14 @@ fn to_log_items(
     items.into_iter().map(item).collect()
 }
 
-fn outcome_to_wire(outcome: log::PublishOutcome) -> wire::PublishOutcome {
-    wire::PublishOutcome {
+fn outcome_to_wire(tables: &Connection, outcome: log::PublishOutcome) -> rusqlite::Result<wire::PublishOutcome> {
+    let origin = outcome.published.then(|| origin::of_upload(tables, UploadId::new(outcome.upload_id))).transpose()?;
+    Ok(wire::PublishOutcome {
+        origin: origin.unwrap_or_default().encode_to_vec().into(),
         upload_id: outcome.upload_id,
         published: outcome.published,
         refused_code: outcome.refused_code,
         refused_message: outcome.refused_message,
         undecided: outcome.undecided,
-    }
+    })
 }

@@ -22,6 +22,7 @@
 //! | DrainDisk | `../disk` | |
 //! | BindNamesGroup | `../names_group` | |
 //! | FollowNames, AdoptReplicas, ConfirmRecovery | `../recovery` | -> replica stored |
+//! | RebuildVersion | `rebuild_version` | -> version published, replica stored |
 //! | PlaceStore | `../kv_placement` | |
 //! | Tier | `tier_step` | replica.leaving |
 //! | RotateKeys, HoldReclaim, SetRepair | `rotate_keys` `../node` `../counter` | |
@@ -49,6 +50,7 @@ mod move_nodes;
 mod node_seen;
 mod open_upload;
 mod publish_outcomes;
+mod rebuild_version;
 mod release_versions;
 mod rotate_keys;
 mod seal;
@@ -94,6 +96,7 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::Command) -> rusqlite::R
         C::FollowNames(it) => done(recovery::follow_names_timeline(at.tables, it)?),
         C::AdoptReplicas(it) => done(recovery::adopt_replicas(at.tables, it)?),
         C::ConfirmRecovery(_) => done(service::recovery::confirm(at.tables)?),
+        C::RebuildVersion(it) => Reply::Rows(rebuild_version::apply(at, it)?.into()),
         C::PlaceStore(it) => done(kv_placement::put(at.tables, it)?),
         C::Tier(it) => tier_step::apply(at, it)?,
         C::RotateKeys(it) => done(rotate_keys::apply(at, it)?),

@@ -7,7 +7,7 @@ use rusqlite::params;
 use service::row::{self, sql};
 
 use super::ApplyContext;
-use crate::cluster::store::{counter, version};
+use crate::cluster::store::{counter, origin, version};
 
 /// Limit on a refusal's code, and on its message, as stored.
 const REFUSAL_TEXT_BYTES_MAX: usize = 512;
@@ -23,7 +23,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::PublishOutcomes) -> rus
                 let (code, message) = (shorten(&outcome.refused_code), shorten(&outcome.refused_message));
                 row::execute(at.tables, refused, params![code, message, sql(version)])?;
             }
-            Some(Ok(_)) => {}
+            Some(Ok(_)) => origin::set(at.tables, version, &outcome.origin)?,
             Some(Err(_)) => contradictions += 1,
             None => continue,
         }

@@ -91,6 +91,7 @@ impl Log {
                 published,
                 refused_code: "E_CONFLICT".to_owned(),
                 refused_message: "changed".to_owned(),
+                ..wire::Outcome::default()
             }],
             acknowledged: Vec::new(),
         }))

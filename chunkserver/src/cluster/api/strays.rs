@@ -1,0 +1,165 @@
+//! Collects the [stray chunks](crate::cluster::core::strays) from the nodes, and rebuilds their manifests for the
+//! supernodes.
+
+use std::sync::Arc;
+
+use common::ids::{Digest, NodeId, ReplicaId, VersionId};
+use prost::Message;
+use proto::backup::v1::{ClusterReply, Origin, RebuildManifests, StoredVersion};
+use proto::cluster_log::v1::{self as log, command::Command as C, reply::Reply};
+use proto::error::RpcError;
+use proto::nodes::v1::{InventoryRequest, RecordQuery};
+use proto::{ASKED_CHUNK_BYTES_MIN, CHUNKS_PER_VERSION_MAX};
+use rusqlite::Connection;
+use server::admission::busy;
+use service::{cluster_levels, recovery};
+
+use crate::cluster::core::strays::{self, Assembly, Description, Piece};
+use crate::cluster::store::{manifest, origin, version};
+use crate::cluster::{Cluster, Leadership};
+
+pub(super) const VERSIONS_MAX: usize = 100;
+
+/// Records the descriptions in `request`, and returns the next queries for its node.
+pub(super) fn exchange(leadership: &Leadership, request: &InventoryRequest) -> Vec<RecordQuery> {
+    if !request.complete && request.described.is_empty() {
+        return Vec::new();
+    }
+    let (node, mut strays) = (NodeId::new(request.node_id), leadership.strays.lock());
+    for record in &request.described {
+        let Ok(replica) = ReplicaId::try_from(record.replica.as_ref()) else { continue };
+        let [digest, file_digest] = [&record.digest, &record.file_digest].map(|it| Digest::try_from(it.as_ref()).ok());
+        let path_hint = record.path_hint.clone();
+        strays.describe(node, replica, digest.map(|digest| Description { digest, file_digest, path_hint }));
+    }
+    let query = |(replica, with_file_digest): (ReplicaId, bool)| RecordQuery {
+        replica: replica.to_bytes().to_vec().into(),
+        with_file_digest,
+    };
+    strays.queries(node).into_iter().map(query).collect()
+}
+
+pub(super) async fn list(cluster: &Cluster, leadership: Arc<Leadership>, after: u64) -> Result<ClusterReply, RpcError> {
+    let can_rebuild = cluster.group.level() >= cluster_levels::ORIGINS;
+    let topology = cluster.topology.view().await?;
+    let mut live = topology.nodes.values().filter(|row| row.state.may_be_chosen());
+    if can_rebuild && live.any(|row| leadership.strays.lock().waits_for(row.node)) {
+        return Err(busy("the cluster is still reading the chunks that were written after the backup"));
+    }
+    let list = move |tables: &Connection| -> rusqlite::Result<ClusterReply> {
+        let (mut reply, mut after) = (ClusterReply::default(), VersionId::new(after));
+        if !recovery::is_unconfirmed(tables)? {
+            return Ok(reply);
+        }
+        while reply.versions.len() < VERSIONS_MAX {
+            let Some((id, size)) = leadership.strays.lock().after(after).next() else { break };
+            if version::find(tables, id)?.is_none() {
+                reply.versions.push(StoredVersion { id: id.get(), size, ..StoredVersion::default() });
+            }
+            after = id;
+        }
+        reply.unexamined = leadership.strays.lock().is_truncated() || (!can_rebuild && !reply.versions.is_empty());
+        Ok(reply)
+    };
+    cluster.scan_local(list).await
+}
+
+/// Returns the versions that were rebuilt, or that would be in a dry run.
+pub(super) async fn rebuild(
+    cluster: &Cluster,
+    leadership: Arc<Leadership>,
+    request: RebuildManifests,
+) -> Result<Vec<StoredVersion>, RpcError> {
+    let mut rebuilt = Vec::new();
+    if cluster.group.level() < cluster_levels::ORIGINS {
+        return Ok(rebuilt);
+    }
+    for wanted in request.versions {
+        let (shared, now) = (Arc::clone(&leadership), cluster.clock.wall().as_millis());
+        let Some(command) = cluster.scan_local(move |tables| plan(tables, &shared, &wanted, now)).await? else {
+            continue;
+        };
+        let (id, size, digest, origin) =
+            (command.version, command.size, command.digest.clone(), command.origin.clone());
+        if request.dry_run || cluster.commit(leadership.epoch, C::RebuildVersion(command)).await? == Reply::Rows(1) {
+            rebuilt.push(StoredVersion { id, size, digest, origin, published: true, ..StoredVersion::default() });
+        }
+    }
+    leadership.repairs.changed.notify_one();
+    Ok(rebuilt)
+}
+
+fn plan(
+    tables: &Connection,
+    leadership: &Leadership,
+    wanted: &StoredVersion,
+    wall_millis: u64,
+) -> rusqlite::Result<Option<log::RebuildVersion>> {
+    let (id, digest) = (VersionId::new(wanted.id), Digest::try_from(wanted.digest.as_ref()).ok());
+    let (path, own) = leadership.strays.lock().of(id);
+    let mut found = match digest {
+        Some(digest) => strays::assemble_named(&[&own], wanted.size, digest),
+        None => strays::assemble_unnamed(&own),
+    };
+    // The file may be an update, which has kept chunks of earlier versions at its path.
+    if let Some(digest) = digest.filter(|_| found.is_none() && !path.is_empty()) {
+        let earlier = leadership.strays.lock().before(id, &path);
+        found = strays::assemble_named(&[&own, &earlier], wanted.size, digest);
+        for base in origin::latest_at(tables, &path, id)? {
+            if found.is_none() {
+                found = strays::assemble_named(&[&own, &earlier, &pieces_of(tables, base)?], wanted.size, digest);
+            }
+        }
+    }
+    Ok(found.map(|found| {
+        let maybe_partial = digest.is_none() && found.may_be_partial();
+        let origin = Origin { version: wanted.id, path, maybe_partial, ..Origin::default() };
+        log::RebuildVersion {
+            version: wanted.id,
+            modified_wall_millis: if digest.is_some() { wanted.modified_wall_millis } else { wall_millis },
+            copies: wanted.copies,
+            origin: origin.encode_to_vec().into(),
+            ..to_command(&found)
+        }
+    }))
+}
+
+fn pieces_of(tables: &Connection, version: VersionId) -> rusqlite::Result<Vec<Piece>> {
+    let chunks = manifest::placed_chunks(tables, version, 0, CHUNKS_PER_VERSION_MAX)?.into_iter().map(|it| it.chunk);
+    let pieces = chunks.filter(|chunk| chunk.state.may_be_named()).map(|chunk| Piece {
+        attempt: chunk.attempt,
+        version: chunk.version,
+        index: chunk.index,
+        length: chunk.length,
+        digest: Some(chunk.digest),
+        file_digest: None,
+        replicas: Default::default(),
+    });
+    Ok(pieces.collect())
+}
+
+/// Fills in the fields that describe the content.
+fn to_command(found: &Assembly) -> log::RebuildVersion {
+    let chunk = |piece: &Piece| log::RebuiltChunk {
+        attempt: piece.attempt.to_bytes().to_vec().into(),
+        length: piece.length,
+        digest: piece.digest.map(|digest| digest.bytes().to_vec()).unwrap_or_default().into(),
+        version: piece.version.get(),
+        replicas: Vec::from_iter(piece.replicas.iter().map(|((node, generation), disk)| log::RebuiltReplica {
+            node_id: node.get(),
+            disk_id: disk.bytes().to_vec().into(),
+            generation: generation.get(),
+        })),
+    };
+    let chunk_bytes = match found.pieces.as_slice() {
+        [first, _, ..] => first.length,
+        _ => found.size.next_power_of_two().max(ASKED_CHUNK_BYTES_MIN),
+    };
+    log::RebuildVersion {
+        size: found.size,
+        digest: found.digest.bytes().to_vec().into(),
+        chunk_bytes,
+        chunks: found.pieces.iter().map(chunk).collect(),
+        ..log::RebuildVersion::default()
+    }
+}

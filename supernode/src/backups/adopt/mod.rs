@@ -1,0 +1,230 @@
+//! Gives names back to the files that rolled-back supernodes have lost, without copying their content.
+//!
+//! The versions of all clusters are [`staged`] first, and then adopted in the order of their ids. The versions of one
+//! path thus replace each other as they did originally, and the parts of a multipart upload meet again.
+//!
+//! Invariant (P14): an adoption destroys nothing. It ignores quotas, purges no trash, and keeps every replaced version
+//! in the history or the trash.
+
+mod place;
+pub(super) mod staged;
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use common::ids::{UserId, VersionId};
+use common::lifecycle::Version as State;
+use prost::Message;
+use proto::backup::v1::{ConfirmRecoveryReply, Origin, RecoveredFile};
+use proto::error::ErrorCode;
+use proto::names_log::v1 as log;
+use proto::objects::{PART_BYTES_MIN, path_of_key};
+use service::row::{Encoded, NUMBER_MAX};
+
+use super::recovery;
+use crate::access::user::{self, User};
+use crate::buckets::bucket::Bucket;
+use crate::clusters::cluster::ClusterNumber;
+use crate::core::refusal::Refusal;
+use crate::files::apply::editor::Editor;
+use crate::files::version::{self, Version};
+use crate::machine::context::ApplyContext;
+use crate::machine::counter;
+use crate::machine::error::ApplyError;
+use crate::objects::apply::multipart::assemble;
+use crate::objects::multipart::{self, Multipart};
+use crate::objects::slot::Slot;
+use crate::objects::{extents, history};
+use crate::replication::location;
+use crate::uploads::apply::open_upload;
+use place::Place;
+use staged::Found;
+
+/// Limit on the files of one command.
+const FILES_MAX: usize = if cfg!(test) { 2 } else { 100 };
+/// A replaced file stays in the trash at least this long. It may have been renamed in the lost history, not replaced.
+const TRASH_KEEP_MIN: Duration = Duration::from_secs(24 * 3600);
+
+pub(super) fn apply(at: ApplyContext<'_>, command: &log::AdoptFiles) -> Result<ConfirmRecoveryReply, ApplyError> {
+    let largest = command.user_id.max(command.wall_millis).max(command.trash_keep_millis);
+    if largest > NUMBER_MAX {
+        return Err(Refusal::number_too_large(largest).into());
+    }
+    let admin = user::by_id(at.tables, UserId::new(command.user_id))?.filter(|user| user.admin);
+    let admin = admin.ok_or_else(|| Refusal::invalid(ErrorCode::Invalid, "lost+found needs an administrator"))?;
+    let (adopter, mut adopted) = (Adopter { at, admin, command }, Vec::new());
+    for _ in 0..FILES_MAX {
+        let Some(id) = staged::oldest(at.tables)? else { break };
+        match staged::take(at.tables, id)? {
+            Some(found) if found.origin.multipart_id != 0 => adopted.push(adopter.adopt_parts(found)?),
+            Some(found) if !adopter.add_as_copy(&found)? => adopted.push(adopter.adopt_file(&found)?),
+            _ => {}
+        }
+    }
+    if !adopted.is_empty() {
+        // The clusters must look up the tier policies of these versions again.
+        counter::TIER_POLICY.next(at.tables)?;
+    }
+    Ok(ConfirmRecoveryReply { adopted, more: staged::oldest(at.tables)?.is_some() })
+}
+
+struct Adopter<'a> {
+    at: ApplyContext<'a>,
+    admin: User,
+    command: &'a log::AdoptFiles,
+}
+
+impl<'a> Adopter<'a> {
+    /// Content without an origin may be a copy of a file that was adopted before it. Returns whether it is.
+    fn add_as_copy(&self, found: &Found) -> rusqlite::Result<bool> {
+        match found.locations.as_slice() {
+            [only] if found.origin.path.is_empty() && !only.damaged => {
+                recovery::adopt_copy(self.at.tables, only.cluster, &found.stored)?;
+                recovery::is_referenced(self.at.tables, only.cluster, only.stored_as)
+            }
+            _ => Ok(false),
+        }
+    }
+
+    fn adopt_file(&self, found: &Found) -> rusqlite::Result<RecoveredFile> {
+        let (origin, is_whole) = (&found.origin, found.is_readable() && !found.origin.maybe_partial);
+        let Place { bucket, slot } = match place::original(self.at.tables, origin)?.filter(|_| is_whole) {
+            Some(place) => place,
+            None => self.lost_and_found(found.id, origin, is_whole)?,
+        };
+        let editor = self.editor(bucket, origin)?;
+        let row = insert(&editor, found, metadata(&editor, decode_metadata(origin)))?;
+        link(&editor, &slot, &row, found.id)
+    }
+
+    /// Joins the parts of the multipart upload to which `first` belongs. Nothing records whether the upload was
+    /// completed, so it counts as whole only if no part is missing and the last one is short.
+    fn adopt_parts(&self, first: Found) -> rusqlite::Result<RecoveredFile> {
+        let (tables, origin) = (self.at.tables, first.origin.clone());
+        let mut parts = vec![first];
+        for id in staged::parts_of(tables, origin.multipart_id)? {
+            parts.extend(staged::take(tables, id)?);
+        }
+        let (mut id, home) = (VersionId::new(origin.multipart_id), place::original_bucket(tables, &origin)?);
+        let recorded = multipart::by_id(tables, id.get())?;
+        // The backup may have the first parts.
+        let begun = recorded.clone().filter(|upload| home.as_ref().is_some_and(|home| home.id == upload.bucket));
+        let mut sizes = BTreeMap::new();
+        if begun.is_some() {
+            for extent in extents::all(tables, id)? {
+                sizes.insert(extent.number, version::referenced(tables, extent.blob)?.size_bytes);
+            }
+        } else if recorded.is_some() || version::by_id(tables, id)?.is_some() {
+            id = open_upload::next_id(self.at)?.version();
+        }
+        sizes.extend(parts.iter().map(|part| (part.origin.part_number, part.stored.size)));
+        let is_whole = is_whole(&sizes) && parts.iter().all(Found::is_readable);
+        let beside = format!("{}{}", origin.key, place::suffix(id, is_whole));
+        let Place { bucket, slot } = match (place::original(tables, &origin)?.filter(|_| is_whole), home) {
+            (Some(place), _) => place,
+            // The parts in the backup cannot move to another bucket.
+            (None, Some(bucket)) if begun.is_some() => {
+                let key = if path_of_key(&bucket.name, &beside).is_ok() { beside } else { format!("~{id}~") };
+                Place { slot: Slot::of_key(tables, &bucket, &key)?, bucket }
+            }
+            (None, _) => self.lost_and_found(id, &origin, is_whole)?,
+        };
+        let editor = self.editor(bucket, &origin)?;
+        let upload = begun.map_or_else(|| create_upload(&editor, id, &slot, &parts), Ok)?;
+        let (mut newest, mut modified_wall_millis) = (id, 0);
+        for part in &parts {
+            insert(&editor, part, Encoded::default())?;
+            upload.add_part(tables, part.origin.part_number, part.id, self.at.now)?;
+            (newest, modified_wall_millis) = (part.id, part.stored.modified_wall_millis.max(modified_wall_millis));
+        }
+        let mut chosen = BTreeMap::new();
+        for extent in extents::all(tables, id)? {
+            chosen.insert(extent.number, version::referenced(tables, extent.blob)?);
+        }
+        let row = assemble(&editor, &upload, &chosen, metadata(&editor, upload.metadata.0.clone()))?;
+        let row = Version { modified_wall_millis, ..row };
+        editor.insert(&row)?;
+        link(&editor, &slot, &row, newest)
+    }
+
+    fn lost_and_found(&self, id: VersionId, origin: &Origin, is_whole: bool) -> rusqlite::Result<Place> {
+        place::lost_and_found(self.at, (&self.admin, self.command.wall_millis), (id, &origin.path), is_whole)
+    }
+
+    /// If the uploader was created after the backup, the bucket's owner takes their place.
+    fn editor(&self, bucket: Bucket, origin: &Origin) -> rusqlite::Result<Editor<'a>> {
+        let user = user::by_id(self.at.tables, UserId::new(origin.user_id))?.map_or(bucket.owner, |user| user.id);
+        let mut editor = Editor::new(self.at, bucket, user, self.command.wall_millis, self.command.trash_keep_millis)?;
+        editor.trash.keep = editor.trash.keep.max(TRASH_KEEP_MIN);
+        Ok(editor)
+    }
+}
+
+/// `sizes` holds the size of each part by its number.
+fn is_whole(sizes: &BTreeMap<u32, u64>) -> bool {
+    let full = sizes.values().next().map_or(0, |first| PART_BYTES_MIN.max(*first));
+    sizes.keys().copied().eq((1..).take(sizes.len())) && sizes.values().next_back().is_some_and(|last| *last < full)
+}
+
+fn create_upload(editor: &Editor<'_>, id: VersionId, slot: &Slot, parts: &[Found]) -> rusqlite::Result<Multipart> {
+    let first = parts.iter().rfind(|part| part.origin.part_number == 1);
+    let upload = Multipart {
+        id,
+        bucket: editor.bucket.id,
+        key: slot.key.clone(),
+        user: editor.user,
+        metadata: Encoded(first.map(|part| decode_metadata(&part.origin)).unwrap_or_default()),
+        created_wall_millis: editor.wall_millis,
+        touched: editor.at.now,
+    };
+    upload.create(editor.at.tables).map(|()| upload)
+}
+
+fn decode_metadata(origin: &Origin) -> log::MetadataList {
+    log::MetadataList::decode(origin.metadata.as_ref()).unwrap_or_default()
+}
+
+/// Fits the original metadata to the bucket's restored settings.
+fn metadata(editor: &Editor<'_>, original: log::MetadataList) -> Encoded<log::MetadataList> {
+    let mut attributes = original.attributes.unwrap_or_default();
+    if editor.settings.object_lock.is_none() {
+        (attributes.retention, attributes.legal_hold) = (None, false);
+    }
+    editor.build_metadata(original.entries, Some(attributes)).unwrap_or_default()
+}
+
+fn insert(editor: &Editor<'_>, found: &Found, metadata: Encoded<log::MetadataList>) -> rusqlite::Result<Version> {
+    let row = Version {
+        id: found.id,
+        state: State::Published,
+        bucket: editor.bucket.id,
+        user: editor.user,
+        cluster: found.locations.first().map_or(ClusterNumber::NONE, |first| first.cluster),
+        size_bytes: found.stored.size,
+        digest: found.digest,
+        modified_wall_millis: found.stored.modified_wall_millis,
+        metadata,
+        trash_id: 0,
+    };
+    editor.insert(&row)?;
+    if !matches!(found.locations.as_slice(), [only] if only.stored_as == found.id && !only.damaged) {
+        found.locations.iter().try_for_each(|place| location::set(editor.at.tables, *place))?;
+    }
+    Ok(row)
+}
+
+/// Makes `row` current, unless the key has a version or a delete marker that is newer than `written`.
+fn link(editor: &Editor<'_>, slot: &Slot, row: &Version, written: VersionId) -> rusqlite::Result<RecoveredFile> {
+    let tables = editor.at.tables;
+    let latest = slot.current.or(history::newest(tables, editor.bucket.id, &slot.key)?.map(|record| record.version));
+    let superseded = latest.is_some_and(|latest| latest > written);
+    if superseded {
+        editor.add_earlier(slot, row.id, written)?;
+    } else {
+        slot.link(tables, editor.vacate(slot)?, row.id)?;
+    }
+    Ok(RecoveredFile { path: slot.path(), version: row.id.get(), size: row.size_bytes, superseded, multipart_id: 0 })
+}

@@ -1,0 +1,136 @@
+//! Decides which unreferenced versions are recoverable files, and holds them until all clusters have listed theirs.
+
+use common::ids::{Digest, VersionId};
+use consensus::level_of_tables;
+use proto::backup::v1::{Origin, StoredVersion};
+use rusqlite::Connection;
+use service::recovery::{TIMELINE, is_unconfirmed};
+use service::row::{self, Encoded, NUMBER_MAX, TableRow, sql, unreadable};
+
+use crate::backups::{origin, recovery};
+use crate::clusters::cluster::{self, ClusterNumber};
+use crate::core::limits::VERSION_BYTES_MAX;
+use crate::files::version;
+use crate::machine::counter::UPLOADS_IN_DOUBT;
+use crate::machine::levels;
+use crate::replication::location::Location;
+
+service::row! {
+    struct Row in adoptions {
+        stored_as: VersionId,
+        cluster: ClusterNumber,
+        file: VersionId = file_id,
+        multipart_id: u64,
+        path: String,
+        stored: Encoded<StoredVersion>,
+    }
+}
+
+/// A version with all its copies.
+pub(super) struct Found {
+    pub(super) id: VersionId,
+    pub(super) origin: Origin,
+    pub(super) stored: StoredVersion,
+    pub(super) digest: Digest,
+    /// At least one, and one per cluster. Readable ones come first.
+    pub(super) locations: Vec<Location>,
+}
+
+impl Found {
+    pub(super) fn is_readable(&self) -> bool {
+        self.locations.iter().any(|location| !location.damaged)
+    }
+}
+
+/// Whether the history that the rebuild lost may have published the version `id`. Any other version without a row was
+/// deleted, and must not reappear.
+pub(in crate::backups) fn is_in_doubt(tables: &Connection, id: u64) -> rusqlite::Result<bool> {
+    Ok(is_unconfirmed(tables)?
+        && (UPLOADS_IN_DOUBT.get(tables)?..TIMELINE.get(tables)?).contains(&id)
+        && version::by_id(tables, VersionId::new(id))?.is_none())
+}
+
+/// Whether `stored` is the content of a file that the rebuild lost.
+pub(in crate::backups) fn is_recoverable(
+    tables: &Connection,
+    cluster: ClusterNumber,
+    stored: &StoredVersion,
+) -> rusqlite::Result<bool> {
+    let (origin, id) = (origin::of_stored(stored), VersionId::new(stored.id));
+    let numbers = [stored.id, stored.modified_wall_millis, origin.bucket_id, origin.user_id, origin.multipart_id];
+    let is_valid = numbers.iter().all(|number| *number <= NUMBER_MAX)
+        && stored.size <= VERSION_BYTES_MAX
+        && Digest::try_from(stored.digest.as_ref()).is_ok();
+    // Content without a path may be that of an inline file, which was moved to the cluster.
+    let inline = "SELECT EXISTS (SELECT 1 FROM versions WHERE digest = ?1 AND cluster = 0)";
+    Ok(is_valid
+        && stored.published
+        && is_in_doubt(tables, origin.version)?
+        && !recovery::is_referenced(tables, cluster, id)?
+        && !recovery::is_being_released(tables, cluster, id)?
+        && !(origin.path.is_empty() && row::one::<bool>(tables, inline, [stored.digest.as_ref()])?))
+}
+
+pub(in crate::backups) fn add(
+    tables: &Connection,
+    cluster: ClusterNumber,
+    stored: StoredVersion,
+) -> rusqlite::Result<()> {
+    if !is_recoverable(tables, cluster, &stored)? {
+        return Ok(());
+    }
+    let (Origin { version, multipart_id, path, .. }, stored_as) =
+        (origin::of_stored(&stored), VersionId::new(stored.id));
+    remove(tables, stored_as)?;
+    Row { stored_as, cluster, file: VersionId::new(version), multipart_id, path, stored: Encoded(stored) }
+        .insert(tables)
+}
+
+/// Works at every feature level.
+pub(in crate::backups) fn remove(tables: &Connection, stored_as: VersionId) -> rusqlite::Result<()> {
+    if level_of_tables(tables)? < levels::ADOPTION {
+        return Ok(());
+    }
+    row::execute(tables, "DELETE FROM adoptions WHERE stored_as = ?1", [sql(stored_as)])
+}
+
+pub(super) fn oldest(tables: &Connection) -> rusqlite::Result<Option<VersionId>> {
+    row::first(tables, "SELECT file_id FROM adoptions WHERE file_id >= 0 ORDER BY file_id LIMIT 1", [])
+}
+
+pub(super) fn parts_of(tables: &Connection, multipart_id: u64) -> rusqlite::Result<Vec<VersionId>> {
+    let query = "SELECT DISTINCT file_id FROM adoptions WHERE multipart_id = ?1 ORDER BY file_id";
+    row::all(tables, query, [sql(multipart_id)])
+}
+
+pub(super) fn has_path(tables: &Connection, path: &str) -> rusqlite::Result<bool> {
+    row::one(tables, "SELECT EXISTS (SELECT 1 FROM adoptions WHERE path = ?1)", [path])
+}
+
+/// Removes the rows of the version `id`, and releases its redundant copies. Returns `None` if none is recoverable any
+/// more.
+pub(super) fn take(tables: &Connection, id: VersionId) -> rusqlite::Result<Option<Found>> {
+    let mut rows: Vec<Row> =
+        row::all(tables, "SELECT * FROM adoptions WHERE file_id = ?1 ORDER BY stored_as", [sql(id)])?;
+    rows.sort_by_key(|row| row.stored.0.unreadable);
+    let mut found: Option<Found> = None;
+    for Row { stored_as, cluster, stored: Encoded(stored), .. } in rows {
+        remove(tables, stored_as)?;
+        let is_active = cluster::by_number(tables, cluster)?.is_some_and(|cluster| !cluster.retired);
+        if !is_active || !is_recoverable(tables, cluster, &stored)? {
+            continue;
+        }
+        let (origin, damaged) = (origin::of_stored(&stored), stored.unreadable);
+        let digest = Digest::try_from(stored.digest.as_ref()).map_err(unreadable)?;
+        let file = found.get_or_insert(Found { id, origin: origin.clone(), stored, digest, locations: Vec::new() });
+        if file.origin.bucket_id == 0 && !origin.path.is_empty() {
+            file.origin = origin;
+        }
+        if file.digest != digest || file.locations.iter().any(|other| other.cluster == cluster) {
+            cluster::add_release(tables, cluster, stored_as)?;
+        } else {
+            file.locations.push(Location { version: id, cluster, stored_as, damaged });
+        }
+    }
+    Ok(found)
+}

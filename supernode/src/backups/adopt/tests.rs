@@ -1,0 +1,168 @@
+//! Tests which staged versions are adopted, and where.
+
+use common::time::ClusterTime;
+use consensus::{RebuildContext, Timeline};
+use prost::Message;
+use proto::backup::v1::{Origin, StoredVersion, Versions};
+use proto::names_log::v1::command::Body as Command;
+use proto::names_log::v1::recovery::Step;
+use proto::names_log::v1::reply::Body as Reply;
+use proto::rights::Rights;
+
+use super::*;
+use crate::backups::origin;
+use crate::buckets::bucket;
+use crate::machine::fixture::{ALPHA, TestGroup, id_of};
+
+const BETA: [u8; 16] = [0xb2; 16];
+const TIMELINE: u64 = 1_000_000;
+
+fn roll_back(group: &TestGroup) {
+    let at = RebuildContext {
+        timeline: Timeline::new(TIMELINE),
+        now: ClusterTime::from_millis(group.now + 1_000_000),
+        from_backup: true,
+    };
+    recovery::start_timeline(&group.tables, &at).unwrap();
+}
+
+fn origin_at(group: &TestGroup, version: u64, path: &str) -> Origin {
+    let bucket = bucket::by_name(&group.tables, path.split('/').nth(1).unwrap()).unwrap();
+    let (bucket_id, owner_id) = bucket.map_or((99, 99), |bucket| (bucket.id.get(), bucket.owner.get()));
+    Origin { version, path: path.to_owned(), bucket_id, owner_id, user_id: 99, ..Origin::default() }
+}
+
+fn stored(origin: &Origin, size: u64) -> StoredVersion {
+    let (id, digest) = (origin.version, vec![origin.version as u8; 32].into());
+    StoredVersion { id, size, digest, published: true, origin: origin.encode_to_vec().into(), ..Default::default() }
+}
+
+fn step(group: &mut TestGroup, cluster: [u8; 16], step: Step) -> Reply {
+    group.run(Command::Recovery(log::Recovery { cluster_id: cluster.to_vec().into(), step: Some(step) })).unwrap()
+}
+
+fn stage(group: &mut TestGroup, cluster: [u8; 16], versions: &[StoredVersion]) {
+    step(group, cluster, Step::StageAdoptions(log::AdoptCopies { versions: versions.to_vec() }));
+}
+
+fn stage_paths(group: &mut TestGroup, cluster: [u8; 16], files: &[(u64, &str)]) {
+    let versions: Vec<_> = files.iter().map(|(id, path)| stored(&origin_at(group, *id, path), 10)).collect();
+    stage(group, cluster, &versions);
+}
+
+/// Returns the version and the path of each adopted file, with a star if it is superseded.
+fn adopt(group: &mut TestGroup) -> Vec<String> {
+    let command = log::AdoptFiles { user_id: id_of(group, "root").get(), ..Default::default() };
+    let (mut files, mut more) = (Vec::new(), true);
+    while more {
+        let Reply::Adopted(page) = step(group, ALPHA, Step::AdoptFiles(command)) else { panic!("another reply") };
+        let line = |it: &RecoveredFile| format!("{} {}{}", it.version, it.path, if it.superseded { "*" } else { "" });
+        files.extend(page.adopted.iter().map(line));
+        more = page.more;
+    }
+    group.check_accounts();
+    files
+}
+
+#[test]
+fn versions_return_in_order_with_their_copies_and_replace_nothing_newer() {
+    let mut group = TestGroup::new();
+    group.register("beta", BETA).unwrap();
+    group.put("ada", "/ada/a");
+    roll_back(&group);
+    group.put("ada", "/ada/rewritten");
+    for _ in 0..2 {
+        stage_paths(&mut group, ALPHA, &[(102, "/ada/a"), (103, "/ada/rewritten"), (104, "/ada/d/e")]);
+    }
+    stage_paths(&mut group, BETA, &[(101, "/ada/a")]);
+    let copy = StoredVersion { id: 105, ..stored(&Origin { version: 104, ..Origin::default() }, 10) };
+    stage(&mut group, BETA, &[copy]);
+    assert_eq!(adopt(&mut group), ["101 /ada/a", "102 /ada/a", "103 /ada/rewritten*", "104 /ada/d/e"]);
+    assert_eq!(group.count("locations WHERE version_id = 104 AND stored_as IN (104, 105)"), 2);
+    // The trash is off, but keeps the replaced versions.
+    assert_eq!((group.count("trash WHERE due_millis > 86400000"), group.count("outbox")), (3, 0));
+
+    stage_paths(&mut group, ALPHA, &[(102, "/ada/a")]);
+    assert_eq!(adopt(&mut group), [""; 0]);
+}
+
+#[test]
+fn deleted_discarded_and_later_versions_are_not_adopted() {
+    let mut group = TestGroup::new();
+    let deleted = group.put("ada", "/ada/deleted");
+    group.delete("ada", "/ada/deleted", false);
+    group.now += 1_000_000;
+    group.expire(10);
+    let open = group.open("ada", "/ada/open").get();
+    roll_back(&group);
+    let files = [(deleted.get(), "/ada/deleted"), (open, "/ada/open"), (101, "/ada/x"), (TIMELINE + 5, "/ada/y")];
+    stage_paths(&mut group, ALPHA, &files);
+    step(&mut group, ALPHA, Step::ReleaseUnreferenced(Versions { ids: vec![101] }));
+    assert_eq!(adopt(&mut group), [format!("{open} /ada/open")]);
+}
+
+#[test]
+fn file_without_a_safe_path_goes_to_a_private_lost_and_found() {
+    let mut group = TestGroup::new();
+    group.put("ada", "/ada/file");
+    group.make_directory("ada", "/ada/directory");
+    roll_back(&group);
+    stage_paths(&mut group, ALPHA, &[(101, "/ada/directory"), (102, "/ada/file/x"), (103, "/new/a"), (104, "/new/a")]);
+    let transferred = Origin { owner_id: id_of(&group, "bob").get(), ..origin_at(&group, 105, "/ada/of-bob") };
+    let hinted = Origin { version: 106, path: "/ada/file".into(), ..Origin::default() };
+    let unreadable = StoredVersion { unreadable: true, ..stored(&origin_at(&group, 107, "/ada/b"), 10) };
+    let unknown = StoredVersion { origin: Default::default(), ..stored(&origin_at(&group, 108, "/ada/c"), 10) };
+    stage(&mut group, ALPHA, &[stored(&transferred, 10), stored(&hinted, 10), unreadable, unknown]);
+    let expected = [
+        "101 /root/lost+found/ada/directory",
+        "102 /root/lost+found/ada/file/x",
+        "103 /root/lost+found/new/a.~103~",
+        "104 /root/lost+found/new/a",
+        "105 /root/lost+found/ada/of-bob",
+        "106 /root/lost+found/ada/file.~106~",
+        "107 /root/lost+found/ada/b.~maybe-partial-107~",
+        "108 /root/lost+found/~108~",
+    ];
+    assert_eq!(adopt(&mut group), expected);
+
+    group.grant("root", "/root", "bob", Rights::READ);
+    stage_paths(&mut group, ALPHA, &[(109, "/new/b")]);
+    assert_eq!(adopt(&mut group), ["109 /lost-found/lost+found/new/b"]);
+}
+
+#[test]
+fn keys_and_multipart_uploads_are_put_together_again() {
+    let mut group = TestGroup::new();
+    roll_back(&group);
+    let by_key = |version, key: &str| Origin {
+        key: key.to_owned(),
+        ..origin_at(&group, version, path_of_key("ada", key).unwrap().as_str())
+    };
+    let part = |version, key, multipart_id, part_number, size| {
+        stored(&Origin { multipart_id, part_number, ..by_key(version, key) }, size)
+    };
+    let versions = [
+        part(102, "whole", 101, 2, 7),
+        part(103, "whole", 101, 1, PART_BYTES_MIN),
+        part(104, "whole", 101, 2, 9),
+        part(111, "cut", 110, 1, PART_BYTES_MIN),
+        stored(&by_key(120, "a//b"), 10),
+    ];
+    stage(&mut group, ALPHA, &versions);
+    let alias = format!("120 {}", path_of_key("ada", "a//b").unwrap());
+    assert_eq!(adopt(&mut group), ["101 /ada/whole", "110 /root/lost+found/ada/cut.~maybe-partial-110~", &alias]);
+    let parts = extents::all(&group.tables, VersionId::new(101)).unwrap();
+    assert_eq!(
+        Vec::from_iter(parts.iter().map(|it| (it.blob.get(), it.start_bytes))),
+        [(103, 0), (104, PART_BYTES_MIN)]
+    );
+    assert_eq!((group.count("aliases WHERE rest = '/b'"), group.count("multiparts")), (1, 0));
+}
+
+#[test]
+fn origin_names_the_path_the_bucket_and_the_uploader() {
+    let mut group = TestGroup::new();
+    let id = group.put("ada", "/ada/a");
+    let expected = Origin { user_id: id_of(&group, "ada").get(), ..origin_at(&group, id.get(), "/ada/a") };
+    assert_eq!(origin::of_upload(&group.tables, id.upload()).unwrap(), expected);
+}

@@ -1,0 +1,231 @@
+//! Compares the clusters with the namespace after a rebuild, and records the administrator's confirmation.
+//!
+//! A confirmation takes these steps, each for all clusters and each repeatable:
+//! 1. Rebuild the manifests of stray versions.
+//! 2. Record the copies that the tables do not list.
+//! 3. Stage the recoverable versions, release the other unreferenced ones, and check every location.
+//! 4. Adopt the staged versions, and resume reclamation.
+//!
+//! Invariant (P6): the tables are read after the cluster has answered. The tables are thus at least as recent as the
+//! answer, so a concurrent upload never looks unreferenced.
+
+use common::error::Kind;
+use common::ids::VersionId;
+use proto::COPIES_DEFAULT;
+use proto::audit::v1::Record;
+use proto::backup::v1::{self as wire, StoredVersion, Versions, cluster_request::Question};
+use proto::error::RpcError;
+use proto::names_log::v1::command::Body as Command;
+use proto::names_log::v1::reply::Body as Reply;
+use proto::names_log::v1::{self as log, AdoptCopies, Done, recovery::Step};
+use rusqlite::Connection;
+
+use super::backup::admit;
+use crate::access::api::session::LoginSession;
+use crate::api::convert;
+use crate::api::serve::Call;
+use crate::backups::adopt::staged;
+use crate::backups::{origin, recovery};
+use crate::buckets::bucket;
+use crate::clusters::cluster::{Cluster, ClusterNumber};
+use crate::files::version;
+use crate::machine::error::ApplyError;
+use crate::machine::{counter, levels};
+use crate::names_group::unexpected_reply;
+use crate::replication::location;
+use crate::uploads::session;
+
+/// Limit on the versions in one command, each with its origin.
+const STAGED_MAX: usize = 100;
+
+pub(crate) async fn reconcile(call: Call, request: wire::ReconcileRequest) -> Result<wire::ReconcileReply, RpcError> {
+    admit(&call).await?;
+    let context = &call.context;
+    let cluster = context.active_cluster(&request.cluster).await?;
+    convert::check_number(request.version_after)?;
+    let (mut next, mut reply) = (request.clone(), wire::ReconcileReply::default());
+    reply.examined = context.group.level() >= levels::ADOPTION;
+    if request.strays {
+        reconcile_strays(&call, &cluster, &mut next, &mut reply).await?;
+    } else {
+        reconcile_versions(&call, &cluster, &mut next, &mut reply).await?;
+    }
+    Ok(wire::ReconcileReply { next: (next != request).then_some(next), ..reply })
+}
+
+/// Handles the page at `request`, and advances `request` to the next page.
+async fn reconcile_versions(
+    call: &Call,
+    cluster: &Cluster,
+    request: &mut wire::ReconcileRequest,
+    reply: &mut wire::ReconcileReply,
+) -> Result<(), RpcError> {
+    let (context, number, adopts) = (&call.context, cluster.number, reply.examined && !request.discard);
+    let stored = context.ask_cluster(cluster, Question::VersionsAfter(request.version_after)).await?.versions;
+    request.version_after = stored.last().map_or(request.version_after, |last| last.id);
+    let (mut recoverable, mut surplus) = call.scan(move |tables| find_unreferenced(tables, number, stored)).await?;
+    // A recoverable version with a path is a file of its own, even if another file has the same content.
+    let pathless = recoverable.iter().filter(|stored| origin::of_stored(stored).path.is_empty());
+    let versions: Vec<_> = surplus.iter().chain(pathless).map(without_origin).collect();
+    if !request.apply && !versions.is_empty() {
+        context.commit_recovery(Some(cluster.id), Step::AdoptCopies(AdoptCopies { versions })).await?;
+        let all = [recoverable, surplus].concat();
+        (recoverable, surplus) = call.scan(move |tables| find_unreferenced(tables, number, all)).await?;
+    }
+    reply.unreferenced_versions = (recoverable.len() + surplus.len()) as u64;
+    reply.unreferenced_bytes = total_bytes(&recoverable).saturating_add(total_bytes(&surplus));
+    (reply.deleted_versions, reply.deleted_bytes) = (surplus.len() as u64, total_bytes(&surplus));
+    reply.recoverable = recoverable.iter().map(describe).collect();
+    if !request.apply {
+        return Ok(());
+    }
+    if !adopts {
+        surplus.append(&mut recoverable);
+    }
+    for page in recoverable.chunks(STAGED_MAX) {
+        let lost = context.ask_cluster(cluster, Question::FindUnreadable(ids_of(page))).await?.unreadable;
+        let mark = |stored: &StoredVersion| StoredVersion { unreadable: lost.contains(&stored.id), ..stored.clone() };
+        let step = Step::StageAdoptions(AdoptCopies { versions: page.iter().map(mark).collect() });
+        context.commit_recovery(Some(cluster.id), step).await?;
+    }
+    if !surplus.is_empty() {
+        context.commit_recovery(Some(cluster.id), Step::ReleaseUnreferenced(ids_of(&surplus))).await?;
+    }
+    let after = convert::check_number(request.location_after)?;
+    let ids = call.scan(move |tables| Ok(recovery::locations_after(tables, number, after)?)).await?;
+    request.location_after = ids.last().copied().unwrap_or(after);
+    let ids = context.ask_cluster(cluster, Question::FindUnreadable(Versions { ids })).await?.unreadable;
+    if !ids.is_empty() {
+        context.commit_recovery(Some(cluster.id), Step::CopyAgain(Versions { ids })).await?;
+    }
+    Ok(())
+}
+
+/// Returns the recoverable versions, and the other unreferenced ones.
+fn find_unreferenced(
+    tables: &Connection,
+    cluster: ClusterNumber,
+    stored: Vec<StoredVersion>,
+) -> Result<(Vec<StoredVersion>, Vec<StoredVersion>), ApplyError> {
+    let (closed, mut recoverable, mut surplus) = (counter::UPLOADS_CLOSED.get(tables)?, Vec::new(), Vec::new());
+    for version in stored {
+        let id = VersionId::new(version.id);
+        // A sealed version is still awaiting its outcome if its session has a row or may exist in the leader's memory.
+        let is_decided = version.published || (version.id <= closed && session::by_id(tables, id.upload())?.is_none());
+        if is_decided && !recovery::is_referenced(tables, cluster, id)? {
+            if staged::is_recoverable(tables, cluster, &version)? { &mut recoverable } else { &mut surplus }
+                .push(version);
+        }
+    }
+    Ok((recoverable, surplus))
+}
+
+/// Like [`reconcile_versions`], for the versions that have chunks but no manifest.
+async fn reconcile_strays(
+    call: &Call,
+    cluster: &Cluster,
+    request: &mut wire::ReconcileRequest,
+    reply: &mut wire::ReconcileReply,
+) -> Result<(), RpcError> {
+    let (context, number) = (&call.context, cluster.number);
+    let listed = match context.ask_cluster(cluster, Question::StraysAfter(request.version_after)).await {
+        // The cluster runs an earlier release. It can have stray versions only if it was rebuilt.
+        Err(error) if error.kind == Kind::Invalid => {
+            let timeline = call.read(move |tables| Ok(recovery::cluster_timeline(tables, number)?)).await?;
+            wire::ClusterReply { unexamined: timeline > 0, ..wire::ClusterReply::default() }
+        }
+        listed => listed?,
+    };
+    reply.examined &= !listed.unexamined;
+    let Some(last) = listed.versions.last() else { return Ok(()) };
+    request.version_after = last.id;
+    let strays = listed.versions.clone();
+    let wanted = call.scan(move |tables| find_wanted(tables, number, &strays)).await?;
+    let order = wire::RebuildManifests { versions: wanted.clone(), dry_run: !request.rebuild };
+    let rebuilt = context.ask_cluster(cluster, Question::Rebuild(order)).await?.versions;
+    for stray in listed.versions.iter().filter(|stray| rebuilt.iter().all(|other| other.id != stray.id)) {
+        reply.deleted_versions += 1;
+        reply.deleted_bytes = reply.deleted_bytes.saturating_add(stray.size);
+        reply.deleted_named += u64::from(wanted.iter().any(|it| it.id == stray.id && !it.digest.is_empty()));
+    }
+    reply.recoverable = rebuilt.iter().map(describe).collect();
+    Ok(())
+}
+
+/// The stray versions that belong to a file, or that may have belonged to one in the lost history of the supernodes.
+fn find_wanted(
+    tables: &Connection,
+    cluster: ClusterNumber,
+    strays: &[StoredVersion],
+) -> Result<Vec<StoredVersion>, ApplyError> {
+    let mut wanted = Vec::new();
+    for stray in strays {
+        let id = VersionId::new(stray.id);
+        let unnamed = StoredVersion { id: stray.id, copies: COPIES_DEFAULT, ..StoredVersion::default() };
+        if recovery::is_referenced(tables, cluster, id)? {
+            if let Some(row) = version::by_id(tables, location::version_of(tables, id)?)? {
+                wanted.push(StoredVersion {
+                    size: row.size_bytes,
+                    digest: row.digest.bytes().to_vec().into(),
+                    modified_wall_millis: row.modified_wall_millis,
+                    copies: bucket::copies_of(tables, row.id)?,
+                    ..unnamed
+                });
+            }
+        } else if staged::is_in_doubt(tables, stray.id)? {
+            wanted.push(unnamed);
+        }
+    }
+    Ok(wanted)
+}
+
+/// Keeps only the fields that every feature level knows.
+fn without_origin(stored: &StoredVersion) -> StoredVersion {
+    let (id, size, published, digest) = (stored.id, stored.size, stored.published, stored.digest.clone());
+    StoredVersion { id, size, published, digest, ..StoredVersion::default() }
+}
+
+fn describe(stored: &StoredVersion) -> wire::RecoveredFile {
+    let wire::Origin { path, version, multipart_id, .. } = origin::of_stored(stored);
+    wire::RecoveredFile { path, version, size: stored.size, multipart_id, superseded: false }
+}
+
+fn ids_of(versions: &[StoredVersion]) -> Versions {
+    Versions { ids: versions.iter().map(|version| version.id).collect() }
+}
+
+fn total_bytes(versions: &[StoredVersion]) -> u64 {
+    versions.iter().map(|version| version.size).fold(0, u64::saturating_add)
+}
+
+pub(crate) async fn confirm(
+    call: Call,
+    request: wire::ConfirmRecoveryRequest,
+) -> Result<wire::ConfirmRecoveryReply, RpcError> {
+    admit(&call).await?;
+    let (context, user) = (&call.context, LoginSession::authenticate(&call).await?.user_id());
+    let mut reply = wire::ConfirmRecoveryReply { more: context.group.level() >= levels::ADOPTION, adopted: Vec::new() };
+    while reply.more {
+        let step = Step::AdoptFiles(log::AdoptFiles {
+            user_id: user.get(),
+            wall_millis: context.clock.wall().as_millis(),
+            trash_keep_millis: context.config.timings.trash_keep.as_millis(),
+        });
+        let command = Command::Recovery(log::Recovery { step: Some(step), ..log::Recovery::default() });
+        let Reply::Adopted(page) = context.propose(command, None).await? else { return Err(unexpected_reply()) };
+        if request.paged && (page.more || !page.adopted.is_empty()) {
+            let target = |file: &wire::RecoveredFile| (file.path.clone(), format!("adopted version={}", file.version));
+            for (target, detail) in page.adopted.iter().map(target) {
+                call.trail.record(Record { target, detail, ..Record::default() });
+            }
+            return Ok(wire::ConfirmRecoveryReply { more: true, ..page });
+        }
+        reply.more = page.more;
+    }
+    for cluster in context.active_clusters().await? {
+        context.ask_cluster(&cluster, Question::Confirm(request)).await?;
+    }
+    context.commit_recovery(None, Step::Confirm(Done {})).await?;
+    call.trail.record(Record::default());
+    Ok(reply)
+}
