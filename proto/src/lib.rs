@@ -81,6 +81,16 @@ pub mod audit {
     generated!(pub, "audit");
 }
 
+/// Lost content: administrator -> supernode.
+pub mod loss {
+    generated!(pub, "loss");
+
+    /// The hint of `E_CONTENT_LOST`.
+    pub const HINT: &str = "after a restore, see `dbfs backup report`; otherwise upload the file again, or restore an \
+                            earlier version. `dbfs download --skip-damaged` saves any readable parts, and an \
+                            administrator can delete the file with `dbfs heal write-off`";
+}
+
 /// Backups and recovery: administrator -> supernode -> cluster.
 pub mod backup {
     generated!(pub, "backup");

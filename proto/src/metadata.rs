@@ -17,6 +17,10 @@ pub const EXECUTABLE: &str = "dbfs.executable";
 /// entries, and ignore it in uploads.
 pub const PARTS: &str = "dbfs.parts";
 
+/// Present if the content of a version is lost (P14). The value is the cause: `retired`, `missing` or `damaged`. The
+/// supernodes add this key to entries, and ignore it in uploads.
+pub const LOST: &str = "dbfs.lost";
+
 /// The value of [`EXECUTABLE`].
 pub const TRUE: &str = "true";
 
@@ -48,7 +52,8 @@ pub fn format_seconds(nanos: i64) -> String {
 
 /// The metadata to store with a copy of an entry: all of `shown`, except what the supernodes derive.
 pub fn for_copy(shown: impl IntoIterator<Item = (String, String)>) -> BTreeMap<String, String> {
-    let mut stored: BTreeMap<String, String> = shown.into_iter().filter(|(key, _)| key != PARTS).collect();
+    let mut stored: BTreeMap<String, String> =
+        shown.into_iter().filter(|(key, _)| key != PARTS && key != LOST).collect();
     let of_s3 = stored.get(S3_MODIFIED).and_then(|text| parse_seconds(text));
     if stored.get(MODIFIED_NANOS).and_then(|text| text.parse::<i64>().ok()) == of_s3 {
         stored.remove(MODIFIED_NANOS);

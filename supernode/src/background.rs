@@ -12,7 +12,7 @@ use crate::access::background::{admin_bootstrap, signing_keys};
 use crate::context::Context;
 use crate::status::background::{census, peer_encryption};
 use crate::uploads::background::{persist_sessions, session_expiry};
-use crate::{audit, backups, clusters, objects, replication, search, tiers, trash};
+use crate::{audit, backups, clusters, losses, objects, replication, search, tiers, trash};
 
 /// Starts every loop with its name, period, additional trigger and step function.
 pub(crate) fn start(context: &Arc<Context>) -> Loops<Arc<Context>> {
@@ -34,6 +34,10 @@ pub(crate) fn start(context: &Arc<Context>) -> Loops<Arc<Context>> {
     loops.start(every(tidy, "audit_trim"), |it| run_as_leader(it, audit::background::trim));
     let plan_copies = every(second, "plan_copies").or_on_notify(&context.copies.plan_due);
     loops.start(plan_copies, |it| run_as_leader(it, replication::background::plan));
+    let loss_check = every(second, "loss_check").or_on_notify(&context.losses.check_due);
+    loops.start(loss_check, |it| run_as_leader(it, losses::background::check));
+    let loss_watch = every(second, "loss_watch").or_on_notify(&context.losses.watch_due);
+    loops.start(loss_watch, |it| run_as_leader(it, losses::background::watch));
     loops.start(every(second, "watch_tiers"), |it| run_as_leader(it, tiers::background::watch));
     loops.start(every(second, "backup"), |it| run_as_leader(it, backups::background::write_if_due));
     loops.start(every(tidy, "backup_status"), |it| run_as_leader(it, backups::background::refresh_metrics));

@@ -29,6 +29,7 @@ use crate::clusters::core::placement::Policy;
 use crate::clusters::group_conflicts::GroupConflicts;
 use crate::config::Config;
 use crate::files::read::totals::UsageStats;
+use crate::losses::watch_state::WatchState;
 use crate::machine::{counter, levels};
 use crate::metrics::Metrics;
 use crate::names_group::NamesGroup;
@@ -61,6 +62,7 @@ pub(crate) struct Context {
     pub(crate) logins: LoginLimits,
     pub(crate) audit: AuditQueue,
     pub(crate) backups: BackupState,
+    pub(crate) losses: WatchState,
     /// Calls the other supernodes.
     pub(crate) peers: GroupClient,
     pub(crate) dispatcher: Dispatcher,

@@ -27,6 +27,7 @@ mod audit;
 mod backups;
 mod buckets;
 mod clusters;
+mod losses;
 mod objects;
 mod replication;
 mod search;

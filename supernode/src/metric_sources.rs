@@ -7,7 +7,9 @@ use server::metrics::{MetricTable, PrometheusError, register_queue};
 
 use crate::context::Context;
 use crate::files::read::totals::UsageStats;
-use crate::metrics::{BackupMetrics, CensusMetrics, ClusterMetrics, GatewayMetrics, ReplicationMetrics, TierMetrics};
+use crate::metrics::{
+    BackupMetrics, CensusMetrics, ClusterMetrics, GatewayMetrics, LossMetrics, ReplicationMetrics, TierMetrics,
+};
 use crate::replication::backlog::TaskKind;
 
 /// Registers the scrape-time metrics.
@@ -30,6 +32,8 @@ pub(crate) fn register(registry: &Registry, context: &Arc<Context>) -> Result<()
     ClusterMetrics::read_with(registry, &[], move |metrics| set_cluster_metrics(metrics, &shared))?;
     let shared = Arc::clone(context);
     ReplicationMetrics::read_with(registry, &[], move |metrics| set_replication_metrics(metrics, &shared))?;
+    let shared = Arc::clone(context);
+    LossMetrics::read_with(registry, &[], move |metrics| set_loss_metrics(metrics, &shared))?;
     let shared = Arc::clone(context);
     TierMetrics::read_with(registry, &[], move |metrics| set_tier_metrics(metrics, &shared))?;
     let shared = Arc::clone(context);
@@ -101,6 +105,14 @@ fn set_backup_metrics(metrics: &BackupMetrics, context: &Context) {
             metrics.stranded.set([store.as_str()], f64::from(u8::from(*is_stranded)));
         }
         metrics.unconfirmed.set([], status.unconfirmed.len() as f64);
+    }
+}
+
+fn set_loss_metrics(metrics: &LossMetrics, context: &Context) {
+    if let Some(status) = context.losses.status.lock().as_ref().filter(|_| context.group.epoch().is_some()) {
+        metrics.versions.set([], status.versions as f64);
+        metrics.bytes.set([], status.bytes as f64);
+        metrics.checks.set([], status.checking.len() as f64);
     }
 }
 

@@ -9,6 +9,7 @@ pub fn sections() -> Vec<Section> {
         section::<Metrics>(),
         section::<ClusterMetrics>(),
         section::<TierMetrics>(),
+        section::<LossMetrics>(),
         section::<BackupMetrics>(),
         section::<GatewayMetrics>(),
         section::<CensusMetrics>(),
@@ -110,6 +111,19 @@ server::metrics! {
         lag: ReadGauge = "dbfs_replication_lag_seconds",
         /// Files that were stored only in clusters that are now retired.
         files_lost: ReadGauge = "dbfs_replication_files_lost",
+    }
+}
+
+server::metrics! {
+    /// Lost content, on the leader of the supernodes
+    pub(crate) struct LossMetrics {
+        /// Stored versions that no cluster or tier can deliver. Several files can share one, and a multipart object has
+        /// one per part.
+        versions: ReadGauge = "dbfs_lost_versions",
+        /// Logical bytes of the lost versions.
+        bytes: ReadGauge = "dbfs_lost_bytes",
+        /// Clusters whose files are being checked for lost content.
+        checks: ReadGauge = "dbfs_loss_checks",
     }
 }
 

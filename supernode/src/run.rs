@@ -15,6 +15,7 @@ use proto::buckets::v1::buckets_server::BucketsServer;
 use proto::control::GroupClient;
 use proto::gateway::v1::gateways_server::GatewaysServer;
 use proto::kv::v1::stores_server::StoresServer;
+use proto::loss::v1::losses_server::LossesServer;
 use proto::names::v1::names_server::NamesServer;
 use proto::objects::v1::objects_server::ObjectsServer;
 use proto::registry::v1::registry_server::RegistryServer;
@@ -35,8 +36,8 @@ use crate::access::keyring::Keyring;
 use crate::access::login_limits::LoginLimits;
 use crate::access::passwords::Passwords;
 use crate::api::{
-    AccessService, AuditService, BackupsService, BucketsService, GatewaysService, NamesService, ObjectsService,
-    RegistryService, ReplicationService, StoresService, TiersService, TrashService,
+    AccessService, AuditService, BackupsService, BucketsService, GatewaysService, LossesService, NamesService,
+    ObjectsService, RegistryService, ReplicationService, StoresService, TiersService, TrashService,
 };
 use crate::audit::audit_queue::AuditQueue;
 use crate::backups::backup_state::BackupState;
@@ -45,6 +46,7 @@ use crate::clusters::cluster_reports::ClusterReports;
 use crate::clusters::group_conflicts::GroupConflicts;
 use crate::config::Config;
 use crate::context::Context;
+use crate::losses::watch_state::WatchState;
 use crate::machine::NamesMachine;
 use crate::metrics::Metrics;
 use crate::names_group::NamesGroup;
@@ -159,6 +161,7 @@ fn context(config: Config, seams: &Seams, group: Group<NamesMachine>, metrics: M
         logins: LoginLimits::new(clock.clone()),
         audit: AuditQueue::default(),
         backups: BackupState::default(),
+        losses: WatchState::default(),
         peers: GroupClient::new(seams.network.clone(), group.client_tls(), clock.clone(), seams.random.clone()),
         dispatcher: Dispatcher {
             clock: clock.clone(),
@@ -210,6 +213,7 @@ fn routes(context: &Arc<Context>) -> Routes {
         .with(access)
         .with(replication)
         .with(stores)
+        .with(LossesServer::new(LossesService(Arc::clone(context))))
         .with(ObjectsServer::new(ObjectsService(Arc::clone(context))))
         .with(TiersServer::new(TiersService(Arc::clone(context))))
         .with(BucketsServer::new(BucketsService(Arc::clone(context))))

@@ -291,6 +291,15 @@ pub struct ClusterReply {
     /// With `strays_after`: there are further stray versions, which the cluster cannot examine.
     #[prost(bool, tag = "110")]
     pub unexamined: bool,
+    /// The versions in `unreadable` that have no manifest.
+    #[prost(uint64, repeated, tag = "100")]
+    pub missing: ::prost::alloc::vec::Vec<u64>,
+    /// Versions with a chunk that is only on offline disks.
+    #[prost(uint64, repeated, tag = "101")]
+    pub offline: ::prost::alloc::vec::Vec<u64>,
+    /// Versions with a chunk that has only doubtful copies, which repair or an inventory has yet to examine.
+    #[prost(uint64, repeated, tag = "102")]
+    pub undecided: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BackupStatus {

@@ -432,6 +432,9 @@ pub struct ResolveRequest {
     /// version is refused with E_CLIENT_VERSION.
     #[prost(uint64, optional, tag = "6")]
     pub part_offset: ::core::option::Option<u64>,
+    /// The caller supports `gone` in the reply. If false, such content is refused with E_CONTENT_LOST.
+    #[prost(bool, tag = "100")]
+    pub takes_gone: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ResolveReply {
@@ -450,6 +453,9 @@ pub struct ResolveReply {
     /// Set if the version consists of several parts. The clusters, the ticket and the content are then those of this part.
     #[prost(message, optional, tag = "6")]
     pub part: ::core::option::Option<ResolvedPart>,
+    /// The content is lost, and no cluster has any chunk of it.
+    #[prost(bool, tag = "100")]
+    pub gone: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ResolvedPart {
@@ -719,6 +725,9 @@ pub struct StatusReply {
     /// For administrators: the unregistered key-value stores, and those of retired clusters.
     #[prost(message, repeated, tag = "130")]
     pub stranded_stores: ::prost::alloc::vec::Vec<super::super::kv::v1::Store>,
+    /// Only for administrators, from feature level 14.
+    #[prost(message, optional, tag = "100")]
+    pub losses: ::core::option::Option<super::super::loss::v1::LossStatus>,
 }
 /// An undirected link between two clusters that are not retired. `first` sorts before `second`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1225,6 +1234,9 @@ pub struct ReplicationStatus {
     /// Files that are still in a draining cluster. The drain is complete if this is 0 and `scanning` is false.
     #[prost(uint64, tag = "12")]
     pub files_to_drain: u64,
+    /// How many of `files_to_drain` cannot move because their content is lost; at most 1000.
+    #[prost(uint64, tag = "100")]
+    pub files_blocking_drain: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReplicationRoute {

@@ -13,7 +13,7 @@ pub struct Command {
     pub source: ::core::option::Option<super::super::audit::v1::Source>,
     #[prost(
         oneof = "command::Body",
-        tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 44, 30, 31, 32, 33, 34, 35, 40, 41, 42, 43, 50, 60, 61, 62, 70, 63, 64, 65, 66, 90, 67, 68, 71, 72, 73, 140"
+        tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 44, 30, 31, 32, 33, 34, 35, 40, 41, 42, 43, 50, 60, 61, 62, 70, 63, 64, 65, 66, 90, 67, 68, 71, 72, 73, 140, 100, 101"
     )]
     pub body: ::core::option::Option<command::Body>,
 }
@@ -118,6 +118,10 @@ pub mod command {
         /// Since feature level 14.
         #[prost(message, tag = "140")]
         RequireEncryption(super::RequireEncryption),
+        #[prost(message, tag = "100")]
+        RecordLosses(super::RecordLosses),
+        #[prost(message, tag = "101")]
+        WriteOff(super::WriteOff),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1043,6 +1047,44 @@ pub struct LeaseCopies {
     /// The uploads that are still in progress.
     #[prost(uint64, repeated, tag = "2")]
     pub running: ::prost::alloc::vec::Vec<u64>,
+}
+/// Records the clusters' answers about blobs, and the progress of a cluster's check.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RecordLosses {
+    #[prost(message, repeated, tag = "1")]
+    pub findings: ::prost::alloc::vec::Vec<LossFinding>,
+    #[prost(message, optional, tag = "2")]
+    pub check: ::core::option::Option<LossCheck>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LossFinding {
+    #[prost(uint64, tag = "1")]
+    pub version: u64,
+    /// The ids under which the clusters were asked. The finding is ignored if the blob has other locations by now.
+    #[prost(uint64, repeated, tag = "2")]
+    pub stored_as: ::prost::alloc::vec::Vec<u64>,
+    #[prost(enumeration = "super::super::loss::v1::Cause", tag = "3")]
+    pub cause: i32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LossCheck {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub cluster_id: ::prost::bytes::Bytes,
+    /// Absent: begins a new round. Otherwise this round has checked all versions from `position` upward.
+    #[prost(uint64, optional, tag = "2")]
+    pub round: ::core::option::Option<u64>,
+    #[prost(uint64, tag = "3")]
+    pub position: u64,
+}
+/// Permanently deletes those of the versions whose content is lost.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WriteOff {
+    #[prost(message, optional, tag = "1")]
+    pub caller: ::core::option::Option<Caller>,
+    #[prost(message, optional, tag = "2")]
+    pub source: ::core::option::Option<super::super::audit::v1::Source>,
+    #[prost(message, repeated, tag = "3")]
+    pub holders: ::prost::alloc::vec::Vec<super::super::loss::v1::Holder>,
 }
 /// Backups, and the steps after the rebuild of a group. Feature level 6.
 #[derive(Clone, PartialEq, ::prost::Message)]

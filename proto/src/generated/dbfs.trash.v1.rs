@@ -46,6 +46,9 @@ pub struct Item {
     /// that directory.
     #[prost(bool, tag = "9")]
     pub merges: bool,
+    /// The content of the file is lost.
+    #[prost(bool, tag = "100")]
+    pub lost: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListReply {

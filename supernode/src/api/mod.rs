@@ -25,6 +25,8 @@ use proto::gateway::v1 as gateway;
 use proto::gateway::v1::gateways_server::Gateways;
 use proto::kv::v1 as kv;
 use proto::kv::v1::stores_server::Stores;
+use proto::loss::v1 as loss;
+use proto::loss::v1::losses_server::Losses;
 use proto::names::v1 as wire;
 use proto::names::v1::names_server::Names;
 use proto::objects::v1 as object;
@@ -75,6 +77,10 @@ pub(crate) struct ReplicationService(pub(crate) Arc<Context>);
 /// Requests from administrators about backups and rebuilt groups.
 #[derive(Clone, Debug)]
 pub(crate) struct BackupsService(pub(crate) Arc<Context>);
+
+/// Requests from administrators about lost content.
+#[derive(Clone, Debug)]
+pub(crate) struct LossesService(pub(crate) Arc<Context>);
 
 /// Requests about S3 objects (files addressed by key), including versions, copies and multipart uploads.
 #[derive(Clone, Debug)]
@@ -308,11 +314,20 @@ calls! {
         list_backups(backup::ListBackupsRequest) -> backup::ListBackupsReply
             = "ListBackups" backups::api::backup::list in clients;
         list_affected(backup::ListAffectedRequest) -> backup::ListAffectedReply
-            = "ListAffected" backups::api::recovery::list_affected in clients;
+            = "ListAffected" crate::losses::api::list::affected in clients;
         reconcile(backup::ReconcileRequest) -> backup::ReconcileReply
             = "Reconcile" backups::api::reconcile::reconcile in clients;
         confirm_recovery(backup::ConfirmRecoveryRequest) -> backup::ConfirmRecoveryReply
             = "ConfirmRecovery" backups::api::reconcile::confirm in clients;
+    }
+}
+
+calls! {
+    Losses for LossesService {
+        list_references(loss::ListReferencesRequest) -> loss::ListReferencesReply
+            = "ListReferences" crate::losses::api::list::handle in clients;
+        write_off(loss::WriteOffRequest) -> loss::WriteOffReply
+            = "WriteOff" crate::losses::api::write_off::handle in clients;
     }
 }
 

@@ -69,6 +69,8 @@ pub(crate) fn describe(
         }
         // Each item has its own record: see `record_publication` and `objects/apply/audit.rs`.
         Command::Publish(_) | Command::ChangeObjects(_) | Command::ExpireObjects(_) => return Ok(None),
+        // One record per version: see `losses/apply/write_off.rs`.
+        Command::WriteOff(_) => return Ok(None),
         // One record per group of settings: see `buckets/apply/configure.rs`.
         Command::ConfigureBucket(_) => return Ok(None),
         Command::PutFile(_)
@@ -92,6 +94,7 @@ pub(crate) fn describe(
         | Command::SettleRetired(_)
         | Command::RotateSigningKey(_)
         | Command::Recovery(_)
+        | Command::RecordLosses(_)
         | Command::AppendAudit(_)
         | Command::TrimAudit(_) => return Ok(None),
     };

@@ -155,6 +155,8 @@ fn action(call: &str) -> String {
         "ListBackups" => "backup.list",
         "ListAffected" | "Reconcile" => "backup.report",
         "ConfirmRecovery" => "backup.confirm",
+        "ListReferences" => "heal.status",
+        "WriteOff" => "heal.write-off",
         "ReadAudit" => "audit.read",
         "RetireCluster" => "cluster.retire",
         "DrainCluster" => "cluster.drain",

@@ -1,6 +1,6 @@
 //! Prepares rolled-back tables for a new timeline, and compares them with the contents of a cluster.
 
-use common::ids::{DirectoryId, VersionId};
+use common::ids::VersionId;
 use common::lifecycle::Session;
 use consensus::{RebuildContext, level_of_tables};
 use proto::backup::v1::StoredVersion;
@@ -13,8 +13,7 @@ use crate::machine::counter::{
     self, AUDIT, BUCKET, LOCATIONS_IN_DOUBT, REVOCATION, SIGNING_KEY, TRASH, UPLOAD, UPLOADS_CLOSED, UPLOADS_IN_DOUBT,
     USER,
 };
-use crate::machine::{levels, schema};
-use crate::objects::extents;
+use crate::machine::levels;
 use crate::replication::{location, scan};
 use crate::stores::kv_store;
 use crate::uploads::session::{self, End};
@@ -58,6 +57,7 @@ pub(crate) fn start_timeline(tables: &Connection, at: &RebuildContext) -> rusqli
     LOCATIONS_IN_DOUBT.set(tables, 1)?;
     kv_store::mark_earlier(tables, None)?;
     for known in cluster::all(tables)? {
+        crate::losses::check::restart(tables, known.number)?;
         // Mark all outcomes as recorded, because clusters do not resend acknowledgements that the rebuild lost.
         for upload in session::ended_unrecorded(tables, known.number, u32::MAX)? {
             session::set_recorded(tables, upload)?;
@@ -102,6 +102,7 @@ pub(super) fn raise_cluster_timeline(
 ) -> rusqlite::Result<()> {
     LOCATIONS_IN_DOUBT.set(tables, 1)?;
     kv_store::mark_earlier(tables, Some(cluster))?;
+    crate::losses::check::restart(tables, cluster)?;
     let statement = "INSERT INTO cluster_timelines (cluster, timeline) VALUES (?1, ?2)
                      ON CONFLICT (cluster) DO UPDATE SET timeline = max(timeline, excluded.timeline)";
     row::execute(tables, statement, (sql(cluster), sql(timeline)))
@@ -117,15 +118,6 @@ pub(crate) fn version_locations(
         return Ok(Vec::new());
     };
     Ok(location::of(tables, version, row.cluster)?.into_iter().map(|place| (place.cluster, place.stored_as)).collect())
-}
-
-/// The [`version_locations`] of each blob that holds content of `version`.
-pub(crate) fn content_locations(
-    tables: &Connection,
-    version: VersionId,
-) -> rusqlite::Result<Vec<Vec<(ClusterNumber, VersionId)>>> {
-    let extents = if level_of_tables(tables)? >= levels::OBJECTS { extents::all(tables, version)? } else { Vec::new() };
-    extents.iter().map(|extent| extent.blob).chain([version]).map(|blob| version_locations(tables, blob)).collect()
 }
 
 /// Whether a file, the trash or an open upload needs the data that `cluster` stores under `id`.
@@ -177,28 +169,4 @@ pub(super) fn mark_damaged(tables: &Connection, cluster: ClusterNumber, ids: &[u
     let statement = "UPDATE locations SET damaged = 1 WHERE cluster = ?1 AND stored_as = ?2";
     ids.iter().try_for_each(|id| row::execute(tables, statement, (sql(cluster), sql(*id))))?;
     scan::restart(tables)
-}
-
-/// Returns the next page of all files, starting after the file `name` in `directory`.
-pub(crate) fn files_after(
-    tables: &Connection,
-    directory: u64,
-    name: &str,
-) -> rusqlite::Result<Vec<(DirectoryId, String, VersionId)>> {
-    let query = "SELECT directory_id, name, version_id FROM files WHERE (directory_id, name) > (?1, ?2)
-                 ORDER BY directory_id, name LIMIT ?3";
-    row::all(tables, query, (sql(directory), name, PAGE_ROWS))
-}
-
-/// The path of `name` in `directory`; `None` if the directory is deleted.
-pub(crate) fn path_of(tables: &Connection, mut directory: DirectoryId, name: &str) -> rusqlite::Result<Option<String>> {
-    let mut path = format!("/{name}");
-    while directory.get() != schema::ROOT {
-        let query = "SELECT parent_id, name FROM directories WHERE directory_id = ?1";
-        let Some((parent, name)) = row::first::<(DirectoryId, String)>(tables, query, [sql(directory)])? else {
-            return Ok(None);
-        };
-        (directory, path) = (parent, format!("/{name}{path}"));
-    }
-    Ok(Some(path))
 }

@@ -42,6 +42,10 @@ pub(crate) fn of_request(body: &Command) -> Bytes {
             clear_login(&mut command.caller);
             (command.tier_id, command.secret, command.is_empty) = (0, Bytes::new(), false);
         }
+        Command::WriteOff(command) => {
+            clear_login(&mut command.caller);
+            command.source = None;
+        }
         Command::RetireCluster(command) => clear_login(&mut command.caller),
         Command::MakeDirectory(command) => {
             clear_login(&mut command.caller);

@@ -130,6 +130,11 @@ impl Refusal {
         )
     }
 
+    pub(crate) fn content_lost(path: &str) -> Self {
+        Self::new(Kind::Corrupt, ErrorCode::ContentLost, format!("the content of {path} is lost"))
+            .hint(proto::loss::HINT)
+    }
+
     pub(crate) fn cluster_alive(name: &str) -> Self {
         Self::new(Kind::Conflict, ErrorCode::ClusterAlive, format!("cluster {name} still reports, and is not drained"))
             .hint(format!(

@@ -11,7 +11,7 @@
 //! | BeginMoves, LeaseCopies | -> session open, session.aborted |
 //! | AbortUpload, AbandonedUploads, ExpireSessions | session.aborted |
 //! | Publish | session.published, session.refused, version.published, version.trashed |
-//! | Rename, Delete | version.trashed |
+//! | Rename, Delete, WriteOff | version.trashed |
 //! | ChangeObjects, ExpireObjects | version.published, version.trashed |
 //! | ExpireTrash | version.released |
 //! | RestoreTrash | version.restored |
@@ -41,7 +41,7 @@ use crate::uploads::apply::{
     abandoned_uploads, abort_upload, begin_moves, expire_sessions, forget, open_upload, opening, publish, put_file,
     save_progress,
 };
-use crate::{backups, objects, stores, tiers};
+use crate::{backups, losses, objects, stores, tiers};
 
 /// Applies `command`.
 /// Errors: SQLite failed, or a newer build has written the command: the member must stop.
@@ -122,6 +122,8 @@ fn dispatch(at: ApplyContext<'_>, body: Command) -> Result<Reply, ApplyError> {
         Command::RegisterCluster(command) => Reply::Done(register_cluster::apply(at, command)?),
         Command::RetireCluster(command) => Reply::Done(retire_cluster::apply(at, &command)?),
         Command::Recovery(command) => backups::apply::apply(at, command)?,
+        Command::RecordLosses(command) => Reply::Done(losses::apply::record::apply(at, &command)?),
+        Command::WriteOff(command) => Reply::Worked(losses::apply::write_off::apply(at, &command)?),
         Command::SettleRetired(command) => Reply::Worked(retire_cluster::clear(at, &command)?),
         Command::ChangeAccess(command) => Reply::AccessChanged(change_access::apply(at, &command)?),
         Command::ForgetStores(command) => Reply::Done(stores::apply::forget(at, &command)?),

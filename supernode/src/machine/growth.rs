@@ -28,6 +28,7 @@ pub(crate) fn space_use(command: &log::Command) -> SpaceUse {
         Command::Publish(log::Publish { items, .. }) if items.is_empty() => SpaceUse::Frees,
         // Moving an inline file to a cluster adds a few rows, and then frees the rows that hold its content.
         Command::Publish(_) | Command::BeginMoves(_) => SpaceUse::Concludes,
+        Command::RecordLosses(_) => SpaceUse::Concludes,
         Command::AppendAudit(_) | Command::PlanCopies(_) | Command::LeaseCopies(_) => SpaceUse::Concludes,
         Command::ChangeAccess(command) => command.change.as_ref().map_or(SpaceUse::Adds, access_space_use),
         Command::ConfigureBucket(command) if command.create => SpaceUse::Adds,
@@ -44,6 +45,7 @@ pub(crate) fn space_use(command: &log::Command) -> SpaceUse {
         | Command::Recovery(_)
         | Command::TrimAudit(_)
         | Command::Delete(_)
+        | Command::WriteOff(_)
         | Command::ExpireTrash(_)
         | Command::EmptyTrash(_)
         | Command::ReleasesRecorded(_)

@@ -81,6 +81,7 @@ pub(crate) const LATEST: FeatureLevel = LOST_CONTENT;
 /// assigned a level. A new field needs an arm with a guard, because older members exit when they meet an unknown field.
 pub(super) fn level_of(command: &Command) -> FeatureLevel {
     match command {
+        Command::RecordLosses(_) | Command::WriteOff(_) => LOST_CONTENT,
         Command::ConfigureBucket(command) => command.config.as_ref().map_or(BUCKET_CONFIG, level_of_config),
         Command::ChangeObjects(_) | Command::ExpireObjects(_) => OBJECTS,
         Command::Delete(command) if command.wall_millis != 0 || command.permanent => OBJECTS,

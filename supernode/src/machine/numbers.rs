@@ -90,6 +90,23 @@ impl LargestNumber {
         self.observe(*caller, &[*upload_id, *to_offset]);
     }
 
+    fn visit_losses(&mut self, log::RecordLosses { findings, check }: &log::RecordLosses) {
+        // The ids of the locations and the round are only compared.
+        for log::LossFinding { version, stored_as: _, cause: _ } in findings {
+            self.observe(None, &[*version]);
+        }
+        if let Some(log::LossCheck { cluster_id: _, round: _, position }) = check {
+            self.observe(None, &[*position]);
+        }
+    }
+
+    fn visit_write_off(&mut self, log::WriteOff { caller, source, holders }: &log::WriteOff) {
+        self.observe(*caller, &[source.as_ref().map_or(0, |source| source.wall_millis)]);
+        for proto::loss::v1::Holder { version, directory_id, name: _ } in holders {
+            self.observe(None, &[*version, *directory_id]);
+        }
+    }
+
     fn visit_body(&mut self, body: &Command) {
         match body {
             Command::CreateUser(_)
@@ -172,6 +189,8 @@ impl LargestNumber {
             Command::Recovery(log::Recovery { cluster_id: _, step }) => {
                 self.observe(None, crate::backups::apply::numbers(step))
             }
+            Command::RecordLosses(command) => self.visit_losses(command),
+            Command::WriteOff(command) => self.visit_write_off(command),
             Command::ReleasesRecorded(log::ReleasesRecorded { cluster_id: _, sequence }) => {
                 self.observe(None, &[*sequence])
             }

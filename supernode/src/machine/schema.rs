@@ -299,6 +299,7 @@ pub(crate) fn migrate(connection: &Connection, to: FeatureLevel) -> rusqlite::Re
             trashed_keys::migrate(connection)
         }
         levels::LOST_CONTENT => {
+            connection.execute_batch(include_str!("../losses/tables.sql"))?;
             connection.execute_batch(include_str!("../backups/adoptions.sql"))?;
             connection.execute_batch(include_str!("../stores/recovery.sql"))?;
             connection.execute_batch(include_str!("../tiers/owners.sql"))

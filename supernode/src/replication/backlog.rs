@@ -121,3 +121,12 @@ pub(crate) fn oldest(tables: &Connection) -> rusqlite::Result<Option<ClusterTime
         [sql(TaskKind::Copy)],
     )
 }
+
+/// The pending copies that have waited longest.
+pub(crate) fn oldest_copies(tables: &Connection, limit: u32) -> rusqlite::Result<Vec<Task>> {
+    row::all(
+        tables,
+        "SELECT * FROM backlog WHERE need = ?1 ORDER BY since_millis LIMIT ?2",
+        (sql(TaskKind::Copy), limit),
+    )
+}

@@ -9,7 +9,11 @@ use super::condition::{self, ClusterCondition};
 use super::location::Location;
 use super::{policy, scan};
 use crate::clusters::cluster::{self, Cluster};
+use crate::losses::loss::{self, Cause};
 use crate::machine::{counter, levels};
+
+/// Copies of lost content never finish, so they end up among this many oldest pending copies.
+const BLOCKING_COUNTED_MAX: u32 = 1000;
 
 /// A cluster from which a version can be read.
 #[derive(Clone, Debug)]
@@ -42,6 +46,8 @@ pub(crate) struct Overview {
     pub(crate) oldest: Option<ClusterTime>,
     pub(crate) replicated_buckets: u64,
     pub(crate) scanning: bool,
+    /// How many of the oldest pending copies out of draining clusters have lost content.
+    pub(crate) blocking_drain: u64,
     pub(crate) bytes_per_second_max: Option<u64>,
 }
 
@@ -51,9 +57,12 @@ impl Overview {
         if level_of_tables(tables)? < levels::REPLICATION {
             return Ok(None);
         }
+        let totals = backlog::totals(tables)?;
+        let is_draining = totals.iter().any(|total| total.draining > 0);
         Ok(Some(Self {
             clusters: condition::all(tables)?,
-            totals: backlog::totals(tables)?,
+            totals,
+            blocking_drain: if is_draining { count_blocking_drain(tables)? } else { 0 },
             oldest: backlog::oldest(tables)?,
             replicated_buckets: policy::count_replicated(tables)?,
             scanning: scan::is_running(tables)?,
@@ -90,4 +99,14 @@ impl Overview {
 /// The limit on the rate at which a cluster receives copies.
 pub(crate) fn bytes_per_second_max(tables: &Connection) -> rusqlite::Result<Option<u64>> {
     Ok(Some(counter::COPY_RATE_MAX.get(tables)?).filter(|rate| *rate > 0))
+}
+
+fn count_blocking_drain(tables: &Connection) -> rusqlite::Result<u64> {
+    let mut count = 0;
+    if loss::exists(tables)? {
+        for task in backlog::oldest_copies(tables, BLOCKING_COUNTED_MAX)?.iter().filter(|task| task.draining) {
+            count += u64::from(loss::of_blob(tables, task.version)?.is_some_and(Cause::is_loss));
+        }
+    }
+    Ok(count)
 }

@@ -17,6 +17,7 @@ use crate::core::refusal::Refusal;
 use crate::files::read::list::listable;
 use crate::files::tree::{self, PathLookup};
 use crate::files::version;
+use crate::losses::loss;
 use crate::machine::error::ApplyError;
 use crate::objects::slot;
 
@@ -46,6 +47,7 @@ pub(crate) struct ListedItem {
     pub(crate) merges: bool,
     pub(crate) version: Option<VersionId>,
     pub(crate) size_bytes: Option<u64>,
+    pub(crate) is_lost: bool,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -164,7 +166,8 @@ fn describe(
         Content::Version(id) => (Some(id), version::by_id(connection, id)?.map(|version| version.size_bytes)),
         Content::Directory(_) => (None, None),
     };
-    Ok(ListedItem { item, part, merges: false, version, size_bytes })
+    let is_lost = version.map(|id| loss::of_version(connection, id)).transpose()?.flatten().is_some();
+    Ok(ListedItem { item, part, merges: false, version, size_bytes, is_lost })
 }
 
 fn would_merge(connection: &Connection, listed: &ListedItem, content: Content) -> rusqlite::Result<bool> {

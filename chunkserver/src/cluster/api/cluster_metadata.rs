@@ -12,6 +12,7 @@ use proto::error::{ErrorCode, RpcError};
 use server::admission::busy;
 use server::control::Peer;
 
+use super::find_unreadable;
 use super::strays;
 use crate::cluster::Cluster;
 use crate::cluster::store::recovery;
@@ -63,7 +64,7 @@ async fn answer(cluster: Arc<Cluster>, is_supernode: bool, request: ClusterReque
             reply.versions = cluster.read(move |tables| recovery::versions_after(tables, after, VERSIONS_MAX)).await?;
         }
         Some(Question::FindUnreadable(asked)) if asked.ids.len() <= VERSIONS_MAX as usize => {
-            reply.unreadable = cluster.read(move |tables| recovery::unreadable(tables, asked.ids)).await?;
+            reply = find_unreadable::answer(&cluster, &leadership, asked.ids).await?;
         }
         Some(Question::Confirm(_)) if overview.recovery_unconfirmed => {
             cluster.commit(leadership.epoch, C::ConfirmRecovery(ConfirmRecovery {})).await?;

@@ -33,7 +33,9 @@ pub(crate) fn check(others: &[u64], wanted: usize, used_bytes: u64) -> Result<()
 /// Why the copies on a draining disk cannot be replaced or dropped at present.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, thiserror::Error)]
 pub(crate) enum Obstacle {
-    #[error("some chunks are unreadable (`dbfs heal status --files` lists their files)")]
+    #[error(
+        "some chunks are unreadable (`dbfs heal status --files` lists their files; `dbfs heal write-off` deletes lost ones)"
+    )]
     Unreadable,
     #[error(
         "a disk with copies is offline; they stay recorded until the disk returns or `forget_disk_after` has passed"

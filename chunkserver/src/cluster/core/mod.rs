@@ -16,5 +16,6 @@ pub(crate) mod hot;
 pub(crate) mod orphans;
 pub(crate) mod outage;
 pub(crate) mod presence;
+pub(crate) mod readability;
 pub(crate) mod reported_copies;
 pub(crate) mod strays;

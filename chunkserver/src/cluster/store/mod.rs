@@ -23,6 +23,7 @@ pub(crate) mod names_group;
 pub(crate) mod node;
 pub(crate) mod origin;
 pub(crate) mod overview;
+pub(crate) mod readability;
 pub(crate) mod recovery;
 pub(crate) mod replica;
 pub(crate) mod replica_range;

@@ -1,6 +1,6 @@
 //! Realigns the tables with the disks and with the supernodes after one of the groups was rebuilt.
 
-use common::ids::{DiskId, NodeId, ReplicaId, VersionId};
+use common::ids::{DiskId, NodeId, ReplicaId};
 use common::lifecycle::{Replica, ReplicaEvent, Version};
 use consensus::RebuildContext;
 use proto::backup::v1::StoredVersion;
@@ -90,27 +90,4 @@ pub(crate) fn versions_after(tables: &Connection, after: u64, limit: u32) -> rus
         })
     };
     row::all(tables, query, (sql(after), limit))?.into_iter().map(describe).collect()
-}
-
-/// Returns the ids in `versions` whose version has no manifest, or has a chunk that is intact neither on a disk nor in
-/// a tier.
-pub(crate) fn unreadable(tables: &Connection, versions: Vec<u64>) -> rusqlite::Result<Vec<u64>> {
-    let (mut found, has_short_chunks) = (Vec::new(), counter::SHORT_CHUNKS.get(tables)? > 0);
-    for id in versions {
-        if !version::holds_chunks(tables, VersionId::new(id))? || (has_short_chunks && has_lost_chunk(tables, id)?) {
-            found.push(id);
-        }
-    }
-    Ok(found)
-}
-
-fn has_lost_chunk(tables: &Connection, version: u64) -> rusqlite::Result<bool> {
-    let query = "SELECT c.attempt FROM manifest m CROSS JOIN chunks c ON c.attempt = m.attempt
-                 WHERE m.version = ?1 AND c.stored = 0";
-    for attempt in row::all(tables, query, [sql(version)])? {
-        if tiering::chunks::find_with_record(tables, attempt)?.is_none_or(|record| record.damaged) {
-            return Ok(true);
-        }
-    }
-    Ok(false)
 }

@@ -97,6 +97,8 @@ codes! {
         config-defaults` lists every key with its default";
     ConnectionsBusy, Unavailable, "The node has reached its connection limit.", "run the command later, \
         or with fewer files at once (-j)";
+    ContentLost, Integrity, "The file has a name, but no cluster or tier has all of its content. Repeating the command \
+        does not help.", "upload the file again; `dbfs heal status --files` lists all lost files";
     Copies, Usage, "The requested number of copies is out of range.", "choose a number from 1 to 5";
     CopiesLost, Unavailable, "The upload was aborted because copies of its chunks were lost. Either nodes failed \
         faster than the client could resend the chunks, or a chunk has no readable copy and came from a stream, which \
@@ -366,6 +368,8 @@ codes! {
     ReceiptForged, Denied, "The request to finish an upload contains a receipt that no node of the cluster \
         issued.", "";
     ReceiptOrder, Usage, "The request to finish an upload has missing or misordered chunks.", "";
+    RecoveryUnconfirmed, Conflict, "A group was restored or recovered, and the command must wait until an administrator \
+        has confirmed the result.", "review it with `dbfs backup report`, then run `dbfs backup confirm`";
     Refused, Conflict, "The file was stored, but the supernodes refused to publish it. The message states why. \
         Its space is reclaimed.", "";
     Replicating, Unavailable, "The supernodes delay the publication of a file until all of its clusters have it. Only \
@@ -419,6 +423,8 @@ codes! {
         bucket and the credentials; `dbfs tier status` shows the current problems";
     TierExists, Conflict, "A tier with this name exists, and it has another location or is being removed.", "use \
         --replace to change it";
+    TierHoldsFiles, Conflict, "The cluster was not retired, because an S3 tier may still hold files that only a restore \
+        of the cluster can make readable.", "restore the cluster from a backup, or add --discard-tiered";
     TierNotFound, NotFound, "No tier has this name.", "`dbfs tier list` shows the tiers";
     TierReadOnly, Conflict, "After a restore or recovery, a tier is read-only until it is taken over, because the \
         original installation may still use it.", "if the original is permanently stopped, run `dbfs tier take-over`";

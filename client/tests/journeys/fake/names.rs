@@ -256,6 +256,7 @@ impl Names for Supernode {
                 ticket_expires_in_millis: state.ticket_life.as_millis() as u64,
                 entry: Some(entry),
                 content: None,
+                gone: false,
             })
         };
         self.answer_as_member("resolve", request, resolve).await

@@ -2,4 +2,3 @@
 
 pub(crate) mod backup;
 pub(crate) mod reconcile;
-pub(crate) mod recovery;

@@ -148,6 +148,10 @@ async fn reconcile_strays(
         reply.deleted_bytes = reply.deleted_bytes.saturating_add(stray.size);
         reply.deleted_named += u64::from(wanted.iter().any(|it| it.id == stray.id && !it.digest.is_empty()));
     }
+    if request.rebuild {
+        // Reads of these files are refused while they are recorded as lost.
+        crate::losses::verify::verify_stored(context, ids_of(&rebuilt).ids, true).await?;
+    }
     reply.recoverable = rebuilt.iter().map(describe).collect();
     Ok(())
 }

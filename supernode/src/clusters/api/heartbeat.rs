@@ -74,6 +74,7 @@ pub(crate) async fn handle(call: Call, request: wire::HeartbeatRequest) -> Resul
     if replicates {
         context.copies.plan_due.notify_one();
     }
+    context.losses.notice_report();
     if request.releases_recorded > recorded {
         let command =
             log::ReleasesRecorded { cluster_id: id.bytes().to_vec().into(), sequence: request.releases_recorded };

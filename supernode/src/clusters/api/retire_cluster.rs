@@ -24,6 +24,7 @@ pub(crate) async fn handle(
     if !reports.any(|report| report.status.name == request.name && report.age <= policy.silence_max) {
         let command = log::RetireCluster { caller: Some(session.to_log_caller()), name: request.name.clone() };
         session.propose(&call, Command::RetireCluster(command)).await?;
+        context.losses.check_due.notify_one();
     } else if context.group.level() >= levels::REPLICATION {
         replication::api::admin::commit(&call, Change::RetireDrained(request.name.clone()), false).await?;
     } else {

@@ -23,6 +23,7 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::RetireCluster) -> Resul
     let found = found.ok_or_else(|| Refusal::no_cluster(&command.name))?;
     cluster::retire(at.tables, found.number)?;
     scan::restart(at.tables)?;
+    crate::losses::check::restart(at.tables, found.number)?;
     // Abort the retired cluster's held uploads (those that wait for copies in other clusters), because no other cluster
     // can publish them.
     for id in held::all(at.tables)? {

@@ -13,6 +13,7 @@ use crate::access::api::session::LoginSession;
 use crate::access::core::permission::Caller;
 use crate::api::convert;
 use crate::api::serve::Call;
+use crate::core::refusal::Refusal;
 use crate::files::read::resolve::{ContentLocation, Resolved, resolve, resolve_moved};
 use crate::machine::error::ApplyError;
 use crate::names_group::unexpected_reply;
@@ -68,6 +69,9 @@ pub(super) fn find(
         }
         wanted => resolve(tables, caller, &path, wanted, request.part_offset)?,
     };
+    if found.is_gone && !request.takes_gone {
+        return Err(Refusal::content_lost(path.as_str()).into());
+    }
     // One download gets one audit record, not one for each of its parts.
     found.audited &= !(*is_proven && found.part.is_some());
     Ok(found)
@@ -130,5 +134,6 @@ pub(crate) fn reply(
         ticket_expires_in_millis: lifetime.as_millis(),
         content: None,
         part,
+        gone: found.is_gone,
     })
 }

@@ -18,6 +18,7 @@ use crate::buckets::restrictions;
 use crate::core::refusal::Refusal;
 use crate::files::subtree_totals;
 use crate::files::tree::{self, PathLookup};
+use crate::losses::loss;
 use crate::machine::context::ApplyContext;
 use crate::machine::error::ApplyError;
 use crate::machine::fields::{caller, check_entries, parse_path};
@@ -117,6 +118,12 @@ fn move_file(
     }
     if destination.current.is_some() && !replace {
         return Err(exists(&destination.path()).hint("set `replace` to overwrite it").into());
+    }
+    // A file without content must not replace a readable one (P14).
+    if let Some(replaced) = destination.current
+        && loss::of_version(at.tables, replaced)?.is_none()
+    {
+        loss::require_content(at.tables, version, &source.path())?;
     }
     let keeps_copy = editor.has_stable_keys()? && editor.has_history(source)?;
     check_entries(*at, bucket.owner, destination.parents.len() + if keeps_copy { HISTORY_ENTRIES } else { 0 })?;

@@ -3,7 +3,7 @@
 use common::ids::{Digest, DirectoryId, VersionId};
 use common::path::RemotePath;
 use consensus::level_of_tables;
-use proto::metadata::{MODIFIED_NANOS, PARTS, S3_MODIFIED, parse_seconds};
+use proto::metadata::{LOST, MODIFIED_NANOS, PARTS, S3_MODIFIED, parse_seconds};
 use proto::names_log::v1 as log;
 use proto::objects::v1::Attributes;
 use proto::rights::Rights;
@@ -14,6 +14,7 @@ use crate::access::core::permission::{Action, Caller, check};
 use crate::access::rules;
 use crate::core::refusal::Refusal;
 use crate::files::tree::{self, PathLookup};
+use crate::losses::loss;
 use crate::machine::error::ApplyError;
 use crate::machine::levels;
 use crate::machine::schema::ROOT;
@@ -148,8 +149,9 @@ pub(crate) fn of_version(connection: &Connection, path: String, version: Version
 }
 
 /// Fills in the cluster names of files that are stored in several clusters or consist of extents. A file that consists
-/// of extents gets the clusters of its first extent.
+/// of extents gets the clusters of its first extent. Marks the files that no cluster can deliver.
 pub(crate) fn add_clusters(connection: &Connection, entries: &mut [Entry]) -> rusqlite::Result<()> {
+    mark_lost(connection, entries)?;
     let files = entries.iter_mut().filter_map(|entry| entry.file.as_mut());
     let mut files = files.filter(|file| file.cluster.is_some() || file.extent_count() > 0).peekable();
     if files.peek().is_none() || level_of_tables(connection)? < levels::REPLICATION {
@@ -164,6 +166,19 @@ pub(crate) fn add_clusters(connection: &Connection, entries: &mut [Entry]) -> ru
             file.cluster = row::first(connection, query, [sql(blob)])?;
         }
         file.other_clusters = row::all(connection, query, (sql(blob), &file.cluster))?;
+    }
+    Ok(())
+}
+
+fn mark_lost(connection: &Connection, entries: &mut [Entry]) -> rusqlite::Result<()> {
+    if !loss::exists(connection)? {
+        return Ok(());
+    }
+    for entry in entries {
+        let Some(file) = &entry.file else { continue };
+        if let Some(cause) = loss::of_version(connection, file.version)? {
+            entry.metadata.push(log::Metadata { key: LOST.to_owned(), value: cause.name().to_owned() });
+        }
     }
     Ok(())
 }

@@ -18,6 +18,7 @@ use crate::core::refusal::Refusal;
 use crate::files::content;
 use crate::files::tree::{self, PathLookup};
 use crate::files::version::{self, Version};
+use crate::losses::loss::{self, Cause};
 use crate::machine::error::ApplyError;
 use crate::machine::levels;
 use crate::objects::slot::Slot;
@@ -35,6 +36,8 @@ pub(crate) struct Resolved {
     /// For a multipart version, the requested part. `holder` is then the location of that part.
     pub(crate) part: Option<Part>,
     pub(crate) holder: ContentLocation,
+    /// Whether no cluster has any chunk of the content or part.
+    pub(crate) is_gone: bool,
     /// Whether the caller reads through a grant or an access key.
     pub(crate) delegated: bool,
     /// Whether the bucket records reads in the audit log.
@@ -139,7 +142,8 @@ pub(crate) fn locate(
     };
     let entry = of_version(connection, path.as_str().to_owned(), row.id)?.ok_or_else(|| Refusal::no_path(path))?;
     let audited = bucket::details(connection, permit.bucket.id)?.is_some_and(|details| details.audit_reads);
-    Ok(Resolved { entry, version: row.id, part, holder, delegated: permit.delegated, audited })
+    let is_gone = matches!(loss::of_blob(connection, blob)?, Some(Cause::Retired | Cause::Missing));
+    Ok(Resolved { entry, version: row.id, part, holder, is_gone, delegated: permit.delegated, audited })
 }
 
 /// Whether `wanted` is an earlier version of the key at `path`.

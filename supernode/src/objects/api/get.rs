@@ -53,6 +53,9 @@ pub(crate) async fn object(call: Call, request: wire::GetObjectRequest) -> Resul
         Ok((object, content, settings::of_bucket(tables, bucket.id)?))
     };
     let (object, content, settings) = call.read(query).await?;
+    if let Some(found) = content.as_ref().filter(|found| found.is_gone) {
+        return Err(Refusal::content_lost(&found.entry.path).into());
+    }
     let content = content.map(|found| resolve::reply(&call, session, found, true)).transpose()?;
     Ok(wire::GetObjectReply { object: Some(to_wire(object)), content, settings: Some(settings) })
 }

@@ -13,6 +13,7 @@ use crate::core::refusal::Refusal;
 use crate::files::core::metadata::Metadata;
 use crate::files::read::resolve::find_version;
 use crate::files::version::Version;
+use crate::losses::loss;
 use crate::machine::error::ApplyError;
 use crate::machine::fields::parse_path;
 use crate::objects::history::{self, SelectedVersion};
@@ -41,6 +42,7 @@ pub(super) fn by_key(request: Request<'_>, copy: &CopyObject) -> Result<Outcome,
         }
         None => return Err(Refusal::no_path(&from).into()),
     };
+    loss::require_content(at.tables, source.id, from.as_str())?;
     let slot = request.new_version(&target, source.size_bytes, source.size_bytes)?.resolve_key(at, &change.key)?;
     let description = copy.description.clone().unwrap_or_default();
     let entries = Metadata::from_pairs(description.metadata)?.into_log();
@@ -59,6 +61,7 @@ pub(super) fn by_path(request: Request<'_>, copy: &CopyFile) -> Result<Outcome, 
         );
     }
     let source = find_version(at.tables, caller, &of_source, &from, copy.from_version)?;
+    loss::require_content(at.tables, source.id, from.as_str())?;
     let new = request.new_version(&target, source.size_bytes, source.size_bytes)?;
     let slot = match target_key(&target, &from, &source)? {
         Some(key) => {

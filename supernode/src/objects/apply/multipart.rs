@@ -19,6 +19,7 @@ use crate::core::refusal::Refusal;
 use crate::files::apply::editor::Editor;
 use crate::files::core::metadata::Metadata;
 use crate::files::version::{self, Version};
+use crate::losses::loss;
 use crate::machine::error::ApplyError;
 use crate::objects::extents::{self, Extent};
 use crate::objects::multipart::{self, Multipart};
@@ -55,6 +56,12 @@ pub(super) fn complete(request: Request<'_>, complete: &CompleteMultipart) -> Re
     let (tables, editor) = (at.tables, &target.editor);
     let upload = multipart::find(tables, editor.bucket.id, &change.key, complete.multipart_id)?;
     let parts = choose_parts(tables, &upload, &complete.parts)?;
+    for (number, part) in &parts {
+        if loss::of_version(tables, part.id)?.is_some() {
+            let message = format!("the content of part {number} is lost");
+            return Err(Refusal::invalid(ErrorCode::Part, message).hint("upload the part again").into());
+        }
+    }
     let size_bytes = parts.values().map(|part| part.size_bytes).sum();
     let slot = request.new_version(&target, size_bytes, 0)?.resolve_key(at, &change.key)?;
     let log::MetadataList { entries, attributes, .. } = upload.metadata.0.clone();

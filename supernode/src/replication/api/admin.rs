@@ -118,6 +118,7 @@ pub(crate) fn status(context: &Context, overview: &Overview) -> names::Replicati
         oldest_age_millis: overview.lag_millis(context.now()),
         files_lost: overview.files(TaskKind::Lost),
         files_surplus: overview.files(TaskKind::Release),
+        files_blocking_drain: overview.blocking_drain,
         scanning: overview.scanning,
         bytes_per_second: context.copies.bytes_per_second(context.clock.now()),
         bytes_per_second_max: overview.bytes_per_second_max,

@@ -106,6 +106,7 @@ pub(crate) fn finish_copy(
     }
     let (version, stored_as) = (task.version, session.id.version());
     location::set(at.tables, Location { version, cluster: session.cluster, stored_as, damaged: false })?;
+    crate::losses::loss::clear(at.tables, version)?;
     backlog::set(at.tables, Task { upload: None, failures: 0, ..task })?;
     Reconciler::new(at.tables, at.now)?.reconcile(version)?;
     Ok(true)

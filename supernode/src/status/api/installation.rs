@@ -82,6 +82,7 @@ pub(crate) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::S
     Ok(wire::StatusReply {
         backup: if facts.uploads_open.is_some() { context.backup_status().await? } else { None },
         stranded_stores: if facts.uploads_open.is_some() { stranded::all(context).await? } else { Vec::new() },
+        losses: if facts.uploads_open.is_some() { crate::losses::status::read(context).await? } else { None },
         names: Some(group_status(context)),
         clusters,
         files: facts.total.files,

@@ -73,6 +73,7 @@ fn item_to_wire(listed: ListedItem, now: ClusterTime) -> wire::Item {
         trashed_ago_millis: millis(now, listed.item.trashed),
         due_in_millis: millis(listed.item.due, now),
         merges: listed.merges,
+        lost: listed.is_lost,
         path,
         inside,
     }

@@ -1,0 +1,207 @@
+//! Returns a page of the names that refer to selected blobs. Only administrators may ask, because the reply names the
+//! files of all users (P9).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use common::ids::VersionId;
+use common::time::ClusterTime;
+use proto::backup::v1::{ListAffectedReply, ListAffectedRequest};
+use proto::error::{ErrorCode, RpcError};
+use proto::loss::v1::list_references_request::Selection;
+use proto::loss::v1::{self as wire, Kind, Position};
+use rusqlite::Connection;
+
+use crate::access::api::session::LoginSession;
+use crate::api::convert;
+use crate::api::serve::Call;
+use crate::clusters::cluster::{self, ClusterNumber};
+use crate::core::refusal::Refusal;
+use crate::files::version;
+use crate::losses::loss::{self, Cause};
+use crate::losses::references::{self, Holder};
+use crate::losses::verify::verify;
+use crate::losses::{background, status};
+use crate::machine::levels;
+use crate::objects::core::attributes;
+use crate::replication::backlog::{self, TaskKind};
+use crate::replication::condition;
+use crate::replication::reconcile::StoredFile;
+use crate::tiers::tier_table;
+
+/// Limit on the blobs that a request may name.
+const BLOBS_MAX: usize = 10_000;
+/// A page ends once its references take this many bytes.
+const REPLY_BYTES_MAX: usize = 512 << 10;
+
+enum Filter {
+    Recorded,
+    /// The clusters' answers, for a group that does not record them yet.
+    Answered(BTreeMap<VersionId, Cause>),
+    /// The other clusters that are not retired, and the cluster itself.
+    OnlyIn(Vec<ClusterNumber>, ClusterNumber),
+    Behind {
+        with_lost: bool,
+    },
+    Blobs(BTreeSet<u64>),
+}
+
+pub(crate) async fn handle(
+    call: Call,
+    request: wire::ListReferencesRequest,
+) -> Result<wire::ListReferencesReply, RpcError> {
+    let context = &call.context;
+    authorize(&call).await?;
+    context.require_level(levels::OBJECTS, "reports by file")?;
+    let (is_first, after) = (request.after.is_none(), request.after.unwrap_or_default());
+    convert::check_number(after.number)?;
+    let (filter, incomplete_because) = match request.selection {
+        Some(Selection::Unreadable(true)) => verify_page(&call, after.clone()).await?,
+        Some(Selection::Unreadable(false)) if is_first => {
+            context.require_level(levels::LOST_CONTENT, "reports of lost content")?;
+            background::record_reported(context, context.require_leader()?).await?;
+            // Read the reasons first: a check that ends in between has recorded its findings by then.
+            let incomplete_because = status::incomplete_because(context).await?;
+            if !call.read(|tables| Ok(loss::exists(tables)?)).await? {
+                return Ok(wire::ListReferencesReply { incomplete_because, ..wire::ListReferencesReply::default() });
+            }
+            (Filter::Recorded, incomplete_because)
+        }
+        Some(Selection::Unreadable(false)) => (Filter::Recorded, Vec::new()),
+        Some(Selection::OnlyIn(name)) => {
+            let find = move |tables: &Connection| {
+                let own = cluster::by_name(tables, &name)?.ok_or_else(|| Refusal::no_cluster(&name))?.number;
+                let active = condition::all(tables)?.into_iter().map(|one| one.number);
+                Ok(Filter::OnlyIn(active.filter(|number| *number != own).collect(), own))
+            };
+            (call.read(find).await?, Vec::new())
+        }
+        Some(Selection::Behind(with_lost)) => (Filter::Behind { with_lost }, Vec::new()),
+        Some(Selection::Blobs(blobs)) if blobs.ids.len() <= BLOBS_MAX => {
+            (Filter::Blobs(blobs.ids.into_iter().collect()), Vec::new())
+        }
+        Some(Selection::Blobs(_)) | None => {
+            return Err(Refusal::invalid(ErrorCode::Invalid, "the selection is unknown or too large").into());
+        }
+    };
+    let now = context.now();
+    let reply = call.scan(move |tables| Ok(list(tables, &filter, &after, now)?)).await?;
+    Ok(wire::ListReferencesReply { incomplete_because, ..reply })
+}
+
+/// Serves `ListAffected`, which lists only current files.
+pub(crate) async fn affected(call: Call, request: ListAffectedRequest) -> Result<ListAffectedReply, RpcError> {
+    authorize(&call).await?;
+    call.context.require_level(levels::BACKUPS, "backups")?;
+    let number = convert::check_number(request.directory_id)?;
+    let (after, now) = (Position { kind: Kind::Current.into(), number, name: request.name }, call.context.now());
+    let (filter, _) = verify_page(&call, after.clone()).await?;
+    let reply = call.scan(move |tables| Ok(list(tables, &filter, &after, now)?)).await?;
+    let is_affected = |it: &wire::Reference| it.kind() == Kind::Current && it.cause() != wire::Cause::Offline;
+    let next = reply.next.filter(|next| next.kind() == Kind::Current);
+    Ok(ListAffectedReply {
+        paths: reply.references.into_iter().filter(is_affected).map(|reference| reference.path).collect(),
+        next: next.map(|next| ListAffectedRequest { directory_id: next.number, name: next.name }),
+    })
+}
+
+async fn authorize(call: &Call) -> Result<(), RpcError> {
+    LoginSession::authenticate(call).await?.require_admin(&call.context, "list the files of stored content").await
+}
+
+/// Asks the clusters about the blobs of the page. Also returns why their answers may be incomplete.
+async fn verify_page(call: &Call, after: Position) -> Result<(Filter, Vec<String>), RpcError> {
+    let (holders, _) = call.scan(move |tables| Ok(references::page(tables, &after)?)).await?;
+    let is_recorded = call.context.group.level() >= levels::LOST_CONTENT;
+    let blobs = holders.into_iter().flat_map(|holder| holder.blobs).collect();
+    let verdicts = verify(&call.context, blobs, None).await?.require_answers()?;
+    let reason = (verdicts.unknown > 0).then(|| "some files have only copies that are still being examined".to_owned());
+    Ok((if is_recorded { Filter::Recorded } else { Filter::Answered(verdicts.causes) }, Vec::from_iter(reason)))
+}
+
+impl Filter {
+    fn cause(&self, tables: &Connection, blob: VersionId) -> rusqlite::Result<Option<Cause>> {
+        match self {
+            Self::Answered(causes) => Ok(causes.get(&blob).copied()),
+            _ => loss::of_blob(tables, blob),
+        }
+    }
+
+    fn selects(&self, tables: &Connection, blob: VersionId) -> rusqlite::Result<bool> {
+        Ok(match self {
+            Self::Recorded | Self::Answered(_) => self.cause(tables, blob)?.is_some(),
+            Self::OnlyIn(others, own) => StoredFile::find(tables, blob)?.is_some_and(|file| {
+                file.locations.iter().any(|location| location.cluster == *own)
+                    && file.locations.iter().all(|location| location.damaged || !others.contains(&location.cluster))
+            }),
+            Self::Behind { with_lost } => {
+                backlog::find(tables, blob)?.is_some_and(|task| task.need != TaskKind::Release)
+                    || (*with_lost && self.cause(tables, blob)?.is_some_and(Cause::is_loss))
+            }
+            Self::Blobs(ids) => ids.contains(&blob.get()),
+        })
+    }
+}
+
+fn list(
+    tables: &Connection,
+    filter: &Filter,
+    after: &Position,
+    now: ClusterTime,
+) -> rusqlite::Result<wire::ListReferencesReply> {
+    let ((holders, mut next), mut found, mut bytes) = (references::page(tables, after)?, Vec::new(), 0);
+    for holder in holders {
+        let Some(reference) = describe(tables, filter, &holder, now)? else { continue };
+        bytes += prost::Message::encoded_len(&reference);
+        found.push(reference);
+        if bytes >= REPLY_BYTES_MAX {
+            next = Some(holder.position);
+            break;
+        }
+    }
+    Ok(wire::ListReferencesReply { references: found, next, incomplete_because: Vec::new() })
+}
+
+/// Returns `None` if `holder` refers to no selected blob.
+fn describe(
+    tables: &Connection,
+    filter: &Filter,
+    holder: &Holder,
+    now: ClusterTime,
+) -> rusqlite::Result<Option<wire::Reference>> {
+    let mut selected = Vec::new();
+    for blob in holder.blobs.iter().copied() {
+        if filter.selects(tables, blob)?
+            && let Some(row) = version::by_id(tables, blob)?
+        {
+            selected.push((filter.cause(tables, blob)?, blob, row.cluster, row.size_bytes));
+        }
+    }
+    let Some(&(cause, _, stored_in, _)) = selected.iter().min_by_key(|(cause, ..)| (cause.is_none(), *cause)) else {
+        return Ok(None);
+    };
+    let Some(name) = references::name_of(tables, &holder.id, now)? else { return Ok(None) };
+    let row = version::by_id(tables, VersionId::new(holder.id.version))?;
+    let is_locked = |row: &version::Version| attributes::check_unlocked("", &row.attributes(), now, false).is_err();
+    Ok(Some(wire::Reference {
+        holder: Some(holder.id.clone()),
+        kind: name.kind.into(),
+        path: name.path,
+        size: row.as_ref().map_or_else(|| selected.iter().map(|(.., size)| size).sum(), |row| row.size_bytes),
+        blobs: selected.iter().map(|(_, blob, ..)| blob.get()).collect(),
+        cause: Cause::to_wire(cause).into(),
+        cluster: cluster::by_number(tables, stored_in)?.map(|cluster| cluster.name).unwrap_or_default(),
+        locked: row.as_ref().is_some_and(is_locked),
+        tier: tier_table::named_policy(tables, name.bucket)?.map(|policy| policy.tier).unwrap_or_default(),
+    }))
+}
+
+#[cfg(test)]
+pub(in crate::losses) fn list_recorded(tables: &Connection, now: ClusterTime) -> Vec<wire::Reference> {
+    let (mut next, mut all) = (Some(Position::default()), Vec::new());
+    while let Some(after) = next {
+        let page = list(tables, &Filter::Recorded, &after, now).unwrap();
+        all.extend(page.references);
+        next = page.next;
+    }
+    all
+}

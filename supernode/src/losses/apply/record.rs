@@ -1,0 +1,36 @@
+//! Records the clusters' answers about blobs, and the progress of a check.
+
+use common::ids::VersionId;
+use proto::names_log::v1 as log;
+
+use crate::losses::check::{self, Check};
+use crate::losses::loss::{self, Cause};
+use crate::machine::context::ApplyContext;
+use crate::machine::error::ApplyError;
+use crate::replication::reconcile::StoredFile;
+
+pub(crate) fn apply(at: ApplyContext<'_>, command: &log::RecordLosses) -> Result<log::Done, ApplyError> {
+    let tables = at.tables;
+    for finding in &command.findings {
+        let id = VersionId::new(finding.version);
+        let is_current = |file: &StoredFile| {
+            !file.held && file.locations.iter().map(|location| location.stored_as.get()).eq(finding.stored_as.clone())
+        };
+        let Some(file) = StoredFile::find(tables, id)?.filter(is_current) else { continue };
+        match Cause::next(loss::of_blob(tables, id)?, Cause::from_wire(finding.cause())) {
+            Some(cause) => loss::set(tables, id, file.size_bytes, cause)?,
+            None => loss::clear(tables, id)?,
+        }
+    }
+    // `fields::cluster` would refuse a retired cluster.
+    if let Some(log::LossCheck { cluster_id, round, position }) = &command.check
+        && let Ok(id) = cluster_id.as_ref().try_into()
+        && let Some(cluster) = crate::clusters::cluster::number_of(tables, id)?
+    {
+        match *round {
+            Some(round) => check::advance(tables, Check { cluster, round, position: *position })?,
+            None => check::restart(tables, cluster)?,
+        }
+    }
+    Ok(log::Done {})
+}

@@ -1,0 +1,108 @@
+//! Permanently deletes versions whose content is lost, and records each in the audit log.
+//!
+//! Invariant: this is the only command that overrides a compliance lock. It skips every version that is not recorded as
+//! lost, and is refused while a recovery may still bring content back.
+
+use std::time::Duration;
+
+use common::error::Kind as ErrorKind;
+use common::ids::{DirectoryId, UserId, VersionId};
+use proto::error::ErrorCode;
+use proto::loss::v1::{Holder, Kind};
+use proto::names_log::v1 as log;
+
+use crate::access::core::permission::{Action, check};
+use crate::audit::{audit_log, audit_record};
+use crate::buckets::bucket;
+use crate::core::refusal::Refusal;
+use crate::files::apply::editor::Editor;
+use crate::files::{tree, version};
+use crate::losses::loss;
+use crate::losses::references::{self, Name};
+use crate::machine::context::ApplyContext;
+use crate::machine::counter::LOCATIONS_IN_DOUBT;
+use crate::machine::error::ApplyError;
+use crate::machine::fields::caller;
+use crate::objects::core::attributes;
+use crate::objects::history::{self, SelectedVersion};
+use crate::objects::slot::{self, Slot};
+use crate::objects::{extents, multipart};
+use crate::trash::trash_item::{self, Origin};
+
+pub(crate) fn apply(at: ApplyContext<'_>, command: &log::WriteOff) -> Result<log::Worked, ApplyError> {
+    let (tables, admin) = (at.tables, caller(at, command.caller)?);
+    check(admin, Action::Administer("write off lost content"))?;
+    if LOCATIONS_IN_DOUBT.get(tables)? > 0 {
+        let message = "a recovery is not confirmed yet, and may still bring the content back";
+        let refusal = Refusal::new(ErrorKind::Conflict, ErrorCode::RecoveryUnconfirmed, message);
+        return Err(refusal.hint("review it with `dbfs backup report`, then run `dbfs backup confirm`").into());
+    }
+    let (wall_millis, mut count) = (command.source.as_ref().map_or(0, |source| source.wall_millis), 0);
+    for holder in &command.holders {
+        let id = VersionId::new(holder.version);
+        let Some((cause, name)) = loss::of_version(tables, id)?.zip(references::name_of(tables, holder, at.now)?)
+        else {
+            continue;
+        };
+        let lock = version::by_id(tables, id)?.map(|row| row.attributes()).unwrap_or_default();
+        let locked = if attributes::check_unlocked("", &lock, at.now, false).is_err() { " locked" } else { "" };
+        if delete(at, (admin.id, wall_millis), holder, &name)? {
+            let detail = format!("version={id} cause={}{locked}", cause.name());
+            let record = audit_record::event("heal.write-off", &name.path, "", &detail);
+            let user = command.caller.unwrap_or_default();
+            audit_log::append(tables, audit_record::add_caller(at, user, command.source.clone(), record)?)?;
+            count += 1;
+        }
+    }
+    Ok(log::Worked { count, more: false, bytes: 0 })
+}
+
+/// Makes the version due for release, or the lost parts of a multipart upload. Returns whether it did.
+fn delete(
+    at: ApplyContext<'_>,
+    (user, wall_millis): (UserId, u64),
+    holder: &Holder,
+    name: &Name,
+) -> rusqlite::Result<bool> {
+    let (tables, id, directory) = (at.tables, VersionId::new(holder.version), DirectoryId::new(holder.directory_id));
+    let Some(bucket) = bucket::by_id(tables, name.bucket)? else { return Ok(false) };
+    let mut editor = Editor::new(at, bucket, user, wall_millis, 0)?;
+    editor.trash.keep = Duration::ZERO;
+    match name.kind {
+        Kind::Current => {
+            let rest = slot::key_of_alias(tables, directory, &holder.name)?.unwrap_or_else(|| holder.name.clone());
+            let below_bucket = name.path.splitn(3, '/').nth(2).unwrap_or_default();
+            let key = format!("{}{rest}", below_bucket.strip_suffix(&holder.name).unwrap_or_default());
+            let slot = Slot::of_key(tables, &editor.bucket, &key)?;
+            if slot.current != Some(id) {
+                return Ok(false);
+            }
+            // A delete marker keeps an earlier version from silently taking the place of the lost one.
+            editor.discard_current(&slot, id)?;
+            editor.mark_deleted(&slot)?;
+        }
+        Kind::Earlier => {
+            let Some(record) = history::by_version(tables, id)? else { return Ok(false) };
+            let slot = Slot::of_key(tables, &editor.bucket, &record.key)?;
+            editor.remove(&slot, &SelectedVersion::from_record(tables, record)?)?;
+        }
+        Kind::Trash if holder.directory_id == 0 => {
+            trash_item::set_due(tables, version::referenced(tables, id)?.trash_id, at.now)?;
+        }
+        Kind::Trash => {
+            tree::unlink(tables, directory, &holder.name)?;
+            let origin = Origin { bucket: name.bucket, directory, name: &holder.name, path: "" };
+            trash_item::put_version(tables, id, &origin, editor.trash)?;
+        }
+        Kind::Upload => {
+            let Some(upload) = multipart::by_id(tables, holder.version)? else { return Ok(false) };
+            for part in extents::all(tables, id)? {
+                if loss::of_version(tables, part.blob)?.is_some() {
+                    extents::take(tables, id, part.number)?;
+                    upload.discard_part(tables, part.blob)?;
+                }
+            }
+        }
+    }
+    Ok(true)
+}

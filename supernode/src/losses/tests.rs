@@ -1,0 +1,183 @@
+//! Tests the state of lost content, the mapping to its names, and write-offs.
+
+use common::ids::VersionId;
+use common::time::ClusterTime;
+use proto::loss::v1::{Cause, Holder, Kind};
+use proto::names_log::v1 as log;
+use proto::names_log::v1::command::Body as Command;
+use proto::names_log::v1::reply::Body as Reply;
+use proto::objects::PART_BYTES_MIN;
+use proto::objects::v1::change::Action;
+use proto::objects::v1::{CompleteMultipart, CopyFile, Description, VersioningState};
+
+use super::api::list::list_recorded;
+use super::{check, loss};
+use crate::files::read::entry;
+use crate::machine::counter::LOCATIONS_IN_DOUBT;
+use crate::machine::fixture::{ALPHA, TestGroup};
+use crate::machine::levels;
+use crate::objects::tests::objects::change;
+
+impl TestGroup {
+    fn find(&mut self, blob: u64, cause: Cause) {
+        let findings = vec![log::LossFinding { version: blob, stored_as: vec![blob], cause: cause.into() }];
+        self.run(Command::RecordLosses(log::RecordLosses { findings, check: None })).unwrap();
+    }
+
+    fn unreadable(&self) -> Vec<(Kind, String)> {
+        let all = list_recorded(&self.tables, ClusterTime::from_millis(self.now));
+        let mut names: Vec<_> = all.into_iter().map(|reference| (reference.kind(), reference.path)).collect();
+        names.sort();
+        names
+    }
+
+    fn holders(&self) -> Vec<Holder> {
+        list_recorded(&self.tables, ClusterTime::from_millis(self.now)).into_iter().filter_map(|it| it.holder).collect()
+    }
+
+    fn write_off(&mut self, user: &str, holders: Vec<Holder>) -> Result<u64, String> {
+        match self.run(Command::WriteOff(log::WriteOff { caller: Some(self.caller(user)), source: None, holders })) {
+            Ok(Reply::Worked(worked)) => Ok(worked.count),
+            other => Err(other.unwrap_err().code().to_owned()),
+        }
+    }
+
+    fn copy_file(&mut self, from: &str, to: &str) -> Result<u64, String> {
+        let copy = CopyFile { from: from.to_owned(), from_version: None, to: to.to_owned() };
+        self.change_object("ada", change("", None, Action::CopyFile(copy))).map(|outcome| outcome.version)
+    }
+
+    fn begin_multipart(&mut self) -> u64 {
+        self.change_object("ada", change("big", None, Action::CreateMultipart(Description::default()))).unwrap().version
+    }
+
+    fn complete_multipart(&mut self, multipart_id: u64, parts: Vec<u64>) -> Result<u64, String> {
+        let complete = CompleteMultipart { multipart_id, parts, ..Default::default() };
+        self.change_object("ada", change("big", None, Action::CompleteMultipart(complete))).map(|it| it.version)
+    }
+
+    fn shows_lost(&self, path: &str) -> bool {
+        let found = entry::stat(&self.tables, self.as_caller("ada"), &path.parse().unwrap()).unwrap();
+        found.metadata.iter().any(|one| one.key == proto::metadata::LOST)
+    }
+}
+
+#[test]
+fn every_name_of_a_lost_blob_is_listed_and_written_off() {
+    let mut group = TestGroup::new();
+    let blob = group.put("ada", "/ada/original").get();
+    group.put("ada", "/ada/dir/intact");
+    for path in ["/ada/copy", "/ada/deleted", "/ada/dir/sub/inside", "/ada/replaced"] {
+        group.copy_file("/ada/original", path).unwrap();
+    }
+    for path in ["/ada/original", "/ada/deleted", "/ada/dir"] {
+        assert_eq!(group.delete("ada", path, true), "ok");
+    }
+    group.configure(Action::SetVersioning(VersioningState::Enabled.into()));
+    group.put("ada", "/ada/replaced");
+    let upload = group.begin_multipart();
+    let parts = vec![group.put_part(upload, 1, PART_BYTES_MIN), group.put_part(upload, 2, 10)];
+    group.complete_multipart(upload, parts.clone()).unwrap();
+    let unfinished = group.begin_multipart();
+    let (kept, part) = (group.put_part(unfinished, 1, PART_BYTES_MIN), group.put_part(unfinished, 2, 10));
+
+    [blob, parts[1], part].into_iter().for_each(|id| group.find(id, Cause::Missing));
+    let expected = [
+        (Kind::Current, "/ada/big"),
+        (Kind::Current, "/ada/copy"),
+        (Kind::Earlier, "/ada/replaced"),
+        (Kind::Trash, "/ada/deleted"),
+        (Kind::Trash, "/ada/dir/sub/inside"),
+        (Kind::Trash, "/ada/original"),
+        (Kind::Upload, "/ada/big"),
+    ];
+    assert_eq!(group.unreadable(), expected.map(|(kind, path)| (kind, path.to_owned())));
+    assert_eq!(loss::totals(&group.tables).unwrap().0, 3);
+    assert_eq!(["/ada/big", "/ada/copy", "/ada/replaced"].map(|path| group.shows_lost(path)), [true, true, false]);
+    assert_eq!(group.complete_multipart(unfinished, vec![kept, part]).unwrap_err(), "E_PART");
+
+    let records = group.count("audit");
+    assert_eq!(group.write_off("ada", group.holders()).unwrap_err(), "E_DENIED");
+    assert_eq!(group.write_off("root", group.holders()), Ok(7));
+    assert_eq!(group.count("audit"), records + 7);
+    group.expire(7);
+    assert_eq!((group.unreadable(), loss::totals(&group.tables).unwrap()), (Vec::new(), (0, 0)));
+    assert!(!group.shows_lost("/ada/replaced"));
+    group.complete_multipart(unfinished, vec![kept]).unwrap();
+}
+
+#[test]
+fn lost_file_is_not_copied_and_replaces_no_readable_file() {
+    let mut group = TestGroup::new();
+    let blob = group.put("ada", "/ada/lost").get();
+    group.put("ada", "/ada/good");
+    group.find(blob, Cause::Damaged);
+    assert_eq!(group.copy_file("/ada/lost", "/ada/good").unwrap_err(), "E_CONTENT_LOST");
+    assert_eq!(group.rename("ada", "/ada/lost", "/ada/good", true), "E_CONTENT_LOST");
+    assert_eq!(group.rename("ada", "/ada/lost", "/ada/moved", false), "ok");
+    assert!(group.shows_lost("/ada/moved"));
+    group.copy_file("/ada/good", "/ada/moved").unwrap();
+    group.empty_trash_fully();
+    assert!(!loss::exists(&group.tables).unwrap());
+}
+
+#[test]
+fn only_lost_content_is_written_off_and_not_during_a_recovery() {
+    let mut group = TestGroup::new();
+    let blob = group.put("ada", "/ada/file").get();
+    group.find(blob, Cause::Offline);
+    let holders = group.holders();
+    assert!(!group.shows_lost("/ada/file"));
+    assert_eq!((holders.len(), group.write_off("root", holders.clone())), (1, Ok(0)));
+
+    group.find(blob, Cause::Damaged);
+    group.find(blob, Cause::Offline);
+    assert!(group.shows_lost("/ada/file"), "a loss lasts until the content is readable");
+    LOCATIONS_IN_DOUBT.set(&group.tables, 1).unwrap();
+    assert_eq!(group.write_off("root", holders.clone()).unwrap_err(), "E_RECOVERY_UNCONFIRMED");
+    LOCATIONS_IN_DOUBT.set(&group.tables, 0).unwrap();
+    group.find(blob, Cause::Unspecified);
+    assert_eq!(group.write_off("root", holders), Ok(0));
+    assert!(!group.shows_lost("/ada/file"));
+}
+
+#[test]
+fn finding_about_a_former_location_is_ignored() {
+    let mut group = TestGroup::new();
+    let blob = group.put("ada", "/ada/file").get();
+    let finding = |version, stored_as| log::LossFinding { version, stored_as, cause: Cause::Missing.into() };
+    let findings = vec![finding(blob, vec![blob + 1]), finding(blob + 1, vec![blob + 1])];
+    group.run(Command::RecordLosses(log::RecordLosses { findings, check: None })).unwrap();
+    assert_eq!(loss::of_blob(&group.tables, VersionId::new(blob)).unwrap(), None);
+    assert!(!loss::exists(&group.tables).unwrap());
+}
+
+#[test]
+fn upgrade_and_retirement_begin_checks_that_an_earlier_round_cannot_end() {
+    let mut group = TestGroup::at_level(levels::TRASH_RULES);
+    group.put("ada", "/ada/file");
+    group.migrate(levels::LOST_CONTENT);
+    let rounds = |group: &TestGroup| Vec::from_iter(check::running(&group.tables).unwrap().iter().map(|it| it.round));
+    assert_eq!(rounds(&group), [0]);
+    let retire = log::RetireCluster { caller: Some(group.caller("root")), name: "alpha".to_owned() };
+    group.run(Command::RetireCluster(retire)).unwrap();
+    for (round, left) in [(0, vec![1]), (1, vec![])] {
+        let check = Some(log::LossCheck { cluster_id: ALPHA.to_vec().into(), round: Some(round), position: 0 });
+        group.run(Command::RecordLosses(log::RecordLosses { findings: Vec::new(), check })).unwrap();
+        assert_eq!(rounds(&group), left);
+    }
+}
+
+#[test]
+fn listing_continues_across_pages() {
+    let mut group = TestGroup::new();
+    let blob = group.put("ada", "/ada/original").get();
+    for number in 0..2100 {
+        group.copy_file("/ada/original", &format!("/ada/{number:0>250}")).unwrap();
+    }
+    group.find(blob, Cause::Retired);
+    let mut names = group.unreadable();
+    assert_eq!(names.len(), 2101);
+    names.dedup();
+    assert_eq!(names.len(), 2101);
+}
