@@ -111,13 +111,13 @@ impl Client {
     }
 
     /// Whether two files have the same content. If a file [consists of several parts](Entry::has_parts), its digest may
-    /// not be enough to decide. This method then reads that file.
+    /// not be enough to decide. This method then reads that file. A [lost](Entry::is_lost) file equals no other.
     ///
     /// # Errors
     /// The errors of [`Client::download`].
     pub fn have_same_content<'a>(&'a self, one: &'a Entry, other: &'a Entry) -> BoxFuture<'a, Result<bool, Error>> {
         Box::pin(async move {
-            if !one.is_file() || !other.is_file() || one.size() != other.size() {
+            if !one.is_file() || !other.is_file() || one.size() != other.size() || one.is_lost() || other.is_lost() {
                 return Ok(false);
             }
             Ok(one.digest() == other.digest() || self.content_digest(one).await? == self.content_digest(other).await?)
@@ -144,12 +144,12 @@ impl Client {
     }
 
     /// Whether the content of `file` has the BLAKE3 `digest`. If the file [has parts](Entry::has_parts), reads it to
-    /// compute the digest.
+    /// compute the digest. A [lost](Entry::is_lost) file has no content.
     ///
     /// # Errors
     /// The same as for [`Client::download`].
     pub fn has_content<'a>(&'a self, file: &'a Entry, digest: Digest) -> BoxFuture<'a, Result<bool, Error>> {
-        Box::pin(async move { Ok(self.content_digest(file).await? == Some(digest)) })
+        Box::pin(async move { Ok(!file.is_lost() && self.content_digest(file).await? == Some(digest)) })
     }
 
     /// The BLAKE3 digest of the content of `file`.
@@ -195,6 +195,7 @@ impl Client {
         let CopyOptions { version, condition, progress, shutdown } = options;
         let resolving = async {
             let (source, content) = self.resolve_source(from, version).await?;
+            source.require_content()?;
             let object = describe(&self.0, from, source.version()).await?;
             Ok((source, content, object))
         };

@@ -171,6 +171,12 @@ impl Error {
         }
     }
 
+    /// The error for reading a file whose content is lost.
+    pub fn content_lost(path: &RemotePath) -> Self {
+        let error = RpcError::new(Kind::Corrupt, ErrorCode::ContentLost, format!("the content of {path} is lost"));
+        Error::Call { call: "read", source: Box::new(error.hint(proto::loss::HINT)) }
+    }
+
     pub(crate) fn protocol(what: impl Into<String>) -> Self {
         Error::Protocol(what.into())
     }

@@ -2,6 +2,7 @@
 
 mod document;
 mod gateways;
+mod losses;
 mod replication;
 mod safety;
 mod stores;

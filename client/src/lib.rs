@@ -39,6 +39,7 @@ pub mod copy;
 pub mod download;
 pub mod gateway;
 pub mod kv;
+pub mod losses;
 pub mod names;
 pub mod objects;
 pub mod overlay;

@@ -51,6 +51,9 @@ pub struct FileVersion {
     pub retention: Option<Retention>,
     /// Whether a legal hold prevents the deletion of this version.
     pub legal_hold: bool,
+    /// Whether the content is lost.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub lost: bool,
 }
 
 /// The period in which object lock prevents the deletion of a version.
@@ -323,6 +326,7 @@ impl TryFrom<wire::Object> for FileVersion {
                 until: WallTime::from_millis(retention.until_wall_millis),
             }),
             legal_hold: attributes.legal_hold,
+            lost: entry.metadata.contains_key(proto::metadata::LOST),
         })
     }
 }

@@ -101,6 +101,7 @@ fn status_of(code: &ErrorCode, kind: Kind) -> StatusCode {
         (Code::FileTooLarge | Code::TooLarge | Code::TooManyChunks, _) => StatusCode::PAYLOAD_TOO_LARGE,
         (Code::ExtensionNotAllowed, _) => StatusCode::UNSUPPORTED_MEDIA_TYPE,
         (Code::ShareEnded | Code::Abandoned | Code::UploadAborted | Code::NotResumable, _) => StatusCode::GONE,
+        (Code::ContentLost, _) => StatusCode::GONE,
         (Code::Untrusted | Code::Protocol | Code::ProtocolVersion, _) => StatusCode::BAD_GATEWAY,
         (Code::AccessLimit, _) | (_, Kind::Conflict) => StatusCode::CONFLICT,
         (Code::FeatureLevel, _) | (_, Kind::Retry | Kind::NotLeader | Kind::Stale | Kind::Busy) => {

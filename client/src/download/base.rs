@@ -39,6 +39,9 @@ impl BaseVersion {
 
     async fn read(router: &Arc<Router>, path: &RemotePath) -> Result<Option<Self>, Error> {
         let (version, clock) = (manifest::find(router, path, None).await?, &router.settings.seams.clock);
+        if version.entry.is_lost() {
+            return Ok(None);
+        }
         // An inline file cannot be a base, because it has no cluster. Nor can a multipart object, because its chunk
         // digests are relative to its parts.
         let best = version.holders.best(&[]).filter(|cluster| cluster.recent_failure(clock.now()).is_none());

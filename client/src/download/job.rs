@@ -74,6 +74,9 @@ impl Job {
             }
             return Ok(delivered);
         }
+        if self.version().is_gone {
+            return self.skip(file.filter(|_| skip_damaged)).await;
+        }
         let FetchResult { digests, resumed, missing } =
             by_chunk::fetch_all(&self.fetcher, &self.selection, file, (resume, skip_damaged)).await?;
         let verified = if missing.is_empty() { self.verify(&digests)? } else { None };
@@ -81,6 +84,15 @@ impl Job {
         let missing =
             missing.into_iter().map(|gap| MissingRange { first: offset + gap.first, last: offset + gap.last });
         Ok(DeliveryResult { verified, resumed, missing: missing.collect(), bad: self.fetcher.bad_copies() })
+    }
+
+    /// Writes zeros in place of a part that no cluster has.
+    async fn skip(&self, file: Option<Arc<PartFile>>) -> Result<DeliveryResult, Error> {
+        let file = file.ok_or_else(|| Error::content_lost(&self.version().path))?;
+        let (Extent { start, end }, at) = (self.file_extent(), self.selection.output_offset);
+        run_blocking(move || file.write_zeros(at, end - start)).await?;
+        let missing = (start < end).then(|| MissingRange { first: start, last: end - 1 });
+        Ok(DeliveryResult { missing: Vec::from_iter(missing), ..DeliveryResult::default() })
     }
 
     /// If the names group or the shared cache already supplied the content, returns the selected bytes and the job's

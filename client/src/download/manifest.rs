@@ -53,6 +53,8 @@ pub(super) struct Version {
     pub(super) digest: Digest,
     /// The whole content, if the supernodes store it inline or the shared cache has it. No chunk is read in that case.
     pub(super) content: Option<Bytes>,
+    /// Whether the content is lost, and no cluster has any chunk of it.
+    pub(super) is_gone: bool,
     pub(super) holders: Holders,
     ticket: TicketCache,
 }
@@ -152,6 +154,7 @@ fn resolve_request(path: &RemotePath, version: Option<VersionId>, part_offset: u
         path: path.to_string(),
         version: version.map(VersionId::get),
         takes_content: true,
+        takes_gone: true,
         part_offset: Some(part_offset),
         ..names::ResolveRequest::default()
     }
@@ -204,6 +207,7 @@ impl Version {
             size,
             digest,
             content,
+            is_gone: reply.gone,
             holders: Holders::new(holders, router.home_cluster()?, &router.settings.seams.clock),
             ticket: TicketCache::new(ticket_of(router, reply)),
             router: Arc::clone(router),
@@ -257,6 +261,9 @@ impl Version {
         limit: u32,
         busy_give_up_after: Option<Duration>,
     ) -> Result<Page, Error> {
+        if self.is_gone {
+            return Err(Error::content_lost(&self.path));
+        }
         self.page_except(Vec::new(), first, limit, busy_give_up_after).await
     }
 

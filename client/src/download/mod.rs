@@ -100,9 +100,16 @@ async fn read_version(mut version: Version, sink: Sink, options: DownloadOptions
             Error::Invalid(format!("the range begins beyond the end of {}, which has {size}", version.path))
         })?,
     };
+    // A range of a lost file may be intact, and `skip_damaged` saves whatever is.
+    if (extent == Extent::whole(size.get()) && !options.skip_damaged) || (version.is_gone && version.part.is_none()) {
+        version.entry.require_content()?;
+    }
     let parts = Parts { known: Arc::new(version), extent, options, collector, chunks: 0.into() };
-    let (DeliveryResult { verified, resumed, missing, bad }, stored) =
-        deliver(&parts, parts.first_job().await?, sink).await?;
+    let delivered = deliver(&parts, parts.first_job().await?, sink).await;
+    if let Err(Error::ChunkNotReadable { .. }) = delivered {
+        parts.known.entry.require_content()?;
+    }
+    let (DeliveryResult { verified, resumed, missing, bad }, stored) = delivered?;
     if let Some(collector) = parts.collector {
         collector.store(&parts.known);
     }

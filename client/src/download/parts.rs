@@ -108,7 +108,7 @@ impl Parts {
         // All chunks except the last have the same length. Every manifest page includes that length.
         let (chunk_bytes, first_chunks) = match version.size {
             0 => (1, Vec::new()),
-            size if version.content.is_some() => (size, Vec::new()),
+            size if version.content.is_some() || (version.is_gone && self.options.skip_damaged) => (size, Vec::new()),
             _ => version.page(0, FIRST_PAGE_CHUNKS).await.map(|page| (page.chunk_bytes, page.chunks))?,
         };
         let touched = extent.end.div_ceil(chunk_bytes).saturating_sub(extent.start / chunk_bytes);

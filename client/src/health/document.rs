@@ -24,6 +24,7 @@ impl Report {
             "clusters": clusters,
             "access": self.access,
             "backup": self.backup,
+            "losses": self.losses,
             "replication": self.replication,
             "gateways": self.gateways,
             "stores": self.stores,

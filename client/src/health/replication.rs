@@ -20,12 +20,6 @@ pub(super) fn check(status: &ReplicationStatus, found: &mut Vec<Problem>) {
         let text = format!("replication is {} behind", human::span(age));
         found.push(Problem::new(Health::Degraded, text, "`dbfs replication status` shows the cause"));
     }
-    if status.files_lost > 0 {
-        let text = format!("{} lost with a retired cluster", human::count(status.files_lost, "file"));
-        let fix = "`dbfs replication status --files` lists them; delete them permanently, and upload them again";
-        // An administrator accepted this loss by retiring the cluster.
-        found.push(Problem::new(Health::Healthy, text, fix));
-    }
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ impl Report {
         for cluster in &self.installation.clusters {
             check(cluster, &self.safety_of(&cluster.name), &mut found);
         }
+        super::losses::check(self, &mut found);
         if let Some(status) = &self.replication {
             super::replication::check(status, &mut found);
         }

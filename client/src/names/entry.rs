@@ -8,7 +8,8 @@ use common::path::RemotePath;
 use common::time::WallTime;
 use common::units::ByteCount;
 use proto::names::v1 as wire;
-use serde::Serialize;
+use serde::ser::SerializeMap;
+use serde::{Serialize, Serializer};
 
 use crate::error::Error;
 use crate::json;
@@ -25,11 +26,23 @@ pub struct Entry {
     #[serde(rename = "modified_millis")]
     pub modified: WallTime,
     /// The metadata stored with the file or directory. [`proto::metadata`] describes the keys.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(flatten, serialize_with = "serialize_metadata")]
     pub metadata: BTreeMap<String, String>,
     /// The kind of the entry, with the details of a file.
     #[serde(flatten)]
     pub kind: EntryKind,
+}
+
+/// Writes the field `metadata` unless it is empty, and the field `lost` for a file without content.
+fn serialize_metadata<S: Serializer>(metadata: &BTreeMap<String, String>, serializer: S) -> Result<S::Ok, S::Error> {
+    let mut fields = serializer.serialize_map(None)?;
+    if !metadata.is_empty() {
+        fields.serialize_entry("metadata", metadata)?;
+    }
+    if metadata.contains_key(proto::metadata::LOST) {
+        fields.serialize_entry("lost", &true)?;
+    }
+    fields.end()
 }
 
 /// The kind of an entry.
@@ -82,6 +95,20 @@ impl Entry {
     /// digests of the parts, and differs from the BLAKE3 digest of its content.
     pub fn has_parts(&self) -> bool {
         self.metadata.contains_key(proto::metadata::PARTS)
+    }
+
+    /// Whether the content of the file is lost: no cluster or tier has all of it. The size and the digest still
+    /// describe the content that the file had, so they do not prove that the file equals another.
+    pub fn is_lost(&self) -> bool {
+        self.metadata.contains_key(proto::metadata::LOST)
+    }
+
+    /// Checks that the file is not [lost](Entry::is_lost).
+    ///
+    /// # Errors
+    /// `Corrupt`, with the code `E_CONTENT_LOST`.
+    pub fn require_content(&self) -> Result<(), Error> {
+        if self.is_lost() { Err(Error::content_lost(&self.path)) } else { Ok(()) }
     }
 
     /// The digest of a file, which is the BLAKE3 digest of its content unless it [has parts](Entry::has_parts); `None`

@@ -13,6 +13,7 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::health::REPORT_AGE_MAX;
 use crate::kv::{StoreState, StoreSummary};
+use crate::losses::LossStatus;
 use crate::overlay::OverlayStatus;
 use crate::replication::ReplicationStatus;
 use crate::routing::CallSpec;
@@ -35,6 +36,8 @@ pub struct Report {
     pub access: Option<AccessStatus>,
     /// `None` if the caller is not an administrator, or until all supernodes support backups.
     pub backup: Option<BackupStatus>,
+    /// `None` if the caller is not an administrator, or until all supernodes record lost content.
+    pub losses: Option<LossStatus>,
     /// `None` if the caller is not an administrator, or until all supernodes support replication.
     pub replication: Option<ReplicationStatus>,
     /// The registered gateways, in order of name. Empty while the supernodes have no leader.
@@ -76,6 +79,7 @@ impl From<Installation> for Report {
             installation,
             safety: BTreeMap::new(),
             backup: None,
+            losses: None,
             group_conflicts: Vec::new(),
             retired_clusters: Vec::new(),
             access: None,
@@ -96,6 +100,7 @@ impl TryFrom<wire::StatusReply> for Report {
         let access = wire.access.take().map(AccessStatus::from);
         let replication = wire.replication.take().map(ReplicationStatus::from);
         let backup = wire.backup.take().map(BackupStatus::from);
+        let losses = wire.losses.take().map(LossStatus::from);
         let gateways = wire.gateways.drain(..).map(GatewayStatus::from).collect();
         let safety = wire.clusters.iter().map(|cluster| (cluster.name.clone(), Safety::from(cluster))).collect();
         let stranded = wire.stranded_stores.iter().filter_map(|store| Some((&store.cluster, store.status.as_ref()?)));
@@ -112,6 +117,7 @@ impl TryFrom<wire::StatusReply> for Report {
             installation: Installation::try_from(wire)?,
             safety,
             backup,
+            losses,
             group_conflicts,
             retired_clusters,
             access,

@@ -72,13 +72,16 @@ pub struct TrashEntry {
     /// existing directory was created by an earlier restore of a part.
     #[serde(skip)]
     pub merges: bool,
+    /// Whether the content of the file is lost.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub lost: bool,
 }
 
 impl TryFrom<wire::Item> for TrashEntry {
     type Error = Error;
     fn try_from(mut item: wire::Item) -> Result<Self, Error> {
         let inside = Some(std::mem::take(&mut item.inside)).filter(|path| !path.is_empty());
-        Ok(Self { inside, merges: item.merges, item: item.try_into()? })
+        Ok(Self { inside, merges: item.merges, lost: item.lost, item: item.try_into()? })
     }
 }
 

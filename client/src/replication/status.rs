@@ -47,6 +47,8 @@ pub struct ReplicationStatus {
     pub draining: Vec<String>,
     /// The number of files that these clusters still store.
     pub files_to_drain: u64,
+    /// How many of them cannot move because their content is lost; at most 1000.
+    pub files_blocking_drain: u64,
 }
 
 impl ReplicationStatus {
@@ -121,6 +123,7 @@ impl From<names::ReplicationStatus> for ReplicationStatus {
             routes: wire.routes.into_iter().map(Route::from).collect(),
             draining: wire.draining,
             files_to_drain: wire.files_to_drain,
+            files_blocking_drain: wire.files_blocking_drain,
         }
     }
 }

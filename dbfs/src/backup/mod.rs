@@ -1,5 +1,6 @@
 //! `dbfs backup`: writes, lists, tests and restores backups, and concludes a restore or a recovery.
 
+mod affected;
 mod create;
 mod failure;
 mod fetch;

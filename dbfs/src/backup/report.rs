@@ -2,17 +2,19 @@
 //!
 //! Invariant (P14): without `--force` or `--discard`, a confirmation deletes no file that `dbfs salvage` could return.
 
+use cli::commands::losses;
 use cli::context::Context;
 use cli::output::console::Console;
 use cli::output::failure::Failure;
 use client::Client;
 use common::human::count;
 use common::units::ByteCount;
-use proto::backup::v1::{ConfirmRecoveryRequest, ListAffectedRequest, ListBackupsRequest, ReconcileRequest};
+use proto::backup::v1::{ConfirmRecoveryRequest, ListBackupsRequest, ReconcileRequest};
 use proto::error::ErrorCode;
 use serde::Serialize;
 use serde_json::json;
 
+use super::affected::Affected;
 use super::recoverable::{self, File, SALVAGE, Tally};
 
 /// The most recoverable files that a preview names. `--json` lists all.
@@ -33,8 +35,8 @@ pub(super) struct ConfirmArgs {
 
 #[derive(Serialize)]
 struct Findings {
-    /// Files that have a name but no readable content.
-    affected: Vec<String>,
+    #[serde(flatten)]
+    affected: Affected,
     /// The number of versions that no file refers to.
     unreferenced_versions: u64,
     unreferenced_bytes: u64,
@@ -57,8 +59,7 @@ struct Unrecoverable {
 
 impl Findings {
     fn summary(&self) -> String {
-        let (files, versions) =
-            (count(self.affected.len() as u64, "file"), count(self.unreferenced_versions, "version"));
+        let (files, versions) = (self.affected.count(), count(self.unreferenced_versions, "version"));
         format!("{files} without content; {versions} without a name ({})", ByteCount::new(self.unreferenced_bytes))
     }
 
@@ -98,7 +99,8 @@ pub(super) async fn show(context: &Context) -> Result<(), Failure> {
     if console.is_json() {
         console.document(&findings)?;
     } else {
-        findings.affected.iter().try_for_each(|path| console.line(&console.name_out(path)))?;
+        findings.affected.paths.iter().try_for_each(|path| console.line(&console.name_out(path)))?;
+        findings.affected.others.iter().try_for_each(|other| console.line(&losses::describe(console, other)))?;
         console.flush()?;
         console.message(&findings.summary());
         findings.preview(console, false);
@@ -172,16 +174,11 @@ async fn examine(context: &Context, client: &Client) -> Result<Findings, Failure
     if !is_outdated {
         reconcile(client, ReconcileRequest { strays: true, ..Default::default() }, &mut tally).await?;
     }
-    let (mut affected, mut next) = (Vec::new(), Some(ListAffectedRequest::default()));
-    while let Some(request) = next {
-        let page = client.list_affected(request).await?;
-        affected.extend(page.paths);
-        next = page.next;
-    }
-    affected.sort();
+    let affected = Affected::find(client).await?;
     let obstacle = if is_outdated {
         let message = "the supernodes cannot recover files that were written after the backup until all are upgraded";
-        (tally.unreferenced_versions > 0 || !affected.is_empty()).then(|| Failure::of(ErrorCode::FeatureLevel, message))
+        (tally.unreferenced_versions > 0 || !affected.paths.is_empty())
+            .then(|| Failure::of(ErrorCode::FeatureLevel, message))
     } else if tally.is_unexamined {
         let message = "a cluster cannot examine all chunks that were written after the backup: it has too many of \
                        them, or not all its nodes are upgraded";

@@ -35,6 +35,9 @@ pub(super) struct Entry {
     /// The names of the clusters that store the file.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     clusters: Vec<String>,
+    /// Present if the content is lost.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    lost: bool,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -47,7 +50,7 @@ enum EntryKind {
 
 impl From<names::Entry> for Entry {
     fn from(entry: names::Entry) -> Self {
-        let (version, digest) = (entry.version(), entry.digest());
+        let (version, digest, lost) = (entry.version(), entry.digest(), entry.is_lost());
         let (kind, size, clusters) = match entry.kind {
             names::EntryKind::File { size, clusters, .. } => (EntryKind::File, Some(size.get()), clusters),
             names::EntryKind::Directory => (EntryKind::Directory, None, Vec::new()),
@@ -63,6 +66,7 @@ impl From<names::Entry> for Entry {
             digest: digest.map(|digest| digest.to_string()),
             metadata: entry.metadata,
             clusters,
+            lost,
         }
     }
 }

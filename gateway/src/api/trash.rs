@@ -32,11 +32,15 @@ pub(super) struct TrashItem {
     /// The path of the deleted directory that contains this entry. `id` then identifies that directory.
     #[serde(skip_serializing_if = "Option::is_none")]
     inside: Option<String>,
+    /// Present if the content is lost.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    lost: bool,
 }
 
 impl From<TrashEntry> for TrashItem {
-    fn from(TrashEntry { item, inside, .. }: TrashEntry) -> Self {
+    fn from(TrashEntry { item, inside, lost, .. }: TrashEntry) -> Self {
         Self {
+            lost,
             id: item.id,
             kind: item.kind,
             path: item.path.to_string(),

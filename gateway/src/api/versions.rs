@@ -32,6 +32,9 @@ pub(super) struct Version {
     retention: Option<Retention>,
     /// Whether a legal hold prevents the deletion of this version.
     legal_hold: bool,
+    /// Present if the content is lost.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    lost: bool,
 }
 
 /// The period in which object lock prevents the deletion of a version. It may have ended.
@@ -57,6 +60,7 @@ impl From<FileVersion> for Version {
             delete_marker: listed.delete_marker,
             retention: listed.retention.map(retention),
             legal_hold: listed.legal_hold,
+            lost: listed.lost,
         }
     }
 }

@@ -40,7 +40,7 @@ codes! {
         InvalidURI, KeyTooLongError, MalformedPOSTRequest, MalformedXML, MaxMessageLengthExceeded,
         MaxPostPreDataLengthExceededError, MetadataTooLarge, MissingRequestBodyError, RequestTimeout,
         ServerSideEncryptionConfigurationNotFoundError, TooManyBuckets, XAmzContentSHA256Mismatch;
-    FORBIDDEN: AccessDenied, InvalidAccessKeyId, QuotaExceeded, RequestTimeTooSkewed, SignatureDoesNotMatch;
+    FORBIDDEN: AccessDenied, InvalidAccessKeyId, InvalidObjectState, QuotaExceeded, RequestTimeTooSkewed, SignatureDoesNotMatch;
     NOT_FOUND: NoSuchBucket, NoSuchCORSConfiguration, NoSuchKey, NoSuchLifecycleConfiguration,
         NoSuchObjectLockConfiguration, NoSuchTagSet, NoSuchUpload, NoSuchVersion, ObjectLockConfigurationNotFoundError;
     METHOD_NOT_ALLOWED: MethodNotAllowed;
@@ -132,6 +132,7 @@ impl From<Problem> for Error {
             (ErrorCode::AccessLimit, _) => Code::TooManyBuckets,
             (ErrorCode::Exists | ErrorCode::Version, _) => Code::PreconditionFailed,
             (ErrorCode::Locked | ErrorCode::ExtensionNotAllowed, _) => Code::AccessDenied,
+            (ErrorCode::ContentLost, _) => Code::InvalidObjectState,
             (ErrorCode::Part, _) => Code::InvalidPart,
             (ErrorCode::PartTooSmall, _) => Code::EntityTooSmall,
             (ErrorCode::Path, _) => Code::KeyTooLongError,

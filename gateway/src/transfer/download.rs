@@ -70,6 +70,9 @@ pub(super) async fn respond_with_version(
         return Ok(([(header::CONTENT_RANGE, format!("bytes */{size}"))], problem).into_response());
     }
     let length = range.as_ref().map_or(size, |range| range.end - range.start);
+    if length == size {
+        entry.require_content()?;
+    }
     headers.typed_insert(ContentLength(length));
     let status = if range.is_some() { StatusCode::PARTIAL_CONTENT } else { StatusCode::OK };
     let position =

@@ -72,6 +72,7 @@ fn report(context: &Context, roots: &Roots, comparison: &Comparison, args: &Args
                 continue;
             }
             Reason::Missing => ("local-only".to_owned(), &local),
+            Reason::Extra | Reason::Lost if difference.is_remote_lost() => ("lost".to_owned(), &remote),
             Reason::Extra => ("remote-only".to_owned(), &remote),
             reason => (human::word(&reason), &local),
         };

@@ -23,7 +23,7 @@ pub enum Verb {
     /// Moves all files out of a cluster, so that it can be retired without loss (admin)
     Drain(DrainArgs),
     /// Retires a lost or drained cluster permanently (admin). Replicated files get new copies; files stored only in
-    /// this cluster are lost
+    /// this cluster are named first, and are then lost
     Retire(RetireArgs),
     /// Makes a member a voter, replacing an automatically chosen voter (admin)
     AddVoter(MemberArgs),

@@ -1,19 +1,15 @@
 //! `dbfs heal`: shows and controls the repair of under-replicated chunks.
 
-use std::collections::BTreeMap;
-
-use common::ids::VersionId;
-use common::path::RemotePath;
 use serde_json::json;
 
 use crate::commands::each_cluster::{self, Action, BackgroundTask};
-use crate::connection::Connection;
+use crate::commands::losses::{self, WriteOffArgs};
 use crate::context::Context;
 use crate::output::console::Console;
 use crate::output::failure::Failure;
 use crate::output::human;
 use client::health;
-use client::names::{ClusterState, ListOptions, RepairStep};
+use client::names::{ClusterState, RepairStep, Report};
 
 /// Shows and controls the repair of missing copies.
 #[derive(Clone, Debug, clap::Args)]
@@ -28,7 +24,7 @@ enum Verb {
     Plan,
     /// Shows the number of under-replicated chunks and the estimated repair time
     Status {
-        /// List the files that currently have unreadable chunks (admin)
+        /// List the files that are lost or only on offline disks, with earlier versions and the trash (admin)
         #[arg(long)]
         files: bool,
     },
@@ -36,7 +32,8 @@ enum Verb {
     Start {
         /// Only this cluster (default: all)
         cluster: Option<String>,
-        /// Repair even though many nodes failed at once; use this if they are lost, not just unreachable
+        /// Repair even though many nodes failed at once; use this if they are lost, not just unreachable. Files that
+        /// are only on offline disks then count as lost
         #[arg(long)]
         force: bool,
         /// Resume freeing the space of deleted files even though nodes store chunks that the cluster never planned;
@@ -54,42 +51,53 @@ enum Verb {
         /// Only this cluster (default: all)
         cluster: Option<String>,
     },
+    /// Permanently deletes files whose content is lost, even under object lock (admin)
+    WriteOff(WriteOffArgs),
 }
 
 pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
-    let connection = context.connection(None).await?;
     let console = &context.console;
-    let report = connection.client.report().await?;
-    let clusters = report.installation.clusters.clone();
-    if matches!(args.verb, Verb::Plan | Verb::Status { .. }) {
-        for (name, safety) in report.safety.iter().filter(|(_, safety)| !safety.unreadable_unknown_because.is_empty()) {
-            let (name, reason) = (console.name(name), &safety.unreadable_unknown_because);
-            console.note(&format!("the number of unreadable files in cluster {name} is not known yet: {reason}"));
-        }
-    }
     let (only, action, force, accept_unplanned) = match args.verb {
-        Verb::Plan => return clusters.iter().try_for_each(|cluster| plan(console, cluster)),
-        Verb::Status { files: true } => return print_damaged_files(&connection, console, &clusters).await,
-        Verb::Status { files: false } => {
-            return clusters.iter().try_for_each(|cluster| {
-                let (missing, repair) = (cluster.under_replicated_chunks, &cluster.repair);
-                let safety = report.safety_of(&cluster.name);
-                let found = json!({
-                    "cluster": cluster.name,
-                    "under_replicated_chunks": missing,
-                    "misplaced_chunks": safety.misplaced_chunks,
-                    "unreadable_unknown_because": safety.unreadable_unknown_because,
-                    "repair": repair,
-                });
-                console.item(&found, || line(&console.name_out(&cluster.name), cluster))
-            });
+        Verb::WriteOff(args) => return losses::write_off(context, args).await,
+        Verb::Status { files: true } => {
+            return losses::print_unreadable(console, &context.connection(None).await?.client).await;
         }
+        Verb::Plan => return report(context).await?.installation.clusters.iter().try_for_each(|it| plan(console, it)),
+        Verb::Status { files: false } => return print_status(console, &report(context).await?),
         Verb::Start { cluster, force, accept_unplanned } => (cluster, Action::Start, force, accept_unplanned),
         Verb::Pause { cluster } => (cluster, Action::Pause, false, false),
         Verb::Stop { cluster } => (cluster, Action::Stop, false, false),
     };
-    let work = BackgroundTask::Repair { force, accept_unplanned };
-    each_cluster::apply_action(context, &connection.client, clusters, only, work, action).await
+    let client = context.connection(None).await?.client;
+    let (clusters, work) = (client.status().await?.clusters, BackgroundTask::Repair { force, accept_unplanned });
+    each_cluster::apply_action(context, &client, clusters, only, work, action).await
+}
+
+/// Returns the report, and says which of its counts are incomplete.
+async fn report(context: &Context) -> Result<Report, Failure> {
+    let (console, report) = (&context.console, context.connection(None).await?.client.report().await?);
+    for (name, safety) in report.safety.iter().filter(|(_, safety)| !safety.unreadable_unknown_because.is_empty()) {
+        let (name, reason) = (console.name(name), &safety.unreadable_unknown_because);
+        console.note(&format!("the number of unreadable files in cluster {name} is not known yet: {reason}"));
+    }
+    if report.losses.as_ref().is_some_and(|losses| losses.versions > 0) {
+        console.note("some content is lost: `dbfs heal status --files` names the files");
+    }
+    Ok(report)
+}
+
+fn print_status(console: &Console, report: &Report) -> Result<(), Failure> {
+    report.installation.clusters.iter().try_for_each(|cluster| {
+        let safety = report.safety_of(&cluster.name);
+        let found = json!({
+            "cluster": cluster.name,
+            "under_replicated_chunks": cluster.under_replicated_chunks,
+            "misplaced_chunks": safety.misplaced_chunks,
+            "unreadable_unknown_because": safety.unreadable_unknown_because,
+            "repair": cluster.repair,
+        });
+        console.item(&found, || line(&console.name_out(&cluster.name), cluster))
+    })
 }
 
 fn plan(console: &Console, cluster: &ClusterState) -> Result<(), Failure> {
@@ -109,38 +117,6 @@ fn step_line(step: &RepairStep) -> String {
         _ => format!("copy {}", step.size),
     };
     format!("  {} with {} of {} copies: {action}", human::count(step.chunks, "chunk"), step.copies, step.wanted)
-}
-
-/// Prints the path of each damaged file. The supernodes have no index from version to path, because it would slow down
-/// every upload. This function therefore lists all files until it has found every damaged version.
-async fn print_damaged_files(
-    connection: &Connection,
-    console: &Console,
-    clusters: &[ClusterState],
-) -> Result<(), Failure> {
-    let damaged = clusters
-        .iter()
-        .flat_map(|cluster| cluster.repair.damaged_versions.iter().map(|version| (*version, cluster.name.as_str())));
-    let mut damaged: BTreeMap<VersionId, &str> = damaged.collect();
-    let options = ListOptions { recursive: true, ..ListOptions::default() };
-    let mut pages = connection.client.list(&RemotePath::root(), options);
-    while !damaged.is_empty()
-        && let Some(page) = pages.next_page().await?
-    {
-        for entry in page {
-            let found = entry.version().and_then(|version| damaged.remove_entry(&version));
-            if let Some((version, cluster)) = found {
-                let path = entry.path.to_string();
-                let file = json!({ "cluster": cluster, "path": path, "version": version.get() });
-                console.item(&file, || console.name_out(&path))?;
-            }
-        }
-    }
-    if !damaged.is_empty() {
-        let count = human::count(damaged.len() as u64, "more damaged version");
-        console.note(&format!("{count} not listed: in the trash, or recently deleted or replaced"));
-    }
-    Ok(())
 }
 
 fn line(name: &str, cluster: &ClusterState) -> String {

@@ -194,14 +194,26 @@ pub(crate) fn format_entries(
     let name = |entry: &Entry| {
         let text = if whole_paths { entry.path.as_str() } else { entry.path.name().unwrap_or("/") };
         let text = console.name_out(text);
-        if entry.is_file() { text } else { console.paint_out(Colour::Bold, &format!("{text}/")) }
+        match entry.is_file() {
+            true if entry.is_lost() && console.is_screen() => {
+                console.paint_out(Colour::Red, &format!("{text}  (lost)"))
+            }
+            true => text,
+            false => console.paint_out(Colour::Bold, &format!("{text}/")),
+        }
     };
     if !long {
+        // Scripts read these lines as names, so a pipe gets the remark on stderr.
+        for entry in entries.iter().filter(|entry| entry.is_lost() && !console.is_screen()) {
+            console.warn(&format!("the content of {} is lost", console.name(entry.path.as_str())));
+        }
         return entries.iter().map(name).collect();
     }
     let row = |entry: &Entry| {
         let (kind, size, version) = match &entry.kind {
-            EntryKind::File { size, version, .. } => ("file", size.to_string(), version.to_string()),
+            EntryKind::File { size, version, .. } => {
+                (if entry.is_lost() { "lost" } else { "file" }, size.to_string(), version.to_string())
+            }
             EntryKind::Directory => ("dir", "-".to_owned(), "-".to_owned()),
             EntryKind::Bucket => ("bucket", "-".to_owned(), "-".to_owned()),
         };

@@ -22,6 +22,7 @@ pub(crate) mod leader;
 pub(crate) mod list;
 pub(crate) mod locate;
 pub(crate) mod login;
+pub mod losses;
 pub(crate) mod mkdir;
 pub(crate) mod mv;
 mod mv_between_buckets;

@@ -155,9 +155,9 @@ async fn move_one(client: &Client, item: Item, mut options: CopyOptions) -> Resu
     }
 }
 
-/// The entry at `path`, if `version` is current.
+/// The entry at `path`, if `version` is current and has its content.
 async fn find_version(client: &Client, path: &RemotePath, version: VersionId) -> Result<Option<Entry>, Failure> {
-    Ok(destination::find(client, path).await?.filter(|there| there.version() == Some(version)))
+    Ok(destination::find(client, path).await?.filter(|there| there.version() == Some(version) && !there.is_lost()))
 }
 
 /// Removes the source directories, the deepest first. A directory that has received new content stays.

@@ -4,15 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use client::Client;
-use client::names::ListOptions;
+use client::losses::{Reference, ReferenceKind, Selection};
 use client::replication::{BacklogEntry, ReplicationStatus, Route};
-use common::error::Kind;
-use common::path::RemotePath;
+use common::ids::VersionId;
 use common::units::ByteCount;
 use serde::Serialize;
 use serde_json::json;
 use tokio::sync::watch;
 
+use crate::commands::losses;
 use crate::commands::quota::Quota;
 use crate::context::Context;
 use crate::output::console::Console;
@@ -71,10 +71,17 @@ struct StatusOutput {
 
 #[derive(Serialize)]
 struct BacklogFile {
-    /// `None` if the version is in the trash, or its upload is not acknowledged yet.
+    /// `None` if the upload is not acknowledged yet, or the version is about to be released.
     path: Option<String>,
-    #[serde(flatten)]
-    entry: BacklogEntry,
+    kind: Option<ReferenceKind>,
+    version: VersionId,
+    bucket: String,
+    size: u64,
+    age_millis: u64,
+    /// Empty if the content is lost.
+    clusters: Vec<String>,
+    #[serde(skip)]
+    reference: Option<Reference>,
 }
 
 fn parse_rate(text: &str) -> Result<Quota, String> {
@@ -162,6 +169,7 @@ fn print_status(console: &Console, status: &ReplicationStatus) -> Result<(), Fai
     }
     let exceptions = [
         (status.files_lost, "lost with a retired cluster"),
+        (status.files_blocking_drain, "cannot be drained: the content is lost (see `dbfs heal write-off`)"),
         (status.files_surplus, "with a surplus copy, which is kept until the other clusters report"),
     ];
     for (files, state) in exceptions.into_iter().filter(|(files, _)| *files > 0) {
@@ -175,11 +183,12 @@ fn print_status(console: &Console, status: &ReplicationStatus) -> Result<(), Fai
 }
 
 fn print_files(console: &Console, files: &[BacklogFile]) -> Result<(), Failure> {
-    let row = |BacklogFile { path, entry }: &BacklogFile| {
+    let row = |file: &BacklogFile| {
         let state =
-            if entry.clusters.is_empty() { "lost".to_owned() } else { format!("in {}", entry.clusters.join(",")) };
-        let unnamed = || format!("(version {} in /{}: in the trash, or being uploaded)", entry.version, entry.bucket);
-        vec![state, entry.size.to_string(), console.name_out(&path.clone().unwrap_or_else(unnamed))]
+            if file.clusters.is_empty() { "lost".to_owned() } else { format!("in {}", file.clusters.join(",")) };
+        let unnamed = || format!("(version {} in /{}: being uploaded or deleted)", file.version, file.bucket);
+        let name = file.reference.as_ref().map_or_else(unnamed, |reference| losses::describe(console, reference));
+        vec![state, ByteCount::new(file.size).to_string(), name]
     };
     print_section(console, &["STATE", "SIZE", "PATH"], &files.iter().map(row).collect::<Vec<_>>())
 }
@@ -192,27 +201,43 @@ fn print_section(console: &Console, header: &[&str], rows: &[Vec<String>]) -> Re
     console.table_with_header(header, rows, &[])
 }
 
-/// Returns the backlog with paths. The supernodes have no index from version to path, so this lists the affected
-/// buckets.
+/// Returns the names that refer to the backlog or to lost content, and then the uploads that have no name yet.
 async fn list_backlog(client: &Client) -> Result<Vec<BacklogFile>, Failure> {
     let entries = client.replication_backlog().all().await?;
-    let buckets: BTreeSet<String> = entries.iter().map(|entry| entry.bucket.clone()).collect();
-    let mut unnamed: BTreeMap<_, _> = entries.into_iter().map(|entry| (entry.version, entry)).collect();
-    let mut files = Vec::new();
-    for bucket in buckets.iter().filter_map(|name| RemotePath::root().join(name).ok()) {
-        let mut pages = client.list(&bucket, ListOptions { recursive: true, ..ListOptions::default() });
-        while !unnamed.is_empty() {
-            let page = match pages.next_page().await {
-                Ok(Some(page)) => page,
-                Err(error) if error.kind() != Kind::NotFound => return Err(error.into()),
-                // The listing is complete, or the bucket was deleted meanwhile.
-                _ => break,
-            };
-            files.extend(page.into_iter().filter_map(|file| {
-                Some(BacklogFile { entry: unnamed.remove(&file.version()?)?, path: Some(file.path.to_string()) })
-            }));
+    let entries: BTreeMap<VersionId, BacklogEntry> = entries.into_iter().map(|entry| (entry.version, entry)).collect();
+    let (mut listing, mut named, mut files) = (client.references(Selection::Behind), BTreeSet::new(), Vec::new());
+    while let Some(page) = listing.next_page().await? {
+        for reference in page {
+            named.extend(reference.stored.iter().copied());
+            let stored = reference.stored.iter().filter_map(|id| entries.get(id));
+            let worst = stored.min_by_key(|entry| entry.clusters.len());
+            if worst.is_some() || reference.lost {
+                files.push(BacklogFile {
+                    path: Some(reference.path.clone()),
+                    kind: Some(reference.kind),
+                    version: reference.version,
+                    bucket: reference.path.split('/').nth(1).unwrap_or_default().to_owned(),
+                    size: reference.size.get(),
+                    age_millis: worst.map_or(0, age_millis),
+                    clusters: worst.filter(|_| !reference.lost).map(|entry| entry.clusters.clone()).unwrap_or_default(),
+                    reference: Some(reference),
+                });
+            }
         }
     }
-    files.extend(unnamed.into_values().map(|entry| BacklogFile { path: None, entry }));
+    files.extend(entries.into_values().filter(|entry| !named.contains(&entry.version)).map(|entry| BacklogFile {
+        path: None,
+        kind: None,
+        version: entry.version,
+        size: entry.size.get(),
+        age_millis: age_millis(&entry),
+        bucket: entry.bucket,
+        clusters: entry.clusters,
+        reference: None,
+    }));
     Ok(files)
+}
+
+fn age_millis(entry: &BacklogEntry) -> u64 {
+    u64::try_from(entry.age.as_millis()).unwrap_or(u64::MAX)
 }

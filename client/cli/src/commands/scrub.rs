@@ -4,22 +4,23 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use common::ids::VersionId;
-use common::path::RemotePath;
 use common::units::ByteCount;
 use serde_json::{Value, json};
 
 use crate::commands::each_cluster::{self, Action, BackgroundTask};
+use crate::commands::losses;
 use crate::connection::Connection;
 use crate::context::Context;
 use crate::output::console::Console;
 use crate::output::failure::Failure;
 use crate::output::human;
-use client::names::{ClusterState, DamageReport, DamagedCopy, ListOptions, NodeState};
+use client::losses::{Reference, Selection};
+use client::names::{ClusterState, DamageReport, DamagedCopy, NodeState};
 
-/// The maximum number of entries that `status` lists while looking for the paths of damaged files.
-const ENTRIES_SEARCHED_MAX: usize = 100_000;
+/// The maximum number of pages that `status` reads while looking for the paths of damaged files.
+const PAGES_SEARCHED_MAX: usize = 500;
 
-type Paths = BTreeMap<VersionId, String>;
+type Paths = BTreeMap<VersionId, Reference>;
 
 /// Shows and controls scrubbing, the background verification of stored data.
 #[derive(Clone, Debug, clap::Args)]
@@ -71,22 +72,19 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     each_cluster::apply_action(context, &connection.client, clusters, only, BackgroundTask::Verification, action).await
 }
 
-/// Finds the paths of the files with damaged copies. The supernodes have no index from version to path, so this lists
-/// files. If the listing fails, the remaining paths stay unknown.
+/// Finds one name for each version with damaged copies. If the listing fails, the remaining paths stay unknown.
 async fn find_paths(connection: &Connection, damage: &BTreeMap<String, DamageReport>) -> Paths {
-    let copies = damage.values().flat_map(|report| &report.copies);
-    let mut wanted: BTreeSet<VersionId> = copies.map(|copy| copy.version).collect();
-    let options = ListOptions { recursive: true, ..ListOptions::default() };
-    let mut pages = connection.client.list(&RemotePath::root(), options);
-    let (mut paths, mut searched) = (Paths::new(), 0);
-    while !wanted.is_empty()
-        && searched < ENTRIES_SEARCHED_MAX
-        && let Ok(Some(page)) = pages.next_page().await
-    {
-        searched += page.len();
-        for entry in page {
-            if let Some(version) = entry.version().and_then(|version| wanted.take(&version)) {
-                paths.insert(version, entry.path.to_string());
+    let wanted: BTreeSet<VersionId> = damage.values().flat_map(|report| &report.copies).map(|it| it.version).collect();
+    let mut listing = connection.client.references(Selection::Stored(wanted.iter().copied().collect()));
+    let mut paths = Paths::new();
+    for _ in 0..PAGES_SEARCHED_MAX {
+        if paths.len() == wanted.len() {
+            break;
+        }
+        let Ok(Some(page)) = listing.next_page().await else { break };
+        for reference in page {
+            for version in &reference.stored {
+                paths.entry(*version).or_insert_with(|| reference.clone());
             }
         }
     }
@@ -102,7 +100,7 @@ fn print_status(
     let (paused, age) = (cluster.scrub_paused, max_scrub_age(cluster));
     let copy = |copy: &DamagedCopy| {
         json!({
-            "path": paths.get(&copy.version),
+            "path": paths.get(&copy.version).map(|reference| &reference.path),
             "version": copy.version.get(),
             "chunk": copy.chunk,
             "node": copy.node,
@@ -135,7 +133,7 @@ fn damage_lines(console: &Console, report: &DamageReport, paths: &Paths) -> Vec<
         return Vec::new();
     }
     let row = |copy: &DamagedCopy| {
-        let path = paths.get(&copy.version).map(|path| console.name_out(path));
+        let path = paths.get(&copy.version).map(|reference| losses::describe(console, reference));
         vec![
             format!("  {}", path.unwrap_or_else(|| format!("version {}", copy.version.get()))),
             format!("chunk {}", copy.chunk),

@@ -4,7 +4,7 @@ use proto::metadata::MODIFIED_NANOS;
 use time::UtcDateTime;
 
 use crate::context::Context;
-use crate::output::console::Console;
+use crate::output::console::{Colour, Console};
 use crate::output::failure::Failure;
 use crate::output::human;
 use crate::transfer::remote::{parse_remotes, profile_of};
@@ -51,6 +51,9 @@ fn describe(context: &Context, entry: &Entry) -> Result<(), Failure> {
             row("version", version.to_string());
             row("digest", digest_text(console, digest, entry.has_parts()));
             row("cluster", clusters.join(", "));
+            if let Some(cause) = entry.metadata.get(proto::metadata::LOST) {
+                row("content", console.paint_out(Colour::Red, &format!("lost ({})", human::plain(cause))));
+            }
         }
     }
     if entry.modified.as_millis() != 0 {
@@ -59,7 +62,7 @@ fn describe(context: &Context, entry: &Entry) -> Result<(), Failure> {
     if !entry.owner.is_empty() {
         row("owner", console.name_out(&entry.owner));
     }
-    for (key, value) in &entry.metadata {
+    for (key, value) in entry.metadata.iter().filter(|(key, _)| *key != proto::metadata::LOST) {
         let (name, value) = metadata_row(console, key, value);
         row(&name, value);
     }

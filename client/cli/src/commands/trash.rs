@@ -134,6 +134,7 @@ fn print_entry(console: &Console, entry: &TrashEntry, is_first: bool) -> Result<
             Some(top) => format!("{path}  (inside {})", console.name_out(top)),
             None => path,
         };
+        let path = if entry.lost { format!("{path}  (lost)") } else { path };
         if console.is_screen() {
             let (id, ago) = (item.id.to_string(), format!("{ago} ago"));
             return terminal_row([id.as_str(), size.as_str(), ago.as_str(), left.as_str(), path.as_str()]);

@@ -129,6 +129,7 @@ fn row(console: &Console, version: &FileVersion, now: WallTime) -> Vec<String> {
         (false, true) => ("current", version.size.to_string()),
         (false, false) => ("earlier", version.size.to_string()),
     };
+    let (locked, lost) = (if version.is_locked(now) { ",locked" } else { "" }, if version.lost { ",lost" } else { "" });
     // A directory marker is shown as its directory.
     let directory = version.path.parent().filter(|_| split_key(&version.key).1.is_empty() && version.size.get() == 0);
     vec![
@@ -136,7 +137,7 @@ fn row(console: &Console, version: &FileVersion, now: WallTime) -> Vec<String> {
         size,
         human::date(version.modified),
         if version.owner.is_empty() { "-".to_owned() } else { console.name_out(&version.owner) },
-        if version.is_locked(now) { format!("{state},locked") } else { state.to_owned() },
+        format!("{state}{locked}{lost}"),
         console.name_out(&directory.map_or_else(|| version.path.to_string(), |path| format!("{path}/"))),
     ]
 }
@@ -148,6 +149,7 @@ async fn restore(console: &Console, client: &Client, path: &RemotePath, selectio
                 let message = format!("version {version} of {path} is a delete marker, which has no content");
                 return Err(Failure::usage(message).hint("name no version to undelete the file"));
             }
+            Ok(found) if found.lost => return Err(client::Error::content_lost(path).into()),
             // Restoring a known version does not need the right `list`.
             Err(failure) if failure.code == ErrorCode::Denied => {
                 client.stat_version(path, version).await?;
@@ -156,6 +158,10 @@ async fn restore(console: &Console, client: &Client, path: &RemotePath, selectio
             found => (version, found?.latest),
         },
         None => match find_newest(client, path, |version| !version.latest && !version.delete_marker).await? {
+            Some(found) if found.lost => {
+                let failure = Failure::from(client::Error::content_lost(path));
+                return Err(failure.hint("name another version; `dbfs versions list` shows which are lost"));
+            }
             Some(found) => (found.version, false),
             None => return Err(not_found(client, path, format!("{path} has no earlier version")).await),
         },

@@ -303,7 +303,8 @@ async fn compare(
 async fn is_same(client: &Client, source: &Entry, target: &Entry) -> Result<bool, Failure> {
     // Within a bucket, copying again is cheaper than reading a multipart object to compare it.
     let may_read = (source.has_parts() || target.has_parts()) && source.path.bucket() != target.path.bucket();
-    if source.size() != target.size() || (source.digest() != target.digest() && !may_read) {
+    let is_lost = source.is_lost() || target.is_lost();
+    if is_lost || source.size() != target.size() || (source.digest() != target.digest() && !may_read) {
         return Ok(false);
     }
     let at = |error| Failure::from(error).at(source.path.as_str());

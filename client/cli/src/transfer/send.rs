@@ -108,7 +108,7 @@ async fn resume(
 /// Whether the path of `receipt` currently has the content that the receipt describes.
 async fn is_current(client: &Client, receipt: &UploadReceipt) -> Result<bool, Failure> {
     match client.stat(&receipt.path).await {
-        Ok(entry) => Ok((entry.size(), entry.digest()) == (receipt.size, Some(receipt.digest))),
+        Ok(entry) => Ok(!entry.is_lost() && (entry.size(), entry.digest()) == (receipt.size, Some(receipt.digest))),
         Err(error) if error.kind() == common::error::Kind::NotFound => Ok(false),
         Err(error) => Err(error.into()),
     }

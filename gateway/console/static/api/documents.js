@@ -11,6 +11,7 @@
  * @property {number} [size]
  * @property {string} [digest]
  * @property {Record<string, string>} [metadata]
+ * @property {boolean} [lost]
  */
 
 /** @typedef {{name: string, host: string, state: string, node_state: string}} Replica */
@@ -25,6 +26,7 @@
  * @property {number} [size]
  * @property {number} trashed_ago_millis
  * @property {number} due_in_millis
+ * @property {boolean} [lost]
  */
 
 /**
@@ -38,6 +40,7 @@
  * @property {boolean} delete_marker
  * @property {{until_millis: number} | null} retention
  * @property {boolean} legal_hold
+ * @property {boolean} [lost]
  */
 
 /**

@@ -3,6 +3,7 @@
 import { folderUrl, nameOf, parentOf } from "../api/paths.js";
 import { iconButton, menuButton } from "../ui/buttons.js";
 import { h } from "../ui/dom.js";
+import { badge } from "../ui/feedback.js";
 import { bytes, date } from "../ui/format.js";
 import { download, move, remove, rename } from "./actions.js";
 import { fileIcon } from "./kinds.js";
@@ -42,6 +43,7 @@ export function entryRow(entry, { selected, showFolder, onToggle, onChange }) {
   const folder = showFolder && h("small", "clip", parentOf(path));
   opener.className = "name row";
   opener.append(fileIcon(name, kind), h("span", { class: "grow", title: path }, h("span", "clip", name), folder));
+  if (entry.lost) opener.append(badge("Lost", "bad"));
   const actions = h(
     "div",
     "row end",

@@ -4,7 +4,7 @@ import { hasStatus, queryString, send } from "../api/http.js";
 import { button } from "../ui/buttons.js";
 import { ask } from "../ui/dialogs.js";
 import { h } from "../ui/dom.js";
-import { emptyState, toast } from "../ui/feedback.js";
+import { badge, emptyState, toast } from "../ui/feedback.js";
 import { bytes, duration } from "../ui/format.js";
 import { field, input } from "../ui/forms.js";
 import { heading } from "../ui/heading.js";
@@ -21,7 +21,7 @@ export function trashPage({ user, signal }) {
     empty: emptyState("trash", "The trash is empty", "Deleted and replaced files stay here until they expire."),
     cells: (/** @type {TrashItem} */ item) => ({
       Path: pathLabel(item.path, item.kind),
-      Size: item.size !== undefined && bytes(item.size),
+      Size: item.lost ? badge("Lost", "bad") : item.size !== undefined && bytes(item.size),
       Deleted: `${duration(item.trashed_ago_millis)} ago`,
       Expires: `in ${duration(item.due_in_millis)}`,
     }),

@@ -62,12 +62,13 @@ export function showDeletedFiles(folder) {
 }
 
 /** @param {Version} item */
-function badges({ latest, delete_marker, retention, legal_hold }) {
+function badges({ latest, delete_marker, retention, legal_hold, lost }) {
   const isRetained = retention !== null && retention.until_millis > Date.now();
   return [
     delete_marker ? badge("Deleted") : latest && badge("Current", "good"),
     isRetained && badge(`Locked until ${date(retention.until_millis)}`, "warn"),
     legal_hold && badge("Legal hold", "warn"),
+    lost === true && badge("Lost", "bad"),
   ];
 }
 

@@ -19,6 +19,7 @@ const PARTS = "dbfs.parts";
 const LABELS = new Map([
   ["content-type", "Type"],
   [PARTS, "Parts"],
+  ["dbfs.lost", "Cause of the loss"],
 ]);
 
 /** @param {Entry} entry */
@@ -34,11 +35,14 @@ export function openViewer(entry) {
   const content = h(
     "div",
     "viewer",
-    preview(nameOf(path), size, contentUrl(path)),
+    entry.lost
+      ? h("p", "notice bad", "The content of this file is lost. Upload it again, or restore an earlier version.")
+      : preview(nameOf(path), size, contentUrl(path)),
     h("div", "stack", actions, details),
   );
   openDialog(nameOf(path), content).classList.add("wide");
-  showPlacement(details, path);
+  if (entry.lost) details.removeAttribute("aria-busy");
+  else showPlacement(details, path);
 }
 
 /** @param {Entry} entry */

@@ -146,6 +146,11 @@ impl Comparer {
         if let Some(failure) = pair.failure().or_else(|| pair.local.as_ref()?.failure()) {
             return Err(failure);
         }
+        // A failure keeps the local entry, and stops all deletions: a local file may be the last copy (P14).
+        if pair.is_remote_lost() && self.roots.direction == Direction::Down {
+            let failure = Failure::from(client::Error::content_lost(&self.roots.remote_path(pair.relative())?));
+            return Err(failure);
+        }
         // Include patterns select only files. Directories are created as those files need them.
         let files_only = self.selection.has_includes() && !pair.relative().is_empty();
         let renamed = pair.old_name.as_ref().map(|_| Reason::Name);
@@ -158,6 +163,7 @@ impl Comparer {
             (source, destination) => match pair.local.as_ref().zip(pair.remote.as_ref()) {
                 None => self.roots.remote_path(pair.relative()).map(|_| Some(Reason::Missing))?,
                 Some(_) if source != destination => Some(Reason::Type),
+                Some((_, remote)) if remote.is_lost => Some(Reason::Lost),
                 Some((local, remote)) => {
                     let mode = (self.modes_differ(local, remote) && self.can_set_modes()).then_some(Reason::Mode);
                     let time = self.preserved_times_differ(local, remote).then_some(Reason::Time);

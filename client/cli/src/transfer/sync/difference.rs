@@ -26,6 +26,8 @@ pub(crate) enum Reason {
     Failed = 8,
     /// The names differ in case or Unicode form.
     Name = 9,
+    /// The content of the remote file is lost.
+    Lost = 10,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -52,6 +54,10 @@ impl Difference {
 
     pub(crate) fn is_local_directory(&self) -> bool {
         self.local.as_ref().is_some_and(|found| found.kind() == Kind::Directory)
+    }
+
+    pub(crate) fn is_remote_lost(&self) -> bool {
+        self.remote.as_ref().is_some_and(|stored| stored.is_lost)
     }
 
     pub(crate) fn relative(&self) -> &str {

@@ -200,9 +200,8 @@ impl Planner<'_> {
                 Ok(())
             }
             Reason::Type | Reason::Extra => self.delete(difference, Phase::BlockingFiles, Phase::ExtraFiles),
-            Reason::Missing | Reason::Size | Reason::Time | Reason::Content | Reason::Mode | Reason::Failed => {
-                self.write(difference)
-            }
+            Reason::Missing | Reason::Size | Reason::Time | Reason::Content | Reason::Mode => self.write(difference),
+            Reason::Lost | Reason::Failed => self.write(difference),
         }
     }
 

@@ -62,6 +62,8 @@ pub(crate) struct RemoteEntry {
     /// Whether the local file system finds an entry at this path, but lists it under another spelling.
     #[prost(bool, tag = "10")]
     pub(super) is_alias: bool,
+    #[prost(bool, tag = "11")]
+    pub(super) is_lost: bool,
 }
 
 impl RemoteEntry {
@@ -77,6 +79,7 @@ impl RemoteEntry {
             version: entry.version().map(|version| version.get()),
             digest: entry.digest().filter(|_| !entry.has_parts()).map(|digest| digest.bytes().to_vec()),
             is_alias: false,
+            is_lost: entry.is_lost(),
         }
     }
 }
