@@ -68,6 +68,7 @@
     - row: Backups
       panels:
         - {title: Age of the latest backup, unit: s, queries: {age: 'max(dbfs_backup_age_seconds{@namespace})'}}
+        - {title: Lost content, unit: short, queries: {versions: 'sum(max by (namespace) (dbfs_lost_versions{@namespace}))', clusters being checked: 'sum(max by (namespace) (dbfs_loss_checks{@namespace}))'}}
         - {title: Failed backups, unit: ops, queries: {failures: 'sum(rate(dbfs_backup_failures_total{@namespace}[5m]))'}}
     - row: Cluster load used for placement
       panels:

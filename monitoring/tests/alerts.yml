@@ -285,6 +285,18 @@ tests:
           - exp_labels: {cluster: 'supernodes', severity: 'warning'}
             exp_annotations: {summary: "No metadata backup has succeeded for twice the interval", runbook_url: docs/operate/alerts.md#dbfsbackupoverdue}
       - {eval_time: 80m, alertname: DbfsBackupOverdue}
+  - name: DbfsContentLost
+    interval: 1m
+    input_series:
+      - {series: 'dbfs_lost_versions{cluster="supernodes", node="s1"}', values: '0x3 2x20 0x10'}
+    alert_rule_test:
+      - {eval_time: 6m, alertname: DbfsContentLost}
+      - eval_time: 20m
+        alertname: DbfsContentLost
+        exp_alerts:
+          - exp_labels: {cluster: 'supernodes', severity: 'critical'}
+            exp_annotations: {summary: "The content of some files is lost", runbook_url: docs/operate/alerts.md#dbfscontentlost}
+      - {eval_time: 30m, alertname: DbfsContentLost}
   - name: DbfsRecoveryUnconfirmed
     interval: 1m
     input_series:

@@ -160,6 +160,11 @@ fn unreadable_files_are_listed() {
     });
     let told = installation.run(["status"]).out;
     assert!(told.contains("no copy that can be read"), "{told}");
+    // The file is lost only once an administrator gives up on its node, and only until the node returns.
+    assert_eq!(installation.run(["heal", "write-off", "--yes", "--json"]).ok().json()["files"], 0);
+    installation.run(["heal", "start", "--force"]).ok();
+    until("the loss", || installation.run(["stat", "--json", &lost]).ok().json()["lost"] == true);
+    assert_eq!(installation.run(["cat", &lost]).code, 8);
     installation.restart(&victim, &[]);
     until("no unreadable files", || installation.try_run(["heal", "status", "--files"])?.out.is_empty().then_some(()));
 }

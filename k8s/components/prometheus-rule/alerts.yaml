@@ -176,6 +176,13 @@ spec:
           annotations:
             summary: "No metadata backup has succeeded for twice the interval"
             runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfsbackupoverdue"
+        - alert: DbfsContentLost
+          expr: max by (namespace, cluster) (dbfs_lost_versions) > 0
+          for: 5m
+          labels: {severity: critical}
+          annotations:
+            summary: "The content of some files is lost"
+            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfscontentlost"
         - alert: DbfsRecoveryUnconfirmed
           expr: max by (namespace, cluster) (dbfs_recovery_unconfirmed_groups) > 0
           for: 60m

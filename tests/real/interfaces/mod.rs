@@ -3,7 +3,7 @@
 
 mod check;
 mod model;
-mod s3;
+pub(crate) mod s3;
 mod steps;
 
 use client::Client;

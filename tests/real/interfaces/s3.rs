@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::gateway::web::{Reply, Web};
 
-pub(super) struct S3 {
+pub(crate) struct S3 {
     web: Web,
     bucket: String,
     key_id: String,
@@ -17,14 +17,14 @@ pub(super) struct S3 {
 
 impl S3 {
     /// `key` is the JSON of `dbfs key create`.
-    pub(super) fn new(url: &str, bucket: &str, key: &Value) -> Self {
+    pub(crate) fn new(url: &str, bucket: &str, key: &Value) -> Self {
         let [key_id, secret] = ["access_key_id", "secret_access_key"].map(|field| key[field].as_str().unwrap());
         let secret = hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, secret.as_bytes());
         Self { web: Web::new(url), bucket: bucket.to_owned(), key_id: key_id.to_owned(), secret }
     }
 
-    /// `target` is a key, which needs no escaping, with at most one query parameter.
-    pub(super) fn send(&self, method: &str, target: &str, headers: &[(&str, String)], body: &[u8]) -> Reply {
+    /// `target` is a key, which needs no escaping, with its subresources in order.
+    pub(crate) fn send(&self, method: &str, target: &str, headers: &[(&str, String)], body: &[u8]) -> Reply {
         let (resource, expires) = (format!("/{}/{target}", self.bucket), Clock::real().wall().as_millis() / 1000 + 600);
         let content_type = headers.iter().find(|(name, _)| *name == "content-type").map_or("", |(_, value)| value);
         let mut signed: Vec<_> = headers.iter().filter(|(name, _)| name.starts_with("x-amz-")).collect();
@@ -39,13 +39,13 @@ impl S3 {
         headers.iter().fold(self.web.clone(), |web, (name, value)| web.with(name, value)).send(method, &url, body)
     }
 
-    pub(super) fn get(&self, target: &str) -> Reply {
+    pub(crate) fn get(&self, target: &str) -> Reply {
         self.send("GET", target, &[], b"").expect(200)
     }
 }
 
 /// The texts of all elements called `name`.
-pub(super) fn elements(xml: &str, name: &str) -> Vec<String> {
+pub(crate) fn elements(xml: &str, name: &str) -> Vec<String> {
     let (start, end) = (format!("<{name}>"), format!("</{name}>"));
     xml.split(&start).skip(1).map(|rest| rest.split(&end).next().unwrap().to_owned()).collect()
 }

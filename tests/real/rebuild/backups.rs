@@ -13,27 +13,27 @@ fn directory(installation: &Installation) -> String {
     installation.data().join("backups").display().to_string()
 }
 
-fn create(installation: &Installation) -> PathBuf {
+pub(super) fn create(installation: &Installation) -> PathBuf {
     installation.run(["backup", "create", "--json", &directory(installation)]).ok().json()["path"]
         .as_str()
         .unwrap()
         .into()
 }
 
-fn restore(installation: &Installation, flags: &[&str]) -> Ran {
+pub(super) fn restore(installation: &Installation, flags: &[&str]) -> Ran {
     let (directory, data) = (directory(installation), installation.data());
     installation.run([&["backup", "restore", &directory, "--data", data.to_str().unwrap()], flags].concat())
 }
 
 /// Destroys the metadata of the servers whose names begin with `prefix`.
-fn destroy(installation: &mut Installation, prefix: &str) {
+pub(super) fn destroy(installation: &mut Installation, prefix: &str) {
     kill(installation, prefix);
     for name in members(installation, prefix) {
         std::fs::remove_dir_all(metadata_dir(installation, &name)).unwrap();
     }
 }
 
-fn destroy_and_restore(installation: &mut Installation, prefix: &str) {
+pub(super) fn destroy_and_restore(installation: &mut Installation, prefix: &str) {
     destroy(installation, prefix);
     restore(installation, &["--yes"]).ok();
     installation.start_missing();
@@ -64,7 +64,7 @@ fn restoring_one_backup_twice_reuses_no_ids_and_reclaims_nothing_until_confirmed
     assert_eq!(replicas(&installation), 6.0);
 
     destroy_and_restore(&mut installation, "");
-    installation.wait_until_healthy();
+    wait_until_recovered(&installation);
     assert!(first < second && second < put(&installation, "third", CHUNKED));
     assert_eq!(report(&installation)["affected"], json!([]));
     assert_eq!(replicas(&installation), 8.0);

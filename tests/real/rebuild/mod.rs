@@ -1,6 +1,7 @@
 //! Groups that are rebuilt from one survivor or from a backup.
 
 mod backups;
+mod losses;
 mod survivor;
 
 use std::path::{Path, PathBuf};
@@ -64,6 +65,15 @@ fn wait_for_replicas(installation: &Installation, count: u32) {
 
 fn report(installation: &Installation) -> Value {
     until("the report", || installation.try_run(["backup", "report", "--json"])).json()
+}
+
+/// Waits until the unconfirmed recovery is the only problem.
+fn wait_until_recovered(installation: &Installation) {
+    until("the recovery to be the only problem", || {
+        let problems = installation.status()?["problems"].take();
+        let is_only = problems.as_array()?.iter().all(|text| text.as_str().unwrap().ends_with("is not confirmed"));
+        dbfs_tests::transient(if is_only { Ok(()) } else { Err(problems) })
+    });
 }
 
 fn confirm(installation: &Installation) {

@@ -40,7 +40,7 @@ fn check_fence(installation: &mut Installation, group: &str, refusal: &str) {
     for name in [&first, &second] {
         until("the old database to be kept", || entries(&metadata_dir(installation, name), "superseded-").pop());
     }
-    installation.wait_until_healthy();
+    wait_until_recovered(installation);
 }
 
 #[test]

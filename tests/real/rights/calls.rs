@@ -29,6 +29,8 @@ use proto::files::v1 as files;
 use proto::files::v1::files_client::FilesClient;
 use proto::gateway::v1 as gateway;
 use proto::gateway::v1::gateways_client::GatewaysClient;
+use proto::loss::v1 as loss;
+use proto::loss::v1::losses_client::LossesClient;
 use proto::names::v1 as names;
 use proto::names::v1::names_client::NamesClient;
 use proto::nodes::v1 as nodes;
@@ -293,6 +295,11 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
         "backup.v1.Backups/RecordBackup" => ask!(BackupsClient.record_backup(backup::RecordBackupRequest::default())),
         "backup.v1.Backups/ListBackups" => ask!(BackupsClient.list_backups(backup::ListBackupsRequest::default())),
         "backup.v1.Backups/ListAffected" => ask!(BackupsClient.list_affected(backup::ListAffectedRequest::default())),
+        "loss.v1.Losses/ListReferences" => ask!(LossesClient.list_references(loss::ListReferencesRequest {
+            after: None,
+            selection: Some(loss::list_references_request::Selection::Unreadable(false)),
+        })),
+        "loss.v1.Losses/WriteOff" => ask!(LossesClient.write_off(loss::WriteOffRequest::default())),
         "backup.v1.Backups/Reconcile" => ask!(
             BackupsClient.reconcile(backup::ReconcileRequest { cluster: "alpha".to_owned(), ..Default::default() })
         ),
