@@ -24,7 +24,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(15);
 #[non_exhaustive]
 pub struct LossStatus {
     /// The number of stored versions that no cluster or tier can deliver. Several files can share one, and a multipart
-    /// object has one per part.
+    /// object has one per part. A version that only replaced or deleted files in the trash refer to does not count.
     pub versions: u64,
     /// Their total size.
     #[serde(rename = "bytes", serialize_with = "json::bytes")]

@@ -1,5 +1,5 @@
 //! Rows of the blobs that no location can deliver. All functions work at every feature level, except [`set`], [`page`]
-//! and [`totals`].
+//! and the totals.
 
 use common::ids::VersionId;
 use consensus::level_of_tables;
@@ -10,6 +10,8 @@ use service::row::{self, sql};
 use crate::core::refusal::Refusal;
 use crate::machine::error::ApplyError;
 use crate::machine::levels;
+
+const EXAMINED_MAX: u32 = 10_000;
 
 /// Why no location can deliver a blob, worst first. `loss.proto` describes the variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -108,6 +110,20 @@ pub(super) fn set(tables: &Connection, blob: VersionId, size_bytes: u64, cause: 
 pub(super) fn page(tables: &Connection, after: VersionId, limit: u32) -> rusqlite::Result<Vec<VersionId>> {
     let query = "SELECT version_id FROM losses WHERE version_id > ?1 ORDER BY version_id LIMIT ?2";
     row::all(tables, query, (sql(after), limit))
+}
+
+/// Like [`totals`], without the blobs whose files were all replaced or deleted, because someone has dealt with those.
+/// A file inside a deleted directory still counts, and so do all blobs beyond the first [`EXAMINED_MAX`].
+pub(super) fn open_totals(tables: &Connection) -> rusqlite::Result<(u64, u64)> {
+    let query = "SELECT l.size_bytes, l.cause < ?1
+                     AND (v.trash_id != 0 OR EXISTS (SELECT 1 FROM retained_versions WHERE version_id = l.version_id))
+                     AND NOT EXISTS (SELECT 1 FROM extents e LEFT JOIN versions r ON r.version_id = e.version_id
+                                     WHERE e.blob_id = l.version_id AND coalesce(r.trash_id, 0) = 0)
+                 FROM losses l CROSS JOIN versions v USING (version_id) WHERE l.version_id > 0
+                 ORDER BY l.version_id LIMIT ?2";
+    let examined: Vec<(u64, bool)> = row::all(tables, query, (sql(Cause::Offline), EXAMINED_MAX))?;
+    let deleted = examined.into_iter().filter(|(_, is_deleted)| *is_deleted);
+    Ok(deleted.fold(totals(tables)?, |(blobs, bytes), (size, _)| (blobs.saturating_sub(1), bytes.saturating_sub(size))))
 }
 
 /// The number and the bytes of the lost blobs.

@@ -15,7 +15,7 @@ pub(crate) async fn read(context: &Context) -> Result<Option<LossStatus>, RpcErr
         if !loss::is_recorded(tables)? {
             return Ok(None);
         }
-        let ((versions, bytes), mut checking) = (loss::totals(tables)?, Vec::new());
+        let ((versions, bytes), mut checking) = (loss::open_totals(tables)?, Vec::new());
         for running in check::running(tables)?.iter().filter(|running| running.follows_event()) {
             checking.extend(cluster::by_number(tables, running.cluster)?.map(|cluster| cluster.name));
         }

@@ -107,6 +107,18 @@ fn every_name_of_a_lost_blob_is_listed_and_written_off() {
 }
 
 #[test]
+fn loss_stops_counting_once_all_its_files_are_replaced_or_deleted() {
+    let mut group = TestGroup::new();
+    let blob = group.put("ada", "/ada/lost").get();
+    group.copy_file("/ada/lost", "/ada/copy").unwrap();
+    group.find(blob, Cause::Missing);
+    group.put("ada", "/ada/lost");
+    assert_eq!(loss::open_totals(&group.tables).unwrap(), (1, 100));
+    assert_eq!(group.delete("ada", "/ada/copy", false), "ok");
+    assert_eq!((loss::open_totals(&group.tables).unwrap(), group.unreadable().len()), ((0, 0), 2));
+}
+
+#[test]
 fn lost_file_is_not_copied_and_replaces_no_readable_file() {
     let mut group = TestGroup::new();
     let blob = group.put("ada", "/ada/lost").get();
