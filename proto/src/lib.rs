@@ -206,3 +206,6 @@ pub const ASKED_CHUNK_BYTES_MIN: u64 = 1 << 20;
 pub const COPIES_MAX: u32 = 5;
 /// The replication factor of a new bucket.
 pub const COPIES_DEFAULT: u32 = 2;
+/// Replaces `://` in the endpoint of a tier that uses virtual-host addressing. Builds without that feature refuse such
+/// an endpoint, whereas they would ignore a new field.
+pub const TIER_BUCKET_IN_HOST: &str = "://<bucket>.";

@@ -13,15 +13,22 @@ use tokio::fs::{self, File};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::Error;
-use crate::bucket::Bucket;
+use crate::bucket::{Bucket, write_error};
+use crate::listing::StorageClass;
 
 const DIRECTORY: &str = "backups";
 const MANIFEST: &str = "manifest.json";
 /// The part size of a multipart upload. S3 allows 10,000 parts, which limits a file to 156 GiB.
 const PART_BYTES: u64 = 16 << 20;
 
-/// Maps each group to its backups, and each backup (creation time, name) to its files.
-type Listing = BTreeMap<String, BTreeMap<(u64, String), Vec<String>>>;
+/// Maps each group to its backups, by creation time and name.
+type Listing = BTreeMap<String, BTreeMap<(u64, String), StoredBackup>>;
+
+#[derive(Default)]
+struct StoredBackup {
+    files: Vec<String>,
+    is_archived: bool,
+}
 
 fn local_io_error(path: &Path) -> impl Fn(io::Error) -> Error {
     move |error| Error::unavailable(&format!("use {}", path.display()), &error)
@@ -59,15 +66,15 @@ async fn upload(bucket: &Bucket, name: &str, path: &Path) -> Result<blake3::Hash
         loop {
             let mut part = Vec::new();
             if (&mut file).take(PART_BYTES).read_to_end(&mut part).await.map_err(local_io_error(path))? == 0 {
-                return bucket.request("write", name, PART_BYTES as usize, upload.complete()).await;
+                return upload.complete().await.map_err(write_error(name));
             }
             hasher.update(&part);
-            bucket.request("write", name, part.len(), upload.put_part(part.into())).await?;
+            upload.put_part(part.into()).await.map_err(write_error(name))?;
         }
     };
     if let Err(error) = send.await {
         // Ignore a failure to abort, because the upload's own error is more useful to the caller.
-        let _ = bucket.request("abort the upload of", name, 0, upload.abort()).await;
+        let _ = upload.abort().await;
         return Err(error);
     }
     Ok(hasher.finalize())
@@ -79,20 +86,42 @@ pub async fn newest(bucket: &Bucket, group: &str) -> Result<Option<(WallTime, St
     Ok(newest.map(|(millis, backup)| (WallTime::from_millis(millis), format!("{DIRECTORY}/{group}/{backup}"))))
 }
 
-/// Keeps the newest `keep` complete backups of `group`, and deletes the group's other backups.
-pub async fn prune(bucket: &Bucket, group: &str, keep: usize) -> Result<(), Error> {
-    let mut kept = 0;
-    for ((_, backup), mut files) in list(bucket).await?.remove(group).unwrap_or_default().into_iter().rev() {
-        if is_complete(&files) && kept < keep {
-            kept += 1;
+/// Keeps the newest `keep` complete backups of `group`, and deletes the group's other backups. Returns warnings for the
+/// administrator.
+pub async fn prune(bucket: &Bucket, group: &str, keep: usize) -> Result<Vec<String>, Error> {
+    let (directory, mut kept, mut archived, mut retained) = (format!("{DIRECTORY}/{group}"), Vec::new(), 0, None);
+    let backups = list(bucket).await?.remove(group).unwrap_or_default();
+    for ((millis, backup), StoredBackup { mut files, is_archived }) in backups.into_iter().rev() {
+        if is_complete(&files) && kept.len() < keep {
+            kept.push(millis);
+            archived += u64::from(is_archived);
             continue;
         }
         files.sort_by_key(|file| file != MANIFEST);
         for file in files {
-            bucket.delete(&format!("{DIRECTORY}/{group}/{backup}/{file}")).await?;
+            retained = bucket.delete(&format!("{directory}/{backup}/{file}")).await?.or(retained);
         }
     }
-    Ok(())
+    // Retry earlier deletions. Skip the backups that would still be kept, because someone else has deleted those.
+    let oldest = kept.last().copied().filter(|_| kept.len() == keep).unwrap_or(0);
+    let mut next = Some(String::new());
+    while let Some(after) = next {
+        let page = bucket.list_hidden(&directory, &after).await?;
+        for name in page.names.iter().filter(|name| creation_millis(name).is_some_and(|millis| millis < oldest)) {
+            retained = bucket.delete_versions(&format!("{directory}/{name}")).await?.or(retained);
+        }
+        (next, retained) = (page.next, retained.or(page.retained));
+    }
+    let archived = (archived > 0).then(|| {
+        let count = common::human::count(archived, "backup");
+        format!("the S3 provider has archived {count}, which `dbfs backup fetch` cannot read without a restore there")
+    });
+    Ok(retained.map(|retained| retained.to_string()).into_iter().chain(archived).collect())
+}
+
+/// `path` starts with the name of a backup.
+fn creation_millis(path: &str) -> Option<u64> {
+    path.split('/').next()?.strip_prefix("backup-")?.parse().ok()
 }
 
 /// Downloads the newest `count` complete backups of each group into `directory`, unless they are there already. Returns
@@ -100,7 +129,8 @@ pub async fn prune(bucket: &Bucket, group: &str, keep: usize) -> Result<(), Erro
 pub async fn fetch(bucket: &Bucket, directory: &Path, count: usize) -> Result<Vec<PathBuf>, Error> {
     let mut fetched = Vec::new();
     for (group, backups) in list(bucket).await? {
-        for ((_, backup), files) in backups.into_iter().rev().filter(|(_, files)| is_complete(files)).take(count) {
+        let complete = backups.into_iter().rev().filter(|(_, backup)| is_complete(&backup.files));
+        for ((_, backup), StoredBackup { files, .. }) in complete.take(count) {
             let (target, partial) = (directory.join(&backup), directory.join(format!(".{backup}.partial")));
             if !target.exists() {
                 disk::create_directories(&partial, 0o700).map_err(local_io_error(&partial))?;
@@ -133,16 +163,18 @@ fn is_complete(files: &[String]) -> bool {
     files.iter().any(|file| file == MANIFEST)
 }
 
-/// Lists the backups, ignoring objects that are not named like backup files. `object_store` refuses names with `..`, so
-/// the results are safe to use in local paths.
+/// Lists the backups, ignoring objects that are not named like backup files. A listing has no names with `..`, so the
+/// results are safe to use in local paths.
 async fn list(bucket: &Bucket) -> Result<Listing, Error> {
-    let (mut objects, mut listing) = (bucket.list(DIRECTORY, ""), Listing::new());
-    while let Some((name, _)) = objects.try_next().await? {
-        if let [group, backup, file] = Vec::from_iter(name.split('/'))[..]
-            && let Some(millis) = backup.strip_prefix("backup-").and_then(|millis| millis.parse().ok())
+    let (mut objects, mut listing) = (bucket.list_with_classes(DIRECTORY, ""), Listing::new());
+    while let Some(object) = objects.try_next().await? {
+        if let [group, backup, file] = Vec::from_iter(object.name.split('/'))[..]
+            && let Some(millis) = creation_millis(backup)
         {
             let backups = listing.entry(group.to_owned()).or_default();
-            backups.entry((millis, backup.to_owned())).or_default().push(file.to_owned());
+            let stored = backups.entry((millis, backup.to_owned())).or_default();
+            stored.files.push(file.to_owned());
+            stored.is_archived |= object.class == StorageClass::Archived;
         }
     }
     Ok(listing)
@@ -151,10 +183,11 @@ async fn list(bucket: &Bucket) -> Result<Listing, Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::fake::FakeS3;
 
     #[tokio::test]
     async fn pruning_keeps_the_newest_complete_backups_and_those_of_other_groups() {
-        let (bucket, scratch) = (Bucket::in_memory(), tempfile::tempdir().unwrap());
+        let (bucket, scratch) = (FakeS3::start().await.bucket(), tempfile::tempdir().unwrap());
         for (group, millis, is_complete) in
             [("a", 8, true), ("a", 9, true), ("a", 10, true), ("a", 11, false), ("b", 1, true)]
         {
@@ -172,5 +205,29 @@ mod tests {
         prune(&bucket, "a", 2).await.unwrap();
         assert_eq!(fetch(&bucket, &target, 9).await.unwrap(), paths(&[10, 9, 1]));
         assert_eq!(list(&bucket).await.unwrap()["a"].len(), 2);
+    }
+
+    #[tokio::test]
+    async fn pruning_frees_versions_once_their_lock_ends_and_spares_backups_that_others_deleted() {
+        let (server, scratch) = (FakeS3::start().await, tempfile::tempdir().unwrap());
+        let bucket = server.bucket();
+        server.state().is_versioned = true;
+        server.state().is_locked = true;
+        for millis in 1..=4 {
+            let backup = scratch.path().join(format!("backup-{millis}"));
+            std::fs::create_dir(&backup).unwrap();
+            std::fs::write(backup.join(MANIFEST), "{}").unwrap();
+            store(&bucket, "a", &backup).await.unwrap();
+        }
+        bucket.delete("backups/a/backup-3/manifest.json").await.unwrap();
+        assert!(prune(&bucket, "a", 2).await.unwrap()[0].contains("Object Lock"));
+        assert_eq!(server.stored_versions(), 4);
+        server.state().is_locked = false;
+        assert!(prune(&bucket, "a", 2).await.unwrap().is_empty());
+        assert_eq!(server.stored_versions(), 3);
+
+        server.state().class = "GLACIER";
+        assert!(prune(&bucket, "a", 2).await.unwrap()[0].contains("archived 2 backups"));
+        assert!(matches!(fetch(&bucket, &scratch.path().join("fetched"), 1).await, Err(Error::Archived(_))));
     }
 }

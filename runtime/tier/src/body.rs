@@ -8,6 +8,7 @@ use futures::StreamExt;
 use futures::stream::BoxStream;
 
 use crate::Error;
+use crate::failure::Failure;
 
 pub struct Body {
     pub(crate) name: String,
@@ -16,6 +17,8 @@ pub struct Body {
     pub(crate) rest: Bytes,
     /// The offset of `rest` in the object.
     pub(crate) position: u64,
+    /// Whether this is a temporary copy that was restored from an archive.
+    pub is_archived: bool,
     pub(crate) clock: Clock,
     /// How long the server may be silent.
     pub(crate) timeout: Duration,
@@ -29,7 +32,7 @@ impl Body {
             let Some(piece) = self.clock.timeout(self.timeout, self.pieces.next()).await.ok_or_else(silent)? else {
                 break;
             };
-            self.rest = piece.map_err(|error| Error::unavailable(&format!("read {}", self.name), &error))?;
+            self.rest = piece.map_err(|error| Failure::of(&error).into_error("read", &self.name))?;
         }
         let piece = self.rest.copy_to_bytes(limit.min(self.rest.len()));
         self.position += piece.len() as u64;

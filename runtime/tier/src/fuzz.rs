@@ -1,4 +1,4 @@
-//! Fuzz targets for the objects of a tier, and for the endpoint of its bucket.
+//! Fuzz targets for the objects of a tier, the endpoint of its bucket and the replies of its S3 server.
 
 use std::time::Duration;
 
@@ -11,6 +11,8 @@ use dbfs_tests::fuzz::{Target, run};
 use futures::StreamExt;
 
 use crate::body::Body;
+use crate::failure::Failure;
+use crate::listing::{ObjectPage, VersionPage, parse};
 use crate::object::{Header, RECORDS_MAX, RecordReader, RecordWriter};
 use crate::{Error, location};
 
@@ -43,6 +45,7 @@ async fn read(bytes: &[u8]) -> Result<Object, Error> {
         pieces: futures::stream::iter(pieces).map(Ok).boxed(),
         rest: Bytes::new(),
         position: 0,
+        is_archived: false,
         clock: Clock::real(),
         timeout: Duration::from_secs(3600),
     };
@@ -95,4 +98,19 @@ fn endpoints_are_refused_or_have_no_credentials() {
             true
         },
     )]);
+}
+
+#[test]
+fn replies_are_parsed_or_refused() {
+    let objects = "<R><Contents><Key>a</Key><Size>1</Size><StorageClass>GLACIER</StorageClass></Contents></R>";
+    let versions = "<R><DeleteMarker><Key>a</Key><VersionId>1</VersionId><IsLatest>true</IsLatest></DeleteMarker></R>";
+    run(&[
+        Target::parser("object listing", [objects], |bytes| parse::<ObjectPage>(bytes).is_ok()),
+        Target::parser("version listing", [versions], |bytes| parse::<VersionPage>(bytes).is_ok()),
+        Target::parser("S3 error", ["<Error><Code>AccessDenied</Code><Message>No</Message></Error>"], |bytes| {
+            let failure = Failure::of_reply(hyper::StatusCode::FORBIDDEN, &hyper::HeaderMap::new(), bytes);
+            assert!(!failure.reason.contains(char::is_control), "{failure}");
+            true
+        }),
+    ]);
 }

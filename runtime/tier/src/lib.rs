@@ -10,13 +10,21 @@
 mod error;
 pub mod location;
 
+mod connector;
+mod failure;
+mod transport;
+
 pub mod body;
 pub mod bucket;
+pub mod deletion;
+pub mod listing;
 
 pub mod backups;
 pub mod object;
 
 pub use error::Error;
 
+#[cfg(test)]
+mod fake;
 #[cfg(test)]
 mod fuzz;

@@ -1,5 +1,8 @@
 //! Checks the location of a tier before any request is sent.
 
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+use proto::TIER_BUCKET_IN_HOST;
 use proto::tier::v1::{Location, S3Bucket};
 use url::{Host, Url};
 
@@ -24,7 +27,6 @@ pub fn check(location: &Location) -> Result<Vec<&S3Bucket>, Error> {
 }
 
 fn check_bucket(bucket: &S3Bucket) -> Result<(), Error> {
-    endpoint(&bucket.endpoint)?;
     for (field, name) in [("bucket name", &bucket.name), ("region", &bucket.region)] {
         if !is_name(name) {
             return Err(invalid(&format!("the {field} must be 1 to 255 letters, digits, '-', '_' or '.'")));
@@ -35,7 +37,38 @@ fn check_bucket(bucket: &S3Bucket) -> Result<(), Error> {
     if !is_credential(&bucket.access_key_id) || !is_credential(&bucket.secret_access_key) {
         return Err(invalid("the access key id and its secret must each be 1 to 255 printable ASCII characters"));
     }
-    Ok(())
+    bucket_url(bucket).map(drop)
+}
+
+/// Whether a bucket of `location` uses virtual-host addressing.
+pub fn uses_virtual_host(location: &Location) -> bool {
+    location.primary.iter().chain(&location.replica).any(|bucket| bucket.endpoint.contains(TIER_BUCKET_IN_HOST))
+}
+
+/// The URL of `bucket`, without a trailing slash.
+pub(crate) fn bucket_url(bucket: &S3Bucket) -> Result<String, Error> {
+    let trimmed = |url: Url| url.as_str().trim_end_matches('/').to_owned();
+    let name = &bucket.name;
+    let Some((scheme, rest)) = bucket.endpoint.split_once(TIER_BUCKET_IN_HOST) else {
+        return Ok(format!("{}/{name}", trimmed(endpoint(&bucket.endpoint)?)));
+    };
+    let has_domain = endpoint(&format!("{scheme}://{rest}"))?.domain().is_some();
+    if !has_domain || name.contains(|it: char| it.is_ascii_uppercase()) {
+        return Err(invalid(
+            "virtual-host addressing needs an endpoint with a DNS name, and a bucket name in lower case",
+        ));
+    }
+    endpoint(&format!("{scheme}://{name}.{rest}")).map(trimmed)
+}
+
+/// Whether cloud providers serve instance credentials at `address`. Most of them use a link-local address.
+pub(crate) fn is_metadata_address(address: IpAddr) -> bool {
+    const ALIBABA: Ipv4Addr = Ipv4Addr::new(100, 100, 100, 200);
+    const AWS: Ipv6Addr = Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x254);
+    match address.to_canonical() {
+        IpAddr::V4(address) => address.is_link_local() || address == ALIBABA,
+        IpAddr::V6(address) => address.is_unicast_link_local() || address == AWS,
+    }
 }
 
 /// Parses an endpoint. The errors do not quote it, because it may contain a password.
@@ -45,13 +78,14 @@ pub(crate) fn endpoint(text: &str) -> Result<Url, Error> {
         matches!(url.scheme(), "http" | "https") && !has_extras && text.len() <= TEXT_BYTES_MAX
     };
     let url = Url::parse(text).ok().filter(is_plain).ok_or_else(|| {
-        invalid("the endpoint must be a URL such as https://s3.example.com:9000, without credentials or a query")
+        invalid("the endpoint must be an HTTP URL such as https://s3.example.com:9000, without credentials or a query")
     })?;
-    // Refuse link-local addresses, because cloud providers serve instance credentials there.
-    match url.host() {
-        Some(Host::Ipv4(address)) if address.is_link_local() => Err(invalid("the endpoint has a link-local address")),
-        _ => Ok(url),
-    }
+    let is_refused = match url.host() {
+        Some(Host::Ipv4(address)) => is_metadata_address(address.into()),
+        Some(Host::Ipv6(address)) => is_metadata_address(address.into()),
+        Some(Host::Domain(_)) | None => false,
+    };
+    if is_refused { Err(invalid("the endpoint has a link-local or cloud metadata address")) } else { Ok(url) }
 }
 
 fn is_name(text: &str) -> bool {
@@ -87,5 +121,22 @@ mod tests {
         assert!(!is_valid("", |bucket| bucket.name = "a/b".to_owned()));
         assert!(!is_valid("", |bucket| bucket.access_key_id.clear()));
         assert!(!is_valid("", |bucket| bucket.secret_access_key = "a\nb".to_owned()));
+    }
+
+    #[test]
+    fn virtual_host_needs_a_dns_name() {
+        assert!(is_valid("", |bucket| bucket.endpoint = "https://<bucket>.localhost:1".to_owned()));
+        for endpoint in ["http://<bucket>.127.0.0.1", "http://<bucket>.[::1]", "http://localhost://<bucket>.a"] {
+            assert!(!is_valid("", |bucket| bucket.endpoint = endpoint.to_owned()), "{endpoint}");
+        }
+    }
+
+    #[test]
+    fn link_local_addresses_are_recognized_in_every_notation() {
+        for (address, expected) in
+            [("169.254.0.1", true), ("::ffff:169.254.0.1", true), ("fe80::1", true), ("::1", false)]
+        {
+            assert_eq!(is_metadata_address(address.parse().unwrap()), expected, "{address}");
+        }
     }
 }

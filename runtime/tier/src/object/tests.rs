@@ -24,7 +24,7 @@ fn encode(key: Option<&DataKey>) -> (Header, Vec<u8>) {
 }
 
 async fn store(object: &[u8]) -> Bucket {
-    let bucket = Bucket::in_memory();
+    let bucket = crate::fake::FakeS3::start().await.bucket();
     bucket.put("object", vec![Bytes::copy_from_slice(object)]).await.unwrap();
     bucket
 }

@@ -1,0 +1,150 @@
+//! Classifies a failed request, and chooses its hint.
+
+use std::error::Error as StdError;
+use std::io;
+
+use hyper::{HeaderMap, StatusCode, header};
+use rustls::CertificateError;
+use serde::Deserialize;
+
+use crate::Error;
+use crate::listing::parse;
+
+/// The maximum number of characters from a server's message that an error includes.
+const REASON_CHARS_MAX: usize = 400;
+/// Providers have no common error code for a locked object. Their codes or messages contain one of these.
+const LOCK_WORDS: [&str; 7] =
+    ["object lock", "objectlock", "bucket lock", "retention", "worm", "legal hold", "immutab"];
+
+const CHECK_CREDENTIALS: &str = "check the credentials, their permissions and --region";
+const CHECK_BUCKET: &str = "check --endpoint and --bucket, and whether the provider needs --virtual-host";
+const CHECK_REDIRECT: &str = "redirects are not followed: set --endpoint and --region to those of the bucket, and check \
+                              whether the provider needs --virtual-host";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Cause {
+    /// The same request may succeed in a moment.
+    Transient,
+    NotFound,
+    /// The credentials lack a permission.
+    Denied,
+    /// Object Lock or a similar retention rule protects the object.
+    Locked,
+    /// The server does not implement the request.
+    Unsupported,
+    Archived,
+    /// A setting is wrong. Holds the hint.
+    Setting(&'static str),
+    Other,
+}
+
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("{reason}")]
+pub(crate) struct Failure {
+    pub(crate) cause: Cause,
+    pub(crate) reason: String,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct ErrorReply {
+    code: String,
+    message: String,
+    endpoint: String,
+}
+
+impl Failure {
+    pub(crate) fn new(cause: Cause, reason: &str) -> Self {
+        Self { cause, reason: printable(reason) }
+    }
+
+    /// Classifies an error of a library. If the error wraps a `Failure`, returns that.
+    pub(crate) fn of(error: &(dyn StdError + 'static)) -> Self {
+        if let Some(failure) = causes(error).find_map(|cause| cause.downcast_ref::<Self>()) {
+            return failure.clone();
+        }
+        causes(error)
+            .find_map(|cause| cause.downcast_ref::<rustls::Error>())
+            .map_or_else(|| Self::new(Cause::Transient, &root_cause(error)), Self::of_tls)
+    }
+
+    fn of_tls(error: &rustls::Error) -> Self {
+        use CertificateError::{
+            Expired, ExpiredContext, NotValidForName, NotValidForNameContext, NotValidYet, NotValidYetContext,
+        };
+        let hint = match error {
+            rustls::Error::InvalidCertificate(NotValidForName | NotValidForNameContext { .. }) => {
+                "the subjectAltName of the S3 server's certificate must list the host of the URL"
+            }
+            rustls::Error::InvalidCertificate(
+                Expired | ExpiredContext { .. } | NotValidYet | NotValidYetContext { .. },
+            ) => "renew the S3 server's certificate, or correct the clock",
+            rustls::Error::InvalidCertificate(_) => {
+                "pass the S3 server's CA certificate, or its self-signed certificate, with --s3-ca-file"
+            }
+            _ => "check that the endpoint's port serves HTTPS with TLS 1.2 or later",
+        };
+        Self::new(Cause::Setting(hint), &format!("TLS failed: {error}"))
+    }
+
+    /// Classifies a reply whose status is not a success.
+    pub(crate) fn of_reply(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Self {
+        let ErrorReply { code, message, endpoint } = parse(body).unwrap_or_default();
+        if status.is_redirection() {
+            let header = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
+            let target = header(header::LOCATION.as_str()).or(Some(endpoint.as_str()).filter(|it| !it.is_empty()));
+            let region = header("x-amz-bucket-region").map(|region| format!(" in region {region}")).unwrap_or_default();
+            // The query of a URL may contain a signature.
+            let target = target.and_then(|url| url.split('?').next()).unwrap_or("another endpoint");
+            return Self::new(Cause::Setting(CHECK_REDIRECT), &format!("the server redirects to {target}{region}"));
+        }
+        let detail = if code.is_empty() { String::from_utf8_lossy(body) } else { format!("{code}: {message}").into() };
+        let (words, is_refusal) = (detail.to_ascii_lowercase(), status.is_client_error());
+        let cause = match (status.as_u16(), code.as_str()) {
+            (_, "InvalidObjectState") => Cause::Archived,
+            (405 | 501, _) | (_, "NotImplemented") => Cause::Unsupported,
+            (408 | 429 | 500.., _) | (_, "RequestTimeout") => Cause::Transient,
+            (404, _) => Cause::NotFound,
+            (_, "RequestTimeTooSkewed") => Cause::Setting("correct the clock of this server or of the S3 server"),
+            (_, "InvalidAccessKeyId" | "SignatureDoesNotMatch" | "AuthorizationHeaderMalformed") => {
+                Cause::Setting(CHECK_CREDENTIALS)
+            }
+            (_, "SecondLevelDomainForbidden" | "PathStyleDomainForbidden") => Cause::Setting("add --virtual-host"),
+            _ if is_refusal && LOCK_WORDS.iter().any(|word| words.contains(word)) => Cause::Locked,
+            (401 | 403, _) => Cause::Denied,
+            _ => Cause::Other,
+        };
+        Self::new(cause, format!("{status}: {detail}").trim_end_matches([':', ' ', '\n']))
+    }
+
+    /// `verb` and `name` describe the request.
+    pub(crate) fn into_error(self, verb: &str, name: &str) -> Error {
+        let reason = format!("cannot {verb} {name}: {}", self.reason);
+        let hint = match self.cause {
+            Cause::Archived => return Error::Archived(name.to_owned()),
+            Cause::Transient => return Error::Unavailable(reason),
+            Cause::Setting(hint) => hint,
+            Cause::Denied => CHECK_CREDENTIALS,
+            Cause::Locked => "check the Object Lock settings of the S3 bucket",
+            Cause::NotFound | Cause::Unsupported | Cause::Other => CHECK_BUCKET,
+        };
+        Error::Misconfigured { reason, hint }
+    }
+}
+
+/// `error` and its sources. Includes the errors inside an `io::Error`, which its `source` skips.
+fn causes<'a>(error: &'a (dyn StdError + 'static)) -> impl Iterator<Item = &'a (dyn StdError + 'static)> {
+    std::iter::successors(Some(error), |&error| match error.downcast_ref::<io::Error>() {
+        Some(error) => error.get_ref().map(|inner| inner as &(dyn StdError + 'static)),
+        None => error.source(),
+    })
+}
+
+/// The outer errors only repeat the root cause in more words.
+pub(crate) fn root_cause(error: &(dyn StdError + 'static)) -> String {
+    printable(&causes(error).last().unwrap_or(error).to_string())
+}
+
+fn printable(text: &str) -> String {
+    text.chars().take(REASON_CHARS_MAX).map(|it| if it.is_control() { ' ' } else { it }).collect()
+}
