@@ -288,7 +288,7 @@ chunkserver:
     period: 5s
     # Concurrent uploads or verifications per tier. An upload holds one chunk in memory.
     transfers_max: 4
-    # How long an S3 server may be silent. An upload gets 4 s more per MiB.
+    # How long an S3 server may be silent. An upload may stall for up to 5 times as long.
     timeout: 20s
     # How long the data of a deleted chunk may stay in an object that it shares with others.
     repack_after: 1d

@@ -4,6 +4,9 @@
 use std::str::FromStr;
 use std::time::Duration;
 
+use common::error::Kind;
+use proto::TIER_BUCKET_IN_HOST;
+use proto::error::{ErrorCode, RpcError};
 use proto::tier::v1 as wire;
 use proto::tier::v1::change::Change;
 pub use proto::tier::v1::{Location, S3Bucket};
@@ -15,6 +18,17 @@ use crate::routing::CallSpec;
 
 /// The timeout of a change. It allows time for the supernodes to test a new tier's S3 buckets before they answer.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
+/// How supernodes without virtual-host addressing refuse its endpoints.
+const OLD_ENDPOINT_REFUSAL: &str = "the endpoint must be a URL such as";
+
+/// Returns the form of `endpoint` that selects virtual-host addressing, in which the bucket's name is part of the host.
+pub fn virtual_host_endpoint(endpoint: &str) -> String {
+    if endpoint.contains(TIER_BUCKET_IN_HOST) {
+        endpoint.to_owned()
+    } else {
+        endpoint.replacen("://", TIER_BUCKET_IN_HOST, 1)
+    }
+}
 
 /// What happens to the replicas of a chunk that is in a tier.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -100,10 +114,14 @@ pub struct TierStatus {
     pub moved_bytes: u64,
     /// The chunks that are missing or damaged in the tier, and not replaced yet.
     pub damaged_chunks: u64,
+    /// The objects that cannot be read until the S3 provider restores them from an archive.
+    pub archived_objects: u64,
     /// Whether all clusters report that they currently have nothing to upload, move or copy back to the nodes.
     pub settled: bool,
     /// The current failures.
     pub problems: Vec<String>,
+    /// Conditions that need attention, although the tier works.
+    pub warnings: Vec<String>,
     /// The result of the last [`Client::verify_tier`]; `None` until all clusters have finished it.
     pub verification: Option<Verification>,
     /// The age of the oldest report that the figures are based on.
@@ -140,7 +158,11 @@ impl From<wire::TierStatus> for TierStatus {
         let (Location { primary, replica, prefix, .. }, usage) =
             (wire.location.unwrap_or_default(), wire.usage.unwrap_or_default());
         let url = |bucket: S3Bucket| {
-            let url = format!("{}/{}/{prefix}", bucket.endpoint.trim_end_matches('/'), bucket.name);
+            let (endpoint, name) = (bucket.endpoint.trim_end_matches('/'), bucket.name);
+            let url = match endpoint.split_once(TIER_BUCKET_IN_HOST) {
+                Some((scheme, rest)) => format!("{scheme}://{name}.{rest}/{prefix}"),
+                None => format!("{endpoint}/{name}/{prefix}"),
+            };
             url.trim_end_matches('/').to_owned()
         };
         let finished = usage.verification.filter(|found| found.order > 0 && found.order == wire.verify_order);
@@ -160,6 +182,8 @@ impl From<wire::TierStatus> for TierStatus {
             damaged_chunks: usage.damaged_chunks,
             settled: wire.settled,
             problems: wire.problems,
+            warnings: wire.warnings,
+            archived_objects: usage.archived_objects,
             verification: finished.map(|it| Verification {
                 objects: it.objects,
                 missing: it.missing,
@@ -187,8 +211,33 @@ impl Client {
     /// # Errors
     /// `Denied`, `Conflict` if the name is taken, `Invalid` if the location is malformed or does not work.
     pub async fn add_tier(&self, name: &str, location: Location, replace: bool, dry_run: bool) -> Result<(), Error> {
+        self.add_tier_with_warnings(name, location, replace, dry_run).await.map(drop)
+    }
+
+    /// Like [`Client::add_tier`], and returns warnings about the S3 bucket, for example that it keeps deleted objects.
+    ///
+    /// # Errors
+    /// As for [`Client::add_tier`].
+    pub async fn add_tier_with_warnings(
+        &self,
+        name: &str,
+        location: Location,
+        replace: bool,
+        dry_run: bool,
+    ) -> Result<Vec<String>, Error> {
+        let mut buckets = location.primary.iter().chain(&location.replica);
+        let uses_virtual_host = buckets.any(|bucket| bucket.endpoint.contains(TIER_BUCKET_IN_HOST));
         let add = wire::AddTier { name: name.to_owned(), location: Some(location), replace };
-        self.change_tiers(Change::Add(add), dry_run).await
+        match self.request_tier_change(Change::Add(add), dry_run).await {
+            Err(Error::Call { call, source })
+                if uses_virtual_host && source.message.starts_with(OLD_ENDPOINT_REFUSAL) =>
+            {
+                let message = "tiers with virtual-host addressing need feature level 14 of the supernodes";
+                let refusal = RpcError::new(Kind::Invalid, ErrorCode::FeatureLevel, message);
+                Err(Error::Call { call, source: Box::new(refusal.hint("upgrade all supernodes")) })
+            }
+            reply => Ok(reply?.warnings),
+        }
     }
 
     /// Detaches all DBFS buckets from a tier. The tier stays listed until the buckets' data is back on the nodes.

@@ -1,11 +1,16 @@
-//! A leader's soft state about its tiers: current failures, completed audits, and objects that nodes could not read.
+//! A leader's soft state about its tiers: current failures and warnings, completed audits, and objects
+//! that nodes could not read.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use common::time::Instant;
 use proto::tier::v1::Survey;
+use tier::deletion::Retained;
 
 /// The limit on the objects in one [`SuspectObjects`].
 const SUSPECTS_MAX: usize = 64;
+/// The limit on the archived objects that are remembered per tier.
+const ARCHIVED_MAX: usize = 1_000_000;
 
 /// The activity that has failed. If several have failed, the first in this order is reported.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -24,6 +29,10 @@ pub(crate) struct TierHealth {
     /// For each tier that is read-only and audited.
     pub(crate) surveys: BTreeMap<u64, Survey>,
     pub(crate) suspects: SuspectObjects,
+    /// When and why each tier's bucket last kept the data of a deleted object.
+    pub(crate) retained: BTreeMap<u64, (Instant, Retained)>,
+    /// The numbers of each tier's objects that the provider has archived.
+    archived: BTreeMap<u64, BTreeSet<u64>>,
 }
 
 impl TierHealth {
@@ -31,9 +40,30 @@ impl TierHealth {
         self.problems.iter().find(|((id, _), _)| *id == tier).map(|(_, text)| text)
     }
 
-    /// The tiers that are audited and have no problem.
+    pub(crate) fn set_archived(&mut self, tier: u64, object: u64, is_archived: bool) {
+        let archived = self.archived.entry(tier).or_default();
+        if !is_archived {
+            archived.remove(&object);
+        } else if archived.len() < ARCHIVED_MAX {
+            archived.insert(object);
+        }
+    }
+
+    pub(crate) fn is_archived(&self, tier: u64, object: u64) -> bool {
+        self.archived.get(&tier).is_some_and(|archived| archived.contains(&object))
+    }
+
+    pub(crate) fn count_archived(&self, tier: u64) -> u64 {
+        self.archived.get(&tier).map_or(0, |archived| archived.len() as u64)
+    }
+
+    /// The tiers that are audited, and have no problem and no archived object.
     pub(crate) fn working(&self) -> BTreeSet<u64> {
-        self.audited.iter().copied().filter(|tier| self.problem(*tier).is_none()).collect()
+        self.audited
+            .iter()
+            .copied()
+            .filter(|tier| self.problem(*tier).is_none() && self.count_archived(*tier) == 0)
+            .collect()
     }
 }
 

@@ -56,12 +56,13 @@ pub(super) fn report(cluster: &Cluster, leadership: &Leadership, summary: &Summa
     let of_tier = |tier: &TierRow| wire::TierReport {
         id: tier.id,
         removing: tier.definition.0.removing,
-        usage: Some(summary.usage(tier)),
+        usage: Some(wire::Usage { archived_objects: health.count_archived(tier.id), ..summary.usage(tier) }),
         unused: summary.is_unused(tier),
         moving: summary.has_moves_due(tier.id, cluster.group.now())
             || encrypts && summary.unencrypted.contains(&tier.id),
         problem: health.problem(tier.id).cloned().unwrap_or_default(),
         survey: health.surveys.get(&tier.id).copied(),
+        warning: health.retained.get(&tier.id).map(|(_, retained)| retained.to_string()).unwrap_or_default(),
     };
     let recalls = summary.tiers_with(Task::Recall).chain(summary.tiers_with(Task::Release)).next().is_some();
     (!summary.tiers.is_empty()).then(|| wire::ClusterReport {

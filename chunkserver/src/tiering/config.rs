@@ -11,7 +11,7 @@ common::settings! {
         pub period: Span = Span::seconds(5),
         /// Concurrent uploads or verifications per tier. An upload holds one chunk in memory.
         pub transfers_max: u32 = 4,
-        /// How long an S3 server may be silent. An upload gets 4 s more per MiB.
+        /// How long an S3 server may be silent. An upload may stall for up to 5 times as long.
         pub timeout: Span = Span::seconds(20),
         /// How long the data of a deleted chunk may stay in an object that it shares with others.
         pub repack_after: Span = Span::seconds(86_400),

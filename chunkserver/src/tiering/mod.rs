@@ -25,6 +25,7 @@ pub(crate) mod node;
 mod policies;
 
 mod audit;
+mod sweep;
 mod upload;
 mod verify;
 mod worker;

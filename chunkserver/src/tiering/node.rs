@@ -96,6 +96,13 @@ impl Tier {
     }
 }
 
+/// The inverse of [`file_name`].
+pub(super) fn object_number(name: &str) -> Option<u64> {
+    u64::from_str_radix(name, 16)
+        .ok()
+        .filter(|number| file_name(*number) == name && *number <= service::row::NUMBER_MAX)
+}
+
 /// Everything needed to read and verify one chunk.
 #[derive(Clone, Copy)]
 pub(crate) struct ChunkDescriptor {

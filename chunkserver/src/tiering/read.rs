@@ -144,7 +144,7 @@ impl FrameReader for TierReader {
                 }
                 // If any bucket was unavailable, report that error rather than corruption, because that bucket may
                 // still hold an intact record.
-                failures.sort_by_key(|error| !matches!(error, tier::Error::Unavailable(_)));
+                failures.sort_by_key(tier::Error::is_loss);
                 return Err(failures.swap_remove(0).into());
             }
         }
@@ -161,7 +161,7 @@ impl TierReader {
         cluster.metrics.tier_read_failures.inc();
         if self.bucket == 0 {
             cluster.unreadable_objects.lock().add(&[object.number]);
-            if matches!(error, tier::Error::Unavailable(_)) {
+            if !error.is_loss() {
                 *tier.avoid_primary_until.lock() =
                     cluster.clock.now() + AVOID_TIMEOUTS * cluster.config.tier.timeout.get();
             }

@@ -1,6 +1,7 @@
 //! Reads objects back, and compares their records with the digests of the chunks.
 //!
 //! Invariant (P6): a record counts as damaged only if the S3 server has answered. A failed request changes nothing.
+//! An archived object is neither intact nor damaged.
 
 use std::sync::Arc;
 
@@ -11,6 +12,7 @@ use proto::tier_log::v1::{self as log, step::Step};
 use rusqlite::Connection;
 use tier::Error;
 use tier::body::Body;
+use tier::deletion::Retained;
 use tier::object::{Header, Record, RecordReader};
 
 use super::node::{ChunkDescriptor, Tier, Tiering};
@@ -31,6 +33,7 @@ pub(super) enum Condition {
     Intact,
     Missing,
     Damaged,
+    Archived,
 }
 
 /// A chunk, and the position of its record.
@@ -49,6 +52,26 @@ impl Round<'_> {
         self.cluster().commit_tier_step(self.leadership, step).await
     }
 
+    /// Deletes the object `number` from the S3 bucket.
+    pub(super) async fn delete(&self, number: u64) -> Result<(), Error> {
+        let retained = Box::pin(self.tier.buckets.primary.delete(&self.tier.object_name(number))).await?;
+        self.record_retained(retained);
+        self.set_archived(number, false);
+        Ok(())
+    }
+
+    pub(super) fn record_retained(&self, retained: Option<Retained>) {
+        let Some(retained) = retained else { return };
+        let (definition, now) = (&self.tier.definition, self.cluster().clock.now());
+        if self.leadership.tiers.lock().retained.insert(definition.id, (now, retained)).is_none() {
+            tracing::warn!(tier = definition.name, "{retained}");
+        }
+    }
+
+    pub(super) fn set_archived(&self, number: u64, is_archived: bool) {
+        self.leadership.tiers.lock().set_archived(self.tier.definition.id, number, is_archived);
+    }
+
     /// Reads the object `number` and verifies the records in `expected`, which must be sorted by position.
     pub(super) async fn read_back(
         &self,
@@ -63,6 +86,10 @@ impl Round<'_> {
             Err(Error::Missing(_)) => bucket.probe().await.map(|()| None)?,
             body => Some(body?),
         };
+        // A restored copy expires, so it must not replace any replica.
+        if body.as_ref().is_some_and(|body| body.is_archived) {
+            return Err(Error::Archived(self.tier.object_name(number)));
+        }
         let mut records = Vec::new();
         for (described, position) in expected {
             let outcome = match &mut body {
@@ -109,7 +136,14 @@ impl Round<'_> {
         let (Some(object), rows, expected) = self.cluster().scan_local(query).await? else {
             return Ok(Condition::Intact);
         };
-        let (condition, verified) = Box::pin(self.read_back(number, object.encrypted, &expected)).await?;
+        let (condition, verified) = match Box::pin(self.read_back(number, object.encrypted, &expected)).await {
+            Err(Error::Archived(_)) => {
+                self.set_archived(number, true);
+                return Ok(Condition::Archived);
+            }
+            outcome => outcome?,
+        };
+        self.set_archived(number, false);
         let now = self.cluster().group.now();
         let changes = |row: &chunks::TierChunk| row.damaged || !row.moved && row.move_at.is_some_and(|at| at <= now);
         if condition != Condition::Intact || rows.iter().any(changes) {

@@ -49,7 +49,8 @@ impl Worker {
         let problems = &mut self.leadership.tiers.lock().problems;
         match outcome {
             Ok(_) => problems.remove(&(self.id, activity)),
-            Err(error) => problems.insert((self.id, activity), error.message.clone()),
+            Err(error) if error.hint.is_empty() => problems.insert((self.id, activity), error.message.clone()),
+            Err(error) => problems.insert((self.id, activity), format!("{}; {}", error.message, error.hint)),
         };
     }
 
@@ -61,9 +62,10 @@ impl Worker {
             let outcome = async { Ok(self.tier().await?.buckets.primary.probe().await?) }.await;
             self.record(Activity::Probe, &outcome);
             let of_replica = match &self.tier().await?.buckets.replica {
-                Some(replica) => {
-                    replica.probe().await.map_err(|error| retryable_error(format!("replica bucket: {error}")))
-                }
+                Some(replica) => replica
+                    .probe()
+                    .await
+                    .map_err(|error| retryable_error(format!("replica bucket: {error}")).hint(error.hint())),
                 None => Ok(()),
             };
             self.record(Activity::ReplicaProbe, &of_replica);
@@ -121,9 +123,12 @@ async fn delete_empty(round: &Round<'_>, audit: &mut Audit) -> Result<bool, RpcE
     common::fail::point("tier.doomed");
     let doomed = cluster.read_local(query).await?.into_iter().filter(|object| object.state == ObjectState::Doomed);
     let numbers: Vec<u64> = doomed.map(|object| object.number).collect();
-    let names = Vec::from_iter(numbers.iter().map(|number| round.tier.object_name(*number)));
-    let delete = |name: String| async move { round.tier.buckets.primary.delete(&name).await };
-    stream::iter(names).map(delete).buffer_unordered(round.transfers_max()).try_collect::<()>().await?;
+    // Objects that the bucket retains are forgotten too. The audit retries their deletion.
+    stream::iter(numbers.clone())
+        .map(|number| round.delete(number))
+        .buffer_unordered(round.transfers_max())
+        .try_collect::<()>()
+        .await?;
     common::fail::point("tier.deleted");
     let has_more = numbers.len() == DELETIONS_MAX as usize;
     round.commit(TierStep::Forget(Objects { objects: numbers })).await?;
@@ -162,6 +167,10 @@ async fn move_due(round: &Round<'_>) -> Result<bool, RpcError> {
     let (cluster, id) = (round.cluster(), round.tier.definition.id);
     let (overview, now) = (cluster.overview.current().await?, cluster.group.now());
     if !overview.tiering.has_moves_due(id, now) || overview.tiering.is_held || round.is_read_only {
+        return Ok(false);
+    }
+    // The rule that has archived some objects would make the moved chunks unreadable too.
+    if round.leadership.tiers.lock().count_archived(id) > 0 {
         return Ok(false);
     }
     let mut due = cluster.read_local(move |tables| chunks::pending_moves(tables, id, MOVES_MAX)).await?;

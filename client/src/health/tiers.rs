@@ -6,7 +6,15 @@ use crate::tier::TierStatus;
 pub(super) fn check(tier: &TierStatus, found: &mut Vec<Problem>) {
     for problem in &tier.problems {
         let text = format!("tier {}: {}", tier.name, problem.replace(char::is_control, " "));
-        found.push(Problem::new(Health::Degraded, text, "check the S3 server, the bucket and the credentials"));
+        found.push(Problem::new(
+            Health::Degraded,
+            text,
+            "check the S3 server and its bucket; `dbfs tier add --replace` changes the settings",
+        ));
+    }
+    for warning in &tier.warnings {
+        let text = format!("tier {}: {}", tier.name, warning.replace(char::is_control, " "));
+        found.push(Problem::new(Health::Healthy, text, "change the S3 bucket's settings, and run `dbfs tier verify`"));
     }
     if tier.read_only {
         let name = &tier.name;

@@ -37,8 +37,6 @@ pub(super) async fn run(context: &Context, Args { directory, location, count }: 
 fn to_failure(error: tier::Error) -> Failure {
     match error {
         tier::Error::Invalid(reason) => Failure::usage(reason),
-        error => {
-            Failure::of(ErrorCode::Tier, error.to_string()).hint("check the endpoint, the bucket and the credentials")
-        }
+        error => Failure::of(ErrorCode::Tier, error.to_string()).hint(error.hint()),
     }
 }

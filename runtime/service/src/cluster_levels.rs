@@ -20,6 +20,8 @@ pub const KEPT_CHUNKS: FeatureLevel = FeatureLevel::new(7);
 pub const ORIGINS: FeatureLevel = FeatureLevel::new(8);
 /// A tier is read-only after a rebuild, until an administrator takes it over.
 pub const TIER_TAKEOVER: FeatureLevel = ORIGINS;
+/// Every build that supports this level can use a tier with virtual-host addressing.
+pub const TIER_VIRTUAL_HOST: FeatureLevel = ORIGINS;
 
 /// The highest feature level that this build knows.
 pub const LATEST: FeatureLevel = ORIGINS;

@@ -81,7 +81,8 @@ async fn write(context: &Context) -> Result<(), RpcError> {
     context.commit_recovery(None, RecordBackup(context.storable(backup.record(host)))).await?;
     if !schedule.tier.is_empty() {
         let problem = Box::pin(copy_to_tier(context, &backup)).await.err();
-        let problem = problem.map(|error| format!("the last backup was not copied: {}", error.message));
+        let problem = problem.map(|error| format!("the last backup was not copied: {}; {}", error.message, error.hint));
+        let problem = problem.map(|text| text.trim_end_matches("; ").to_owned());
         if let Some(problem) = &problem {
             context.metrics.backup_failures.inc();
             tracing::error!(tier = schedule.tier, "{problem}");
@@ -110,7 +111,8 @@ async fn copy_to_tier(context: &Context, backup: &stored::Backup) -> Result<(), 
     // Delete older backups only if this backup includes every key-value store. Otherwise an older backup may hold the
     // only copy of a missing store. The local backup directory has the same safeguard.
     if backup.manifest.missing_stores.is_empty() {
-        tier::backups::prune(&bucket, &group, keep).await?;
+        let warnings = Box::pin(tier::backups::prune(&bucket, &group, keep)).await?;
+        *context.backups.tier_warnings.lock() = warnings;
     }
     Ok(())
 }

@@ -20,6 +20,8 @@ pub(crate) struct BackupState {
     pub(crate) tier_problem: Mutex<Option<String>>,
     /// Guards, for the metrics, whether each key-value store is stranded.
     pub(crate) stranded_stores: Mutex<BTreeMap<String, bool>>,
+    /// The warnings from the last pruning of the backups in the tier.
+    pub(crate) tier_warnings: Mutex<Vec<String>>,
     /// Guards the status that the metrics show.
     pub(crate) last_status: Mutex<Option<BackupStatus>>,
 }

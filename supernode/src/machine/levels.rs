@@ -73,6 +73,8 @@ pub(crate) const BACKUP_KEYS: FeatureLevel = LOST_CONTENT;
 pub(crate) const TIER_TAKEOVER: FeatureLevel = LOST_CONTENT;
 /// Files that were written after a backup get their names back when its restore is confirmed.
 pub(crate) const ADOPTION: FeatureLevel = LOST_CONTENT;
+/// Every build that supports this level can use a tier with virtual-host addressing.
+pub(crate) const TIER_VIRTUAL_HOST: FeatureLevel = LOST_CONTENT;
 
 /// The highest feature level that this build knows.
 pub(crate) const LATEST: FeatureLevel = LOST_CONTENT;

@@ -13,6 +13,7 @@ use proto::tier::v1::change::Change;
 use rusqlite::Connection;
 use service::row::NUMBER_MAX;
 use tier::bucket::Buckets;
+use tier::deletion::Retained;
 
 use super::apply::validate as validate_tier_change;
 use super::ownership::{self, GroupTimeline};
@@ -50,14 +51,19 @@ pub(crate) async fn change(call: Call, request: wire::ChangeTiersRequest) -> Res
     let mut reply = wire::ChangeTiersReply::default();
     match change {
         Some(Change::Add(add)) => {
-            let buckets = Buckets::open(&add.location.unwrap_or_default(), &context.clock, CHECK_TIMEOUT)?;
+            let location = add.location.unwrap_or_default();
+            let buckets = Buckets::open(&location, &context.clock, CHECK_TIMEOUT)?;
+            if tier::location::uses_virtual_host(&location) {
+                require_virtual_host_levels(context)?;
+            }
             let (known, rebuilt) = find(&call, &add.name).await?;
-            check_access(context, &buckets, request.dry_run || !rebuilt.is_empty()).await?;
+            let mut retained = check_access(context, &buckets, request.dry_run || !rebuilt.is_empty()).await?;
             // The original may have added a tier at this location after the backup.
             command.is_empty = known.is_none() && !rebuilt.is_empty() && is_empty(context, &buckets).await?;
             if command.is_empty {
-                check_access(context, &buckets, request.dry_run).await?;
+                retained = check_access(context, &buckets, request.dry_run).await?;
             }
+            reply.warnings.extend(retained.map(|retained| retained.to_string()));
             check_objects_remain(&call, &add.name, &buckets).await?;
         }
         Some(Change::Remove(name)) if !name.is_empty() && name == context.config.backup.tier => {
@@ -124,21 +130,32 @@ async fn prepare_takeover(
     Ok(Some(found))
 }
 
+fn require_virtual_host_levels(context: &Context) -> Result<(), RpcError> {
+    let (features, level) = ("tiers with virtual-host addressing", service::cluster_levels::TIER_VIRTUAL_HOST);
+    context.require_level(levels::TIER_VIRTUAL_HOST, features)?;
+    if context.reports.all(context.policy()).values().any(|report| report.level < level) {
+        let message = format!("{features} need feature level {level} in all clusters");
+        return Err(RpcError::new(Kind::Invalid, ErrorCode::FeatureLevel, message).hint("upgrade all nodes"));
+    }
+    Ok(())
+}
+
 /// Checks that the S3 buckets of a tier are accessible. A dry run writes nothing to them.
-async fn check_access(context: &Context, buckets: &Buckets, dry_run: bool) -> Result<(), RpcError> {
+async fn check_access(context: &Context, buckets: &Buckets, dry_run: bool) -> Result<Option<Retained>, RpcError> {
     // Not retryable, because the usual cause is a typing error.
     let refuse = |role: &str, error: tier::Error| {
-        RpcError::new(Kind::Invalid, ErrorCode::Tier, format!("the {role} does not work: {error}"))
+        RpcError::new(Kind::Invalid, ErrorCode::Tier, format!("the {role} does not work: {error}")).hint(error.hint())
     };
     let Buckets { primary, replica } = buckets;
     primary.probe().await.map_err(|error| refuse("S3 bucket", error))?;
     if let Some(replica) = replica {
         replica.probe().await.map_err(|error| refuse("replica bucket", error))?;
     }
-    if !dry_run {
-        primary.check_writable(context.random.number()).await.map_err(|error| refuse("S3 bucket", error))?;
-    }
-    Ok(())
+    let retained = match dry_run {
+        true => Box::pin(primary.list_hidden("probe", "")).await.map(|hidden| hidden.retained),
+        false => Box::pin(primary.check_writable(context.random.number())).await,
+    };
+    retained.map_err(|error| refuse("S3 bucket", error))
 }
 
 /// If chunks were moved to the tier, checks that its new location contains objects. This catches errors such as a

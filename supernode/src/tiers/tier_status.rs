@@ -16,6 +16,8 @@ use crate::machine::counter::TIER_POLICY;
 
 /// A report older than this is treated as missing.
 const REPORT_AGE_MAX: Duration = Duration::from_secs(10);
+const RESTORE_ARCHIVED: &str = "remove the rule that archives objects, restore them, copy them to an online storage \
+                                class, and run";
 
 #[derive(Default)]
 pub(crate) struct Rows {
@@ -65,6 +67,7 @@ impl Rows {
 
     pub(crate) fn status(&self, context: &Context) -> Vec<wire::TierStatus> {
         let (reports, backup_problem) = (self.reports(context), context.backups.tier_problem.lock().clone());
+        let backup_warnings = context.backups.tier_warnings.lock().clone();
         let of_tier = |(tier, buckets): &(Tier, u64)| {
             let verification = wire::Verification { order: tier.verify_order, ..wire::Verification::default() };
             let mut status = wire::TierStatus {
@@ -75,11 +78,19 @@ impl Rows {
                 buckets: *buckets,
                 usage: Some(wire::Usage { verification: Some(verification), ..wire::Usage::default() }),
                 problems: backup_problem.iter().filter(|_| tier.name == context.config.backup.tier).cloned().collect(),
+                warnings: backup_warnings.iter().filter(|_| tier.name == context.config.backup.tier).cloned().collect(),
                 settled: true,
                 report_age_millis: 0,
                 read_only: self.read_only.contains(&tier.id),
             };
             reports.iter().for_each(|(cluster, report)| self.add(&mut status, tier, cluster, report.as_ref()));
+            if let Some(archived @ 1..) = status.usage.map(|usage| usage.archived_objects) {
+                let objects = common::human::count(archived, "object");
+                status.problems.push(format!(
+                    "the S3 provider has archived {objects}; {RESTORE_ARCHIVED} `dbfs tier verify {}`",
+                    tier.name
+                ));
+            }
             status
         };
         self.tiers.iter().map(of_tier).collect()
@@ -105,6 +116,9 @@ impl Rows {
         }
         if let Some(own) = own.filter(|own| !own.problem.is_empty()) {
             status.problems.push(format!("cluster {cluster}: {}", own.problem));
+        }
+        if let Some(own) = own.filter(|own| !own.warning.is_empty() && !status.warnings.contains(&own.warning)) {
+            status.warnings.push(own.warning.clone());
         }
     }
 }
@@ -133,6 +147,7 @@ fn add_usage(total: &mut wire::Usage, part: &wire::Usage) {
         (&mut total.moved_chunks, part.moved_chunks),
         (&mut total.moved_bytes, part.moved_bytes),
         (&mut total.damaged_chunks, part.damaged_chunks),
+        (&mut total.archived_objects, part.archived_objects),
     ] {
         *total = total.saturating_add(part);
     }

@@ -5,6 +5,7 @@ mod faults;
 pub(crate) mod fixture;
 mod lifecycle;
 mod objects;
+mod providers;
 mod proxy;
 mod recovery;
 

@@ -11,6 +11,10 @@ use tokio::sync::watch;
 
 const SLOW_DOWN: &[u8] =
     b"HTTP/1.1 503 Slow Down\r\nConnection: close\r\nContent-Length: 36\r\n\r\n<Error><Code>SlowDown</Code></Error>";
+const ARCHIVED: &[u8] = b"HTTP/1.1 403 Forbidden\r\nConnection: close\r\nContent-Length: 46\r\n\r\n\
+    <Error><Code>InvalidObjectState</Code></Error>";
+const DENIED: &[u8] =
+    b"HTTP/1.1 403 Forbidden\r\nConnection: close\r\nContent-Length: 40\r\n\r\n<Error><Code>AccessDenied</Code></Error>";
 /// The position of the changed byte in a reply. Only replies with object data are this long.
 const CORRUPTED_AT: usize = 30_000;
 
@@ -22,6 +26,23 @@ pub(super) enum Fault {
     Throttle,
     /// Reads of objects return a wrong byte.
     Corrupt,
+    /// Reads of objects are refused, because they need a restore.
+    Archive,
+    /// Deletions of versions are refused.
+    KeepVersions,
+}
+
+impl Fault {
+    /// The reply that replaces the server's reply to `request`.
+    fn refusal(self, request: &[u8]) -> Option<&'static [u8]> {
+        let line = || String::from_utf8_lossy(request.split(|byte| *byte == b'\r').next().unwrap_or_default());
+        match self {
+            Self::Throttle => Some(SLOW_DOWN),
+            Self::Archive if request.starts_with(b"GET ") && line().contains("/chunks/") => Some(ARCHIVED),
+            Self::KeepVersions if request.starts_with(b"DELETE ") && line().contains("versionId=") => Some(DENIED),
+            _ => None,
+        }
+    }
 }
 
 /// Dropping it closes all connections.
@@ -64,8 +85,8 @@ async fn forward(mut client: TcpStream, server: SocketAddr, mut fault: watch::Re
             count = client.read(&mut request) => {
                 let count @ 1.. = count? else { return Ok(()) };
                 let current = *fault.wait_for(|fault| *fault != Fault::Hang).await.map_err(io::Error::other)?;
-                if current == Fault::Throttle {
-                    return client.write_all(SLOW_DOWN).await;
+                if let Some(refusal) = current.refusal(&request[..count]) {
+                    return client.write_all(refusal).await;
                 }
                 server.write_all(&request[..count]).await?;
                 replied = 0;

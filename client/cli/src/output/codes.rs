@@ -419,8 +419,8 @@ codes! {
     TicketPurpose, Denied, "A ticket was used for an operation that it does not permit.", "";
     TicketRevoked, Denied, "A cluster rejected a ticket because the login or access key was revoked.", "log in again with `dbfs \
         login`";
-    Tier, Unavailable, "The S3 bucket of a tier cannot be reached, or it refuses a request.", "check the endpoint, the \
-        bucket and the credentials; `dbfs tier status` shows the current problems";
+    Tier, Unavailable, "The S3 bucket of a tier cannot be reached, or it refuses a request.", "`dbfs tier status` shows \
+        the current problems and their remedies";
     TierExists, Conflict, "A tier with this name exists, and it has another location or is being removed.", "use \
         --replace to change it";
     TierHoldsFiles, Conflict, "The cluster was not retired, because an S3 tier may still hold files that only a restore \

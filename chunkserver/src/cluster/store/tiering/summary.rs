@@ -147,6 +147,8 @@ impl Summary {
             moved_bytes,
             damaged_chunks: sum(&|total| total.tier == tier.id && total.damaged).0,
             verification: Some(tier.verification.0),
+            // Only the leader knows this.
+            archived_objects: 0,
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-use client::tier::{Location, S3Bucket};
+use client::tier::{Location, S3Bucket, virtual_host_endpoint};
 use common::private::check_private;
 
 use crate::output::failure::Failure;
@@ -28,6 +28,9 @@ pub struct LocationArgs {
     /// The directory in the S3 bucket that holds all objects
     #[arg(long, value_name = "PREFIX", default_value = "dbfs")]
     prefix: String,
+    /// Address the S3 bucket as BUCKET.HOST instead of HOST/BUCKET, as some providers require
+    #[arg(long)]
+    virtual_host: bool,
     /// Trust the certificates in this PEM file instead of the system's
     #[arg(long, value_name = "FILE")]
     s3_ca_file: Option<PathBuf>,
@@ -41,6 +44,9 @@ pub(super) struct ReplicaArgs {
     /// Default: --endpoint
     #[arg(long, value_name = "URL", requires = "replica_bucket")]
     replica_endpoint: Option<String>,
+    /// Like --virtual-host, for --replica-endpoint
+    #[arg(long, requires = "replica_endpoint")]
+    replica_virtual_host: bool,
     /// Default: --credentials-file
     #[arg(long, value_name = "FILE", requires = "replica_bucket")]
     replica_credentials_file: Option<PathBuf>,
@@ -53,7 +59,8 @@ impl LocationArgs {
     /// Reads the files that the flags name.
     pub fn load(self) -> Result<Location, Failure> {
         let (access_key_id, secret_access_key) = credentials(&self.credentials_file)?;
-        let Self { endpoint, bucket: name, region, prefix, s3_ca_file, .. } = self;
+        let Self { endpoint, bucket: name, region, prefix, s3_ca_file, virtual_host, .. } = self;
+        let endpoint = addressed(endpoint, virtual_host);
         Ok(Location {
             primary: Some(S3Bucket { endpoint, name, region, access_key_id, secret_access_key }),
             replica: None,
@@ -68,13 +75,17 @@ impl ReplicaArgs {
         let Some((name, primary)) = self.replica_bucket.zip(location.primary.clone()) else { return Ok(location) };
         let own = self.replica_credentials_file.as_deref().map(credentials).transpose()?;
         let (access_key_id, secret_access_key) = own.unwrap_or((primary.access_key_id, primary.secret_access_key));
-        let endpoint = self.replica_endpoint.unwrap_or(primary.endpoint);
+        let endpoint = self.replica_endpoint.map_or(primary.endpoint, |own| addressed(own, self.replica_virtual_host));
         let region = self.replica_region.unwrap_or(primary.region);
         Ok(Location {
             replica: Some(S3Bucket { endpoint, name, region, access_key_id, secret_access_key }),
             ..location
         })
     }
+}
+
+fn addressed(endpoint: String, virtual_host: bool) -> String {
+    if virtual_host { virtual_host_endpoint(&endpoint) } else { endpoint }
 }
 
 fn read(file: &Path) -> Result<String, Failure> {

@@ -116,7 +116,9 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     match args.verb {
         Verb::Add(args) => {
             let AddArgs { name, location, replica, replace, dry_run } = *args;
-            client.add_tier(&name, replica.add_to(location.load()?)?, replace, dry_run).await?;
+            let location = replica.add_to(location.load()?)?;
+            let warnings = client.add_tier_with_warnings(&name, location, replace, dry_run).await?;
+            warn(console, &warnings);
             if dry_run {
                 return print_planned(console, &name, &format!("add tier {name}"));
             }
@@ -140,6 +142,10 @@ pub fn note_read_only<'a>(console: &Console, tiers: impl IntoIterator<Item = &'a
              permanently stopped, run `dbfs tier take-over {name}`."
         ));
     }
+}
+
+fn warn(console: &Console, warnings: &[String]) {
+    warnings.iter().for_each(|warning| console.warn(&human::plain(warning)));
 }
 
 fn list(console: &Console, tiers: &[TierStatus]) -> Result<(), Failure> {
@@ -173,7 +179,9 @@ async fn status(context: &Context, client: &Client, name: Option<&str>, wait: bo
         console.note("there are no tiers: see `dbfs tier add`");
         return Ok(());
     }
-    let problems = tiers.iter().flat_map(|tier| tier.problems.iter().map(|it| format!("{}: {it}", tier.name)));
+    let problems = tiers
+        .iter()
+        .flat_map(|tier| tier.problems.iter().chain(&tier.warnings).map(|it| format!("{}: {it}", tier.name)));
     status_lines(console, &tiers, "")
         .into_iter()
         .chain(problems.map(|it| human::plain(&it)))
@@ -194,11 +202,13 @@ async fn verify(context: &Context, client: &Client, name: &str) -> Result<(), Fa
         let failure = Failure::of(ErrorCode::Tier, format!("cannot verify tier {name}: {}", tier.problems.join("; ")));
         return Err(failure.hint("the verification continues once the tier works: see `dbfs tier status --json`"));
     };
-    let text = || format!("verified {}: {missing} missing, {damaged} damaged", human::count(objects, "object"));
-    context.console.answer(&result, text)?;
+    let archived = Some(tier.archived_objects).filter(|count| *count > 0).map(|count| format!(", {count} archived"));
+    let (objects, suffix) = (human::count(objects, "object"), archived.as_deref().unwrap_or_default());
+    context.console.answer(&result, || format!("verified {objects}: {missing} missing, {damaged} damaged{suffix}"))?;
     note_read_only(&context.console, [tier]);
     if missing == 0 && damaged == 0 {
-        return Ok(());
+        let failure = || Failure::of(ErrorCode::Tier, format!("tier {name}: {}", tier.problems.join("; ")));
+        return if archived.is_some() { Err(failure()) } else { Ok(()) };
     }
     Err(Failure::of(ErrorCode::Corrupt, format!("tier {name} has missing or damaged objects"))
         .hint("their chunks are uploaded again; `dbfs heal status --files` lists files without another copy"))
@@ -210,7 +220,9 @@ fn is_unreachable(tier: &TierStatus) -> bool {
 
 async fn remove(context: &Context, client: &Client, name: &str, no_wait: bool, dry_run: bool) -> Result<(), Failure> {
     client.remove_tier(name, true).await?;
-    let moved = client.list_tiers().await?.iter().find(|tier| tier.name == name).map_or(0, |tier| tier.moved_bytes);
+    let tier = client.list_tiers().await?.into_iter().find(|tier| tier.name == name);
+    let (moved, warnings) = tier.map(|tier| (tier.moved_bytes, tier.warnings)).unwrap_or_default();
+    warn(&context.console, &warnings);
     let effect = format!("tier {name}, after bringing {} back to the nodes", ByteCount::new(moved));
     if dry_run {
         return print_planned(&context.console, name, &format!("remove {effect}"));
