@@ -14,7 +14,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::Error;
 use crate::bucket::{Bucket, write_error};
-use crate::listing::StorageClass;
+use crate::storage_class::StorageClass;
 
 const DIRECTORY: &str = "backups";
 const MANIFEST: &str = "manifest.json";

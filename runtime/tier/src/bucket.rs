@@ -21,9 +21,8 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use proto::tier::v1::{Location, S3Bucket};
 
 use crate::body::Body;
-use crate::deletion::Retained;
 use crate::failure::{Cause, Failure};
-use crate::listing::StorageClass;
+use crate::storage_class::StorageClass;
 use crate::transport::{RETRIES_MAX, Transport};
 use crate::{Error, location};
 
@@ -84,11 +83,6 @@ impl Bucket {
         Ok(Self { store, transport, url: url.into(), prefix: Path::from(location.prefix.as_str()) })
     }
 
-    /// Checks that the bucket exists and accepts the credentials. Changes nothing.
-    pub async fn probe(&self) -> Result<(), Error> {
-        self.has_objects("probe").await.map(drop)
-    }
-
     /// When the object `name` was written, by the S3 server's clock. `None` if it does not exist.
     pub async fn modified(&self, name: &str) -> Result<Option<common::time::WallTime>, Error> {
         match Box::pin(self.store.head(&self.path(name))).await.map_err(|error| Failure::of(&error)) {
@@ -98,18 +92,6 @@ impl Bucket {
             Err(Failure { cause: Cause::NotFound, .. }) => Ok(None),
             Err(failure) => Err(failure.into_error("read", name)),
         }
-    }
-
-    /// Checks that an object can be written, read and deleted. `unique` goes into the object's name, so that concurrent
-    /// checks do not collide.
-    pub async fn check_writable(&self, unique: u64) -> Result<Option<Retained>, Error> {
-        let name = format!("probe/{unique:016x}");
-        self.put(&name, vec![Bytes::from(name.clone())]).await?;
-        let mut content = Vec::new();
-        let read = async { self.get(&name, None).await?.read(&mut content, name.len()).await }.await;
-        let retained = self.delete(&name).await?;
-        read?;
-        if content == name.as_bytes() { Ok(retained) } else { Err(Error::Damaged(name)) }
     }
 
     /// Writes the concatenation of `parts` in one request, so that a failure leaves no partial object.

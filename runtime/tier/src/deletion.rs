@@ -4,6 +4,7 @@
 //! Invariant (P6): a hidden object never reappears, because its markers are deleted last. Only the caller decides which
 //! hidden objects to delete: if someone else has hidden an object, its version may be the last copy of the data.
 
+use bytes::Bytes;
 use futures::TryStreamExt;
 use hyper::Method;
 use serde::Deserialize;
@@ -54,6 +55,18 @@ struct Versioning {
 }
 
 impl Bucket {
+    /// Checks that an object can be written, read and deleted. `unique` goes into the object's name, so that concurrent
+    /// checks do not collide.
+    pub async fn check_writable(&self, unique: u64) -> Result<Option<Retained>, Error> {
+        let name = format!("probe/{unique:016x}");
+        self.put(&name, vec![Bytes::from(name.clone())]).await?;
+        let mut content = Vec::new();
+        let read = async { self.get(&name, None).await?.read(&mut content, name.len()).await }.await;
+        let retained = self.delete(&name).await?;
+        read?;
+        if content == name.as_bytes() { Ok(retained) } else { Err(Error::Damaged(name)) }
+    }
+
     /// Deletes the object `name` with all its versions. A missing object is not an error.
     pub async fn delete(&self, name: &str) -> Result<Option<Retained>, Error> {
         match self.request(Method::DELETE, Some(name), &[]).await {

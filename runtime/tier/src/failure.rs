@@ -1,17 +1,14 @@
 //! Classifies a failed request, and chooses its hint.
 
 use std::error::Error as StdError;
-use std::io;
 
 use hyper::{HeaderMap, StatusCode, header};
 use rustls::CertificateError;
 use serde::Deserialize;
 
 use crate::Error;
-use crate::listing::parse;
+use crate::error::{causes, printable, root_cause};
 
-/// The maximum number of characters from a server's message that an error includes.
-const REASON_CHARS_MAX: usize = 400;
 /// Providers have no common error code for a locked object. Their codes or messages contain one of these.
 const LOCK_WORDS: [&str; 7] =
     ["object lock", "objectlock", "bucket lock", "retention", "worm", "legal hold", "immutab"];
@@ -89,7 +86,7 @@ impl Failure {
 
     /// Classifies a reply whose status is not a success.
     pub(crate) fn of_reply(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Self {
-        let ErrorReply { code, message, endpoint } = parse(body).unwrap_or_default();
+        let ErrorReply { code, message, endpoint } = quick_xml::de::from_reader(body).unwrap_or_default();
         if status.is_redirection() {
             let header = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
             let target = header(header::LOCATION.as_str()).or(Some(endpoint.as_str()).filter(|it| !it.is_empty()));
@@ -130,21 +127,4 @@ impl Failure {
         };
         Error::Misconfigured { reason, hint }
     }
-}
-
-/// `error` and its sources. Includes the errors inside an `io::Error`, which its `source` skips.
-fn causes<'a>(error: &'a (dyn StdError + 'static)) -> impl Iterator<Item = &'a (dyn StdError + 'static)> {
-    std::iter::successors(Some(error), |&error| match error.downcast_ref::<io::Error>() {
-        Some(error) => error.get_ref().map(|inner| inner as &(dyn StdError + 'static)),
-        None => error.source(),
-    })
-}
-
-/// The outer errors only repeat the root cause in more words.
-pub(crate) fn root_cause(error: &(dyn StdError + 'static)) -> String {
-    printable(&causes(error).last().unwrap_or(error).to_string())
-}
-
-fn printable(text: &str) -> String {
-    text.chars().take(REASON_CHARS_MAX).map(|it| if it.is_control() { ' ' } else { it }).collect()
 }

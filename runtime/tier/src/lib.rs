@@ -12,6 +12,7 @@ pub mod location;
 
 mod connector;
 mod failure;
+pub mod storage_class;
 mod transport;
 
 pub mod body;

@@ -9,35 +9,13 @@ use serde::de::DeserializeOwned;
 use crate::Error;
 use crate::bucket::Bucket;
 use crate::failure::{Cause, Failure};
+use crate::storage_class::StorageClass;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListedObject {
     pub name: String,
     pub size: u64,
     pub class: StorageClass,
-}
-
-/// Whether the objects of a storage class can be read without a restore.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum StorageClass {
-    Online,
-    /// Unreadable, except for a limited time after a restore.
-    Archived,
-    /// The provider archives single objects that nobody reads.
-    Automatic,
-    /// A class that is online at some providers and archived at others.
-    Ambiguous,
-}
-
-impl StorageClass {
-    pub(crate) fn parse(name: &str) -> Self {
-        match name.trim().to_ascii_uppercase().as_str() {
-            "GLACIER" | "DEEP_ARCHIVE" => Self::Archived,
-            "INTELLIGENT_TIERING" => Self::Automatic,
-            name if name.ends_with("ARCHIVE") => Self::Ambiguous,
-            _ => Self::Online,
-        }
-    }
 }
 
 #[derive(Default, Deserialize)]
@@ -86,6 +64,11 @@ pub(crate) fn relative_name(key: &str, prefix: &str) -> Option<String> {
 }
 
 impl Bucket {
+    /// Checks that the bucket exists and accepts the credentials. Changes nothing.
+    pub async fn probe(&self) -> Result<(), Error> {
+        self.has_objects("probe").await.map(drop)
+    }
+
     pub async fn has_objects(&self, directory: &str) -> Result<bool, Error> {
         Ok(self.list(directory, "").next().await.transpose()?.is_some())
     }

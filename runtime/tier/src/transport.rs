@@ -33,7 +33,7 @@ use proto::tier::v1::S3Bucket;
 use crate::Error;
 use crate::connector::{self, Connector};
 use crate::failure::{Cause, Failure};
-use crate::listing::StorageClass;
+use crate::storage_class::StorageClass;
 
 /// The maximum number of retries within one request. Callers also retry, so these retries only need to outlast brief
 /// throttling.

@@ -1,3 +1,5 @@
+//! The client against the behavior of various providers.
+
 use common::time::ManualTime;
 use futures::TryStreamExt;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
@@ -5,6 +7,7 @@ use rustls::ServerConfig;
 use rustls::pki_types::PrivatePkcs8KeyDer;
 
 use super::*;
+use crate::deletion::Retained;
 use crate::fake::{FakeS3, TIMEOUT};
 
 async fn put(bucket: &Bucket, name: &str) {
