@@ -132,7 +132,7 @@ fn restored_installation_leaves_the_tier_alone_until_it_is_taken_over() {
     tiered.assert_readable();
     assert_eq!((tiered.objects.list("chunks"), tiered.objects.list("backups")), (original.clone(), Vec::new()));
     assert!(tiered.run("status").out.contains("dbfs tier take-over cold"));
-    assert_eq!(tiered.metric_sum("dbfs_tier_read_only"), 1);
+    assert_eq!(tiered.installation.metric("supernode-1", "dbfs_tier_read_only"), 1.0);
     assert!(tiered.run_with_timeout("tier status --wait").err.contains("E_TIER_READ_ONLY"));
     let preview = || tiered.run("tier take-over cold -n --json").ok().json();
     let (found, bytes) = (preview(), original[3..].iter().map(|(_, size)| size).sum::<u64>());
