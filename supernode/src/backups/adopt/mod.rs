@@ -31,6 +31,7 @@ use crate::clusters::cluster::ClusterNumber;
 use crate::core::refusal::Refusal;
 use crate::files::apply::editor::Editor;
 use crate::files::version::{self, Version};
+use crate::losses::check;
 use crate::machine::context::ApplyContext;
 use crate::machine::counter;
 use crate::machine::error::ApplyError;
@@ -213,6 +214,8 @@ fn insert(editor: &Editor<'_>, found: &Found, metadata: Encoded<log::MetadataLis
     if !matches!(found.locations.as_slice(), [only] if only.stored_as == found.id && !only.damaged) {
         found.locations.iter().try_for_each(|place| location::set(editor.at.tables, *place))?;
     }
+    // The check records the file as lost if no location is readable.
+    found.locations.iter().filter(|it| it.damaged).try_for_each(|it| check::restart(editor.at.tables, it.cluster))?;
     Ok(row)
 }
 
