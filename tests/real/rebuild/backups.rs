@@ -103,7 +103,10 @@ fn confirmation_recovers_the_files_that_were_written_after_the_backup() {
     destroy_and_restore(&mut installation, "alpha");
     let found = report(&installation);
     assert_eq!(found["affected"], json!(names.map(|name| format!("/admin/{name}"))));
-    assert_eq!((found["recoverable"].as_array().unwrap().len(), &found["unrecoverable"]), (4, &json!(null)), "{found}");
+    assert_eq!(
+        Value::from_iter(found["recoverable"].as_array().unwrap().iter().map(|it| it["path"].clone())),
+        found["affected"]
+    );
     confirm(&installation);
     names.iter().for_each(|name| assert_intact(&installation, name));
     assert_eq!(report(&installation)["affected"], json!([]));

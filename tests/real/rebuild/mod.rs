@@ -63,15 +63,19 @@ fn wait_for_replicas(installation: &Installation, count: u32) {
     });
 }
 
+/// The findings about files.
 fn report(installation: &Installation) -> Value {
-    until("the report", || installation.try_run(["backup", "report", "--json"])).json()
+    let mut found = until("the report", || installation.try_run(["backup", "report", "--json"])).json();
+    found.as_object_mut().unwrap().retain(|key, _| !key.ends_with("_stores"));
+    found
 }
 
-/// Waits until the unconfirmed recovery is the only problem.
+/// Waits until the unconfirmed recovery and the content that it lost are the only problems.
 fn wait_until_recovered(installation: &Installation) {
     until("the recovery to be the only problem", || {
         let problems = installation.status()?["problems"].take();
-        let is_only = problems.as_array()?.iter().all(|text| text.as_str().unwrap().ends_with("is not confirmed"));
+        let is_expected = |text: &str| text.ends_with("is not confirmed") || text.contains(" is lost: ");
+        let is_only = problems.as_array()?.iter().all(|text| is_expected(text.as_str().unwrap()));
         dbfs_tests::transient(if is_only { Ok(()) } else { Err(problems) })
     });
 }
