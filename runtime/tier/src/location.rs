@@ -52,7 +52,7 @@ pub(crate) fn bucket_url(bucket: &S3Bucket) -> Result<String, Error> {
     let Some((scheme, rest)) = bucket.endpoint.split_once(TIER_BUCKET_IN_HOST) else {
         return Ok(format!("{}/{name}", trimmed(endpoint(&bucket.endpoint)?)));
     };
-    let has_domain = endpoint(&format!("{scheme}://{rest}"))?.domain().is_some();
+    let has_domain = !scheme.contains(':') && endpoint(&format!("{scheme}://{rest}"))?.domain().is_some();
     if !has_domain || name.contains(|it: char| it.is_ascii_uppercase()) {
         return Err(invalid(
             "virtual-host addressing needs an endpoint with a DNS name, and a bucket name in lower case",

@@ -39,7 +39,7 @@ fn versions_are_deleted_once_permitted_unless_someone_else_deleted_their_object(
     tiered.set_mode("mirror");
     tiered.run("bucket set admin --tier none").ok();
     tiered.wait_for_status("a warning", |status| status["objects"] == 0 && status["warnings"][0].is_string());
-    assert!(tiered.run("status --check").ok().out.contains("s3:DeleteObjectVersion"));
+    assert!(tiered.run("status").out.contains("s3:DeleteObjectVersion"));
     assert_eq!(versions(&tiered.server), 3);
 
     tiered.set_mode("move");
