@@ -170,8 +170,8 @@ fn new_master_key_gets_a_backup_at_once_and_is_reported_without_one() {
     let rotated = current(&installation, "rotate");
     restart(&mut installation, "");
     until("the warning", || (installation.status()?["backup"]["key_without_backup"] == rotated).then_some(()));
-    until("the metric", || installation.metrics("supernode-1").contains("\ndbfs_backup_key_missing").then_some(()));
-    assert_eq!(installation.metric("supernode-1", "dbfs_backup_key_missing"), 1.0);
+    let is_raised = |line: &str| line.starts_with("dbfs_backup_key_missing") && line.ends_with(" 1");
+    until("the metric", || installation.metrics("supernode-1").lines().any(is_raised).then_some(()));
     for command in [&["status"][..], &["doctor"], &["backup", "list"], &["encryption", "status"]] {
         let ran = installation.run(command);
         assert!((ran.out + &ran.err).contains("no complete backup has the current master key"), "{command:?}");
