@@ -58,7 +58,7 @@ fn only_added_nodes_with_a_key_receive_data() {
     installation.run(start).ok();
     store_markers(&installation, "new");
     wait_for_problems(&installation);
-    installation.run(["replication", "status", "--wait"]).ok();
+    until("the copies", || installation.try_run(["replication", "status"])?.out.contains("up to date").then_some(()));
     assert_readable(&installation, "old");
     let status = installation.status().unwrap();
     let home = status["clusters"][2]["nodes"][0]["control"].as_str().unwrap();

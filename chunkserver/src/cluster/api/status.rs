@@ -306,7 +306,9 @@ fn millis(span: Duration) -> u64 {
 /// Sums space and in-flight bytes, and averages CPU and memory, over the nodes that accept new data.
 fn total_load(topology: &ClusterTopology, said: &BTreeMap<NodeId, NodeReport>) -> wire::Load {
     let chosen = topology.nodes.values().filter(|row| row.state.may_be_chosen());
-    let reports: Vec<&NodeReport> = chosen.filter_map(|row| said.get(&row.node)).collect();
+    // The disks of a node that lacks a master key would count as full, and could make the whole cluster look full.
+    let has_key = |said: &&NodeReport| said.disks.iter().all(|disk| disk.refuses_because != proto::no_key::NODE);
+    let reports: Vec<&NodeReport> = chosen.filter_map(|row| said.get(&row.node)).filter(has_key).collect();
     let loads: Vec<wire::Load> = reports.iter().map(|said| said.load).collect();
     let space = disk_totals::sum(reports.iter().copied().flat_map(space_parts));
     let count = u32::try_from(loads.len()).unwrap_or(u32::MAX).max(1);
