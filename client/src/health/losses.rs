@@ -5,7 +5,7 @@ use common::human;
 use super::{Health, Problem};
 use crate::names::Report;
 
-const REMEDY: &str = "`dbfs heal status --files` names the files: upload them again, or run `dbfs heal write-off`";
+const REMEDY: &str = "upload the files again, then delete the lost versions with `dbfs heal write-off`";
 
 pub(super) fn check(report: &Report, found: &mut Vec<Problem>) {
     let mut add = |text, fix| found.push(Problem::new(Health::Degraded, text, fix));

@@ -22,7 +22,8 @@ pub(crate) async fn objects(call: Call, request: wire::ListObjectsRequest) -> Re
     let session = authenticate(&call).await?;
     let (objects, pager) = call.scan(move |tables| list::objects(tables, session.caller(tables)?, &request)).await?;
     let objects = objects.into_iter().map(|mut object| {
-        (object.entry.metadata, object.attributes.headers, object.attributes.tags) = Default::default();
+        object.entry.metadata.retain(|entry| entry.key == proto::metadata::LOST);
+        (object.attributes.headers, object.attributes.tags) = Default::default();
         to_wire(object)
     });
     let (next_key, next_version) = pager.last;

@@ -182,8 +182,9 @@ impl Site {
         });
         let back = self.installation.scratch().join("back");
         for Item { path, version, digest, .. } in self.items.iter().filter(|item| item.digest.is_some()) {
-            let directory = path.strip_suffix("/below/inside");
-            directory.inspect(|directory| drop(self.run(&format!("trash restore {directory}")).ok()));
+            // A deleted file can be read only after its restore.
+            let deleted = path.contains("/deleted").then(|| path.trim_end_matches("/below/inside"));
+            deleted.inspect(|top| drop(self.run(&format!("trash restore {top}")).ok()));
             let read =
                 |flags: &str| self.run(&format!("download {flags} --version {version} {path} {}", back.display()));
             if expected.contains(&(path.clone(), *version)) {
@@ -195,7 +196,7 @@ impl Site {
                 assert_eq!(Some(digest_of(&back)), *digest, "{path}");
                 std::fs::remove_file(&back).unwrap();
             }
-            directory.inspect(|directory| drop(self.run(&format!("delete -r --yes {directory}")).ok()));
+            deleted.inspect(|top| drop(self.run(&format!("delete -r --yes {top}")).ok()));
         }
     }
 
