@@ -359,7 +359,7 @@ fn upload_parts(world: &mut World, parts: u32) -> Vec<VersionId> {
         let seen = log::ClusterCondition {
             cluster_id: IDS[1].to_vec().into(),
             reports: true,
-            weight: 1 + part_number % 3,
+            weight: 1 + (part_number - 1) % 3,
             damaged: Vec::new(),
         };
         world.group.run(Command::PlanCopies(log::PlanCopies { conditions: vec![seen], scan_limit: 0 })).unwrap();
@@ -384,7 +384,7 @@ fn replication_and_drains_keep_the_parts_of_an_object_together() {
         let mut world = World::new(TestGroup::new(), 3);
         world.settle(3);
         assert_eq!(world.set_policy(clusters, sync), "ok");
-        let objects: Vec<_> = (0..8).map(|_| upload_parts(&mut world, 4)).collect();
+        let objects: Vec<_> = (0..12).map(|_| upload_parts(&mut world, 4)).collect();
         if clusters == 1 {
             assert_eq!(world.change(Change::Drain("alpha".into())), "ok");
         }

@@ -64,7 +64,10 @@ fn only_added_nodes_with_a_key_receive_data() {
     let home = status["clusters"][2]["nodes"][0]["control"].as_str().unwrap();
     let path = "/admin/xmarkerx-new/xmarkerx-200000";
     assert!(installation.run(["cat", "--endpoints", home, path]).ok().out == content(200_000));
-    assert_eq!(files_with_markers(&node) + &files_with_markers(&data), "");
+    assert_eq!(files_with_markers(&data), "");
+    // Every member of a cluster has the cluster's Raft state, which includes the names of the files.
+    let found = files_with_markers(&node);
+    assert!(found.lines().all(|file| file.contains("/data/group/")), "{found}");
 
     installation.run(["cluster", "retire", "gamma", "--yes"]).ok();
     assert!(installation.run(["cluster", "add", "gamma"]).err.contains("was retired"));
