@@ -69,7 +69,8 @@ fn only_added_nodes_with_a_key_receive_data() {
     let found = files_with_markers(&node);
     assert!(found.lines().all(|file| file.contains("/data/group/")), "{found}");
 
-    installation.run(["cluster", "retire", "gamma", "--yes"]).ok();
+    installation.run(["cluster", "drain", "gamma"]).ok();
+    until("the retirement", || installation.try_run(["cluster", "retire", "gamma", "--yes"]));
     assert!(installation.run(["cluster", "add", "gamma"]).err.contains("was retired"));
     installation.run(["down", "--data", text(&data)]).ok();
 }
