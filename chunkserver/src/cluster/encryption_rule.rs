@@ -17,6 +17,12 @@ impl Cluster {
         self.names.requires_encryption().unwrap_or_else(|| self.group.master_keys().is_some() || any_node_encrypts())
     }
 
+    /// Keeps nodes without a key out of the Raft group, whose state has file names and the keys of tiers. A cluster
+    /// without keys may still form, so that the status can report it.
+    pub(crate) fn guard_joins(&self) {
+        self.group.require_encryption(self.group.master_keys().is_some() && self.requires_encryption());
+    }
+
     /// Whether new tier objects are encrypted. They use the tier's key, which a leader without a master key has too.
     pub(crate) fn encrypts_tiers(&self) -> bool {
         self.group.master_keys().is_some() || self.requires_encryption()

@@ -290,6 +290,9 @@ pub struct JoinRequest {
     /// The process's description of itself. `node`, `voter` and `active` are ignored.
     #[prost(message, optional, tag = "3")]
     pub member: ::core::option::Option<Member>,
+    /// The process has no master key, and would store the group's state in plain text.
+    #[prost(bool, tag = "4")]
+    pub unencrypted: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct JoinReply {

@@ -45,7 +45,7 @@ use crate::settings::Settings;
 use crate::state::StateMachine;
 use crate::status::{GroupStatus, Member, Reachability};
 use crate::timeline::Timeline;
-use crate::transport::{MESSAGE_BYTES_MAX, MessageFilter, RaftService};
+use crate::transport::{MESSAGE_BYTES_MAX, MessageFilter, Peers, RaftService};
 
 /// A handle to this process's member of a group. Cloning it is cheap.
 pub struct Group<M: Machine> {
@@ -77,6 +77,7 @@ impl ExportedState {
 struct Inner<M: Machine> {
     settings: Settings,
     proposer: LogProposer,
+    peers: Arc<Peers>,
     log: LogStore,
     state: StateMachine,
     service: RaftServer<RaftService>,
@@ -166,6 +167,7 @@ impl<M: Machine> Group<M> {
                 space: started.space,
                 own_key: started.own_key,
                 client_tls: started.peers.seed().tls.clone(),
+                peers: started.peers,
                 gate: started.gate,
                 directory: Mutex::new(Some(started.directory)),
                 settings,
@@ -289,6 +291,11 @@ impl<M: Machine> Group<M> {
     /// The master keys that this member was opened with.
     pub fn master_keys(&self) -> Option<&MasterKeys> {
         self.inner.settings.keys.as_ref()
+    }
+
+    /// Sets whether this member, as the leader, refuses new members that have no master key.
+    pub fn require_encryption(&self, is_required: bool) {
+        self.inner.peers.requires_encryption.store(is_required, Ordering::Relaxed);
     }
 
     /// The cipher of the databases in this member's directory.

@@ -1,5 +1,6 @@
 //! Clusters and nodes that are added to an encrypted installation, with and without a master key.
 
+use std::fs::File;
 use std::process::Stdio;
 
 use dbfs_tests::{Foreground, Installation, Shape, dbfs_binary, own_ports, until};
@@ -10,7 +11,7 @@ use crate::kv::setup::create_store;
 fn wait_for_problems(installation: &Installation) {
     until("the status to name the servers without a key", || {
         let problems = installation.status()?["problems"].to_string();
-        let expected = ["node keyless of cluster alpha is not encrypted", "cluster gamma accepts no new files"];
+        let expected = ["node gamma-1 of cluster gamma is not encrypted", "cluster gamma accepts no new files"];
         expected.iter().all(|text| problems.contains(text)).then_some(())
     });
 }
@@ -40,13 +41,6 @@ fn only_added_nodes_with_a_key_receive_data() {
     installation.run(["cluster", "add", "beta"]).ok();
     installation.run(["cluster", "add", "gamma", "--unencrypted"]).ok();
     installation.run(start).ok();
-    let port = own_ports(2);
-    let [control, chunks] = [port, port + 1].map(|port| port.to_string());
-    let join = ["node", "join", "alpha", "keyless", text(&node), "--host", "127.0.0.1", "--unencrypted"];
-    installation.run(join.into_iter().chain(["--control", &control, "--data", &chunks, "--ca-dir", text(&ca)])).ok();
-    let mut server = installation.command();
-    server.args(["chunkserver", "--config", text(&node.join("config.yaml"))]);
-    let _node = Foreground(server.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap());
     wait_for_problems(&installation);
     assert!(installation.run(["doctor"]).out.contains("set encryption.key_file in the configuration"));
     assert!(installation.run(["kv", "create", "x", "--cluster", "gamma"]).err.contains("no master key"));
@@ -65,9 +59,17 @@ fn only_added_nodes_with_a_key_receive_data() {
     let path = "/admin/xmarkerx-new/xmarkerx-200000";
     assert!(installation.run(["cat", "--endpoints", home, path]).ok().out == content(200_000));
     assert_eq!(files_with_markers(&data), "");
-    // Every member of a cluster has the cluster's Raft state, which includes the names of the files.
-    let found = files_with_markers(&node);
-    assert!(found.lines().all(|file| file.contains("/data/group/")), "{found}");
+
+    let port = own_ports(2);
+    let [control, chunks] = [port, port + 1].map(|port| port.to_string());
+    let join = ["node", "join", "alpha", "keyless", text(&node), "--host", "127.0.0.1", "--unencrypted"];
+    installation.run(join.into_iter().chain(["--control", &control, "--data", &chunks, "--ca-dir", text(&ca)])).ok();
+    let (mut server, log) = (installation.command(), installation.scratch().join("keyless.log"));
+    server.args(["chunkserver", "--config", text(&node.join("config.yaml"))]);
+    let mut keyless = Foreground(server.stdout(Stdio::null()).stderr(File::create(&log).unwrap()).spawn().unwrap());
+    assert!(!until("the refusal of the node", || keyless.0.try_wait().unwrap()).success());
+    assert!(std::fs::read_to_string(log).unwrap().contains("the node has no master key"));
+    assert_eq!(files_with_markers(&node), "");
 
     installation.run(["cluster", "drain", "gamma"]).ok();
     until("the retirement", || installation.try_run(["cluster", "retire", "gamma", "--yes"]));

@@ -757,7 +757,12 @@ async fn join(node: &str, caller: &Caller, identity: &Path, cluster: &Bytes) -> 
         level: u32::MAX,
         ..raft::Member::default()
     };
-    let request = raft::JoinRequest { envelope: envelope(cluster, 0), nonce: vec![7; 16].into(), member: Some(member) };
+    let request = raft::JoinRequest {
+        envelope: envelope(cluster, 0),
+        nonce: vec![7; 16].into(),
+        member: Some(member),
+        unencrypted: true,
+    };
     let joined = RaftClient::new(to()).join(request).await.unwrap().into_inner();
     let heartbeat = nodes::HeartbeatRequest {
         cluster_id: cluster.clone(),

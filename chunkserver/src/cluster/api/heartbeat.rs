@@ -51,6 +51,7 @@ pub(crate) async fn heartbeat(
         return Err(RpcError::new(Kind::Denied, ErrorCode::NodeRetired, message)
             .hint("to use its machine again, start a new node with empty directories"));
     }
+    cluster.guard_joins();
     let said = parse_report(&cluster, &request);
     let disk_ids = said.disks.iter().filter_map(|disk| DiskId::try_from(disk.disk_id.as_ref()).ok());
     let disk_ids: BTreeSet<DiskId> = disk_ids.collect();

@@ -228,10 +228,10 @@ async fn join(
             reason: "there is no address to join: give the address of a member, or found a group".to_owned(),
         });
     }
-    let mut pause = ASK_AGAIN_FIRST;
+    let (mut pause, unencrypted) = (ASK_AGAIN_FIRST, settings.keys.is_none());
     loop {
         for address in peer_addresses(settings) {
-            match settings.shutdown.guard(request_join(seed, identity, record, address)).await {
+            match settings.shutdown.guard(request_join(seed, identity, record, address, unencrypted)).await {
                 None => return Err(Error::Closed),
                 Some(Ok(joined)) => return Ok(joined),
                 Some(Err(error @ (Error::Refused { .. } | Error::Retired { .. } | Error::Settings { .. }))) => {
@@ -251,6 +251,7 @@ async fn request_join(
     identity: &Identity,
     record: &MemberRecord,
     address: &str,
+    unencrypted: bool,
 ) -> Result<Identity, Error> {
     let failed = |status: tonic::Status| {
         let refused = matches!(
@@ -288,6 +289,7 @@ async fn request_join(
         envelope,
         nonce: identity.nonce.clone(),
         member: Some(encode_record(0, record)),
+        unencrypted,
     });
     request.set_timeout(JOIN_TIMEOUT);
     let reply = client.join(request).await.map_err(failed)?.into_inner();

@@ -55,6 +55,8 @@ pub(crate) struct Peers {
     known: Mutex<PeerCache>,
     /// Whether an unknown process has called, which is a sign that this member may lag behind the group.
     has_unknown_callers: AtomicBool,
+    /// Whether this member refuses the joins of processes without a master key.
+    pub(crate) requires_encryption: AtomicBool,
 }
 
 #[derive(Default)]
@@ -176,7 +178,15 @@ impl Peers {
         members: watch::Receiver<Arc<[MemberRow]>>,
     ) -> Self {
         let (keys, known) = (Arc::new(keys), Mutex::new(PeerCache::default()));
-        Self { seed, identity, keys, members, known, has_unknown_callers: AtomicBool::new(false) }
+        Self {
+            seed,
+            identity,
+            keys,
+            members,
+            known,
+            has_unknown_callers: AtomicBool::new(false),
+            requires_encryption: AtomicBool::new(false),
+        }
     }
 
     pub(crate) fn seed(&self) -> &SeedClient {

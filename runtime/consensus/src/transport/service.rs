@@ -2,6 +2,7 @@
 //! [`PeerRequestHandler`].
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use common::ids::{Digest, JoinNonce};
 use common::tls::Role;
@@ -10,6 +11,7 @@ use openraft::Snapshot;
 use parking_lot::Mutex;
 use prost::Message;
 use proto::error::{ErrorCode, RpcError};
+use proto::no_key;
 use proto::raft::v1 as pb;
 use proto::raft::v1::raft_server::Raft as RaftRpc;
 use server::control::Peer;
@@ -283,6 +285,10 @@ impl RaftRpc for RaftService {
         self.gate.peers.identity.check_timeline(envelope)?;
         let nonce =
             JoinNonce::try_from(request.nonce.as_ref()).map_err(|error| Status::invalid_argument(error.to_string()))?;
+        if request.unencrypted && self.gate.peers.requires_encryption.load(Ordering::Relaxed) {
+            self.peer_requests.leading().map_err(status)?;
+            return Err(Status::failed_precondition(format!("{}: {}", no_key::NODE, no_key::REMEDY)));
+        }
         let record = own_record(&caller, request.member)?;
         let returning = (envelope.from_node != 0).then_some(envelope.from_node);
         if let Some(node) = returning {

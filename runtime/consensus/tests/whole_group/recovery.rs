@@ -362,6 +362,7 @@ async fn a_join_whose_answer_was_lost_makes_no_second_member() {
     let join = pb::JoinRequest {
         envelope: Some(envelope.clone()),
         nonce: vec![7; 16].into(),
+        unencrypted: true,
         member: Some(pb::Member {
             control_address: "127.0.0.1:1".to_owned(),
             level: 1,
@@ -517,7 +518,7 @@ async fn send_all_requests(
     let read = pb::ReadIndexRequest { envelope: envelope.clone() };
     let announce =
         pb::AnnounceRequest { envelope: envelope.clone(), member: member.clone(), ..pb::AnnounceRequest::default() };
-    let join = pb::JoinRequest { envelope, nonce: vec![9; 16].into(), member };
+    let join = pb::JoinRequest { envelope, nonce: vec![9; 16].into(), member, unencrypted: true };
     let appended = match client.append(futures::stream::iter([append])).await {
         Ok(replies) => replies.into_inner().message().await.map(drop),
         Err(status) => Err(status),

@@ -235,6 +235,7 @@ async fn joins_per_certificate_are_limited() {
                 ..pb::Envelope::default()
             }),
             nonce: vec![nonce; 16].into(),
+            unencrypted: true,
             member: Some(pb::Member {
                 control_address: "127.0.0.1:1".to_owned(),
                 level: 1,
