@@ -18,4 +18,4 @@ pub(crate) mod apply;
 pub(crate) mod background;
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

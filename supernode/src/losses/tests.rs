@@ -62,6 +62,22 @@ impl TestGroup {
     }
 }
 
+/// Adds a row to each table of this feature.
+pub(crate) fn fill_tables(group: &mut TestGroup) {
+    let blob = group.put("ada", "/ada/damaged").get();
+    group.find(blob, Cause::Damaged);
+    let check = Some(log::LossCheck { cluster_id: ALPHA.to_vec().into(), round: None, position: 0 });
+    group.run(Command::RecordLosses(log::RecordLosses { findings: Vec::new(), check })).unwrap();
+}
+
+pub(crate) fn read_tables(tables: &rusqlite::Connection) -> rusqlite::Result<()> {
+    for blob in loss::page(tables, VersionId::new(0), 10)? {
+        loss::of_blob(tables, blob)?;
+    }
+    loss::open_totals(tables)?;
+    check::running(tables).map(drop)
+}
+
 #[test]
 fn every_name_of_a_lost_blob_is_listed_and_written_off() {
     let mut group = TestGroup::new();

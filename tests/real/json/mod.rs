@@ -166,7 +166,11 @@ impl Contract {
         }
         let printed = values(&ran.out);
         assert!(!printed.is_empty(), "{arguments:?} printed nothing");
-        let summary = if matches!(section, "sync" | "check") { &format!("{section} summary") } else { "summary" };
+        let summary = if matches!(section, "sync" | "check" | "heal write-off") {
+            &format!("{section} summary")
+        } else {
+            "summary"
+        };
         for value in &printed {
             let is_summary = value.get("summary").is_some();
             self.page.check(if is_summary { summary } else { section }, value);

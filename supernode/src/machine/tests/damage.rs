@@ -118,6 +118,7 @@ fn populated_group() -> TestGroup {
     bench.open_in_memory(upload);
     bench.run(Command::CloseUploads(log::CloseUploads {})).unwrap();
     fill_object_tables(&mut bench);
+    crate::losses::tests::fill_tables(&mut bench);
     let mut world = World::new(bench, 2);
     world.set_policy(2, true);
     world.report(1, true, Vec::new());
@@ -264,6 +265,7 @@ fn read_everything(tables: &Connection) -> Result<(), ApplyError> {
         lost::contains(tables, UploadId::new(id))?;
     }
     lost::forget(tables, ClusterTime::default(), 1000)?;
+    crate::losses::tests::read_tables(tables)?;
     cluster::by_id(tables, ClusterId::new(ALPHA))?;
     installation(tables)?;
     Ok(())
@@ -316,8 +318,8 @@ fn damaged_rows_fail_their_readers() {
         assert_damage_fails_read(&bench, table, column, "x'ff'");
     }
     for (table, column) in columns(&bench.tables, "INTEGER") {
-        // This column is only compared in SQL, and is never read.
-        let unread = (table.as_str(), column.as_str()) == ("requests", "latest_millis");
+        // These columns are only compared in SQL, and are never read.
+        let unread = [("requests", "latest_millis"), ("loss_totals", "cause")].contains(&(&table, &column));
         if !unread && !NAMES_OF_ROWS.contains(&column.as_str()) {
             assert_damage_fails_read(&bench, &table, &column, "-1");
         }
