@@ -81,7 +81,7 @@ fn restoring_one_backup_twice_reuses_no_ids_and_reclaims_nothing_until_confirmed
 #[test]
 fn confirmation_recovers_the_files_that_were_written_after_the_backup() {
     const LARGE: u64 = (2 << 20) + 5;
-    let mut installation = Installation::start_with(Shape { clusters: 2, ..SMALLEST }, &settings());
+    let mut installation = Installation::start(Shape { clusters: 2, ..SMALLEST });
     let update = |installation: &Installation, name: &str, byte| {
         let source = installation.scratch().join(name);
         let mut content = std::fs::read(&source).unwrap();
@@ -103,10 +103,8 @@ fn confirmation_recovers_the_files_that_were_written_after_the_backup() {
     destroy_and_restore(&mut installation, "alpha");
     let found = report(&installation);
     assert_eq!(found["affected"], json!(names.map(|name| format!("/admin/{name}"))));
-    assert_eq!(
-        Value::from_iter(found["recoverable"].as_array().unwrap().iter().map(|it| it["path"].clone())),
-        found["affected"]
-    );
+    // The first version of `large` is in the trash.
+    assert_eq!((found["recoverable"].as_array().unwrap().len(), &found["unrecoverable"]), (4, &Value::Null), "{found}");
     confirm(&installation);
     names.iter().for_each(|name| assert_intact(&installation, name));
     assert_eq!(report(&installation)["affected"], json!([]));
