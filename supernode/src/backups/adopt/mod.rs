@@ -1,7 +1,8 @@
 //! Gives names back to the files that rolled-back supernodes have lost, without copying their content.
 //!
-//! The versions of all clusters are [`staged`] first, and then adopted in the order of their ids. The versions of one
-//! path thus replace each other as they did originally, and the parts of a multipart upload meet again.
+//! The versions of all clusters are [`staged`] first, and then adopted in the order of their times. The versions of
+//! one path thus replace each other as they did originally, and the parts of a multipart upload meet again. Ids do not
+//! give that order, because a leader reserves them in blocks.
 //!
 //! Invariant (P14): an adoption destroys nothing. It ignores quotas, purges no trash, and keeps every replaced version
 //! in the history or the trash.
@@ -22,6 +23,7 @@ use proto::backup::v1::{ConfirmRecoveryReply, Origin, RecoveredFile};
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use proto::objects::{PART_BYTES_MIN, path_of_key};
+use service::recovery::TIMELINE;
 use service::row::{Encoded, NUMBER_MAX};
 
 use super::recovery;
@@ -98,7 +100,7 @@ impl<'a> Adopter<'a> {
         };
         let editor = self.editor(bucket, origin)?;
         let row = insert(&editor, found, metadata(&editor, decode_metadata(origin)))?;
-        link(&editor, &slot, &row, found.id)
+        link(&editor, &slot, &row)
     }
 
     /// Joins the parts of the multipart upload to which `first` belongs. Nothing records whether the upload was
@@ -109,6 +111,7 @@ impl<'a> Adopter<'a> {
         for id in staged::parts_of(tables, origin.multipart_id)? {
             parts.extend(staged::take(tables, id)?);
         }
+        parts.sort_by_key(|part| (part.stored.modified_wall_millis, part.id));
         let (mut id, home) = (VersionId::new(origin.multipart_id), place::original_bucket(tables, &origin)?);
         let recorded = multipart::by_id(tables, id.get())?;
         // The backup may have the first parts.
@@ -135,11 +138,10 @@ impl<'a> Adopter<'a> {
         };
         let editor = self.editor(bucket, &origin)?;
         let upload = begun.map_or_else(|| create_upload(&editor, id, &slot, &parts), Ok)?;
-        let (mut newest, mut modified_wall_millis) = (id, 0);
+        let modified_wall_millis = parts.last().map_or(0, |part| part.stored.modified_wall_millis);
         for part in &parts {
             insert(&editor, part, Encoded::default())?;
             upload.add_part(tables, part.origin.part_number, part.id, self.at.now)?;
-            (newest, modified_wall_millis) = (part.id, part.stored.modified_wall_millis.max(modified_wall_millis));
         }
         let mut chosen = BTreeMap::new();
         for extent in extents::all(tables, id)? {
@@ -148,7 +150,7 @@ impl<'a> Adopter<'a> {
         let row = assemble(&editor, &upload, &chosen, metadata(&editor, upload.metadata.0.clone()))?;
         let row = Version { modified_wall_millis, ..row };
         editor.insert(&row)?;
-        link(&editor, &slot, &row, newest)
+        link(&editor, &slot, &row)
     }
 
     fn lost_and_found(&self, id: VersionId, origin: &Origin, is_whole: bool) -> rusqlite::Result<Place> {
@@ -219,13 +221,17 @@ fn insert(editor: &Editor<'_>, found: &Found, metadata: Encoded<log::MetadataLis
     Ok(row)
 }
 
-/// Makes `row` current, unless the key has a version or a delete marker that is newer than `written`.
-fn link(editor: &Editor<'_>, slot: &Slot, row: &Version, written: VersionId) -> rusqlite::Result<RecoveredFile> {
+/// Makes `row` current, unless the key was written or deleted after the rebuild, or has a newer adopted version.
+fn link(editor: &Editor<'_>, slot: &Slot, row: &Version) -> rusqlite::Result<RecoveredFile> {
     let tables = editor.at.tables;
     let latest = slot.current.or(history::newest(tables, editor.bucket.id, &slot.key)?.map(|record| record.version));
-    let superseded = latest.is_some_and(|latest| latest > written);
+    let (rebuild, in_doubt) = (VersionId::new(TIMELINE.get(tables)?), counter::UPLOADS_IN_DOUBT.get(tables)?);
+    let current =
+        slot.current.filter(|id| id.get() >= in_doubt).map(|id| version::referenced(tables, id)).transpose()?;
+    let superseded = latest.is_some_and(|latest| latest > rebuild)
+        || current.is_some_and(|current| current.modified_wall_millis > row.modified_wall_millis);
     if superseded {
-        editor.add_earlier(slot, row.id, written)?;
+        editor.add_earlier(slot, row.id, rebuild)?;
     } else {
         slot.link(tables, editor.vacate(slot)?, row.id)?;
     }

@@ -21,6 +21,7 @@ service::row! {
         cluster: ClusterNumber,
         file: VersionId = file_id,
         multipart_id: u64,
+        wall_millis: u64,
         path: String,
         stored: Encoded<StoredVersion>,
     }
@@ -82,7 +83,8 @@ pub(in crate::backups) fn add(
     let (Origin { version, multipart_id, path, .. }, stored_as) =
         (origin::of_stored(&stored), VersionId::new(stored.id));
     remove(tables, stored_as)?;
-    Row { stored_as, cluster, file: VersionId::new(version), multipart_id, path, stored: Encoded(stored) }
+    let wall_millis = stored.modified_wall_millis;
+    Row { stored_as, cluster, file: VersionId::new(version), multipart_id, wall_millis, path, stored: Encoded(stored) }
         .insert(tables)
 }
 
@@ -95,7 +97,7 @@ pub(in crate::backups) fn remove(tables: &Connection, stored_as: VersionId) -> r
 }
 
 pub(super) fn oldest(tables: &Connection) -> rusqlite::Result<Option<VersionId>> {
-    row::first(tables, "SELECT file_id FROM adoptions WHERE file_id >= 0 ORDER BY file_id LIMIT 1", [])
+    row::first(tables, "SELECT file_id FROM adoptions WHERE wall_millis >= 0 ORDER BY wall_millis, file_id LIMIT 1", [])
 }
 
 pub(super) fn parts_of(tables: &Connection, multipart_id: u64) -> rusqlite::Result<Vec<VersionId>> {

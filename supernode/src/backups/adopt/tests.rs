@@ -87,6 +87,18 @@ fn versions_return_in_order_with_their_copies_and_replace_nothing_newer() {
 }
 
 #[test]
+fn time_decides_which_version_becomes_current() {
+    let mut group = TestGroup::new();
+    roll_back(&group);
+    let versions = [(102, 1), (101, 2)].map(|(id, modified_wall_millis)| StoredVersion {
+        modified_wall_millis,
+        ..stored(&origin_at(&group, id, "/ada/a"), 10)
+    });
+    stage(&mut group, ALPHA, &versions);
+    assert_eq!(adopt(&mut group), ["102 /ada/a", "101 /ada/a"]);
+}
+
+#[test]
 fn deleted_discarded_and_later_versions_are_not_adopted() {
     let mut group = TestGroup::new();
     let deleted = group.put("ada", "/ada/deleted");
