@@ -9,7 +9,7 @@ pub(crate) mod origin;
 pub(crate) mod recovery;
 mod snapshots;
 
-mod adopt;
+pub(crate) mod adopt;
 pub(crate) mod api;
 pub(crate) mod apply;
 pub(crate) mod background;

@@ -20,7 +20,7 @@ pub(crate) const SUPERNODES: ClusterNumber = ClusterNumber::NONE;
 /// A group, and its current timeline.
 pub(crate) type GroupTimeline = (ClusterNumber, u64);
 
-fn owning_timeline(tables: &Connection, tier: u64, group: ClusterNumber) -> rusqlite::Result<u64> {
+pub(crate) fn owning_timeline(tables: &Connection, tier: u64, group: ClusterNumber) -> rusqlite::Result<u64> {
     let query = "SELECT timeline FROM tier_owners WHERE tier_id = ?1 AND cluster = ?2";
     Ok(row::first(tables, query, (sql(tier), sql(group)))?.unwrap_or(0))
 }

@@ -11,7 +11,7 @@ mod place;
 pub(super) mod staged;
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -16,7 +16,7 @@ use crate::machine::levels;
 use crate::replication::location::Location;
 
 service::row! {
-    struct Row in adoptions {
+    pub(super) struct Row in adoptions {
         stored_as: VersionId,
         cluster: ClusterNumber,
         file: VersionId = file_id,

@@ -17,6 +17,10 @@ use crate::machine::fixture::{ALPHA, TestGroup, id_of};
 const BETA: [u8; 16] = [0xb2; 16];
 const TIMELINE: u64 = 1_000_000;
 
+pub(crate) fn read_tables(tables: &rusqlite::Connection) -> rusqlite::Result<()> {
+    service::row::all::<super::staged::Row>(tables, "SELECT * FROM adoptions", []).map(drop)
+}
+
 fn roll_back(group: &TestGroup) {
     let at = RebuildContext {
         timeline: Timeline::new(TIMELINE),

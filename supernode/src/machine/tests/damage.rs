@@ -29,7 +29,7 @@ use crate::replication::reconcile::StoredFile;
 use crate::replication::tests::World;
 use crate::replication::{backlog, policy};
 use crate::stores::kv_store;
-use crate::tiers::tier_table;
+use crate::tiers::{ownership, tier_table};
 use crate::trash::{purge, reschedule, trash_item};
 use crate::uploads::{lost, moves, progress, session};
 
@@ -133,6 +133,8 @@ fn populated_group() -> TestGroup {
     let tier = "INSERT INTO tiers VALUES (1, 'cold', x'', zeroblob(32), 0, 0);
                 INSERT INTO bucket_tiers SELECT min(bucket_id), 1, 0, 0 FROM buckets";
     bench.tables.execute_batch(tier).unwrap();
+    let recovery = "INSERT INTO tier_owners VALUES (1, 1, 1); INSERT INTO adoptions VALUES (1, 1, 1, 0, 1, '', x'')";
+    bench.tables.execute_batch(recovery).unwrap();
     bench.tables.execute_batch("UPDATE users SET quota_bytes = 1000000; UPDATE uploads SET if_version = 1").unwrap();
     bench.tables.execute_batch("UPDATE bucket_details SET quota_bytes = 1000000").unwrap();
     bench.tables.execute_batch("UPDATE bucket_restrictions SET max_file_bytes = 1000").unwrap();
@@ -219,6 +221,8 @@ fn read_everything(tables: &Connection) -> Result<(), ApplyError> {
     key::all(tables)?;
     kv_store::all(tables)?;
     tier_table::all(tables)?;
+    ownership::owning_timeline(tables, 1, ClusterNumber::new(1))?;
+    crate::backups::adopt::tests::read_tables(tables)?;
     backup::all(tables)?;
     recovery::cluster_timeline(tables, ClusterNumber::new(1))?;
     Overview::read(tables)?;
@@ -319,7 +323,8 @@ fn damaged_rows_fail_their_readers() {
     }
     for (table, column) in columns(&bench.tables, "INTEGER") {
         // These columns are only compared in SQL, and are never read.
-        let unread = [("requests", "latest_millis"), ("loss_totals", "cause")].contains(&(&table, &column));
+        let unread = [("requests", "latest_millis"), ("loss_totals", "cause"), ("tier_owners", "tier_id")]
+            .contains(&(&table, &column));
         if !unread && !NAMES_OF_ROWS.contains(&column.as_str()) {
             assert_damage_fails_read(&bench, &table, &column, "-1");
         }
