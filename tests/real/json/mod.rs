@@ -62,7 +62,8 @@ fn commands(installation: &Installation) -> BTreeSet<String> {
     let all: BTreeSet<String> =
         names.filter_map(|name| Some(name.strip_prefix("dbfs-")?.strip_suffix(".1")?.to_owned())).collect();
     let has_below = |name: &String| all.iter().any(|other| other.starts_with(&format!("{name}-")));
-    all.iter().filter(|name| *name == "share" || !has_below(name)).cloned().collect()
+    // `share` is a command by itself, and `cluster add-voter` is not below `cluster add`.
+    all.iter().filter(|name| ["share", "cluster-add"].contains(&name.as_str()) || !has_below(name)).cloned().collect()
 }
 
 /// Parses one document, or one object per line.
