@@ -293,7 +293,7 @@ pub(super) const FAILURES: &[(&[&str], &str)] = &[
     (&["key", "list", "--user", "nobody"], ""),
     (&["key", "revoke", "DBFS0000000000000000"], ""),
     (&["audit", "--since", "never"], ""),
-    (&["cluster", "add", "alpha"], ""),
+    (&["cluster", "add", "alpha"], "alpha"),
     (&["cluster", "add-voter", "alpha", "nobody"], "alpha/nobody"),
     (&["cluster", "remove-voter", "supernodes", "supernode-1"], "supernode-1"),
     (&["cluster", "transfer-leader", "nobody"], "nobody"),
