@@ -92,8 +92,7 @@ mod tests {
     #[test]
     fn every_certificate_outside_its_validity_or_near_its_end_is_a_problem() {
         let scratch = tempfile::tempdir().unwrap();
-        let (authority, own) =
-            (Authority::open_or_create(&scratch.path().join("ca")).unwrap(), scratch.path().join("own"));
+        let (authority, own) = (Authority::open_or_create(scratch.path()).unwrap(), scratch.path().join("own"));
         let content = CertificateContent::new(Role::Gateway, &[]).valid_for(DAY * 100, day(10));
         authority.issue_with(&content, true, &own).unwrap();
         let public = |now| check_public("gateway.tls", &own.join("node.pem"), &own.join("node.key"), now);
@@ -104,7 +103,7 @@ mod tests {
         }
         let late = problems(check_identity(&own, day(100_000)));
         assert!(late.contains("ca.pem expired on") && late.contains("CA certificate 2 in"), "{late}");
-        let other_key = scratch.path().join("ca/ca.key");
+        let other_key = scratch.path().join("ca.key");
         assert!(
             problems(check_public("gateway.tls", &own.join("node.pem"), &other_key, day(20))).contains("not the key")
         );

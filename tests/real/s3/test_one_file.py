@@ -6,7 +6,18 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from harness import MIB, PART, Multipart, connect, content, dbfs, error_of, keys, read, rows
+from harness import (
+    MIB,
+    PART,
+    Multipart,
+    connect,
+    content,
+    dbfs,
+    error_of,
+    keys,
+    read,
+    rows,
+)
 
 IRREGULAR = ["d/", "d/a//b", "d/empty/", "d/k", "d/k/x", "d/k~f77d6db3.txt"]
 ATTRIBUTES = {
