@@ -323,8 +323,13 @@ fn damaged_rows_fail_their_readers() {
     }
     for (table, column) in columns(&bench.tables, "INTEGER") {
         // These columns are only compared in SQL, and are never read.
-        let unread = [("requests", "latest_millis"), ("loss_totals", "cause"), ("tier_owners", "tier_id")]
-            .contains(&(&table, &column));
+        let unread = [
+            ("requests", "latest_millis"),
+            ("kv_stores", "earlier"),
+            ("loss_totals", "cause"),
+            ("tier_owners", "tier_id"),
+        ]
+        .contains(&(&table, &column));
         if !unread && !NAMES_OF_ROWS.contains(&column.as_str()) {
             assert_damage_fails_read(&bench, &table, &column, "-1");
         }
