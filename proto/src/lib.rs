@@ -81,6 +81,18 @@ pub mod audit {
     generated!(pub, "audit");
 }
 
+/// Files by directory and name, leases and locks: mount -> supernode.
+pub mod mounts {
+    generated!(pub, "mounts");
+
+    /// The inode number of `/`.
+    pub const ROOT_NUMBER: u64 = 1;
+    /// The lowest inode number that a mount may choose. The highest is twice this number, minus 1.
+    pub const CHOSEN_NUMBER_MIN: u64 = 1 << 62;
+    /// The size limit of a `ChangeFilesRequest`.
+    pub const REQUEST_BYTES_MAX: usize = 512 << 10;
+}
+
 /// Lost content: administrator -> supernode.
 pub mod loss {
     generated!(pub, "loss");

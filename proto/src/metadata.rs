@@ -33,6 +33,23 @@ pub const S3_MD5: &str = "md5chksum";
 /// The keys in which S3 clients store the time or a digest of the content. They do not hold for other content.
 pub const OF_CONTENT: [&str; 4] = [S3_MODIFIED, S3_MD5, "s3cmd-attrs", "mc-attrs"];
 
+/// The prefix of the keys that hold POSIX attributes. It is not [`PREFIX`], because servers refuse reserved keys that
+/// they do not know.
+pub const POSIX_PREFIX: &str = "posix.";
+/// The permission bits, in octal.
+pub const MODE: &str = "posix.mode";
+/// The type of a file that is not a regular one.
+pub const TYPE: &str = "posix.type";
+/// The value of [`TYPE`] for a symbolic link. The file's content is the link's target.
+pub const SYMLINK: &str = "symlink";
+
+/// Maximum number of entries per version or directory.
+pub const ENTRIES_MAX: usize = 64;
+/// The longest key, in bytes.
+pub const KEY_BYTES_MAX: usize = 128;
+/// All keys and values of one version or directory together, in bytes.
+pub const BYTES_MAX: usize = 8 << 10;
+
 const NANOS_PER_SECOND: u64 = 1_000_000_000;
 
 /// Parses a value of [`S3_MODIFIED`] into nanoseconds. Further digits are ignored.

@@ -13,7 +13,7 @@ pub struct Command {
     pub source: ::core::option::Option<super::super::audit::v1::Source>,
     #[prost(
         oneof = "command::Body",
-        tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 44, 30, 31, 32, 33, 34, 35, 40, 41, 42, 43, 50, 60, 61, 62, 70, 63, 64, 65, 66, 90, 67, 68, 71, 72, 73, 140, 100, 101"
+        tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 44, 30, 31, 32, 33, 34, 35, 40, 41, 42, 43, 50, 60, 61, 62, 70, 63, 64, 65, 66, 90, 67, 68, 71, 72, 73, 140, 100, 101, 150, 151"
     )]
     pub body: ::core::option::Option<command::Body>,
 }
@@ -122,6 +122,11 @@ pub mod command {
         RecordLosses(super::RecordLosses),
         #[prost(message, tag = "101")]
         WriteOff(super::WriteOff),
+        /// Since feature level 15.
+        #[prost(message, tag = "150")]
+        ChangeFiles(super::ChangeFiles),
+        #[prost(message, tag = "151")]
+        ChangeMounts(super::ChangeMounts),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -135,7 +140,7 @@ pub struct Reply {
     pub denied: bool,
     #[prost(
         oneof = "reply::Body",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 110"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 110, 150"
     )]
     pub body: ::core::option::Option<reply::Body>,
 }
@@ -171,6 +176,8 @@ pub mod reply {
         Renamed(super::Renamed),
         #[prost(message, tag = "110")]
         Adopted(super::super::super::backup::v1::ConfirmRecoveryReply),
+        #[prost(message, tag = "150")]
+        FilesChanged(super::super::super::mounts::v1::ChangeFilesReply),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -233,6 +240,9 @@ pub struct MetadataList {
     /// Only for directories: it was created by MakeDirectory, not as the parent of a file. Since feature level 13.
     #[prost(bool, tag = "4")]
     pub explicit: bool,
+    /// Only for versions. Absent: derived from the version's id and time. Since feature level 15.
+    #[prost(message, optional, tag = "5")]
+    pub inode: ::core::option::Option<super::super::mounts::v1::Inode>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateUser {
@@ -1266,4 +1276,52 @@ pub struct ExpiredVersion {
 pub struct RequireEncryption {
     #[prost(bool, tag = "1")]
     pub required: bool,
+}
+/// Applies the changes of one request of a mount. Each has its own outcome and audit record.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ChangeFiles {
+    #[prost(message, optional, tag = "1")]
+    pub caller: ::core::option::Option<Caller>,
+    #[prost(message, optional, tag = "2")]
+    pub request: ::core::option::Option<super::super::mounts::v1::ChangeFilesRequest>,
+    #[prost(uint64, tag = "3")]
+    pub wall_millis: u64,
+    #[prost(uint64, tag = "4")]
+    pub trash_keep_millis: u64,
+    #[prost(message, optional, tag = "5")]
+    pub source: ::core::option::Option<super::super::audit::v1::Source>,
+    /// These two fields are as in PutFile.
+    #[prost(uint32, tag = "6")]
+    pub copies: u32,
+    #[prost(uint64, tag = "7")]
+    pub inline_bytes_max: u64,
+    /// The size limit of one inline file.
+    #[prost(uint64, tag = "8")]
+    pub inline_file_bytes_max: u64,
+}
+/// Changes the registry of mounts.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ChangeMounts {
+    /// Absent for `forget_silent_millis`.
+    #[prost(message, optional, tag = "1")]
+    pub caller: ::core::option::Option<Caller>,
+    /// How long a registration lasts.
+    #[prost(uint64, tag = "2")]
+    pub lease_millis: u64,
+    #[prost(oneof = "change_mounts::Change", tags = "10, 11, 12")]
+    pub change: ::core::option::Option<change_mounts::Change>,
+}
+/// Nested message and enum types in `ChangeMounts`.
+pub mod change_mounts {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Change {
+        #[prost(message, tag = "10")]
+        Register(super::super::super::mounts::v1::RegisterRequest),
+        /// The id of a mount.
+        #[prost(uint64, tag = "11")]
+        BreakLease(u64),
+        /// Removes a bounded number of the mounts that have not been renewed for this long.
+        #[prost(uint64, tag = "12")]
+        ForgetSilentMillis(u64),
+    }
 }

@@ -86,6 +86,9 @@ pub struct Write {
     /// If set, the upload writes the file at its path, and `key` is ignored. Since feature level 13.
     #[prost(message, optional, tag = "5")]
     pub by_path: ::core::option::Option<ByPath>,
+    /// Set if a mount writes the file. The other fields are then ignored. Since feature level 15.
+    #[prost(message, optional, tag = "6")]
+    pub mount: ::core::option::Option<super::super::mounts::v1::MountWrite>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ByPath {
