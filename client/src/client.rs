@@ -45,6 +45,12 @@ impl Client {
         self.0.supernodes().order(true)
     }
 
+    /// Replaces the token of this client and its clones, for example after a new login by another process. The client
+    /// forgets any access key.
+    pub fn set_token(&self, token: String) {
+        self.0.set_token(Some(token));
+    }
+
     /// The id under which servers log and audit this client's requests: 32 hexadecimal digits.
     pub fn trace_id(&self) -> String {
         self.0.trace.id().to_string()

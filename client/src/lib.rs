@@ -40,6 +40,7 @@ pub mod download;
 pub mod gateway;
 pub mod kv;
 pub mod losses;
+pub mod mounts;
 pub mod names;
 pub mod objects;
 pub mod overlay;

@@ -49,6 +49,11 @@ impl TicketCache {
         Self(Mutex::new(ticket))
     }
 
+    /// An independent cache that begins with the same ticket.
+    pub(crate) fn duplicate(&self) -> Self {
+        Self::new(self.0.lock().clone())
+    }
+
     /// The latest ticket, which may have expired.
     pub(crate) fn latest(&self) -> Bytes {
         self.0.lock().bytes.clone()

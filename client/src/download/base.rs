@@ -6,9 +6,11 @@ use std::time::Duration;
 use common::error::Kind;
 use common::ids::{ClusterId, Digest};
 use common::path::RemotePath;
+use futures::future::BoxFuture;
 use proto::files::v1 as files;
 
 use super::manifest::{self, PAGE_CHUNKS_MAX, Version};
+use super::reader::Reader;
 use crate::error::Error;
 use crate::routing::Router;
 
@@ -29,7 +31,16 @@ impl BaseVersion {
     /// Returns the current version of `path` if its chunks can be kept. Returns `None` on any error, because the update
     /// can still send the whole file.
     pub(crate) async fn find(router: &Arc<Router>, path: &RemotePath) -> Option<Arc<Self>> {
-        let found = Self::read(router, path).await.inspect_err(|error| {
+        Self::or_none(async { Self::read(manifest::find(router, path, None).await?).await }.await)
+    }
+
+    /// Like [`BaseVersion::find`], for the version of `reader`.
+    pub(crate) fn of_reader(reader: &Reader) -> BoxFuture<'_, Option<Arc<Self>>> {
+        Box::pin(async move { Self::or_none(Self::read(reader.version().direct()).await) })
+    }
+
+    fn or_none(found: Result<Option<Self>, Error>) -> Option<Arc<Self>> {
+        let found = found.inspect_err(|error| {
             if error.kind() != Kind::NotFound {
                 tracing::info!(%error, "cannot read the manifest of the current version; sending the whole file");
             }
@@ -37,8 +48,8 @@ impl BaseVersion {
         found.ok()?.map(Arc::new)
     }
 
-    async fn read(router: &Arc<Router>, path: &RemotePath) -> Result<Option<Self>, Error> {
-        let (version, clock) = (manifest::find(router, path, None).await?, &router.settings.seams.clock);
+    async fn read(version: Version) -> Result<Option<Self>, Error> {
+        let clock = version.router.settings.seams.clock.clone();
         if version.entry.is_lost() {
             return Ok(None);
         }
@@ -63,6 +74,14 @@ impl BaseVersion {
             digests.extend(page.chunks.iter().map(|chunk| chunk.digest));
         }
         Ok(Some(Self { version, cluster: first.cluster.id, chunk_bytes: first.chunk_bytes, digests }))
+    }
+
+    pub(crate) const fn size(&self) -> u64 {
+        self.version.size
+    }
+
+    pub(crate) fn is_read_by(&self, reader: &Reader) -> bool {
+        self.version.entry.version() == reader.entry().version()
     }
 
     /// Lists the unchanged chunks at `indices` for the seal request. If the read ticket cannot be renewed, the cluster

@@ -8,10 +8,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use common::error::Kind;
 use common::ids::ClusterId;
 use common::path::RemotePath;
 use common::retry::Schedule;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use proto::bulk::error::Error as DataError;
 use proto::bulk::ranking;
@@ -77,6 +79,9 @@ impl From<Error> for ReadFailure {
         Self { error, unavailable: Vec::new() }
     }
 }
+
+/// The bytes of a range, and the copies that sent them.
+type FetchedRange = (Vec<Bytes>, Vec<ChunkCopy>);
 
 /// The context that all fetches of one download share.
 #[derive(Clone)]
@@ -144,6 +149,28 @@ impl Fetcher {
         };
         (frames, work)
     }
+
+    /// Like [`Fetcher::fetch`], but collects the frames.
+    pub(super) fn fetch_to_memory(
+        &self,
+        chunk: Arc<Chunk>,
+        wanted: Extent,
+    ) -> BoxFuture<'static, Result<FetchedRange, Error>> {
+        let (frames, work) = self.fetch(chunk, wanted, Vec::new());
+        Box::pin(async move {
+            let (served, frames) = tokio::join!(work, collect_frames(frames));
+            Ok((frames, served.map_err(|failure| failure.error)?))
+        })
+    }
+}
+
+/// Receives frames until their sender is dropped.
+pub(crate) async fn collect_frames(mut frames: mpsc::Receiver<Frame>) -> Vec<Bytes> {
+    let mut all = Vec::new();
+    while let Some(frame) = frames.recv().await {
+        all.push(frame.bytes);
+    }
+    all
 }
 
 /// Requests the chunk's current copies and grants. If no server answers, returns `chunk` unchanged.

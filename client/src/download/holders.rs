@@ -53,6 +53,11 @@ impl Holders {
         Self { clock: clock.clone(), home, reads_through_home: false, state: Mutex::new(state) }
     }
 
+    /// The same holders, which are asked directly.
+    pub(super) fn direct(&self) -> Self {
+        Self::new(self.state.lock().clusters.clone(), self.home.clone(), &self.clock)
+    }
+
     pub(super) const fn read_through_home(&mut self) {
         self.reads_through_home = true;
     }

@@ -21,7 +21,7 @@ use crate::error::Error;
 use crate::task::run_blocking;
 
 /// The number of bytes per request.
-const PIECE_BYTES: u64 = 4 << 20;
+pub(super) const PIECE_BYTES: u64 = 4 << 20;
 
 /// Writes `selection` of the version to `output`. Returns the digests of the chunks if all of the file was read.
 pub(super) async fn write_all(
@@ -78,18 +78,7 @@ pub(super) async fn write(output: &mut Output, bytes: &[u8]) -> Result<(), Error
 /// Fetches a piece on a separate task.
 async fn fetch(fetcher: &Fetcher, piece: Result<Piece, Error>) -> Result<(Piece, Vec<Bytes>), Error> {
     let piece = piece?;
-    let (mut frames, work) = fetcher.fetch(Arc::clone(&piece.chunk), piece.wanted, Vec::new());
-    let task = AbortOnDropHandle::new(tokio::spawn(async move {
-        let collect = async {
-            let mut all = Vec::new();
-            while let Some(frame) = frames.recv().await {
-                all.push(frame.bytes);
-            }
-            all
-        };
-        let (served, all) = tokio::join!(work, collect);
-        served.map(|_| all).map_err(|failure| failure.error)
-    }));
-    let frames = task.await.map_err(Error::of_task)??;
+    let task = tokio::spawn(fetcher.fetch_to_memory(Arc::clone(&piece.chunk), piece.wanted));
+    let (frames, _) = AbortOnDropHandle::new(task).await.map_err(Error::of_task)??;
     Ok((piece, frames))
 }

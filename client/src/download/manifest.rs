@@ -142,14 +142,28 @@ pub(super) async fn find(
     path: &RemotePath,
     version: Option<VersionId>,
 ) -> Result<Version, Error> {
-    let found = Version::from_reply(router, path, &router.resolve(resolve_request(path, version, 0)).await?)?;
+    resolve(router, path, resolve_request(path, version, 0)).await
+}
+
+/// Like [`find`], with the caller's `request` for `path`.
+pub(super) async fn resolve(
+    router: &Arc<Router>,
+    path: &RemotePath,
+    request: names::ResolveRequest,
+) -> Result<Version, Error> {
+    let version = request.version.map(VersionId::new);
+    let found = Version::from_reply(router, path, &router.resolve(request).await?)?;
     if version.is_some_and(|wanted| Some(wanted) != found.entry.version()) {
         return Err(Error::protocol("a different version than requested"));
     }
     Ok(found)
 }
 
-fn resolve_request(path: &RemotePath, version: Option<VersionId>, part_offset: u64) -> names::ResolveRequest {
+pub(super) fn resolve_request(
+    path: &RemotePath,
+    version: Option<VersionId>,
+    part_offset: u64,
+) -> names::ResolveRequest {
     names::ResolveRequest {
         path: path.to_string(),
         version: version.map(VersionId::get),
@@ -213,6 +227,19 @@ impl Version {
             router: Arc::clone(router),
             entry,
         })
+    }
+
+    /// A copy that asks only the clusters that store the version, and does not read through the home cluster.
+    pub(super) fn direct(&self) -> Self {
+        Self {
+            router: Arc::clone(&self.router),
+            entry: self.entry.clone(),
+            path: self.path.clone(),
+            content: self.content.clone(),
+            holders: self.holders.direct(),
+            ticket: self.ticket.duplicate(),
+            ..*self
+        }
     }
 
     /// This part's offset in the file; 0 if the version has only one part.

@@ -26,6 +26,7 @@ mod pieces;
 mod placement;
 mod race;
 mod range;
+mod reader;
 mod sink;
 mod sparse;
 
@@ -39,7 +40,7 @@ use proto::names::v1::ResolveReply;
 #[allow(deprecated, reason = "kept for existing callers")]
 pub use crate::deprecated::leftover_parts;
 pub(crate) use base::BaseVersion;
-pub(crate) use fetch::CopyReader;
+pub(crate) use fetch::{CopyReader, collect_frames};
 pub(crate) use location::locate;
 pub use location::{Location, Source};
 pub use manifest::ReplicaState;
@@ -51,6 +52,7 @@ pub(crate) use placement::placement;
 pub use placement::{PlacedChunk, PlacedCopy, Placement};
 pub(crate) use range::Extent;
 pub use range::{ByteRange, ParseRangeError};
+pub use reader::Reader;
 pub use sink::{FileOptions, Sink};
 
 use crate::durable;

@@ -2,6 +2,8 @@
 
 use std::str::FromStr;
 
+use bytes::Bytes;
+
 /// A byte range, inclusive at both ends as in HTTP.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ByteRange {
@@ -50,6 +52,22 @@ impl Extent {
     /// The range that covers all of `size` bytes.
     pub(crate) const fn whole(size: u64) -> Self {
         Self { start: 0, end: size }
+    }
+
+    /// The `length` bytes from `offset`, cut at `size`.
+    pub(crate) fn clamped(offset: u64, length: u64, size: u64) -> Self {
+        Self { start: offset.min(size), end: offset.saturating_add(length).min(size) }
+    }
+
+    /// This range of the concatenation of `frames`, without copying.
+    pub(crate) fn slice(self, frames: &[Bytes]) -> Vec<Bytes> {
+        let mut offset = 0;
+        let cut = |frame: &Bytes| {
+            let kept = trim(offset, frame.len(), self);
+            offset += frame.len() as u64;
+            kept.map(|(_, range)| frame.slice(range))
+        };
+        frames.iter().filter_map(cut).collect()
     }
 
     pub(crate) const fn length(self) -> u64 {

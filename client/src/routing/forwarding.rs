@@ -44,6 +44,7 @@ impl Router {
             names_clock: Arc::clone(&self.names_clock),
             chunk_bytes_min: Arc::clone(&self.chunk_bytes_min),
             buffers: self.buffers.clone(),
+            read_ahead_buffers: Arc::clone(&self.read_ahead_buffers),
             descriptors: self.descriptors,
 
             forwarded_for: address.to_string().parse().ok(),

@@ -35,17 +35,18 @@ use proto::control::{GroupClient, Patience};
 use proto::names::v1 as names;
 use proto::trace::TraceParent;
 use rustls::ClientConfig;
+use tokio::sync::Semaphore;
 use tokio_util::task::TaskTracker;
 use tonic::metadata::AsciiMetadataValue;
 
-pub(crate) use call::{Attempt, Call, EncodedReply, decode};
+pub(crate) use call::{Attempt, Call, ChangeKey, EncodedReply, decode};
 pub(crate) use cluster::Cluster;
 pub(crate) use node_health::NodeProblem;
 pub(crate) use proto::control::{CallSpec, RemoteGroup};
 pub(crate) use request_queue::{Overlap, RequestQueue, StoredFile};
 pub(crate) use transfer_batches::Batched;
 
-use crate::buffer::BufferPool;
+use crate::buffer::{BufferPool, FRAME_BYTES};
 use crate::descriptors::DescriptorBudget;
 use crate::error::Error;
 use crate::settings::{Seams, Settings};
@@ -59,6 +60,8 @@ use time::NamesClock;
 
 /// The maximum number of cached clusters.
 const CLUSTERS_MAX: usize = 64;
+/// The memory that all readers of a client may fill by reading ahead.
+const READ_AHEAD_BYTES_MAX: usize = 128 << 20;
 
 /// The names group and the known clusters, with the channels to them.
 pub(crate) struct Router {
@@ -88,6 +91,8 @@ pub(crate) struct Router {
     moving: AtomicBool,
     /// The buffers that this client's transfers share. Streams have their own.
     pub(crate) buffers: BufferPool,
+    /// One permit for each buffer that reading ahead may fill.
+    pub(crate) read_ahead_buffers: Arc<Semaphore>,
     pub(crate) descriptors: DescriptorBudget,
 }
 
@@ -115,6 +120,7 @@ impl Router {
             shared_cache: shared_cache.map(Arc::new),
             moving: AtomicBool::new(false),
             buffers: BufferPool::default(),
+            read_ahead_buffers: Arc::new(Semaphore::new(READ_AHEAD_BYTES_MAX / FRAME_BYTES)),
             descriptors,
             settings,
             groups,

@@ -3,8 +3,12 @@
 use common::units::CHUNK_BYTES_MAX;
 use proto::CHUNKS_PER_VERSION_MAX;
 
+use crate::download::BaseVersion;
+
 /// If an update would need more chunks than this, it uses a larger chunk size. The limit per version is much higher.
 const KEPT_CHUNKS_MAX: u64 = CHUNKS_PER_VERSION_MAX as u64 / 4;
+/// The chunk size of a file whose final size is unknown.
+const GROWING_CHUNK_BYTES: u64 = 8 << 20;
 
 /// The chunk size for a new file of `size` bytes. The chunk size and the number of chunks both grow with the square
 /// root of the file size. For example, 1 GiB gives 128 chunks of 8 MiB.
@@ -13,9 +17,19 @@ pub(super) fn for_new_file(size: u64, smallest: u64) -> u64 {
     (1_u64 << exponent).max(smallest).min(CHUNK_BYTES_MAX)
 }
 
+/// The chunk size for a file that has reached `size_min` bytes and may still grow; `None` for the configured maximum.
+pub(super) fn for_growing_file(size_min: u64) -> Option<u64> {
+    (size_min.div_ceil(GROWING_CHUNK_BYTES) <= u64::from(CHUNKS_PER_VERSION_MAX / 2)).then_some(GROWING_CHUNK_BYTES)
+}
+
+/// The chunk size of `base`, if an update to `size` bytes should use it.
+pub(super) fn of_base(size: u64, base: &BaseVersion) -> Option<u64> {
+    keeps_base_chunk_size(size, base.chunk_bytes, base.digests.len()).then_some(base.chunk_bytes)
+}
+
 /// Whether an update to `size` bytes should use the chunk size of its base, the version that it replaces. A base with
 /// only one chunk is ignored, because any change replaces that chunk.
-pub(super) const fn keeps_base_chunk_size(size: u64, base_chunk_bytes: u64, base_chunks: usize) -> bool {
+const fn keeps_base_chunk_size(size: u64, base_chunk_bytes: u64, base_chunks: usize) -> bool {
     base_chunks > 1 && size.div_ceil(base_chunk_bytes) <= KEPT_CHUNKS_MAX
 }
 

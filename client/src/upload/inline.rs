@@ -37,7 +37,9 @@ pub(super) async fn store(
 ) -> Result<Option<UploadReceipt>, Error> {
     let bytes_max = router.small_file_bytes_max();
     let write = options.metadata.get(WRITE_KEY).and_then(|text| Write::from_metadata(text));
-    let needs_cluster = source.size() > 0 && write.is_some_and(|write| write.is_later_part());
+    // A mount stores its inline files by itself.
+    let needs_cluster =
+        write.is_some_and(|write| write.mount.is_some() || (source.size() > 0 && write.is_later_part()));
     if bytes_max == 0 || source.size() > bytes_max || needs_cluster {
         return Ok(None);
     }

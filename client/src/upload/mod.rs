@@ -14,7 +14,9 @@ mod chunk_size;
 mod chunked;
 mod condition;
 mod details;
+mod draft;
 mod failed_upload;
+mod frames;
 mod growth;
 mod inline;
 mod key;
@@ -46,6 +48,7 @@ pub use checkpoint::{Checkpoint, ResumeState};
 pub use chunked::{ChunkBuffer, ChunkWriter, ChunkedOptions, ChunkedUpload, RESUMABLE_CHUNKS_MAX, StoredChunk};
 pub use condition::Condition;
 pub use details::UploadDetails;
+pub use draft::{Draft, DraftChunk, DraftOptions, DraftOutcome};
 pub(crate) use failed_upload::{abort, abort_saved_upload};
 pub use key::UploadKey;
 pub use options::{OnInterrupt, UploadOptions};
@@ -136,15 +139,11 @@ fn describe_input(
     resumed: Option<&ResumedUpload>,
 ) -> UploadHints {
     let expected = input.upload_hints();
-    let chunk_bytes = match (resumed, base, expected.size) {
-        (Some(resumed), ..) => Some(resumed.chunk_bytes),
-        (_, Some(base), Some(size))
-            if chunk_size::keeps_base_chunk_size(size, base.chunk_bytes, base.digests.len()) =>
-        {
-            Some(base.chunk_bytes)
-        }
-        (_, _, size) => size.zip(router.chunk_bytes_min()).map(|(size, min)| chunk_size::for_new_file(size, min)),
-    };
+    let chunk_bytes = resumed.map(|resumed| resumed.chunk_bytes).or_else(|| {
+        let size = expected.size?;
+        let of_base = base.and_then(|base| chunk_size::of_base(size, base));
+        of_base.or_else(|| router.chunk_bytes_min().map(|min| chunk_size::for_new_file(size, min)))
+    });
     let chunk_bytes_max = chunk_bytes.map(|bytes| bytes.max(ASKED_CHUNK_BYTES_MIN));
     UploadHints { chunk_bytes_max, cluster: base.map(|base| base.cluster), ..expected }
 }
@@ -233,7 +232,7 @@ async fn send_and_seal(
     if size == Some(0) {
         plans::register(session).await?;
     }
-    let base = base.filter(|base| (base.cluster, base.chunk_bytes) == (session.cluster_id, session.chunk_bytes));
+    let base = base.filter(|base| session.can_keep_chunks_of(base));
     // If the previous version has a chunk at the same index, the new chunk is planned only if the two differ.
     let of_base = (0..).take(base.as_ref().map_or(0, |base| base.digests.len()));
     let skipped: BTreeSet<u32> = known.keys().copied().chain(of_base).collect();

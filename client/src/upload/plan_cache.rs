@@ -5,6 +5,7 @@
 //! use a failed node are discarded. This costs nothing, because planning commits nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -75,6 +76,8 @@ pub(super) struct PlanCache {
     failed: BTreeMap<NodeId, Instant>,
     /// Chunks that need no plan because they are already stored.
     skipped: BTreeSet<u32>,
+    /// If set, only these chunks are prefetched, and only after a request for their predecessor.
+    prefetchable: Option<Range<u32>>,
 }
 
 impl PlanCache {
@@ -87,7 +90,13 @@ impl PlanCache {
             next: 0,
             failed: BTreeMap::new(),
             skipped,
+            prefetchable: None,
         }
+    }
+
+    /// A cache for chunks that come in any order and with any length. Prefetches only plans in `prefetchable`.
+    pub(super) fn for_any_order(chunk_bytes: u64, ahead_max: usize, prefetchable: Range<u32>) -> Self {
+        Self { prefetchable: Some(prefetchable), ..Self::new(chunk_bytes, None, ahead_max, BTreeSet::new()) }
     }
 
     /// Removes the plan for `index`. Returns it if it is still valid and uses no node in `avoid`.
@@ -126,7 +135,7 @@ impl PlanCache {
         for (index, avoid) in wanted.take(REQUEST_CHUNKS_MAX / 2) {
             chunks.insert(index, avoid.to_vec());
             if index >= self.next {
-                self.next = index + 1;
+                self.next = index.saturating_add(1);
             }
         }
         let room = self.ahead_max.saturating_sub(self.stored.len());
@@ -155,7 +164,11 @@ impl PlanCache {
 
     fn upcoming_chunks(&self) -> impl Iterator<Item = u32> + '_ {
         let count = self.size.map_or(u64::from(u32::MAX), |size| size.div_ceil(self.chunk_bytes));
-        let count = u32::try_from(count).unwrap_or(u32::MAX);
+        let count = match &self.prefetchable {
+            Some(range) if self.next >= range.start.max(1) => range.end,
+            Some(_) => 0,
+            None => u32::try_from(count).unwrap_or(u32::MAX),
+        };
         (self.next..count).filter(|index| !self.skipped.contains(index))
     }
 }

@@ -166,14 +166,18 @@ impl Planner {
         // omitted chunk again only if a sender is waiting for it. A reply counts as a refusal only if it contains no
         // plan at all.
         self.may_plan_ahead = asked.len() == planned.len();
+        let mut served = Vec::new();
         for want in before {
-            if !asked.contains(&want.index) || (!planned.contains(&want.index) && !planned.is_empty()) {
+            let is_omitted = !planned.contains(&want.index) && !planned.is_empty();
+            // A draft may send the same chunk twice at once, and each attempt needs its own plan.
+            if !asked.contains(&want.index) || is_omitted || served.contains(&want.index) {
                 self.wants.push(want);
                 continue;
             }
             // A new plan is accepted even if it uses a node that should be avoided: the leader had no better choice,
             // and another request would return the same nodes.
             let plan = self.cache.take(want.index, &[], now);
+            served.extend(plan.as_ref().map(|plan| plan.index));
             // The requester may be gone.
             drop(want.reply.send(plan.ok_or_else(|| refusal.clone())));
         }

@@ -27,7 +27,7 @@ use super::source::chunk::{BufferedChunk, BufferedFrames, ChunkSource, ErrorSlot
 use super::source::queue::{ChunkJob, ChunkQueue};
 use super::source::stream;
 use crate::buffer::BufferPool;
-use crate::download::{Chunk, CopyReader, Extent, located_chunk};
+use crate::download::{Chunk, CopyReader, Extent, collect_frames, located_chunk};
 use crate::error::Error;
 use crate::progress::Progress;
 use crate::routing::{CallSpec, NodeProblem};
@@ -120,6 +120,25 @@ pub(super) async fn read(
         reader.report_digest_mismatch(&chunk, &served);
         distrusted.extend(served.iter().map(|copy| copy.id()));
     }
+}
+
+/// Reads `wanted`, a range of the chunk. Verifies each block, and the digest if the range is the whole chunk.
+pub(super) async fn read_range(
+    session: &OpenedUpload,
+    stored: &AckedChunk,
+    wanted: Extent,
+) -> Result<Vec<Bytes>, Error> {
+    let reader = CopyReader::new(&session.router, &session.path, Progress::new());
+    if wanted.length() == 0 {
+        return Ok(Vec::new());
+    }
+    if wanted == Extent::whole(stored.end.length) {
+        return Ok(read(session, &reader, stored, &session.router.buffers).await?.borrow().frames.clone());
+    }
+    let (chunk, (out, frames)) = (locate(session, stored).await?, mpsc::channel(FRAMES_AHEAD_MAX));
+    let serving = async move { reader.read_range(chunk, wanted, &[], &out, |_| locate(session, stored)).await };
+    let (served, frames) = tokio::join!(serving, collect_frames(frames));
+    served.map(|_| frames).map_err(|failure| failure.error)
 }
 
 /// Asks the cluster where the chunk can be read now.

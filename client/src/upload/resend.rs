@@ -39,7 +39,7 @@ pub(super) async fn seal_until_done(
         if let Some(source) = source {
             growth::verify_source(sending, chunks, source).await?;
         }
-        let need = match seal::seal(sending, chunks, content).await? {
+        let need = match seal::seal(session, sending.base.as_deref(), chunks, content).await? {
             SealOutcome::Published(publication) => return Ok(publication),
             SealOutcome::Refused { code, message } => return Err(Error::Refused { code, message }),
             SealOutcome::Abandoned => return Err(abandoned_error()),
@@ -114,7 +114,7 @@ fn copies_lost_error(message: String) -> Error {
     }
 }
 
-fn abandoned_error() -> Error {
+pub(super) fn abandoned_error() -> Error {
     Error::Refused {
         code: ErrorCode::Abandoned.into(),
         message: "the cluster abandoned the upload because it was idle for too long".to_owned(),

@@ -12,9 +12,10 @@ use proto::files::v1 as files;
 use proto::files::v1::seal_reply::Outcome;
 
 use super::receipt::CopyPlace;
-use super::send::{ChunkSender, StoredChunks};
+use super::send::StoredChunks;
 use super::session::OpenedUpload;
 use super::source::content::Content;
+use crate::download::BaseVersion;
 use crate::error::Error;
 use crate::names::Durability;
 use crate::replication::ClusterAck;
@@ -42,9 +43,13 @@ pub(super) struct Publication {
 }
 
 /// Seals `chunks`, and waits up to [`crate::Limits::outcome_wait_max`] for the outcome.
-pub(super) async fn seal(sending: &ChunkSender, chunks: &StoredChunks, content: Content) -> Result<SealOutcome, Error> {
-    let session = &sending.session;
-    let kept = match sending.base.as_ref().filter(|_| !chunks.kept.is_empty()) {
+pub(super) async fn seal(
+    session: &OpenedUpload,
+    base: Option<&BaseVersion>,
+    chunks: &StoredChunks,
+    content: Content,
+) -> Result<SealOutcome, Error> {
+    let kept = match base.filter(|_| !chunks.kept.is_empty()) {
         Some(base) => Some(base.kept_chunks(chunks.kept.keys().copied().collect()).await),
         None => None,
     };

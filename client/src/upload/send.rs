@@ -101,6 +101,18 @@ impl StoredChunks {
 }
 
 impl ChunkSender {
+    /// A context for chunks that the caller supplies one by one.
+    pub(super) fn new(session: &Arc<OpenedUpload>, cache: PlanCache) -> Self {
+        Self {
+            session: Arc::clone(session),
+            plans: plans::start(session, cache),
+            progress: Progress::new(),
+            checkpoint: Checkpoint::new(),
+            known: Arc::default(),
+            base: None,
+        }
+    }
+
     /// A copy of this context for a file that now has `size` bytes, with new plans for all chunks except those in
     /// `stored`.
     pub(super) fn with_new_plans(&self, size: u64, stored: BTreeSet<u32>) -> Self {

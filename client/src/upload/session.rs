@@ -18,6 +18,7 @@ use proto::names::v1 as names;
 
 use super::{Condition, UploadKey, UploadOptions};
 use crate::buffer::BufferPool;
+use crate::download::BaseVersion;
 use crate::error::Error;
 use crate::names::Entry;
 use crate::replication::ClusterPolicy;
@@ -167,6 +168,10 @@ impl OpenedUpload {
     /// Whether the client can send everything again. If so, the supernodes are allowed to lose the session.
     pub(super) fn is_repeatable(&self) -> bool {
         self.request.repeatable
+    }
+
+    pub(super) fn can_keep_chunks_of(&self, base: &BaseVersion) -> bool {
+        (base.cluster, base.chunk_bytes) == (self.cluster_id, self.chunk_bytes)
     }
 
     /// Sends a `message` with the upload's ticket to the cluster. Once bytes have moved, waits longer for a busy

@@ -28,10 +28,9 @@ use super::plan_cache::PlanCache;
 use super::seal::{self, SealOutcome};
 use super::send::{ChunkSender, StoredChunks};
 use super::session::{OpenedUpload, UploadOutcome};
-use super::{Checkpoint, UploadReceipt, plans, resend};
+use super::{UploadReceipt, plans, resend};
 use crate::client::Client;
 use crate::error::Error;
-use crate::progress::Progress;
 use saved::Header;
 
 /// The supernodes' limit on the saved chunks of one upload.
@@ -224,17 +223,7 @@ impl ChunkedUpload {
     }
 
     fn start_sender(&self, size: Option<u64>, stored: BTreeSet<u32>) -> ChunkSender {
-        let plans =
-            plans::start(&self.session, PlanCache::new(self.session.chunk_bytes, size, PLANS_AHEAD_MAX, stored));
-        let session = Arc::clone(&self.session);
-        ChunkSender {
-            session,
-            plans,
-            progress: Progress::new(),
-            checkpoint: Checkpoint::new(),
-            known: Arc::default(),
-            base: None,
-        }
+        ChunkSender::new(&self.session, PlanCache::new(self.session.chunk_bytes, size, PLANS_AHEAD_MAX, stored))
     }
 }
 

@@ -1,20 +1,13 @@
 //! Collects and stores the chunks of a [`super::ChunkedUpload`].
 
-use std::sync::Arc;
-
-use bytes::Bytes;
-use common::digest::ChunkHasher;
 use futures::future::BoxFuture;
 
-use crate::buffer::{Buffer, FRAME_BYTES};
 use crate::download::CopyReader;
 use crate::error::Error;
 use crate::progress::Progress;
-use crate::task::run_blocking;
+use crate::upload::frames::Frames;
 use crate::upload::read_back;
 use crate::upload::send::{AckedChunk, ChunkSender};
-use crate::upload::source::chunk::{BufferedChunk, ChunkEnd, ChunkSource};
-use crate::upload::source::queue::ChunkJob;
 
 /// Provides the buffers for consecutive chunks. The upload does not expire while its writer exists.
 pub struct ChunkWriter {
@@ -29,8 +22,7 @@ pub struct ChunkBuffer {
     sending: ChunkSender,
     index: u32,
     length: usize,
-    frames: Vec<Bytes>,
-    last: Option<Buffer>,
+    frames: Frames,
 }
 
 /// The proof that a chunk is stored durably.
@@ -53,8 +45,7 @@ impl ChunkWriter {
                 sending: self.sending.clone(),
                 index: self.index,
                 length: 0,
-                frames: Vec::new(),
-                last: None,
+                frames: Frames::new(&session.router.buffers),
             };
             if let Some(stored) = &self.incomplete {
                 let reader = CopyReader::new(&session.router, &session.path, Progress::new());
@@ -75,17 +66,9 @@ impl ChunkBuffer {
     }
 
     /// Appends `bytes`, which must fit.
-    pub fn extend(&mut self, mut bytes: &[u8]) {
-        while !bytes.is_empty() {
-            let buffer = self.last.get_or_insert_with(|| self.sending.session.router.buffers.lease());
-            let (_, free) = buffer.as_mut_slice().split_at_mut(self.length % FRAME_BYTES);
-            let (fitting, rest) = bytes.split_at(bytes.len().min(free.len()));
-            free.split_at_mut(fitting.len()).0.copy_from_slice(fitting);
-            (self.length, bytes) = (self.length + fitting.len(), rest);
-            if self.length.is_multiple_of(FRAME_BYTES) {
-                self.frames.extend(self.last.take().map(|full| full.freeze(FRAME_BYTES)));
-            }
-        }
+    pub fn extend(&mut self, bytes: &[u8]) {
+        self.frames.extend(bytes);
+        self.length += bytes.len();
     }
 
     /// Sends the chunk to its nodes. Several chunks can be stored in parallel.
@@ -93,20 +76,7 @@ impl ChunkBuffer {
     /// # Errors
     /// The chunk is empty, or no nodes accept it.
     pub fn store(self) -> BoxFuture<'static, Result<StoredChunk, Error>> {
-        let Self { sending, index, length, mut frames, last } = self;
-        Box::pin(async move {
-            if !(1..=sending.session.chunk_bytes).contains(&(length as u64)) {
-                return Err(Error::Invalid(format!("a chunk cannot have {length} bytes")));
-            }
-            frames.extend(last.map(|buffer| buffer.freeze(length % FRAME_BYTES)));
-            let offset = u64::from(index) * sending.session.chunk_bytes;
-            let hash = move || {
-                let mut hasher = ChunkHasher::new(offset);
-                frames.iter().for_each(|frame| hasher.update(frame));
-                Ok(BufferedChunk::complete(frames, ChunkEnd::of(offset, length as u64, &hasher)))
-            };
-            let source = ChunkSource::Held(Arc::new(run_blocking(hash).await?));
-            sending.send(&ChunkJob { index, source }).await.map(StoredChunk)
-        })
+        let Self { sending, index, length, frames } = self;
+        Box::pin(async move { sending.send_frames(index, length as u64, || frames).await.map(StoredChunk) })
     }
 }

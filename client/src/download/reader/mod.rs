@@ -1,0 +1,99 @@
+//! Random access to one version. [`ranges`] fetches any range, and [`read_ahead`] fetches the ranges that sequential
+//! reads will need next.
+//!
+//! Invariant (P3): a reader returns only bytes of the version that it was opened with, verified block by block.
+
+mod ranges;
+mod read_ahead;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use common::ids::VersionId;
+use common::path::RemotePath;
+use futures::future::BoxFuture;
+use proto::names::v1::{ResolveReply, ResolveRequest};
+
+use super::manifest::{self, Version};
+use super::range::Extent;
+use crate::client::Client;
+use crate::error::Error;
+use crate::names::Entry;
+use crate::routing::Router;
+use ranges::RangeReader;
+use read_ahead::ReadAhead;
+
+/// Reads any ranges of one version, also concurrently. Clones share the manifest and the bytes that were read ahead.
+#[derive(Clone)]
+pub struct Reader {
+    ranges: Arc<RangeReader>,
+    ahead: ReadAhead,
+}
+
+impl Client {
+    /// Opens the current version of a file, or else `version`, which may be anywhere in the bucket or its trash.
+    ///
+    /// # Errors
+    /// `NotFound`, `NotAFile`.
+    pub fn open_reader<'a>(
+        &'a self,
+        path: &'a RemotePath,
+        version: Option<VersionId>,
+    ) -> BoxFuture<'a, Result<Reader, Error>> {
+        let request =
+            ResolveRequest { may_have_moved: version.is_some(), ..manifest::resolve_request(path, version, 0) };
+        Box::pin(async move { Ok(Reader::new(manifest::resolve(&self.0, path, request).await?)) })
+    }
+}
+
+impl Reader {
+    fn new(version: Version) -> Self {
+        Self { ranges: Arc::new(RangeReader::new(version)), ahead: ReadAhead::default() }
+    }
+
+    pub(crate) fn from_reply(router: &Arc<Router>, path: &RemotePath, reply: &ResolveReply) -> Result<Self, Error> {
+        Version::from_reply(router, path, reply).map(Self::new)
+    }
+
+    pub(super) fn version(&self) -> &Version {
+        self.ranges.version()
+    }
+
+    /// The version, as it was when the reader was opened.
+    pub fn entry(&self) -> &Entry {
+        &self.version().entry
+    }
+
+    /// Returns `length` bytes from `offset`, or fewer at the end of the file. Reads ahead if the calls are sequential.
+    ///
+    /// # Errors
+    /// The same as for [`Client::download`] of a range.
+    pub fn read_at(&self, offset: u64, length: usize) -> BoxFuture<'_, Result<Bytes, Error>> {
+        Box::pin(async move {
+            let parts = self.ahead.read(&self.ranges, self.extent(offset, length as u64)).await?;
+            Ok(match parts.as_slice() {
+                [only] => only.clone(),
+                several => several.concat().into(),
+            })
+        })
+    }
+
+    /// Like [`Reader::read_at`], but does not join the bytes and does not read ahead.
+    ///
+    /// # Errors
+    /// The same as for [`Reader::read_at`].
+    pub fn read_parts(&self, offset: u64, length: u64) -> BoxFuture<'_, Result<Vec<Bytes>, Error>> {
+        self.ranges.read(self.extent(offset, length))
+    }
+
+    fn extent(&self, offset: u64, length: u64) -> Extent {
+        Extent::clamped(offset, length, self.entry().size().get())
+    }
+}
+
+impl std::fmt::Debug for Reader {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let entry = self.entry();
+        f.debug_struct("Reader").field("path", &entry.path).field("version", &entry.version()).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,104 @@
+//! The calls of `mounts.proto`, on which the mount is built.
+//!
+//! They take and return protocol messages, to which later releases add fields. Build each message with
+//! `..Default::default()`.
+
+use common::path::RemotePath;
+use futures::future::BoxFuture;
+use proto::mounts::v1 as wire;
+use proto::names::v1::ResolveReply;
+
+use crate::client::Client;
+use crate::download::Reader;
+use crate::error::Error;
+use crate::routing::{Call, CallSpec, ChangeKey, decode};
+use crate::upload::UploadKey;
+
+/// Operations on files by directory and name, leases and locks. See `mounts.proto` for their meaning and errors.
+#[derive(Clone, Copy, Debug)]
+pub struct Mounts<'a>(&'a Client);
+
+type Reply<'a, T> = BoxFuture<'a, Result<T, Error>>;
+
+impl Client {
+    /// The operations of a mount.
+    pub const fn mounts(&self) -> Mounts<'_> {
+        Mounts(self)
+    }
+}
+
+impl<'a> Mounts<'a> {
+    /// Returns one file or directory.
+    pub fn lookup(self, request: wire::LookupRequest) -> Reply<'a, wire::LookupReply> {
+        Box::pin(self.0.read("look up", request))
+    }
+
+    /// Returns one page of a directory.
+    pub fn read_directory(self, request: wire::ReadDirectoryRequest) -> Reply<'a, wire::ReadDirectoryReply> {
+        Box::pin(self.0.read("read directory", request))
+    }
+
+    /// Returns the space that writes to the directory with this inode number may use.
+    pub fn space(self, directory: u64) -> Reply<'a, wire::Space> {
+        Box::pin(self.0.read("get space", wire::GetSpaceRequest { directory }))
+    }
+
+    /// Registers, renews or removes a mount.
+    pub fn register(self, request: wire::RegisterRequest) -> Reply<'a, wire::RegisterReply> {
+        let spec = CallSpec::leader("register mount", self.0.0.supernodes());
+        match request.step() {
+            // A renewal is idempotent. With a key, the supernodes would store a reply for each one.
+            wire::Step::Renew => Box::pin(self.0.0.ask(spec, request)),
+            wire::Step::Begin | wire::Step::End => Box::pin(self.0.change_with(spec, request)),
+        }
+    }
+
+    /// Returns all mounts to an administrator. Any other caller gets their own.
+    pub fn list(self) -> Reply<'a, Vec<wire::MountStatus>> {
+        let spec = CallSpec::leader("list mounts", self.0.0.supernodes());
+        Box::pin(async move { Ok(self.0.0.ask(spec, wire::ListMountsRequest {}).await?.mounts) })
+    }
+
+    /// Ends the lease and the locks of a mount.
+    pub fn break_lease(self, mount_id: u64) -> Reply<'a, ()> {
+        Box::pin(async move { self.0.change("break lease", wire::BreakLeaseRequest { mount_id }).await.map(drop) })
+    }
+
+    /// Applies the changes in order, and returns the result of each. If the call as a whole fails, they may have been
+    /// applied: repeat it with the same `key`, which comes from [`Client::upload_key`].
+    pub fn change(
+        self,
+        key: UploadKey,
+        request: wire::ChangeFilesRequest,
+    ) -> Reply<'a, Vec<Result<wire::Outcome, Error>>> {
+        const CALL: &str = "change files";
+        Box::pin(async move {
+            let (router, count) = (&self.0.0, request.changes.len());
+            let call = Call::new(CallSpec::leader(CALL, router.supernodes()), request);
+            let sent = router.call(call.with_key(ChangeKey { key: key.key, born: key.born }));
+            let outcomes = decode::<wire::ChangeFilesRequest>(sent).await?.outcomes;
+            if outcomes.len() != count {
+                return Err(Error::protocol("a batch reply with the wrong number of results"));
+            }
+            let to_result = |mut outcome: wire::Outcome| {
+                let refusal = outcome.refusal.take();
+                router.to_item_result(CALL, Some(outcome), refusal)
+            };
+            Ok(outcomes.into_iter().map(to_result).collect())
+        })
+    }
+
+    /// The size limit of files that the supernodes store inline, as last reported.
+    pub fn inline_bytes_max(self) -> u64 {
+        self.0.0.small_file_bytes_max()
+    }
+
+    /// Like [`Client::open_reader`], for a version that [`Mounts::lookup`] has already resolved.
+    ///
+    /// # Errors
+    /// `NotAFile`, or `content` is malformed.
+    pub fn reader(self, content: ResolveReply) -> Result<Reader, Error> {
+        let path = content.entry.as_ref().and_then(|entry| entry.path.parse::<RemotePath>().ok());
+        Reader::from_reply(&self.0.0, &path.ok_or_else(|| Error::protocol("a file without a path"))?, &content)
+    }
+}

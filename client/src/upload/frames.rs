@@ -1,0 +1,118 @@
+//! Cuts the bytes of a chunk in memory into frames, and sends them.
+//!
+//! Invariant: every frame but the last consists of whole blocks, and a chunk that is small enough to be pipelined has
+//! one frame.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use common::digest::ChunkHasher;
+use common::units::BLOCK_BYTES;
+use proto::bulk::pipeline::PIPELINED_BYTES_MAX;
+
+use super::send::{AckedChunk, ChunkSender};
+use super::source::chunk::{BufferedChunk, ChunkEnd, ChunkSource};
+use super::source::queue::ChunkJob;
+use crate::buffer::{Buffer, BufferPool, FRAME_BYTES};
+use crate::error::Error;
+use crate::task::run_blocking;
+
+/// Shorter parts are copied, because many small frames cost more than the copy.
+const SHARED_BYTES_MIN: usize = 2 * BLOCK_BYTES;
+
+pub(super) struct Frames {
+    buffers: BufferPool,
+    complete: Vec<Bytes>,
+    /// The frame that is being filled. It has `filled` bytes.
+    last: Option<Buffer>,
+    filled: usize,
+}
+
+impl Frames {
+    pub(super) fn new(buffers: &BufferPool) -> Self {
+        Self { buffers: buffers.clone(), complete: Vec::new(), last: None, filled: 0 }
+    }
+
+    /// The frames of the concatenation of `parts`. Long parts are not copied, except for their unaligned ends.
+    pub(super) fn of_parts(buffers: &BufferPool, parts: Vec<Bytes>) -> Self {
+        let mut frames = Self::new(buffers);
+        let is_one_frame = parts.iter().map(Bytes::len).sum::<usize>() <= PIPELINED_BYTES_MAX;
+        if is_one_frame && parts.len() == 1 {
+            return Self { complete: parts, ..frames };
+        }
+        for mut part in parts {
+            let to_boundary = frames.filled.next_multiple_of(BLOCK_BYTES) - frames.filled;
+            frames.extend(&part.split_to(to_boundary.min(part.len())));
+            while !is_one_frame && part.len() >= SHARED_BYTES_MIN {
+                frames.complete_last();
+                frames.complete.push(part.split_to(FRAME_BYTES.min(part.len() / BLOCK_BYTES * BLOCK_BYTES)));
+            }
+            frames.extend(&part);
+        }
+        frames
+    }
+
+    /// Appends a copy of `bytes`.
+    pub(super) fn extend(&mut self, mut bytes: &[u8]) {
+        while !bytes.is_empty() {
+            let buffer = self.last.get_or_insert_with(|| self.buffers.lease());
+            let (_, free) = buffer.as_mut_slice().split_at_mut(self.filled);
+            let (fitting, rest) = bytes.split_at(bytes.len().min(free.len()));
+            free.split_at_mut(fitting.len()).0.copy_from_slice(fitting);
+            (self.filled, bytes) = (self.filled + fitting.len(), rest);
+            if self.filled == FRAME_BYTES {
+                self.complete_last();
+            }
+        }
+    }
+
+    fn complete_last(&mut self) {
+        let length = std::mem::take(&mut self.filled);
+        self.complete.extend(self.last.take().map(|buffer| buffer.freeze(length)));
+    }
+}
+
+impl ChunkSender {
+    /// Sends the `length` bytes that `build` returns as chunk `index`. Builds and hashes them on a blocking thread.
+    pub(super) async fn send_frames(
+        &self,
+        index: u32,
+        length: u64,
+        build: impl FnOnce() -> Frames + Send + 'static,
+    ) -> Result<AckedChunk, Error> {
+        if !(1..=self.session.chunk_bytes).contains(&length) {
+            return Err(Error::Invalid(format!("a chunk cannot have {length} bytes")));
+        }
+        let offset = u64::from(index) * self.session.chunk_bytes;
+        let hash = move || {
+            let (mut frames, mut hasher) = (build(), ChunkHasher::new(offset));
+            frames.complete_last();
+            frames.complete.iter().for_each(|frame| hasher.update(frame));
+            Ok(BufferedChunk::complete(frames.complete, ChunkEnd::of(offset, length, &hasher)))
+        };
+        let source = ChunkSource::Held(Arc::new(run_blocking(hash).await?));
+        self.send(&ChunkJob { index, source }).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parts_of_any_lengths_become_frames_of_whole_blocks() {
+        let bytes: Bytes = (0..4 << 20).map(|at: u32| (at % 251) as u8).collect();
+        let cases: [&[usize]; 5] =
+            [&[7], &[200_000, 0, 9], &[1, 3 << 20, 5], &[100_000; 30], &[BLOCK_BYTES, FRAME_BYTES, 300_000, 300_000]];
+        for lengths in cases {
+            let (mut rest, total) = (bytes.clone(), lengths.iter().sum::<usize>());
+            let parts = lengths.iter().map(|length| rest.split_to(*length)).collect();
+            let mut frames = Frames::of_parts(&BufferPool::default(), parts);
+            frames.complete_last();
+            let (last, others) = frames.complete.split_last().unwrap();
+            assert!(frames.complete.concat() == bytes[..total], "{lengths:?}");
+            assert!(others.iter().all(|frame| frame.len().is_multiple_of(BLOCK_BYTES) && frame.len() <= FRAME_BYTES));
+            assert!(last.len() <= FRAME_BYTES && (total > PIPELINED_BYTES_MAX || others.is_empty()), "{lengths:?}");
+        }
+    }
+}
