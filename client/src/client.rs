@@ -8,7 +8,7 @@ use common::path::RemotePath;
 use futures::future::BoxFuture;
 use proto::control::Rpc;
 
-use crate::download::{self, DownloadOptions, DownloadReport, Placement, Sink};
+use crate::download::{self, DownloadOptions, DownloadReport, Placement, Reader, Sink};
 use crate::error::Error;
 use crate::routing::{Call, CallSpec, Router, decode};
 use crate::settings::Settings;
@@ -237,6 +237,19 @@ impl Client {
         options: DownloadOptions,
     ) -> Result<DownloadReport, Error> {
         self.run_download(path, sink, options).await
+    }
+
+    /// Opens the current version of a file for random access, or else `version`, which may be anywhere in the bucket or
+    /// its trash.
+    ///
+    /// # Errors
+    /// `NotFound`, `NotAFile`.
+    pub fn open_reader<'a>(
+        &'a self,
+        path: &'a RemotePath,
+        version: Option<VersionId>,
+    ) -> BoxFuture<'a, Result<Reader, Error>> {
+        Box::pin(Reader::open(&self.0, path, version))
     }
 
     /// The future is boxed, so that its code is generated in this crate and not again in each caller.

@@ -1,14 +1,11 @@
 //! Cuts the bytes of a chunk in memory into frames, and sends them.
 //!
-//! Invariant: every frame but the last consists of whole blocks, and a chunk that is small enough to be pipelined has
-//! one frame.
+//! Invariant: every frame but the last is full. Nodes refuse any other chunk.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use common::digest::ChunkHasher;
-use common::units::BLOCK_BYTES;
-use proto::bulk::pipeline::PIPELINED_BYTES_MAX;
 
 use super::send::{AckedChunk, ChunkSender};
 use super::source::chunk::{BufferedChunk, ChunkEnd, ChunkSource};
@@ -16,9 +13,6 @@ use super::source::queue::ChunkJob;
 use crate::buffer::{Buffer, BufferPool, FRAME_BYTES};
 use crate::error::Error;
 use crate::task::run_blocking;
-
-/// Shorter parts are copied, because many small frames cost more than the copy.
-const SHARED_BYTES_MIN: usize = 2 * BLOCK_BYTES;
 
 pub(super) struct Frames {
     buffers: BufferPool,
@@ -33,21 +27,20 @@ impl Frames {
         Self { buffers: buffers.clone(), complete: Vec::new(), last: None, filled: 0 }
     }
 
-    /// The frames of the concatenation of `parts`. Long parts are not copied, except for their unaligned ends.
+    /// The frames of the concatenation of `parts`. Copies only the frames that span several parts.
     pub(super) fn of_parts(buffers: &BufferPool, parts: Vec<Bytes>) -> Self {
-        let mut frames = Self::new(buffers);
-        let is_one_frame = parts.iter().map(Bytes::len).sum::<usize>() <= PIPELINED_BYTES_MAX;
-        if is_one_frame && parts.len() == 1 {
-            return Self { complete: parts, ..frames };
-        }
+        let (mut frames, mut left) = (Self::new(buffers), parts.iter().map(Bytes::len).sum::<usize>());
         for mut part in parts {
-            let to_boundary = frames.filled.next_multiple_of(BLOCK_BYTES) - frames.filled;
-            frames.extend(&part.split_to(to_boundary.min(part.len())));
-            while !is_one_frame && part.len() >= SHARED_BYTES_MIN {
-                frames.complete_last();
-                frames.complete.push(part.split_to(FRAME_BYTES.min(part.len() / BLOCK_BYTES * BLOCK_BYTES)));
+            while !part.is_empty() {
+                let missing = left.min(FRAME_BYTES - frames.filled);
+                let piece = part.split_to(missing.min(part.len()));
+                left -= piece.len();
+                if frames.filled == 0 && piece.len() == missing {
+                    frames.complete.push(piece);
+                } else {
+                    frames.extend(&piece);
+                }
             }
-            frames.extend(&part);
         }
         frames
     }
@@ -100,10 +93,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parts_of_any_lengths_become_frames_of_whole_blocks() {
+    fn parts_of_any_lengths_become_full_frames() {
         let bytes: Bytes = (0..4 << 20).map(|at: u32| (at % 251) as u8).collect();
         let cases: [&[usize]; 5] =
-            [&[7], &[200_000, 0, 9], &[1, 3 << 20, 5], &[100_000; 30], &[BLOCK_BYTES, FRAME_BYTES, 300_000, 300_000]];
+            [&[7], &[200_000, 0, 9], &[1, 3 << 20, 5], &[100_000; 30], &[FRAME_BYTES, FRAME_BYTES, 300_000, 300_000]];
         for lengths in cases {
             let (mut rest, total) = (bytes.clone(), lengths.iter().sum::<usize>());
             let parts = lengths.iter().map(|length| rest.split_to(*length)).collect();
@@ -111,8 +104,8 @@ mod tests {
             frames.complete_last();
             let (last, others) = frames.complete.split_last().unwrap();
             assert!(frames.complete.concat() == bytes[..total], "{lengths:?}");
-            assert!(others.iter().all(|frame| frame.len().is_multiple_of(BLOCK_BYTES) && frame.len() <= FRAME_BYTES));
-            assert!(last.len() <= FRAME_BYTES && (total > PIPELINED_BYTES_MAX || others.is_empty()), "{lengths:?}");
+            assert!(others.iter().all(|frame| frame.len() == FRAME_BYTES), "{lengths:?}");
+            assert!((1..=FRAME_BYTES).contains(&last.len()), "{lengths:?}");
         }
     }
 }

@@ -16,7 +16,6 @@ use proto::names::v1::{ResolveReply, ResolveRequest};
 
 use super::manifest::{self, Version};
 use super::range::Extent;
-use crate::client::Client;
 use crate::error::Error;
 use crate::names::Entry;
 use crate::routing::Router;
@@ -30,23 +29,17 @@ pub struct Reader {
     ahead: ReadAhead,
 }
 
-impl Client {
-    /// Opens the current version of a file, or else `version`, which may be anywhere in the bucket or its trash.
-    ///
-    /// # Errors
-    /// `NotFound`, `NotAFile`.
-    pub fn open_reader<'a>(
-        &'a self,
-        path: &'a RemotePath,
+impl Reader {
+    pub(crate) async fn open(
+        router: &Arc<Router>,
+        path: &RemotePath,
         version: Option<VersionId>,
-    ) -> BoxFuture<'a, Result<Reader, Error>> {
+    ) -> Result<Self, Error> {
         let request =
             ResolveRequest { may_have_moved: version.is_some(), ..manifest::resolve_request(path, version, 0) };
-        Box::pin(async move { Ok(Reader::new(manifest::resolve(&self.0, path, request).await?)) })
+        manifest::resolve(router, path, request).await.map(Self::new)
     }
-}
 
-impl Reader {
     fn new(version: Version) -> Self {
         Self { ranges: Arc::new(RangeReader::new(version)), ahead: ReadAhead::default() }
     }
@@ -67,7 +60,7 @@ impl Reader {
     /// Returns `length` bytes from `offset`, or fewer at the end of the file. Reads ahead if the calls are sequential.
     ///
     /// # Errors
-    /// The same as for [`Client::download`] of a range.
+    /// The same as for [`crate::Client::download`] of a range.
     pub fn read_at(&self, offset: u64, length: usize) -> BoxFuture<'_, Result<Bytes, Error>> {
         Box::pin(async move {
             let parts = self.ahead.read(&self.ranges, self.extent(offset, length as u64)).await?;

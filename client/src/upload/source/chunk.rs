@@ -145,7 +145,7 @@ pub(crate) enum ChunkReader {
 }
 
 impl ChunkReader {
-    /// Returns the next frame, or `None` at the end. Every frame but the chunk's last consists of whole blocks.
+    /// Returns the next frame, or `None` at the end. Every frame but the chunk's last is full.
     pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, Error> {
         match self {
             ChunkReader::Part { frames, reader, end } => match frames.recv().await {
