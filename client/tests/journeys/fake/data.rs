@@ -103,6 +103,8 @@ pub(crate) struct Node {
     pub(crate) hangs: AtomicBool,
     pub(crate) puts: AtomicUsize,
     pub(crate) gets: AtomicUsize,
+    /// The bytes that gets have asked for.
+    pub(crate) asked_bytes: AtomicUsize,
     /// The number of accepted connections.
     pub(crate) connections: AtomicUsize,
     /// The delay for every data frame of a put.
@@ -127,6 +129,7 @@ impl Node {
             hangs: AtomicBool::new(false),
             puts: AtomicUsize::new(0),
             gets: AtomicUsize::new(0),
+            asked_bytes: AtomicUsize::new(0),
             connections: AtomicUsize::new(0),
             slowness: Mutex::default(),
             forgetful: AtomicBool::new(false),
@@ -243,6 +246,7 @@ impl Node {
                     frame_content.resize(frame.data_length, 0);
                     reader.data(&mut frame_content).await?;
                     assert_eq!(u64::from(head.first_block) * BLOCK_BYTES as u64, intake.length, "no gap");
+                    assert!(intake.length.is_multiple_of(DATA_BYTES_MAX as u64), "only the last frame is short");
                     blocks::verify(begin.attempt, head.first_block, &frame_content, &head.checksums).unwrap();
                     intake.length += frame.data_length as u64;
                     intake.hasher.update(&frame_content);
@@ -359,6 +363,7 @@ impl Node {
     async fn get<W: AsyncWrite + Unpin>(&self, first: &Frame, writer: &mut FrameWriter<W>) -> Result<bool, Error> {
         let asked: GetRequest = first.decode()?;
         self.gets.fetch_add(1, Ordering::SeqCst);
+        self.asked_bytes.fetch_add(asked.length as usize, Ordering::SeqCst);
         let found = self.chunks.lock().get(&asked.attempt).cloned();
         let refusal = self.expiry_failure(&asked.grant).or_else(|| {
             let missing = Failure::new(NodeId::new(self.number), Kind::NotFound, "E_NO_CHUNK".into(), "not here");

@@ -96,7 +96,11 @@ fn grant(state: &mut State, upload: u64, index: u32) -> Vec<u8> {
 }
 
 fn seal(world: &World, state: &mut State, asked: &SealRequest) -> Result<SealReply, RpcError> {
-    let receipts: Vec<Receipt> = asked.receipts.iter().map(|wire| Receipt::try_from(wire).unwrap()).collect();
+    let mut receipts: Vec<Receipt> = asked.receipts.iter().map(|wire| Receipt::try_from(wire).unwrap()).collect();
+    if let Some(kept) = &asked.kept {
+        let base = state.version(kept.version).unwrap();
+        kept.indices.iter().for_each(|index| receipts.insert(*index as usize, base.receipts[*index as usize].clone()));
+    }
     let upload = state.uploads.get_mut(&asked.upload_id).ok_or_else(|| not_found("the upload"))?;
     if upload.state == UploadState::Aborted {
         return Ok(outcome_of(state, asked.upload_id));
@@ -200,7 +204,7 @@ fn manifest(world: &World, state: &mut State, asked: &GetManifestRequest) -> Res
         chunks.push(locate(world, state, receipt));
     }
     let mut reply = GetManifestReply {
-        shares_chunks: false,
+        shares_chunks: state.shares_chunks,
         version: version.version,
         size: version.size,
         digest: version.digest.bytes().to_vec().into(),

@@ -45,6 +45,8 @@ pub(crate) struct State {
     /// The cluster policy of every bucket. With synchronous replication, open uploads are reported as replicating.
     pub(crate) cluster_policy: Option<names::ClusterPolicy>,
     pub(crate) chunk_bytes: u64,
+    /// Whether an upload may keep chunks of another version.
+    pub(crate) shares_chunks: bool,
     pub(crate) uploads: BTreeMap<u64, Upload>,
     pub(crate) files: BTreeMap<String, Version>,
     pub(crate) directories: Vec<String>,
@@ -111,6 +113,7 @@ impl Default for State {
             holders: None,
             cluster_policy: None,
             chunk_bytes: 2 << 20,
+            shares_chunks: false,
             uploads: BTreeMap::new(),
             files: BTreeMap::new(),
             directories: vec!["/me".to_owned()],
