@@ -87,6 +87,8 @@ supernode:
     # If all known nodes of a cluster are silent for this long, any node with a certificate of the cluster is accepted.
     # Shorten it only while you restore a cluster onto nodes with new identities.
     new_identity_wait: 10m
+    # The lease and the locks of a mount may be taken over if it is silent for this long.
+    mount_lease: 30s
     # How often expired trash and idle sessions are cleaned up.
     tidy_period: 5s
   # Scheduled backups of all metadata. The leader writes them, so configure all supernodes alike.

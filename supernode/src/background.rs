@@ -12,7 +12,7 @@ use crate::access::background::{admin_bootstrap, signing_keys};
 use crate::context::Context;
 use crate::status::background::{census, peer_encryption};
 use crate::uploads::background::{persist_sessions, session_expiry};
-use crate::{audit, backups, clusters, losses, objects, replication, search, tiers, trash};
+use crate::{audit, backups, clusters, losses, mounts, objects, replication, search, tiers, trash};
 
 /// Starts every loop with its name, period, additional trigger and step function.
 pub(crate) fn start(context: &Arc<Context>) -> Loops<Arc<Context>> {
@@ -32,6 +32,7 @@ pub(crate) fn start(context: &Arc<Context>) -> Loops<Arc<Context>> {
     loops.start(every(tidy, "session_expiry"), |it| run_as_leader(it, session_expiry::expire));
     loops.start(every(tidy, "audit_commit").or_on_notify(&context.audit.pushed), audit::background::commit);
     loops.start(every(tidy, "audit_trim"), |it| run_as_leader(it, audit::background::trim));
+    loops.start(every(tidy, "mount_expiry"), |it| run_as_leader(it, mounts::background::forget));
     let plan_copies = every(second, "plan_copies").or_on_notify(&context.copies.plan_due);
     loops.start(plan_copies, |it| run_as_leader(it, replication::background::plan));
     let loss_check = every(second, "loss_check").or_on_notify(&context.losses.check_due);

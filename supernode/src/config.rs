@@ -103,6 +103,8 @@ common::settings! {
         /// If all known members of a cluster are silent for this long, their keys may have changed. Any process with a
         /// certificate of the cluster is then accepted.
         pub new_identity_wait: Span = Span::seconds(600),
+        /// The lease and the locks of a mount may be taken over if it is silent for this long.
+        pub mount_lease: Span = Span::seconds(30),
         /// How often the leader expires trash and sessions.
         pub tidy_period: Span = Span::seconds(5),
     }
@@ -235,6 +237,7 @@ impl Config {
             ("timings.session_idle_max", timings.session_idle_max),
             ("timings.multipart_keep", timings.multipart_keep),
             ("timings.lifecycle_period", timings.lifecycle_period),
+            ("timings.mount_lease", timings.mount_lease),
             ("timings.tidy_period", timings.tidy_period),
             ("placement.cluster_silence_max", self.placement.cluster_silence_max),
             ("limits.request_time_max", self.limits.request_time_max),

@@ -1,7 +1,8 @@
 //! A supernode: a member of the Raft group that stores users and paths, and records which cluster holds each version.
 //!
 //! **Owns**: users, groups, grants, access keys and tokens, the audit log, buckets, directories, the path of every
-//! version, quotas, the registry of clusters, the choice of a cluster for a new file, trash and release.
+//! version, quotas, the registry of clusters, the choice of a cluster for a new file, trash and release, and
+//! the leases and locks of mounts.
 //!
 //! **Never knows**: chunks, the disks of nodes, or file content, except that of small inline files. Bulk data never
 //! passes through a supernode.
@@ -28,6 +29,7 @@ mod backups;
 mod buckets;
 mod clusters;
 mod losses;
+mod mounts;
 mod objects;
 mod replication;
 mod search;

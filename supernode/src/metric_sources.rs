@@ -70,6 +70,8 @@ fn set_census_metrics(metrics: &CensusMetrics, census: &UsageStats) {
     metrics.file_bytes.set([], census.total.bytes as f64);
     metrics.inline_bytes.set([], census.inline_bytes as f64);
     metrics.uploads_open.set([], census.uploads_open as f64);
+    metrics.mounts.set([], census.mounts as f64);
+    metrics.leases.set([], census.leases as f64);
     metrics.users.set([], census.users as f64);
     metrics.near_quota.set([], census.users_near_quota as f64);
     if let Some(access) = census.access {

@@ -79,6 +79,10 @@ server::metrics! {
         inline_bytes: ReadGauge = "dbfs_inline_bytes",
         /// Uploads that are open.
         uploads_open: ReadGauge = "dbfs_uploads_open",
+        /// Mounts that have renewed their registration within `mount_lease`.
+        mounts: ReadGauge = "dbfs_mounts",
+        /// Unexpired leases of exclusive mounts.
+        leases: ReadGauge = "dbfs_leases",
         /// Users.
         users: ReadGauge = "dbfs_users",
         /// Buckets.

@@ -16,6 +16,7 @@ use proto::control::GroupClient;
 use proto::gateway::v1::gateways_server::GatewaysServer;
 use proto::kv::v1::stores_server::StoresServer;
 use proto::loss::v1::losses_server::LossesServer;
+use proto::mounts::v1::mounts_server::MountsServer;
 use proto::names::v1::names_server::NamesServer;
 use proto::objects::v1::objects_server::ObjectsServer;
 use proto::registry::v1::registry_server::RegistryServer;
@@ -36,8 +37,8 @@ use crate::access::keyring::Keyring;
 use crate::access::login_limits::LoginLimits;
 use crate::access::passwords::Passwords;
 use crate::api::{
-    AccessService, AuditService, BackupsService, BucketsService, GatewaysService, LossesService, NamesService,
-    ObjectsService, RegistryService, ReplicationService, StoresService, TiersService, TrashService,
+    AccessService, AuditService, BackupsService, BucketsService, GatewaysService, LossesService, MountsService,
+    NamesService, ObjectsService, RegistryService, ReplicationService, StoresService, TiersService, TrashService,
 };
 use crate::audit::audit_queue::AuditQueue;
 use crate::backups::backup_state::BackupState;
@@ -215,6 +216,7 @@ fn routes(context: &Arc<Context>) -> Routes {
         .with(stores)
         .with(LossesServer::new(LossesService(Arc::clone(context))))
         .with(ObjectsServer::new(ObjectsService(Arc::clone(context))))
+        .with(MountsServer::new(MountsService(Arc::clone(context))))
         .with(TiersServer::new(TiersService(Arc::clone(context))))
         .with(BucketsServer::new(BucketsService(Arc::clone(context))))
         .with(GatewaysServer::new(GatewaysService(Arc::clone(context))))

@@ -27,6 +27,8 @@ use proto::kv::v1 as kv;
 use proto::kv::v1::stores_server::Stores;
 use proto::loss::v1 as loss;
 use proto::loss::v1::losses_server::Losses;
+use proto::mounts::v1 as mount;
+use proto::mounts::v1::mounts_server::Mounts;
 use proto::names::v1 as wire;
 use proto::names::v1::names_server::Names;
 use proto::objects::v1 as object;
@@ -53,7 +55,7 @@ use crate::replication::api::poll_copies;
 use crate::status::api::gateways;
 use crate::trash::api::{empty_trash, list_trash, restore_trash};
 use crate::uploads::api::{abort_upload, batch_open_upload, begin_moves, get_upload, open_upload, publish, put_files};
-use crate::{access, audit, backups, buckets, objects, replication, search, status, stores, tiers, uploads};
+use crate::{access, audit, backups, buckets, mounts, objects, replication, search, status, stores, tiers, uploads};
 use serve::serve;
 
 #[derive(Clone, Debug)]
@@ -85,6 +87,10 @@ pub(crate) struct LossesService(pub(crate) Arc<Context>);
 /// Requests about S3 objects (files addressed by key), including versions, copies and multipart uploads.
 #[derive(Clone, Debug)]
 pub(crate) struct ObjectsService(pub(crate) Arc<Context>);
+
+/// Requests from mounts, and about their leases.
+#[derive(Clone, Debug)]
+pub(crate) struct MountsService(pub(crate) Arc<Context>);
 
 /// Client requests about the configuration of buckets.
 #[derive(Clone, Debug)]
@@ -252,6 +258,22 @@ calls! {
         list_parts(object::ListPartsRequest) -> object::ListPartsReply = "ListParts" objects::api::list::parts in clients;
         change_objects(object::ChangeObjectsRequest) -> object::ChangeObjectsReply
             = "ChangeObjects" objects::api::change::handle in changes * weight::change_objects;
+    }
+}
+
+calls! {
+    Mounts for MountsService {
+        lookup(mount::LookupRequest) -> mount::LookupReply = "Lookup" mounts::api::read::lookup in lookups;
+        read_directory(mount::ReadDirectoryRequest) -> mount::ReadDirectoryReply
+            = "ReadDirectory" mounts::api::read::directory in lookups;
+        get_space(mount::GetSpaceRequest) -> mount::Space = "GetSpace" mounts::api::read::space in lookups;
+        change_files(mount::ChangeFilesRequest) -> mount::ChangeFilesReply
+            = "ChangeFiles" mounts::api::change_files::handle in changes * weight::change_files;
+        // A renewal must not wait behind the mount's own changes.
+        register(mount::RegisterRequest) -> mount::RegisterReply = "Register" mounts::api::register::handle in clients;
+        list_mounts(mount::ListMountsRequest) -> mount::ListMountsReply = "ListMounts" mounts::api::read::mounts in clients;
+        break_lease(mount::BreakLeaseRequest) -> mount::BreakLeaseReply
+            = "BreakLease" mounts::api::register::break_lease in clients;
     }
 }
 

@@ -33,6 +33,10 @@ pub(super) fn change_objects(request: &proto::objects::v1::ChangeObjectsRequest)
     batch_weight(request.changes.len(), CHANGES_PER_PERMIT)
 }
 
+pub(super) fn change_files(request: &proto::mounts::v1::ChangeFilesRequest) -> u64 {
+    batch_weight(request.changes.len(), CHANGES_PER_PERMIT)
+}
+
 /// Normal clients rarely abort uploads. A loop that opens and aborts uploads stores nothing, so no quota stops it. The
 /// high weight limits such a loop to a small share of the commits.
 pub(super) const fn abort_upload(_: &wire::AbortUploadRequest) -> u64 {

@@ -41,8 +41,10 @@ impl Class {
     fn of(record: &Record) -> Self {
         match record.action.as_str() {
             _ if record.denied => DENIALS,
-            "login" | "logout" | "download" | "share.open" | "share.download" => READS,
-            "upload" | "mkdir" | "move" | "delete" | "trash.restore" | "trash.empty" | "trash.purge" => DATA,
+            "login" | "logout" | "download" | "share.open" | "share.download" | "mount.begin" | "mount.end" => READS,
+            "upload" | "mkdir" | "move" | "delete" | "attributes" | "trash.restore" | "trash.empty" | "trash.purge" => {
+                DATA
+            }
             _ => PERMISSIONS,
         }
     }

@@ -25,6 +25,7 @@ use crate::buckets::compat::config as compat;
 use crate::machine::context::ApplyContext;
 use crate::machine::error::ApplyError;
 use crate::machine::levels;
+use crate::mounts::apply::change_mounts;
 use crate::trash::trash_item;
 use crate::uploads::session::UploadSession;
 
@@ -69,6 +70,12 @@ pub(crate) fn describe(
         }
         // Each item has its own record: see `record_publication` and `objects/apply/audit.rs`.
         Command::Publish(_) | Command::ChangeObjects(_) | Command::ExpireObjects(_) => return Ok(None),
+        // Each change has its own record: see `mounts/apply/change_files.rs`.
+        Command::ChangeFiles(_) => return Ok(None),
+        Command::ChangeMounts(it) => match change_mounts::describe(at, it)? {
+            Some(record) => (it.caller, record),
+            None => return Ok(None),
+        },
         // One record per version: see `losses/apply/write_off.rs`.
         Command::WriteOff(_) => return Ok(None),
         // One record per group of settings: see `buckets/apply/configure.rs`.
@@ -119,6 +126,8 @@ pub(crate) fn finish(
 ) -> rusqlite::Result<()> {
     match outcome {
         Ok(Reply::Upload(upload)) if !upload.made || upload.state != u32::from(Session::Published.code()) => Ok(()),
+        // A mount's version may be published at another path than it was opened at.
+        Ok(Reply::Upload(upload)) => store(at, Record { path: upload.path.clone(), ..record }, None),
         Ok(
             Reply::AccessChanged(log::AccessChanged { changed: false, .. })
             | Reply::Worked(log::Worked { count: 0, .. }),

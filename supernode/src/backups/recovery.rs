@@ -14,6 +14,7 @@ use crate::machine::counter::{
     USER,
 };
 use crate::machine::levels;
+use crate::mounts::registration;
 use crate::replication::{location, scan};
 use crate::stores::kv_store;
 use crate::uploads::session::{self, End};
@@ -38,6 +39,11 @@ pub(crate) fn start_timeline(tables: &Connection, at: &RebuildContext) -> rusqli
     UPLOADS_IN_DOUBT.set(tables, in_doubt)?;
     if level_of_tables(tables)? >= levels::ADOPTION {
         row::execute(tables, "DELETE FROM adoptions WHERE stored_as >= 0", [])?;
+    }
+    if level_of_tables(tables)? >= levels::MOUNTS {
+        registration::remove_all(tables)?;
+        // A mount may still use the number of a directory from the lost history.
+        counter::DIRECTORY.raise(tables, first)?;
     }
     lost::close(tables, u64::MAX, at.now)?;
     lost::add(tables, UPLOAD.get(tables)? + 1, first, at.now)?;

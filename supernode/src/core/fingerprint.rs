@@ -67,6 +67,15 @@ pub(crate) fn of_request(body: &Command) -> Bytes {
             clear_login(&mut command.caller);
             (command.wall_millis, command.trash_keep_millis, command.source) = (0, 0, None);
         }
+        Command::ChangeFiles(command) => {
+            clear_login(&mut command.caller);
+            *command =
+                log::ChangeFiles { caller: command.caller, request: command.request.take(), ..Default::default() };
+        }
+        Command::ChangeMounts(command) => {
+            clear_login(&mut command.caller);
+            command.lease_millis = 0;
+        }
         Command::RestoreTrash(command) => {
             clear_login(&mut command.caller);
             command.wall_millis = 0;

@@ -154,6 +154,11 @@ pub(crate) fn insert(
     )
 }
 
+pub(crate) fn metadata(connection: &Connection, directory: DirectoryId) -> rusqlite::Result<log::MetadataList> {
+    let query = "SELECT metadata FROM directories WHERE directory_id = ?1";
+    Ok(row::one::<Encoded<log::MetadataList>>(connection, query, [sql(directory)])?.0)
+}
+
 pub(crate) fn set_metadata(
     connection: &Connection,
     directory: DirectoryId,

@@ -13,6 +13,7 @@
 //! | Publish | session.published, session.refused, version.published, version.trashed |
 //! | Rename, Delete, WriteOff | version.trashed |
 //! | ChangeObjects, ExpireObjects | version.published, version.trashed |
+//! | ChangeFiles | version.published, version.trashed, version.released |
 //! | ExpireTrash | version.released |
 //! | RestoreTrash | version.restored |
 
@@ -41,7 +42,7 @@ use crate::uploads::apply::{
     abandoned_uploads, abort_upload, begin_moves, expire_sessions, forget, open_upload, opening, publish, put_file,
     save_progress,
 };
-use crate::{backups, losses, objects, stores, tiers};
+use crate::{backups, losses, mounts, objects, stores, tiers};
 
 /// Applies `command`.
 /// Errors: SQLite failed, or a newer build has written the command: the member must stop.
@@ -114,6 +115,8 @@ fn dispatch(at: ApplyContext<'_>, body: Command) -> Result<Reply, ApplyError> {
         Command::Rename(command) => rename::apply(at, &command)?,
         Command::Delete(command) => Reply::Done(delete::apply(at, &command)?),
         Command::ChangeObjects(command) => Reply::ObjectsChanged(objects::apply::apply(at, &command)?),
+        Command::ChangeFiles(command) => Reply::FilesChanged(mounts::apply::change_files::apply(at, &command)?),
+        Command::ChangeMounts(command) => Reply::Worked(mounts::apply::change_mounts::apply(at, &command)?),
         Command::ExpireObjects(command) => Reply::Worked(objects::apply::expire::apply(at, &command)?),
         Command::ExpireTrash(command) => Reply::Worked(expire_trash::apply(at, &command)?),
         Command::RestoreTrash(command) => Reply::Restored(restore_trash::apply(at, &command)?),

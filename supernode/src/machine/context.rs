@@ -17,6 +17,22 @@ pub(crate) struct ApplyContext<'a> {
     pub(crate) now: ClusterTime,
     /// Maximum number of files and directories per user ([`crate::files::core::metadata::entry_weight`]).
     pub(crate) entries_max: u64,
+    pub(crate) mount: MountContext,
+}
+
+impl<'a> ApplyContext<'a> {
+    pub(crate) fn new(tables: &'a Connection, now: ClusterTime, entries_max: u64) -> Self {
+        Self { tables, now, entries_max, mount: MountContext::default() }
+    }
+}
+
+/// Describes a change that a mount makes. Other changes have the default.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct MountContext {
+    /// The registered mount whose lease and locks apply.
+    pub(crate) id: Option<u64>,
+    /// The time for the directories that change.
+    pub(crate) time_nanos: Option<i64>,
 }
 
 pub(crate) fn reply(outcome: Result<Reply, ApplyError>) -> rusqlite::Result<log::Reply> {

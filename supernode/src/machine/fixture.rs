@@ -59,7 +59,7 @@ impl TestGroup {
     }
 
     pub(crate) fn apply(&mut self, command: log::Command) -> log::Reply {
-        let at = ApplyContext { tables: &self.tables, now: ClusterTime::from_millis(self.now), entries_max: u64::MAX };
+        let at = ApplyContext::new(&self.tables, ClusterTime::from_millis(self.now), u64::MAX);
         apply(at, command).unwrap()
     }
 
@@ -380,6 +380,9 @@ impl TestGroup {
                                   JOIN extents e ON e.version_id = multipart_id JOIN versions v ON v.version_id = blob_id
                                   WHERE m.bucket_id = u.bucket_id)";
             assert_eq!(self.count(wrong), 0, "the breakdown of the usage is inconsistent");
+        }
+        if level_of_tables(&self.tables).unwrap() >= levels::MOUNTS {
+            crate::mounts::tests::check_tables(self);
         }
     }
 

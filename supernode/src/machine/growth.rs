@@ -2,6 +2,8 @@
 //! accepts commands that free space. Commands that complete uploads may use up to half of the disk reserve.
 
 use consensus::SpaceUse;
+use proto::mounts::v1::ChangeFilesRequest;
+use proto::mounts::v1::change::Action as FileAction;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
 use proto::names_log::v1::command::Body as Command;
@@ -33,6 +35,7 @@ pub(crate) fn space_use(command: &log::Command) -> SpaceUse {
         Command::ChangeAccess(command) => command.change.as_ref().map_or(SpaceUse::Adds, access_space_use),
         Command::ConfigureBucket(command) if command.create => SpaceUse::Adds,
         Command::ChangeObjects(command) => object_space_use(&command.changes),
+        Command::ChangeFiles(command) => command.request.as_ref().map_or(SpaceUse::Adds, mount_space_use),
         Command::AbortUpload(_)
         | Command::ExpireObjects(_)
         | Command::AbandonedUploads(_)
@@ -52,6 +55,7 @@ pub(crate) fn space_use(command: &log::Command) -> SpaceUse {
         | Command::RetireCluster(_)
         | Command::SettleRetired(_)
         // These add a few rows per user, bucket, cluster or key. Ending a login must not wait for disk space.
+        | Command::ChangeMounts(_)
         | Command::SetPassword(_)
         | Command::SetRole(_)
         | Command::SetUserEnabled(_)
@@ -73,6 +77,18 @@ fn object_space_use(changes: &[ObjectChange]) -> SpaceUse {
     if all(|it| matches!(it, Action::Delete(_) | Action::AbortMultipart(_) | Action::DeleteBucket(_))) {
         SpaceUse::Frees
     } else if all(|it| matches!(it, Action::SetDigests(_) | Action::CompleteMultipart(_))) {
+        SpaceUse::Concludes
+    } else {
+        SpaceUse::Adds
+    }
+}
+
+/// The number of locks is bounded, and programs lock files before they delete them.
+fn mount_space_use(request: &ChangeFilesRequest) -> SpaceUse {
+    let all = |test: fn(&FileAction) -> bool| request.changes.iter().filter_map(|it| it.action.as_ref()).all(test);
+    if all(|it| matches!(it, FileAction::Remove(_) | FileAction::SetLock(_))) {
+        SpaceUse::Frees
+    } else if all(|it| matches!(it, FileAction::Remove(_) | FileAction::SetLock(_) | FileAction::SetTarget(_))) {
         SpaceUse::Concludes
     } else {
         SpaceUse::Adds

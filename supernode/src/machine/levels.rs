@@ -76,13 +76,18 @@ pub(crate) const ADOPTION: FeatureLevel = LOST_CONTENT;
 /// Every build that supports this level can use a tier with virtual-host addressing.
 pub(crate) const TIER_VIRTUAL_HOST: FeatureLevel = LOST_CONTENT;
 
+/// Inode numbers and the times of directories; the changes, leases and locks of mounts.
+pub(crate) const MOUNTS: FeatureLevel = FeatureLevel::new(15);
+
 /// The highest feature level that this build knows.
-pub(crate) const LATEST: FeatureLevel = LOST_CONTENT;
+pub(crate) const LATEST: FeatureLevel = MOUNTS;
 
 /// The lowest level at which `command` may be proposed. The match has no wildcard, so that every new command must be
 /// assigned a level. A new field needs an arm with a guard, because older members exit when they meet an unknown field.
 pub(super) fn level_of(command: &Command) -> FeatureLevel {
     match command {
+        Command::ChangeFiles(_) | Command::ChangeMounts(_) => MOUNTS,
+        _ if uploads(command).flat_map(|upload| &upload.write).any(|write| write.mount.is_some()) => MOUNTS,
         Command::RecordLosses(_) | Command::WriteOff(_) => LOST_CONTENT,
         Command::ConfigureBucket(command) => command.config.as_ref().map_or(BUCKET_CONFIG, level_of_config),
         Command::ChangeObjects(_) | Command::ExpireObjects(_) => OBJECTS,
@@ -197,7 +202,7 @@ mod tests {
     fn command_above_the_level_in_force_is_refused_without_touching_missing_tables() {
         let tables = Connection::open_in_memory().unwrap();
         crate::machine::schema::create_at(&tables, FeatureLevel::FIRST).unwrap();
-        let at = ApplyContext { tables: &tables, now: ClusterTime::default(), entries_max: u64::MAX };
+        let at = ApplyContext::new(&tables, ClusterTime::default(), u64::MAX);
         for body in [Command::PutFile(log::PutFile::default()), Command::BeginMoves(log::BeginMoves::default())] {
             let reply = apply(at, log::Command { body: Some(body), ..log::Command::default() }).unwrap();
             assert_eq!(reply.refusal.unwrap().code, "E_FEATURE_LEVEL");

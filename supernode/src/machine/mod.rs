@@ -81,7 +81,7 @@ impl Machine for NamesMachine {
         at: &CommandContext,
         command: log::Command,
     ) -> rusqlite::Result<log::Reply> {
-        let at = ApplyContext { tables: tx, now: at.now, entries_max: u64::MAX };
+        let at = ApplyContext::new(tx, at.now, u64::MAX);
         apply(at, command)
     }
 }

@@ -160,6 +160,11 @@ impl LargestNumber {
             }
             // The ids in the changes are only compared, or clamped where they are looked up.
             Command::ChangeObjects(command) => self.observe(command.caller, &[command.wall_millis]),
+            Command::ChangeFiles(command) => self.observe(command.caller, &[command.wall_millis]),
+            // `change_mounts.rs` checks the id, and clamps the times.
+            Command::ChangeMounts(log::ChangeMounts { caller, lease_millis: _, change: _ }) => {
+                self.observe(*caller, &[])
+            }
             Command::ExpireObjects(command) => self.observe(None, &[command.bucket_id, command.wall_millis]),
             Command::ForgetTier(log::ForgetTier { tier_id, policy_revision: _ }) => self.observe(None, &[*tier_id]),
             Command::RequireEncryption(log::RequireEncryption { required: _ }) => self.observe(None, &[]),

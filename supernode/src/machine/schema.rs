@@ -304,6 +304,7 @@ pub(crate) fn migrate(connection: &Connection, to: FeatureLevel) -> rusqlite::Re
             connection.execute_batch(include_str!("../stores/recovery.sql"))?;
             connection.execute_batch(include_str!("../tiers/owners.sql"))
         }
+        levels::MOUNTS => connection.execute_batch(include_str!("../mounts/tables.sql")),
         _ => Ok(()),
     }
 }

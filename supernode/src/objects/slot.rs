@@ -107,6 +107,11 @@ impl Slot {
         self.rest.as_deref()
     }
 
+    /// Whether a new version here changes no name in its directory.
+    pub(crate) const fn keeps_name(&self) -> bool {
+        self.current.is_some() && self.old_alias.is_none()
+    }
+
     pub(crate) fn target(&self) -> Target {
         self.current.map_or(Target::Nothing, Target::File)
     }

@@ -18,8 +18,10 @@ use super::trash_item::Content;
 use super::trash_part::{self, Part};
 use crate::core::refusal::Refusal;
 use crate::files::{tree, version};
+use crate::machine::context::ApplyContext;
 use crate::machine::levels;
 use crate::machine::schema::TRASH;
+use crate::mounts::inode;
 use crate::objects::slot;
 
 /// The maximum number of entries that one merge reads and moves.
@@ -98,9 +100,11 @@ impl Merge {
     }
 
     /// Moves the entries and removes the recreated directory, which frees its name.
-    pub(crate) fn run(self, connection: &Connection) -> rusqlite::Result<()> {
+    pub(crate) fn run(self, at: ApplyContext<'_>, wall_millis: u64) -> rusqlite::Result<()> {
+        let connection = at.tables;
         let keeps_keys = level_of_tables(connection)? >= levels::STABLE_KEYS;
         for (Part { parent, name, content }, into) in self.moves {
+            inode::touch(at, into, wall_millis)?;
             match content {
                 Content::Version(id) if keeps_keys => slot::move_file(connection, (parent, &name), into, id)?,
                 Content::Version(id) => {

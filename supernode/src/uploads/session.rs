@@ -40,7 +40,7 @@ service::row! {
         pub(crate) cluster: ClusterNumber,
         /// The generation of the cluster when the session was opened.
         pub(crate) generation: ClusterGeneration,
-        /// Path at which the version will be published.
+        /// Path at which the version will be published. For a mount, it is final only once the version is published.
         pub(crate) path: String,
         /// Owner of the bucket: the reservation counts against their quota.
         pub(crate) charged_to: UserId,
@@ -226,7 +226,7 @@ pub(crate) fn end(
     row::execute(
         connection,
         "UPDATE uploads SET state = ?2, recorded = ?3, refused_code = ?4, refused_message = ?5, ended_millis = ?6,
-         metadata = x'' WHERE upload_id = ?1",
+         metadata = x'', path = ?7 WHERE upload_id = ?1",
         (
             sql(ended.id),
             sql(ended.state),
@@ -234,6 +234,7 @@ pub(crate) fn end(
             &ended.refused_code,
             &ended.refused_message,
             sql(ended.ended),
+            &ended.path,
         ),
     )?;
     let reserved = -amount(session.reserved_bytes)?;

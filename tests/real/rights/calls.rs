@@ -54,6 +54,7 @@ use tonic::Status;
 use tonic::transport::Channel;
 
 use super::callers::Caller;
+use super::mounts::Mounts;
 use super::objects::Objects;
 use super::sharing::Sharing;
 use super::stores::Stores;
@@ -84,6 +85,7 @@ pub(crate) struct World {
     sharing: Sharing,
     stores: Stores,
     objects: Objects,
+    mounts: Mounts,
 }
 
 /// Calls `method`, whose name has the form `package.Service/Method`.
@@ -125,6 +127,9 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
     }
     if let Some(method) = method.strip_prefix("dbfs.objects.v1.Objects/") {
         return world.objects.call(caller, to, method).await;
+    }
+    if let Some(method) = method.strip_prefix("dbfs.mounts.v1.Mounts/") {
+        return world.mounts.call(caller, to, method).await;
     }
     let path = || "/owner/file".to_owned();
     // The directory is not empty, so the deletion fails after the permission check.
@@ -689,6 +694,7 @@ pub(crate) async fn prepare(installation: &mut Installation) -> (World, Vec<Call
     let world = World {
         sharing: Sharing::prepare(nobody.channel(&supernode, &Role::Supernode), &admin, &owner).await,
         objects: Objects::prepare(nobody.channel(&supernode, &Role::Supernode), &admin, &owner, version).await,
+        mounts: Mounts::prepare(installation, nobody.channel(&supernode, &Role::Supernode), &admin, &owner).await,
         key: DataPlaneKey::new(KeyId::new(known.keys[0].key_id), &known.keys[0].key),
         epoch: Epoch::new(known.epoch),
         data: Target { node: NodeId::new(primary.node_id), address: primary.data },

@@ -3,6 +3,7 @@
 
 pub(crate) mod callers;
 pub(crate) mod calls;
+mod mounts;
 mod objects;
 mod sharing;
 mod stores;

@@ -29,7 +29,8 @@ use tonic::codegen::http::{Request, Response};
 
 use super::peer::Peer;
 
-/// The maximum size of a client request, except for [`SEAL`], [`KV_EXECUTE`] and [`CHANGE_OBJECTS`].
+/// The maximum size of a client request, except for [`SEAL`], [`KV_EXECUTE`], [`CHANGE_OBJECTS`] and
+/// [`CHANGE_FILES`].
 const CLIENT_REQUEST_BYTES_MAX: usize = 64 << 10;
 /// The maximum size of a request to [`REGISTRY`]: a full batch of publications, or a report of many nodes.
 const CLUSTER_REQUEST_BYTES_MAX: usize = 8 << 20;
@@ -41,6 +42,8 @@ const SEAL: &str = "/dbfs.files.v1.Files/Seal";
 const KV_EXECUTE: &str = "/dbfs.kv.v1.Kv/Execute";
 /// The request that lists the parts of a multipart upload.
 const CHANGE_OBJECTS: &str = "/dbfs.objects.v1.Objects/ChangeObjects";
+/// The request that carries the small files of a mount.
+const CHANGE_FILES: &str = "/dbfs.mounts.v1.Mounts/ChangeFiles";
 /// The limit on a request's decoded size, as a multiple of the limit on its encoded size.
 const DECODED_MAX: usize = 4;
 /// Memory overhead of a request, excluding its message.
@@ -97,6 +100,7 @@ async fn call_with_limits(route: &Route, peer: &Peer, request: Request<Body>) ->
         SEAL => CONTROL_MESSAGE_BYTES_MAX,
         KV_EXECUTE => proto::kv::MESSAGE_BYTES_MAX,
         CHANGE_OBJECTS => proto::objects::REQUEST_BYTES_MAX,
+        CHANGE_FILES => proto::mounts::REQUEST_BYTES_MAX,
         _ if path.starts_with(REGISTRY) => CLUSTER_REQUEST_BYTES_MAX,
         _ if route.for_members => CONTROL_MESSAGE_BYTES_MAX,
         _ => CLIENT_REQUEST_BYTES_MAX,

@@ -69,6 +69,10 @@ impl Quota {
         Self { used: self.used.saturating_sub(bytes), ..self }
     }
 
+    pub(crate) const fn limit(self) -> Option<u64> {
+        self.limit
+    }
+
     pub(crate) const fn is_limited(self) -> bool {
         self.limit.is_some()
     }

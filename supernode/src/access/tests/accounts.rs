@@ -63,8 +63,7 @@ fn only_administrators_set_the_replication_factor() {
     };
     let opened = |bench: &mut TestGroup, path: &str| {
         let opening = bench.open_command("ada", path);
-        let at =
-            ApplyContext { tables: &bench.tables, now: ClusterTime::from_millis(bench.now), entries_max: u64::MAX };
+        let at = ApplyContext::new(&bench.tables, ClusterTime::from_millis(bench.now), u64::MAX);
         let foreseen = precheck_upload(at, &opening).unwrap().unwrap();
         let Ok(Reply::Upload(upload)) = bench.run(Command::OpenUpload(opening)) else { panic!("{path}") };
         assert_eq!(upload.copies, foreseen.copies);

@@ -233,7 +233,7 @@ fn link(editor: &Editor<'_>, slot: &Slot, row: &Version) -> rusqlite::Result<Rec
     if superseded {
         editor.add_earlier(slot, row.id, rebuild)?;
     } else {
-        slot.link(tables, editor.vacate(slot)?, row.id)?;
+        editor.link(slot, row.id)?;
     }
     Ok(RecoveredFile { path: slot.path(), version: row.id.get(), size: row.size_bytes, superseded, multipart_id: 0 })
 }

@@ -17,6 +17,7 @@ use crate::buckets::bucket::{self, Bucket};
 use crate::buckets::settings;
 use crate::files::tree;
 use crate::machine::context::ApplyContext;
+use crate::mounts::lease;
 use crate::objects::slot::Slot;
 use crate::stores::kv_store;
 
@@ -33,12 +34,12 @@ pub(super) fn original_bucket(tables: &Connection, origin: &Origin) -> rusqlite:
     Ok(bucket::by_id(tables, BucketId::new(origin.bucket_id))?.filter(|bucket| bucket.owner.get() == origin.owner_id))
 }
 
-/// Returns `None` if the bucket is gone, or if the path is a directory or lies below a file.
+/// Returns `None` if the bucket is gone, or if the path is a directory, lies below a file or is leased.
 pub(super) fn original(tables: &Connection, origin: &Origin) -> rusqlite::Result<Option<Place>> {
     let (Some(bucket), Ok(path)) = (original_bucket(tables, origin)?, origin.path.parse::<RemotePath>()) else {
         return Ok(None);
     };
-    let slot = if path.bucket() != Some(bucket.name.as_str()) {
+    let slot = if path.bucket() != Some(bucket.name.as_str()) || lease::above(tables, path.as_str())?.is_some() {
         None
     } else if origin.key.is_empty() {
         Slot::of_path(tables, &path, tree::lookup(tables, &bucket, &path)?)?

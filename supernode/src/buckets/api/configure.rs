@@ -31,7 +31,7 @@ pub(crate) async fn handle(
     if dry_run {
         let (now, entries_max) = (context.now(), context.entries_per_user_max);
         let check = move |tables: &Connection| {
-            let at = ApplyContext { tables, now, entries_max };
+            let at = ApplyContext::new(tables, now, entries_max);
             validate(at, session.caller(tables)?, &name, &mut config, create).map(drop)
         };
         return call.read(check).await.map(|()| wire::ConfigureBucketReply::default());

@@ -26,6 +26,7 @@ use crate::machine::context::ApplyContext;
 use crate::machine::error::ApplyError;
 use crate::machine::schema::ROOT;
 use crate::machine::{counter, levels};
+use crate::mounts::{inode, lease};
 use crate::objects::{history, multipart};
 use crate::stores::kv_store;
 use crate::trash::trash_item;
@@ -47,6 +48,7 @@ pub(crate) fn insert(at: ApplyContext<'_>, name: &str, owner: UserId, wall_milli
     let directory = DirectoryId::new(counter::DIRECTORY.next(at.tables)?);
     Bucket { id, name: name.to_owned(), owner, directory, copies: COPIES_DEFAULT }.insert(at.tables)?;
     tree::insert(at.tables, (directory, id, DirectoryId::new(ROOT)), name, wall_millis, SubtreeTotals::NOTHING)?;
+    inode::touch(at, DirectoryId::new(ROOT), wall_millis)?;
     settings::insert_initial(at.tables, id)?;
     Ok(id)
 }
@@ -58,6 +60,7 @@ pub(crate) fn delete(at: ApplyContext<'_>, caller: Caller, name: &str) -> Result
             .hint(format!("delete it and its keys with `dbfs kv drop {name}`"))
             .into());
     }
+    let expired = lease::check_tree(at, &format!("/{}", bucket.name))?;
     if has_entries(at.tables, &bucket, details)? {
         let place = match tree::is_empty(at.tables, bucket.directory)? {
             true if has_history(at.tables, bucket.id)? => "the version history of bucket",
@@ -67,6 +70,7 @@ pub(crate) fn delete(at: ApplyContext<'_>, caller: Caller, name: &str) -> Result
         let refusal = Refusal::new(Kind::Conflict, ErrorCode::NotEmpty, format!("{place} '{name}' is not empty"));
         return Err(refusal.hint("`dbfs bucket delete --force` deletes its content and its trash permanently").into());
     }
+    expired.end(at.tables)?;
     Ok(remove(at, &bucket, details)?)
 }
 
@@ -75,6 +79,7 @@ pub(crate) fn remove(at: ApplyContext<'_>, bucket: &Bucket, details: Details) ->
     charge(at.tables, bucket.owner, details, -1)?;
     row::execute(at.tables, "DELETE FROM buckets WHERE bucket_id = ?1", [sql(bucket.id)])?;
     row::execute(at.tables, "DELETE FROM directories WHERE directory_id = ?1", [sql(bucket.directory)])?;
+    inode::touch(at, DirectoryId::new(ROOT), 0)?;
     access_keys::revoke_with_bucket(at, &bucket.name)?;
     grant::remove_below(at.tables, &format!("/{}/", bucket.name))
 }

@@ -23,6 +23,7 @@ use crate::machine::context::ApplyContext;
 use crate::machine::error::ApplyError;
 use crate::machine::fields::authorized_path;
 use crate::machine::levels;
+use crate::mounts::lease;
 use crate::objects::read::below;
 use crate::objects::slot::{self, Slot};
 use crate::trash::trash_item::{self, Origin};
@@ -34,6 +35,7 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::Delete) -> Result<log::
     if command.if_version.is_some() && !sees_entry {
         return Err(Refusal::needs_rights(path.as_str(), Rights::READ).into());
     }
+    let expired = lease::check_tree(at, path.as_str())?;
     let user = UserId::new(command.caller.unwrap_or_default().user_id);
     let mut editor = Editor::new(at, bucket.clone(), user, command.wall_millis, command.trash_keep_millis)?;
     if command.permanent {
@@ -60,8 +62,14 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::Delete) -> Result<log::
         PathLookup::Directory(_) if command.if_version.is_some() => {
             return Err(Refusal::is_a_directory(path.as_str()).into());
         }
-        PathLookup::Directory(id) => delete_directory(&editor, id, &path, command)?,
+        PathLookup::Directory(id) => {
+            if !command.recursive {
+                check_empty(&editor, id, &path)?;
+            }
+            delete_directory(&editor, id, &path, command.permanent)?;
+        }
     }
+    expired.end(at.tables)?;
     Ok(log::Done {})
 }
 
@@ -73,26 +81,37 @@ fn delete_file(editor: &Editor<'_>, slot: &Slot, version: VersionId, is_permanen
     editor.mark_deleted(slot)
 }
 
+fn check_empty(editor: &Editor<'_>, id: DirectoryId, path: &RemotePath) -> Result<(), ApplyError> {
+    let marker = slot::marker_name(editor.at.tables, id)?;
+    if trash_part::children(editor.at.tables, id, "", 2)?.iter().any(|child| Some(&child.name) != marker.as_ref()) {
+        return Err(Refusal::new(Kind::Conflict, ErrorCode::NotEmpty, format!("{path} is not empty"))
+            .hint("ask for a recursive deletion")
+            .into());
+    }
+    Ok(())
+}
+
+/// Removes a directory that holds at most its marker, and leaves nothing to restore.
+pub(crate) fn remove_empty(editor: &Editor<'_>, id: DirectoryId, path: &RemotePath) -> Result<(), ApplyError> {
+    check_empty(editor, id, path)?;
+    let mut editor = editor.clone();
+    editor.trash.keep = Duration::ZERO;
+    delete_directory(&editor, id, path, false)
+}
+
 fn delete_directory(
     editor: &Editor<'_>,
     id: DirectoryId,
     path: &RemotePath,
-    command: &log::Delete,
+    is_permanent: bool,
 ) -> Result<(), ApplyError> {
     let (tables, name) = (editor.at.tables, path.name().unwrap_or_default());
-    if !command.recursive {
-        let marker = slot::marker_name(tables, id)?;
-        if trash_part::children(tables, id, "", 2)?.iter().any(|child| Some(&child.name) != marker.as_ref()) {
-            return Err(Refusal::new(Kind::Conflict, ErrorCode::NotEmpty, format!("{path} is not empty"))
-                .hint("ask for a recursive deletion")
-                .into());
-        }
-    }
     let files = subtree_totals::of(tables, id)?.files;
     if files > 0 && editor.keeps_history() {
-        end_histories(editor, path, files, command.permanent)?;
+        end_histories(editor, path, files, is_permanent)?;
     }
     let parent = tree::parent_of(tables, id)?;
+    editor.touch(parent)?;
     if tree::is_empty(tables, id)? {
         tree::remove(tables, id)?;
     } else {

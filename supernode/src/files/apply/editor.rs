@@ -1,9 +1,12 @@
 //! Replaces and deletes files according to their bucket's versioning. Every command that changes which version is
 //! current uses this module.
 //!
-//! Invariants: with versioning enabled, a replaced or deleted version goes to the history. A version removed from the
-//! history goes to the trash (P6). A locked version stays at its key, as the current version or in the history.
+//! Invariants: with versioning enabled, a replaced or deleted version goes to the history, unless a mount discards it.
+//! A version removed from the history goes to the trash (P6). A locked version stays at its key, as the current version
+//! or in the history.
 
+use common::lifecycle::VersionEvent;
+use service::recovery::is_reclaim_paused;
 use std::time::Duration;
 
 use common::ids::{DirectoryId, UserId, VersionId};
@@ -20,11 +23,12 @@ use crate::access::{rules, user};
 use crate::buckets::bucket::Bucket;
 use crate::buckets::settings;
 use crate::core::refusal::Refusal;
-use crate::files::tree;
 use crate::files::version::{self, Version};
+use crate::files::{release, tree};
 use crate::machine::context::ApplyContext;
 use crate::machine::error::ApplyError;
 use crate::machine::levels;
+use crate::mounts::{inode, lease};
 use crate::objects::core::attributes::{self, CommandTime};
 use crate::objects::history::{self, Record, SelectedVersion};
 use crate::objects::read::below;
@@ -34,6 +38,25 @@ use crate::trash::purge;
 use crate::trash::trash_item::{self, Origin, TrashRetention};
 use crate::uploads::apply::open_upload;
 
+/// How long the trash keeps a version that a program still has open.
+const OPEN_KEEP: Duration = Duration::from_secs(24 * 3600);
+
+/// What becomes of the current version when a mount replaces or deletes it.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Disposal {
+    /// This version bypasses the history and, unless it is open, the trash.
+    pub(crate) discarded: Option<VersionId>,
+    pub(crate) is_open: bool,
+}
+
+impl Disposal {
+    /// The version whose space is freed at once.
+    pub(crate) fn released(self) -> Option<VersionId> {
+        self.discarded.filter(|_| !self.is_open)
+    }
+}
+
+#[derive(Clone)]
 pub(crate) struct Editor<'a> {
     pub(crate) at: ApplyContext<'a>,
     pub(crate) bucket: Bucket,
@@ -41,6 +64,7 @@ pub(crate) struct Editor<'a> {
     pub(crate) user: UserId,
     pub(crate) wall_millis: u64,
     pub(crate) trash: TrashRetention,
+    pub(crate) disposal: Disposal,
 }
 
 impl<'a> Editor<'a> {
@@ -54,7 +78,7 @@ impl<'a> Editor<'a> {
         let settings = settings::of_bucket(at.tables, bucket.id)?;
         let keep = Duration::from_millis(settings.trash_millis.unwrap_or(trash_keep_millis));
         let trash = TrashRetention { now: at.now, keep };
-        Ok(Self { at, settings, bucket, user, wall_millis, trash })
+        Ok(Self { at, settings, bucket, user, wall_millis, trash, disposal: Disposal::default() })
     }
 
     pub(crate) const fn command_time(&self) -> CommandTime {
@@ -102,16 +126,32 @@ impl<'a> Editor<'a> {
         user::adjust_usage(self.at.tables, self.bucket.owner, row.totals()?)
     }
 
-    /// Creates the missing parents of `slot` and removes its current version. Returns the slot's directory.
+    /// Records that a name in `directory` has changed.
+    pub(crate) fn touch(&self, directory: DirectoryId) -> rusqlite::Result<()> {
+        inode::touch(self.at, directory, self.wall_millis)
+    }
+
+    /// Creates the missing parents of `slot` and removes its current version. Returns the slot's directory. Ends the
+    /// lease of another mount, so the caller must have checked that it has expired.
     pub(crate) fn vacate(&self, slot: &Slot) -> rusqlite::Result<DirectoryId> {
+        lease::displace(self.at, &slot.path())?;
+        if !slot.keeps_name() {
+            self.touch(slot.above)?;
+        }
         let directory = slot.make_parents(self.at.tables, &self.bucket, self.wall_millis)?;
         self.displace_current(slot)?;
         Ok(directory)
     }
 
-    /// Makes `id` the current version of `slot`.
+    /// Makes the new version `id` the current version of `slot`.
+    pub(crate) fn link(&self, slot: &Slot, id: VersionId) -> rusqlite::Result<()> {
+        slot.current.map(|replaced| inode::inherit(self.at.tables, id, replaced)).transpose()?;
+        slot.link(self.at.tables, self.vacate(slot)?, id)
+    }
+
+    /// Like [`Editor::link`], and then makes room for the version.
     pub(crate) fn replace(&self, slot: &Slot, id: VersionId) -> rusqlite::Result<()> {
-        slot.link(self.at.tables, self.vacate(slot)?, id)?;
+        self.link(slot, id)?;
         self.make_room()
     }
 
@@ -136,7 +176,11 @@ impl<'a> Editor<'a> {
 
     /// Deletes the current version of `slot`, if there is one. Returns the delete marker, if the bucket gets one.
     pub(crate) fn delete(&self, slot: &Slot) -> rusqlite::Result<Option<VersionId>> {
+        slot.current.map(|_| self.touch(slot.above)).transpose()?;
         self.displace_current(slot)?;
+        if slot.current.is_some() && slot.current == self.disposal.discarded {
+            return self.mark_deleted(slot).map(|()| None);
+        }
         self.keeps_history().then(|| self.add_marker(slot)).transpose()
     }
 
@@ -166,9 +210,13 @@ impl<'a> Editor<'a> {
         }
         let mut copy = Version { id: open_upload::next_id(self.at)?.version(), ..row.clone() };
         copy.metadata.0.attributes.get_or_insert_default().versioned = is_enabled;
+        if level_of_tables(tables)? >= levels::MOUNTS {
+            copy.metadata.0.inode = Some(inode::of_version(&row));
+        }
         let copy = extents::share(tables, &row, copy)?;
         self.insert(&copy)?;
-        self.delete(slot)?;
+        self.displace_current(slot)?;
+        self.add_marker(slot)?;
         slot.link(tables, slot.above, copy.id).map(|()| copy.id)
     }
 
@@ -186,6 +234,9 @@ impl<'a> Editor<'a> {
         };
         if was_latest && let Some(next) = history::newest(tables, self.bucket.id, &slot.key)?.filter(|it| !it.marker) {
             history::remove(tables, &next)?;
+            let replaced = if let SelectedVersion::Current(row) = selected { Some(row) } else { None };
+            inode::revive(self.at, next.version, replaced, self.wall_millis)?;
+            self.touch(slot.above)?;
             slot.link(tables, slot.make_parents(tables, &self.bucket, self.wall_millis)?, next.version)?;
         }
         Ok(())
@@ -193,6 +244,7 @@ impl<'a> Editor<'a> {
 
     /// Moves the current version to the trash, bypassing the history.
     pub(crate) fn discard_current(&self, slot: &Slot, id: VersionId) -> rusqlite::Result<()> {
+        self.touch(slot.above)?;
         slot.unlink(self.at.tables)?;
         self.put_in_trash(slot, id)
     }
@@ -211,6 +263,7 @@ impl<'a> Editor<'a> {
         {
             let parent = tree::parent_of(tables, directory)?;
             tree::remove(tables, directory)?;
+            self.touch(parent)?;
             slot::restore_name(tables, parent, path.name().unwrap_or_default())?;
             (directory, path) = (parent, path.parent().unwrap_or_else(RemotePath::root));
         }
@@ -222,15 +275,28 @@ impl<'a> Editor<'a> {
         let tables = self.at.tables;
         self.discard_null_version(slot)?;
         let Some(id) = slot.current else { return Ok(()) };
-        if !self.keeps_history() {
-            return self.discard_current(slot, id);
+        slot.unlink(tables)?;
+        if self.disposal.released() == Some(id) {
+            return self.release(id);
+        }
+        if !self.keeps_history() || self.disposal.discarded == Some(id) {
+            return self.put_in_trash(slot, id);
         }
         let versioned = version::referenced(tables, id)?.is_versioned();
         if self.settings.versioning() == VersioningState::Suspended && !versioned {
-            return self.discard_current(slot, id);
+            return self.put_in_trash(slot, id);
         }
-        slot.unlink(tables)?;
         history::push(tables, Record { versioned, marker: false, ..self.marker_record(slot, id) })
+    }
+
+    /// Releases a version that has just lost its name. After a restore, that waits for the confirmation (P6).
+    fn release(&self, id: VersionId) -> rusqlite::Result<()> {
+        let tables = self.at.tables;
+        version::transition(tables, id, VersionEvent::Trash, 0)?;
+        if is_reclaim_paused(tables)? {
+            return trash_item::schedule_release(tables, self.bucket.id, id);
+        }
+        release::release(tables, id).map(drop)
     }
 
     /// While versioning is suspended, each new version or marker replaces the null version in the key's history.
@@ -276,15 +342,18 @@ impl<'a> Editor<'a> {
         let path = Some(slot.path()).filter(|path| path.len() <= PATH_BYTES_MAX);
         let path = path.unwrap_or_else(|| format!("/{}/{}", self.bucket.name, slot.name));
         let origin = Origin { bucket: self.bucket.id, directory, name: &slot.name, path: &path };
-        let tables = self.at.tables;
+        let (tables, mut trash) = (self.at.tables, self.trash);
+        if self.disposal.is_open {
+            trash.keep = if self.disposal.discarded == Some(id) { OPEN_KEEP } else { trash.keep.max(OPEN_KEEP) };
+        }
         match slot.rest() {
             Some(rest) if self.has_stable_keys()? => {
                 // A directory marker has no content to restore.
-                let keep = if below::is_marker(tables, &slot.key, id)? { Duration::ZERO } else { self.trash.keep };
-                trash_item::put_version(tables, id, &origin, TrashRetention { keep, ..self.trash })?;
+                let keep = if below::is_marker(tables, &slot.key, id)? { Duration::ZERO } else { trash.keep };
+                trash_item::put_version(tables, id, &origin, TrashRetention { keep, ..trash })?;
                 trashed_keys::insert(tables, id, rest)
             }
-            _ => trash_item::put_version(tables, id, &origin, self.trash),
+            _ => trash_item::put_version(tables, id, &origin, trash),
         }
     }
 }

@@ -1,12 +1,15 @@
 //! Creates a directory and its missing parents. An existing directory is not an error: its metadata is replaced if the
 //! command has any.
 
+use common::ids::DirectoryId;
+use common::path::RemotePath;
 use consensus::level_of_tables;
 use prost::Message;
 use proto::names_log::v1 as log;
 use proto::rights::Rights;
 
 use crate::access::rules::Permit;
+use crate::buckets::bucket::Bucket;
 use crate::core::refusal::Refusal;
 use crate::files::core::metadata::entry_weight;
 use crate::files::tree::{self, PathLookup};
@@ -14,14 +17,27 @@ use crate::machine::context::ApplyContext;
 use crate::machine::error::ApplyError;
 use crate::machine::fields::{authorized_path, check_entries};
 use crate::machine::levels;
+use crate::mounts::{inode, lease};
 use crate::stores::kv_store;
 
 pub(crate) fn apply(at: ApplyContext<'_>, command: log::MakeDirectory) -> Result<log::Done, ApplyError> {
     let (path, Permit { bucket, .. }) = authorized_path(at, command.caller, &command.path, Rights::WRITE)?;
-    kv_store::require_file_bucket(at.tables, &bucket)?;
-    let metadata = log::MetadataList { entries: command.metadata, ..log::MetadataList::default() };
+    create(at, &bucket, &path, command.metadata, command.wall_millis).map(|_| log::Done {})
+}
+
+/// The caller must be allowed to write at `path`.
+pub(crate) fn create(
+    at: ApplyContext<'_>,
+    bucket: &Bucket,
+    path: &RemotePath,
+    entries: Vec<log::Metadata>,
+    wall_millis: u64,
+) -> Result<DirectoryId, ApplyError> {
+    kv_store::require_file_bucket(at.tables, bucket)?;
+    let expired = lease::check(at, path.as_str())?;
+    let metadata = log::MetadataList { entries, ..log::MetadataList::default() };
     let weight = entry_weight(metadata.encoded_len() as u64);
-    let (directory, created) = match tree::lookup(at.tables, &bucket, &path)? {
+    let (directory, created) = match tree::lookup(at.tables, bucket, path)? {
         PathLookup::Directory(id) => {
             if !metadata.entries.is_empty() {
                 let (_, before) = tree::bucket_and_weight(at.tables, id)?;
@@ -33,10 +49,12 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: log::MakeDirectory) -> Result
         PathLookup::BelowFile(file) => return Err(Refusal::not_a_directory(&file).into()),
         PathLookup::Nothing { above, missing } => {
             check_entries(at, bucket.owner, missing.len() + weight as usize - 1)?;
-            (tree::create_directories(at.tables, bucket.id, above, &missing, command.wall_millis)?, missing.len())
+            inode::touch(at, above, wall_millis)?;
+            (tree::create_directories(at.tables, bucket.id, above, &missing, wall_millis)?, missing.len())
         }
     };
     if !metadata.entries.is_empty() {
+        inode::touch_metadata(at, directory, wall_millis, inode::time_in(&metadata.entries))?;
         tree::set_metadata(at.tables, directory, metadata)?;
     }
     if level_of_tables(at.tables)? >= levels::STABLE_KEYS {
@@ -45,5 +63,6 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: log::MakeDirectory) -> Result
             tree::parent_of(at.tables, id)
         })?;
     }
-    Ok(log::Done {})
+    expired.end(at.tables)?;
+    Ok(directory)
 }

@@ -10,6 +10,7 @@ use proto::names_log::v1::reply::Body as Reply;
 use proto::objects::key_of_copy;
 use proto::rights::Rights;
 
+use super::delete;
 use super::editor::Editor;
 use crate::access::core::permission::Caller;
 use crate::access::rules;
@@ -22,6 +23,7 @@ use crate::losses::loss;
 use crate::machine::context::ApplyContext;
 use crate::machine::error::ApplyError;
 use crate::machine::fields::{caller, check_entries, parse_path};
+use crate::mounts::{lease, lock};
 use crate::objects::access;
 use crate::objects::read::below;
 use crate::objects::slot::{self, Slot};
@@ -36,62 +38,100 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::Rename) -> Result<Reply
     // Both paths are checked before the reply reveals anything about either (P9).
     let bucket = rules::authorize(at.tables, caller, &from, Rights::READ.union(Rights::DELETE))?.bucket;
     let target = rules::authorize(at.tables, caller, &to, Rights::WRITE)?.bucket;
+    let editor = Editor::new(at, bucket, caller.id, command.wall_millis, command.trash_keep_millis)?;
+    move_entry(&editor, caller, (&from, &to), &target, if command.replace { Replace::File } else { Replace::Nothing })
+}
+
+/// What a move may replace. An entry replaces only one of its own kind.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Replace {
+    Nothing,
+    File,
+    FileOrEmptyDirectory,
+}
+
+/// Moves `from`, which is in the editor's bucket, to `to` in the bucket `target`. Both paths must be authorized.
+pub(crate) fn move_entry(
+    editor: &Editor<'_>,
+    caller: Caller,
+    (from, to): (&RemotePath, &RemotePath),
+    target: &Bucket,
+    replace: Replace,
+) -> Result<Reply, ApplyError> {
+    let (at, bucket) = (editor.at, &editor.bucket);
     if bucket.id != target.id {
-        kv_store::require_file_bucket(at.tables, &target)?;
+        kv_store::require_file_bucket(at.tables, target)?;
         return Err(Refusal::invalid(ErrorCode::OtherBucket, format!("{from} and {to} are in different buckets"))
             .hint("copy it and delete the original")
             .into());
     }
-    let source = tree::lookup(at.tables, &bucket, &from)?;
+    let source = tree::lookup(at.tables, bucket, from)?;
+    let mut reply = Reply::Done(log::Done {});
     if from == to {
         return match source {
-            PathLookup::Directory(_) | PathLookup::File { .. } => Ok(Reply::Done(log::Done {})),
-            PathLookup::Nothing { .. } | PathLookup::BelowFile(_) => Err(Refusal::no_path(&from).into()),
+            PathLookup::Directory(_) | PathLookup::File { .. } => Ok(reply),
+            PathLookup::Nothing { .. } | PathLookup::BelowFile(_) => Err(Refusal::no_path(from).into()),
         };
     }
-    let moved = check_source(&bucket, &from, &to, &source)?;
-    let editor = Editor::new(at, bucket, caller.id, command.wall_millis, command.trash_keep_millis)?;
+    let moved = check_source(bucket, from, to, &source)?;
+    let expired = [lease::check_tree(at, from.as_str())?, lease::check_tree(at, to.as_str())?];
     match moved {
-        MovedEntry::Directory(id) => move_directory(&editor, id, (&from, &to), command.replace)?,
+        MovedEntry::Directory(id) => move_directory(editor, id, (from, to), replace)?,
         MovedEntry::File(version) => {
-            let source = Slot::of_path(at.tables, &from, source)?.ok_or_else(|| Refusal::no_path(&from))?;
-            let destination = match key_of_copy(&source.key, &from, &to) {
-                Some(key) if editor.has_stable_keys()? => check_key(&editor, caller, &to, &key)?,
-                _ => check_destination(at, &editor.bucket, &to, moved, command.replace)?,
+            let replace = replace != Replace::Nothing;
+            let source = Slot::of_path(at.tables, from, source)?.ok_or_else(|| Refusal::no_path(from))?;
+            let destination = match key_of_copy(&source.key, from, to) {
+                Some(key) if editor.has_stable_keys()? => check_key(editor, caller, to, &key)?,
+                _ => check_destination(at, bucket, to, moved, replace)?,
             };
-            move_file(&editor, version, (&source, &destination), &to, command.replace)?;
+            move_file(editor, version, (&source, &destination), to, replace)?;
+            editor.touch(source.above)?;
             if destination.path() != to.as_str() {
-                return Ok(Reply::Renamed(log::Renamed { path: destination.path() }));
+                reply = Reply::Renamed(log::Renamed { path: destination.path() });
             }
         }
     }
-    Ok(Reply::Done(log::Done {}))
+    expired.into_iter().try_for_each(|leases| leases.end(at.tables))?;
+    Ok(reply)
 }
 
 fn move_directory(
     editor: &Editor<'_>,
     id: DirectoryId,
     (from, to): (&RemotePath, &RemotePath),
-    replace: bool,
+    replace: Replace,
 ) -> Result<(), ApplyError> {
     let Editor { at, bucket, .. } = editor;
-    let destination = check_destination(*at, bucket, to, MovedEntry::Directory(id), replace)?;
+    let (destination, replaced) = match tree::lookup(at.tables, bucket, to)? {
+        PathLookup::Directory(replaced) if replace == Replace::FileOrEmptyDirectory => {
+            let vacant = PathLookup::Nothing { above: tree::parent_of(at.tables, replaced)?, missing: Vec::new() };
+            (Slot::of_path(at.tables, to, vacant)?.ok_or_else(|| exists(to.as_str()))?, Some(replaced))
+        }
+        _ => (check_destination(*at, bucket, to, MovedEntry::Directory(id), replace != Replace::Nothing)?, None),
+    };
     check_entries(*at, bucket.owner, destination.parents.len())?;
     subtree_totals::check_move(at.tables, id, to)??;
     if editor.settings.object_lock.is_some() && subtree_totals::of(at.tables, id)?.files > 0 {
         let message = format!("{from} cannot be moved as a whole, because its bucket has object lock");
         return Err(Refusal::new(Kind::Conflict, ErrorCode::Locked, message).hint("move or copy its files").into());
     }
+    let mut slots = Vec::new();
     if editor.keeps_history() && editor.has_stable_keys()? {
-        let slots = below::with_history(at.tables, bucket, from)?.ok_or_else(|| too_much_history(from))?;
+        slots = below::with_history(at.tables, bucket, from)?.ok_or_else(|| too_much_history(from))?;
         check_entries(*at, bucket.owner, destination.parents.len() + HISTORY_ENTRIES * slots.len())?;
-        for slot in &slots {
-            slot.current.map(|current| editor.close_history(slot, current)).transpose()?;
-        }
+    }
+    if let Some(replaced) = replaced {
+        delete::remove_empty(editor, replaced, to)?;
+        slot::free_for_directory(at.tables, destination.above, &destination.name)?;
+    }
+    for slot in &slots {
+        slot.current.map(|current| editor.close_history(slot, current)).transpose()?;
     }
     let (old_parent, parent) =
         (tree::parent_of(at.tables, id)?, destination.make_parents(at.tables, bucket, editor.wall_millis)?);
     tree::move_directory(at.tables, id, parent, &destination.name)?;
+    editor.touch(old_parent)?;
+    editor.touch(destination.above)?;
     if editor.has_stable_keys()? {
         slot::restore_name(at.tables, old_parent, from.name().unwrap_or_default())?;
     }
@@ -132,6 +172,10 @@ fn move_file(
     let parent = editor.vacate(destination)?;
     let moved = editor.close_history(source, version)?;
     source.unlink(at.tables)?;
+    if parent != source.above {
+        lock::follow(at.tables, moved, parent)?;
+        destination.current.map(|_| editor.touch(parent)).transpose()?;
+    }
     Ok(destination.link(at.tables, parent, moved)?)
 }
 
@@ -144,7 +188,7 @@ fn check_key(editor: &Editor<'_>, caller: Caller, to: &RemotePath, key: &str) ->
     access::authorize_key(at.tables, caller, bucket, key)
 }
 
-fn exists(path: &str) -> Refusal {
+pub(crate) fn exists(path: &str) -> Refusal {
     Refusal::new(Kind::Conflict, ErrorCode::Exists, format!("{path} exists already"))
 }
 

@@ -3,17 +3,11 @@
 use std::collections::BTreeMap;
 
 use proto::error::ErrorCode;
+use proto::metadata::{BYTES_MAX, ENTRIES_MAX, KEY_BYTES_MAX};
 use proto::names_log::v1 as log;
 use proto::objects::v1::Pair;
 
 use crate::core::refusal::Refusal;
-
-/// Maximum number of entries per version.
-pub(crate) const METADATA_ENTRIES_MAX: usize = 64;
-/// The longest key, in bytes.
-pub(crate) const METADATA_KEY_BYTES_MAX: usize = 128;
-/// All keys and values of one version together, in bytes.
-pub(crate) const METADATA_BYTES_MAX: usize = 8 << 10;
 
 /// How much a file or directory counts toward its owner's entry limit: 1, plus 1 per KiB of metadata. The entry limit
 /// therefore also limits the disk space of a user's metadata.
@@ -34,14 +28,13 @@ impl Metadata {
         // Ignore this system key: a client that preserves a file's metadata sends it back with the other keys.
         all.remove(proto::metadata::PARTS);
         let refuse = |message: String| Err(Refusal::invalid(ErrorCode::Metadata, message));
-        if all.len() > METADATA_ENTRIES_MAX {
-            return refuse(format!("{} metadata entries exceed the limit of {METADATA_ENTRIES_MAX}", all.len()));
+        if all.len() > ENTRIES_MAX {
+            return refuse(format!("{} metadata entries exceed the limit of {ENTRIES_MAX}", all.len()));
         }
-        let bad_key =
-            |key: &&String| key.is_empty() || key.len() > METADATA_KEY_BYTES_MAX || key.chars().any(char::is_control);
+        let bad_key = |key: &&String| key.is_empty() || key.len() > KEY_BYTES_MAX || key.chars().any(char::is_control);
         if let Some(key) = all.keys().find(bad_key) {
             return refuse(format!(
-                "{key:?} cannot be a metadata key: use 1 to {METADATA_KEY_BYTES_MAX} bytes without control characters"
+                "{key:?} cannot be a metadata key: use 1 to {KEY_BYTES_MAX} bytes without control characters"
             ));
         }
         if let Some((key, value)) = all.iter().find(|(key, value)| !proto::metadata::is_allowed(key, value)) {
@@ -51,8 +44,8 @@ impl Metadata {
             ));
         }
         let bytes: usize = all.iter().map(|(key, value)| key.len() + value.len()).sum();
-        if bytes > METADATA_BYTES_MAX {
-            return refuse(format!("{bytes} bytes of metadata exceed the limit of {METADATA_BYTES_MAX}"));
+        if bytes > BYTES_MAX {
+            return refuse(format!("{bytes} bytes of metadata exceed the limit of {BYTES_MAX}"));
         }
         Ok(Self(all))
     }
@@ -83,7 +76,7 @@ mod tests {
         assert!(of(&[("dbfs.executable", "true"), ("dbfs.modified-nanos", "12")]).is_ok());
         assert!(of(&[("dbfs.mine", "x")]).is_err());
         assert!(of(&[("", "x")]).is_err() && of(&[("a\n", "x")]).is_err());
-        assert!(of(&[("a", &"x".repeat(METADATA_BYTES_MAX))]).is_err());
+        assert!(of(&[("a", &"x".repeat(BYTES_MAX))]).is_err());
         let many = (0..65).map(|n| (n.to_string(), String::new()));
         assert!(Metadata::new(many).is_err());
     }

@@ -4,6 +4,7 @@ use common::ids::{Digest, DirectoryId, VersionId};
 use common::path::RemotePath;
 use consensus::level_of_tables;
 use proto::metadata::{LOST, MODIFIED_NANOS, PARTS, S3_MODIFIED, parse_seconds};
+use proto::mounts::v1::Inode;
 use proto::names_log::v1 as log;
 use proto::objects::v1::Attributes;
 use proto::rights::Rights;
@@ -52,6 +53,8 @@ pub(crate) struct File {
     /// Further clusters that hold it. [`add_clusters`] fills this field.
     pub(crate) other_clusters: Vec<String>,
     pub(crate) attributes: Option<Box<Attributes>>,
+    /// `None` if the inode is derived.
+    pub(crate) inode: Option<Box<Inode>>,
 }
 
 impl File {
@@ -103,10 +106,11 @@ impl Entry {
             cluster: next(row, &mut at)?,
             other_clusters: Vec::new(),
             attributes: None,
+            inode: None,
         };
         let (owner, modified_wall_millis) = (next(row, &mut at)?, next(row, &mut at)?);
-        let log::MetadataList { entries: mut metadata, attributes, .. } = next::<Encoded<_>>(row, &mut at)?.0;
-        file.attributes = attributes.map(Box::new);
+        let log::MetadataList { entries: mut metadata, attributes, inode, .. } = next::<Encoded<_>>(row, &mut at)?.0;
+        (file.attributes, file.inode) = (attributes.map(Box::new), inode.map(Box::new));
         let value_of = |key: &str| metadata.iter().find(|entry| entry.key == key).map(|entry| entry.value.as_str());
         if let Some(nanos) =
             value_of(S3_MODIFIED).filter(|_| value_of(MODIFIED_NANOS).is_none()).and_then(parse_seconds)
@@ -170,7 +174,7 @@ pub(crate) fn add_clusters(connection: &Connection, entries: &mut [Entry]) -> ru
     Ok(())
 }
 
-fn mark_lost(connection: &Connection, entries: &mut [Entry]) -> rusqlite::Result<()> {
+pub(crate) fn mark_lost(connection: &Connection, entries: &mut [Entry]) -> rusqlite::Result<()> {
     if !loss::exists(connection)? {
         return Ok(());
     }

@@ -47,6 +47,9 @@ pub(crate) struct UsageStats {
     /// Bytes of inline files.
     pub(crate) inline_bytes: u64,
     pub(crate) uploads_open: u64,
+    /// Live mounts, and those of them that have a lease.
+    pub(crate) mounts: u64,
+    pub(crate) leases: u64,
     pub(crate) users: u64,
     /// Users who have used more than 90 % of their quota.
     pub(crate) users_near_quota: u64,
@@ -92,6 +95,7 @@ pub(crate) fn usage_stats(connection: &Connection) -> rusqlite::Result<UsageStat
         users_near_quota: row::one(connection, near_quota, [])?,
         largest: user::largest(connection, LARGEST_USERS)?,
         access: access_totals(connection)?,
+        ..UsageStats::default()
     })
 }
 

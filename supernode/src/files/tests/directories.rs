@@ -168,11 +168,7 @@ fn directories_are_made_with_their_parents() {
 #[test]
 fn a_command_of_a_newer_build_stops_the_member() {
     let bench = TestGroup::new();
-    let at = crate::machine::context::ApplyContext {
-        tables: &bench.tables,
-        now: common::time::ClusterTime::default(),
-        entries_max: u64::MAX,
-    };
+    let at = crate::machine::context::ApplyContext::new(&bench.tables, common::time::ClusterTime::default(), u64::MAX);
     let error = crate::machine::apply::apply(at, log::Command::default()).unwrap_err();
     assert!(error.to_string().contains("newer build"));
 }

@@ -23,6 +23,7 @@ use crate::machine::context::ApplyContext;
 use crate::machine::counter::LOCATIONS_IN_DOUBT;
 use crate::machine::error::ApplyError;
 use crate::machine::fields::caller;
+use crate::mounts::lease;
 use crate::objects::core::attributes;
 use crate::objects::history::{self, SelectedVersion};
 use crate::objects::slot::{self, Slot};
@@ -37,6 +38,15 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::WriteOff) -> Result<log
         let refusal = Refusal::new(ErrorKind::Conflict, ErrorCode::RecoveryUnconfirmed, message);
         return Err(refusal.hint("review it with `dbfs backup report`, then run `dbfs backup confirm`").into());
     }
+    let mut expired = Vec::new();
+    for holder in &command.holders {
+        if loss::of_version(tables, VersionId::new(holder.version))?.is_some()
+            && let Some(Name { kind: Kind::Current, path, .. }) = references::name_of(tables, holder, at.now)?
+        {
+            expired.push(lease::check(at, &path)?);
+        }
+    }
+    expired.into_iter().try_for_each(|leases| leases.end(tables))?;
     let (wall_millis, mut count) = (command.source.as_ref().map_or(0, |source| source.wall_millis), 0);
     for holder in &command.holders {
         let id = VersionId::new(holder.version);
@@ -90,6 +100,7 @@ fn delete(
             trash_item::set_due(tables, version::referenced(tables, id)?.trash_id, at.now)?;
         }
         Kind::Trash => {
+            editor.touch(directory)?;
             tree::unlink(tables, directory, &holder.name)?;
             let origin = Origin { bucket: name.bucket, directory, name: &holder.name, path: "" };
             trash_item::put_version(tables, id, &origin, editor.trash)?;

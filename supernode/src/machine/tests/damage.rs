@@ -34,7 +34,8 @@ use crate::trash::{purge, reschedule, trash_item};
 use crate::uploads::{lost, moves, progress, session};
 
 /// Columns that identify rows. Changing their value makes a query find a different row or none, rather than fail.
-const NAMES_OF_ROWS: [&str; 24] = [
+const NAMES_OF_ROWS: [&str; 25] = [
+    "mount_id",
     "blob_id",
     "multipart_id",
     "low",
@@ -118,6 +119,7 @@ fn populated_group() -> TestGroup {
     bench.open_in_memory(upload);
     bench.run(Command::CloseUploads(log::CloseUploads {})).unwrap();
     fill_object_tables(&mut bench);
+    crate::mounts::tests::fill_tables(&mut bench);
     crate::losses::tests::fill_tables(&mut bench);
     let mut world = World::new(bench, 2);
     world.set_policy(2, true);
@@ -218,6 +220,7 @@ fn read_everything(tables: &Connection) -> Result<(), ApplyError> {
     }
     read_gateway_tables(tables)?;
     read_object_tables(tables)?;
+    crate::mounts::tests::read_tables(tables)?;
     key::all(tables)?;
     kv_store::all(tables)?;
     tier_table::all(tables)?;
@@ -330,7 +333,8 @@ fn damaged_rows_fail_their_readers() {
             ("tier_owners", "tier_id"),
         ]
         .contains(&(&table, &column));
-        if !unread && !NAMES_OF_ROWS.contains(&column.as_str()) {
+        // Times before 1970 are valid.
+        if !unread && !column.ends_with("_nanos") && !NAMES_OF_ROWS.contains(&column.as_str()) {
             assert_damage_fails_read(&bench, &table, &column, "-1");
         }
     }

@@ -29,7 +29,8 @@ const SMALL: [&str; 10] = [
 ];
 /// Statements for status reports, metrics and limits. They read a bounded number of rows per user or group, which is
 /// acceptable because only administrators create users and groups.
-const OF_ALL_USERS: [&str; 11] = [
+const OF_ALL_USERS: [&str; 12] = [
+    "SELECT count(*), count(lease) FROM mounts WHERE expires_millis > ?1",
     "SELECT count(*) FROM shares",
     "SELECT count(*) FROM bucket_policies WHERE clusters > 1",
     "SELECT count(*) FROM user_groups",
@@ -228,6 +229,7 @@ fn costs(mut bench: TestGroup) -> Vec<(&'static str, u64)> {
     let again = keyed_directory(&bench, "/ada/dirs2", u64::MAX);
     let cost = count_vm_steps(&mut bench, |bench| assert!(bench.apply(again).refusal.is_none()));
     all.push(("with a key", cost));
+    all.push(("mount", count_vm_steps(&mut bench, crate::mounts::tests::fill_tables)));
     all.extend(costs_of_accounts_and_clusters(bench));
     all
 }

@@ -14,6 +14,7 @@ use crate::files::core::metadata::entry_weight;
 use crate::files::version;
 use crate::machine::error::ApplyError;
 use crate::machine::fields::check_entries;
+use crate::mounts::lease;
 use crate::objects::core::attributes::{change_retention, check_size, require_object_lock};
 use crate::objects::history::{self, SelectedVersion};
 use crate::objects::slot::Slot;
@@ -54,6 +55,7 @@ fn change(
     if !permit.sees_entry {
         return Err(Refusal::needs_rights(path.as_str(), Rights::READ).into());
     }
+    let expired = lease::check(at, path.as_str())?;
     let slot = Slot::of_key(at.tables, &permit.bucket, &change.key)?;
     let found = history::select(at.tables, permit.bucket.id, &slot, change.version)?;
     let row = found.and_then(SelectedVersion::into_version).ok_or_else(|| Refusal::no_path(path))?;
@@ -62,6 +64,7 @@ fn change(
     let [before, after] = [&row.metadata.0, &metadata].map(|it| entry_weight(it.encoded_len() as u64));
     check_entries(at, permit.bucket.owner, after.saturating_sub(before) as usize)?;
     version::set_metadata(at.tables, &row, metadata)?;
+    expired.end(at.tables)?;
     Ok(outcome_of(&row))
 }
 

@@ -20,6 +20,7 @@ use crate::core::refusal::Refusal;
 use crate::files::subtree_totals;
 use crate::machine::context::ApplyContext;
 use crate::machine::error::ApplyError;
+use crate::mounts::{inode, lease};
 use crate::objects::{access, history, multipart};
 use crate::stores::kv_store;
 use crate::trash::apply::expire_trash;
@@ -63,6 +64,7 @@ pub(super) fn delete(request: Request<'_>) -> Result<Outcome, ApplyError> {
         return Err(access::denied(&path).into());
     }
     kv_store::require_file_bucket(at.tables, &bucket)?;
+    let expired = lease::check_tree(at, path.as_str())?;
     if subtree_totals::of(at.tables, bucket.directory)?.files > 0
         || history::first_key(at.tables, bucket.id, "")?.is_some()
     {
@@ -73,6 +75,8 @@ pub(super) fn delete(request: Request<'_>) -> Result<Outcome, ApplyError> {
         let message = "buckets cannot be deleted until an administrator confirms the recovery";
         return Err(Refusal::new(Kind::Conflict, ErrorCode::BucketState, message).into());
     }
+    expired.end(at.tables)?;
+    inode::touch(at, bucket.directory, request.command.wall_millis)?;
     discard_some(at, &bucket)?;
     let details = bucket::details(at.tables, bucket.id)?.unwrap_or_default();
     let more = buckets::apply::create_delete::has_entries(at.tables, &bucket, details)?;

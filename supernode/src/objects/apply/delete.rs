@@ -7,6 +7,7 @@ use super::request::{AuthorizedPath, Request};
 use crate::core::refusal::Refusal;
 use crate::machine::error::ApplyError;
 use crate::machine::fields::check_entries;
+use crate::mounts::lease;
 use crate::objects::history::{self, SelectedVersion};
 use crate::objects::slot::Slot;
 use crate::uploads::core::publication::{Condition, check_condition};
@@ -17,6 +18,7 @@ pub(super) fn apply(request: Request<'_>) -> Result<Outcome, ApplyError> {
     if condition != Condition::default() && !permit.sees_entry {
         return Err(Refusal::needs_rights(path.as_str(), Rights::READ).into());
     }
+    let expired = lease::check(at, path.as_str())?;
     let slot = Slot::of_key(at.tables, &editor.bucket, &change.key)?;
     let (version, versioned, delete_marker) = if change.version.is_some() {
         let Some(selected) = history::select(at.tables, editor.bucket.id, &slot, change.version)? else {
@@ -42,5 +44,6 @@ pub(super) fn apply(request: Request<'_>) -> Result<Outcome, ApplyError> {
         }
     };
     editor.prune(&slot, Some(request.caller))?;
+    expired.end(at.tables)?;
     Ok(Outcome { version, versioned, delete_marker, ..Outcome::default() })
 }

@@ -9,6 +9,7 @@ use crate::buckets::{bucket, settings};
 use crate::files::apply::editor::Editor;
 use crate::machine::context::ApplyContext;
 use crate::machine::error::ApplyError;
+use crate::mounts::lease;
 use crate::objects::history::{self, SelectedVersion};
 use crate::objects::multipart;
 use crate::objects::slot::Slot;
@@ -35,14 +36,14 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::ExpireObjects) -> Resul
     Ok(worked)
 }
 
-/// Returns false if the version is gone, is locked, or has changed its place among the versions of its key.
+/// Returns false if the version is gone, locked or leased, or has changed its place among the versions of its key.
 fn expire(editor: &Editor<'_>, slot: &Slot, expired: &log::ExpiredVersion) -> rusqlite::Result<bool> {
     let (tables, bucket) = (editor.at.tables, editor.bucket.id);
     let Some(selected) = history::select(tables, bucket, slot, Some(expired.version))? else {
         return Ok(false);
     };
     let is_due = match &selected {
-        SelectedVersion::Current(_) if expired.latest => {
+        SelectedVersion::Current(_) if expired.latest && lease::above(tables, &slot.path())?.is_none() => {
             editor.delete(slot)?;
             return editor.prune(slot, None).map(|()| true);
         }

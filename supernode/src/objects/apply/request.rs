@@ -78,6 +78,7 @@ impl<'a> Request<'a> {
             size_bytes: new_bytes,
             quota: permit.quota(tables, &owner, 0)?,
             entries: owner.entries,
+            released: None,
         })
     }
 }

@@ -3,6 +3,8 @@
 //! Invariant (P1): in a bucket with synchronous replication, an upload stays undecided until the required number of
 //! clusters store it. The publication itself is delayed, not only its acknowledgement. A version stored in only one
 //! cluster therefore never replaces a version stored in two clusters.
+use std::time::Duration;
+
 use common::ids::{UploadId, VersionId};
 use consensus::level_of_tables;
 use proto::error::ErrorCode;
@@ -22,6 +24,9 @@ use crate::uploads::session::UploadSession;
 
 /// A held upload (one whose publication waits for copies) is refused after this many failed attempts to copy it.
 const FAILURES_MAX: u32 = 4;
+
+/// How long the copy of a version waits if a mount is rewriting the file, and will probably discard this version too.
+const REWRITE_DELAY: Duration = Duration::from_secs(10);
 
 /// The result of a publication that was not refused.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -75,6 +80,16 @@ pub(crate) fn record_copies(
         Reconciler::new(at.tables, at.now)?.reconcile(version)?;
     }
     Ok(Progress::Published)
+}
+
+/// Delays the asynchronous copy of a version that has replaced a discarded one.
+pub(crate) fn postpone_copy(at: ApplyContext<'_>, version: VersionId) -> rusqlite::Result<()> {
+    match backlog::find(at.tables, version)? {
+        Some(task) if task.need == TaskKind::Copy && task.upload.is_none() => {
+            backlog::set(at.tables, Task { due: at.now + REWRITE_DELAY, ..task })
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Publishes the upload of a copy, which adds a location and changes no path (P2). Returns false if no version waits

@@ -8,10 +8,14 @@ use server::background::Step;
 
 use crate::context::Context;
 use crate::files::read::totals;
+use crate::mounts::registration;
 
 pub(crate) async fn count(context: Arc<Context>, epoch: Epoch) -> Result<Step, RpcError> {
     let mut census = context.scan_local(|tables| Ok(totals::usage_stats(tables)?)).await?;
     census.uploads_open += context.sessions.count(epoch);
+    let now = context.now();
+    (census.mounts, census.leases) =
+        context.scan_local(move |tables| Ok(registration::count_live(tables, now)?)).await?;
     *context.census.lock() = Some(census);
     Ok(Step::Idle)
 }

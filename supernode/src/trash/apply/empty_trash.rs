@@ -11,6 +11,7 @@ use crate::files::tree;
 use crate::machine::context::ApplyContext;
 use crate::machine::error::ApplyError;
 use crate::machine::fields::authorized_path;
+use crate::mounts::inode;
 use crate::trash::trash_item::{self, Content, Origin, TrashRetention};
 use crate::trash::trash_part::{self, Part};
 
@@ -37,6 +38,7 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::EmptyTrash) -> Result<l
             // The selected part of the deleted directory becomes a separate trash item, which expires immediately.
             let origin = Origin { bucket: bucket.id, directory: parent, name: &name, path: path.as_str() };
             let retention = TrashRetention { now: at.now, keep: Duration::ZERO };
+            inode::touch(at, parent, 0)?;
             match content {
                 Content::Version(id) => {
                     tree::unlink(at.tables, parent, &name)?;

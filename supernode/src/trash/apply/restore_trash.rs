@@ -22,6 +22,7 @@ use crate::machine::context::ApplyContext;
 use crate::machine::error::ApplyError;
 use crate::machine::fields::{caller, check_entries, parse_path};
 use crate::machine::levels;
+use crate::mounts::{inode, lease};
 use crate::objects::slot::{self, Slot};
 use crate::objects::{access, real_key, trashed_keys};
 use crate::stores::kv_store;
@@ -52,6 +53,7 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::RestoreTrash) -> Result
         let message = format!("{} was in another bucket than {to}", item.path);
         return Err(Refusal::invalid(ErrorCode::OtherBucket, message).into());
     }
+    let expired = lease::check_tree(at, to.as_str())?;
     let content = part.as_ref().map_or_else(|| item.content(), |part| Ok(part.content))?;
     purge::admit_restore(at, &bucket, content)?;
     match content {
@@ -65,7 +67,7 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::RestoreTrash) -> Result
         (None, PathLookup::File { .. }) => return Err(already_exists(&to)),
         (None, mut found) => {
             if let PathLookup::Directory(existing) = found {
-                merge(at, content, existing, &to)?;
+                merge(at, content, existing, &to, command.wall_millis)?;
                 found = tree::lookup(at.tables, &bucket, &to)?;
             }
             Slot::of_path(at.tables, &to, found)?.ok_or_else(|| already_exists(&to))?
@@ -75,6 +77,10 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::RestoreTrash) -> Result
         return Err(already_exists(&parse_path(&slot.path())?));
     }
     check_entries(at, bucket.owner, slot.parents.len())?;
+    expired.end(at.tables)?;
+    for directory in part.iter().map(|part| part.parent).chain([slot.above]) {
+        inode::touch(at, directory, command.wall_millis)?;
+    }
     let parent = slot.make_parents(at.tables, &bucket, command.wall_millis)?;
     let path = match content {
         Content::Version(id) => {
@@ -83,6 +89,7 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::RestoreTrash) -> Result
                 Some(part) => tree::unlink(at.tables, part.parent, &part.name)?,
                 None => version::transition(at.tables, id, VersionEvent::Restore, 0)?,
             }
+            inode::revive(at, id, None, command.wall_millis)?;
             slot.link(at.tables, parent, id).map(|()| slot.path())?
         }
         Content::Directory(id) => {
@@ -145,13 +152,19 @@ fn visible_item(
 
 /// Moves the entries of the directory `existing` into the restored directory `content`, and removes `existing`. This is
 /// allowed only if an earlier partial restore created `existing` as a substitute for `content`.
-fn merge(at: ApplyContext<'_>, content: Content, existing: DirectoryId, to: &RemotePath) -> Result<(), ApplyError> {
+fn merge(
+    at: ApplyContext<'_>,
+    content: Content,
+    existing: DirectoryId,
+    to: &RemotePath,
+    wall_millis: u64,
+) -> Result<(), ApplyError> {
     match content {
         Content::Directory(id)
             if level_of_tables(at.tables)? >= levels::TRASH_PARTS
                 && trash_merge::recreated(at.tables, id)? == Some(existing) =>
         {
-            Ok(Merge::plan(at.tables, id, existing, to)??.run(at.tables)?)
+            Ok(Merge::plan(at.tables, id, existing, to)??.run(at, wall_millis)?)
         }
         Content::Directory(_) | Content::Version(_) => Err(already_exists(to)),
     }

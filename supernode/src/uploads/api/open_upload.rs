@@ -36,11 +36,11 @@ use crate::machine::context::ApplyContext;
 use crate::machine::error::ApplyError;
 use crate::machine::levels;
 use crate::names_group::unexpected_reply;
-use crate::objects;
 use crate::objects::core::attributes;
 use crate::uploads::apply::open_upload::precheck as precheck_upload;
 use crate::uploads::open_sessions::OpenSession;
 use crate::uploads::{read, session};
+use crate::{mounts, objects};
 
 /// The longest path hint in a ticket, in bytes.
 const PATH_HINT_BYTES_MAX: usize = 256;
@@ -117,7 +117,7 @@ async fn open_in_memory(
     let (now, entries_max) = (context.now(), context.entries_per_user_max);
     let foreseen = context
         .read_lagging(move |tables| {
-            match precheck_upload(ApplyContext { tables, now, entries_max }, &upload) {
+            match precheck_upload(ApplyContext::new(tables, now, entries_max), &upload) {
                 // The tables may be stale, so the refusal may be wrong. Propose a command, and let the state machine
                 // decide.
                 Err(ApplyError::Refused(_)) => Ok(None),
@@ -213,6 +213,11 @@ fn build_write(context: &Context, text: &str) -> Result<Write, RpcError> {
     context.require_level(levels::OBJECTS, objects::api::FEATURES)?;
     let malformed = || Refusal::invalid(ErrorCode::Metadata, format!("the value of {WRITE_KEY} is malformed"));
     let write = Write::from_metadata(text).ok_or_else(malformed)?;
+    if let Some(mount) = write.mount {
+        context.require_level(levels::MOUNTS, mounts::api::FEATURES)?;
+        mount.target.iter().try_for_each(mounts::apply::target::validate)?;
+        return Ok(Write { mount: Some(mount), ..Write::default() });
+    }
     if write.by_path.is_some() {
         context.require_level(levels::STABLE_KEYS, "S3 attributes in uploads by path")?;
     }

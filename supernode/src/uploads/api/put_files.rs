@@ -84,12 +84,13 @@ async fn put(
         inline_bytes_max: context.config.limits.inline_total_bytes_max.get(),
     };
     match call.propose(Command::PutFile(command), None).await? {
-        Reply::Upload(stored) if stored.made => Ok(wire::UploadStatus {
+        Reply::Upload(stored) if stored.made && stored.path == path.as_str() => Ok(wire::UploadStatus {
             upload_id: stored.upload_id,
             state: wire::UploadState::Published.into(),
             ..wire::UploadStatus::default()
         }),
         // The idempotency key was used before, either by an earlier try of this request or to open an ordinary upload.
+        // Or a mount's version was published at another path, which the caller learns from the entry.
         Reply::Upload(known) => read_upload_status(context, session.user_id(), UploadId::new(known.upload_id)).await,
         _ => Err(unexpected_reply()),
     }

@@ -1,5 +1,6 @@
 //! Finds the place of a new version, and checks that the version may be stored there.
 
+use common::ids::VersionId;
 use common::path::RemotePath;
 use proto::error::ErrorCode;
 use proto::objects::PARTS_MAX;
@@ -14,6 +15,7 @@ use crate::files::{tree, version};
 use crate::machine::context::ApplyContext;
 use crate::machine::error::ApplyError;
 use crate::machine::fields::check_more_entries;
+use crate::mounts::lease;
 use crate::objects::access;
 use crate::objects::multipart::{self, Multipart};
 use crate::objects::slot::Slot;
@@ -36,6 +38,8 @@ pub(crate) struct NewVersion<'a> {
     pub(crate) quota: Quota,
     /// The number of entries that the bucket's owner has.
     pub(crate) entries: u64,
+    /// A version that is released at once if the new one replaces it.
+    pub(crate) released: Option<VersionId>,
 }
 
 impl NewVersion<'_> {
@@ -77,7 +81,9 @@ impl NewVersion<'_> {
 
     fn check(&self, at: ApplyContext<'_>, target: Target, new_entries: usize) -> Result<(), ApplyError> {
         let Self { condition, size_bytes, quota, .. } = *self;
-        let quota = without_replaced(at, self.permit, quota, &target)?;
+        // `Editor::vacate` ends an expired lease, because these checks also run on read-only connections.
+        drop(lease::check(at, self.path.as_str())?);
+        let quota = without_replaced(at, self.permit, quota, &target, self.released)?;
         if !self.permit.sees_entry {
             check_blind_condition(self.path.as_str(), condition, &target)?;
         }
@@ -100,12 +106,18 @@ pub(super) fn quota_at(
         Some(write) if write.multipart_id.is_some() => Target::Nothing,
         Some(write) => Slot::of_key(at.tables, &permit.bucket, &write.key)?.target(),
     };
-    without_replaced(at, permit, quota, &target)
+    without_replaced(at, permit, quota, &target, None)
 }
 
-/// Stops counting the version at `target` if the write moves it to a trash that may be purged. A caller who may not see
-/// that version gets no such room, because the room would reveal its size (P9).
-fn without_replaced(at: ApplyContext<'_>, permit: &Permit, quota: Quota, target: &Target) -> rusqlite::Result<Quota> {
+/// Stops counting the version at `target` if it is `released`, or moves to a trash that may be purged. A caller who may
+/// not see that version gets no such room, because the room would reveal its size (P9).
+pub(crate) fn without_replaced(
+    at: ApplyContext<'_>,
+    permit: &Permit,
+    quota: Quota,
+    target: &Target,
+    released: Option<VersionId>,
+) -> rusqlite::Result<Quota> {
     let id = match target {
         Target::File(id) if quota.is_limited() && permit.sees_entry => *id,
         _ => return Ok(quota),
@@ -116,6 +128,6 @@ fn without_replaced(at: ApplyContext<'_>, permit: &Permit, quota: Quota, target:
         VersioningState::Suspended => !replaced.is_versioned(),
         VersioningState::Enabled => false,
     };
-    let is_freed = goes_to_trash && usage::may_purge(at.tables, &settings)?;
+    let is_freed = released == Some(id) || (goes_to_trash && usage::may_purge(at.tables, &settings)?);
     Ok(if is_freed { quota.without(replaced.size_bytes) } else { quota })
 }

@@ -10,7 +10,9 @@ use common::lifecycle::Session as State;
 use common::time::ClusterTime;
 use consensus::level_of_tables;
 use proto::error::ErrorCode;
+use proto::mounts::v1::MountWrite;
 use proto::names_log::v1 as log;
+use proto::objects::v1::Write;
 use proto::rights::Rights;
 use proto::ticket::Principal;
 use service::row::Encoded;
@@ -30,6 +32,7 @@ use crate::machine::context::ApplyContext;
 use crate::machine::error::ApplyError;
 use crate::machine::fields::{parse_cluster_id, parse_key, parse_path};
 use crate::machine::{counter, levels, requests};
+use crate::mounts;
 use crate::replication::core::next_step::ClusterPolicy;
 use crate::replication::policy;
 use crate::uploads::core::publication::Condition;
@@ -190,13 +193,25 @@ fn check_opening(
         user::by_id(at.tables, bucket.owner)?.ok_or_else(|| Refusal::no_path(&path))?
     };
     let quota = permit.quota(at.tables, &owner, 0)?;
-    NewVersion { caller, permit: &permit, path: &path, condition, size_bytes, quota, entries: owner.entries }
-        .resolve_destination(at, command.write.as_ref())?;
+    let write = command.write.as_ref();
+    let quota = if let Some(write) = mount_write(write) {
+        let quota = mounts::apply::upload::admit(at, caller, write, (&path, &permit), quota)?;
+        quota.admit(size_bytes).map(|()| quota)?
+    } else {
+        let entries = owner.entries;
+        NewVersion { caller, permit: &permit, path: &path, condition, size_bytes, quota, entries, released: None }
+            .resolve_destination(at, write)?;
+        quota_at(at, &permit, quota, &path, write)?
+    };
     let policy = policy::of(at.tables, bucket.id)?;
     if !policy::is_attainable(at.tables, policy)? {
         return Err(Refusal::not_enough_clusters(policy.clusters, "too few clusters accept files").into());
     }
-    Ok(terms(&permit, quota_at(at, &permit, quota, &path, command.write.as_ref())?, policy))
+    Ok(terms(&permit, quota, policy))
+}
+
+pub(super) fn mount_write(write: Option<&Write>) -> Option<&MountWrite> {
+    write?.mount.as_ref()
 }
 
 fn condition(upload: &log::OpenUpload) -> Condition {
@@ -223,7 +238,9 @@ pub(super) fn answer_retry(
     found: &UploadSession,
     command: &log::OpenUpload,
 ) -> Result<log::UploadState, ApplyError> {
-    if found.path != command.path || found.command_digest != command.command_digest.as_ref() {
+    // The session of a mount ends with the path at which its version was published.
+    let has_other_path = found.path != command.path && mount_write(command.write.as_ref()).is_none();
+    if has_other_path || found.command_digest != command.command_digest.as_ref() {
         return Err(Refusal::key_reused().into());
     }
     let login = command.caller.unwrap_or_default().login_id;
@@ -243,7 +260,10 @@ fn renewed_terms(at: ApplyContext<'_>, caller: Caller, session: &UploadSession) 
     let permit = rules::authorize(at.tables, caller, &path, Rights::WRITE)?;
     let owner = user::by_id(at.tables, permit.bucket.owner)?.ok_or_else(|| Refusal::no_path(&path))?;
     let quota = permit.quota(at.tables, &owner, session.bytes_reserved_for(owner.id))?;
-    let quota = quota_at(at, &permit, quota, &path, session.metadata.0.write.as_ref())?;
+    let quota = match mount_write(session.metadata.0.write.as_ref()) {
+        Some(write) => mounts::apply::upload::admit(at, caller, write, (&path, &permit), quota)?,
+        None => quota_at(at, &permit, quota, &path, session.metadata.0.write.as_ref())?,
+    };
     Ok(terms(&permit, quota, policy::of(at.tables, permit.bucket.id)?))
 }
 

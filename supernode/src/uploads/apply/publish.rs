@@ -7,6 +7,7 @@
 use common::error::Kind;
 use common::ids::{ClusterGeneration, Digest, UploadId, VersionId};
 use common::lifecycle::{Session as State, Version as VersionState};
+use common::path::RemotePath;
 use consensus::level_of_tables;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
@@ -16,6 +17,7 @@ use service::row::{Encoded, NUMBER_MAX};
 
 use super::destination::{Destination, NewVersion};
 use super::finish_move;
+use super::open_upload::mount_write;
 use super::opening::{self, SessionLookup};
 use crate::access::user::{self, User};
 use crate::access::{access_key, rules};
@@ -23,7 +25,7 @@ use crate::audit::{audit_log, audit_record};
 use crate::backups::recovery;
 use crate::buckets::bucket::Bucket;
 use crate::buckets::restrictions;
-use crate::clusters::cluster::Cluster;
+use crate::clusters::cluster::{Cluster, ClusterNumber};
 use crate::core::limits::VERSION_BYTES_MAX;
 use crate::core::refusal::Refusal;
 use crate::files::apply::editor::Editor;
@@ -32,6 +34,7 @@ use crate::machine::context::ApplyContext;
 use crate::machine::error::ApplyError;
 use crate::machine::fields::{cluster, parse_path};
 use crate::machine::{counter, levels};
+use crate::mounts;
 use crate::objects::core::update;
 use crate::replication::apply::replicate::{self, Progress};
 use crate::replication::held::HeldUpload;
@@ -144,13 +147,15 @@ fn decide(
     item: &log::PublishItem,
     trash_keep_millis: u64,
 ) -> Result<log::PublishOutcome, ApplyError> {
+    let mut ended = session.clone();
+    let outcome = match publish_open(at, &mut ended, cluster, item, trash_keep_millis) {
+        Ok(Progress::Held) => return keep_open(at, session, has_row, item),
+        outcome => outcome.map(drop),
+    };
+    let session = &ended;
     let end = |end: &End| match has_row {
         true => session::end(at.tables, session, end, at.now),
         false => session::insert_ended(at.tables, session, end, at.now),
-    };
-    let outcome = match publish_open(at, session, cluster, item, trash_keep_millis) {
-        Ok(Progress::Held) => return keep_open(at, session, has_row, item),
-        outcome => outcome.map(drop),
     };
     audit_record::record_publication(at, session, item, &outcome)?;
     match outcome {
@@ -187,15 +192,44 @@ fn keep_open(
 /// The changes that an accepted publication will write.
 pub(crate) struct Plan<'a> {
     pub(crate) editor: Editor<'a>,
-    destination: Destination,
-    metadata: Encoded<log::MetadataList>,
-    digest: Digest,
+    /// Differs from the path of the session only if a mount writes the file.
+    pub(crate) path: RemotePath,
+    pub(crate) destination: Destination,
+    pub(crate) metadata: Encoded<log::MetadataList>,
+    pub(crate) digest: Digest,
 }
 
-/// Publishes the upload of an open session, keeps it waiting for copies in other clusters, or refuses it.
+impl Plan<'_> {
+    /// Stores the version `id`, as the current version of its path or as a part of a multipart upload.
+    pub(crate) fn store(self, id: VersionId, cluster: ClusterNumber, size_bytes: u64) -> rusqlite::Result<()> {
+        let Self { editor, destination, metadata, digest, .. } = self;
+        editor.insert(&Version {
+            id,
+            state: VersionState::Published,
+            bucket: editor.bucket.id,
+            user: editor.user,
+            cluster,
+            size_bytes,
+            digest,
+            modified_wall_millis: editor.wall_millis,
+            metadata,
+            trash_id: 0,
+        })?;
+        match destination {
+            Destination::File(slot) => editor.replace(&slot, id),
+            Destination::Part(upload, number) => {
+                upload.add_part(editor.at.tables, number, id, editor.at.now)?;
+                editor.make_room()
+            }
+        }
+    }
+}
+
+/// Publishes the upload of an open session, keeps it waiting for copies in other clusters, or refuses it. Sets the
+/// session's path to that of the published version.
 fn publish_open(
     at: ApplyContext<'_>,
-    session: &UploadSession,
+    session: &mut UploadSession,
     cluster: &Cluster,
     item: &log::PublishItem,
     trash_keep_millis: u64,
@@ -212,8 +246,14 @@ fn publish_open(
     if replicate::hold_for_copies(at, session, upload)? {
         return Ok(Progress::Held);
     }
-    publish_version(session, item, plan)?;
-    replicate::record_copies(at, session.id, id)
+    let is_rewrite = plan.editor.disposal.discarded.is_some();
+    session.path = plan.path.to_string();
+    plan.store(id, session.cluster, item.size)?;
+    let progress = replicate::record_copies(at, session.id, id)?;
+    if is_rewrite {
+        replicate::postpone_copy(at, id)?;
+    }
+    Ok(progress)
 }
 
 /// Decides whether `session` may publish the version that `item` describes. Writes nothing.
@@ -241,6 +281,9 @@ pub(super) fn plan<'a>(
         let message = "the access key that began the upload was revoked or has expired";
         return Err(Refusal::new(Kind::Denied, ErrorCode::Denied, message).into());
     }
+    if let Some(write) = mount_write(session.metadata.0.write.as_ref()) {
+        return mounts::apply::upload::plan(at, caller, (session, write), (item, digest), trash_keep_millis);
+    }
     let permit = rules::authorize(at.tables, caller, &path, Rights::WRITE)?;
     restrictions::of(at.tables, permit.bucket.id)?.check(&path, item.size)?;
     let owner = owner(at, &permit.bucket, uploader)?;
@@ -259,6 +302,7 @@ pub(super) fn plan<'a>(
         size_bytes: item.size,
         quota,
         entries: owner.entries,
+        released: None,
     };
     let destination = new.resolve_destination(at, write.as_ref())?;
     let editor = Editor::new(at, permit.bucket, session.user, item.modified_wall_millis, trash_keep_millis)?;
@@ -273,7 +317,7 @@ pub(super) fn plan<'a>(
             Encoded(log::MetadataList { attributes: Some(attributes), ..log::MetadataList::default() })
         }
     };
-    Ok(Plan { editor, destination, metadata, digest })
+    Ok(Plan { editor, path, destination, metadata, digest })
 }
 
 /// Builds the metadata of a file with the content `digest`. `replaced` is the current version, if the writer may see
@@ -314,35 +358,6 @@ fn owner(at: ApplyContext<'_>, bucket: &Bucket, uploader: User) -> Result<User, 
     owner.ok_or_else(|| {
         ApplyError::Refused(Refusal::new(Kind::Denied, ErrorCode::Denied, "the owner of the bucket does not exist"))
     })
-}
-
-/// Stores the version of `session`, as the current version of its path or as a part of a multipart upload.
-pub(super) fn publish_version(
-    session: &UploadSession,
-    item: &log::PublishItem,
-    plan: Plan<'_>,
-) -> rusqlite::Result<()> {
-    let Plan { editor, destination, metadata, digest } = plan;
-    let row = Version {
-        id: session.id.version(),
-        state: VersionState::Published,
-        bucket: editor.bucket.id,
-        user: session.user,
-        cluster: session.cluster,
-        size_bytes: item.size,
-        digest,
-        modified_wall_millis: item.modified_wall_millis,
-        metadata,
-        trash_id: 0,
-    };
-    editor.insert(&row)?;
-    match destination {
-        Destination::File(slot) => editor.replace(&slot, row.id),
-        Destination::Part(upload, number) => {
-            upload.add_part(editor.at.tables, number, row.id, editor.at.now)?;
-            editor.make_room()
-        }
-    }
 }
 
 /// The refusal for an in-memory session that was lost in a leader change, or for an upload that was opened twice.

@@ -9,7 +9,7 @@ use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 
 use super::open_upload::{admit_key, answer_retry, new_session, next_id};
-use super::publish::{plan, publish_version};
+use super::publish::plan;
 use crate::access::user;
 use crate::buckets::bucket::Bucket;
 use crate::clusters::cluster::ClusterNumber;
@@ -41,22 +41,27 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::PutFile) -> Result<log:
     };
     let plan = plan(at, &session, &item, command.trash_keep_millis)?;
     let Bucket { copies, owner, .. } = plan.editor.bucket;
-    check_inline(at, command, copies)?;
-    let session = UploadSession { id: next_id(at)?, charged_to: owner, ..session };
-    publish_version(&session, &item, plan)?;
+    check_inline(at, &plan.editor.bucket, item.size, (command.copies, command.inline_bytes_max))?;
+    let session = UploadSession { id: next_id(at)?, charged_to: owner, path: plan.path.to_string(), ..session };
+    plan.store(session.id.version(), session.cluster, item.size)?;
     content::insert(at.tables, session.id.version(), &command.content)?;
     session::insert_ended(at.tables, &session, &End::Published { recorded: true }, at.now)?;
     let terms = UploadTerms { copies, ..UploadTerms::default() };
     Ok(log::UploadState { state: u32::from(State::Published.code()), ..session.reply(None, terms, true) })
 }
 
-/// Checks whether the file may be stored inline in a bucket with replication factor `copies`.
-fn check_inline(at: ApplyContext<'_>, command: &log::PutFile, copies: u32) -> Result<(), ApplyError> {
-    if copies > command.copies {
+/// Checks whether a file may be stored inline, where it gets `copies` and all files together may have `bytes_max`.
+pub(crate) fn check_inline(
+    at: ApplyContext<'_>,
+    bucket: &Bucket,
+    size_bytes: u64,
+    (copies, bytes_max): (u32, u64),
+) -> Result<(), ApplyError> {
+    if bucket.copies > copies {
         return Err(Refusal::not_inline("the bucket needs more copies than the supernodes guarantee").into());
     }
     let kept = counter::INLINE_BYTES.get(at.tables)?;
-    if kept.saturating_add(command.content.len() as u64) > command.inline_bytes_max {
+    if kept.saturating_add(size_bytes) > bytes_max {
         return Err(Refusal::not_inline("the supernodes' inline storage is full").into());
     }
     Ok(())

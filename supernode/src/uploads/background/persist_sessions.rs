@@ -10,6 +10,7 @@ use proto::names_log::v1::command::Body as Command;
 use server::background::Step;
 
 use crate::context::Context;
+use crate::uploads::open_sessions::OpenSession;
 
 /// How long a session may exist only in the leader's memory. If the leader fails during this time, the client resends
 /// its data.
@@ -22,8 +23,13 @@ pub(crate) async fn record(context: Arc<Context>, epoch: Epoch) -> Result<Step, 
     if lasting.is_empty() {
         return Ok(Step::Idle);
     }
-    let command = log::RecordUploads { openings: lasting.iter().map(|session| session.opening.clone()).collect() };
+    persist(&context, epoch, &lasting).await.map(|()| Step::More)
+}
+
+/// Inserts the rows of in-memory `sessions`.
+pub(crate) async fn persist(context: &Context, epoch: Epoch, sessions: &[Arc<OpenSession>]) -> Result<(), RpcError> {
+    let command = log::RecordUploads { openings: sessions.iter().map(|session| session.opening.clone()).collect() };
     context.propose_in(epoch, Command::RecordUploads(command)).await?;
-    context.sessions.mark_recorded(epoch, lasting.iter().map(|session| session.id()));
-    Ok(Step::More)
+    context.sessions.mark_recorded(epoch, sessions.iter().map(|session| session.id()));
+    Ok(())
 }

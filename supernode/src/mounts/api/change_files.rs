@@ -1,0 +1,56 @@
+//! Commits a batch of a mount's changes as one command.
+
+use common::error::Kind;
+use common::ids::UploadId;
+use proto::error::{ErrorCode, RpcError};
+use proto::mounts::v1 as wire;
+use proto::mounts::v1::change::Action;
+use proto::names_log::v1 as log;
+use proto::names_log::v1::command::Body as Command;
+use proto::names_log::v1::reply::Body as Reply;
+
+use super::FEATURES;
+use crate::access::api::session::LoginSession;
+use crate::api::batch;
+use crate::api::serve::Call;
+use crate::core::refusal::Refusal;
+use crate::machine::levels;
+use crate::names_group::unexpected_reply;
+use crate::uploads::background::persist_sessions;
+
+pub(crate) async fn handle(call: Call, request: wire::ChangeFilesRequest) -> Result<wire::ChangeFilesReply, RpcError> {
+    let (session, context) = (LoginSession::authenticate(&call).await?, &call.context);
+    context.require_level(levels::MOUNTS, FEATURES)?;
+    batch::check_count(&request.changes)?;
+    let (epoch, mut unrecorded) = (context.require_leader()?, Vec::new());
+    for action in request.changes.iter().filter_map(|change| change.action.as_ref()) {
+        match action {
+            Action::Put(put) if blake3::hash(&put.content).as_bytes() != put.digest.as_ref() => {
+                let message = "the content does not match the digest in the request";
+                return Err(Refusal::invalid(ErrorCode::Digest, message).into());
+            }
+            Action::SetTarget(new) => unrecorded.extend(context.sessions.find(epoch, UploadId::new(new.upload_id))),
+            _ => {}
+        }
+    }
+    // `SetTarget` changes the row of its session.
+    if !unrecorded.is_empty() {
+        persist_sessions::persist(context, epoch, &unrecorded).await?;
+    }
+    let command = log::ChangeFiles {
+        caller: Some(session.to_log_caller()),
+        request: Some(request),
+        wall_millis: context.clock.wall().as_millis(),
+        trash_keep_millis: context.config.timings.trash_keep.as_millis(),
+        source: call.trail.source(),
+        copies: u32::try_from(context.group.copies()).unwrap_or(u32::MAX),
+        inline_bytes_max: context.config.limits.inline_total_bytes_max.get(),
+        inline_file_bytes_max: context.inline_file_bytes_max().get(),
+    };
+    let Reply::FilesChanged(reply) = session.propose(&call, Command::ChangeFiles(command)).await? else {
+        return Err(unexpected_reply());
+    };
+    let refusals = reply.outcomes.iter().filter_map(|outcome| outcome.refusal.as_ref());
+    refusals.filter(|refusal| refusal.kind == Kind::Denied.code()).for_each(|_| call.trail.count_denial());
+    Ok(reply)
+}

@@ -1,0 +1,8 @@
+//! The RPC handlers of the service `Mounts`.
+
+pub(crate) mod change_files;
+pub(crate) mod read;
+pub(crate) mod register;
+
+/// The subject of the error below the feature level `MOUNTS`.
+pub(crate) const FEATURES: &str = "mounts";

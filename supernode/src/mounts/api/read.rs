@@ -1,0 +1,57 @@
+//! The requests that only read. Any supernode answers them, with a linearizable query.
+
+use proto::error::RpcError;
+use proto::mounts::v1 as wire;
+
+use super::FEATURES;
+use crate::access::api::session::LoginSession;
+use crate::api::serve::Call;
+use crate::files::api::resolve;
+use crate::files::read::walk::Budget;
+use crate::machine::levels;
+use crate::mounts::read::{list, nodes, space};
+
+const PAGE_NODES_MAX: u32 = 1000;
+
+async fn authenticate(call: &Call) -> Result<LoginSession, RpcError> {
+    LoginSession::authenticate_at_level(call, levels::MOUNTS, FEATURES).await
+}
+
+pub(crate) async fn lookup(call: Call, request: wire::LookupRequest) -> Result<wire::LookupReply, RpcError> {
+    let (session, now) = (authenticate(&call).await?, call.context.now());
+    let (reply, found) = call.read(move |tables| nodes::lookup(tables, session.caller(tables)?, &request, now)).await?;
+    let content = found.map(|found| resolve::reply(&call, session, found, true)).transpose()?;
+    Ok(wire::LookupReply { content, ..reply })
+}
+
+pub(crate) async fn directory(
+    call: Call,
+    request: wire::ReadDirectoryRequest,
+) -> Result<wire::ReadDirectoryReply, RpcError> {
+    let (session, limits) = (authenticate(&call).await?, &call.context.config.limits);
+    let budget = Budget::from_now(limits.page_rows_max, &call.context.clock);
+    let page = (limits.page_entries_max.min(PAGE_NODES_MAX) as usize, budget);
+    call.read(move |tables| nodes::read_directory(tables, session.caller(tables)?, &request, page)).await
+}
+
+pub(crate) async fn space(call: Call, request: wire::GetSpaceRequest) -> Result<wire::Space, RpcError> {
+    let (session, context) = (authenticate(&call).await?, &call.context);
+    let (number, entries_max) = (request.directory, context.entries_per_user_max);
+    let (space, copies) =
+        call.read(move |tables| space::of_directory(tables, session.caller(tables)?, number, entries_max)).await?;
+    let Some(copies) = copies.map(|copies| u64::from(copies.max(1))) else { return Ok(space) };
+    // Only the leader has the reports of the clusters.
+    context.require_leader()?;
+    let (mut total_bytes, mut free_bytes) = (0_u64, 0_u64);
+    for load in context.reports.all(context.policy()).into_values().filter_map(|report| report.status.load) {
+        total_bytes = total_bytes.saturating_add(load.capacity_bytes / copies);
+        free_bytes = free_bytes.saturating_add(load.free_bytes / copies);
+    }
+    Ok(if total_bytes == 0 { space } else { wire::Space { total_bytes, free_bytes, ..space } })
+}
+
+pub(crate) async fn mounts(call: Call, _: wire::ListMountsRequest) -> Result<wire::ListMountsReply, RpcError> {
+    let (session, now) = (authenticate(&call).await?, call.context.now());
+    let mounts = call.scan(move |tables| Ok(list::mounts(tables, session.caller(tables)?, now)?)).await?;
+    Ok(wire::ListMountsReply { mounts })
+}

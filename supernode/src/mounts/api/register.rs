@@ -1,0 +1,42 @@
+//! Registers, renews and removes mounts.
+
+use proto::error::RpcError;
+use proto::mounts::v1 as wire;
+use proto::names_log::v1 as log;
+use proto::names_log::v1::change_mounts::Change;
+use proto::names_log::v1::command::Body as Command;
+
+use super::FEATURES;
+use crate::access::api::session::LoginSession;
+use crate::api::convert;
+use crate::api::serve::Call;
+use crate::machine::levels;
+use crate::mounts::read::nodes;
+
+pub(crate) async fn handle(mut call: Call, request: wire::RegisterRequest) -> Result<wire::RegisterReply, RpcError> {
+    let (step, path) = (request.step(), request.mount.as_ref().map(|mount| mount.path.clone()).unwrap_or_default());
+    // A renewal can be repeated, so its reply is not stored.
+    call.key.take_if(|_| step == wire::Step::Renew);
+    let session = commit(&call, Change::Register(request)).await?;
+    let mut reply = wire::RegisterReply::default();
+    if step == wire::Step::Begin {
+        let path = convert::parse_path(&path)?;
+        reply = call.context.read_local(move |tables| nodes::root(tables, session.caller(tables)?, &path)).await?;
+    }
+    Ok(wire::RegisterReply { lease_millis: call.context.config.timings.mount_lease.as_millis(), ..reply })
+}
+
+pub(crate) async fn break_lease(
+    call: Call,
+    request: wire::BreakLeaseRequest,
+) -> Result<wire::BreakLeaseReply, RpcError> {
+    commit(&call, Change::BreakLease(request.mount_id)).await.map(|_| wire::BreakLeaseReply {})
+}
+
+async fn commit(call: &Call, change: Change) -> Result<LoginSession, RpcError> {
+    let session = LoginSession::authenticate(call).await?;
+    call.context.require_level(levels::MOUNTS, FEATURES)?;
+    let lease_millis = call.context.config.timings.mount_lease.as_millis();
+    let command = log::ChangeMounts { caller: Some(session.to_log_caller()), lease_millis, change: Some(change) };
+    session.propose(call, Command::ChangeMounts(command)).await.map(|_| session)
+}

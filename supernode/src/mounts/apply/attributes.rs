@@ -1,0 +1,105 @@
+//! Changes the metadata of a file or directory in place, and sets locks.
+
+use common::ids::DirectoryId;
+use common::path::RemotePath;
+use prost::Message;
+use proto::error::ErrorCode;
+use proto::metadata::MODIFIED_NANOS;
+use proto::mounts::v1::{Inode, LockMode, Pair, Place, SetAttributes, SetLock};
+use proto::names_log::v1 as log;
+use proto::rights::Rights;
+use service::row::TableRow;
+
+use super::change_files::{Applied, Request, parse_metadata};
+use crate::access::rules::{self, Permit};
+use crate::core::refusal::Refusal;
+use crate::files::core::metadata::entry_weight;
+use crate::files::tree;
+use crate::files::version::{self, Version};
+use crate::machine::error::ApplyError;
+use crate::machine::fields::check_entries;
+use crate::mounts::lock::{self, Lock};
+use crate::mounts::place::{self, Directory};
+use crate::mounts::{inode, lease, registration};
+use crate::stores::kv_store;
+
+const LOCKS_PER_MOUNT_MAX: u64 = if cfg!(test) { 4 } else { 10_000 };
+
+/// A directory, or a file in it.
+struct Subject {
+    path: RemotePath,
+    permit: Permit,
+    directory: DirectoryId,
+    file: Option<Version>,
+}
+
+/// Finds the entry at `place`, where the caller must have one of the rights `wanted`. A file must have `number`.
+fn find(request: Request<'_>, place: Option<&Place>, number: u64, wanted: Rights) -> Result<Subject, ApplyError> {
+    let (tables, caller, place) = (request.at.tables, request.caller, place::require(place)?);
+    let directory = Directory::find(tables, caller, place.directory)?;
+    let held = rules::rights(tables, caller, &directory.join(&place.name)?)?.intersection(wanted);
+    let needs = if held.is_empty() { wanted } else { held };
+    let (path, permit) = directory.authorize(tables, caller, &place.name, needs)?;
+    let file = tree::file(tables, directory.id, &place.name)?.map(|id| version::referenced(tables, id)).transpose()?;
+    if !place.name.is_empty() && file.as_ref().is_none_or(|row| inode::of_version(row).number != number) {
+        return Err(place::absent(&path).into());
+    }
+    Ok(Subject { path, permit, directory: directory.id, file })
+}
+
+pub(super) fn set(request: Request<'_>, asked: &SetAttributes) -> Result<Applied, ApplyError> {
+    let Request { at, caller, command, time_nanos } = request;
+    let Subject { path, permit, directory, file } = find(request, asked.place.as_ref(), asked.number, Rights::WRITE)?;
+    if file.as_ref().is_some_and(|row| !permit.sees_entry && row.user != caller.id) {
+        return Err(Refusal::needs_rights(path.as_str(), Rights::READ).into());
+    }
+    let expired = lease::check(at, path.as_str())?;
+    let old = file.as_ref().map_or_else(|| tree::metadata(at.tables, directory), |row| Ok(row.metadata.0.clone()))?;
+    let kept = old.entries.iter().filter(|entry| !asked.remove.contains(&entry.key));
+    let kept: Vec<Pair> = kept.map(|entry| Pair { key: entry.key.clone(), value: entry.value.clone() }).collect();
+    let new = log::MetadataList {
+        entries: parse_metadata(kept.iter().chain(&asked.set))?,
+        inode: file.as_ref().map(|row| Inode { changed_nanos: time_nanos, ..inode::of_version(row) }),
+        explicit: file.is_none(),
+        ..old.clone()
+    };
+    let [before, after] = [&old, &new].map(|it| entry_weight(it.encoded_len() as u64));
+    check_entries(at, permit.bucket.owner, after.saturating_sub(before) as usize)?;
+    if let Some(row) = &file {
+        version::set_metadata(at.tables, row, new)?;
+    } else {
+        kv_store::require_file_bucket(at.tables, &permit.bucket)?;
+        let sets_time = asked.set.iter().any(|pair| pair.key == MODIFIED_NANOS);
+        inode::touch_metadata(at, directory, command.wall_millis, inode::time_in(&new.entries).filter(|_| sets_time))?;
+        tree::set_metadata(at.tables, directory, new)?;
+    }
+    expired.end(at.tables)?;
+    Ok(Applied::audited(&path, "", ""))
+}
+
+pub(super) fn set_lock(request: Request<'_>, asked: &SetLock) -> Result<Applied, ApplyError> {
+    let at = request.at;
+    let mode = LockMode::try_from(asked.mode).map_err(|error| Refusal::invalid(ErrorCode::Invalid, error))?;
+    if mode == LockMode::None {
+        at.mount.id.map(|id| lock::release(at.tables, id, asked.number)).transpose()?;
+        return Ok(Applied::default());
+    }
+    let Subject { path, permit, directory, file } =
+        find(request, asked.place.as_ref(), asked.number, Rights::READ.union(Rights::WRITE))?;
+    let mount = at.mount.id.map(|id| registration::by_id(at.tables, id)).transpose()?.flatten();
+    let mount =
+        mount.ok_or_else(|| registration::lost(request.command.request.as_ref().map_or(0, |it| it.mount_id)))?;
+    let number = if file.is_some() { asked.number } else { inode::of_directory(at.tables, directory)?.number };
+    let (bucket, is_exclusive) = (permit.bucket.id, mode == LockMode::Exclusive);
+    let mut locks = lock::of_file(at.tables, bucket, number)?;
+    if mount.lock_count >= LOCKS_PER_MOUNT_MAX && !locks.iter().any(|lock| lock.mount == mount.id) {
+        return Err(Refusal::access_limit(format!("the mount already holds {LOCKS_PER_MOUNT_MAX} locks")).into());
+    }
+    let expired = lease::check(at, path.as_str())?;
+    locks.retain(|lock| is_exclusive || lock.is_exclusive);
+    lock::take_over(at, path.as_str(), &locks)?;
+    expired.end(at.tables)?;
+    lock::release(at.tables, mount.id, number)?;
+    Lock { mount: mount.id, number, bucket, directory, is_exclusive, path: path.to_string() }.insert(at.tables)?;
+    Ok(Applied::default())
+}

@@ -1,0 +1,131 @@
+//! Applies the changes of `ChangeFiles`. Each change runs all its checks before it writes, so a refused change writes
+//! nothing and does not affect the others.
+
+use common::path::RemotePath;
+use proto::audit::v1::Record;
+use proto::error::{ErrorCode, RpcError};
+use proto::mounts::v1::change::Action;
+use proto::mounts::v1::{ChangeFilesReply, Outcome, Pair, Put};
+use proto::names_log::v1 as log;
+
+use super::target::{self, NewFile};
+use super::{attributes, names, upload};
+use crate::access::apply::review_shares::{self, Cause};
+use crate::access::core::permission::Caller;
+use crate::access::rules::Permit;
+use crate::audit::{audit_log, audit_record};
+use crate::clusters::cluster::ClusterNumber;
+use crate::core::refusal::Refusal;
+use crate::files::apply::editor::Editor;
+use crate::files::content;
+use crate::files::core::metadata::Metadata;
+use crate::machine::context::{ApplyContext, MountContext};
+use crate::machine::error::ApplyError;
+use crate::machine::fields::caller;
+use crate::mounts::registration;
+use crate::uploads::apply::{open_upload, put_file};
+
+/// One change, with its context.
+#[derive(Clone, Copy)]
+pub(super) struct Request<'a> {
+    pub(super) at: ApplyContext<'a>,
+    pub(super) caller: Caller,
+    pub(super) command: &'a log::ChangeFiles,
+    pub(super) time_nanos: i64,
+}
+
+impl<'a> Request<'a> {
+    pub(super) fn editor(self, permit: &Permit) -> rusqlite::Result<Editor<'a>> {
+        let log::ChangeFiles { wall_millis, trash_keep_millis, .. } = *self.command;
+        Editor::new(self.at, permit.bucket.clone(), self.caller.id, wall_millis, trash_keep_millis)
+    }
+}
+
+/// An applied change.
+#[derive(Default)]
+pub(super) struct Applied {
+    pub(super) outcome: Outcome,
+    /// Lacks the action and the caller. `None` if the change is not audited.
+    pub(super) record: Option<Record>,
+}
+
+impl Applied {
+    pub(super) fn audited(path: &RemotePath, target: &str, detail: &str) -> Self {
+        Self { record: Some(audit_record::event("", path.as_str(), target, detail)), ..Self::default() }
+    }
+}
+
+pub(crate) fn apply(at: ApplyContext<'_>, command: &log::ChangeFiles) -> Result<ChangeFilesReply, ApplyError> {
+    let caller = caller(at, command.caller)?;
+    let asked = command.request.as_ref().ok_or_else(|| Refusal::invalid(ErrorCode::Invalid, "no request"))?;
+    let at = registration::enter(at, caller, asked.mount_id, asked.exclusive)?;
+    let Record { source, user, access_key_id, .. } =
+        audit_record::add_caller(at, command.caller.unwrap_or_default(), command.source.clone(), Record::default())?;
+    let mut outcomes = Vec::with_capacity(asked.changes.len());
+    for change in &asked.changes {
+        let time_nanos = change.time_nanos;
+        let at = ApplyContext { mount: MountContext { time_nanos: Some(time_nanos), ..at.mount }, ..at };
+        let (action, result) = run(Request { at, caller, command, time_nanos }, change.action.as_ref());
+        let Applied { outcome, record } = match result {
+            Ok(applied) => applied,
+            Err(ApplyError::Refused(why)) => Applied {
+                record: why.denied_path().map(|path| Record { path: path.into(), denied: true, ..Record::default() }),
+                outcome: Outcome { refusal: Some(RpcError::from(why).into()), ..Outcome::default() },
+            },
+            Err(stop) => return Err(stop),
+        };
+        if let Some(record) = record {
+            let (source, user, access_key_id) = (source.clone(), user.clone(), access_key_id.clone());
+            audit_log::append(at.tables, Record { source, user, access_key_id, action: action.into(), ..record })?;
+        }
+        review_shares::apply(at, Cause { wall_millis: command.wall_millis, by_key: false })?;
+        outcomes.push(outcome);
+    }
+    Ok(ChangeFilesReply { outcomes })
+}
+
+/// Also returns the change's action in the audit log.
+fn run(request: Request<'_>, action: Option<&Action>) -> (&'static str, Result<Applied, ApplyError>) {
+    match action {
+        Some(Action::Put(it)) => ("upload", put(request, it)),
+        Some(Action::MakeDirectory(it)) => ("mkdir", names::make_directory(request, it)),
+        Some(Action::Rename(it)) => ("move", names::rename(request, it)),
+        Some(Action::Remove(it)) => ("delete", names::remove(request, it)),
+        Some(Action::SetAttributes(it)) => ("attributes", attributes::set(request, it)),
+        Some(Action::SetTarget(it)) => ("upload", upload::set_target(request, it)),
+        Some(Action::SetLock(it)) => ("lock", attributes::set_lock(request, it)),
+        None => ("", Err(Refusal::invalid(ErrorCode::Invalid, "the change has no action").into())),
+    }
+}
+
+pub(super) fn parse_metadata<'a>(pairs: impl IntoIterator<Item = &'a Pair>) -> Result<Vec<log::Metadata>, Refusal> {
+    let stored = pairs.into_iter().filter(|pair| pair.key != proto::metadata::LOST);
+    Metadata::new(stored.map(|pair| (pair.key.clone(), pair.value.clone()))).map(Metadata::into_log)
+}
+
+/// Unlike `PutFile`, this creates no upload session: the request's idempotency key covers the whole batch.
+fn put(Request { at, caller, command, time_nanos }: Request<'_>, put: &Put) -> Result<Applied, ApplyError> {
+    let size_bytes = put.content.len() as u64;
+    let new = NewFile {
+        caller,
+        entries: parse_metadata(&put.metadata)?,
+        size_bytes,
+        digest: put.digest.as_ref().try_into().map_err(|error| Refusal::invalid(ErrorCode::Digest, error))?,
+        changed_nanos: time_nanos,
+        wall_millis: command.wall_millis,
+        trash_keep_millis: command.trash_keep_millis,
+        session: None,
+    };
+    let (plan, is_conflict) = target::plan(at, put.target.as_ref(), new)?;
+    if size_bytes > command.inline_file_bytes_max {
+        return Err(Refusal::not_inline("it exceeds the size limit for inline files").into());
+    }
+    if size_bytes > 0 {
+        put_file::check_inline(at, &plan.editor.bucket, size_bytes, (command.copies, command.inline_bytes_max))?;
+    }
+    let applied = Applied::audited(&plan.path, "", &format!("size={size_bytes}"));
+    let id = open_upload::next_id(at)?.version();
+    plan.store(id, ClusterNumber::NONE, size_bytes)?;
+    content::insert(at.tables, id, &put.content)?;
+    Ok(Applied { outcome: Outcome { refusal: None, version: id.get(), is_conflict }, ..applied })
+}

@@ -1,0 +1,170 @@
+//! Registers, renews and removes mounts. The reply counts the mounts that began or ended.
+
+use common::error::Kind;
+use common::time::ClusterTime;
+use proto::audit::v1::Record;
+use proto::error::ErrorCode;
+use proto::mounts::v1::{MountDescription, RegisterRequest, Step};
+use proto::names_log::v1 as log;
+use proto::names_log::v1::change_mounts::Change;
+use proto::rights::Rights;
+use service::row::{self, Encoded, NUMBER_MAX, TableRow, sql};
+
+use crate::access::core::permission::Caller;
+use crate::access::rules;
+use crate::audit::audit_record::event;
+use crate::core::refusal::Refusal;
+use crate::files::read::entry;
+use crate::machine::context::{ApplyContext, MountContext};
+use crate::machine::error::ApplyError;
+use crate::machine::fields::{caller, parse_path};
+use crate::mounts::registration::{self, Mount};
+use crate::mounts::{lease, lock};
+use crate::stores::kv_store;
+
+const MOUNTS_PER_USER_MAX: usize = if cfg!(test) { 4 } else { 1000 };
+/// Small, because each mount may have thousands of locks.
+const FORGOTTEN_PER_COMMAND_MAX: u32 = 8;
+const HOST_BYTES_MAX: usize = 255;
+const DIRECTORY_BYTES_MAX: usize = 4096;
+const LEASE_RIGHTS: Rights = Rights::ALL.without(Rights::MANAGE);
+
+pub(crate) fn apply(at: ApplyContext<'_>, command: &log::ChangeMounts) -> Result<log::Worked, ApplyError> {
+    let count = match &command.change {
+        Some(Change::Register(request)) => {
+            register(at, caller(at, command.caller)?, request, command.lease_millis)?.into()
+        }
+        Some(Change::BreakLease(id)) => break_lease(at, caller(at, command.caller)?, *id).map(|()| 1)?,
+        Some(Change::ForgetSilentMillis(millis)) => {
+            let silent = registration::silent(at.tables, at.now, *millis, FORGOTTEN_PER_COMMAND_MAX)?;
+            silent.iter().try_for_each(|id| registration::remove(at.tables, *id))?;
+            silent.len() as u64
+        }
+        None => return Err(Refusal::invalid(ErrorCode::Invalid, "the command has no change").into()),
+    };
+    Ok(log::Worked { count, more: false, bytes: 0 })
+}
+
+/// The audit record of `command`, before it is applied. Renewals have none.
+pub(crate) fn describe(at: ApplyContext<'_>, command: &log::ChangeMounts) -> rusqlite::Result<Option<Record>> {
+    let stored = |id| registration::by_id(at.tables, id).map(|mount| mount.map(|mount| mount.description.0));
+    let (action, id, description) = match &command.change {
+        Some(Change::Register(it)) if it.step() == Step::Begin => ("mount.begin", it.mount_id, it.mount.clone()),
+        Some(Change::Register(it)) if it.step() == Step::End => ("mount.end", it.mount_id, stored(it.mount_id)?),
+        Some(Change::BreakLease(id)) => ("lease.break", *id, stored(*id)?),
+        _ => return Ok(None),
+    };
+    let MountDescription { path, exclusive, host, directory, .. } = description.unwrap_or_default();
+    let detail = format!("{} at={host}:{directory}", if exclusive { "exclusive" } else { "shared" });
+    Ok(Some(event(action, &path, &format!("mount:{id:016x}"), &detail)))
+}
+
+fn break_lease(at: ApplyContext<'_>, caller: Caller, id: u64) -> Result<(), ApplyError> {
+    let missing = Refusal::new(Kind::NotFound, ErrorCode::MountNotFound, format!("there is no mount {id:016x}"))
+        .hint("`dbfs lease list` shows the mounts");
+    match registration::by_id(at.tables, id)? {
+        Some(mount) if caller.controls(mount.user) || mount.belongs_to(at.tables, caller)? => {
+            Ok(registration::remove(at.tables, id)?)
+        }
+        Some(mount) => Err(missing.mark_denied(&mount.description.0.path).into()),
+        None => Err(missing.into()),
+    }
+}
+
+/// Returns whether a mount began or ended.
+fn register(
+    at: ApplyContext<'_>,
+    caller: Caller,
+    request: &RegisterRequest,
+    lease_millis: u64,
+) -> Result<bool, ApplyError> {
+    let (tables, id) = (at.tables, request.mount_id);
+    let step = Step::try_from(request.step).map_err(|error| Refusal::invalid(ErrorCode::Invalid, error))?;
+    let denied = |message| Err(Refusal::new(Kind::Denied, ErrorCode::Denied, message).into());
+    let known = registration::by_id(tables, id)?;
+    if registration::is_share_link(tables, caller)? {
+        return denied("a share link cannot be mounted");
+    }
+    if known.as_ref().map(|mount| mount.belongs_to(tables, caller)).transpose()? == Some(false) {
+        return denied("the mount belongs to another user or access key");
+    }
+    if step == Step::End {
+        known.as_ref().map(|mount| registration::remove(tables, mount.id)).transpose()?;
+        return Ok(known.is_some());
+    }
+    let description = request.mount.clone().unwrap_or_default();
+    validate(id, &description)?;
+    let expires = ClusterTime::from_millis(at.now.as_millis().saturating_add(lease_millis).min(NUMBER_MAX));
+    let lease = description.exclusive.then(|| format!("{}/", description.path));
+    let mount = Mount {
+        id,
+        user: caller.id,
+        lease,
+        description: Encoded(description),
+        renewed: at.now,
+        expires,
+        lock_count: 0,
+    };
+    match known {
+        Some(known) if known.lease == mount.lease => renew(at, caller, mount).map(|()| false),
+        _ if step == Step::Renew && mount.lease.is_some() => Err(registration::lost(id).into()),
+        Some(_) => Err(Refusal::invalid(ErrorCode::Invalid, "the id belongs to a mount with another lease").into()),
+        None => insert(at, caller, &mount, step).map(|()| true),
+    }
+}
+
+fn validate(id: u64, description: &MountDescription) -> Result<(), Refusal> {
+    if !(1..=NUMBER_MAX).contains(&id) {
+        return Err(Refusal::invalid(ErrorCode::Number, "the id of a mount must be from 1 to 2^63 - 1"));
+    }
+    let fits = |text: &str, max| text.len() <= max && !text.chars().any(char::is_control);
+    if !fits(&description.host, HOST_BYTES_MAX) || !fits(&description.directory, DIRECTORY_BYTES_MAX) {
+        let message = format!(
+            "a host may have {HOST_BYTES_MAX} bytes and a mount point {DIRECTORY_BYTES_MAX}, without control characters"
+        );
+        return Err(Refusal::invalid(ErrorCode::Invalid, message));
+    }
+    if parse_path(&description.path)?.is_root() && description.exclusive {
+        let refusal = Refusal::invalid(ErrorCode::Bucket, "/ cannot be mounted exclusively");
+        return Err(refusal.hint("mount a bucket or a directory"));
+    }
+    Ok(())
+}
+
+fn renew(at: ApplyContext<'_>, caller: Caller, mount: Mount) -> Result<(), ApplyError> {
+    // A user who has lost the rights must not keep the owner out.
+    if mount.lease.is_some()
+        && !rules::rights(at.tables, caller, &parse_path(&mount.description.0.path)?)?.contains(LEASE_RIGHTS)
+    {
+        return Err(registration::lost(mount.id).into());
+    }
+    let statement = "UPDATE mounts SET description = ?2, renewed_millis = ?3, expires_millis = ?4 WHERE mount_id = ?1";
+    let Mount { id, description, renewed, expires, .. } = mount;
+    Ok(row::execute(at.tables, statement, (sql(id), sql(description), sql(renewed), sql(expires)))?)
+}
+
+fn insert(at: ApplyContext<'_>, caller: Caller, mount: &Mount, step: Step) -> Result<(), ApplyError> {
+    let at = ApplyContext { mount: MountContext { id: Some(mount.id), time_nanos: None }, ..at };
+    let (tables, path) = (at.tables, parse_path(&mount.description.0.path)?);
+    // At the limit, the longest silent mount makes room if it has expired.
+    let evicted = registration::of_user(tables, caller.id)?.into_iter().skip(MOUNTS_PER_USER_MAX - 1).next_back();
+    if evicted.as_ref().is_some_and(|oldest| oldest.is_live(at.now)) {
+        return Err(Refusal::access_limit(format!("you already have {MOUNTS_PER_USER_MAX} mounts")).into());
+    }
+    // A renewal skips these checks, because the directory of a shared mount may have moved.
+    if step == Step::Begin && !path.is_root() {
+        if entry::stat(tables, caller, &path)?.file.is_some() {
+            return Err(Refusal::not_a_directory(path.as_str()).into());
+        }
+        let needs = if mount.lease.is_some() { LEASE_RIGHTS } else { Rights::NONE };
+        let bucket = rules::authorize(tables, caller, &path, needs)?.bucket;
+        kv_store::require_file_bucket(tables, &bucket)?;
+        if mount.lease.is_some() {
+            let expired = lease::check_tree(at, path.as_str())?;
+            lock::take_over(at, &format!("a file in {path}"), &lock::below(tables, bucket.id, &path)?)?;
+            expired.end(tables)?;
+        }
+    }
+    evicted.map(|oldest| registration::remove(tables, oldest.id)).transpose()?;
+    Ok(mount.insert(tables)?)
+}

@@ -1,0 +1,8 @@
+//! The log commands of mounts.
+
+mod attributes;
+pub(crate) mod change_files;
+pub(crate) mod change_mounts;
+mod names;
+pub(crate) mod target;
+pub(crate) mod upload;

@@ -1,0 +1,188 @@
+//! Decides where a mount's version is published: at its target, or beside it as a conflict copy.
+//!
+//! Invariant: a version that depends on the file's earlier content or on a lock never replaces another writer's data.
+
+use common::error::Kind;
+use common::ids::Digest;
+use common::path::RemotePath;
+use proto::error::ErrorCode;
+use proto::metadata::OF_CONTENT;
+use proto::mounts::ROOT_NUMBER;
+use proto::mounts::v1 as wire;
+use proto::mounts::v1::{Inode, Target};
+use proto::names_log::v1 as log;
+use proto::objects::v1::Attributes;
+use proto::rights::Rights;
+
+use crate::access::core::permission::Caller;
+use crate::access::rules::{self, Permit};
+use crate::access::user;
+use crate::buckets::restrictions;
+use crate::core::refusal::Refusal;
+use crate::files::apply::editor::{Disposal, Editor};
+use crate::files::tree::{self, PathLookup};
+use crate::files::version::{self, Version};
+use crate::machine::context::ApplyContext;
+use crate::machine::error::ApplyError;
+use crate::machine::fields::parse_path;
+use crate::mounts::{inode, lease, lock, place};
+use crate::objects::core::update;
+use crate::uploads::apply::destination::{Destination, NewVersion};
+use crate::uploads::apply::publish::Plan;
+use crate::uploads::core::publication::Condition;
+use crate::uploads::session::UploadSession;
+
+/// A version that a mount wants to publish.
+pub(super) struct NewFile<'a> {
+    pub(super) caller: Caller,
+    pub(super) entries: Vec<log::Metadata>,
+    pub(super) size_bytes: u64,
+    pub(super) digest: Digest,
+    /// Applies if the target's inode has no time.
+    pub(super) changed_nanos: i64,
+    pub(super) wall_millis: u64,
+    pub(super) trash_keep_millis: u64,
+    pub(super) session: Option<&'a UploadSession>,
+}
+
+/// Checks the fields of `target` that do not depend on the tables.
+pub(crate) fn validate(target: &Target) -> Result<(), Refusal> {
+    place::check_name(&place::require(target.place.as_ref())?.name)?;
+    let number = target.inode.unwrap_or_default().number;
+    if number > ROOT_NUMBER && !inode::is_of_file(number) {
+        return Err(Refusal::invalid(ErrorCode::Number, format!("{number} cannot be the inode number of a file")));
+    }
+    if !target.if_digest.is_empty() {
+        Digest::try_from(target.if_digest.as_ref()).map_err(|error| Refusal::invalid(ErrorCode::Digest, error))?;
+    }
+    if target.conflict_path.is_empty() { Ok(()) } else { parse_path(&target.conflict_path).map(drop) }
+}
+
+/// The part of `asked` that applies to a change at `path`.
+pub(super) fn disposal(
+    editor: &Editor<'_>,
+    caller: Caller,
+    path: &RemotePath,
+    asked: Option<wire::Disposal>,
+) -> rusqlite::Result<Disposal> {
+    let (tables, wire::Disposal { discard_version, is_open }) = (editor.at.tables, asked.unwrap_or_default());
+    let mut discarded = None;
+    if discard_version != 0
+        && editor.settings.object_lock.is_none()
+        && let PathLookup::File { version, .. } = tree::lookup(tables, &editor.bucket, path)?
+        && version.get() == discard_version
+        && version::referenced(tables, version)?.user == caller.id
+        && rules::rights(tables, caller, path)?.contains(Rights::DELETE)
+    {
+        discarded = Some(version);
+    }
+    Ok(Disposal { discarded, is_open })
+}
+
+/// Decides whether and where `new` may be published. Also returns whether it is a conflict copy. Writes nothing.
+pub(super) fn plan<'a>(
+    at: ApplyContext<'a>,
+    target: Option<&Target>,
+    mut new: NewFile<'_>,
+) -> Result<(Plan<'a>, bool), ApplyError> {
+    let target = target.ok_or_else(|| Refusal::invalid(ErrorCode::Invalid, "the mount has not set a target"))?;
+    validate(target)?;
+    let (tables, caller) = (at.tables, new.caller);
+    let (path, permit, is_conflict) = choose_path(at, target, &new)?;
+    if new.session.is_some_and(|session| session.path.split('/').nth(1) != path.bucket()) {
+        return Err(Refusal::invalid(ErrorCode::OtherBucket, format!("{path} is not in the upload's bucket")).into());
+    }
+    restrictions::of(tables, permit.bucket.id)?.check(&path, new.size_bytes)?;
+    let mut editor = Editor::new(at, permit.bucket.clone(), caller.id, new.wall_millis, new.trash_keep_millis)?;
+    editor.disposal = disposal(&editor, caller, &path, target.replaced.filter(|_| !is_conflict))?;
+    let owner = user::by_id(tables, permit.bucket.owner)?.ok_or_else(|| Refusal::no_path(&path))?;
+    let slot = NewVersion {
+        caller,
+        permit: &permit,
+        path: &path,
+        condition: Condition { if_absent: target.if_absent || is_conflict, ..Condition::default() },
+        size_bytes: new.size_bytes,
+        quota: permit.quota(tables, &owner, new.session.map_or(0, |session| session.bytes_reserved_for(owner.id)))?,
+        entries: owner.entries,
+        released: editor.disposal.released(),
+    }
+    .resolve_path(at)?;
+
+    let inode = target.inode.filter(|inode| inode.number > ROOT_NUMBER && !is_conflict).map(|inode| {
+        let changed_nanos = if inode.changed_nanos == 0 { new.changed_nanos } else { inode.changed_nanos };
+        Inode { changed_nanos, modified_nanos: 0, ..inode }
+    });
+    let mut attributes = Attributes::default();
+    if let Some(old) = slot.current.filter(|_| permit.sees_entry).map(|id| version::referenced(tables, id)) {
+        let old = old?;
+        if old.digest != new.digest {
+            update::drop_stale_entries(&mut new.entries, &old.metadata.0);
+        }
+        if inode.is_some_and(|inode| inode.number == inode::of_version(&old).number) {
+            update::inherit(&mut new.entries, &mut attributes, &old.metadata.0);
+        }
+    } else if is_conflict {
+        new.entries.retain(|entry| !OF_CONTENT.contains(&entry.key.as_str()));
+    }
+    let mut metadata = editor.build_metadata(new.entries, Some(attributes))?;
+    metadata.0.inode = inode;
+    Ok((Plan { editor, path, destination: Destination::File(slot), metadata, digest: new.digest }, is_conflict))
+}
+
+/// The path of the target or of its conflict copy, and whether it is the latter.
+fn choose_path(
+    at: ApplyContext<'_>,
+    target: &Target,
+    new: &NewFile<'_>,
+) -> Result<(RemotePath, Permit, bool), ApplyError> {
+    let may_conflict = target.if_locked || !target.if_digest.is_empty();
+    let parent = match place::authorize(at.tables, new.caller, target.place.as_ref(), Rights::WRITE) {
+        Ok((path, permit)) if !may_conflict || holds(at, target, new, (&path, &permit))? => {
+            return Ok((path, permit, false));
+        }
+        Ok((path, _)) if target.conflict_path.is_empty() => {
+            let message = format!("another writer has changed {path}, or has taken its lock");
+            return Err(Refusal::new(Kind::Conflict, ErrorCode::Version, message).into());
+        }
+        Ok((path, _)) => path.parent(),
+        Err(ApplyError::Refused(why))
+            if may_conflict && why.kind() == Kind::NotFound && !target.conflict_path.is_empty() =>
+        {
+            None
+        }
+        Err(error) => return Err(error),
+    };
+    let mut path = parse_path(&target.conflict_path)?;
+    if let Some(parent) = parent {
+        path = parse_path(&format!("{parent}/{}", path.name().unwrap_or_default()))?;
+    }
+    let permit = rules::authorize(at.tables, new.caller, &path, Rights::WRITE)?;
+    Ok((path, permit, true))
+}
+
+/// Whether `if_digest` and `if_locked` hold.
+fn holds(
+    at: ApplyContext<'_>,
+    target: &Target,
+    new: &NewFile<'_>,
+    (path, permit): (&RemotePath, &Permit),
+) -> rusqlite::Result<bool> {
+    let (tables, number) = (at.tables, target.inode.unwrap_or_default().number);
+    if target.if_locked
+        && !lock::of_file(tables, permit.bucket.id, number)?.iter().any(|lock| Some(lock.mount) == at.mount.id)
+        && lease::above(tables, path.as_str())?.is_none_or(|mount| Some(mount.id) != at.mount.id)
+    {
+        return Ok(false);
+    }
+    let is_base = |row: Version| {
+        // The answer must not reveal the content of a file that the caller may not see (P9).
+        (permit.sees_entry || row.user == new.caller.id)
+            && inode::of_version(&row).number == number
+            && (row.digest == new.digest || row.digest.bytes() == target.if_digest.as_ref())
+    };
+    match tree::lookup(tables, &permit.bucket, path)? {
+        _ if target.if_digest.is_empty() => Ok(true),
+        PathLookup::File { version, .. } => version::referenced(tables, version).map(is_base),
+        _ => Ok(false),
+    }
+}

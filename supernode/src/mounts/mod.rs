@@ -1,0 +1,17 @@
+//! The supernodes' part of mounts: inode numbers and times, changes by directory and name, leases and locks.
+//!
+//! Read `proto/proto/mounts.proto` first, then `place.rs`, `lease.rs` and `apply/change_files.rs`.
+
+pub(crate) mod inode;
+pub(crate) mod lease;
+pub(crate) mod lock;
+mod place;
+pub(crate) mod registration;
+
+pub(crate) mod api;
+pub(crate) mod apply;
+pub(crate) mod background;
+mod read;
+
+#[cfg(test)]
+pub(crate) mod tests;

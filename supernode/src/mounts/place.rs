@@ -1,0 +1,111 @@
+//! Turns a directory's inode number and a name into a path, and checks the caller's rights there.
+//!
+//! Invariant (P9): a number reveals nothing. If the caller has no right at or below a directory, the refusal is the
+//! same as for a number that no directory has, and contains no path.
+
+use common::error::Kind;
+use common::ids::DirectoryId;
+use common::path::RemotePath;
+use proto::error::ErrorCode;
+use proto::mounts::v1::Place;
+use proto::objects::is_name;
+use proto::rights::Rights;
+use rusqlite::Connection;
+use service::row::{self, sql};
+
+use super::inode;
+use crate::access::core::permission::Caller;
+use crate::access::rules::{self, Permit};
+use crate::core::refusal::Refusal;
+use crate::files::subtree_totals::PATH_DEPTH_MAX;
+use crate::machine::error::ApplyError;
+use crate::machine::fields::parse_path;
+use crate::machine::schema::ROOT;
+
+/// The current path of a directory; `None` if it is deleted or in the trash.
+pub(super) fn path_of(tables: &Connection, mut id: DirectoryId) -> rusqlite::Result<Option<RemotePath>> {
+    let (query, mut names) = ("SELECT parent_id, name FROM directories WHERE directory_id = ?1", Vec::new());
+    while id.get() != ROOT {
+        let found: Option<(DirectoryId, String)> = row::first(tables, query, [sql(id)])?;
+        let Some((parent, name)) = found.filter(|_| names.len() < PATH_DEPTH_MAX) else { return Ok(None) };
+        names.push(name);
+        id = parent;
+    }
+    names.reverse();
+    Ok(format!("/{}", names.join("/")).parse().ok())
+}
+
+/// A directory that a request names by its number.
+pub(super) struct Directory {
+    pub(super) id: DirectoryId,
+    pub(super) path: RemotePath,
+}
+
+impl Directory {
+    /// Errors: the directory does not exist, or is hidden from `caller`.
+    pub(super) fn find(tables: &Connection, caller: Caller, number: u64) -> Result<Self, ApplyError> {
+        let missing = || Refusal::new(Kind::NotFound, ErrorCode::NotFound, format!("there is no directory {number}"));
+        let id = inode::directory_id(tables, number)?.ok_or_else(missing)?;
+        let path = path_of(tables, id)?.ok_or_else(missing)?;
+        if !path.is_root() && !rules::has_any_below(tables, caller, &path, Rights::ALL)? {
+            return Err(missing().mark_denied(path.as_str()).into());
+        }
+        Ok(Self { id, path })
+    }
+
+    /// The path of `name`, or of the directory itself if the name is empty.
+    pub(super) fn join(&self, name: &str) -> Result<RemotePath, Refusal> {
+        if name.is_empty() {
+            return Ok(self.path.clone());
+        }
+        check_name(name)?;
+        parse_path(self.path.join(name).map_err(|error| Refusal::invalid(ErrorCode::Path, error))?.as_str())
+    }
+
+    /// Checks a change of the entry `name`, which may be empty.
+    pub(super) fn authorize(
+        &self,
+        tables: &Connection,
+        caller: Caller,
+        name: &str,
+        needs: Rights,
+    ) -> Result<(RemotePath, Permit), ApplyError> {
+        if self.path.is_root() {
+            let refusal = Refusal::invalid(ErrorCode::Bucket, "/ holds only buckets, which a mount cannot change");
+            return Err(refusal.hint("use `dbfs bucket`").into());
+        }
+        let path = self.join(name)?;
+        match rules::authorize(tables, caller, &path, needs) {
+            Err(ApplyError::Refused(_)) => {
+                let missing = needs.without(rules::rights(tables, caller, &path)?);
+                Err(Refusal::needs_rights(path.as_str(), missing).into())
+            }
+            permit => Ok((path, permit?)),
+        }
+    }
+}
+
+pub(super) fn check_name(name: &str) -> Result<(), Refusal> {
+    let message = "a name has 1 to 255 bytes without slashes or control characters, and is neither '.' nor '..'";
+    if is_name(name) { Ok(()) } else { Err(Refusal::invalid(ErrorCode::Path, message)) }
+}
+
+pub(super) fn require(place: Option<&Place>) -> Result<&Place, Refusal> {
+    place.ok_or_else(|| Refusal::invalid(ErrorCode::Invalid, "the request has no place"))
+}
+
+/// Checks a change of the name at `place`.
+pub(super) fn authorize(
+    tables: &Connection,
+    caller: Caller,
+    place: Option<&Place>,
+    needs: Rights,
+) -> Result<(RemotePath, Permit), ApplyError> {
+    let place = require(place)?;
+    check_name(&place.name)?;
+    Directory::find(tables, caller, place.directory)?.authorize(tables, caller, &place.name, needs)
+}
+
+pub(super) fn absent(path: &RemotePath) -> Refusal {
+    Refusal::new(Kind::NotFound, ErrorCode::Absent, format!("there is nothing at {path}"))
+}

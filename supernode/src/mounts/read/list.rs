@@ -1,0 +1,47 @@
+//! Lists the registered mounts.
+
+use common::time::ClusterTime;
+use prost::Message;
+use proto::mounts::v1::MountStatus;
+use rusqlite::Connection;
+use service::row;
+
+use crate::access::core::permission::Caller;
+use crate::access::rules;
+use crate::mounts::lock;
+use crate::mounts::registration::{self, Mount};
+
+const MOUNTS_MAX: u32 = 10_000;
+const LOCKED_PATHS_MAX: u32 = 100;
+/// Beyond this size, a reply omits the locked paths. At four times this size, it ends.
+const DETAILED_BYTES_MAX: usize = 4 << 20;
+
+/// The mounts that `caller` may break, in order of path. If there are too many, the longest silent ones are omitted.
+pub(crate) fn mounts(tables: &Connection, caller: Caller, now: ClusterTime) -> rusqlite::Result<Vec<MountStatus>> {
+    let all: Vec<Mount> = if caller.admin && caller.key.is_none() {
+        row::all(tables, "SELECT * FROM mounts ORDER BY renewed_millis DESC LIMIT ?1", [MOUNTS_MAX])?
+    } else {
+        registration::of_user(tables, caller.id)?
+    };
+    let (scope, mut listed, mut bytes) = (rules::key_scope(tables, caller)?.0, Vec::new(), 0);
+    for mount in all {
+        if bytes > 4 * DETAILED_BYTES_MAX || !(caller.controls(mount.user) || mount.belongs_to(tables, caller)?) {
+            continue;
+        }
+        let locks = lock::of_mount(tables, mount.id, if bytes > DETAILED_BYTES_MAX { 0 } else { LOCKED_PATHS_MAX })?;
+        let paths = locks.into_iter().map(|lock| lock.path);
+        let status = MountStatus {
+            mount_id: mount.id,
+            user: mount.user_name(tables)?,
+            silent_millis: now.as_millis().saturating_sub(mount.renewed.as_millis()),
+            live: mount.is_live(now),
+            lock_count: mount.lock_count,
+            locked_paths: paths.filter(|path| path.parse().is_ok_and(|path| scope.contains(&path))).collect(),
+            mount: Some(mount.description.0),
+        };
+        bytes += status.encoded_len();
+        listed.push(status);
+    }
+    listed.sort_by_cached_key(|status| (status.mount.as_ref().map(|mount| mount.path.clone()), status.mount_id));
+    Ok(listed)
+}

@@ -1,0 +1,136 @@
+//! Files and directories with their inodes, as visible to `Stat` and `List`.
+
+use common::ids::DirectoryId;
+use common::path::RemotePath;
+use common::time::ClusterTime;
+use proto::mounts::v1 as wire;
+use proto::mounts::v1::{Inode, LockMode, Node};
+use proto::rights::Rights;
+use rusqlite::Connection;
+use service::row::unreadable;
+
+use crate::access::core::permission::Caller;
+use crate::access::rules;
+use crate::api::convert;
+use crate::buckets::{bucket, restrictions, settings};
+use crate::core::refusal::Refusal;
+use crate::files::read::entry::{self, Entry};
+use crate::files::read::list::{Listing, flat};
+use crate::files::read::resolve::{Resolved, resolve};
+use crate::files::read::walk::Budget;
+use crate::files::tree::{self, PathLookup};
+use crate::machine::error::ApplyError;
+use crate::machine::schema::ROOT;
+use crate::mounts::place::{self, Directory};
+use crate::mounts::{inode, lease, lock};
+
+/// `parent` is the directory that holds `entry`. If `name` is empty, it is the entry itself.
+fn node(
+    tables: &Connection,
+    caller: Caller,
+    (parent, name): (DirectoryId, &str),
+    entry: Entry,
+) -> rusqlite::Result<Node> {
+    let inode = match &entry.file {
+        Some(file) => inode::of_file(file.version, entry.modified_wall_millis, file.inode.as_deref().copied()),
+        None => {
+            let id = if name.is_empty() { Some(parent) } else { tree::child(tables, parent, name)? };
+            let inode = inode::of_directory(tables, id.ok_or_else(|| unreadable("a directory has no row"))?)?;
+            let path: RemotePath = entry.path.parse().map_err(unreadable)?;
+            // The times of a directory that only leads to a visible one would reveal hidden changes (P9).
+            let is_open = path.is_root() || rules::rules(tables, caller, &path)?.1.may_see_entry(caller);
+            let created = inode::nanos(entry.modified_wall_millis);
+            if is_open { inode } else { Inode { changed_nanos: created, modified_nanos: created, ..inode } }
+        }
+    };
+    let entry = proto::names::v1::Entry { clusters: Vec::new(), ..convert::entry(entry) };
+    Ok(Node { entry: Some(entry), inode: Some(inode) })
+}
+
+/// Returns the reply without its `content`, and the content if it was asked for.
+pub(crate) fn lookup(
+    tables: &Connection,
+    caller: Caller,
+    request: &wire::LookupRequest,
+    now: ClusterTime,
+) -> Result<(wire::LookupReply, Option<Resolved>), ApplyError> {
+    let place = place::require(request.place.as_ref())?;
+    let directory = Directory::find(tables, caller, place.directory)?;
+    let path = directory.join(&place.name)?;
+    let entry = match entry::stat(tables, caller, &path) {
+        Err(ApplyError::Refused(_)) => return Ok((wire::LookupReply::default(), None)),
+        entry => entry?,
+    };
+    let wants_content = request.with_content && entry.file.is_some();
+    let content = wants_content.then(|| resolve(tables, caller, &path, None, Some(0))).transpose()?;
+    let node = node(tables, caller, (directory.id, &place.name), entry)?;
+    let lock = match request.locks_except_mount {
+        0 => LockMode::None,
+        own => strongest_lock(tables, &path, node.inode.unwrap_or_default().number, own, now)?,
+    };
+    Ok((wire::LookupReply { node: Some(node), content: None, lock: lock.into() }, content))
+}
+
+fn strongest_lock(
+    tables: &Connection,
+    path: &RemotePath,
+    number: u64,
+    own: u64,
+    now: ClusterTime,
+) -> rusqlite::Result<LockMode> {
+    if lease::above(tables, path.as_str())?.is_some_and(|mount| mount.id != own && mount.is_live(now)) {
+        return Ok(LockMode::Exclusive);
+    }
+    if let Some(bucket) = bucket::by_name(tables, path.bucket().unwrap_or_default())? {
+        // An exclusive lock is the only lock on its file.
+        for lock in lock::of_file(tables, bucket.id, number)? {
+            if lock.mount != own && lock.holder(tables)?.is_live(now) {
+                return Ok(if lock.is_exclusive { LockMode::Exclusive } else { LockMode::Shared });
+            }
+        }
+    }
+    Ok(LockMode::None)
+}
+
+pub(crate) fn read_directory(
+    tables: &Connection,
+    caller: Caller,
+    request: &wire::ReadDirectoryRequest,
+    (limit, budget): (usize, Budget),
+) -> Result<wire::ReadDirectoryReply, ApplyError> {
+    let Directory { id, path } = Directory::find(tables, caller, request.directory)?;
+    let position = Some(request.after.as_str()).filter(|after| !after.is_empty());
+    let asked = Listing { path: &path, prefix: "", directories: false, markers: false, position, limit, budget };
+    let mut page = match flat(tables, caller, &asked) {
+        Err(ApplyError::Refused(why)) if why.denied_path().is_some() => {
+            return Err(Refusal::needs_rights(path.as_str(), Rights::LIST).into());
+        }
+        page => page?,
+    };
+    entry::mark_lost(tables, &mut page.entries)?;
+    let mut reply = wire::ReadDirectoryReply::default();
+    for entry in page.entries {
+        reply.next = entry.path.rsplit('/').next().unwrap_or_default().to_owned();
+        reply.nodes.push(node(tables, caller, (id, &reply.next), entry)?);
+    }
+    if page.token.is_empty() {
+        reply.next.clear();
+    }
+    Ok(reply)
+}
+
+/// Describes the directory that a mount has registered.
+pub(crate) fn root(tables: &Connection, caller: Caller, path: &RemotePath) -> Result<wire::RegisterReply, ApplyError> {
+    let (entry, mut id, mut has_rules) = (entry::stat(tables, caller, path)?, DirectoryId::new(ROOT), false);
+    if let Some(bucket) = bucket::by_name(tables, path.bucket().unwrap_or_default())? {
+        let PathLookup::Directory(found) = tree::lookup(tables, &bucket, path)? else {
+            return Err(Refusal::not_a_directory(path.as_str()).into());
+        };
+        let limits = restrictions::of(tables, bucket.id)?;
+        id = found;
+        has_rules = limits.max_file_bytes.is_some()
+            || !limits.allowed_extensions.is_empty()
+            || settings::of_bucket(tables, bucket.id)?.object_lock.is_some();
+    }
+    Ok(wire::RegisterReply { root: Some(node(tables, caller, (id, ""), entry)?), lease_millis: 0, has_rules })
+}

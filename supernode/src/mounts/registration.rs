@@ -1,0 +1,128 @@
+//! Rows of registered mounts. A row holds the mount's lease, and its locks end with the row.
+
+use common::error::Kind;
+use common::ids::UserId;
+use common::path::RemotePath;
+use common::time::ClusterTime;
+use consensus::level_of_tables;
+use proto::error::ErrorCode;
+use proto::mounts::v1::MountDescription;
+use proto::rights::Rights;
+use rusqlite::Connection;
+use service::row::{self, Encoded, NUMBER_MAX, sql, unreadable};
+
+use crate::access::core::permission::Caller;
+use crate::access::{rules, share, user};
+use crate::core::refusal::Refusal;
+use crate::machine::context::{ApplyContext, MountContext};
+use crate::machine::error::ApplyError;
+use crate::machine::levels;
+
+service::row! {
+    #[derive(Clone, Debug)]
+    pub(crate) struct Mount in mounts {
+        pub(super) id: u64 = mount_id,
+        pub(super) user: UserId = user_id,
+        /// The path of the leased directory, with a trailing slash.
+        pub(super) lease: Option<String>,
+        pub(super) description: Encoded<MountDescription>,
+        pub(super) renewed: ClusterTime = renewed_millis,
+        /// From this time on, a conflicting request ends the lease or a lock.
+        pub(super) expires: ClusterTime = expires_millis,
+        pub(super) lock_count: u64,
+    }
+}
+
+impl Mount {
+    pub(super) fn is_live(&self, now: ClusterTime) -> bool {
+        now < self.expires
+    }
+
+    pub(super) fn user_name(&self, tables: &Connection) -> rusqlite::Result<String> {
+        Ok(user::by_id(tables, self.user)?.map(|user| user.name).unwrap_or_default())
+    }
+
+    /// Whether `caller` may act as this mount. An access key must cover a part of it, or be able to write all of its
+    /// lease.
+    pub(super) fn belongs_to(&self, tables: &Connection, caller: Caller) -> rusqlite::Result<bool> {
+        if self.user != caller.id || caller.key.is_none() {
+            return Ok(self.user == caller.id);
+        }
+        let path: RemotePath = self.description.0.path.parse().map_err(unreadable)?;
+        let (scope, rights) = rules::key_scope(tables, caller)?;
+        let covers = match self.lease {
+            Some(_) => scope.contains(&path) && rights.contains(Rights::WRITE),
+            None => scope.contains(&path) || path.contains(&scope),
+        };
+        Ok(covers && !is_share_link(tables, caller)?)
+    }
+
+    /// The refusal of a change of `subject`, which this mount has `leased` or `locked`.
+    pub(super) fn refuse(&self, tables: &Connection, subject: &str, verb: &str) -> rusqlite::Result<Refusal> {
+        let (MountDescription { host, directory, .. }, id) = (&self.description.0, self.id);
+        let user = self.user_name(tables)?;
+        let message = format!("{subject} is {verb} by {user}, whose mount {id:016x} is at {host}:{directory}");
+        let hint = format!("`dbfs lease list` shows the mount; unmount it, or run `dbfs lease break {id:016x}`");
+        Ok(Refusal::new(Kind::Conflict, ErrorCode::Leased, message).hint(hint))
+    }
+}
+
+pub(super) fn is_share_link(tables: &Connection, caller: Caller) -> rusqlite::Result<bool> {
+    caller.key.map_or(Ok(false), |key| Ok(share::by_login(tables, key.login())?.is_some()))
+}
+
+pub(crate) fn by_id(tables: &Connection, id: u64) -> rusqlite::Result<Option<Mount>> {
+    if id > NUMBER_MAX {
+        return Ok(None);
+    }
+    row::first(tables, "SELECT * FROM mounts WHERE mount_id = ?1", [sql(id)])
+}
+
+/// Returns the context in which `caller` writes as the mount `id`.
+/// Errors: the mount relies on a lease that it does not have (P7).
+pub(super) fn enter<'a>(
+    at: ApplyContext<'a>,
+    caller: Caller,
+    id: u64,
+    exclusive: bool,
+) -> Result<ApplyContext<'a>, ApplyError> {
+    let id = match by_id(at.tables, id)? {
+        Some(mount) if (!exclusive || mount.lease.is_some()) && mount.belongs_to(at.tables, caller)? => Some(id),
+        _ if exclusive => return Err(lost(id).into()),
+        _ => None,
+    };
+    Ok(ApplyContext { mount: MountContext { id, time_nanos: None }, ..at })
+}
+
+pub(super) fn lost(id: u64) -> Refusal {
+    let message = format!("mount {id:016x} has lost its lease: it was broken, or expired and was taken over");
+    Refusal::new(Kind::Conflict, ErrorCode::LeaseLost, message).hint("mount the directory again")
+}
+
+pub(super) fn remove(tables: &Connection, id: u64) -> rusqlite::Result<()> {
+    row::execute(tables, "DELETE FROM mounts WHERE mount_id = ?1", [sql(id)])
+}
+
+/// Ends every lease and lock, because after a rebuild the caches of their holders may be ahead of the tables.
+pub(crate) fn remove_all(tables: &Connection) -> rusqlite::Result<()> {
+    row::execute(tables, "DELETE FROM mounts WHERE mount_id >= 0", [])
+}
+
+/// The mounts of `user`, most recently renewed first.
+pub(super) fn of_user(tables: &Connection, user: UserId) -> rusqlite::Result<Vec<Mount>> {
+    row::all(tables, "SELECT * FROM mounts WHERE user_id = ?1 ORDER BY renewed_millis DESC", [sql(user)])
+}
+
+/// Up to `limit` mounts that have not been renewed for `millis`.
+pub(super) fn silent(tables: &Connection, now: ClusterTime, millis: u64, limit: u32) -> rusqlite::Result<Vec<u64>> {
+    let query = "SELECT mount_id FROM mounts WHERE renewed_millis < ?1 ORDER BY renewed_millis LIMIT ?2";
+    row::all(tables, query, (sql(now.as_millis().saturating_sub(millis)), limit))
+}
+
+/// The number of live mounts, and of those with a lease.
+pub(crate) fn count_live(tables: &Connection, now: ClusterTime) -> rusqlite::Result<(u64, u64)> {
+    if level_of_tables(tables)? < levels::MOUNTS {
+        return Ok((0, 0));
+    }
+    row::one(tables, "SELECT count(*), count(lease) FROM mounts WHERE expires_millis > ?1", [sql(now)])
+}

@@ -1,0 +1,213 @@
+//! The changes of `ChangeFiles`, and the queries.
+
+use proto::objects::v1::change::Action as ObjectAction;
+use proto::objects::v1::{ObjectLock, Tags, VersioningState};
+use proto::rights::Rights;
+
+use super::*;
+use crate::access::tests::shares::link;
+use crate::audit::audit_log;
+use crate::files::read::walk::Budget;
+use crate::mounts::read::space;
+use crate::objects::tests::objects::change;
+
+fn list(group: &TestGroup, user: &str, directory: u64, after: &str) -> (Vec<String>, String) {
+    let request = wire::ReadDirectoryRequest { directory, after: after.into() };
+    let reply = nodes::read_directory(&group.tables, group.as_caller(user), &request, (2, Budget::rows(9))).unwrap();
+    (reply.nodes.into_iter().map(|node| node.entry.unwrap().path).collect(), reply.next)
+}
+
+fn discard(group: &TestGroup, path: &str, is_open: bool) -> Option<wire::Disposal> {
+    Some(wire::Disposal { discard_version: group.entry(path).version, is_open })
+}
+
+fn rewrite(group: &mut TestGroup, writer: Writer<'_>, path: &str, content: &[u8]) -> String {
+    let target = Target { replaced: discard(group, path, false), ..group.target(path, group.inode(path).number) };
+    group.act(writer, put(target, content))
+}
+
+fn remove(group: &TestGroup, path: &str, is_open: bool) -> Action {
+    let disposal = discard(group, path, is_open);
+    Action::Remove(wire::Remove { place: group.place(path), is_directory: false, disposal })
+}
+
+#[test]
+fn renames_and_removals_follow_posix() {
+    let mut group = TestGroup::new();
+    ["/ada/f", "/ada/g", "/ada/full/f", "/ada/d/f"].into_iter().for_each(|path| _ = group.put("ada", path));
+    group.put_key("ada", "marked/", b"").unwrap();
+    assert_eq!(
+        [group.mkdir(SHARED, "/ada/empty", CHOSEN), group.mkdir(SHARED, "/ada/f", CHOSEN + 1)],
+        ["ok", "E_EXISTS"]
+    );
+    let number = group.inode("/ada/d").number;
+    for (from, to, expected) in [
+        ("/ada/none", "/ada/x", "E_ABSENT"),
+        ("/ada/f", "/ada/empty", "E_IS_A_DIRECTORY"),
+        ("/ada/d", "/ada/f", "E_NOT_A_DIRECTORY"),
+        ("/ada/d", "/ada/full", "E_NOT_EMPTY"),
+        ("/ada/d", "/ada/d/in", "E_INTO_ITSELF"),
+        ("/ada/f", "/bob/f", "E_OTHER_BUCKET"),
+        ("/ada/d", "/top", "E_BUCKET"),
+        ("/ada/f", "/ada/..", "E_PATH"),
+        ("/ada/f", "/ada/g", "ok"),
+        ("/ada/d", "/ada/empty", "ok"),
+        ("/ada/empty", "/ada/marked", "ok"),
+    ] {
+        assert_eq!(group.move_to(("root", 1, false), from, to), expected, "{from} {to}");
+    }
+    assert_eq!(group.inode("/ada/marked").number, number);
+    for (path, is_directory, expected) in [
+        ("/ada/f", false, "E_ABSENT"),
+        ("/ada/g", true, "E_NOT_A_DIRECTORY"),
+        ("/ada/full", false, "E_IS_A_DIRECTORY"),
+        ("/ada/full", true, "E_NOT_EMPTY"),
+        ("/ada", true, "E_BUCKET"),
+        ("/ada/full/f", false, "ok"),
+        ("/ada/full", true, "ok"),
+    ] {
+        assert_eq!(group.unlink(SHARED, path, is_directory), expected, "{path}");
+    }
+    group.expire(10);
+    assert_eq!(group.count("trash"), 2, "only the replaced and the removed file");
+}
+
+#[test]
+fn number_reaches_a_moved_directory_and_reveals_no_hidden_one() {
+    let mut group = TestGroup::new();
+    group.mkdir(SHARED, "/ada/d", CHOSEN);
+    let (target, bob) = (group.target("/ada/d/f", CHOSEN + 1), ("bob", 1, false));
+    group.rename("ada", "/ada/d", "/ada/secret/d", false);
+    let Err(ApplyError::Refused(hidden)) = group.look_up("bob", target.place.clone(), 0) else { panic!("visible") };
+    assert_eq!(group.act(bob, put(target.clone(), b"x")), "E_NOT_FOUND");
+    group.grant("ada", "/ada/secret/d", "bob", Rights::WRITE);
+    assert_eq!(group.act(bob, put(target.clone(), b"x")), "ok");
+    assert_eq!(group.look_up("bob", target.place.clone(), 0).unwrap().node, None);
+    assert_eq!(group.unlink(bob, "/ada/secret/d/f", false), "E_DENIED");
+    let records = audit_log::after(&group.tables, 0, 100).unwrap().map(Result::unwrap).filter(|it| it.user == "bob");
+    let records: Vec<_> = records.map(|it| format!("{} {} {}", it.action, it.path, it.denied)).collect();
+    assert_eq!(records, ["upload /ada/secret/d true", "upload /ada/secret/d/f false", "delete /ada/secret/d/f true"]);
+    group.delete("ada", "/ada/secret", true);
+    assert!(matches!(group.look_up("ada", target.place, 0), Err(ApplyError::Refused(gone)) if gone == hidden));
+}
+
+#[test]
+fn listings_are_paged_and_show_only_visible_entries() {
+    let mut group = TestGroup::new();
+    ["a", "b/x", "c", ""].into_iter().for_each(|key| _ = group.put_key("ada", &format!("d/{key}"), b"").unwrap());
+    let number = group.inode("/ada/d").number;
+    assert_eq!(list(&group, "ada", number, ""), (vec!["/ada/d/a".into(), "/ada/d/b".into()], "b".into()));
+    assert_eq!(list(&group, "ada", number, "b"), (vec!["/ada/d/c".into()], String::new()));
+    assert_eq!(list(&group, "bob", ROOT_NUMBER, "").0, ["/bob"]);
+    group.grant("ada", "/ada/d/b", "bob", Rights::LIST);
+    assert_eq!(list(&group, "bob", number, "").0, ["/ada/d/b"]);
+}
+
+#[test]
+fn discarded_versions_leave_no_trash_or_history_and_free_their_quota() {
+    for versioning in [None, Some(VersioningState::Enabled)] {
+        let mut group = TestGroup::new();
+        versioning.into_iter().for_each(|state| group.configure(ObjectAction::SetVersioning(state.into())));
+        group.tables.execute_batch("UPDATE users SET quota_bytes = 10").unwrap();
+        group.write(SHARED, "/ada/f", CHOSEN, &[1; 8]);
+        assert_eq!([9, 11].map(|size| rewrite(&mut group, SHARED, "/ada/f", &vec![2; size])), ["ok", "E_QUOTA"]);
+        assert_eq!(group.act(SHARED, remove(&group, "/ada/f", false)), "ok");
+        assert_eq!(["versions", "trash", "history", "uploads"].map(|table| group.count(table)), [0; 4]);
+        group.write(SHARED, "/ada/f", CHOSEN, b"open");
+        assert_eq!(group.act(SHARED, remove(&group, "/ada/f", true)), "ok");
+        group.empty_trash_fully();
+        assert_eq!(["trash", "history"].map(|table| group.count(table)), [1, 0]);
+    }
+}
+
+#[test]
+fn discard_is_ignored_for_foreign_and_locked_versions_and_without_the_right() {
+    let (mut group, bob) = (TestGroup::new(), ("bob", 1, false));
+    group.grant("ada", "/ada", "bob", Rights::READ.union(Rights::WRITE));
+    group.write(bob, "/ada/f", CHOSEN, b"1");
+    assert_eq!([bob, SHARED].map(|writer| rewrite(&mut group, writer, "/ada/f", b"2")), ["ok"; 2]);
+    assert_eq!(group.count("trash"), 2);
+    group.configure(ObjectAction::SetVersioning(VersioningState::Enabled.into()));
+    group.configure(ObjectAction::SetObjectLock(ObjectLock::default()));
+    assert_eq!(rewrite(&mut group, SHARED, "/ada/f", b"3"), "ok");
+    assert_eq!(group.count("history"), 1);
+}
+
+#[test]
+fn conflicting_version_becomes_a_copy() {
+    let mut group = TestGroup::new();
+    group.put_small("ada", "/ada/d/f", b"base");
+    let base = group.target("/ada/d/f", group.inode("/ada/d/f").number);
+    let target = |copy: &str| Target { if_digest: digest(b"base"), conflict_path: copy.into(), ..base.clone() };
+    let mut is_conflict = |target, content: &[u8]| group.outcome(SHARED, put(target, content)).map(|it| it.is_conflict);
+    assert_eq!(is_conflict(Target { if_locked: true, ..target("/ada/old/unlocked") }, b"x"), Ok(true));
+    assert_eq!(is_conflict(target("/ada/old/c"), b"mine"), Ok(false));
+    assert_eq!(is_conflict(target("/ada/old/c"), b"mine"), Ok(false));
+    assert_eq!(is_conflict(target("/ada/old/c"), b"other"), Ok(true));
+    assert_eq!(is_conflict(target("/ada/old/c"), b"third"), Err("E_EXISTS".into()));
+    assert_eq!(is_conflict(target(""), b"third"), Err("E_VERSION".into()));
+    assert_eq!(is_conflict(Target { if_absent: true, ..base.clone() }, b"x"), Err("E_EXISTS".into()));
+    assert_eq!(
+        [group.read("/ada/d/f", None).unwrap(), group.read("/ada/d/c", None).unwrap()],
+        [&b"mine"[..], b"other"]
+    );
+    group.delete("ada", "/ada/d", true);
+    assert_eq!(group.act(SHARED, put(base.clone(), b"x")), "E_NOT_FOUND");
+    assert_eq!(group.act(SHARED, put(target("/ada/old/c"), b"late")), "ok");
+    assert_eq!(group.read("/ada/old/c", None).unwrap(), b"late");
+}
+
+#[test]
+fn rewrite_keeps_tags_and_links_and_attributes_change_in_place() {
+    let mut group = TestGroup::new();
+    group.put_key("ada", "f", b"old").unwrap();
+    let tags = vec![proto::objects::v1::Pair::new("a", "b")];
+    group.change_object("ada", change("f", None, ObjectAction::SetTags(Tags { tags: tags.clone() }))).unwrap();
+    group.change("ada", log::change_access::Change::CreateShare(link(1, "/ada/f")));
+    assert_eq!(rewrite(&mut group, SHARED, "/ada/f", b"new"), "ok");
+    let version = group.entry("/ada/f").version;
+    assert_eq!(group.set_attributes(SHARED, "/ada/f", &[("a", "1"), ("b", "2"), ("dbfs.lost", "x")], &[]), "ok");
+    assert_eq!(group.set_attributes(SHARED, "/ada/f", &[("dbfs.mine", "1")], &[]), "E_METADATA");
+    assert_eq!(group.set_attributes(SHARED, "/ada/f", &[("b", "3")], &["a"]), "ok");
+    assert_eq!(Vec::from_iter(group.entry("/ada/f").metadata), [("b".to_owned(), "3".to_owned())]);
+    let row = crate::files::version::referenced(&group.tables, common::ids::VersionId::new(version)).unwrap();
+    assert_eq!((row.attributes().tags, group.count("shares")), (tags, 1));
+    let again = vec![remove(&group, "/ada/f", false), put(group.target("/ada/f", CHOSEN), b"another")];
+    assert!(group.run_files(group.files_command(SHARED, again)).iter().all(Result::is_ok));
+    assert_eq!(group.count("shares"), 0);
+}
+
+#[test]
+fn only_empty_content_is_always_inline() {
+    let mut group = TestGroup::new();
+    let actions = vec![put(group.target("/ada/a", CHOSEN), b"x"), put(group.target("/ada/b", CHOSEN), b"")];
+    let usual = group.files_command(SHARED, actions);
+    for command in [
+        log::ChangeFiles { copies: 1, ..usual.clone() },
+        log::ChangeFiles { inline_bytes_max: 0, ..usual.clone() },
+        log::ChangeFiles { inline_file_bytes_max: 0, ..usual },
+    ] {
+        let codes: Vec<_> = group.run_files(command).into_iter().map(Result::err).collect();
+        assert_eq!(codes, [Some("E_NOT_INLINE".to_owned()), None]);
+    }
+}
+
+#[test]
+fn space_shows_only_the_quotas_that_the_caller_may_see() {
+    let mut group = TestGroup::new();
+    group.put("ada", "/ada/d/f");
+    group.grant("ada", "/ada", "bob", Rights::ALL);
+    group
+        .tables
+        .execute_batch("UPDATE users SET quota_bytes = 500; UPDATE bucket_details SET quota_bytes = 700")
+        .unwrap();
+    let [all, bucket, part] = ["/", "/ada", "/ada/d"].map(|path| group.create_key("ada", path, Rights::ALL).unwrap());
+    let hidden = (1 << 50, 1 << 50);
+    for (user, expected) in
+        [("ada", (500, 400)), (&all, (500, 400)), (&bucket, (700, 600)), (&part, hidden), ("bob", hidden)]
+    {
+        let (space, copies) =
+            space::of_directory(&group.tables, group.as_caller(user), group.inode("/ada/d").number, 9).unwrap();
+        assert_eq!(((space.total_bytes, space.free_bytes), copies), (expected, None), "{user}");
+    }
+}

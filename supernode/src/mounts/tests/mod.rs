@@ -1,0 +1,205 @@
+//! Tests of mounts, and the commands that they share.
+
+mod changes;
+mod inodes;
+mod leases;
+mod uploads;
+
+use common::ids::DirectoryId;
+use common::time::ClusterTime;
+use proto::mounts::v1 as wire;
+use proto::mounts::v1::change::Action;
+use proto::mounts::v1::{Inode, LockMode, Node, Outcome, Pair, Place, Step, Target};
+use proto::mounts::{CHOSEN_NUMBER_MIN, ROOT_NUMBER};
+use proto::names_log::v1 as log;
+use proto::names_log::v1::change_mounts::Change;
+use proto::names_log::v1::command::Body as Command;
+use proto::names_log::v1::reply::Body as Reply;
+use rusqlite::Connection;
+use service::row;
+
+use super::read::nodes;
+use super::{inode, lock, registration};
+use crate::machine::error::ApplyError;
+use crate::machine::fixture::{KEEP_MILLIS, TestGroup};
+
+const LEASE_MILLIS: u64 = 3000;
+const TIME_NANOS: i64 = 1_234_567;
+const CHOSEN: u64 = CHOSEN_NUMBER_MIN;
+
+/// A user, the id of a mount, and whether the mount relies on its lease.
+type Writer<'a> = (&'a str, u64, bool);
+const SHARED: Writer<'_> = ("ada", 1, false);
+const HOLDER: Writer<'_> = ("ada", 2, true);
+
+fn code<T>(result: Result<T, ApplyError>) -> String {
+    match result {
+        Ok(_) => "ok".to_owned(),
+        Err(ApplyError::Refused(why)) => why.code().to_owned(),
+        Err(ApplyError::Sql(error)) => panic!("{error}"),
+    }
+}
+
+fn pairs(all: &[(&str, &str)]) -> Vec<Pair> {
+    all.iter().map(|(key, value)| Pair { key: (*key).into(), value: (*value).into() }).collect()
+}
+
+fn digest(content: &[u8]) -> prost::bytes::Bytes {
+    blake3::hash(content).as_bytes().to_vec().into()
+}
+
+fn put(target: Target, content: &[u8]) -> Action {
+    let (target, digest) = (Some(target), digest(content));
+    Action::Put(wire::Put { target, metadata: Vec::new(), content: content.to_vec().into(), digest })
+}
+
+impl TestGroup {
+    fn time(&self) -> ClusterTime {
+        ClusterTime::from_millis(self.now)
+    }
+
+    fn look_up(&self, user: &str, place: Option<Place>, own: u64) -> Result<wire::LookupReply, ApplyError> {
+        let request = wire::LookupRequest { place, with_content: false, locks_except_mount: own };
+        nodes::lookup(&self.tables, self.as_caller(user), &request, self.time()).map(|(reply, _)| reply)
+    }
+
+    /// The place of `path`, whose parent must exist.
+    fn place(&self, path: &str) -> Option<Place> {
+        let (parent, name) = path.rsplit_once('/').unwrap();
+        let directory = if parent.is_empty() { ROOT_NUMBER } else { self.inode(parent).number };
+        Some(Place { directory, name: name.into() })
+    }
+
+    fn node(&self, path: &str) -> Option<Node> {
+        self.look_up("root", self.place(path), 0).unwrap().node
+    }
+
+    fn inode(&self, path: &str) -> Inode {
+        self.node(path).unwrap().inode.unwrap()
+    }
+
+    fn entry(&self, path: &str) -> proto::names::v1::Entry {
+        self.node(path).unwrap().entry.unwrap()
+    }
+
+    fn target(&self, path: &str, number: u64) -> Target {
+        Target { place: self.place(path), inode: Some(Inode { number, ..Inode::default() }), ..Target::default() }
+    }
+
+    fn files_command(&self, (user, mount_id, exclusive): Writer<'_>, actions: Vec<Action>) -> log::ChangeFiles {
+        let changes = actions.into_iter().map(|it| wire::Change { time_nanos: TIME_NANOS, action: Some(it) }).collect();
+        log::ChangeFiles {
+            caller: Some(self.caller(user)),
+            request: Some(wire::ChangeFilesRequest { mount_id, exclusive, changes }),
+            wall_millis: self.now,
+            trash_keep_millis: KEEP_MILLIS,
+            source: None,
+            copies: 2,
+            inline_bytes_max: 1 << 30,
+            inline_file_bytes_max: 1000,
+        }
+    }
+
+    fn run_files(&mut self, command: log::ChangeFiles) -> Vec<Result<Outcome, String>> {
+        let outcomes = match self.run(Command::ChangeFiles(command)) {
+            Ok(Reply::FilesChanged(reply)) => reply.outcomes,
+            other => return vec![Err(other.unwrap_err().code().to_owned())],
+        };
+        self.check_accounts();
+        outcomes.into_iter().map(|it| it.refusal.clone().map_or(Ok(it), |why| Err(why.code))).collect()
+    }
+
+    fn outcome(&mut self, writer: Writer<'_>, action: Action) -> Result<Outcome, String> {
+        self.run_files(self.files_command(writer, vec![action])).remove(0)
+    }
+
+    /// Returns `ok`, or the code of the refusal.
+    fn act(&mut self, writer: Writer<'_>, action: Action) -> String {
+        self.outcome(writer, action).err().unwrap_or("ok".into())
+    }
+
+    fn write(&mut self, writer: Writer<'_>, path: &str, number: u64, content: &[u8]) -> String {
+        self.act(writer, put(self.target(path, number), content))
+    }
+
+    fn mkdir(&mut self, writer: Writer<'_>, path: &str, number: u64) -> String {
+        let new = wire::MakeDirectory { place: self.place(path), number, metadata: Vec::new() };
+        self.act(writer, Action::MakeDirectory(new))
+    }
+
+    fn move_to(&mut self, writer: Writer<'_>, from: &str, to: &str) -> String {
+        let asked = wire::Rename { from: self.place(from), to: self.place(to), ..Default::default() };
+        self.act(writer, Action::Rename(asked))
+    }
+
+    fn unlink(&mut self, writer: Writer<'_>, path: &str, is_directory: bool) -> String {
+        self.act(writer, Action::Remove(wire::Remove { place: self.place(path), is_directory, disposal: None }))
+    }
+
+    fn set_attributes(&mut self, writer: Writer<'_>, path: &str, set: &[(&str, &str)], remove: &[&str]) -> String {
+        let number = self.inode(path).number;
+        let is_file = self.entry(path).version != 0;
+        let place = if is_file { self.place(path) } else { Some(Place { directory: number, name: String::new() }) };
+        let remove = remove.iter().map(|key| (*key).into()).collect();
+        self.act(writer, Action::SetAttributes(wire::SetAttributes { place, number, set: pairs(set), remove }))
+    }
+
+    fn lock(&mut self, writer: Writer<'_>, path: &str, mode: LockMode) -> String {
+        let asked = wire::SetLock { place: self.place(path), number: self.inode(path).number, mode: mode.into() };
+        self.act(writer, Action::SetLock(asked))
+    }
+
+    fn change_mounts(&mut self, user: &str, change: Change) -> String {
+        let caller = Some(self.caller(user));
+        self.code(Command::ChangeMounts(log::ChangeMounts { caller, lease_millis: LEASE_MILLIS, change: Some(change) }))
+    }
+
+    fn mount(&mut self, (user, mount_id, exclusive): Writer<'_>, step: Step, path: &str) -> String {
+        let (path, host, directory) = (path.into(), "desk".into(), "/mnt/x".into());
+        let mount = Some(wire::MountDescription { path, exclusive, host, directory, ..Default::default() });
+        self.change_mounts(user, Change::Register(wire::RegisterRequest { mount_id, step: step.into(), mount }))
+    }
+}
+
+/// Adds a row to each table of this feature, with every kind of command.
+pub(crate) fn fill_tables(group: &mut TestGroup) {
+    assert_eq!(group.make_directory("ada", "/ada/mounted"), "ok");
+    assert_eq!(group.mount(HOLDER, Step::Begin, "/ada/mounted"), "ok");
+    let place = |name: &str| Some(Place { directory: CHOSEN, name: name.into() });
+    let actions = vec![
+        Action::MakeDirectory(wire::MakeDirectory {
+            place: group.place("/ada/mounted/d"),
+            number: CHOSEN,
+            metadata: Vec::new(),
+        }),
+        put(Target { place: place("a"), ..group.target("/ada/a", CHOSEN + 1) }, b"a"),
+        Action::Rename(wire::Rename { from: place("a"), to: place("b"), ..Default::default() }),
+        Action::SetLock(wire::SetLock { place: place("b"), number: CHOSEN + 1, mode: LockMode::Shared.into() }),
+    ];
+    group.run(Command::ChangeFiles(group.files_command(HOLDER, actions))).unwrap();
+    assert_eq!(group.count("locks"), 1);
+}
+
+pub(crate) fn read_tables(tables: &Connection) -> rusqlite::Result<()> {
+    for id in row::all::<DirectoryId>(tables, "SELECT directory_id FROM directory_inodes", [])? {
+        inode::of_directory(tables, id)?;
+    }
+    registration::by_id(tables, HOLDER.1)?;
+    lock::of_mount(tables, HOLDER.1, 10).map(drop)
+}
+
+/// Checks that no row of this feature has outlived its subject, and that no two files share a number.
+pub(crate) fn check_tables(group: &TestGroup) {
+    for wrong in [
+        "directory_inodes WHERE directory_id != 0 AND directory_id NOT IN (SELECT directory_id FROM directories)",
+        "locks WHERE mount_id NOT IN (SELECT mount_id FROM mounts)",
+        "mounts m WHERE lock_count != (SELECT count(*) FROM locks l WHERE l.mount_id = m.mount_id)",
+        "mounts a JOIN mounts b ON a.mount_id != b.mount_id AND instr(b.lease, a.lease) = 1",
+    ] {
+        assert_eq!(group.count(wrong), 0, "{wrong}");
+    }
+    let query = "SELECT * FROM versions WHERE version_id IN (SELECT version_id FROM files)";
+    let files: Vec<crate::files::version::Version> = row::all(&group.tables, query, []).unwrap();
+    let numbers: std::collections::BTreeSet<u64> = files.iter().map(|row| inode::of_version(row).number).collect();
+    assert_eq!(numbers.len(), files.len(), "two files share an inode number");
+}
