@@ -1,1 +1,39 @@
-//! Mounts a directory of DBFS.
+//! Presents a directory of DBFS as a POSIX file system.
+//!
+//! **Owns**: the table of inodes, data that is written but not yet published, the rules of shared and exclusive mode,
+//! file locks, and the FUSE session.
+//!
+//! **Never knows**: how servers are found or how chunks travel, which is the client library's job. Only `fuse/` knows
+//! FUSE, so a [`Filesystem`] can be used without a kernel and without root.
+//!
+//! Read `filesystem.rs` first, then `state/` for what a mount remembers, `calls/` for the system calls, and `publish/`
+//! for how changes reach the servers.
+
+mod attributes;
+mod errno;
+mod options;
+mod report;
+
+mod data;
+mod filesystem;
+mod state;
+
+mod calls;
+mod lifecycle;
+mod publish;
+
+mod fuse;
+
+#[cfg(test)]
+mod fuzz;
+
+pub use attributes::{AttributeChange, Attributes, Kind, NewEntry, Owner, Time};
+pub use calls::xattrs::XattrMode;
+pub use errno::Errno;
+pub use filesystem::{Filesystem, KernelCache};
+pub use fuse::Session;
+pub use options::Options;
+pub use report::{Report, Space, Statistics};
+pub use state::handles::{HandleId, OpenMode};
+pub use state::lock_table::{Lock, LockKind};
+pub use state::node::NodeId;

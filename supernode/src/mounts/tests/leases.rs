@@ -17,7 +17,8 @@ fn by_key(group: &mut TestGroup, key: &str, version: Option<u64>, action: Object
     group.change_object("ada", change(key, version, action)).err().unwrap_or("ok".into())
 }
 
-/// A group in which [`HOLDER`] leases `/ada/up/d`. Upload 1, multipart upload 2 and trash item 1 are for paths in there.
+/// A group in which [`HOLDER`] leases `/ada/up/d`. Upload 1, multipart upload 2 and trash item 1 are for paths in
+/// there.
 fn leased() -> TestGroup {
     let mut group = TestGroup::new();
     group.open("ada", "/ada/up/d/open");

@@ -1,0 +1,329 @@
+//! POSIX attributes, and the metadata entries that store them.
+//!
+//! Invariant (P13): modes, times and links use the keys of `dbfs upload --preserve`, and the extended attribute
+//! `user.NAME` is the metadata entry `NAME` whenever every interface can carry it. A malformed entry counts as absent.
+
+use std::collections::BTreeMap;
+use std::str::FromStr;
+use std::time::Duration;
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use proto::metadata::{
+    BYTES_MAX, ENTRIES_MAX, EXECUTABLE, KEY_BYTES_MAX, MODE, MODIFIED_NANOS, OF_CONTENT, POSIX_PREFIX, PREFIX,
+    S3_MODIFIED, SYMLINK, TRUE, TYPE,
+};
+use proto::mounts::v1::Pair;
+
+use crate::errno::{Errno, Result};
+
+const UID: &str = "posix.uid";
+const GID: &str = "posix.gid";
+const DEVICE: &str = "posix.device";
+const ACCESSED_NANOS: &str = "posix.accessed-nanos";
+/// Precedes the name of an extended attribute that is stored in base64.
+const ENCODED_XATTR: &str = "posix.xattr.";
+/// The room that extended attributes leave for the keys above.
+const RESERVED_ENTRIES: usize = 7;
+const RESERVED_BYTES: usize = 256;
+
+pub(crate) const LINK_BYTES_MAX: u64 = 4095;
+const SET_UID: u32 = 0o4000;
+const SET_GID: u32 = 0o2000;
+const MODE_BITS: u32 = 0o7777;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    File,
+    Directory,
+    Symlink,
+    Fifo,
+    Socket,
+    CharacterDevice,
+    BlockDevice,
+}
+
+/// The kinds that are stored as files, with their values of [`TYPE`].
+const STORED_KINDS: [(Kind, &str); 5] = [
+    (Kind::Symlink, SYMLINK),
+    (Kind::Fifo, "fifo"),
+    (Kind::Socket, "socket"),
+    (Kind::CharacterDevice, "character-device"),
+    (Kind::BlockDevice, "block-device"),
+];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Owner {
+    pub uid: u32,
+    pub gid: u32,
+}
+
+/// The answer to `stat`. Times are nanoseconds since 1970.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Attributes {
+    /// The inode number.
+    pub number: u64,
+    pub kind: Kind,
+    pub size: u64,
+    pub mode: u32,
+    pub owner: Owner,
+    pub device: u32,
+    pub accessed: i64,
+    pub modified: i64,
+    pub changed: i64,
+    /// False after the last name was removed.
+    pub is_linked: bool,
+    /// How long the kernel may cache the name and the attributes.
+    pub valid_for: Duration,
+}
+
+/// A file, directory, link or special file to create.
+#[derive(Clone, Debug)]
+pub struct NewEntry {
+    pub kind: Kind,
+    pub mode: u32,
+    pub owner: Owner,
+    pub device: u32,
+    /// The target of a symbolic link.
+    pub link: Vec<u8>,
+}
+
+impl NewEntry {
+    pub const fn new(kind: Kind, mode: u32, owner: Owner) -> Self {
+        Self { kind, mode, owner, device: 0, link: Vec::new() }
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+pub enum Time {
+    Now,
+    /// Nanoseconds since 1970.
+    At(i64),
+}
+
+/// The arguments of `chmod`, `chown`, `truncate` and `utimes`.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct AttributeChange {
+    pub mode: Option<u32>,
+    pub uid: Option<u32>,
+    pub gid: Option<u32>,
+    pub size: Option<u64>,
+    pub accessed: Option<Time>,
+    pub modified: Option<Time>,
+    /// Clears the set-user-id and set-group-id bits.
+    pub drops_privileges: bool,
+}
+
+/// Metadata entries to set or, with `None`, to remove.
+pub(crate) type Edit = BTreeMap<String, Option<String>>;
+
+/// The metadata of a file or directory.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Properties {
+    /// Without the keys that the supernodes derive, and without the modification time.
+    entries: BTreeMap<String, String>,
+    pub(crate) modified: i64,
+    pub(crate) changed: i64,
+}
+
+impl Properties {
+    /// `modified` applies if the entries have no time.
+    pub(crate) fn from_stored(shown: impl IntoIterator<Item = (String, String)>, modified: i64, changed: i64) -> Self {
+        let mut entries: BTreeMap<String, String> = shown.into_iter().collect();
+        let modified = entries.get(MODIFIED_NANOS).and_then(|text| text.parse().ok()).unwrap_or(modified);
+        entries.retain(|key, _| !key.starts_with(PREFIX) || key == EXECUTABLE);
+        Self { entries, modified, changed }
+    }
+
+    /// An owner equal to `default` is not stored, so that a user owns their files on machines where they have another
+    /// id.
+    pub(crate) fn of_new(new: &NewEntry, parent: &Attributes, default: Owner, now: i64) -> Self {
+        let inherits = parent.mode & SET_GID != 0;
+        let gid = if inherits { parent.owner.gid } else { new.owner.gid };
+        let mode = new.mode | if inherits && new.kind == Kind::Directory { SET_GID } else { 0 };
+        let kind = STORED_KINDS.iter().find(|(kind, _)| *kind == new.kind);
+        let mut edit = Edit::from([
+            (UID.to_owned(), (new.owner.uid != default.uid).then(|| new.owner.uid.to_string())),
+            (GID.to_owned(), (gid != default.gid).then(|| gid.to_string())),
+            (TYPE.to_owned(), kind.map(|(_, text)| (*text).to_owned())),
+            (DEVICE.to_owned(), (new.device != 0).then(|| new.device.to_string())),
+        ]);
+        if new.kind != Kind::Symlink {
+            edit.extend(mode_entries(new.kind, mode));
+        }
+        let mut properties = Self { modified: now, ..Self::default() };
+        properties.apply(&edit, now);
+        properties
+    }
+
+    /// The kind of a stored file of `size` bytes.
+    pub(crate) fn kind_of_file(&self, size: u64) -> Kind {
+        let stored = self.entries.get(TYPE).and_then(|stored| STORED_KINDS.iter().find(|(_, text)| text == stored));
+        match stored.map(|(kind, _)| *kind) {
+            Some(Kind::Symlink) if (1..=LINK_BYTES_MAX).contains(&size) => Kind::Symlink,
+            Some(special) if special != Kind::Symlink && size == 0 => special,
+            _ => Kind::File,
+        }
+    }
+
+    /// The caller fills in the fields that are not metadata.
+    pub(crate) fn to_attributes(&self, kind: Kind, default: Owner) -> Attributes {
+        let stored_mode = self.entries.get(MODE).and_then(|text| u32::from_str_radix(text, 8).ok());
+        let is_executable = kind == Kind::Directory || self.entries.contains_key(EXECUTABLE);
+        let mode = stored_mode.unwrap_or(if is_executable { 0o755 } else { 0o644 }) & MODE_BITS;
+        // The kernel takes -1 for "no id".
+        let id = |key, default| self.parse(key).filter(|id| *id != u32::MAX).unwrap_or(default);
+        Attributes {
+            number: 0,
+            kind,
+            size: 0,
+            mode: if kind == Kind::Symlink { 0o777 } else { mode },
+            owner: Owner { uid: id(UID, default.uid), gid: id(GID, default.gid) },
+            device: self.parse(DEVICE).unwrap_or(0),
+            accessed: self.parse(ACCESSED_NANOS).unwrap_or(self.modified),
+            modified: self.modified,
+            changed: self.changed,
+            is_linked: true,
+            valid_for: Duration::ZERO,
+        }
+    }
+
+    fn parse<T: FromStr>(&self, key: &str) -> Option<T> {
+        self.entries.get(key)?.parse().ok()
+    }
+
+    /// The metadata of a new version or directory. Entries that describe earlier content are left out.
+    pub(crate) fn to_pairs(&self) -> Vec<Pair> {
+        let kept = self.entries.iter().filter(|(key, _)| !OF_CONTENT.contains(&key.as_str()));
+        let time = Pair { key: MODIFIED_NANOS.to_owned(), value: self.modified.to_string() };
+        kept.map(|(key, value)| Pair { key: key.clone(), value: value.clone() }).chain([time]).collect()
+    }
+
+    pub(crate) fn apply(&mut self, edit: &Edit, now: i64) {
+        for (key, value) in edit {
+            match value {
+                Some(value) if key == MODIFIED_NANOS => self.modified = value.parse().unwrap_or(now),
+                Some(value) => drop(self.entries.insert(key.clone(), value.clone())),
+                None => drop(self.entries.remove(key)),
+            }
+        }
+        self.changed = now;
+    }
+
+    /// Records a change of the content, or of a directory's names.
+    pub(crate) const fn touch(&mut self, now: i64) {
+        (self.modified, self.changed) = (now, now);
+    }
+
+    /// The names of the extended attributes, without `user.`.
+    pub(crate) fn xattr_names(&self) -> impl Iterator<Item = &str> {
+        self.entries.keys().filter_map(|key| key.strip_prefix(ENCODED_XATTR).or(is_user_key(key).then_some(key)))
+    }
+
+    pub(crate) fn xattr(&self, name: &str) -> Option<Vec<u8>> {
+        match self.entries.get(name).filter(|_| is_user_key(name)) {
+            Some(plain) => Some(plain.clone().into_bytes()),
+            None => BASE64_STANDARD.decode(self.entries.get(&format!("{ENCODED_XATTR}{name}"))?).ok(),
+        }
+    }
+
+    /// The edit that sets or removes an extended attribute.
+    pub(crate) fn edit_xattr(&self, name: &str, value: Option<&[u8]>) -> Result<Edit> {
+        if name.is_empty() || name.contains(char::is_control) {
+            return Err(Errno::INVAL);
+        }
+        let plain = value.and_then(|value| as_plain_text(name, value));
+        let encoded = value.filter(|_| plain.is_none()).map(|value| BASE64_STANDARD.encode(value));
+        let mut edit = Edit::from([(format!("{ENCODED_XATTR}{name}"), encoded)]);
+        edit.extend(is_user_key(name).then(|| (name.to_owned(), plain)));
+        edit.retain(|key, value| value.is_some() || self.entries.contains_key(key));
+        if edit.keys().any(|key| key.len() > KEY_BYTES_MAX) {
+            return Err(Errno::RANGE);
+        }
+        let mut after = self.clone();
+        after.apply(&edit, 0);
+        let others = after.entries.iter().filter(|(key, _)| key.starts_with(ENCODED_XATTR) || is_user_key(key));
+        let (count, bytes) = others.fold((0, 0), |(count, bytes), (key, it)| (count + 1, bytes + key.len() + it.len()));
+        let fits = count + RESERVED_ENTRIES <= ENTRIES_MAX && bytes + RESERVED_BYTES <= BYTES_MAX;
+        if fits || value.is_none() { Ok(edit) } else { Err(Errno::NOSPC) }
+    }
+}
+
+impl AttributeChange {
+    /// The edit that makes this change, apart from the size, to a file with the attributes `old`.
+    pub(crate) fn to_edit(self, old: &Attributes, now: i64) -> Edit {
+        let privileges = SET_UID | if old.mode & 0o010 == 0 { 0 } else { SET_GID };
+        let dropped = (self.drops_privileges && old.mode & privileges != 0).then_some(old.mode & !privileges);
+        let mut edit = Edit::from_iter(self.mode.or(dropped).into_iter().flat_map(|it| mode_entries(old.kind, it)));
+        for (key, new, old) in [(UID, self.uid, old.owner.uid), (GID, self.gid, old.owner.gid)] {
+            edit.extend(new.filter(|new| *new != old).map(|new| (key.to_owned(), Some(new.to_string()))));
+        }
+        let nanos = |time| if let Time::At(nanos) = time { nanos } else { now };
+        let (accessed, modified) = (self.accessed.map(nanos), self.modified.map(nanos));
+        if let Some(modified) = modified {
+            edit.extend([(MODIFIED_NANOS.to_owned(), Some(modified.to_string())), (S3_MODIFIED.to_owned(), None)]);
+        }
+        if accessed.or(modified).is_some() {
+            let accessed = accessed.unwrap_or(old.accessed);
+            let differs = accessed != modified.unwrap_or(old.modified);
+            edit.insert(ACCESSED_NANOS.to_owned(), differs.then(|| accessed.to_string()));
+        }
+        edit
+    }
+}
+
+fn mode_entries(kind: Kind, mode: u32) -> [(String, Option<String>); 2] {
+    let is_executable = kind == Kind::File && mode & 0o100 != 0;
+    [
+        (MODE.to_owned(), Some(format!("{:04o}", mode & MODE_BITS))),
+        (EXECUTABLE.to_owned(), is_executable.then(|| TRUE.to_owned())),
+    ]
+}
+
+fn is_user_key(key: &str) -> bool {
+    !key.starts_with(PREFIX) && !key.starts_with(POSIX_PREFIX) && !OF_CONTENT.contains(&key)
+}
+
+/// `value` as text, if it can be an ordinary metadata entry.
+fn as_plain_text(name: &str, value: &[u8]) -> Option<String> {
+    let text = std::str::from_utf8(value).ok()?;
+    (is_user_key(name) && !text.contains(char::is_control)).then(|| text.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const OWNER: Owner = Owner { uid: 1000, gid: 100 };
+
+    fn stored(entries: &[(&str, &str)]) -> Properties {
+        Properties::from_stored(entries.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())), 7, 8)
+    }
+
+    #[test]
+    fn entries_of_the_command_line_become_attributes() {
+        let preserved = stored(&[(MODE, "0640"), (MODIFIED_NANOS, "-5")]).to_attributes(Kind::File, OWNER);
+        assert_eq!((preserved.mode, preserved.modified, preserved.owner), (0o640, -5, OWNER));
+        assert_eq!(stored(&[(EXECUTABLE, TRUE)]).to_attributes(Kind::File, OWNER).mode, 0o755);
+        let malformed = stored(&[(MODE, "rw"), (UID, "4294967295")]).to_attributes(Kind::File, OWNER);
+        assert_eq!((malformed.mode, malformed.modified, malformed.owner), (0o644, 7, OWNER));
+        let link = stored(&[(TYPE, SYMLINK)]);
+        assert_eq!([0, 1, 4096].map(|size| link.kind_of_file(size)), [Kind::File, Kind::Symlink, Kind::File]);
+    }
+
+    #[test]
+    fn extended_attributes_cannot_overwrite_reserved_keys() {
+        let mut properties = stored(&[(MODE, "0600")]);
+        let cases: [(&str, &[u8]); 5] =
+            [("color", b"red"), ("binary", b"\0\xff"), (MODE, b"0777"), (EXECUTABLE, b"true"), (S3_MODIFIED, b"1")];
+        for (name, value) in cases {
+            properties.apply(&properties.edit_xattr(name, Some(value)).unwrap(), 9);
+            assert_eq!(properties.xattr(name).as_deref(), Some(value));
+        }
+        assert_eq!(properties.xattr_names().count(), cases.len());
+        assert_eq!(properties.to_attributes(Kind::File, OWNER).mode, 0o600);
+        assert!(properties.to_pairs().contains(&Pair { key: "color".to_owned(), value: "red".to_owned() }));
+        assert_eq!(properties.edit_xattr("large", Some(&[b'x'; BYTES_MAX])), Err(Errno::NOSPC));
+        assert_eq!(properties.edit_xattr(&"n".repeat(200), Some(b"")), Err(Errno::RANGE));
+    }
+}

@@ -1,0 +1,132 @@
+//! Creates files, directories, links and special files.
+//!
+//! In a queue, a new file stays local until it is closed. Its writes, attribute changes and renames, and often its
+//! removal, then cost no request at all.
+
+use proto::mounts::CHOSEN_NUMBER_MIN;
+use proto::mounts::v1 as wire;
+use proto::mounts::v1::change::Action;
+
+use super::lookup::check_name;
+use crate::attributes::{Attributes, Kind, LINK_BYTES_MAX, NewEntry, Properties};
+use crate::errno::{Errno, Result};
+use crate::filesystem::Filesystem;
+use crate::publish::job::Job;
+use crate::state::State;
+use crate::state::file::OwnVersion;
+use crate::state::handles::{HandleId, OpenMode};
+use crate::state::node::{Link, Location, Node, NodeId};
+
+/// Queued changes must leave this many entries of the owner's limit, because directories and metadata count too.
+const SPARE_ENTRIES: u64 = 64;
+
+impl Filesystem {
+    /// Creates the entry `name`, which must be unused.
+    pub async fn create(&self, parent: NodeId, name: &str, new: NewEntry) -> Result<(NodeId, Attributes)> {
+        let (id, attributes) = self.create_node(parent, name, &new).await?;
+        self.submit(&mut self.state.lock(), id);
+        Ok((id, attributes))
+    }
+
+    /// Creates a regular file and opens it.
+    pub async fn create_and_open(
+        &self,
+        parent: NodeId,
+        name: &str,
+        new: NewEntry,
+        mode: OpenMode,
+    ) -> Result<(NodeId, Attributes, HandleId)> {
+        let (id, attributes) = self.create_node(parent, name, &new).await?;
+        Ok((id, attributes, self.add_handle(&mut self.state.lock(), id, OpenMode { truncates: false, ..mode })?))
+    }
+
+    async fn create_node(&self, parent: NodeId, name: &str, new: &NewEntry) -> Result<(NodeId, Attributes)> {
+        check_name(name)?;
+        if new.link.len() as u64 > LINK_BYTES_MAX {
+            return Err(Errno::NAMETOOLONG);
+        }
+        if self.queues {
+            self.wait_for_room_in_queue().await?;
+            if self.find(parent, name).await?.is_some() {
+                return Err(Errno::EXIST);
+            }
+        }
+        let (mut node, location) = {
+            let state = &mut *self.writable_state()?;
+            let (node, location) = self.new_node(state, parent, name, new)?;
+            let queued = (state.queue.len() + state.queue.changes_in_flight) as u64;
+            if self.queues && state.space.free_entries > 2 * queued + SPARE_ENTRIES {
+                state.queue.log.extend(make_directory(&node, &location.place));
+                let (id, attributes) = self.add_node(state, node, parent, name)?;
+                self.enqueue(state, id);
+                self.enqueue(state, parent);
+                return Ok((id, attributes));
+            }
+            (node, location)
+        };
+        self.drain().await?;
+        let _parent = self.begin_change(&mut self.state.lock(), parent);
+        match make_directory(&node, &location.place).and_then(|change| change.action) {
+            Some(action) => self.change(node.properties.changed, action).await?,
+            None => self.store_new_file(&mut node, location).await?,
+        }
+        self.add_node(&mut *self.working_state()?, node, parent, name)
+    }
+
+    fn new_node(&self, state: &mut State, parent: NodeId, name: &str, new: &NewEntry) -> Result<(Node, Location)> {
+        if state.tree.node(parent)?.link == Link::Removed {
+            return Err(Errno::NOENT);
+        }
+        let location = Location { place: state.tree.place(parent, name)?, path: state.tree.path(parent, name)? };
+        let above = state.tree.attributes(parent, self.now())?;
+        let properties = Properties::of_new(new, &above, self.options.owner, self.next_time(state));
+        let number = CHOSEN_NUMBER_MIN + self.random.below(CHOSEN_NUMBER_MIN);
+        let mut node = Node::new(number, new.kind, properties, self.now() + self.options.cache_ttl);
+        match node.file() {
+            Ok(file) => {
+                file.content.write(0, &new.link, &self.staging);
+                file.is_temporary = true;
+            }
+            Err(_) => node.directory()?.is_complete = self.options.exclusive,
+        }
+        Ok((node, location))
+    }
+
+    async fn store_new_file(&self, node: &mut Node, location: Location) -> Result<()> {
+        let content = node.file()?.content.clone();
+        let mut job = Job::new(node, location, content);
+        job.target.if_absent = true;
+        let published = self.publish(&job).await?;
+        let file = node.file()?;
+        file.content.rebase(&published.base, job.content.sequence);
+        let since = (job.content.size > 0).then(|| self.now());
+        (file.is_stored, file.own_version) = (true, Some(OwnVersion { id: published.base.version, since }));
+        Ok(())
+    }
+
+    fn add_node(&self, state: &mut State, node: Node, parent: NodeId, name: &str) -> Result<(NodeId, Attributes)> {
+        self.touch_directory(state, parent, node.properties.changed);
+        let id = state.tree.insert(node, parent, name)?;
+        state.tree.mark_changed(id);
+        state.tree.hold(id);
+        Ok((id, state.tree.attributes(id, self.now())?))
+    }
+
+    /// Records that a name was added to or removed from the directory at `time`.
+    pub(super) fn touch_directory(&self, state: &mut State, directory: NodeId, time: i64) {
+        if let Ok(node) = state.tree.node(directory) {
+            node.properties.touch(time);
+        }
+    }
+}
+
+/// The change that creates `node`, if it is a directory.
+fn make_directory(node: &Node, place: &wire::Place) -> Option<wire::Change> {
+    let new = || wire::MakeDirectory {
+        place: Some(place.clone()),
+        number: node.number,
+        metadata: node.properties.to_pairs(),
+    };
+    let action = (node.kind == Kind::Directory).then(|| Action::MakeDirectory(new()))?;
+    Some(wire::Change { time_nanos: node.properties.changed, action: Some(action) })
+}

@@ -1,0 +1,158 @@
+//! Lists directories. A listing holds one page at a time, so its memory does not depend on the directory's size.
+
+use std::ops::Bound;
+
+use proto::mounts::v1 as wire;
+
+use crate::attributes::Attributes;
+use crate::errno::Result;
+use crate::filesystem::Filesystem;
+use crate::state::State;
+use crate::state::absorb::Found;
+use crate::state::handles::{HandleId, Listing};
+use crate::state::node::{Link, NodeId};
+
+const PAGE_ENTRIES_MAX: usize = 1000;
+
+/// Entries in order of name, each with a reference, and the name after which the next page begins.
+struct Page {
+    entries: Vec<(String, NodeId)>,
+    next: Option<String>,
+}
+
+impl Filesystem {
+    pub fn open_directory(&self, directory: NodeId) -> Result<HandleId> {
+        let mut state = self.working_state()?;
+        let (evictions, handle) = (state.tree.directory(directory)?.evictions, state.handles.next_id());
+        let listing = Listing { directory, page: Vec::new(), position: 0, next: Some(String::new()), evictions };
+        state.handles.listings.insert(handle, listing);
+        Ok(handle)
+    }
+
+    pub fn release_directory(&self, handle: HandleId) {
+        let mut state = self.state.lock();
+        if let Some(listing) = state.handles.listings.remove(&handle) {
+            release_page(&mut state, listing.page);
+        }
+    }
+
+    /// Calls `add` for the entries from `position` on, without `.` and `..`, until it returns false. Its first argument
+    /// is the position after the entry. Each accepted entry gets a reference. No call means the end of the directory.
+    pub async fn read_directory(
+        &self,
+        handle: HandleId,
+        position: u64,
+        mut add: impl FnMut(u64, &str, NodeId, &Attributes) -> bool,
+    ) -> Result<()> {
+        self.rewind_if_before(handle, position)?;
+        loop {
+            let (directory, after, evictions) = {
+                let State { handles, tree, .. } = &mut *self.working_state()?;
+                let listing = handles.listing(handle)?;
+                let mut has_entries = false;
+                for (next, (name, _)) in
+                    (listing.position + 1..).zip(&listing.page).filter(|(next, _)| *next > position)
+                {
+                    let Some(id) = tree.child(listing.directory, name)? else { continue };
+                    has_entries = true;
+                    if !add(next, name, id, &tree.attributes(id, self.now())?) {
+                        break;
+                    }
+                    tree.hold(id);
+                }
+                let Some(after) = listing.next.clone().filter(|_| !has_entries) else { return Ok(()) };
+                (listing.directory, after, listing.evictions)
+            };
+            let Page { entries, next } = self.next_page(directory, &after, evictions).await?;
+            let mut state = self.state.lock();
+            let listing = state.handles.listing(handle)?;
+            (listing.position, listing.next) = (listing.position + listing.page.len() as u64, next);
+            let done = std::mem::replace(&mut listing.page, entries);
+            release_page(&mut state, done);
+        }
+    }
+
+    /// Begins the listing again after `rewinddir`, or after a `seekdir` to an earlier page.
+    fn rewind_if_before(&self, handle: HandleId, position: u64) -> Result<()> {
+        let state = &mut *self.working_state()?;
+        let listing = state.handles.listing(handle)?;
+        if position == 0 || position < listing.position {
+            let evictions = state.tree.directory(listing.directory)?.evictions;
+            (listing.position, listing.next, listing.evictions) = (0, Some(String::new()), evictions);
+            let page = std::mem::take(&mut listing.page);
+            release_page(state, page);
+        }
+        Ok(())
+    }
+
+    /// Loads the first page of a directory.
+    pub(super) async fn probe(&self, directory: NodeId) -> Result<()> {
+        let evictions = self.working_state()?.tree.directory(directory)?.evictions;
+        let page = self.next_page(directory, "", evictions).await?;
+        release_page(&mut self.state.lock(), page.entries);
+        Ok(())
+    }
+
+    pub(super) async fn is_empty_directory(&self, directory: NodeId) -> Result<bool> {
+        let (evictions, mut after) = (self.working_state()?.tree.directory(directory)?.evictions, Some(String::new()));
+        while let Some(name) = after {
+            let Page { entries, next } = self.next_page(directory, &name, evictions).await?;
+            if !entries.is_empty() {
+                release_page(&mut self.state.lock(), entries);
+                return Ok(false);
+            }
+            after = next;
+        }
+        Ok(true)
+    }
+
+    /// The page after the name `after`. `evictions` is the directory's count at the first page.
+    async fn next_page(&self, directory: NodeId, after: &str, evictions: u64) -> Result<Page> {
+        loop {
+            let (request, asked) = {
+                let mut state = self.working_state()?;
+                let node = state.tree.node(directory)?;
+                if node.link == Link::Removed || node.directory()?.is_complete {
+                    return take_page(&mut state, directory, after, None);
+                }
+                let request = wire::ReadDirectoryRequest { directory: node.number, after: after.to_owned() };
+                (request, state.tree.begin_request(self.now()))
+            };
+            let reply = self.call(|| self.client.mounts().read_directory(request.clone())).await?;
+            let mut state = self.working_state()?;
+            if state.tree.is_outdated(directory, asked)? {
+                continue;
+            }
+            let last = Some(reply.next).filter(|last| !last.is_empty());
+            let found: Vec<Found> = reply.nodes.into_iter().map(Found::from).collect();
+            let local = state.tree.directory(directory)?.children.range::<str, _>(between(after, last.as_deref()));
+            let is_gone = |name: &&String| found.binary_search_by(|found| found.name.cmp(name)).is_err();
+            for name in local.map(|(name, _)| name).filter(is_gone).cloned().collect::<Vec<_>>() {
+                state.tree.absorb(directory, &name, None, asked)?;
+            }
+            for found in found {
+                state.tree.absorb(directory, &found.name.clone(), Some(found), asked)?;
+            }
+            let entries = state.tree.directory(directory)?;
+            entries.is_complete |= self.options.exclusive && last.is_none() && entries.evictions == evictions;
+            return take_page(&mut state, directory, after, last);
+        }
+    }
+}
+
+fn between<'a>(after: &'a str, last: Option<&'a str>) -> (Bound<&'a str>, Bound<&'a str>) {
+    (Bound::Excluded(after), last.map_or(Bound::Unbounded, |last| Bound::Included(last.max(after))))
+}
+
+/// The page of the children after `after` and up to `last`.
+fn take_page(state: &mut State, directory: NodeId, after: &str, last: Option<String>) -> Result<Page> {
+    let mut children = state.tree.directory(directory)?.children.range::<str, _>(between(after, last.as_deref()));
+    let entries: Vec<_> = children.by_ref().take(PAGE_ENTRIES_MAX).map(|(name, id)| (name.clone(), *id)).collect();
+    let next = if children.next().is_some() { entries.last().map(|(name, _)| name.clone()) } else { last };
+    entries.iter().for_each(|(_, id)| state.tree.hold(*id));
+    Ok(Page { entries, next })
+}
+
+fn release_page(state: &mut State, page: Vec<(String, NodeId)>) {
+    page.into_iter().for_each(|(_, id)| state.tree.release_to_cache(id));
+}

@@ -1,0 +1,204 @@
+//! `fcntl` and `flock` locks of a shared mount. An exclusive mount leaves them to the kernel.
+//!
+//! The mount holds one shared or exclusive lock on the whole file at the supernodes, and resolves byte ranges among its
+//! own programs. Invariant: a program that gets a lock sees everything that was written before the previous holder
+//! released it.
+//!
+//! Byte ranges at the supernodes were rejected. Each lock call would cost a commit, and SQLite's WAL mode would seem to
+//! work across machines although it needs shared memory.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::retry::Schedule;
+use proto::error::ErrorCode;
+use proto::mounts::v1::change::Action;
+use proto::mounts::v1::{self as wire, LockMode};
+use tokio::sync::oneshot;
+
+use crate::errno::{Errno, Result};
+use crate::filesystem::Filesystem;
+use crate::state::lock_table::{HeldLocks, Lock, LockKind};
+use crate::state::node::{Link, NodeId};
+
+/// How often a waiting program asks whether another mount still has the lock.
+const POLLS: Schedule =
+    Schedule { first: Duration::from_millis(5), longest: Duration::from_millis(100), tries_max: u32::MAX };
+/// The kernel reports the end of a `flock` lock only after `close` has returned. A request that does not wait still
+/// waits this long for another mount, whose release may be under way.
+const FLOCK_GRACE: Duration = Duration::from_millis(100);
+const RANGES_PER_FILE_MAX: usize = 10_000;
+
+/// Why a lock was not granted.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Holder {
+    ThisMount,
+    OtherMount,
+}
+
+impl Filesystem {
+    /// A lock that excludes `request`. A lock of another mount covers the whole file, and has the process id 0.
+    pub async fn test_lock(&self, id: NodeId, request: Lock) -> Result<Option<Lock>> {
+        let (number, place) = (self.lock_number(id)?, self.working_state()?.tree.node(id)?.place.clone());
+        let local = self.state.lock().locks.get(&number).map(|table| (table.held.conflict(&request), table.granted));
+        let (conflict, granted) = local.unwrap_or_default();
+        if conflict.is_some() || granted >= request.mode() {
+            return Ok(conflict);
+        }
+        let lookup =
+            || wire::LookupRequest { place: Some(place.clone()), with_content: false, locks_except_mount: self.id };
+        let kind = match self.call(|| self.client.mounts().lookup(lookup())).await?.lock() {
+            LockMode::Exclusive => LockKind::Write,
+            LockMode::Shared if request.kind == LockKind::Write => LockKind::Read,
+            LockMode::Shared | LockMode::None => return Ok(None),
+        };
+        Ok(Some(Lock::whole_file(0, request.is_flock, kind)))
+    }
+
+    /// Takes, changes or releases a lock. Fails with `EAGAIN` if somebody else holds a conflicting one.
+    pub async fn set_lock(&self, id: NodeId, request: Lock) -> Result<()> {
+        let begun = self.now();
+        loop {
+            match self.try_lock(id, request).await? {
+                None => return Ok(()),
+                Some(Holder::OtherMount) if request.is_flock && self.now().since(begun) < FLOCK_GRACE => {
+                    self.clock.sleep(FLOCK_GRACE / 4).await;
+                }
+                Some(_) => return Err(Errno::AGAIN),
+            }
+        }
+    }
+
+    /// Like [`Filesystem::set_lock`], but waits for the lock.
+    pub async fn wait_for_lock(&self, id: NodeId, request: Lock) -> Result<()> {
+        let mut polls = POLLS.start();
+        while self.while_progressing(self.try_lock(id, request)).await?.is_some() {
+            // As on Linux, a conversion gives up the old lock first. Two conversions would otherwise wait forever.
+            if request.is_flock {
+                self.try_lock(id, Lock { kind: LockKind::Unlock, ..request }).await?;
+            }
+            loop {
+                let wait = polls.next(&self.random, Duration::ZERO).unwrap_or(POLLS.longest);
+                self.clock.timeout(wait, self.unlocked.notified()).await;
+                if self.while_progressing(self.test_lock(id, request)).await?.is_none() {
+                    break;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether `unlock` would release anything.
+    pub(super) fn holds_lock(&self, id: NodeId, unlock: &Lock) -> bool {
+        let mut state = self.state.lock();
+        let number = state.tree.file(id).ok().and_then(|file| file.lock_number);
+        number.and_then(|number| state.locks.get(&number)).is_some_and(|table| table.held.is_weakened_by(unlock))
+    }
+
+    /// The key of the file's locks. A conflict changes the inode number, but the locks stay where they were taken.
+    fn lock_number(&self, id: NodeId) -> Result<u64> {
+        let state = &mut *self.working_state()?;
+        let node = state.tree.node(id)?;
+        let earlier = node.file()?.lock_number.filter(|number| state.locks.contains_key(number));
+        Ok(earlier.unwrap_or(node.number))
+    }
+
+    /// Runs one request in a task, so that the mount's lock follows the local ones even if the caller gives up.
+    async fn try_lock(&self, id: NodeId, request: Lock) -> Result<Option<Holder>> {
+        let number = self.lock_number(id)?;
+        let (turn, in_use) = {
+            let state = &mut *self.state.lock();
+            state.tree.file(id)?.lock_number = Some(number);
+            (Arc::clone(&state.locks.entry(number).or_default().turn), self.begin_use(state, id))
+        };
+        let (sender, outcome) = oneshot::channel();
+        drop(self.spawn(|filesystem| async move {
+            let (_in_use, turn) = (in_use, turn.lock_owned().await);
+            let before = filesystem.state.lock().locks.entry(number).or_default().held.clone();
+            let outcome = filesystem.apply_lock(id, number, &before, request).await;
+            let is_granted = outcome == Ok(None) && !sender.is_closed();
+            let held = if is_granted || request.kind == LockKind::Unlock { before.with(&request) } else { before };
+            let released = filesystem.store_locks(id, number, held).await;
+            drop(turn);
+            let locks = &mut filesystem.state.lock().locks;
+            if locks.get(&number).is_some_and(|table| table.held.len() == 0 && Arc::strong_count(&table.turn) == 1) {
+                locks.remove(&number);
+            }
+            sender.send(released.and(outcome)).map_err(|_| Errno::INTR)
+        }));
+        outcome.await.unwrap_or(Err(Errno::IO))
+    }
+
+    /// Does what must precede a change from the locks `before`. Returns the holder of a conflicting lock.
+    async fn apply_lock(&self, id: NodeId, number: u64, before: &HeldLocks, request: Lock) -> Result<Option<Holder>> {
+        if before.conflict(&request).is_some() {
+            return Ok(Some(Holder::ThisMount));
+        }
+        let is_weaker = before.is_weakened_by(&request);
+        if is_weaker && self.working_state()?.tree.node(id)?.has_dirty_content() {
+            self.save(id).await?;
+        }
+        if request.kind == LockKind::Unlock {
+            return Ok(None);
+        }
+        if before.len() >= RANGES_PER_FILE_MAX {
+            return Err(Errno::NOLCK);
+        }
+        let (place, granted, is_validated) = {
+            let state = &mut *self.working_state()?;
+            let (table, node) = (state.locks.entry(number).or_default(), state.tree.node(id)?);
+            if node.link == Link::Removed {
+                return Ok(None);
+            }
+            (node.place.clone(), table.granted, table.validated.contains(&id))
+        };
+        if request.mode() > granted {
+            let action = Action::SetLock(wire::SetLock { place: Some(place), number, mode: request.mode().into() });
+            let attempt = || async {
+                match self.send_one(0, action.clone()).await? {
+                    Ok(_) => Ok(true),
+                    Err(error) if error.error_code() == ErrorCode::Leased => Ok(false),
+                    Err(error) if error.error_code() == ErrorCode::Absent => Err(Errno::STALE),
+                    Err(error) => Err(self.to_errno(&error)),
+                }
+            };
+            if !self.retry(attempt).await? {
+                return Ok(Some(Holder::OtherMount));
+            }
+            self.state.lock().locks.entry(number).or_default().granted = request.mode();
+        }
+        if !is_validated {
+            let turn = self.take_turn(Some(id)).await;
+            self.refresh_in_place(id).await?;
+            drop(turn);
+            self.state.lock().locks.entry(number).or_default().validated.push(id);
+        }
+        self.refresh_kernel(id).await.map(|()| None)
+    }
+
+    /// Makes `held` the file's locks, and gives back what the mount no longer needs.
+    async fn store_locks(&self, id: NodeId, number: u64, held: HeldLocks) -> Result<()> {
+        let mode = held.mode();
+        let place = {
+            let mut state = self.state.lock();
+            let table = state.locks.entry(number).or_default();
+            table.held = held;
+            if mode == LockMode::None {
+                table.validated.clear();
+            }
+            let has_more = table.granted > mode;
+            table.granted = table.granted.min(mode);
+            state.tree.node(id).ok().filter(|_| has_more).map(|node| node.place.clone())
+        };
+        self.unlocked.notify_waiters();
+        let Some(place) = place else { return Ok(()) };
+        let changed =
+            self.change(0, Action::SetLock(wire::SetLock { place: Some(place), number, mode: mode.into() })).await;
+        if changed.is_err() && mode == LockMode::Shared {
+            // The file has lost its name. Keep the stronger lock until the last one is released.
+            self.state.lock().locks.entry(number).or_default().granted = LockMode::Exclusive;
+            return Ok(());
+        }
+        changed
+    }
+}

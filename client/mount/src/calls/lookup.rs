@@ -1,0 +1,123 @@
+//! `lookup`, `forget` and `stat`.
+//!
+//! A shared mount never remembers that a name is absent. The first `open` after another machine has created a file
+//! therefore finds it.
+
+use common::path::COMPONENT_BYTES_MAX;
+use proto::names::v1::ResolveReply;
+
+use crate::attributes::Attributes;
+use crate::errno::{Errno, Result};
+use crate::filesystem::Filesystem;
+use crate::state::absorb::Found;
+use crate::state::node::{Link, NodeId};
+
+/// Checks that an entry can have this name.
+pub(super) fn check_name(name: &str) -> Result<()> {
+    match name {
+        _ if name.len() > COMPONENT_BYTES_MAX => Err(Errno::NAMETOOLONG),
+        "" | "." | ".." => Err(Errno::INVAL),
+        _ if name.contains(|it: char| it.is_control() || it == '/') => Err(Errno::ILSEQ),
+        _ => Ok(()),
+    }
+}
+
+impl Filesystem {
+    /// Returns the entry `name` of `parent`, if there is one.
+    pub async fn lookup(&self, parent: NodeId, name: &str) -> Result<Option<(NodeId, Attributes)>> {
+        match check_name(name) {
+            Err(Errno::ILSEQ) => return Ok(None),
+            checked => checked?,
+        }
+        let Some(id) = self.find(parent, name).await? else { return Ok(None) };
+        let tree = &mut self.working_state()?.tree;
+        tree.hold(id);
+        Ok(Some((id, tree.attributes(id, self.now())?)))
+    }
+
+    /// Gives back `count` references to a node.
+    pub fn forget(&self, id: NodeId, count: u64) {
+        self.state.lock().tree.release(id, count);
+    }
+
+    /// The node that `name` has now.
+    pub(super) async fn find(&self, parent: NodeId, name: &str) -> Result<Option<NodeId>> {
+        if self.options.exclusive {
+            if let Some(known) = self.find_in_memory(parent, name)? {
+                return Ok(known);
+            }
+            // Most directories fit into one page, which then answers all later lookups.
+            if !std::mem::replace(&mut self.working_state()?.tree.directory(parent)?.was_probed, true) {
+                self.probe(parent).await?;
+                if let Some(known) = self.find_in_memory(parent, name)? {
+                    return Ok(known);
+                }
+            }
+        }
+        Ok(self.fetch_entry(parent, name, false).await?.0)
+    }
+
+    /// In exclusive mode: the answer to a lookup, if it needs no request.
+    fn find_in_memory(&self, parent: NodeId, name: &str) -> Result<Option<Option<NodeId>>> {
+        let mut state = self.working_state()?;
+        let directory = state.tree.directory(parent)?;
+        let child = directory.children.get(name).copied();
+        Ok((child.is_some() || directory.is_complete || directory.removed.contains_key(name)).then_some(child))
+    }
+
+    /// Asks the supernodes for an entry.
+    pub(super) async fn fetch_entry(
+        &self,
+        parent: NodeId,
+        name: &str,
+        with_content: bool,
+    ) -> Result<(Option<NodeId>, Option<ResolveReply>)> {
+        loop {
+            let (place, asked) = {
+                let tree = &mut self.working_state()?.tree;
+                (tree.place(parent, name)?, tree.begin_request(self.now()))
+            };
+            let reply = self.ask(&place, with_content).await?;
+            let tree = &mut self.working_state()?.tree;
+            if !tree.is_outdated(parent, asked)? {
+                return Ok((tree.absorb(parent, name, reply.node.map(Found::from), asked)?, reply.content));
+            }
+        }
+    }
+
+    /// Updates a node from the supernodes, even if it is open.
+    pub(super) async fn refresh_in_place(&self, id: NodeId) -> Result<()> {
+        let (place, asked) = {
+            let tree = &mut self.working_state()?.tree;
+            (tree.node(id)?.address(), tree.begin_request(self.now()))
+        };
+        let found = self.ask(&place, false).await?.node.ok_or(Errno::STALE)?;
+        self.working_state()?.tree.absorb_in_place(id, found.into(), asked)
+    }
+
+    /// The attributes of a node. Fails with `ESTALE` if it is no longer at its name, and nobody has it open.
+    pub async fn attributes(&self, id: NodeId) -> Result<Attributes> {
+        let outdated = {
+            let mut state = self.working_state()?;
+            let node = state.tree.node(id)?;
+            let is_local = self.options.exclusive || node.link == Link::Removed || node.has_dirty_content();
+            let is_fresh = is_local || node.changes_in_flight > 0 || self.now() < node.fresh_until;
+            (!is_fresh).then(|| (node.file().is_ok(), node.link, node.parent, node.place.name.clone()))
+        };
+        match outdated {
+            Some((false, ..)) => self.refresh_in_place(id).await?,
+            Some((true, Link::Linked, parent, name)) => match self.fetch_entry(parent, &name, false).await {
+                // The directory is gone.
+                Err(Errno::STALE) => self.state.lock().tree.unlink(id, Link::Detached),
+                fetched => drop(fetched?),
+            },
+            _ => {}
+        }
+        let tree = &mut self.working_state()?.tree;
+        let node = tree.node(id)?;
+        if node.link == Link::Detached && node.file().is_ok_and(|file| file.users == 0) {
+            return Err(Errno::STALE);
+        }
+        tree.attributes(id, self.now())
+    }
+}

@@ -1,0 +1,16 @@
+//! The calls that a [`crate::Filesystem`] answers.
+//!
+//! A call that returns a node adds a reference to it, which the caller gives back with `forget`.
+
+mod lookup;
+
+mod create;
+mod listing;
+mod locks;
+pub(crate) mod open;
+mod read;
+mod remove;
+mod rename;
+mod set_attributes;
+mod write;
+pub(crate) mod xattrs;

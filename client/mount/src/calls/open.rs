@@ -1,0 +1,203 @@
+//! `open`, `close` and `fsync`: the points at which a shared mount meets the other clients.
+//!
+//! Invariant: content is published only at a `close`, an `fsync`, an unlock or a rename over another file, never in
+//! the background. A killed mount therefore leaves no half-written version.
+
+use std::time::Duration;
+
+use crate::errno::{Errno, Result};
+use crate::filesystem::Filesystem;
+use crate::state::State;
+use crate::state::handles::{HandleId, OpenMode};
+use crate::state::lock_table::{Lock, LockKind};
+use crate::state::node::{Link, NodeId};
+
+/// How soon the kernel repeats an `open` that has failed with `ESTALE`.
+const REPEAT_WITHIN: Duration = Duration::from_secs(1);
+
+/// Counts as an open handle of a file. Must not be dropped while the state is locked.
+pub(crate) struct FileInUse(Filesystem, NodeId);
+
+impl Drop for FileInUse {
+    fn drop(&mut self) {
+        self.0.end_use(self.1);
+    }
+}
+
+impl Filesystem {
+    /// Opens a file for the thread `thread`.
+    ///
+    /// Fails with `ESTALE` if the caller's size, pages or name of the file are out of date. The caller must then look
+    /// the name up and open it again, as the kernel does. A reply to `open` has no other way to correct the size, at
+    /// which `O_APPEND` writes.
+    pub async fn open(&self, id: NodeId, mode: OpenMode, thread: u32) -> Result<HandleId> {
+        let (place, is_repeated) = {
+            let mut state = if mode.writes || mode.truncates { self.writable_state()? } else { self.working_state()? };
+            let (place, refused) = (state.tree.node(id)?.place.clone(), state.repeated_opens.remove(&thread));
+            let is_repeated = refused.is_some_and(|(at, time)| at == place && self.now().since(time) < REPEAT_WITHIN);
+            (place, is_repeated)
+        };
+        if !is_repeated {
+            match self.revalidate(id, mode.reads && !mode.truncates).await {
+                Err(Errno::STALE) => {}
+                Ok(()) if self.state.lock().tree.file(id)?.is_stale_in_kernel => {}
+                checked => return checked.and_then(|()| self.add_handle(&mut *self.working_state()?, id, mode)),
+            }
+            self.state.lock().repeated_opens.insert(thread, (place, self.now()));
+            return Err(Errno::STALE);
+        }
+        // The kernel drops the pages of a truncated file by itself, and holds locks meanwhile.
+        if !mode.truncates {
+            self.refresh_kernel(id).await?;
+        }
+        let state = &mut *self.working_state()?;
+        state.tree.file(id)?.is_stale_in_kernel &= !mode.truncates;
+        self.add_handle(state, id, mode)
+    }
+
+    /// Checks that the node is still the file at its name, and updates it.
+    pub(super) async fn revalidate(&self, id: NodeId, with_content: bool) -> Result<()> {
+        let (parent, name) = {
+            let mut state = self.working_state()?;
+            let node = state.tree.node(id)?;
+            match node.link {
+                Link::Detached if self.options.exclusive => return Err(Errno::STALE),
+                _ if self.options.exclusive || node.link == Link::Removed => return Ok(()),
+                _ => (node.parent, node.place.name.clone()),
+            }
+        };
+        let (current, content) = self.fetch_entry(parent, &name, with_content).await?;
+        let base = self.state.lock().tree.file(id)?.content.base.clone();
+        if current != Some(id) {
+            return Err(Errno::STALE);
+        }
+        if base.reader().is_none() {
+            base.set_reader(self.reader_of(&base, content));
+        }
+        Ok(())
+    }
+
+    /// Drops the kernel's pages and attributes of a file, if they are out of date.
+    pub(super) async fn refresh_kernel(&self, id: NodeId) -> Result<()> {
+        let stale =
+            self.state.lock().tree.file(id).map(|it| it.is_stale_in_kernel.then_some(it.content.base.version))?;
+        if let Some(version) = stale {
+            self.notify_kernel(move |kernel| kernel.forget_content(id)).await;
+            let mut state = self.state.lock();
+            let file = state.tree.file(id)?;
+            file.is_stale_in_kernel &= file.content.base.version != version;
+        }
+        Ok(())
+    }
+
+    pub(super) fn add_handle(&self, state: &mut State, id: NodeId, mode: OpenMode) -> Result<HandleId> {
+        if mode.truncates {
+            self.truncate(state, id, 0)?;
+            let file = state.tree.file(id)?;
+            file.truncated = file.content.sequence;
+        }
+        let file = state.tree.file(id)?;
+        (file.users, file.overwriters) = (file.users + 1, file.overwriters + u32::from(mode.overwrites()));
+        state.tree.hold(id);
+        let handle = state.handles.next_id();
+        state.handles.files.insert(handle, (id, mode));
+        Ok(handle)
+    }
+
+    pub(crate) fn begin_use(&self, state: &mut State, id: NodeId) -> FileInUse {
+        state.tree.hold(id);
+        state.tree.file(id).map(|file| file.users += 1).ok();
+        FileInUse(self.clone(), id)
+    }
+
+    fn end_use(&self, id: NodeId) {
+        let state = &mut *self.state.lock();
+        let is_removed = state.tree.node(id).is_ok_and(|node| node.link == Link::Removed);
+        if let Ok(file) = state.tree.file(id) {
+            file.users -= 1;
+            if file.users == 0 {
+                file.content.base.close();
+                file.lock_number = None;
+                if is_removed {
+                    file.content.reset(Default::default());
+                    file.stream.restart();
+                }
+                self.settle_failure(state, id);
+            }
+        }
+        state.tree.release_to_cache(id);
+    }
+
+    /// One descriptor of `handle` is closed. Publishes the file, and releases the `fcntl` locks of `lock_owner`.
+    ///
+    /// For `echo x > f`, a shell opens the file, duplicates the descriptor and closes the first one before it writes.
+    /// `has_other_descriptors` detects that, so that other clients do not see an empty file.
+    pub async fn flush(
+        &self,
+        handle: HandleId,
+        lock_owner: u64,
+        has_other_descriptors: impl FnOnce() -> bool,
+    ) -> Result<()> {
+        let (id, mode, is_only_truncated) = {
+            let mut state = self.working_state()?;
+            let (id, mode) = state.handles.file(handle)?;
+            let file = state.tree.file(id)?;
+            (id, mode, file.is_only_truncated() && file.is_stored)
+        };
+        let publishes = (mode.writes || mode.truncates) && !(is_only_truncated && has_other_descriptors());
+        let unlock = Lock::whole_file(lock_owner, false, LockKind::Unlock);
+        if self.holds_lock(id, &unlock) {
+            return self.spawn(|filesystem| filesystem.commit_and_unlock(id, publishes, Some(unlock))).await;
+        }
+        if publishes { self.commit(id).await } else { Ok(()) }
+    }
+
+    async fn commit_and_unlock(self, id: NodeId, publishes: bool, unlock: Option<Lock>) -> Result<()> {
+        let committed = if publishes { self.commit(id).await } else { Ok(()) };
+        let unlocked = if let Some(unlock) = unlock { self.set_lock(id, unlock).await } else { Ok(()) };
+        committed.and(unlocked)
+    }
+
+    /// Publishes the file, and returns when it is durable.
+    pub async fn fsync(&self, handle: HandleId) -> Result<()> {
+        let id = {
+            let mut state = self.working_state()?;
+            let (id, _) = state.handles.file(handle)?;
+            let file = state.tree.file(id)?;
+            // Try again after a refusal: there may be room now.
+            if file.failure.is_some_and(|failure| failure.is_reported) {
+                file.submitted = 0;
+            }
+            id
+        };
+        self.save(id).await
+    }
+
+    /// The last descriptor and the last mapping of `handle` are gone. Publishes what was written through a mapping, and
+    /// releases the `flock` lock of `lock_owner`. No program waits for this.
+    pub fn release(&self, handle: HandleId, lock_owner: Option<u64>) {
+        let Some((id, mode)) = self.state.lock().handles.files.remove(&handle) else { return };
+        let in_use = FileInUse(self.clone(), id);
+        let unlock =
+            lock_owner.map(|it| Lock::whole_file(it, true, LockKind::Unlock)).filter(|it| self.holds_lock(id, it));
+        let publishes = {
+            let state = &mut *self.state.lock();
+            let Ok(node) = state.tree.node(id) else { return };
+            let needs_saving = node.needs_saving();
+            let Ok(file) = node.file() else { return };
+            file.overwriters -= u32::from(mode.overwrites());
+            let is_tried = file.content.is_dirty() && file.submitted == file.content.sequence;
+            needs_saving && !is_tried && (mode.writes || mode.truncates || file.users == 1)
+        };
+        if publishes && self.queues {
+            self.submit(&mut self.state.lock(), id);
+        }
+        if unlock.is_some() || (publishes && !self.queues) {
+            drop(self.spawn(|filesystem| async move {
+                let _in_use = in_use;
+                let published = if publishes { filesystem.save_unreported(id).await } else { Ok(()) };
+                published.and(filesystem.commit_and_unlock(id, false, unlock).await)
+            }));
+        }
+    }
+}

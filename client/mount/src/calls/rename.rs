@@ -1,0 +1,125 @@
+//! `rename`.
+//!
+//! Invariant: a file that replaces another does so with its content. Programs save by writing a new file and renaming
+//! it, and must not be left with an empty one.
+
+use proto::mounts::v1 as wire;
+use proto::mounts::v1::change::Action;
+
+use super::lookup::check_name;
+use crate::attributes::Kind;
+use crate::errno::{Errno, Result};
+use crate::filesystem::Filesystem;
+use crate::state::State;
+use crate::state::node::NodeId;
+
+#[derive(Clone, Copy)]
+struct Move<'a> {
+    id: NodeId,
+    from: (NodeId, &'a str),
+    to: (NodeId, &'a str),
+    replaced: Option<NodeId>,
+    may_replace: bool,
+}
+
+impl Filesystem {
+    /// Moves the entry `from` to `to`. Each is a directory and a name.
+    pub async fn rename(&self, from: (NodeId, &str), to: (NodeId, &str), may_replace: bool) -> Result<()> {
+        check_name(to.1)?;
+        self.writable_state()?.tree.path(to.0, to.1)?;
+        let known = self.writable_state()?.tree.child(from.0, from.1)?;
+        let id = if known.is_some() { known } else { self.find(from.0, from.1).await? }.ok_or(Errno::NOENT)?;
+        let replaced =
+            if self.queues { self.find(to.0, to.1).await? } else { self.state.lock().tree.child(to.0, to.1)? };
+        if replaced == Some(id) {
+            return Ok(());
+        }
+        let it = Move { id, from, to, replaced, may_replace };
+        let is_file = self.state.lock().tree.node(id)?.kind != Kind::Directory;
+        if is_file && self.queues {
+            return self.queue_move(it).await;
+        }
+        // The supernodes may refuse to move a directory for reasons that the mount cannot foresee.
+        self.drain().await?;
+        if is_file && replaced.is_some() {
+            self.save(id).await?;
+        }
+        // The turns are taken in order of id, so that two renames cannot wait for each other.
+        let _turns = (self.take_turn(replaced.min(Some(id))).await, self.take_turn(replaced.max(Some(id))).await);
+        let (time, action, _changes) = {
+            let state = &mut *self.writable_state()?;
+            let action = self.move_action(state, it)?;
+            let changes: Vec<_> =
+                replaced.into_iter().chain([id, from.0, to.0]).map(|id| self.begin_change(state, id)).collect();
+            (self.next_time(state), action, changes)
+        };
+        self.change(time, action).await?;
+        self.move_node(&mut self.state.lock(), it, time)
+    }
+
+    async fn queue_move(&self, it: Move<'_>) -> Result<()> {
+        self.wait_for_room_in_queue().await?;
+        if self.must_publish_first(it)? {
+            self.drain().await?;
+        }
+        let state = &mut *self.writable_state()?;
+        let (time, action) = (self.next_time(state), self.move_action(state, it)?);
+        if state.tree.file(it.id)?.is_stored {
+            self.log_departure(state, it.from.0, it.from.1, wire::Change { time_nanos: time, action: Some(action) })?;
+        }
+        self.move_node(state, it, time)?;
+        [it.id, it.from.0, it.to.0].into_iter().for_each(|id| self.enqueue(state, id));
+        Ok(())
+    }
+
+    /// Checks a move that is to be queued. A round sends moves before content, so a stored file must not have content
+    /// waiting. A new file replaces the old one by being published, which cannot keep the old one for its readers.
+    fn must_publish_first(&self, it: Move<'_>) -> Result<bool> {
+        let state = &mut *self.writable_state()?;
+        let mut replaces_open_file = false;
+        if let Some(replaced) = it.replaced {
+            if !it.may_replace {
+                return Err(Errno::EXIST);
+            }
+            replaces_open_file = state.tree.file(replaced)?.disposal(true, self.now()).is_open;
+            self.submit(state, it.id);
+        }
+        let node = state.tree.node(it.id)?;
+        let is_in_flight = node.changes_in_flight > 0;
+        let file = node.file()?;
+        Ok(if file.is_stored { is_in_flight || file.ready.is_some() } else { replaces_open_file })
+    }
+
+    fn move_action(&self, state: &mut State, it: Move<'_>) -> Result<Action> {
+        let replaced = it.replaced.and_then(|id| state.tree.file(id).ok()).map(|file| file.disposal(true, self.now()));
+        let (from, to) = (state.tree.place(it.from.0, it.from.1)?, state.tree.place(it.to.0, it.to.1)?);
+        Ok(Action::Rename(wire::Rename { from: Some(from), to: Some(to), if_absent: !it.may_replace, replaced }))
+    }
+
+    fn move_node(&self, state: &mut State, it: Move<'_>, time: i64) -> Result<()> {
+        if let Some(replaced) = it.replaced {
+            self.inherit_history(state, it.id, replaced).ok();
+            self.mark_removed(state, replaced, time);
+        }
+        state.tree.link(it.id, it.to.0, it.to.1)?;
+        state.tree.mark_changed(it.id);
+        [it.from.0, it.to.0].into_iter().for_each(|directory| self.touch_directory(state, directory, time));
+        Ok(())
+    }
+
+    /// Makes the file `id` continue the saves of the file that it replaces.
+    fn inherit_history(&self, state: &mut State, id: NodeId, replaced: NodeId) -> Result<()> {
+        let old = state.tree.file(replaced)?;
+        let (was_stored, was_temporary, discarded) =
+            (old.is_stored, old.is_temporary, old.discardable_version(self.now()));
+        let new = state.tree.file(id)?;
+        new.is_temporary &= was_temporary && (discarded.is_some() || !was_stored);
+        match (&mut new.own_version, discarded) {
+            // The file's first publication replaces the stored version.
+            _ if !new.is_stored => (new.is_stored, new.own_version) = (was_stored, discarded),
+            (Some(own), Some(discarded)) => own.since = discarded.since.or(own.since),
+            _ => {}
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,112 @@
+//! Writes and truncates files. The data is staged, and no request is made unless room is needed.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::units::CHUNK_BYTES_MAX;
+use proto::CHUNKS_PER_VERSION_MAX;
+use proto::metadata::MODIFIED_NANOS;
+
+use crate::attributes::AttributeChange;
+use crate::data::content::Data;
+use crate::errno::{Errno, Result};
+use crate::filesystem::{Filesystem, run_blocking};
+use crate::state::State;
+use crate::state::handles::HandleId;
+use crate::state::node::NodeId;
+
+const FILE_BYTES_MAX: u64 = CHUNKS_PER_VERSION_MAX as u64 * CHUNK_BYTES_MAX;
+/// How often a write looks for room while all memory belongs to publications.
+const ROOM_POLL_PERIOD: Duration = Duration::from_millis(20);
+
+impl Filesystem {
+    /// Waits until the file can take another write. Call this before [`Filesystem::write`].
+    pub async fn wait_for_room(&self, handle: HandleId) -> Result<()> {
+        let (id, _) = self.writable_state()?.handles.file(handle)?;
+        self.stream_finished_chunks(id).await?;
+        while self.staging.is_memory_full() {
+            let _spilling = self.spilling.lock().await;
+            if self.state.lock().queue.has_content() {
+                self.drain().await?;
+            }
+            if !self.staging.is_memory_full() {
+                break;
+            }
+            match self.spill().await {
+                Ok(true) => {}
+                Ok(false) => self.clock.sleep(ROOM_POLL_PERIOD).await,
+                Err(Errno::NOSPC) => self.stream_staged_chunks(id).await?,
+                Err(errno) => return Err(errno),
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes `bytes` at `offset`, or with `None` at the end. Returns the offset.
+    pub fn write(&self, handle: HandleId, offset: Option<u64>, bytes: &[u8]) -> Result<u64> {
+        let state = &mut *self.writable_state()?;
+        let ((id, _), time) = (state.handles.file(handle)?, self.next_time(state));
+        let node = state.tree.node(id)?;
+        let file = node.file()?;
+        let offset = offset.unwrap_or(file.content.size);
+        let end = offset.checked_add(bytes.len() as u64).filter(|end| *end <= FILE_BYTES_MAX).ok_or(Errno::FBIG)?;
+        file.content.write(offset, bytes, &self.staging);
+        file.stream.record_write(offset..end);
+        node.properties.touch(time);
+        state.counts.written_bytes += bytes.len() as u64;
+        Ok(offset)
+    }
+
+    /// Clears the set-user-id and set-group-id bits of a file that is being changed.
+    pub(crate) fn drop_privileges(&self, id: NodeId) -> Result<()> {
+        let tree = &mut self.writable_state()?.tree;
+        let change = AttributeChange { drops_privileges: true, ..AttributeChange::default() };
+        let (edit, node) = (change.to_edit(&tree.attributes(id, self.now())?, 0), tree.node(id)?);
+        node.properties.apply(&edit, node.properties.changed);
+        node.pending.extend(edit);
+        Ok(())
+    }
+
+    pub(super) fn truncate(&self, state: &mut State, id: NodeId, size: u64) -> Result<()> {
+        if size > FILE_BYTES_MAX {
+            return Err(Errno::FBIG);
+        }
+        let time = self.next_time(state);
+        let node = state.tree.node(id)?;
+        node.properties.touch(time);
+        let file = node.file()?;
+        if size == file.content.size {
+            node.pending.insert(MODIFIED_NANOS.to_owned(), Some(time.to_string()));
+        } else {
+            file.content.truncate(size);
+            file.stream.record_write(size..size);
+        }
+        Ok(())
+    }
+
+    /// Moves the data of all open files from memory to the staging file. Returns whether there was any.
+    async fn spill(&self) -> Result<bool> {
+        let mut extents = Vec::new();
+        {
+            let State { handles, tree, .. } = &mut *self.working_state()?;
+            let files: std::collections::BTreeSet<NodeId> = handles.files.values().map(|(id, _)| *id).collect();
+            for id in files {
+                let in_memory = tree.file(id)?.content.extents().filter(|(_, it)| matches!(it.data, Data::Memory(_)));
+                extents.extend(in_memory.map(|(start, extent)| (id, start, extent.clone())));
+            }
+        }
+        let (filesystem, has_data) = (self.clone(), !extents.is_empty());
+        run_blocking(move || {
+            for (id, start, extent) in extents {
+                let Data::Memory(block) = &extent.data else { continue };
+                let bytes = block.to_bytes().slice(extent.skip as usize..).slice(..extent.length as usize);
+                let spilled = Data::Disk(Arc::new(filesystem.staging.spill(&bytes)?));
+                if let Ok(file) = filesystem.state.lock().tree.file(id) {
+                    file.content.relocate(start..start + extent.length, extent.sequence, spilled);
+                }
+            }
+            Ok(has_data)
+        })
+        .await
+    }
+}

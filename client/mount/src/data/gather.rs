@@ -1,0 +1,137 @@
+//! Collects the bytes of a [`View`] from memory, the staging file and the servers.
+//!
+//! Invariant (P3): a base is read only from a version with the base's digest. If there is none any more, the read
+//! fails with `ESTALE`.
+
+use std::ops::Range;
+use std::sync::{Arc, LazyLock};
+
+use bytes::Bytes;
+use client::download::Reader;
+use common::ids::VersionId;
+
+use super::base::Base;
+use super::content::{BLOCK_BYTES, Data, Extent, View};
+use crate::errno::{Errno, PASSING, Result};
+use crate::filesystem::{Filesystem, run_blocking};
+use crate::state::node::Location;
+
+static ZEROS: LazyLock<Bytes> = LazyLock::new(|| vec![0; BLOCK_BYTES as usize].into());
+
+impl Filesystem {
+    /// The bytes of `view` as one buffer. A base is read ahead.
+    pub(crate) async fn read_view(&self, view: View, at: &Location) -> Result<Bytes> {
+        if let [Extent { data: Data::Base, skip, length, .. }] = *view.extents.as_slice() {
+            return self.read_base(&view.base, at, skip..skip + length, true).await;
+        }
+        self.gather(view, at).await.map(join)
+    }
+
+    /// The bytes of `view`, in parts of any length.
+    pub(crate) async fn gather(&self, view: View, at: &Location) -> Result<Vec<Bytes>> {
+        let mut parts = Vec::with_capacity(view.extents.len());
+        // Many small writes cut a base or a sent chunk into many extents. Fetch each such source only once.
+        let mut fetched: Vec<(&Data, u64, Bytes)> = Vec::new();
+        let mut spilled = read_spilled(&view.extents).await?.into_iter();
+        for Extent { data, skip, length, .. } in &view.extents {
+            match data {
+                Data::Zeros => {
+                    let lengths = (0..*length).step_by(ZEROS.len()).map(|done| (length - done).min(BLOCK_BYTES));
+                    parts.extend(lengths.map(|length| ZEROS.slice(..length as usize)));
+                }
+                Data::Memory(block) => parts.push(block.to_bytes().slice(*skip as usize..(skip + length) as usize)),
+                Data::Disk(_) => parts.extend(spilled.next()),
+                Data::Sent(_) | Data::Base => {
+                    if !fetched.iter().any(|(source, ..)| is_same_source(source, data)) {
+                        let last = view.extents.iter().rfind(|other| is_same_source(&other.data, data));
+                        let range = *skip..last.map_or(*skip, |last| last.skip + last.length);
+                        fetched.push((data, *skip, self.fetch(data, &view.base, at, range).await?));
+                    }
+                    let found = fetched.iter().filter(|(source, ..)| is_same_source(source, data));
+                    parts.extend(
+                        found.map(|(_, from, it)| it.slice((skip - from) as usize..).slice(..*length as usize)),
+                    );
+                }
+            }
+        }
+        Ok(parts)
+    }
+
+    async fn fetch(&self, data: &Data, base: &Arc<Base>, at: &Location, range: Range<u64>) -> Result<Bytes> {
+        let Data::Sent(chunk) = data else { return self.read_base(base, at, range, false).await };
+        let read = || async {
+            match chunk.read(range.start, range.end - range.start).await.map_err(|error| self.to_errno(&error)) {
+                Err(PASSING) if chunk.draft().is_over() => Err(Errno::IO),
+                parts => parts.map(join),
+            }
+        };
+        self.retry(read).await
+    }
+
+    async fn read_base(&self, base: &Arc<Base>, at: &Location, range: Range<u64>, reads_ahead: bool) -> Result<Bytes> {
+        if let Some(bytes) = base.bytes() {
+            return Ok(bytes.slice(range.start as usize..range.end as usize));
+        }
+        let (offset, length) = (range.start, range.end - range.start);
+        let read = || async {
+            let reader = self.open_base(base, at).await?;
+            let bytes = match reads_ahead {
+                true => reader.read_at(offset, length as usize).await,
+                false => reader.read_parts(offset, length).await.map(join),
+            };
+            // A new reader finds content that has moved, and learns if it is lost.
+            bytes.inspect_err(|_| base.set_reader(None)).map_err(|error| self.to_errno(&error))
+        };
+        match self.retry(read).await {
+            Err(Errno::STALE) => self.retry(read).await,
+            bytes => bytes,
+        }
+    }
+
+    /// The reader of `base`, which was the content of the file at `at`.
+    pub(crate) async fn open_base(&self, base: &Base, at: &Location) -> Result<Reader> {
+        let _opening = base.opening.lock().await;
+        if let Some(reader) = base.reader() {
+            return Ok(reader);
+        }
+        let reader = match self.call(|| self.client.open_reader(&at.path, Some(VersionId::new(base.version)))).await {
+            Err(Errno::STALE | Errno::ISDIR) => {
+                self.reader_of(base, self.ask(&at.place, true).await?.content).ok_or(Errno::STALE)?
+            }
+            reader => reader?,
+        };
+        base.set_reader(Some(reader.clone()));
+        Ok(reader)
+    }
+
+    /// A reader for `content`, if that is the content of `base`.
+    pub(crate) fn reader_of(&self, base: &Base, content: Option<proto::names::v1::ResolveReply>) -> Option<Reader> {
+        let content = content.filter(|it| it.entry.as_ref().is_some_and(|entry| entry.digest == base.digest))?;
+        self.client.mounts().reader(content).ok()
+    }
+}
+
+/// The bytes of those extents that are in the staging file.
+async fn read_spilled(extents: &[Extent]) -> Result<Vec<Bytes>> {
+    let on_disk =
+        |it: &Extent| if let Data::Disk(block) = &it.data { Some((block.clone(), it.skip, it.length)) } else { None };
+    let blocks: Vec<_> = extents.iter().filter_map(on_disk).collect();
+    if blocks.is_empty() {
+        return Ok(Vec::new());
+    }
+    run_blocking(move || blocks.iter().map(|(block, skip, length)| block.read(*skip, *length)).collect()).await
+}
+
+fn is_same_source(one: &Data, other: &Data) -> bool {
+    match (one, other) {
+        (Data::Sent(one), Data::Sent(other)) => (one.draft().id(), one.index()) == (other.draft().id(), other.index()),
+        (one, other) => matches!((one, other), (Data::Base, Data::Base)),
+    }
+}
+
+fn join(parts: Vec<Bytes>) -> Bytes {
+    match <[Bytes; 1]>::try_from(parts) {
+        Ok([only]) => only,
+        Err(parts) => parts.concat().into(),
+    }
+}

@@ -1,0 +1,149 @@
+//! Holds written data until it is published: in memory, and beyond a limit in one local file.
+//!
+//! Invariant (P10): every block is counted until its last reference is dropped. The staging file has no name, so a
+//! killed mount leaves nothing behind.
+
+use std::collections::BTreeMap;
+use std::fs::{DirBuilder, File, OpenOptions};
+use std::io;
+use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use rustix::fs::FallocateFlags;
+
+/// The memory that a block takes in addition to its bytes.
+const BLOCK_OVERHEAD_BYTES: u64 = 200;
+const SLOT_BYTES_MIN: u64 = 4096;
+
+pub(crate) struct Staging {
+    memory_bytes: AtomicU64,
+    memory_bytes_max: u64,
+    disk_bytes_max: u64,
+    /// The name under which the staging file is created.
+    path: PathBuf,
+    disk: Mutex<Disk>,
+}
+
+/// The staging file is divided into slots whose sizes are powers of two.
+#[derive(Default)]
+struct Disk {
+    file: Option<Arc<File>>,
+    end: u64,
+    used_bytes: u64,
+    /// The offsets of the free slots, by size.
+    free: BTreeMap<u64, Vec<u64>>,
+}
+
+impl Staging {
+    pub(crate) fn new(path: PathBuf, memory_bytes_max: u64, disk_bytes_max: u64) -> Arc<Self> {
+        Arc::new(Self { memory_bytes: 0.into(), memory_bytes_max, disk_bytes_max, path, disk: Mutex::default() })
+    }
+
+    pub(crate) fn memory_bytes(&self) -> u64 {
+        self.memory_bytes.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn disk_bytes(&self) -> u64 {
+        self.disk.lock().used_bytes
+    }
+
+    pub(crate) fn is_memory_full(&self) -> bool {
+        self.memory_bytes() > self.memory_bytes_max
+    }
+
+    /// An empty block. The caller checks the limit beforehand.
+    pub(crate) fn allocate(self: &Arc<Self>, capacity: usize) -> MemoryBlock {
+        let block = MemoryBlock { bytes: Vec::with_capacity(capacity), staging: Arc::clone(self) };
+        self.memory_bytes.fetch_add(block.bytes.capacity() as u64 + BLOCK_OVERHEAD_BYTES, Ordering::Relaxed);
+        block
+    }
+
+    /// Writes `bytes` to the staging file. Blocks on the disk.
+    pub(crate) fn spill(self: &Arc<Self>, bytes: &[u8]) -> io::Result<DiskBlock> {
+        let slot_bytes = (bytes.len() as u64).next_power_of_two().max(SLOT_BYTES_MIN);
+        let mut disk = self.disk.lock();
+        if disk.used_bytes + slot_bytes > self.disk_bytes_max {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        let file = match disk.file.clone() {
+            Some(file) => file,
+            None => Arc::clone(disk.file.insert(Arc::new(self.create_file()?))),
+        };
+        let offset = disk.free.get_mut(&slot_bytes).and_then(Vec::pop).unwrap_or(disk.end);
+        disk.end = disk.end.max(offset + slot_bytes);
+        disk.used_bytes += slot_bytes;
+        drop(disk);
+        let block = DiskBlock { file, offset, slot_bytes, staging: Arc::clone(self) };
+        block.file.write_all_at(bytes, offset).map(|()| block)
+    }
+
+    fn create_file(&self) -> io::Result<File> {
+        self.path.parent().map_or(Ok(()), |parent| DirBuilder::new().recursive(true).mode(0o700).create(parent))?;
+        let file = OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(&self.path)?;
+        std::fs::remove_file(&self.path).map(|()| file)
+    }
+}
+
+pub(crate) struct MemoryBlock {
+    bytes: Vec<u8>,
+    staging: Arc<Staging>,
+}
+
+impl MemoryBlock {
+    pub(crate) fn as_slice(&self) -> &[u8] {
+        &self.bytes
+    }
+
+    pub(crate) fn extend(&mut self, more: &[u8]) {
+        let before = self.bytes.capacity();
+        self.bytes.extend_from_slice(more);
+        self.staging.memory_bytes.fetch_add((self.bytes.capacity() - before) as u64, Ordering::Relaxed);
+    }
+
+    /// Shares the block without copying it.
+    pub(crate) fn to_bytes(self: &Arc<Self>) -> Bytes {
+        struct Shared(Arc<MemoryBlock>);
+        impl AsRef<[u8]> for Shared {
+            fn as_ref(&self) -> &[u8] {
+                self.0.as_slice()
+            }
+        }
+        Bytes::from_owner(Shared(Arc::clone(self)))
+    }
+}
+
+impl Drop for MemoryBlock {
+    fn drop(&mut self) {
+        self.staging.memory_bytes.fetch_sub(self.bytes.capacity() as u64 + BLOCK_OVERHEAD_BYTES, Ordering::Relaxed);
+    }
+}
+
+pub(crate) struct DiskBlock {
+    file: Arc<File>,
+    offset: u64,
+    slot_bytes: u64,
+    staging: Arc<Staging>,
+}
+
+impl DiskBlock {
+    /// Blocks on the disk.
+    pub(crate) fn read(&self, skip: u64, length: u64) -> io::Result<Bytes> {
+        let mut bytes = vec![0; length as usize];
+        self.file.read_exact_at(&mut bytes, self.offset + skip).map(|()| bytes.into())
+    }
+}
+
+impl Drop for DiskBlock {
+    fn drop(&mut self) {
+        // On a file system without holes, the slot stays allocated until it is reused.
+        let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
+        let _ = rustix::fs::fallocate(&*self.file, flags, self.offset, self.slot_bytes);
+        let mut disk = self.staging.disk.lock();
+        disk.used_bytes -= self.slot_bytes;
+        disk.free.entry(self.slot_bytes).or_default().push(self.offset);
+    }
+}

@@ -1,0 +1,241 @@
+//! [`Filesystem`], and what all of its calls share: the state, and requests that outlast an outage.
+//!
+//! Invariant: every call may be dropped at any await. A call changes the state only after its last request has
+//! succeeded. Work that must finish, such as a publication, runs in a task of its own. No call has a deadline: a
+//! request is repeated for as long as its failure may pass, and the caller decides how long to wait.
+
+use std::ops::Deref;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use client::Client;
+use common::random::Random;
+use common::retry::Schedule;
+use common::shutdown::Shutdown;
+use common::time::{Clock, Instant};
+use futures::future::BoxFuture;
+use parking_lot::{Mutex, MutexGuard};
+use proto::error::ErrorCode;
+use proto::mounts::v1 as wire;
+use tokio::sync::{Notify, Semaphore, watch};
+
+use crate::data::staging::Staging;
+use crate::errno::{self, Errno, PASSING, Result};
+use crate::options::Options;
+use crate::state::State;
+use crate::state::node::NodeId;
+
+const RETRIES: Schedule =
+    Schedule { first: Duration::from_millis(50), longest: Duration::from_secs(1), tries_max: u32::MAX };
+
+/// The caches of the kernel. Both methods may block until other calls have been answered.
+pub trait KernelCache: Send + Sync {
+    /// Drops the pages and the attributes of a file.
+    fn forget_content(&self, node: NodeId);
+    fn forget_name(&self, parent: NodeId, name: &str);
+}
+
+/// A mounted directory. Its methods correspond to the requests of FUSE, and must run inside a tokio runtime.
+#[derive(Clone)]
+pub struct Filesystem(pub(crate) Arc<Shared>);
+
+pub struct Shared {
+    pub(crate) id: u64,
+    pub(crate) options: Options,
+    pub(crate) client: Client,
+    pub(crate) clock: Clock,
+    pub(crate) random: Random,
+    /// Whether changes are queued. An exclusive mount does not queue them if it cannot foresee the bucket's refusals.
+    pub(crate) queues: bool,
+    pub(crate) state: Mutex<State>,
+    pub(crate) staging: Arc<Staging>,
+    pub(crate) kernel: OnceLock<Arc<dyn KernelCache>>,
+    /// One permit per MiB of the chunks that are being sent.
+    pub(crate) chunk_memory: Arc<Semaphore>,
+    /// One permit per byte of the small versions that open files keep in memory.
+    pub(crate) base_memory: Arc<Semaphore>,
+    /// Held while memory is spilled.
+    pub(crate) spilling: tokio::sync::Mutex<()>,
+    /// Held while files are copied to the recovery directory.
+    pub(crate) rescuing: tokio::sync::Mutex<()>,
+    /// Wakes the task that sends the queue.
+    pub(crate) queued: Notify,
+    /// The number of the last round that has ended.
+    pub(crate) rounds: watch::Sender<u64>,
+    /// The number of tasks that publish or rescue files.
+    pub(crate) tasks: watch::Sender<usize>,
+    /// Wakes the programs that wait for a lock.
+    pub(crate) unlocked: Notify,
+    pub(crate) shutdown: Shutdown,
+}
+
+impl Deref for Filesystem {
+    type Target = Shared;
+
+    fn deref(&self) -> &Shared {
+        &self.0
+    }
+}
+
+impl Filesystem {
+    /// The id under which the supernodes know this mount.
+    pub fn id(&self) -> u64 {
+        self.id
+    }
+
+    /// The state, unless the mount has failed.
+    pub(crate) fn working_state(&self) -> Result<MutexGuard<'_, State>> {
+        Some(self.state.lock()).filter(|state| state.failure.is_none()).ok_or(Errno::IO)
+    }
+
+    /// Like [`Filesystem::working_state`], for a call that changes something.
+    pub(crate) fn writable_state(&self) -> Result<MutexGuard<'_, State>> {
+        if self.options.read_only { Err(Errno::ROFS) } else { self.working_state() }
+    }
+
+    pub(crate) fn now(&self) -> Instant {
+        self.clock.now()
+    }
+
+    /// The time of a change, in nanoseconds since 1970. No two changes get the same time.
+    pub(crate) fn next_time(&self, state: &mut State) -> i64 {
+        let wall = i64::try_from(self.clock.wall().as_millis()).unwrap_or_default().saturating_mul(1_000_000);
+        // After the clock was set back, follow it instead of staying in the future.
+        let is_close = (0..1_000_000).contains(&(state.last_nanos - wall));
+        state.last_nanos = if is_close { state.last_nanos + 1 } else { wall };
+        state.last_nanos
+    }
+
+    /// Repeats `attempt` while it fails with [`PASSING`].
+    pub(crate) async fn retry<T, F: Future<Output = Result<T>>>(&self, attempt: impl Fn() -> F) -> Result<T> {
+        let mut backoff = RETRIES.start();
+        loop {
+            match attempt().await {
+                Err(PASSING) => {}
+                outcome => return outcome,
+            }
+            self.clock.sleep(backoff.next(&self.random, Duration::ZERO).unwrap_or(RETRIES.longest)).await;
+        }
+    }
+
+    /// Repeats a request that is safe to repeat until it has an outcome.
+    pub(crate) async fn call<'a, T>(&self, request: impl Fn() -> BoxFuture<'a, Result<T, client::Error>>) -> Result<T> {
+        self.retry(|| {
+            let reply = request();
+            async { reply.await.map_err(|error| self.to_errno(&error)) }
+        })
+        .await
+    }
+
+    /// Logs `error`, because an error number cannot say why a call failed.
+    pub(crate) fn to_errno(&self, error: &client::Error) -> Errno {
+        let (errno, text) = (errno::of_error(error), common::error::chain(error));
+        match errno {
+            _ if error.error_code() == ErrorCode::LeaseLost && self.options.exclusive => self.fail(text),
+            // The next renewal registers the mount again.
+            _ if error.error_code() == ErrorCode::LeaseLost => return PASSING,
+            Errno::NOENT | Errno::EXIST | Errno::NOTEMPTY | Errno::STALE => tracing::debug!(error = text, "refused"),
+            PASSING => tracing::warn!(error = text, "a request failed; retrying"),
+            _ => tracing::warn!(error = text, code = error.code(), hint = error.hint(), "a request was refused"),
+        }
+        errno
+    }
+
+    pub(crate) async fn ask(&self, place: &wire::Place, with_content: bool) -> Result<wire::LookupReply> {
+        let request = || wire::LookupRequest { place: Some(place.clone()), with_content, locks_except_mount: 0 };
+        self.call(|| self.client.mounts().lookup(request())).await
+    }
+
+    /// Applies `changes` exactly once (P4), and returns their outcomes.
+    pub(crate) fn send(&self, changes: Vec<wire::Change>) -> BoxFuture<'_, Result<Vec<Outcome>>> {
+        Box::pin(async move {
+            let count = changes.len();
+            let request = wire::ChangeFilesRequest { mount_id: self.id, exclusive: self.options.exclusive, changes };
+            let key = self.call(|| Box::pin(self.client.upload_key())).await?;
+            let attempt = || async {
+                match self.client.mounts().change(key, request.clone()).await {
+                    Ok(outcomes) if outcomes.len() == count => Ok(outcomes),
+                    Err(error) if error.error_code() != ErrorCode::KeyExpired => Err(self.to_errno(&error)),
+                    _ => Err(Errno::IO),
+                }
+            };
+            self.retry(attempt).await
+        })
+    }
+
+    /// Like [`Filesystem::send`], for one change.
+    pub(crate) async fn send_one(&self, time_nanos: i64, action: wire::change::Action) -> Result<Outcome> {
+        self.send(vec![wire::Change { time_nanos, action: Some(action) }]).await?.pop().ok_or(Errno::IO)
+    }
+
+    /// Like [`Filesystem::send_one`], but a refusal is an error.
+    pub(crate) async fn change(&self, time_nanos: i64, action: wire::change::Action) -> Result<()> {
+        let attempt = || async {
+            self.send_one(time_nanos, action.clone()).await?.map(drop).map_err(|error| self.to_errno(&error))
+        };
+        self.retry(attempt).await
+    }
+
+    /// Starts `work` in a task that [`Filesystem::close`] waits for. The returned future need not be polled.
+    pub(crate) fn spawn<T: Send + 'static, F: Future<Output = Result<T>> + Send + 'static>(
+        &self,
+        work: impl FnOnce(Self) -> F,
+    ) -> BoxFuture<'static, Result<T>> {
+        let (filesystem, work) = (self.clone(), Box::pin(work(self.clone())));
+        self.tasks.send_modify(|count| *count += 1);
+        let task = tokio::spawn(async move {
+            let outcome = filesystem.shutdown.guard(work).await;
+            filesystem.tasks.send_modify(|count| *count -= 1);
+            outcome.unwrap_or(Err(Errno::IO))
+        });
+        Box::pin(async { task.await.unwrap_or(Err(Errno::IO)) })
+    }
+
+    /// Marks a change of the node as in flight until the result is dropped.
+    pub(crate) fn begin_change(&self, state: &mut State, id: NodeId) -> ChangeInFlight {
+        state.tree.hold(id);
+        state.tree.node(id).map(|node| node.changes_in_flight += 1).ok();
+        ChangeInFlight(self.clone(), id)
+    }
+
+    /// Calls the kernel on a thread that may block. The returned future need not be polled.
+    pub(crate) fn notify_kernel(
+        &self,
+        notify: impl FnOnce(&dyn KernelCache) + Send + 'static,
+    ) -> BoxFuture<'static, ()> {
+        let task = self.kernel.get().cloned().map(|kernel| tokio::task::spawn_blocking(move || notify(&*kernel)));
+        Box::pin(async {
+            if let Some(task) = task {
+                task.await.ok();
+            }
+        })
+    }
+}
+
+pub(crate) type Outcome = Result<wire::Outcome, client::Error>;
+
+/// Must not be dropped while the state is locked.
+pub(crate) struct ChangeInFlight(Filesystem, NodeId);
+
+impl Drop for ChangeInFlight {
+    fn drop(&mut self) {
+        let tree = &mut self.0.state.lock().tree;
+        tree.node(self.1).map(|node| node.changes_in_flight -= 1).ok();
+        tree.mark_changed(self.1);
+        tree.release_to_cache(self.1);
+    }
+}
+
+/// Runs local disk I/O on a thread that may block.
+pub(crate) async fn run_blocking<T: Send + 'static>(
+    work: impl FnOnce() -> std::io::Result<T> + Send + 'static,
+) -> Result<T> {
+    let outcome = tokio::task::spawn_blocking(work).await.map_err(|_| Errno::IO)?;
+    outcome.map_err(|error| match error.kind() {
+        std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded => Errno::NOSPC,
+        _ => {
+            tracing::error!(%error, "cannot use the mount's local directory");
+            Errno::IO
+        }
+    })
+}

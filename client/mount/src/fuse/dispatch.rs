@@ -1,0 +1,107 @@
+//! Runs the calls of the kernel, and ends those that wait too long or are interrupted.
+//!
+//! A call first runs on the thread that read it. Most calls end there, without a switch of threads. Only a call that
+//! has to wait becomes a task.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
+
+use crate::errno::{Errno, Result};
+use crate::filesystem::Filesystem;
+
+/// A signal interrupts a call only once the call has lasted this long. Programs do not expect `EINTR` from a file, and
+/// receive harmless signals all the time, also during an election.
+const INTERRUPTIBLE_AFTER: Duration = Duration::from_secs(5);
+
+/// How long a call may wait.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Patience {
+    /// Until the outage timeout.
+    Read,
+    /// For as long as uploads make progress.
+    Write,
+    /// Until a signal arrives.
+    Lock,
+}
+
+pub(super) struct Dispatcher {
+    pub(super) filesystem: Filesystem,
+    pub(super) runtime: Handle,
+    /// The calls that have become tasks, by request id. Dropping the sender interrupts the call.
+    waiting: Arc<Mutex<HashMap<u64, oneshot::Sender<()>>>>,
+}
+
+impl Dispatcher {
+    pub(super) fn new(filesystem: Filesystem) -> Self {
+        Self { filesystem, runtime: Handle::current(), waiting: Arc::default() }
+    }
+
+    /// Runs `call`, and passes its outcome to `reply`.
+    pub(super) fn run<T: Send + 'static, F: Future<Output = Result<T>> + Send + 'static>(
+        &self,
+        request: &fuser::Request,
+        patience: Patience,
+        call: impl FnOnce(Filesystem) -> F,
+        reply: impl FnOnce(Result<T>) + Send + 'static,
+    ) {
+        let mut call: BoxFuture<'static, Result<T>> = Box::pin(call(self.filesystem.clone()));
+        match self.poll_once(&mut call) {
+            Poll::Ready(outcome) => reply(outcome),
+            Poll::Pending => self.wait(request, patience, call, Box::new(reply)),
+        }
+    }
+
+    pub(super) fn poll_once<T>(&self, call: &mut BoxFuture<'_, T>) -> Poll<T> {
+        let _runtime = self.runtime.enter();
+        self.filesystem.state.lock().counts.calls += 1;
+        call.as_mut().poll(&mut Context::from_waker(Waker::noop()))
+    }
+
+    pub(super) fn wait<T: Send + 'static>(
+        &self,
+        request: &fuser::Request,
+        patience: Patience,
+        call: BoxFuture<'static, Result<T>>,
+        reply: Box<dyn FnOnce(Result<T>) + Send>,
+    ) {
+        let (id, (sender, signal)) = (request.request_id().0, oneshot::channel());
+        self.waiting.lock().insert(id, sender);
+        let (filesystem, waiting, begun) = (self.filesystem.clone(), Arc::clone(&self.waiting), self.filesystem.now());
+        self.runtime.spawn(async move {
+            let limited = async {
+                let timeout = filesystem.options.outage_timeout;
+                match patience {
+                    Patience::Read => {
+                        filesystem.clock.timeout(timeout, call).await.unwrap_or_else(|| Err(filesystem.count_timeout()))
+                    }
+                    Patience::Write => filesystem.while_progressing(call).await,
+                    Patience::Lock => call.await,
+                }
+            };
+            let interrupted = async {
+                signal.await.ok();
+                if patience != Patience::Lock {
+                    filesystem.clock.sleep(INTERRUPTIBLE_AFTER.saturating_sub(filesystem.now().since(begun))).await;
+                }
+            };
+            let outcome = tokio::select! {
+                biased;
+                outcome = limited => outcome,
+                () = interrupted => Err(Errno::INTR),
+            };
+            waiting.lock().remove(&id);
+            reply(outcome);
+        });
+    }
+
+    pub(super) fn interrupt_call(&self, id: fuser::RequestId) {
+        self.waiting.lock().remove(&id.0);
+    }
+}

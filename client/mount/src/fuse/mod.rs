@@ -1,0 +1,82 @@
+//! Connects a [`Filesystem`] to the kernel.
+//!
+//! `requests.rs` translates each request, and `dispatch.rs` runs it.
+
+mod convert;
+mod descriptors;
+mod dispatch;
+mod requests;
+
+use std::io;
+use std::sync::Arc;
+
+use fuser::{INodeNo, MountOption, Notifier, SessionACL};
+use tokio::sync::oneshot;
+
+use crate::filesystem::{Filesystem, KernelCache};
+use crate::state::node::NodeId;
+use dispatch::Dispatcher;
+
+/// A file system that the kernel has mounted.
+pub struct Session {
+    unmounter: fuser::SessionUnmounter,
+    /// `None` once the session has ended.
+    ended: Option<oneshot::Receiver<io::Result<()>>>,
+}
+
+impl Session {
+    /// Mounts `filesystem` at its directory, directly as root and otherwise through `fusermount3`. Its type in the
+    /// mount table is `fuse.dbfs`, and its source is the path in DBFS. Call this inside a multi-threaded tokio runtime.
+    ///
+    /// # Errors
+    /// FUSE is unavailable, or the directory cannot be used.
+    pub fn start(filesystem: &Filesystem) -> io::Result<Self> {
+        let options = &filesystem.options;
+        let mut config = fuser::Config::default();
+        config.acl = if options.allow_other { SessionACL::All } else { SessionACL::Owner };
+        config.mount_options = vec![
+            MountOption::FSName(options.path.to_string()),
+            MountOption::Subtype("dbfs".to_owned()),
+            MountOption::DefaultPermissions,
+            MountOption::NoAtime,
+            MountOption::NoDev,
+            MountOption::NoSuid,
+            if options.read_only { MountOption::RO } else { MountOption::RW },
+        ];
+        let mut session = fuser::Session::new(Dispatcher::new(filesystem.clone()), &options.directory, &config)?;
+        filesystem.kernel.set(Arc::new(session.notifier())).ok();
+        let (unmounter, (sender, ended)) = (session.unmount_callable(), oneshot::channel());
+        std::thread::Builder::new().name("fuse".to_owned()).spawn(move || sender.send(session.run()))?;
+        Ok(Self { unmounter, ended: Some(ended) })
+    }
+
+    /// Waits until the directory is unmounted and no longer in use. Cancel-safe.
+    ///
+    /// # Errors
+    /// The connection to the kernel failed.
+    pub async fn ended(&mut self) -> io::Result<()> {
+        let Some(ended) = &mut self.ended else { return Ok(()) };
+        let outcome = ended.await.unwrap_or_else(|_| Err(io::Error::other("the FUSE thread panicked")));
+        self.ended = None;
+        outcome
+    }
+
+    /// Removes the mount from the directory tree. Programs that still use it keep it alive. May block briefly.
+    ///
+    /// # Errors
+    /// The kernel or `fusermount3` refused.
+    pub fn unmount(&mut self) -> io::Result<()> {
+        self.unmounter.unmount()
+    }
+}
+
+/// Errors are ignored: they mean that the kernel has nothing cached.
+impl KernelCache for Notifier {
+    fn forget_content(&self, node: NodeId) {
+        self.inval_inode(INodeNo(node.0), 0, 0).ok();
+    }
+
+    fn forget_name(&self, parent: NodeId, name: &str) {
+        self.inval_entry(INodeNo(parent.0), name.as_ref()).ok();
+    }
+}

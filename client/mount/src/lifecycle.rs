@@ -1,0 +1,237 @@
+//! Registers a mount, keeps its lease and its memory in order, and ends it.
+//!
+//! Invariant (P7): the mount's safety never depends on its own clock. The supernodes refuse its changes once its lease
+//! is gone, and the mount then fails for good.
+
+use std::collections::HashMap;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use client::Client;
+use common::random::Random;
+use common::time::Clock;
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use proto::mounts::v1 as wire;
+use tokio::sync::{Notify, Semaphore, watch};
+
+use crate::data::staging::Staging;
+use crate::errno::{Errno, Result};
+use crate::filesystem::{Filesystem, Shared};
+use crate::options::Options;
+use crate::publish::chunks::CHUNK_MIB_MAX;
+use crate::report::{Report, Space, Statistics};
+use crate::state::State;
+use crate::state::absorb::Found;
+use crate::state::node::NodeId;
+use crate::state::tree::Tree;
+
+/// How long the kernel caches names and attributes in exclusive mode. It bounds how long a failed mount seems to work.
+const EXCLUSIVE_TTL: Duration = Duration::from_secs(60);
+const RENEWALS_PER_LEASE: u32 = 6;
+const NODES_MAX: usize = 250_000;
+const PRUNE_PERIOD: Duration = Duration::from_secs(1);
+const BASE_BYTES_MAX: usize = 32 << 20;
+/// How long a mount that ends waits for the supernodes to remove it. Its lease expires otherwise.
+const END_WAIT: Duration = Duration::from_secs(5);
+
+impl Filesystem {
+    /// Registers the mount, and in exclusive mode takes the lease. End it with [`Filesystem::close`].
+    ///
+    /// # Errors
+    /// The path is not a directory that the caller may use, another mount holds a lease, or no supernode answers.
+    pub fn attach(client: Client, options: Options) -> BoxFuture<'static, Result<Self, client::Error>> {
+        Box::pin(async move {
+            let (clock, random) = (Clock::real(), Random::system());
+            let id = (random.number() >> 1).max(1);
+            let reply = client.mounts().register(registration(id, &options, wire::Step::Begin, 0)).await?;
+            let root = Found::from(reply.root.unwrap_or_default()).into_node(clock.now());
+            let queues = options.exclusive && !reply.has_rules;
+            let ttl = if options.exclusive { EXCLUSIVE_TTL } else { options.cache_ttl };
+            let state = State {
+                tree: Tree::new(root, options.path.clone(), options.owner, options.exclusive, ttl),
+                handles: Default::default(),
+                queue: Default::default(),
+                locks: HashMap::new(),
+                repeated_opens: HashMap::new(),
+                space: Space::default(),
+                failure: None,
+                unreported: None,
+                counts: Statistics::default(),
+                last_nanos: 0,
+            };
+            let staging_file = options.staging_directory.join(format!("staging-{id:016x}"));
+            let filesystem = Self(Arc::new(Shared {
+                staging: Staging::new(staging_file, options.memory_bytes_max.get(), options.staging_bytes_max.get()),
+                id,
+                options,
+                client,
+                clock,
+                random,
+                queues,
+                state: Mutex::new(state),
+                kernel: OnceLock::new(),
+                chunk_memory: Arc::new(Semaphore::new(CHUNK_MIB_MAX as usize)),
+                base_memory: Arc::new(Semaphore::new(BASE_BYTES_MAX)),
+                spilling: tokio::sync::Mutex::default(),
+                rescuing: tokio::sync::Mutex::default(),
+                queued: Notify::new(),
+                rounds: watch::Sender::new(0),
+                tasks: watch::Sender::new(0),
+                unlocked: Notify::new(),
+                shutdown: Default::default(),
+            }));
+            filesystem.refresh_space().await;
+            tokio::spawn(filesystem.clone().run(Duration::from_millis(reply.lease_millis) / RENEWALS_PER_LEASE));
+            Ok(filesystem)
+        })
+    }
+
+    async fn run(self, renewal_period: Duration) {
+        let loops = async { tokio::join!(self.renew(renewal_period), self.prune(), self.send_rounds()) };
+        self.shutdown.guard(Box::pin(loops)).await;
+    }
+
+    async fn renew(&self, period: Duration) {
+        while self.working_state().is_ok() {
+            self.clock.sleep(period).await;
+            let staged_bytes = self.staging.memory_bytes() + self.staging.disk_bytes();
+            let request = || registration(self.id, &self.options, wire::Step::Renew, staged_bytes);
+            if self.call(|| self.client.mounts().register(request())).await.is_ok() {
+                self.refresh_space().await;
+            }
+        }
+    }
+
+    async fn prune(&self) {
+        loop {
+            self.clock.sleep(PRUNE_PERIOD).await;
+            let names = {
+                let (state, now) = (&mut *self.state.lock(), self.now());
+                state.repeated_opens.retain(|_, (_, refused)| now.since(*refused) < PRUNE_PERIOD);
+                if state.tree.len() > NODES_MAX { state.tree.prune(NODES_MAX / 10 * 9) } else { Vec::new() }
+            };
+            if !names.is_empty() {
+                self.notify_kernel(|it| names.into_iter().for_each(|(parent, name)| it.forget_name(parent, &name)))
+                    .await;
+            }
+        }
+    }
+
+    /// The answer to `statfs`.
+    pub async fn space(&self) -> Result<Space> {
+        let directory = self.working_state()?.tree.node(NodeId::ROOT)?.number;
+        let mut space = self.call(|| self.client.mounts().space(directory)).await?;
+        let mut state = self.state.lock();
+        state.space = space;
+        space.free_bytes = space.free_bytes.saturating_sub(state.queue.bytes);
+        Ok(space)
+    }
+
+    /// Reads the space that queued changes may use.
+    pub(crate) async fn refresh_space(&self) {
+        if self.queues {
+            self.space().await.ok();
+        }
+    }
+
+    pub fn statistics(&self) -> Statistics {
+        let state = self.state.lock();
+        Statistics {
+            memory_bytes: self.staging.memory_bytes(),
+            staging_bytes: self.staging.disk_bytes(),
+            queued_changes: (state.queue.len() + state.queue.changes_in_flight) as u64,
+            inodes: state.tree.len() as u64,
+            open_files: state.handles.files.len() as u64,
+            has_failed: state.failure.is_some(),
+            ..state.counts
+        }
+    }
+
+    /// `fsync` of a directory: waits until all names and all closed files are published. Fails if a file was refused
+    /// after it had been closed, and no such call has reported that.
+    pub async fn sync_directory(&self) -> Result<()> {
+        self.drain().await?;
+        self.working_state()?.unreported.take().map_or(Ok(()), Err)
+    }
+
+    async fn wait_for_tasks(&self) {
+        self.tasks.subscribe().wait_for(|count| *count == 0).await.ok();
+    }
+
+    /// Waits for `work` until the servers have accepted no data for the outage timeout.
+    pub async fn while_progressing<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
+        let mut work = std::pin::pin!(work);
+        loop {
+            let before = self.state.lock().counts.uploaded_bytes;
+            match self.clock.timeout(self.options.outage_timeout, &mut work).await {
+                Some(outcome) => return outcome,
+                None if self.state.lock().counts.uploaded_bytes == before => return Err(self.count_timeout()),
+                None => {}
+            }
+        }
+    }
+
+    pub(crate) fn count_timeout(&self) -> Errno {
+        tracing::warn!(timeout = ?self.options.outage_timeout, "the servers do not answer; a call fails with EIO");
+        self.state.lock().counts.timeouts += 1;
+        Errno::IO
+    }
+
+    /// Publishes what has been closed, saves everything else in the recovery directory, and gives up the lease and the
+    /// locks. A file that is still open may be incomplete, so its changes are not published.
+    pub fn close(&self) -> BoxFuture<'_, Report> {
+        Box::pin(async move {
+            let flush = async {
+                self.wait_for_tasks().await;
+                self.drain().await?;
+                self.wait_for_tasks().await;
+                Ok(())
+            };
+            if self.while_progressing(flush).await.is_err() {
+                self.state
+                    .lock()
+                    .failure
+                    .get_or_insert_with(|| "the servers did not accept the last changes".to_owned());
+            }
+            self.rescue_all().await;
+            self.shutdown.trigger();
+            let request = registration(self.id, &self.options, wire::Step::End, 0);
+            self.clock.timeout(END_WAIT, self.client.mounts().register(request)).await;
+            self.client.finish_reports().await;
+            let state = self.state.lock();
+            let unsaved_files = state.counts.unsaved_files;
+            let recovery_directory = (unsaved_files > 0).then(|| self.options.recovery_directory.clone());
+            Report { failure: state.failure.clone(), unsaved_files, recovery_directory }
+        })
+    }
+
+    /// Makes all calls fail from now on, and saves the unpublished files.
+    pub(crate) fn fail(&self, reason: String) {
+        let mut state = self.state.lock();
+        if state.failure.is_none() {
+            tracing::error!(reason, "the mount has failed: unmount it and mount it again");
+            state.failure = Some(reason);
+            drop(state);
+            self.rounds.send_replace(u64::MAX);
+            self.unlocked.notify_waiters();
+            drop(self.spawn(|filesystem| async move {
+                filesystem.rescue_all().await;
+                Ok(())
+            }));
+        }
+    }
+}
+
+fn registration(mount_id: u64, options: &Options, step: wire::Step, staged_bytes: u64) -> wire::RegisterRequest {
+    let printable = |text: &str| text.replace(char::is_control, "?");
+    let mount = wire::MountDescription {
+        path: options.path.to_string(),
+        exclusive: options.exclusive,
+        read_only: options.read_only,
+        host: printable(&options.host),
+        directory: printable(&options.directory.to_string_lossy()),
+        staged_bytes,
+    };
+    wire::RegisterRequest { mount_id, step: step.into(), mount: Some(mount) }
+}

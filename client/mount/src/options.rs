@@ -1,0 +1,60 @@
+//! The options of a mount.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use common::path::RemotePath;
+use common::units::ByteCount;
+
+use crate::attributes::Owner;
+
+/// What to mount, and how.
+#[derive(Clone, Debug)]
+pub struct Options {
+    /// The directory in DBFS.
+    pub path: RemotePath,
+    /// The mount point, as an absolute path.
+    pub directory: PathBuf,
+    /// A local directory for data that does not fit into memory. It is created when it is needed.
+    pub staging_directory: PathBuf,
+    /// A local directory for copies of the files that could not be published. It is created when it is needed.
+    pub recovery_directory: PathBuf,
+    /// The name of this machine, for `dbfs status` and the names of conflict copies.
+    pub host: String,
+    /// Leases the directory, and queues changes.
+    pub exclusive: bool,
+    pub read_only: bool,
+    /// Lets other local users use the mount, subject to the files' modes.
+    pub allow_other: bool,
+    /// The owner of files that have no stored owner.
+    pub owner: Owner,
+    /// How long a shared mount trusts names and attributes.
+    pub cache_ttl: Duration,
+    /// How long a call waits for the servers without progress before it fails with `EIO`.
+    pub outage_timeout: Duration,
+    /// The limit on unpublished data in memory.
+    pub memory_bytes_max: ByteCount,
+    /// The limit on unpublished data in `staging_directory`.
+    pub staging_bytes_max: ByteCount,
+}
+
+impl Options {
+    /// A shared, writable mount of `path` at `directory`. Its local files are kept below `state_directory`.
+    pub fn new(path: RemotePath, directory: PathBuf, state_directory: PathBuf) -> Self {
+        Self {
+            path,
+            directory,
+            recovery_directory: state_directory.join("unsaved"),
+            staging_directory: state_directory,
+            host: rustix::system::uname().nodename().to_string_lossy().into_owned(),
+            exclusive: false,
+            read_only: false,
+            allow_other: false,
+            owner: Owner { uid: rustix::process::geteuid().as_raw(), gid: rustix::process::getegid().as_raw() },
+            cache_ttl: Duration::from_secs(1),
+            outage_timeout: Duration::from_secs(60),
+            memory_bytes_max: ByteCount::mib(256),
+            staging_bytes_max: ByteCount::mib(8 << 10),
+        }
+    }
+}

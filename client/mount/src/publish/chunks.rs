@@ -1,0 +1,206 @@
+//! Stores a large file chunk by chunk, in a draft: an upload that stays open until the file is closed.
+//!
+//! Untouched chunks of the base are kept without being read. The chunks of a long sequential write are sent while the
+//! program continues, so such a file needs no staging space. A program may still read or rewrite them.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use client::Error;
+use client::download::Reader;
+use client::upload::{Draft, DraftChunk, DraftOptions, DraftOutcome, UploadReceipt};
+use futures::{StreamExt, TryStreamExt, stream};
+use proto::CHUNKS_PER_VERSION_MAX;
+use proto::mounts::v1 as wire;
+use proto::mounts::v1::change::Action;
+use tokio::sync::OwnedSemaphorePermit;
+
+use super::job::Job;
+use crate::data::content::{BLOCK_BYTES, Content, Data, Extent, View};
+use crate::errno::{Errno, PASSING, Result};
+use crate::filesystem::Filesystem;
+use crate::state::file::CHUNKS_IN_FLIGHT_MAX;
+use crate::state::node::{Location, NodeId};
+
+/// The limit on the chunks that all files send at the same time, in MiB.
+pub(crate) const CHUNK_MIB_MAX: u32 = 128;
+/// The length of a sequential write after which its chunks are sent.
+const STREAM_AFTER_BYTES: u64 = 16 << 20;
+/// How often the cluster may ask for chunks again before the draft is given up.
+const RESENDS_MAX: usize = 8;
+
+fn has_room(draft: &Draft, size: u64) -> bool {
+    !draft.is_over() && size.div_ceil(draft.chunk_bytes()) <= CHUNKS_PER_VERSION_MAX.into()
+}
+
+impl Filesystem {
+    pub(super) async fn upload_chunks(&self, job: &Job) -> Result<UploadReceipt> {
+        self.retry(|| async {
+            let base = self.kept_base(&job.content, &job.location).await?;
+            let draft = match job.content.draft().filter(|draft| has_room(draft, job.content.size)) {
+                Some(draft) => self.set_target(draft, job).await.map(|()| draft.clone())?,
+                None => self.open_draft(&job.location, Some(job), job.content.size, base.clone()).await?,
+            };
+            self.fill_and_finish(&draft, job, base.as_ref()).await
+        })
+        .await
+    }
+
+    /// The reader of the base, if some of its chunks may be kept.
+    async fn kept_base(&self, content: &Content, at: &Location) -> Result<Option<Reader>> {
+        if content.uses_base() && content.base.bytes().is_none() {
+            return self.open_base(&content.base, at).await.map(Some);
+        }
+        Ok(None)
+    }
+
+    async fn open_draft(&self, at: &Location, job: Option<&Job>, size: u64, base: Option<Reader>) -> Result<Draft> {
+        let options = || {
+            let mut options = DraftOptions::default();
+            (options.size, options.size_min) = (job.map(|_| size), size);
+            (options.base, options.metadata) = (base.clone(), self.upload_metadata(job));
+            options
+        };
+        self.call(|| self.client.open_draft(&at.path, options())).await
+    }
+
+    async fn set_target(&self, draft: &Draft, job: &Job) -> Result<()> {
+        let (target, metadata) = (Some(job.target.clone()), job.metadata.clone());
+        let action = Action::SetTarget(wire::SetTarget { upload_id: draft.id().get(), target, metadata });
+        // A draft that has ended has lost its chunks.
+        self.send_one(job.time(), action).await?.map(drop).map_err(|error| match self.to_errno(&error) {
+            PASSING if error.is_upload_over() => Errno::IO,
+            errno => errno,
+        })
+    }
+
+    async fn fill_and_finish(&self, draft: &Draft, job: &Job, base: Option<&Reader>) -> Result<UploadReceipt> {
+        let (content, mut chunks) = (&job.content, job.content.sent_chunks(draft));
+        let mut needed = content.chunks_with(draft.chunk_bytes(), |_| true);
+        needed.retain(|index| !chunks.contains_key(index));
+        for _ in 0..RESENDS_MAX {
+            let store = |index| async move {
+                let _memory = self.reserve_chunk(draft).await?;
+                let view = content.view(content.chunk_range(index, draft.chunk_bytes()));
+                self.store_chunk(draft, index, view, &job.location).await.map(|chunk| (index, chunk))
+            };
+            let stored = stream::iter(needed).map(store).buffer_unordered(CHUNKS_IN_FLIGHT_MAX as usize);
+            chunks.extend(stored.boxed().try_collect::<Vec<_>>().await?);
+            let finish = || async {
+                match draft.finish(content.size, &chunks, base).await {
+                    Err(error @ Error::UploadFailed { .. }) => Ok(Err(self.to_errno(&error))),
+                    outcome => outcome.map(Ok).map_err(|error| self.to_errno(&error)),
+                }
+            };
+            match self.retry(finish).await?? {
+                DraftOutcome::Published(receipt) => return Ok(receipt),
+                DraftOutcome::Need(indices) => needed = BTreeSet::from_iter(indices),
+            }
+        }
+        Err(PASSING)
+    }
+
+    async fn reserve_chunk(&self, draft: &Draft) -> Result<OwnedSemaphorePermit> {
+        let mib = (draft.chunk_bytes().div_ceil(1 << 20) as u32).min(CHUNK_MIB_MAX);
+        Arc::clone(&self.chunk_memory).acquire_many_owned(mib).await.map_err(|_| Errno::IO)
+    }
+
+    /// Fails with [`PASSING`] only if the draft has ended.
+    async fn store_chunk(&self, draft: &Draft, index: u32, view: View, at: &Location) -> Result<DraftChunk> {
+        let parts = self.gather(view, at).await?;
+        let store = || async {
+            match draft.store(index, parts.clone()).await.map_err(|error| self.to_errno(&error)) {
+                Err(PASSING) if !draft.is_over() => Err(PASSING),
+                outcome => Ok(outcome),
+            }
+        };
+        let chunk = self.retry(store).await??;
+        self.state.lock().counts.uploaded_bytes += chunk.length();
+        Ok(chunk)
+    }
+
+    /// Begins to send the chunks that a long sequential write has filled. Waits while too many are in flight.
+    pub(crate) async fn stream_finished_chunks(&self, id: NodeId) -> Result<()> {
+        loop {
+            let (run, sent) = {
+                let mut state = self.working_state()?;
+                let stream = &mut state.tree.file(id)?.stream;
+                stream.error.take().map_or(Ok(()), Err)?;
+                (stream.run.clone(), stream.sent)
+            };
+            if run.end - run.start < STREAM_AFTER_BYTES {
+                return Ok(());
+            }
+            let draft = self.stream_draft(id).await?;
+            let index = sent.div_ceil(draft.chunk_bytes());
+            if (index + 1) * draft.chunk_bytes() > run.end {
+                return Ok(());
+            }
+            self.stream_chunk(id, &draft, index as u32).await?;
+            let mut state = self.state.lock();
+            let stream = &mut state.tree.file(id)?.stream;
+            if stream.sent == sent {
+                stream.sent = (index + 1) * draft.chunk_bytes();
+            }
+        }
+    }
+
+    /// Sends every chunk that has staged data, because memory and the staging file are full. Fails with `ENOSPC` if
+    /// that would free too little.
+    pub(crate) async fn stream_staged_chunks(&self, id: NodeId) -> Result<()> {
+        let content = self.working_state()?.tree.file(id)?.content.clone();
+        if content.extents().filter(|(_, it)| it.is_staged()).map(|(_, it)| it.length).sum::<u64>() < BLOCK_BYTES / 16 {
+            return Err(Errno::NOSPC);
+        }
+        let draft = self.stream_draft(id).await?;
+        for index in { content }.chunks_with(draft.chunk_bytes(), Extent::is_staged) {
+            self.stream_chunk(id, &draft, index).await?;
+        }
+        let slots = Arc::clone(&self.working_state()?.tree.file(id)?.stream.slots);
+        drop(slots.acquire_many(CHUNKS_IN_FLIGHT_MAX).await);
+        self.working_state()?.tree.file(id)?.stream.error.take().map_or(Ok(()), Err)
+    }
+
+    /// The draft that receives the chunks of the open file.
+    async fn stream_draft(&self, id: NodeId) -> Result<Draft> {
+        let (content, location) = {
+            let tree = &mut self.working_state()?.tree;
+            let file = tree.file(id)?;
+            if let Some(draft) = file.stream.draft.clone().filter(|draft| has_room(draft, file.content.size)) {
+                return Ok(draft);
+            }
+            (file.content.clone(), tree.location(id)?)
+        };
+        let draft = self.open_draft(&location, None, content.size, self.kept_base(&content, &location).await?).await?;
+        self.working_state()?.tree.file(id)?.stream.draft = Some(draft.clone());
+        Ok(draft)
+    }
+
+    /// Begins to send one chunk. Once it is stored, it replaces the staged data, unless that has changed meanwhile.
+    async fn stream_chunk(&self, id: NodeId, draft: &Draft, index: u32) -> Result<()> {
+        let slots = Arc::clone(&self.working_state()?.tree.file(id)?.stream.slots);
+        let permits = (slots.acquire_owned().await, self.reserve_chunk(draft).await?);
+        let tree = &mut self.working_state()?.tree;
+        let (location, draft, content) = (tree.location(id)?, draft.clone(), &tree.file(id)?.content);
+        let (range, sequence) = (content.chunk_range(index, draft.chunk_bytes()), content.sequence);
+        let view = content.view(range.clone());
+        if range.is_empty() {
+            return Ok(());
+        }
+        drop(self.spawn(|filesystem| async move {
+            let _permits = permits;
+            let stored = filesystem.store_chunk(&draft, index, view, &location).await;
+            let mut state = filesystem.state.lock();
+            let file = state.tree.file(id)?;
+            match stored {
+                _ if file.stream.draft.as_ref().is_none_or(|current| current.id() != draft.id()) => {}
+                Ok(chunk) => file.content.relocate(range, sequence, Data::Sent(chunk)),
+                // The data is still staged, and goes to the next draft.
+                Err(PASSING) => {}
+                Err(errno) => file.stream.error = Some(errno),
+            }
+            Ok(())
+        }));
+        Ok(())
+    }
+}

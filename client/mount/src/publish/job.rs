@@ -1,0 +1,165 @@
+//! One publication of a file: its description, and its effect on the node.
+//!
+//! Invariant: in shared mode, a version replaces only the content on which it is based. Otherwise the supernodes
+//! publish it as a conflict copy, in the same commit, so that neither writer's data is lost.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use common::path::COMPONENT_BYTES_MAX;
+use proto::mounts::v1 as wire;
+use proto::mounts::v1::change::Action;
+
+use crate::attributes::Edit;
+use crate::data::base::Base;
+use crate::data::content::Content;
+use crate::errno::{Errno, Result};
+use crate::filesystem::Filesystem;
+use crate::state::State;
+use crate::state::file::{Failure, OwnVersion};
+use crate::state::node::{Link, Location, Node, NodeId};
+
+pub(crate) struct Job {
+    pub(crate) location: Location,
+    pub(crate) content: Content,
+    pub(crate) metadata: Vec<wire::Pair>,
+    pub(crate) target: wire::Target,
+    /// Whether a stored version goes to the trash or the history.
+    keeps_earlier_version: bool,
+}
+
+pub(crate) struct Published {
+    pub(crate) base: Arc<Base>,
+    /// The whole content, if it is small.
+    pub(crate) bytes: Option<Bytes>,
+    /// The inode number of the conflict copy, if the version became one.
+    pub(crate) conflict: Option<u64>,
+}
+
+impl Job {
+    /// A publication without conditions.
+    pub(crate) fn new(node: &Node, location: Location, content: Content) -> Self {
+        let lineage = if content.only_appends() { content.base.lineage } else { 0 };
+        let inode =
+            wire::Inode { number: node.number, changed_nanos: node.properties.changed, modified_nanos: 0, lineage };
+        let target =
+            wire::Target { place: Some(location.place.clone()), inode: Some(inode), ..wire::Target::default() };
+        Self { location, content, metadata: node.properties.to_pairs(), target, keeps_earlier_version: false }
+    }
+
+    pub(crate) fn time(&self) -> i64 {
+        self.target.inode.map_or(0, |inode| inode.changed_nanos)
+    }
+
+    pub(crate) fn conflict_place(&self) -> wire::Place {
+        let name = self.target.conflict_path.rsplit('/').next().unwrap_or_default().to_owned();
+        wire::Place { directory: self.location.place.directory, name }
+    }
+
+    pub(crate) fn to_base(&self, version: u64, digest: Bytes) -> Arc<Base> {
+        Arc::new(Base::new(version, digest, self.content.size, self.target.inode.map_or(0, |inode| inode.lineage)))
+    }
+}
+
+/// The change that applies `edit` to the stored metadata of `node`.
+pub(crate) fn attribute_action(node: &Node, edit: &Edit) -> Action {
+    let set = edit.iter().filter_map(|(key, value)| Some(wire::Pair { key: key.clone(), value: value.clone()? }));
+    let remove = edit.iter().filter(|(_, value)| value.is_none()).map(|(key, _)| key.clone());
+    let (place, number) = (Some(node.address()), node.number);
+    Action::SetAttributes(wire::SetAttributes { place, number, set: set.collect(), remove: remove.collect() })
+}
+
+impl Filesystem {
+    /// Begins the publication of the file's ready content, if it has any.
+    pub(crate) fn take_job(&self, state: &mut State, id: NodeId) -> Result<Option<Job>> {
+        let Some((content, _)) = state.tree.file(id)?.ready.take() else { return Ok(None) };
+        let location = state.tree.location(id)?;
+        let node = state.tree.node(id)?;
+        node.pending.clear();
+        let mut job = Job::new(node, location, content);
+        if !self.options.exclusive {
+            let name = conflict_name(&node.place.name, &self.options.host, self.random.number() as u32);
+            let path = job.location.path.parent().and_then(|parent| parent.join(&name).ok());
+            job.target.conflict_path = path.map_or_else(|| format!("/{name}"), |path| path.to_string());
+            job.target.if_digest = job.content.base.digest.clone();
+            job.target.if_locked = state.locks.get(&node.number).is_some_and(|it| it.granted != wire::LockMode::None);
+        }
+        let file = node.file()?;
+        let discarded = file.discardable_version(self.now());
+        job.target.replaced = discarded.map(|own| wire::Disposal { discard_version: own.id, is_open: false });
+        job.keeps_earlier_version = std::mem::replace(&mut file.is_stored, true) && discarded.is_none();
+        Ok(Some(job))
+    }
+
+    /// Records the outcome of a publication.
+    pub(crate) fn finish_job(&self, id: NodeId, job: &Job, outcome: Result<Published>) -> Result<()> {
+        let state = &mut *self.state.lock();
+        let number = state.tree.node(id)?.number;
+        let file = state.tree.file(id)?;
+        let Published { base, bytes, conflict } = match outcome {
+            Ok(published) => published,
+            Err(errno) => {
+                // The outcome of a later snapshot decides.
+                file.failure = file.ready.is_none().then_some(Failure { errno, is_reported: false });
+                self.settle_failure(state, id);
+                return Ok(());
+            }
+        };
+        let permit = Arc::clone(&self.base_memory).try_acquire_many_owned(bytes.as_ref().map_or(0, Bytes::len) as u32);
+        if let Some((bytes, permit)) = bytes.zip(permit.ok()).filter(|_| file.users > 0) {
+            // The copy frees the staged blocks.
+            base.keep_bytes(Bytes::copy_from_slice(&bytes), permit);
+        }
+        // Content that was dropped meanwhile stays dropped.
+        if file.content.is_dirty() {
+            file.content.rebase(&base, job.content.sequence);
+        }
+        file.ready.iter_mut().for_each(|(ready, _)| ready.rebase(&base, job.content.sequence));
+        let since = file.own_version.and_then(|own| own.since).filter(|_| !job.keeps_earlier_version);
+        file.own_version = Some(OwnVersion { id: base.version, since: since.or(Some(self.now())) });
+        file.is_temporary &= !job.keeps_earlier_version;
+        if let Some(table) = state.locks.get_mut(&number) {
+            table.validated.retain(|other| *other == id);
+        }
+        conflict.map_or(Ok(()), |number| self.continue_as_conflict_copy(state, id, job, number))
+    }
+
+    /// Further writes through the open handles go to the copy, and the name shows the other client's file.
+    fn continue_as_conflict_copy(&self, state: &mut State, id: NodeId, job: &Job, number: u64) -> Result<()> {
+        let (path, copy) = (&job.location.path, &job.target.conflict_path);
+        tracing::warn!(%path, copy, "another client has changed the file; this mount's version is saved as a copy");
+        state.counts.conflicts += 1;
+        state.tree.disown(id);
+        let node = state.tree.node(id)?;
+        let (parent, name) = (node.parent, std::mem::replace(&mut node.place, job.conflict_place()).name);
+        (node.number, node.link) = (number, Link::Detached);
+        let file = node.file()?;
+        (file.failure, file.own_version) = (Some(Failure { errno: Errno::STALE, is_reported: false }), None);
+        drop(self.notify_kernel(move |kernel| kernel.forget_name(parent, &name)));
+        Ok(())
+    }
+}
+
+/// `report.txt` becomes `report.conflict-HOST-1a2b3c4d.txt`.
+fn conflict_name(name: &str, host: &str, random: u32) -> String {
+    const PART_BYTES_MAX: usize = 32;
+    let extension = name.rfind('.').filter(|dot| *dot > 0 && name.len() - dot <= PART_BYTES_MAX);
+    let (stem, extension) = name.split_at(extension.unwrap_or(name.len()));
+    let host: String =
+        host.chars().filter(|it| it.is_ascii_alphanumeric() || *it == '-').take(PART_BYTES_MAX).collect();
+    let suffix = format!(".conflict-{host}-{random:08x}{extension}");
+    format!("{}{suffix}", stem.split_at(stem.floor_char_boundary(COMPONENT_BYTES_MAX - suffix.len())).0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn conflict_name_keeps_the_extension_and_fits() {
+        assert_eq!(conflict_name("a.tar.gz", "lab/1", 10), "a.tar.conflict-lab1-0000000a.gz");
+        assert_eq!(conflict_name(".profile", "h", 1), ".profile.conflict-h-00000001");
+        let long = conflict_name(&format!("{}.txt", "é".repeat(125)), "h", 1);
+        assert!(long.len() <= COMPONENT_BYTES_MAX && long.ends_with("é.conflict-h-00000001.txt"));
+    }
+}

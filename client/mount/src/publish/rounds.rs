@@ -1,0 +1,251 @@
+//! Sends the queue of an exclusive mount, in rounds.
+//!
+//! A round takes everything that is queued, and sends it in three steps: the log of names in order, the content of
+//! files in parallel, and then attributes. Invariant: rounds do not overlap, so after a round the servers have the
+//! names that the tree had when the round began.
+//!
+//! A refused file affects only itself. A refused change of a name leaves the tree different from the servers', so the
+//! mount fails.
+
+use std::time::Duration;
+
+use futures::{FutureExt, StreamExt, stream};
+use prost::Message;
+use proto::ITEMS_PER_REQUEST_MAX;
+use proto::error::ErrorCode;
+use proto::metadata::MODIFIED_NANOS;
+use proto::mounts::{REQUEST_BYTES_MAX, v1 as wire};
+
+use super::job::{Job, attribute_action};
+use crate::errno::{Errno, Result};
+use crate::filesystem::{ChangeInFlight, Filesystem};
+use crate::state::State;
+use crate::state::node::{Body, Link, NodeId};
+
+/// How long a change waits for others to join it.
+const ROUND_DELAY: Duration = Duration::from_millis(500);
+/// A closed file waits at least this long, because programs often rename it or set its attributes next.
+const SETTLE_TIME: Duration = Duration::from_millis(20);
+/// A queue of this size is sent without the delay.
+const EARLY_CHANGES: usize = 256;
+const EARLY_BYTES: u64 = 16 << 20;
+/// Calls wait while the queue has this many changes (P10).
+const CHANGES_MAX: usize = 8192;
+const BATCHES_IN_FLIGHT_MAX: usize = 2;
+const UPLOADS_IN_FLIGHT_MAX: usize = 64;
+/// The room that a request keeps for the framing of its changes.
+const FRAMING_BYTES: usize = 1024;
+
+/// A file that a round publishes.
+struct Queued {
+    id: NodeId,
+    job: Job,
+    _change: ChangeInFlight,
+}
+
+#[derive(Default)]
+struct Round {
+    number: u64,
+    log: Vec<wire::Change>,
+    files: Vec<Queued>,
+    attributes: Vec<wire::Change>,
+    /// Each holds a reference.
+    nodes: Vec<NodeId>,
+}
+
+impl Filesystem {
+    /// Makes the next round look at the node. Does nothing unless changes are queued.
+    pub(crate) fn enqueue(&self, state: &mut State, id: NodeId) {
+        if self.queues && state.queue.nodes.insert(id) {
+            state.tree.hold(id);
+        }
+        if self.queues && (state.queue.nodes.len() == 1 || is_large(state)) {
+            self.queued.notify_one();
+        }
+    }
+
+    /// Waits until everything that is queued has been sent.
+    pub(crate) async fn drain(&self) -> Result<()> {
+        let awaited = {
+            let queue = &mut self.working_state()?.queue;
+            queue.is_awaited |= queue.len() > 0;
+            queue.round + u64::from(queue.len() > 0)
+        };
+        if *self.rounds.borrow() < awaited {
+            self.queued.notify_one();
+            self.rounds.subscribe().wait_for(|ended| *ended >= awaited).await.map_err(|_| Errno::IO)?;
+        }
+        self.working_state().map(drop)
+    }
+
+    pub(crate) async fn wait_for_room_in_queue(&self) -> Result<()> {
+        if self.working_state()?.queue.len() >= CHANGES_MAX { self.drain().await } else { Ok(()) }
+    }
+
+    pub(crate) async fn send_rounds(&self) {
+        while self.queues && self.working_state().is_ok() {
+            self.wait_until(|state| state.queue.len() > 0).await;
+            self.clock.timeout(SETTLE_TIME, self.wait_until(|state| state.queue.is_awaited)).await;
+            self.clock.timeout(ROUND_DELAY, self.wait_until(|state| state.queue.is_awaited || is_large(state))).await;
+            let round = self.begin_round();
+            if let Err(reason) = self.send_round(round).await {
+                self.fail(reason);
+            }
+        }
+    }
+
+    async fn wait_until(&self, condition: impl Fn(&State) -> bool) {
+        while !condition(&self.state.lock()) {
+            self.queued.notified().await;
+        }
+    }
+
+    fn begin_round(&self) -> Round {
+        let (state, now) = (&mut *self.state.lock(), self.now());
+        let is_awaited = std::mem::take(&mut state.queue.is_awaited);
+        state.queue.round += 1;
+        let mut round =
+            Round { number: state.queue.round, log: std::mem::take(&mut state.queue.log), ..Round::default() };
+        let (mut nodes, mut directories) = (std::mem::take(&mut state.queue.nodes), Vec::new());
+        state.queue.bytes = 0;
+        while let Some(id) = nodes.pop_first() {
+            match state.tree.file(id).map(|file| file.ready.as_ref().map(|(content, since)| (content.size, *since))) {
+                Ok(Some((size, since))) if !is_awaited && now.since(since) < SETTLE_TIME => {
+                    state.queue.nodes.insert(id);
+                    state.queue.bytes += size;
+                    continue;
+                }
+                Ok(Some(_)) => directories.extend(self.add_file(state, id, &mut round)),
+                Ok(None) => round.attributes.extend(take_attributes(state, id)),
+                Err(_) => directories.push(id),
+            }
+            round.nodes.push(id);
+        }
+        directories.sort_unstable();
+        directories.dedup();
+        round.attributes.extend(directories.into_iter().filter_map(|id| take_attributes(state, id)));
+        state.queue.bytes_in_flight = round.files.iter().map(|file| file.job.content.size).sum();
+        state.queue.changes_in_flight = round.log.len() + round.files.len();
+        round
+    }
+
+    /// Returns the file's directory if the publication adds a name to it, which changes the directory's stored time.
+    fn add_file(&self, state: &mut State, id: NodeId, round: &mut Round) -> Option<NodeId> {
+        let was_stored = state.tree.file(id).ok()?.is_stored;
+        let job = self.take_job(state, id).ok()??;
+        round.files.push(Queued { id, job, _change: self.begin_change(state, id) });
+        state.tree.node(id).ok().map(|node| node.parent).filter(|_| !was_stored)
+    }
+
+    /// Returns why the mount cannot continue.
+    async fn send_round(&self, round: Round) -> Result<(), String> {
+        let Round { number, log, files, attributes, nodes } = round;
+        let has_sent = !log.is_empty() || !files.is_empty();
+        self.send_in_order(log).await?;
+        let (inline, uploaded): (Vec<_>, Vec<_>) = files.into_iter().partition(|file| self.fits_inline(&file.job));
+        let batches = stream::iter(batches(inline, |file| put_bytes_max(&file.job)));
+        tokio::join!(
+            FutureExt::boxed(batches.for_each_concurrent(BATCHES_IN_FLIGHT_MAX, |batch| self.send_inline(batch))),
+            FutureExt::boxed(
+                stream::iter(uploaded).for_each_concurrent(UPLOADS_IN_FLIGHT_MAX, |file| self.send_upload(file))
+            ),
+        );
+        self.send_in_order(attributes).await?;
+        if has_sent {
+            self.refresh_space().await;
+        }
+        let state = &mut *self.state.lock();
+        (state.queue.bytes_in_flight, state.queue.changes_in_flight) = (0, 0);
+        for id in nodes {
+            state.tree.mark_changed(id);
+            let tick = state.tree.tick();
+            if let Ok(directory) = state.tree.directory(id)
+                && directory.removed.extract_if(|_, round| *round <= number).count() > 0
+            {
+                directory.forgotten_at = tick;
+            }
+            state.tree.release_to_cache(id);
+        }
+        self.rounds.send_modify(|ended| *ended = number.max(*ended));
+        Ok(())
+    }
+
+    async fn send_in_order(&self, changes: Vec<wire::Change>) -> Result<(), String> {
+        for batch in batches(changes, Message::encoded_len) {
+            let outcomes = self.send(batch).await.map_err(|errno| format!("cannot send queued changes: {errno}"))?;
+            // A file is absent if its content was refused.
+            let mut refusals = outcomes.into_iter().filter_map(Result::err);
+            if let Some(refusal) = refusals.find(|refusal| refusal.error_code() != ErrorCode::Absent) {
+                return Err(format!("a queued change was refused: {}", common::error::chain(&refusal)));
+            }
+        }
+        Ok(())
+    }
+
+    async fn send_upload(&self, file: Queued) {
+        let _turn = self.take_turn(Some(file.id)).await;
+        self.finish_job(file.id, &file.job, self.publish(&file.job).await).ok();
+    }
+
+    async fn send_inline(&self, batch: Vec<Queued>) {
+        let mut files = Vec::new();
+        for file in batch {
+            match self.read_small_file(&file.job).await {
+                Ok(small) => files.push((file, small)),
+                Err(errno) => drop(self.finish_job(file.id, &file.job, Err(errno))),
+            }
+        }
+        let changes: Vec<_> = files.iter().map(|(file, small)| small.to_change(&file.job)).collect();
+        let outcomes = if changes.is_empty() { Ok(Vec::new()) } else { self.send(changes).await };
+        let mut outcomes = outcomes.map(Vec::into_iter);
+        let finish = |(file, small): (Queued, _)| {
+            let outcome = outcomes.as_mut().map(Iterator::next).map_err(|errno| *errno);
+            async move {
+                let published = async { self.finish_small_file(&file.job, small, outcome?).await };
+                self.finish_job(file.id, &file.job, Box::pin(published).await).ok();
+            }
+        };
+        futures::future::join_all(files.into_iter().map(finish)).await;
+    }
+}
+
+fn is_large(state: &State) -> bool {
+    state.queue.len() >= EARLY_CHANGES || state.queue.bytes >= EARLY_BYTES
+}
+
+/// The change that sends the node's pending attributes. A directory's time is always sent, because the publication of
+/// a file may have changed it.
+fn take_attributes(state: &mut State, id: NodeId) -> Option<wire::Change> {
+    let node = state.tree.node(id).ok().filter(|node| node.link == Link::Linked && !node.has_dirty_content())?;
+    let mut edit = std::mem::take(&mut node.pending);
+    if matches!(node.body, Body::Directory(_)) {
+        edit.insert(MODIFIED_NANOS.to_owned(), Some(node.properties.modified.to_string()));
+    }
+    (!edit.is_empty())
+        .then(|| wire::Change { time_nanos: node.properties.changed, action: Some(attribute_action(node, &edit)) })
+}
+
+/// An upper bound on the size of the change that stores a small file.
+fn put_bytes_max(job: &Job) -> usize {
+    let metadata: usize = job.metadata.iter().map(|pair| pair.encoded_len() + 4).sum();
+    job.content.size as usize + metadata + job.target.encoded_len() + 100
+}
+
+/// Splits `items` into requests, in order.
+fn batches<T>(items: Vec<T>, size_of: impl Fn(&T) -> usize) -> Vec<Vec<T>> {
+    let (mut batches, mut bytes) = (Vec::<Vec<T>>::new(), 0);
+    for item in items {
+        let size = size_of(&item);
+        bytes += size;
+        match batches.last_mut() {
+            Some(last) if last.len() < ITEMS_PER_REQUEST_MAX && bytes + FRAMING_BYTES <= REQUEST_BYTES_MAX => {
+                last.push(item)
+            }
+            _ => {
+                batches.push(vec![item]);
+                bytes = size;
+            }
+        }
+    }
+    batches
+}

@@ -1,0 +1,126 @@
+//! Decides when a file is published, and who learns of a failure.
+//!
+//! Invariant (P11): refused content is dropped only if a program has received the error. Otherwise it is copied to the
+//! recovery directory.
+
+use std::sync::Arc;
+
+use tokio::sync::OwnedMutexGuard;
+
+use super::job::attribute_action;
+use crate::errno::{Errno, Result};
+use crate::filesystem::Filesystem;
+use crate::state::State;
+use crate::state::file::CHUNKS_IN_FLIGHT_MAX;
+use crate::state::node::{Link, NodeId};
+
+impl Filesystem {
+    /// What `close` does: publishes the file, or queues it if nothing speaks against that.
+    pub(crate) async fn commit(&self, id: NodeId) -> Result<()> {
+        if self.queues {
+            self.wait_for_room_in_queue().await?;
+            let state = &mut *self.working_state()?;
+            let room = state.space.free_bytes.saturating_sub(state.queue.bytes + state.queue.bytes_in_flight);
+            let file = state.tree.file(id)?;
+            // Sent chunks have no local copy that could be rescued after a refusal.
+            let is_safe = file.stream.draft.is_none() && file.content.draft().is_none() && file.failure.is_none();
+            if !file.content.is_dirty() || (is_safe && file.content.size <= room) {
+                self.submit(state, id);
+                return Ok(());
+            }
+        }
+        self.save(id).await
+    }
+
+    /// Publishes the file's content and attributes, and waits for the outcome.
+    pub(crate) async fn save(&self, id: NodeId) -> Result<()> {
+        let _in_use = self.begin_use(&mut self.state.lock(), id);
+        self.save_unreported(id).await?;
+        let mut state = self.working_state()?;
+        let file = state.tree.file(id)?;
+        let failure = if file.content.is_dirty() { file.failure } else { file.failure.take() };
+        file.failure.iter_mut().for_each(|failure| failure.is_reported = true);
+        failure.map_or(Ok(()), |failure| Err(failure.errno))
+    }
+
+    /// Like [`Filesystem::save`], but leaves a refusal in the file's state.
+    pub(crate) async fn save_unreported(&self, id: NodeId) -> Result<()> {
+        let slots = Arc::clone(&self.working_state()?.tree.file(id)?.stream.slots);
+        let streamed = slots.acquire_many(CHUNKS_IN_FLIGHT_MAX).await;
+        let in_use = {
+            let state = &mut *self.working_state()?;
+            self.submit(state, id);
+            let node = state.tree.node(id)?;
+            (!self.queues && (node.needs_saving() || node.changes_in_flight > 0)).then(|| self.begin_use(state, id))
+        };
+        drop(streamed);
+        let Some(in_use) = in_use else { return self.drain().await };
+        self.spawn(|filesystem| async move {
+            let _in_use = in_use;
+            filesystem.publish_ready(id).await
+        })
+        .await
+    }
+
+    /// Takes a snapshot of a file for the next publication.
+    pub(crate) fn submit(&self, state: &mut State, id: NodeId) {
+        let Some(node) = state.tree.node(id).ok().filter(|node| node.needs_saving()) else { return };
+        let Ok(file) = node.file() else { return };
+        let size_of = |ready: &Option<(crate::data::content::Content, _)>| ready.as_ref().map_or(0, |(it, _)| it.size);
+        let before = size_of(&file.ready);
+        file.make_ready(self.now());
+        if self.queues {
+            state.queue.bytes += size_of(&file.ready).saturating_sub(before);
+            self.enqueue(state, id);
+        }
+    }
+
+    /// Waits until no other request depends on the name and the version of the file. Does nothing for a directory.
+    pub(crate) async fn take_turn(&self, id: Option<NodeId>) -> Option<OwnedMutexGuard<()>> {
+        let turn = Arc::clone(&self.state.lock().tree.file(id?).ok()?.turn);
+        Some(turn.lock_owned().await)
+    }
+
+    /// Publishes the ready content, or else the pending attributes.
+    async fn publish_ready(&self, id: NodeId) -> Result<()> {
+        let _turn = self.take_turn(Some(id)).await;
+        let _change = self.begin_change(&mut self.state.lock(), id);
+        let job = self.take_job(&mut *self.working_state()?, id)?;
+        if let Some(job) = job {
+            return self.finish_job(id, &job, self.publish(&job).await);
+        }
+        let (time, action) = {
+            let mut state = self.working_state()?;
+            let node = state.tree.node(id)?;
+            if !node.needs_saving() || node.has_dirty_content() {
+                return Ok(());
+            }
+            let edit = std::mem::take(&mut node.pending);
+            (node.properties.changed, attribute_action(node, &edit))
+        };
+        match self.change(time, action).await {
+            // Another client has deleted or replaced the file. No data depends on the attributes.
+            Err(Errno::NOENT | Errno::STALE) => Ok(()),
+            changed => changed,
+        }
+    }
+
+    /// Once nobody has the file open, gives up content that was refused. The name then shows the stored file again.
+    pub(crate) fn settle_failure(&self, state: &mut State, id: NodeId) {
+        let (Ok(location), Ok(node)) = (state.tree.location(id), state.tree.node(id)) else { return };
+        let (parent, is_removed) = (node.parent, node.link == Link::Removed);
+        let Some(file) = node.file().ok().filter(|file| file.users == 0 && file.ready.is_none()) else { return };
+        let Some(failure) = file.failure.take().filter(|_| file.content.is_dirty() && !is_removed) else { return };
+        let content = file.content.clone();
+        file.content.reset(Default::default());
+        node.pending.clear();
+        state.tree.disown(id);
+        let name = location.place.name.clone();
+        drop(self.notify_kernel(move |kernel| kernel.forget_name(parent, &name)));
+        if !failure.is_reported {
+            state.unreported = Some(failure.errno);
+            state.counts.unsaved_files += 1;
+            drop(self.spawn(|filesystem| async move { filesystem.rescue(content, location).await }));
+        }
+    }
+}

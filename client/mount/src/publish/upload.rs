@@ -1,0 +1,118 @@
+//! Stores a small file: inline at the supernodes if they take it, and otherwise as an ordinary upload.
+//!
+//! Invariant (P4): an attempt is repeated only when the earlier one can no longer be published. A late publication
+//! could otherwise replace a newer version.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use client::Error;
+use client::upload::{Source, UploadOptions};
+use futures::future::BoxFuture;
+use proto::BATCHED_FILE_BYTES_MAX;
+use proto::error::ErrorCode;
+use proto::mounts::v1 as wire;
+use proto::mounts::v1::change::Action;
+use proto::objects::v1::Write;
+
+use super::job::{Job, Published};
+use crate::errno::{Errno, PASSING, Result};
+use crate::filesystem::{Filesystem, Outcome};
+
+/// A small file with its bytes.
+pub(super) struct SmallFile {
+    bytes: Bytes,
+    digest: Bytes,
+}
+
+impl SmallFile {
+    pub(super) fn to_change(&self, job: &Job) -> wire::Change {
+        let (target, metadata) = (Some(job.target.clone()), job.metadata.clone());
+        let put = wire::Put { target, metadata, content: self.bytes.clone(), digest: self.digest.clone() };
+        wire::Change { time_nanos: job.time(), action: Some(Action::Put(put)) }
+    }
+}
+
+impl Filesystem {
+    /// Publishes the content of `job`. Returns only with a definite outcome.
+    pub(crate) fn publish<'a>(&'a self, job: &'a Job) -> BoxFuture<'a, Result<Published>> {
+        Box::pin(async move {
+            if job.content.size > BATCHED_FILE_BYTES_MAX {
+                let receipt = self.upload_chunks(job).await?;
+                let base = job.to_base(receipt.version.get(), receipt.digest.bytes().to_vec().into());
+                return Ok(Published { conflict: self.find_conflict_copy(job).await, base, bytes: None });
+            }
+            let file = self.read_small_file(job).await?;
+            let outcome = if self.fits_inline(job) { self.send(vec![file.to_change(job)]).await?.pop() } else { None };
+            self.finish_small_file(job, file, outcome).await
+        })
+    }
+
+    pub(super) fn fits_inline(&self, job: &Job) -> bool {
+        job.content.size <= self.client.mounts().inline_bytes_max()
+    }
+
+    pub(super) async fn read_small_file(&self, job: &Job) -> Result<SmallFile> {
+        let bytes = self.read_view(job.content.view(0..job.content.size), &job.location).await?;
+        Ok(SmallFile { digest: blake3::hash(&bytes).as_bytes().to_vec().into(), bytes })
+    }
+
+    /// Completes the publication of a small file. `inline` is the outcome of its `Put`, if one was sent.
+    pub(super) async fn finish_small_file(
+        &self,
+        job: &Job,
+        file: SmallFile,
+        inline: Option<Outcome>,
+    ) -> Result<Published> {
+        let (version, may_conflict) = match inline {
+            Some(Ok(outcome)) => (outcome.version, outcome.is_conflict),
+            Some(Err(error)) if error.error_code() != ErrorCode::NotInline && !error.kind().is_passing() => {
+                return Err(self.to_errno(&error));
+            }
+            _ => (self.retry(|| Box::pin(self.upload_bytes(job, file.bytes.clone()))).await?, true),
+        };
+        self.state.lock().counts.uploaded_bytes += job.content.size;
+        let conflict = if may_conflict { self.find_conflict_copy(job).await } else { None };
+        Ok(Published { base: job.to_base(version, file.digest), bytes: Some(file.bytes), conflict })
+    }
+
+    /// Returns the new version.
+    async fn upload_bytes(&self, job: &Job, bytes: Bytes) -> Result<u64> {
+        let options = UploadOptions { metadata: self.upload_metadata(Some(job)), ..UploadOptions::default() };
+        let upload = match self.client.upload(Source::bytes(bytes), &job.location.path, options).await {
+            Ok(receipt) => return Ok(receipt.version.get()),
+            Err(Error::OutcomeUnknown { upload: Some(upload), .. }) => upload,
+            Err(error) => return Err(self.to_errno(&error)),
+        };
+        let abort = || async {
+            match self.client.abort_upload(upload).await {
+                Err(error) if error.error_code() == ErrorCode::Published => Ok(true),
+                Err(error) if error.kind().is_passing() && !error.is_upload_over() => Err(PASSING),
+                Err(error) if error.is_denied() => Err(Errno::ACCESS),
+                _ => Ok(false),
+            }
+        };
+        if self.retry(abort).await? { Ok(upload.version().get()) } else { Err(PASSING) }
+    }
+
+    /// The metadata with which an upload is opened. Without a job, the target is supplied later.
+    pub(super) fn upload_metadata(&self, job: Option<&Job>) -> BTreeMap<String, String> {
+        let target = job.map(|job| job.target.clone());
+        let mount = wire::MountWrite { mount_id: self.id, exclusive: self.options.exclusive, target };
+        let pairs = job.iter().flat_map(|job| &job.metadata).map(|pair| (pair.key.clone(), pair.value.clone()));
+        pairs.chain([Write { mount: Some(mount), ..Write::default() }.to_metadata()]).collect()
+    }
+
+    /// The inode number of the conflict copy, if the published version became one.
+    async fn find_conflict_copy(&self, job: &Job) -> Option<u64> {
+        if job.target.conflict_path.is_empty() {
+            return None;
+        }
+        match self.ask(&job.conflict_place(), false).await {
+            Ok(reply) => Some(reply.node?.inode?.number),
+            // The directory is gone, so the copy is at its whole path. Later writes make further copies.
+            Err(Errno::STALE) => job.target.inode.map(|inode| inode.number),
+            Err(_) => None,
+        }
+    }
+}

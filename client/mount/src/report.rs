@@ -1,0 +1,43 @@
+//! What a mount tells its user.
+
+use std::path::PathBuf;
+
+use serde::{Deserialize, Serialize};
+
+/// The changes that a mount accepted but could not publish. The default value means that nothing was lost.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Report {
+    /// Why the mount stopped serving calls, or could not publish its last changes.
+    pub failure: Option<String>,
+    /// The number of files that were not published.
+    pub unsaved_files: u64,
+    /// The directory that has copies of those files, under their paths in DBFS.
+    pub recovery_directory: Option<PathBuf>,
+}
+
+/// The state of a mount, for metrics. The counts begin when the mount starts.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Statistics {
+    /// Calls from the kernel.
+    pub calls: u64,
+    /// Calls that ended with `EIO` because the servers did not answer in time.
+    pub timeouts: u64,
+    pub read_bytes: u64,
+    pub written_bytes: u64,
+    /// The content that was sent to the servers.
+    pub uploaded_bytes: u64,
+    pub conflicts: u64,
+    pub unsaved_files: u64,
+    /// Unpublished data in memory.
+    pub memory_bytes: u64,
+    /// Unpublished data in the staging file.
+    pub staging_bytes: u64,
+    pub queued_changes: u64,
+    pub inodes: u64,
+    pub open_files: u64,
+    /// Whether all calls fail, for example because the lease was lost.
+    pub has_failed: bool,
+}
+
+/// The answer to `statfs`.
+pub type Space = proto::mounts::v1::Space;

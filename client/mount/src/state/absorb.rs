@@ -1,0 +1,198 @@
+//! Updates the tree from the replies of the supernodes.
+//!
+//! Invariant (P3): a program that has a file open never sees bytes of two unrelated versions, unless it takes a lock.
+//! The kernel keeps one set of pages per node. If another client changes a file that is open here, the old node
+//! therefore keeps its version, and the name gets a new node with the same inode number.
+//!
+//! A reply may be older than a change of this mount. Local state wins in that case.
+
+use common::time::Instant;
+use proto::mounts::v1 as wire;
+use proto::names::v1::EntryKind;
+
+use super::node::{Body, Link, Node, NodeId};
+use super::tree::Tree;
+use crate::attributes::{Kind, Properties};
+use crate::data::base::Base;
+use crate::errno::Result;
+
+/// When a request was sent.
+#[derive(Clone, Copy)]
+pub(crate) struct Asked {
+    tick: u64,
+    fresh_until: Instant,
+}
+
+/// A file or directory as the supernodes describe it.
+pub(crate) struct Found {
+    pub(crate) name: String,
+    pub(crate) number: u64,
+    kind: Kind,
+    properties: Properties,
+    base: Base,
+}
+
+impl From<wire::Node> for Found {
+    fn from(node: wire::Node) -> Self {
+        let (entry, inode) = (node.entry.unwrap_or_default(), node.inode.unwrap_or_default());
+        let is_file = entry.kind() == EntryKind::File;
+        let written = i64::try_from(entry.modified_wall_millis).unwrap_or(i64::MAX).saturating_mul(1_000_000);
+        let mut properties = Properties::from_stored(entry.metadata, written, inode.changed_nanos);
+        if !is_file {
+            properties.modified = inode.modified_nanos;
+        }
+        Self {
+            name: entry.path.rsplit('/').next().unwrap_or_default().to_owned(),
+            number: inode.number,
+            kind: if is_file { properties.kind_of_file(entry.size) } else { Kind::Directory },
+            properties,
+            // The copy frees the buffer of the reply.
+            base: Base::new(entry.version, entry.digest.to_vec().into(), entry.size, inode.lineage),
+        }
+    }
+}
+
+impl Found {
+    pub(crate) fn into_node(self, fresh_until: Instant) -> Node {
+        let mut node = Node::new(self.number, self.kind, self.properties, fresh_until);
+        if let Ok(file) = node.file() {
+            file.content.reset(self.base);
+            file.is_stored = true;
+        }
+        node
+    }
+}
+
+impl Node {
+    /// Whether this node may continue as `found`.
+    fn can_follow(&self, found: &Found) -> bool {
+        let is_same_kind = self.kind == found.kind && self.link != Link::Removed;
+        let Body::File(file) = &self.body else { return is_same_kind };
+        let (old, new) = (&file.content.base, &found.base);
+        let has_grown = new.lineage == old.lineage && new.size >= old.size && file.overwriters == 0;
+        let may_change = self.kind == Kind::File && (file.users == 0 || file.lock_number.is_some() || has_grown);
+        is_same_kind && (new.digest == old.digest || (may_change && !file.content.is_dirty()))
+    }
+
+    /// Takes over the content and the attributes of `found`, except where this mount has changed them.
+    fn follow(&mut self, found: Found, asked: Asked) {
+        self.fresh_until = asked.fresh_until;
+        if !self.needs_saving() {
+            self.properties = found.properties;
+        }
+        let Ok(file) = self.file() else { return };
+        let differs = found.base.digest != file.content.base.digest;
+        if differs && file.is_only_truncated() {
+            file.content.base = found.base.into();
+        } else if !file.content.is_dirty() && (differs || found.base.version != file.content.base.version) {
+            file.content.reset(found.base);
+        }
+        if differs {
+            (file.is_stale_in_kernel, file.own_version, file.is_temporary) = (true, None, false);
+        }
+    }
+}
+
+impl Tree {
+    pub(crate) fn begin_request(&self, now: Instant) -> Asked {
+        Asked { tick: self.tick(), fresh_until: now + self.ttl }
+    }
+
+    /// Whether a reply about the entries of `directory` is too old to be merged with local changes.
+    pub(crate) fn is_outdated(&mut self, directory: NodeId, asked: Asked) -> Result<bool> {
+        Ok(self.directory(directory)?.forgotten_at > asked.tick)
+    }
+
+    /// Records that the supernodes have `found` at `name`, and returns the node that the name now has.
+    pub(crate) fn absorb(
+        &mut self,
+        parent: NodeId,
+        name: &str,
+        found: Option<Found>,
+        asked: Asked,
+    ) -> Result<Option<NodeId>> {
+        let local = self.child(parent, name)?;
+        if self.is_exclusive && (local.is_some() || self.directory(parent)?.removed.contains_key(name)) {
+            return Ok(local);
+        }
+        let known = found.as_ref().and_then(|found| self.numbers.get(&found.number)).copied();
+        let node_of = |id: NodeId| self.nodes.get(&id);
+        if local.into_iter().chain(known).filter_map(node_of).any(|node| node.is_newer_than(asked.tick)) {
+            return Ok(local);
+        }
+        let Some(found) = found else {
+            local.into_iter().for_each(|id| self.unlink(id, Link::Detached));
+            return Ok(None);
+        };
+        let Some(id) = known.filter(|id| node_of(*id).is_some_and(|node| node.can_follow(&found))) else {
+            known.into_iter().for_each(|id| self.disown(id));
+            return self.insert(found.into_node(asked.fresh_until), parent, name).map(Some);
+        };
+        if local != Some(id) {
+            self.link(id, parent, name)?;
+            self.file(id).map(|file| file.is_stale_in_kernel = true).ok();
+        }
+        self.node(id)?.follow(found, asked);
+        Ok(Some(id))
+    }
+
+    /// Updates the node itself, even if it is open: for a directory, or for a file that has just been locked.
+    pub(crate) fn absorb_in_place(&mut self, id: NodeId, found: Found, asked: Asked) -> Result<()> {
+        let node = self.node(id)?;
+        if (node.number, node.kind) == (found.number, found.kind) && !node.is_newer_than(asked.tick) {
+            node.follow(found, asked);
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::attributes::Owner;
+
+    const ROOT: NodeId = NodeId::ROOT;
+    const NOW: Instant = Instant::new(Duration::ZERO);
+
+    fn tree() -> Tree {
+        let root = Node::new(2, Kind::Directory, Properties::default(), NOW);
+        Tree::new(root, "/b".parse().unwrap(), Owner { uid: 0, gid: 0 }, false, Duration::from_secs(1))
+    }
+
+    /// A version of the file with the inode number 9.
+    fn version(id: u8, size: u64, lineage: u64) -> Option<Found> {
+        let base = Base::new(id.into(), vec![id].into(), size, lineage);
+        Some(Found { name: String::new(), number: 9, kind: Kind::File, properties: Properties::default(), base })
+    }
+
+    fn absorb(tree: &mut Tree, name: &str, found: Option<Found>) -> Option<NodeId> {
+        tree.absorb(ROOT, name, found, tree.begin_request(NOW)).unwrap()
+    }
+
+    #[test]
+    fn open_file_follows_appends_and_otherwise_keeps_its_version() {
+        let mut tree = tree();
+        let first = absorb(&mut tree, "f", version(1, 10, 0)).unwrap();
+        assert_eq!(absorb(&mut tree, "f", version(2, 5, 0)), Some(first), "a closed file keeps its node");
+        tree.file(first).unwrap().users = 1;
+        assert_eq!(absorb(&mut tree, "f", version(3, 8, 2)), Some(first));
+        let second = absorb(&mut tree, "f", version(4, 20, 0)).unwrap();
+        let seen = [first, second].map(|id| tree.attributes(id, NOW).map(|it| (it.number, it.size)).unwrap());
+        assert_eq!(seen, [(9, 8), (9, 20)]);
+    }
+
+    #[test]
+    fn reply_from_before_a_local_rename_is_ignored() {
+        let mut tree = tree();
+        let id = absorb(&mut tree, "old", version(1, 10, 0)).unwrap();
+        let asked = tree.begin_request(NOW);
+        tree.link(id, ROOT, "new").unwrap();
+        tree.mark_changed(id);
+        assert_eq!(tree.absorb(ROOT, "old", version(1, 10, 0), asked), Ok(None));
+        assert_eq!(tree.absorb(ROOT, "new", None, asked), Ok(Some(id)));
+        tree.release(id, 0);
+        assert_eq!((tree.len(), tree.is_outdated(ROOT, asked)), (1, Ok(true)));
+    }
+}

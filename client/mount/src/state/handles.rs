@@ -1,0 +1,60 @@
+//! Open files and directories.
+
+use std::collections::HashMap;
+
+use super::node::NodeId;
+use crate::errno::{Errno, Result};
+
+/// Identifies an open file or directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct HandleId(pub(crate) u64);
+
+/// The flags of `open`.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct OpenMode {
+    pub reads: bool,
+    pub writes: bool,
+    pub appends: bool,
+    pub truncates: bool,
+}
+
+impl OpenMode {
+    pub(crate) const fn overwrites(self) -> bool {
+        self.writes && !self.appends
+    }
+}
+
+/// An open directory, with one page of its entries.
+pub(crate) struct Listing {
+    pub(crate) directory: NodeId,
+    /// Each holds a reference to its node.
+    pub(crate) page: Vec<(String, NodeId)>,
+    /// The number of entries before `page`.
+    pub(crate) position: u64,
+    /// The name after which the next page begins; `None` after the last page.
+    pub(crate) next: Option<String>,
+    /// The directory's count of evictions when the listing began.
+    pub(crate) evictions: u64,
+}
+
+#[derive(Default)]
+pub(crate) struct Handles {
+    last: u64,
+    pub(crate) files: HashMap<HandleId, (NodeId, OpenMode)>,
+    pub(crate) listings: HashMap<HandleId, Listing>,
+}
+
+impl Handles {
+    pub(crate) const fn next_id(&mut self) -> HandleId {
+        self.last += 1;
+        HandleId(self.last)
+    }
+
+    pub(crate) fn file(&self, handle: HandleId) -> Result<(NodeId, OpenMode)> {
+        self.files.get(&handle).copied().ok_or(Errno::BADF)
+    }
+
+    pub(crate) fn listing(&mut self, handle: HandleId) -> Result<&mut Listing> {
+        self.listings.get_mut(&handle).ok_or(Errno::BADF)
+    }
+}

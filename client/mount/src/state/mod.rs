@@ -1,0 +1,41 @@
+//! Everything that a mount remembers. One mutex guards it, and is never held across an await.
+
+pub(crate) mod file;
+pub(crate) mod handles;
+pub(crate) mod lock_table;
+pub(crate) mod node;
+pub(crate) mod queue;
+pub(crate) mod tree;
+
+pub(crate) mod absorb;
+
+use std::collections::HashMap;
+
+use common::time::Instant;
+use proto::mounts::v1 as wire;
+
+use crate::errno::Errno;
+use crate::report::Statistics;
+use handles::Handles;
+use lock_table::LockTable;
+use queue::Queue;
+use tree::Tree;
+
+pub(crate) struct State {
+    pub(crate) tree: Tree,
+    pub(crate) handles: Handles,
+    pub(crate) queue: Queue,
+    /// By inode number.
+    pub(crate) locks: HashMap<u64, LockTable>,
+    /// By thread id: the opens that were refused with `ESTALE`, and that the kernel is about to repeat.
+    pub(crate) repeated_opens: HashMap<u32, (wire::Place, Instant)>,
+    /// The last known space, which decides whether changes may be queued.
+    pub(crate) space: wire::Space,
+    /// Why all calls fail.
+    pub(crate) failure: Option<String>,
+    /// The error of a file that was closed before its publication failed. The next `fsync` of a directory reports it.
+    pub(crate) unreported: Option<Errno>,
+    pub(crate) counts: Statistics,
+    /// The last time that was given to a change.
+    pub(crate) last_nanos: i64,
+}

@@ -1,0 +1,130 @@
+//! A file or directory as the kernel knows it.
+
+use std::collections::{BTreeMap, HashMap};
+
+use common::path::RemotePath;
+use common::time::Instant;
+use proto::mounts::v1 as wire;
+
+use super::file::File;
+use crate::attributes::{Edit, Kind, Properties};
+use crate::errno::{Errno, Result};
+
+/// Identifies a node to the kernel. It equals the inode number, unless an earlier node of the same file still exists.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub struct NodeId(pub(crate) u64);
+
+impl NodeId {
+    /// The mounted directory.
+    pub const ROOT: Self = Self(1);
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Link {
+    /// The node is an entry of its parent.
+    Linked,
+    /// Another client has moved, replaced or deleted the entry. Programs that have the node open keep its content.
+    /// Changes are still published at its last place, where they may conflict.
+    Detached,
+    /// This mount has removed the entry. Changes stay local.
+    Removed,
+}
+
+pub(crate) struct Node {
+    pub(crate) number: u64,
+    pub(crate) kind: Kind,
+    pub(crate) parent: NodeId,
+    /// The parent's inode number, and the name.
+    pub(crate) place: wire::Place,
+    pub(crate) link: Link,
+    pub(crate) properties: Properties,
+    /// The changes of `properties` that have not been sent.
+    pub(crate) pending: Edit,
+    /// The references of the kernel, of open files and listings, and of the queue.
+    pub(crate) references: u64,
+    /// The number of changes of this node that are being sent.
+    pub(crate) changes_in_flight: u32,
+    /// The tick of the tree at which this mount last changed the node.
+    pub(crate) changed_at: u64,
+    pub(crate) fresh_until: Instant,
+    pub(crate) body: Body,
+}
+
+pub(crate) enum Body {
+    Directory(Box<Directory>),
+    /// Also a link or a special file.
+    File(Box<File>),
+}
+
+#[derive(Default)]
+pub(crate) struct Directory {
+    pub(crate) children: BTreeMap<String, NodeId>,
+    /// In exclusive mode: `children` has every entry.
+    pub(crate) is_complete: bool,
+    /// In exclusive mode: a lookup has loaded the first page.
+    pub(crate) was_probed: bool,
+    /// The names whose removal is queued, each with the number of the round that sends it.
+    pub(crate) removed: HashMap<String, u64>,
+    /// The tick of the last local change that this directory no longer remembers. Older replies cannot be used.
+    pub(crate) forgotten_at: u64,
+    /// Counts the children that were dropped from memory.
+    pub(crate) evictions: u64,
+}
+
+/// Where the servers find a file.
+#[derive(Clone)]
+pub(crate) struct Location {
+    pub(crate) place: wire::Place,
+    /// Out of date if another client has moved a directory above the file.
+    pub(crate) path: RemotePath,
+}
+
+impl Node {
+    /// A node without a name and without references.
+    pub(crate) fn new(number: u64, kind: Kind, properties: Properties, fresh_until: Instant) -> Self {
+        Self {
+            number,
+            kind,
+            parent: NodeId::ROOT,
+            place: wire::Place::default(),
+            link: Link::Detached,
+            properties,
+            pending: Edit::new(),
+            references: 0,
+            changes_in_flight: 0,
+            changed_at: 0,
+            fresh_until,
+            body: if kind == Kind::Directory { Body::Directory(Box::default()) } else { Body::File(Box::default()) },
+        }
+    }
+
+    pub(crate) fn file(&mut self) -> Result<&mut File> {
+        if let Body::File(file) = &mut self.body { Ok(file) } else { Err(Errno::ISDIR) }
+    }
+
+    pub(crate) fn directory(&mut self) -> Result<&mut Directory> {
+        if let Body::Directory(directory) = &mut self.body { Ok(directory) } else { Err(Errno::NOTDIR) }
+    }
+
+    /// The place by which requests name this node. A directory is found wherever it is.
+    pub(crate) fn address(&self) -> wire::Place {
+        match self.body {
+            Body::Directory(_) => wire::Place { directory: self.number, name: String::new() },
+            Body::File(_) => self.place.clone(),
+        }
+    }
+
+    pub(crate) fn has_dirty_content(&self) -> bool {
+        matches!(&self.body, Body::File(file) if file.content.is_dirty())
+    }
+
+    /// Whether the servers lack a change of the content or the attributes.
+    pub(crate) fn needs_saving(&self) -> bool {
+        self.link != Link::Removed && (self.has_dirty_content() || !self.pending.is_empty())
+    }
+
+    /// Whether a reply to a request that was sent at `tick` may lack a change of this mount.
+    pub(crate) const fn is_newer_than(&self, tick: u64) -> bool {
+        self.changes_in_flight > 0 || self.changed_at > tick
+    }
+}

@@ -1,0 +1,205 @@
+//! The nodes that the mount has in memory, and their names.
+//!
+//! Invariant: a node is `Linked` if and only if its parent lists it. A node stays in memory while it has references or
+//! children, so queued changes and unpublished data are never evicted.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use common::path::RemotePath;
+use common::time::Instant;
+use proto::mounts::v1 as wire;
+
+use super::file::File;
+use super::node::{Body, Directory, Link, Location, Node, NodeId};
+use crate::attributes::{Attributes, Owner};
+use crate::errno::{Errno, Result};
+
+/// The supernodes' limit on the components of a path.
+const DEPTH_MAX: usize = 255;
+const DIRECTORY_BYTES: u64 = 4096;
+
+pub(crate) struct Tree {
+    pub(super) nodes: HashMap<NodeId, Node>,
+    /// The newest node of each inode number.
+    pub(super) numbers: HashMap<u64, NodeId>,
+    /// Nobody else changes the tree, so nodes are never out of date.
+    pub(super) is_exclusive: bool,
+    pub(super) ttl: Duration,
+    root_path: RemotePath,
+    owner: Owner,
+    /// Orders local changes and requests.
+    tick: u64,
+    /// The last id that differs from its node's inode number. Such ids lie above all inode numbers.
+    last_alias: u64,
+}
+
+impl Tree {
+    pub(crate) fn new(root: Node, root_path: RemotePath, owner: Owner, is_exclusive: bool, ttl: Duration) -> Self {
+        let nodes = HashMap::from([(NodeId::ROOT, Node { references: 1, link: Link::Linked, ..root })]);
+        Self { nodes, numbers: HashMap::new(), is_exclusive, ttl, root_path, owner, tick: 0, last_alias: 1 << 63 }
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.nodes.len()
+    }
+
+    pub(crate) const fn tick(&self) -> u64 {
+        self.tick
+    }
+
+    pub(crate) fn node(&mut self, id: NodeId) -> Result<&mut Node> {
+        self.nodes.get_mut(&id).ok_or(Errno::STALE)
+    }
+
+    pub(crate) fn file(&mut self, id: NodeId) -> Result<&mut File> {
+        self.node(id)?.file()
+    }
+
+    pub(crate) fn directory(&mut self, id: NodeId) -> Result<&mut Directory> {
+        self.node(id)?.directory()
+    }
+
+    pub(crate) fn child(&mut self, parent: NodeId, name: &str) -> Result<Option<NodeId>> {
+        Ok(self.directory(parent)?.children.get(name).copied())
+    }
+
+    pub(crate) fn place(&mut self, parent: NodeId, name: &str) -> Result<wire::Place> {
+        Ok(wire::Place { directory: self.node(parent)?.number, name: name.to_owned() })
+    }
+
+    /// The nodes with changes that the servers lack.
+    pub(crate) fn unsaved(&self) -> Vec<NodeId> {
+        let is_unsaved = |node: &Node| node.link != Link::Removed && node.has_dirty_content();
+        self.nodes.iter().filter(|(_, node)| is_unsaved(node)).map(|(id, _)| *id).collect()
+    }
+
+    pub(crate) fn attributes(&mut self, id: NodeId, now: Instant) -> Result<Attributes> {
+        let (owner, ttl, is_exclusive) = (self.owner, self.ttl, self.is_exclusive);
+        let node = self.node(id)?;
+        Ok(Attributes {
+            number: if id == NodeId::ROOT { id.0 } else { node.number },
+            size: node.file().map_or(DIRECTORY_BYTES, |file| file.content.size),
+            is_linked: node.link != Link::Removed,
+            valid_for: if is_exclusive { ttl } else { node.fresh_until.since(now) },
+            ..node.properties.to_attributes(node.kind, owner)
+        })
+    }
+
+    /// The path of the entry `name` in `parent`.
+    pub(crate) fn path(&self, mut parent: NodeId, name: &str) -> Result<RemotePath> {
+        let mut names = vec![name];
+        // The moves of other clients can leave a cycle until the directories are looked up again.
+        while let Some(node) = self.nodes.get(&parent).filter(|_| parent != NodeId::ROOT && names.len() <= DEPTH_MAX) {
+            names.push(&node.place.name);
+            parent = node.parent;
+        }
+        names.reverse();
+        let path = self.root_path.join(&names.join("/")).ok();
+        path.filter(|path| path.components().count() <= DEPTH_MAX).ok_or(Errno::NAMETOOLONG)
+    }
+
+    pub(crate) fn location(&self, id: NodeId) -> Result<Location> {
+        let Node { parent, place, .. } = self.nodes.get(&id).ok_or(Errno::STALE)?;
+        let path = self.path(*parent, &place.name).or_else(|_| self.path(NodeId::ROOT, &place.name))?;
+        Ok(Location { place: place.clone(), path })
+    }
+
+    /// Adds `node` as the entry `name` of `parent`.
+    pub(crate) fn insert(&mut self, node: Node, parent: NodeId, name: &str) -> Result<NodeId> {
+        let mut id = NodeId(node.number);
+        if self.nodes.contains_key(&id) {
+            self.last_alias += 1;
+            id = NodeId(self.last_alias);
+        }
+        self.numbers.insert(node.number, id);
+        self.nodes.insert(id, node);
+        self.link(id, parent, name).map(|()| id)
+    }
+
+    /// Moves the node to the entry `name` of `parent`. A node that is there becomes detached.
+    pub(crate) fn link(&mut self, id: NodeId, parent: NodeId, name: &str) -> Result<()> {
+        let place = self.place(parent, name)?;
+        self.unlink(id, Link::Detached);
+        if let Some(replaced) = self.child(parent, name)? {
+            self.unlink(replaced, Link::Detached);
+        }
+        self.directory(parent)?.children.insert(name.to_owned(), id);
+        let node = self.node(id)?;
+        (node.parent, node.place, node.link) = (parent, place, Link::Linked);
+        Ok(())
+    }
+
+    /// Takes the node out of its parent.
+    pub(crate) fn unlink(&mut self, id: NodeId, link: Link) {
+        let Ok(node) = self.node(id) else { return };
+        if std::mem::replace(&mut node.link, link) == Link::Linked {
+            let (parent, name) = (node.parent, node.place.name.clone());
+            self.directory(parent).map(|directory| directory.children.remove(&name)).ok();
+        }
+    }
+
+    /// Detaches the node for good, so that the next lookup of its name asks the servers.
+    pub(crate) fn disown(&mut self, id: NodeId) {
+        let Ok(Node { number, parent, link, changed_at, .. }) = self.node(id).map(|node| &*node) else { return };
+        let (number, parent, link, changed_at) = (*number, *parent, *link, *changed_at);
+        if self.numbers.get(&number) == Some(&id) {
+            self.numbers.remove(&number);
+        }
+        if let Ok(directory) = self.directory(parent) {
+            directory.forgotten_at = directory.forgotten_at.max(changed_at);
+            if link == Link::Linked {
+                (directory.is_complete, directory.evictions) = (false, directory.evictions + 1);
+                self.unlink(id, Link::Detached);
+            }
+        }
+    }
+
+    /// Records that this mount has changed the node, so that replies to earlier requests are ignored.
+    pub(crate) fn mark_changed(&mut self, id: NodeId) {
+        self.tick += 1;
+        let tick = self.tick;
+        self.node(id).map(|node| node.changed_at = tick).ok();
+    }
+
+    pub(crate) fn hold(&mut self, id: NodeId) {
+        self.node(id).map(|node| node.references += 1).ok();
+    }
+
+    /// Drops `count` references, and evicts the node if those were the last.
+    pub(crate) fn release(&mut self, id: NodeId, count: u64) {
+        self.node(id).map(|node| node.references = node.references.saturating_sub(count)).ok();
+        self.evict_if_unused(id);
+    }
+
+    /// Drops a reference, but keeps the node as a cache.
+    pub(crate) fn release_to_cache(&mut self, id: NodeId) {
+        match self.node(id) {
+            Ok(node) if node.link == Link::Linked => node.references = node.references.saturating_sub(1),
+            _ => self.release(id, 1),
+        }
+    }
+
+    fn evict_if_unused(&mut self, id: NodeId) {
+        if id != NodeId::ROOT && self.nodes.get(&id).is_some_and(|node| node.references == 0 && is_leaf(node)) {
+            self.disown(id);
+            self.nodes.remove(&id);
+        }
+    }
+
+    /// Evicts unused nodes until at most `wanted` are left. If that is not enough, returns the names that the kernel
+    /// should forget.
+    pub(crate) fn prune(&mut self, wanted: usize) -> Vec<(NodeId, String)> {
+        let excess = |tree: &Self| tree.len().saturating_sub(wanted);
+        let unused = self.nodes.iter().filter(|(_, node)| node.references == 0 && is_leaf(node));
+        let unused: Vec<NodeId> = unused.map(|(id, _)| *id).take(excess(self)).collect();
+        unused.into_iter().for_each(|id| self.evict_if_unused(id));
+        // Forgetting the name of a directory would detach the mounts below it and break `getcwd` in it.
+        let is_idle = |node: &&Node| node.link == Link::Linked && matches!(&node.body, Body::File(it) if it.users == 0);
+        self.nodes.values().filter(is_idle).take(excess(self)).map(|it| (it.parent, it.place.name.clone())).collect()
+    }
+}
+
+fn is_leaf(node: &Node) -> bool {
+    !matches!(&node.body, Body::Directory(directory) if !directory.children.is_empty())
+}
