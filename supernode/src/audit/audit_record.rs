@@ -25,7 +25,7 @@ use crate::buckets::compat::config as compat;
 use crate::machine::context::ApplyContext;
 use crate::machine::error::ApplyError;
 use crate::machine::levels;
-use crate::mounts::apply::change_mounts;
+use crate::mounts;
 use crate::trash::trash_item;
 use crate::uploads::session::UploadSession;
 
@@ -72,7 +72,7 @@ pub(crate) fn describe(
         Command::Publish(_) | Command::ChangeObjects(_) | Command::ExpireObjects(_) => return Ok(None),
         // Each change has its own record: see `mounts/apply/change_files.rs`.
         Command::ChangeFiles(_) => return Ok(None),
-        Command::ChangeMounts(it) => match change_mounts::describe(at, it)? {
+        Command::ChangeMounts(it) => match mounts::audit::describe(at, it)? {
             Some(record) => (it.caller, record),
             None => return Ok(None),
         },

@@ -2,6 +2,8 @@
 //!
 //! The migrations up to level `OBJECTS` also set a counter each to 1. Only older builds read these counters.
 
+use common::ids::UploadId;
+use rusqlite::Connection;
 use service::counter::Counter;
 
 pub(crate) const USER: Counter = Counter("user");
@@ -49,3 +51,13 @@ pub(crate) const TIER_VERIFY: Counter = Counter("tier_verify");
 pub(crate) const TIER_ADDED: Counter = Counter("tier_added_millis");
 /// Sequence numbers of the rows of the version history.
 pub(crate) const HISTORY: Counter = Counter("history");
+
+/// Assigns the id of an upload whose row is inserted by this command, or of a version that needs no upload.
+pub(crate) fn next_upload_id(tables: &Connection) -> rusqlite::Result<UploadId> {
+    let id = UploadId::new(UPLOAD.next(tables)?);
+    // Advance `UPLOADS_CLOSED` to the new id if the counter already covers all lower ids.
+    if UPLOADS_CLOSED.get(tables)? + 1 == id.get() {
+        UPLOADS_CLOSED.raise(tables, id.get())?;
+    }
+    Ok(id)
+}

@@ -17,8 +17,7 @@ use service::row::{self, Encoded, NUMBER_MAX, sql};
 
 use crate::files::version::{self, Version};
 use crate::machine::context::ApplyContext;
-use crate::machine::levels;
-use crate::uploads::apply::open_upload;
+use crate::machine::{counter, levels};
 
 /// A directory's time goes backwards only if it is this far ahead of a change. The clocks of writers differ.
 const SKEW_NANOS_MAX: i64 = 60_000_000_000;
@@ -74,7 +73,7 @@ pub(crate) fn revive(
     if level_of_tables(at.tables)? < levels::MOUNTS {
         return Ok(());
     }
-    let lineage = open_upload::next_id(at)?.get();
+    let lineage = counter::next_upload_id(at.tables)?.get();
     let number = replaced.map_or(derive(lineage), |row| of_version(row).number);
     let inode = Inode { number, changed_nanos: nanos(wall_millis), modified_nanos: 0, lineage };
     set(at.tables, &version::referenced(at.tables, id)?, inode)

@@ -2,6 +2,7 @@
 //!
 //! Read `proto/proto/mounts.proto` first, then `place.rs`, `lease.rs` and `apply/change_files.rs`.
 
+pub(crate) mod audit;
 pub(crate) mod inode;
 pub(crate) mod lease;
 pub(crate) mod lock;

@@ -42,7 +42,6 @@ use crate::objects::multipart::{self, Multipart};
 use crate::objects::slot::Slot;
 use crate::objects::{extents, history};
 use crate::replication::location;
-use crate::uploads::apply::open_upload;
 use place::Place;
 use staged::Found;
 
@@ -122,7 +121,7 @@ impl<'a> Adopter<'a> {
                 sizes.insert(extent.number, version::referenced(tables, extent.blob)?.size_bytes);
             }
         } else if recorded.is_some() || version::by_id(tables, id)?.is_some() {
-            id = open_upload::next_id(self.at)?.version();
+            id = counter::next_upload_id(self.at.tables)?.version();
         }
         sizes.extend(parts.iter().map(|part| (part.origin.part_number, part.stored.size)));
         let is_whole = is_whole(&sizes) && parts.iter().all(Found::is_readable);

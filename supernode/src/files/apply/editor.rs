@@ -27,7 +27,7 @@ use crate::files::version::{self, Version};
 use crate::files::{release, tree};
 use crate::machine::context::ApplyContext;
 use crate::machine::error::ApplyError;
-use crate::machine::levels;
+use crate::machine::{counter, levels};
 use crate::mounts::{inode, lease};
 use crate::objects::core::attributes::{self, CommandTime};
 use crate::objects::history::{self, Record, SelectedVersion};
@@ -36,7 +36,6 @@ use crate::objects::slot::{self, Slot};
 use crate::objects::{extents, trashed_keys};
 use crate::trash::purge;
 use crate::trash::trash_item::{self, Origin, TrashRetention};
-use crate::uploads::apply::open_upload;
 
 /// How long the trash keeps a version that a program still has open.
 const OPEN_KEEP: Duration = Duration::from_secs(24 * 3600);
@@ -208,7 +207,7 @@ impl<'a> Editor<'a> {
         if !self.has_stable_keys()? || !self.has_history(slot)? || !(is_enabled || row.is_versioned()) {
             return self.mark_deleted(slot).map(|()| id);
         }
-        let mut copy = Version { id: open_upload::next_id(self.at)?.version(), ..row.clone() };
+        let mut copy = Version { id: counter::next_upload_id(self.at.tables)?.version(), ..row.clone() };
         copy.metadata.0.attributes.get_or_insert_default().versioned = is_enabled;
         if level_of_tables(tables)? >= levels::MOUNTS {
             copy.metadata.0.inode = Some(inode::of_version(&row));
@@ -310,7 +309,7 @@ impl<'a> Editor<'a> {
     }
 
     fn add_marker(&self, slot: &Slot) -> rusqlite::Result<VersionId> {
-        let id = open_upload::next_id(self.at)?.version();
+        let id = counter::next_upload_id(self.at.tables)?.version();
         history::push(self.at.tables, self.marker_record(slot, id)).map(|()| id)
     }
 

@@ -10,7 +10,7 @@ use proto::names_log::v1 as log;
 use proto::rights::Rights;
 use service::row::TableRow;
 
-use super::change_files::{Applied, Request, parse_metadata};
+use super::request::{Applied, Request, parse_metadata};
 use crate::access::rules::{self, Permit};
 use crate::core::refusal::Refusal;
 use crate::files::core::metadata::entry_weight;

@@ -1,59 +1,26 @@
 //! Applies the changes of `ChangeFiles`. Each change runs all its checks before it writes, so a refused change writes
 //! nothing and does not affect the others.
 
-use common::path::RemotePath;
 use proto::audit::v1::Record;
 use proto::error::{ErrorCode, RpcError};
 use proto::mounts::v1::change::Action;
-use proto::mounts::v1::{ChangeFilesReply, Outcome, Pair, Put};
+use proto::mounts::v1::{ChangeFilesReply, Outcome, Put};
 use proto::names_log::v1 as log;
 
+use super::request::{Applied, Request, parse_metadata};
 use super::target::{self, NewFile};
 use super::{attributes, names, upload};
 use crate::access::apply::review_shares::{self, Cause};
-use crate::access::core::permission::Caller;
-use crate::access::rules::Permit;
 use crate::audit::{audit_log, audit_record};
 use crate::clusters::cluster::ClusterNumber;
 use crate::core::refusal::Refusal;
-use crate::files::apply::editor::Editor;
 use crate::files::content;
-use crate::files::core::metadata::Metadata;
 use crate::machine::context::{ApplyContext, MountContext};
+use crate::machine::counter;
 use crate::machine::error::ApplyError;
 use crate::machine::fields::caller;
 use crate::mounts::registration;
-use crate::uploads::apply::{open_upload, put_file};
-
-/// One change, with its context.
-#[derive(Clone, Copy)]
-pub(super) struct Request<'a> {
-    pub(super) at: ApplyContext<'a>,
-    pub(super) caller: Caller,
-    pub(super) command: &'a log::ChangeFiles,
-    pub(super) time_nanos: i64,
-}
-
-impl<'a> Request<'a> {
-    pub(super) fn editor(self, permit: &Permit) -> rusqlite::Result<Editor<'a>> {
-        let log::ChangeFiles { wall_millis, trash_keep_millis, .. } = *self.command;
-        Editor::new(self.at, permit.bucket.clone(), self.caller.id, wall_millis, trash_keep_millis)
-    }
-}
-
-/// An applied change.
-#[derive(Default)]
-pub(super) struct Applied {
-    pub(super) outcome: Outcome,
-    /// Lacks the action and the caller. `None` if the change is not audited.
-    pub(super) record: Option<Record>,
-}
-
-impl Applied {
-    pub(super) fn audited(path: &RemotePath, target: &str, detail: &str) -> Self {
-        Self { record: Some(audit_record::event("", path.as_str(), target, detail)), ..Self::default() }
-    }
-}
+use crate::uploads::apply::put_file;
 
 pub(crate) fn apply(at: ApplyContext<'_>, command: &log::ChangeFiles) -> Result<ChangeFilesReply, ApplyError> {
     let caller = caller(at, command.caller)?;
@@ -98,11 +65,6 @@ fn run(request: Request<'_>, action: Option<&Action>) -> (&'static str, Result<A
     }
 }
 
-pub(super) fn parse_metadata<'a>(pairs: impl IntoIterator<Item = &'a Pair>) -> Result<Vec<log::Metadata>, Refusal> {
-    let stored = pairs.into_iter().filter(|pair| pair.key != proto::metadata::LOST);
-    Metadata::new(stored.map(|pair| (pair.key.clone(), pair.value.clone()))).map(Metadata::into_log)
-}
-
 /// Unlike `PutFile`, this creates no upload session: the request's idempotency key covers the whole batch.
 fn put(Request { at, caller, command, time_nanos }: Request<'_>, put: &Put) -> Result<Applied, ApplyError> {
     let size_bytes = put.content.len() as u64;
@@ -124,7 +86,7 @@ fn put(Request { at, caller, command, time_nanos }: Request<'_>, put: &Put) -> R
         put_file::check_inline(at, &plan.editor.bucket, size_bytes, (command.copies, command.inline_bytes_max))?;
     }
     let applied = Applied::audited(&plan.path, "", &format!("size={size_bytes}"));
-    let id = open_upload::next_id(at)?.version();
+    let id = counter::next_upload_id(at.tables)?.version();
     plan.store(id, ClusterNumber::NONE, size_bytes)?;
     content::insert(at.tables, id, &put.content)?;
     Ok(Applied { outcome: Outcome { refusal: None, version: id.get(), is_conflict }, ..applied })

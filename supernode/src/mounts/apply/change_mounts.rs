@@ -2,7 +2,6 @@
 
 use common::error::Kind;
 use common::time::ClusterTime;
-use proto::audit::v1::Record;
 use proto::error::ErrorCode;
 use proto::mounts::v1::{MountDescription, RegisterRequest, Step};
 use proto::names_log::v1 as log;
@@ -12,7 +11,6 @@ use service::row::{self, Encoded, NUMBER_MAX, TableRow, sql};
 
 use crate::access::core::permission::Caller;
 use crate::access::rules;
-use crate::audit::audit_record::event;
 use crate::core::refusal::Refusal;
 use crate::files::read::entry;
 use crate::machine::context::{ApplyContext, MountContext};
@@ -43,20 +41,6 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::ChangeMounts) -> Result
         None => return Err(Refusal::invalid(ErrorCode::Invalid, "the command has no change").into()),
     };
     Ok(log::Worked { count, more: false, bytes: 0 })
-}
-
-/// The audit record of `command`, before it is applied. Renewals have none.
-pub(crate) fn describe(at: ApplyContext<'_>, command: &log::ChangeMounts) -> rusqlite::Result<Option<Record>> {
-    let stored = |id| registration::by_id(at.tables, id).map(|mount| mount.map(|mount| mount.description.0));
-    let (action, id, description) = match &command.change {
-        Some(Change::Register(it)) if it.step() == Step::Begin => ("mount.begin", it.mount_id, it.mount.clone()),
-        Some(Change::Register(it)) if it.step() == Step::End => ("mount.end", it.mount_id, stored(it.mount_id)?),
-        Some(Change::BreakLease(id)) => ("lease.break", *id, stored(*id)?),
-        _ => return Ok(None),
-    };
-    let MountDescription { path, exclusive, host, directory, .. } = description.unwrap_or_default();
-    let detail = format!("{} at={host}:{directory}", if exclusive { "exclusive" } else { "shared" });
-    Ok(Some(event(action, &path, &format!("mount:{id:016x}"), &detail)))
 }
 
 fn break_lease(at: ApplyContext<'_>, caller: Caller, id: u64) -> Result<(), ApplyError> {

@@ -4,5 +4,6 @@ mod attributes;
 pub(crate) mod change_files;
 pub(crate) mod change_mounts;
 mod names;
+mod request;
 pub(crate) mod target;
 pub(crate) mod upload;

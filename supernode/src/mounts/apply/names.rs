@@ -4,7 +4,7 @@ use proto::error::ErrorCode;
 use proto::mounts::v1::{Inode, MakeDirectory, Remove, Rename};
 use proto::rights::Rights;
 
-use super::change_files::{Applied, Request, parse_metadata};
+use super::request::{Applied, Request, parse_metadata};
 use super::target::disposal;
 use crate::core::refusal::Refusal;
 use crate::files::apply::rename::{self, Replace, exists};

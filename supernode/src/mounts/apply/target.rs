@@ -28,7 +28,7 @@ use crate::machine::fields::parse_path;
 use crate::mounts::{inode, lease, lock, place};
 use crate::objects::core::update;
 use crate::uploads::apply::destination::{Destination, NewVersion};
-use crate::uploads::apply::publish::Plan;
+use crate::uploads::apply::plan::Plan;
 use crate::uploads::core::publication::Condition;
 use crate::uploads::session::UploadSession;
 

@@ -8,7 +8,7 @@ use proto::names_log::v1 as log;
 use proto::rights::Rights;
 use service::row::NUMBER_MAX;
 
-use super::change_files::{Applied, Request, parse_metadata};
+use super::request::{Applied, Request, parse_metadata};
 use super::target::{self, NewFile};
 use crate::access::core::permission::{Action, Caller, check};
 use crate::access::core::quota::Quota;
@@ -20,7 +20,7 @@ use crate::machine::context::ApplyContext;
 use crate::machine::error::ApplyError;
 use crate::mounts::{inode, lease, place, registration};
 use crate::uploads::apply::destination::without_replaced;
-use crate::uploads::apply::publish::Plan;
+use crate::uploads::apply::plan::Plan;
 use crate::uploads::session::{self, UploadSession};
 
 /// Checks the leases for an upload that was opened at `path`, and returns the quota that limits its size. The target's

@@ -17,8 +17,7 @@ fn by_key(group: &mut TestGroup, key: &str, version: Option<u64>, action: Object
     group.change_object("ada", change(key, version, action)).err().unwrap_or("ok".into())
 }
 
-/// A group in which [`HOLDER`] leases `/ada/up/d`. Upload 1, multipart upload 2 and trash item 1 are for paths in
-/// there.
+/// [`HOLDER`] leases `/ada/up/d`, which has upload 1, multipart upload 2 with part 3, version 5 and trash item 1.
 fn leased() -> TestGroup {
     let mut group = TestGroup::new();
     group.open("ada", "/ada/up/d/open");
@@ -108,7 +107,7 @@ fn lease_covers_only_its_tree_and_names_its_holder_to_authorized_callers() {
     assert!(group.node("/ada/up/d/f").is_some());
     assert_eq!(group.mount(HOLDER, Step::End, ""), "ok");
     group.run(Command::ExpireObjects(expiry)).unwrap();
-    assert!(group.node("/ada/up/d/f").is_none());
+    assert!(group.node("/ada/up/d").is_none());
 }
 
 #[test]

@@ -172,7 +172,7 @@ pub(crate) fn fill_tables(group: &mut TestGroup) {
             number: CHOSEN,
             metadata: Vec::new(),
         }),
-        put(Target { place: place("a"), ..group.target("/ada/a", CHOSEN + 1) }, b"a"),
+        put(Target { place: place("a"), ..group.target("/ada/a", CHOSEN + 1) }, b"small"),
         Action::Rename(wire::Rename { from: place("a"), to: place("b"), ..Default::default() }),
         Action::SetLock(wire::SetLock { place: place("b"), number: CHOSEN + 1, mode: LockMode::Shared.into() }),
     ];

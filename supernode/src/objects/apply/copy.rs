@@ -14,12 +14,12 @@ use crate::files::core::metadata::Metadata;
 use crate::files::read::resolve::find_version;
 use crate::files::version::Version;
 use crate::losses::loss;
+use crate::machine::counter;
 use crate::machine::error::ApplyError;
 use crate::machine::fields::parse_path;
 use crate::objects::history::{self, SelectedVersion};
 use crate::objects::slot::Slot;
 use crate::objects::{access, extents, real_key};
-use crate::uploads::apply::open_upload;
 
 pub(super) fn by_key(request: Request<'_>, copy: &CopyObject) -> Result<Outcome, ApplyError> {
     let Request { at, caller, change, .. } = request;
@@ -105,7 +105,7 @@ fn store(
     let digests = asked.digests.clone().or(source.attributes().digests);
     let metadata = editor.build_metadata(entries, Some(Attributes { digests, ..asked }))?;
     let (id, user, modified_wall_millis) =
-        (open_upload::next_id(editor.at)?.version(), editor.user, editor.wall_millis);
+        (counter::next_upload_id(editor.at.tables)?.version(), editor.user, editor.wall_millis);
     let row = extents::share(
         editor.at.tables,
         source,

@@ -20,10 +20,10 @@ use crate::files::apply::editor::Editor;
 use crate::files::core::metadata::Metadata;
 use crate::files::version::{self, Version};
 use crate::losses::loss;
+use crate::machine::counter;
 use crate::machine::error::ApplyError;
 use crate::objects::extents::{self, Extent};
 use crate::objects::multipart::{self, Multipart};
-use crate::uploads::apply::open_upload;
 
 pub(super) fn create(request: Request<'_>, description: &Description) -> Result<Outcome, ApplyError> {
     let (Request { at, change, .. }, target) = (request, request.authorize(Rights::WRITE)?);
@@ -33,7 +33,7 @@ pub(super) fn create(request: Request<'_>, description: &Description) -> Result<
     editor.build_metadata(Vec::new(), attributes.clone())?;
     let entries = Metadata::from_pairs(description.metadata.clone())?.into_log();
     let upload = Multipart {
-        id: open_upload::next_id(at)?.version(),
+        id: counter::next_upload_id(at.tables)?.version(),
         bucket: editor.bucket.id,
         key: change.key.clone(),
         user: editor.user,

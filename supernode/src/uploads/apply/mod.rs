@@ -9,6 +9,7 @@ mod finish_move;
 pub(crate) mod forget;
 pub(crate) mod open_upload;
 pub(crate) mod opening;
+pub(crate) mod plan;
 pub(crate) mod publish;
 pub(crate) mod put_file;
 pub(crate) mod save_progress;

@@ -47,7 +47,7 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: log::OpenUpload) -> Result<lo
     admit_key(at, &command)??;
     let terms = check_opening(at, &user, caller, &command)?;
     let cluster = chosen_cluster(at, &command)?;
-    let id = next_id(at)?;
+    let id = counter::next_upload_id(at.tables)?;
     let session = UploadSession {
         charged_to: terms.charged_to.unwrap_or(user.id),
         reserved_bytes: reservation(&command),
@@ -58,19 +58,9 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: log::OpenUpload) -> Result<lo
     Ok(session.reply(Some(cluster.id), terms, true))
 }
 
-/// Assigns the id of an upload whose row is inserted by this command.
-pub(crate) fn next_id(at: ApplyContext<'_>) -> rusqlite::Result<UploadId> {
-    let id = UploadId::new(counter::UPLOAD.next(at.tables)?);
-    // Advance `UPLOADS_CLOSED` to the new id if the counter already covers all lower ids.
-    if counter::UPLOADS_CLOSED.get(at.tables)? + 1 == id.get() {
-        counter::UPLOADS_CLOSED.raise(at.tables, id.get())?;
-    }
-    Ok(id)
-}
-
 /// Opens an internal upload for moving or copying an existing file to `cluster`. The upload belongs to no user.
 pub(crate) fn open_internal(at: ApplyContext<'_>, cluster: &Cluster) -> rusqlite::Result<UploadId> {
-    let id = next_id(at)?;
+    let id = counter::next_upload_id(at.tables)?;
     // The session is never looked up by its key, so the key only has to be unique.
     let key = IdempotencyKey::new(u128::from(id.get()).to_be_bytes());
     let place = (cluster.number, cluster.generation);

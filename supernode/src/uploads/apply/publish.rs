@@ -6,8 +6,7 @@
 
 use common::error::Kind;
 use common::ids::{ClusterGeneration, Digest, UploadId, VersionId};
-use common::lifecycle::{Session as State, Version as VersionState};
-use common::path::RemotePath;
+use common::lifecycle::Session as State;
 use consensus::level_of_tables;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
@@ -19,17 +18,18 @@ use super::destination::{Destination, NewVersion};
 use super::finish_move;
 use super::open_upload::mount_write;
 use super::opening::{self, SessionLookup};
+use super::plan::Plan;
 use crate::access::user::{self, User};
 use crate::access::{access_key, rules};
 use crate::audit::{audit_log, audit_record};
 use crate::backups::recovery;
 use crate::buckets::bucket::Bucket;
 use crate::buckets::restrictions;
-use crate::clusters::cluster::{Cluster, ClusterNumber};
+use crate::clusters::cluster::Cluster;
 use crate::core::limits::VERSION_BYTES_MAX;
 use crate::core::refusal::Refusal;
 use crate::files::apply::editor::Editor;
-use crate::files::version::{self, Version};
+use crate::files::version;
 use crate::machine::context::ApplyContext;
 use crate::machine::error::ApplyError;
 use crate::machine::fields::{cluster, parse_path};
@@ -187,42 +187,6 @@ fn keep_open(
     }
     let message = "the upload waits for its copies in other clusters";
     Ok(undecided(session.id, &Refusal::new(Kind::Retry, ErrorCode::Replicating, message)))
-}
-
-/// The changes that an accepted publication will write.
-pub(crate) struct Plan<'a> {
-    pub(crate) editor: Editor<'a>,
-    /// Differs from the path of the session only if a mount writes the file.
-    pub(crate) path: RemotePath,
-    pub(crate) destination: Destination,
-    pub(crate) metadata: Encoded<log::MetadataList>,
-    pub(crate) digest: Digest,
-}
-
-impl Plan<'_> {
-    /// Stores the version `id`, as the current version of its path or as a part of a multipart upload.
-    pub(crate) fn store(self, id: VersionId, cluster: ClusterNumber, size_bytes: u64) -> rusqlite::Result<()> {
-        let Self { editor, destination, metadata, digest, .. } = self;
-        editor.insert(&Version {
-            id,
-            state: VersionState::Published,
-            bucket: editor.bucket.id,
-            user: editor.user,
-            cluster,
-            size_bytes,
-            digest,
-            modified_wall_millis: editor.wall_millis,
-            metadata,
-            trash_id: 0,
-        })?;
-        match destination {
-            Destination::File(slot) => editor.replace(&slot, id),
-            Destination::Part(upload, number) => {
-                upload.add_part(editor.at.tables, number, id, editor.at.now)?;
-                editor.make_room()
-            }
-        }
-    }
 }
 
 /// Publishes the upload of an open session, keeps it waiting for copies in other clusters, or refuses it. Sets the

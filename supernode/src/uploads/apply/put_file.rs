@@ -8,7 +8,7 @@ use common::lifecycle::Session as State;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 
-use super::open_upload::{admit_key, answer_retry, new_session, next_id};
+use super::open_upload::{admit_key, answer_retry, new_session};
 use super::publish::plan;
 use crate::access::user;
 use crate::buckets::bucket::Bucket;
@@ -42,7 +42,12 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::PutFile) -> Result<log:
     let plan = plan(at, &session, &item, command.trash_keep_millis)?;
     let Bucket { copies, owner, .. } = plan.editor.bucket;
     check_inline(at, &plan.editor.bucket, item.size, (command.copies, command.inline_bytes_max))?;
-    let session = UploadSession { id: next_id(at)?, charged_to: owner, path: plan.path.to_string(), ..session };
+    let session = UploadSession {
+        id: counter::next_upload_id(at.tables)?,
+        charged_to: owner,
+        path: plan.path.to_string(),
+        ..session
+    };
     plan.store(session.id.version(), session.cluster, item.size)?;
     content::insert(at.tables, session.id.version(), &command.content)?;
     session::insert_ended(at.tables, &session, &End::Published { recorded: true }, at.now)?;

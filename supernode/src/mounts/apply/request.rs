@@ -1,0 +1,49 @@
+//! The context and the result of one change of `ChangeFiles`.
+
+use common::path::RemotePath;
+use proto::audit::v1::Record;
+use proto::mounts::v1::{Outcome, Pair};
+use proto::names_log::v1 as log;
+
+use crate::access::core::permission::Caller;
+use crate::access::rules::Permit;
+use crate::audit::audit_record;
+use crate::core::refusal::Refusal;
+use crate::files::apply::editor::Editor;
+use crate::files::core::metadata::Metadata;
+use crate::machine::context::ApplyContext;
+
+/// One change, with its context.
+#[derive(Clone, Copy)]
+pub(super) struct Request<'a> {
+    pub(super) at: ApplyContext<'a>,
+    pub(super) caller: Caller,
+    pub(super) command: &'a log::ChangeFiles,
+    pub(super) time_nanos: i64,
+}
+
+impl<'a> Request<'a> {
+    pub(super) fn editor(self, permit: &Permit) -> rusqlite::Result<Editor<'a>> {
+        let log::ChangeFiles { wall_millis, trash_keep_millis, .. } = *self.command;
+        Editor::new(self.at, permit.bucket.clone(), self.caller.id, wall_millis, trash_keep_millis)
+    }
+}
+
+/// An applied change.
+#[derive(Default)]
+pub(super) struct Applied {
+    pub(super) outcome: Outcome,
+    /// Lacks the action and the caller. `None` if the change is not audited.
+    pub(super) record: Option<Record>,
+}
+
+impl Applied {
+    pub(super) fn audited(path: &RemotePath, target: &str, detail: &str) -> Self {
+        Self { record: Some(audit_record::event("", path.as_str(), target, detail)), ..Self::default() }
+    }
+}
+
+pub(super) fn parse_metadata<'a>(pairs: impl IntoIterator<Item = &'a Pair>) -> Result<Vec<log::Metadata>, Refusal> {
+    let stored = pairs.into_iter().filter(|pair| pair.key != proto::metadata::LOST);
+    Metadata::new(stored.map(|pair| (pair.key.clone(), pair.value.clone()))).map(Metadata::into_log)
+}
