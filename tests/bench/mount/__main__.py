@@ -1,0 +1,204 @@
+"""Times ordinary programs on the local disk and on mounts of MooseFS, SeaweedFS and DBFS.
+
+Each round starts every system anew, and only one system runs at a time. TMPDIR names the disk.
+"""
+
+import argparse
+import os
+import signal
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Collection
+from pathlib import Path
+from typing import NamedTuple
+
+from commands import Failure, read_cpu_seconds, run
+from systems import Dbfs, LocalDisk, Peer, System, Unavailable
+from workloads import REPOSITORY, WORKLOADS, Input
+
+TITLES = {
+    "local": "local disk",
+    "moosefs": "MooseFS",
+    "seaweedfs": "SeaweedFS",
+    "exclusive": "DBFS exclusive",
+    "shared": "DBFS shared",
+}
+PEERS = ("moosefs", "seaweedfs")
+MODES = ("exclusive", "shared")
+STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+FAILURES = (Failure, OSError, subprocess.TimeoutExpired)
+
+
+class Timing(NamedTuple):
+    seconds: float
+    cpu_seconds: float
+
+
+# By system, round and workload.
+Results = dict[str, list[dict[str, Timing]]]
+
+
+def parse_options() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="python3 tests/bench/mount", description=__doc__)
+
+    def add_list(flag: str, choices: Collection[str]) -> None:
+        def parse(text: str) -> list[str]:
+            names = text.lower().split(",")
+            if not set(names) <= set(choices):
+                raise argparse.ArgumentTypeError(f"expected some of {','.join(choices)}")
+            return [name for name in choices if name in names]
+
+        parser.add_argument(
+            flag, type=parse, default=list(choices), metavar="LIST", help=f"default: {','.join(choices)}"
+        )
+
+    def positive(text: str) -> int:
+        if not text.isdecimal() or int(text) == 0:
+            raise argparse.ArgumentTypeError("expected a number above 0")
+        return int(text)
+
+    add_list("--only", TITLES)
+    add_list("--workloads", WORKLOADS)
+    parser.add_argument("--rounds", type=positive, default=3, metavar="N", help="default: 3")
+    parser.add_argument(
+        "--build",
+        type=Path,
+        default=REPOSITORY / "target/release/dbfs",
+        metavar="FILE",
+        help="the dbfs binary; default: target/release/dbfs",
+    )
+    parser.add_argument("--mib", type=positive, default=512, metavar="N", help="size of the large file; default: 512")
+    parser.add_argument("--paths", nargs="+", default=[], metavar="PATH", help="use only these parts of the repository")
+    options = parser.parse_args()
+    options.build = options.build.absolute()
+    if set(MODES) & set(options.only) and not options.build.is_file():
+        parser.error(f"{options.build} is not a file; pass --build FILE")
+    return options
+
+
+def create_system(name: str, scratch: Path, build: Path) -> System:
+    # A peer names its network namespace after the directory.
+    directory = scratch / f"{name}-{os.getpid()}"
+    if name in PEERS:
+        return Peer(directory, name)
+    if name in MODES:
+        return Dbfs(directory, build, *(["--exclusive"] if name == "exclusive" else []))
+    return LocalDisk(directory)
+
+
+def run_workloads(system: System, selected: list[str], given: Input) -> dict[str, Timing]:
+    needed = {need for name in selected for need in (name, *WORKLOADS[name].needs)}
+    timings = {}
+    for name, workload in WORKLOADS.items():
+        if name not in needed:
+            continue
+        if workload.is_read_only:
+            system.remount()
+        # Earlier writes must not count.
+        os.sync()
+        cpu_before, begun = read_cpu_seconds(system.processes), time.monotonic()
+        output = run("sh", "-c", workload.script, cwd=system.root, env=given.env)
+        timing = Timing(time.monotonic() - begun, read_cpu_seconds(system.processes) - cpu_before)
+        if not workload.is_read_only:
+            system.remount()
+        workload.verify(system.root, given, output)
+        if name in selected:
+            timings[name] = timing
+            print(f"  {name}: {timing.seconds:.2f} s, {timing.cpu_seconds:.2f} CPU s", file=sys.stderr)
+    return timings
+
+
+def measure(options: argparse.Namespace, scratch: Path) -> Results:
+    given = Input(scratch, options.paths, options.mib if {"write", "read"} & set(options.workloads) else 0)
+    tree_mib = sum(map(len, given.files.values())) / (1 << 20)
+    print(f"Tree: {len(given.files) + len(given.links)} files, {tree_mib:.1f} MiB. Rounds: {options.rounds}.")
+    congestion = Path("/proc/sys/net/ipv4/tcp_congestion_control").read_text().strip()
+    print(f"Cores: {len(os.sched_getaffinity(0))}. Default congestion control: {congestion}.")
+    results: Results = {name: [] for name in options.only}
+    for number in range(options.rounds):
+        # Each round begins with a different system.
+        first = number % len(options.only)
+        for name in options.only[first:] + options.only[:first]:
+            if name not in results:
+                continue
+            print(f"round {number + 1}: {TITLES[name]}", file=sys.stderr)
+            system = create_system(name, scratch, options.build)
+            try:
+                version = system.start()
+                if number == 0:
+                    print(f"{TITLES[name]}: {version}")
+                results[name].append(run_workloads(system, options.workloads, given))
+            except Unavailable as reason:
+                print(f"SKIPPED: {reason}", file=sys.stderr)
+                del results[name]
+            except FAILURES:
+                print(system.read_log(), end="", file=sys.stderr)
+                raise
+            finally:
+                stop_uninterrupted(system)
+    return results
+
+
+def stop_uninterrupted(system: System) -> None:
+    received: list[int] = []
+    handlers = [signal.signal(number, lambda number, _: received.append(number)) for number in STOP_SIGNALS]
+    system.stop()
+    for number, handler in zip(STOP_SIGNALS, handlers, strict=True):
+        signal.signal(number, handler)
+    if received:
+        raise KeyboardInterrupt
+
+
+def print_results(results: Results, options: argparse.Namespace) -> None:
+    def print_table(caption: str, heads: list[str], format_cells: Callable[[str], list[str]]) -> None:
+        rows = [["Workload", *heads]]
+        rows += [[WORKLOADS[name].title.format(mib=options.mib), *format_cells(name)] for name in options.workloads]
+        widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+        rows.insert(1, ["-" * width for width in widths])
+        print(f"\n{caption}\n")
+        for row in rows:
+            print("| " + " | ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)) + " |")
+
+    def format_medians(workload: str, figure: Callable[[Timing], float]) -> list[str]:
+        return [f"{statistics.median(figure(r[workload]) for r in rounds):.2f}" for rounds in results.values()]
+
+    def format_speedup(workload: str, mode: str, peer: str) -> str:
+        rounds = zip(results[mode], results[peer], strict=True)
+        ratios = [theirs[workload].seconds / ours[workload].seconds for ours, theirs in rounds]
+        return f"{statistics.median(ratios):.2f} ({min(ratios):.2f}-{max(ratios):.2f})"
+
+    heads = [TITLES[name] for name in results]
+    print_table("Seconds, median:", heads, lambda name: format_medians(name, lambda timing: timing.seconds))
+    print_table(
+        "CPU seconds of the commands, the mount and the servers, median:",
+        heads,
+        lambda name: format_medians(name, lambda timing: timing.cpu_seconds),
+    )
+    if pairs := [(mode, peer) for mode in MODES for peer in PEERS if mode in results and peer in results]:
+        print_table(
+            "Speed relative to a peer in the same round, median (range). Above 1, DBFS is faster:",
+            [f"{mode} / {TITLES[peer]}" for mode, peer in pairs],
+            lambda name: [format_speedup(name, mode, peer) for mode, peer in pairs],
+        )
+
+
+def main() -> None:
+    options = parse_options()
+    for number in STOP_SIGNALS:
+        signal.signal(number, signal.default_int_handler)
+    scratch = Path(tempfile.mkdtemp(prefix="dbfs-"))
+    try:
+        print_results(measure(options, scratch), options)
+    except FAILURES as failure:
+        sys.exit(f"error: {failure}")
+    except KeyboardInterrupt:
+        sys.exit("interrupted")
+    finally:
+        run("rm", "-rf", "--one-file-system", scratch)
+
+
+if __name__ == "__main__":
+    main()
