@@ -1,5 +1,8 @@
-//! Library clients that are logged in as the administrator of an installation.
+//! Library clients that are logged in to an installation, by default as its administrator.
 
+use std::path::Path;
+
+use client::profile::Store;
 use client::{CacheSettings, Client, Settings};
 use dbfs_tests::Installation;
 
@@ -13,5 +16,17 @@ pub(crate) async fn connect_with(installation: &Installation, cache: CacheSettin
         Client::connect(Settings { cache, ..Settings::new(vec![installation.processes[0].control.clone()], ca) }).await;
     let (client, password) = (client.unwrap(), installation.data().join("admin.password"));
     client.login("admin", std::fs::read_to_string(password).unwrap().trim()).await.unwrap();
+    client
+}
+
+/// A client with the profile that the commands of `Caller::new(home)` use.
+pub(crate) async fn connect_with_profile(home: &Path) -> Client {
+    let profiles = Store::in_config_home(&home.join("config")).load().unwrap();
+    let profile = profiles.choose(None).unwrap().unwrap().1.clone();
+    let client = Client::connect(Settings::new(profile.supernodes, profile.ca_pem)).await.unwrap();
+    match profile.token {
+        Some(token) => client.set_token(token),
+        None => drop(client.login(&profile.user, &profile.password.unwrap()).await.unwrap()),
+    }
     client
 }

@@ -36,6 +36,7 @@ mod kv;
 mod large;
 mod many_names;
 mod monitoring;
+mod mount;
 mod overlay;
 mod package;
 mod pages;

@@ -28,6 +28,7 @@ use dbfs_tests::{
 };
 
 use crate::faults::retire_dead_nodes;
+use crate::mount::Mode;
 use crate::replication::{kill_cluster, wait_for_copies};
 use crate::restart::StopOnDrop;
 use crate::settings::SMALL_CHUNKS;
@@ -38,6 +39,7 @@ use plan::{BAD_NODE, BAD_SUPERNODE, Fault, SERVERS, Step, cluster_plan, pick, pl
 const SECONDS: u64 = 60;
 const SEED: u64 = 1;
 
+/// The clients that use only commands. One more also uses a mount, which is exclusive if the seed is even.
 const CLIENTS: u64 = 3;
 /// The timeout for restoring redundancy, and for reclaiming deleted files.
 const PATIENCE: Duration = Duration::from_secs(180);
@@ -124,7 +126,8 @@ pub(super) fn run(faults: Scope) {
     let mut torture = Torture::start(isolation, faults, key_file);
     let scratch = torture.installation.scratch().to_owned();
     let client = |number| LoadClient::new(torture.installation.caller(), &scratch, number, seed.wrapping_add(number));
-    let clients: Vec<LoadClient> = (1..=CLIENTS).map(client).collect();
+    let mode = if seed.is_multiple_of(2) { Mode::Exclusive } else { Mode::Shared };
+    let clients: Vec<LoadClient> = (1..=CLIENTS).map(client).chain([client(0).with_mount(&scratch, mode)]).collect();
     let is_over = AtomicBool::new(false);
     let mut clients: Vec<LoadClient> = std::thread::scope(|scope| {
         let threads: Vec<_> = clients.into_iter().map(|client| scope.spawn(|| client.run(&is_over))).collect();
@@ -137,6 +140,7 @@ pub(super) fn run(faults: Scope) {
         threads.into_iter().map(|thread| thread.join().unwrap()).collect()
     });
     let healed = torture.wait_for_repair(faults.shape());
+    clients.iter_mut().for_each(LoadClient::unmount);
     clients.iter_mut().for_each(LoadClient::read_all);
     if faults == Scope::Clusters {
         wait_for_copies(&torture.installation);

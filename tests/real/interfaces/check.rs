@@ -11,6 +11,7 @@ use tokio::io::AsyncReadExt;
 use super::Bucket;
 use super::model::{File, Versions};
 use super::s3::elements;
+use crate::mount::driver::block_on;
 
 fn text(number: Option<u64>, prefix: &str, suffix: &str) -> String {
     number.map(|number| format!("{prefix}{number}{suffix}")).unwrap_or_default()
@@ -31,7 +32,7 @@ impl Bucket {
     /// Also records the version and the time that the servers chose for each new file.
     fn check_history(&mut self) {
         let mut pages = self.client.versions_below(&self.path(""), None);
-        let listed = self.runtime.block_on(pages.next_page()).unwrap().unwrap_or_default();
+        let listed = block_on(pages.next_page()).unwrap().unwrap_or_default();
         let shown: Vec<_> =
             listed.iter().map(|it| (&it.key, it.latest, (!it.delete_marker).then_some(it.size.get()))).collect();
         let expected = self.model.keys.iter().flat_map(|(key, versions)| {
@@ -61,7 +62,7 @@ impl Bucket {
         assert_eq!(elements(&self.s3.get("").text(), "Key"), keys);
 
         let options = ListOptions { recursive: true, directories: true, ..ListOptions::default() };
-        let listed = self.runtime.block_on(self.client.list(&self.path(""), options).next_page()).unwrap();
+        let listed = block_on(self.client.list(&self.path(""), options).next_page()).unwrap();
         let listed: BTreeMap<_, _> = listed.into_iter().flatten().map(|entry| (entry.path.clone(), entry)).collect();
         let files = self.model.files().filter(|(key, _)| !self.model.is_marker(key));
         let mut expected: BTreeMap<_, _> =
@@ -77,6 +78,30 @@ impl Bucket {
             all.sort_by_key(|item| item["path"].to_string());
         }
         assert_eq!(items, files);
+
+        let mut mounted: Vec<_> = self.list_mount("").iter().map(|path| self.path(path)).collect();
+        mounted.sort();
+        assert_eq!(mounted, listed.into_keys().collect::<Vec<_>>());
+    }
+
+    /// The paths below `directory` in the mount. `directory` is empty, or ends in a slash.
+    fn list_mount(&self, directory: &str) -> Vec<String> {
+        let names = self.mount.list(directory.trim_end_matches('/')).unwrap();
+        let mut paths: Vec<_> = names.iter().map(|name| format!("{directory}{name}")).collect();
+        for path in paths.clone() {
+            if self.mount.stat(&path).unwrap().kind == mount::Kind::Directory {
+                paths.extend(self.list_mount(&format!("{path}/")));
+            }
+        }
+        paths
+    }
+
+    fn check_in_mount(&self, path: &str, file: &File) {
+        assert!(self.mount.read(path).unwrap() == file.content(), "{path}");
+        let note = self.mount.xattr(path, "user.note").unwrap_or_default();
+        assert_eq!(note, text(file.metadata, "", "").as_bytes(), "{path}");
+        let millis = file.modified_seconds.map(|seconds| seconds * 1000).or(file.written_millis).unwrap();
+        assert_eq!(self.mount.stat(path).unwrap().modified, millis.cast_signed() * 1_000_000, "{path}");
     }
 
     fn check_key(&self, key: &str) {
@@ -99,6 +124,7 @@ impl Bucket {
         if self.model.is_marker(key) {
             return;
         }
+        self.check_in_mount(&self.model.path(key), file);
         let path = self.path(&self.model.path(key));
         let escaped = path.as_str().replace('%', "%25");
         let reply = self.rest.get(&format!("/api/v1/files{escaped}")).expect(200);
@@ -112,8 +138,8 @@ impl Bucket {
         assert_eq!(shown, self.model.keys[key].iter().map(|file| file.as_ref()?.version).collect::<Vec<_>>());
 
         let ((writer, mut reader), mut content) = (tokio::io::duplex(1 << 20), Vec::new());
-        self.runtime.block_on(self.client.download(&path, Sink::writer(writer), DownloadOptions::default())).unwrap();
-        self.runtime.block_on(reader.read_to_end(&mut content)).unwrap();
+        block_on(self.client.download(&path, Sink::writer(writer), DownloadOptions::default())).unwrap();
+        block_on(reader.read_to_end(&mut content)).unwrap();
         assert!(content == file.content(), "{path}");
     }
 }

@@ -1,5 +1,5 @@
-//! Applies random changes to one bucket through the client library, S3 and REST. After each change, all three must
-//! agree with a simple model (P13).
+//! Applies random changes to one bucket through the client library, S3, REST and a mount. After each change, all
+//! four must agree with a simple model (P13).
 
 mod check;
 mod model;
@@ -9,9 +9,10 @@ mod steps;
 use client::Client;
 use common::path::RemotePath;
 use common::random::Random;
-use tokio::runtime::Runtime;
 
 use crate::gateway::web::Web;
+use crate::mount::Mode;
+use crate::mount::driver::{Driver, block_on};
 use crate::tenant::Tenant;
 use model::Model;
 use s3::S3;
@@ -22,10 +23,10 @@ const QUOTA_BYTES: usize = 64 << 10;
 
 struct Bucket {
     name: String,
-    runtime: Runtime,
     client: Client,
     s3: S3,
     rest: Web,
+    mount: Driver,
     random: Random,
     model: Model,
 }
@@ -44,11 +45,11 @@ fn run(name: &str, is_versioned: bool, quota: Option<usize>) {
     let versioning = if is_versioned { " --versioning on" } else { "" };
     installation.run(format!("bucket create {name}{limit}{versioning}").split(' ')).ok();
     let key = installation.run(["--json", "key", "create", "--path", &format!("/{name}")]).ok().json();
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
+    let client = block_on(crate::clients::connect(installation));
     let mut bucket = Bucket {
         name: name.to_owned(),
-        client: runtime.block_on(crate::clients::connect(installation)),
-        runtime,
+        mount: Driver::attach(&client, format!("/{name}").parse().unwrap(), Mode::Shared, |_| {}).unwrap(),
+        client,
         s3: S3::new(&installation.s3_url(0), name, &key),
         rest: Web::new(&installation.gateway_url(1)).with_key(&key),
         random: Random::seeded(dbfs_tests::seed(1) + name.len() as u64),
@@ -57,6 +58,8 @@ fn run(name: &str, is_versioned: bool, quota: Option<usize>) {
     for _ in 0..STEPS {
         let before = bucket.model.keys.clone();
         bucket.step();
+        // The mount then forgets which versions it wrote, and so keeps them in the trash or the history.
+        bucket.mount.drop_caches();
         bucket.check(|key, versions| before.get(key) != Some(versions));
     }
     bucket.check(|_, _| true);

@@ -7,6 +7,7 @@ use client::copy::CopyOptions;
 use client::names::DeleteOptions;
 use client::upload::{Source, UploadOptions};
 use common::ids::VersionId;
+use mount::{AttributeChange, Errno, Time};
 use proto::error::ErrorCode;
 use proto::metadata::{CONTENT_TYPE, MODIFIED_NANOS};
 use proto::objects::{key_of_path, split_key};
@@ -15,6 +16,7 @@ use serde_json::{Value, json};
 use super::Bucket;
 use super::model::File;
 use crate::gateway::web::Reply;
+use crate::mount::driver::{REPLACE, block_on};
 
 /// Some keys collide with a directory, and some are not valid paths.
 const KEYS: [&str; 10] = ["a", "d/", "d//b", "d/k", "d/k/x", "d/k/y.txt", "e/", "e/a", "e/k", "e/k/x"];
@@ -26,6 +28,8 @@ enum Interface {
     Library,
     S3,
     Rest,
+    /// Stands for the library in the changes that a mount cannot make.
+    Mount,
 }
 
 /// Returns false if the quota refused the change.
@@ -38,14 +42,15 @@ fn accepted(reply: &Reply) -> bool {
 
 impl Bucket {
     pub(super) fn step(&mut self) {
-        let interface = self.pick([Interface::Library, Interface::S3, Interface::Rest]).unwrap();
+        let interface = self.pick([Interface::Library, Interface::S3, Interface::Rest, Interface::Mount]).unwrap();
         let (key, directory) = (self.pick(KEYS).unwrap(), self.pick(DIRECTORIES).unwrap());
         let existing = self.pick(self.model.files().map(|(key, _)| key.clone()));
         let action = self.random.below(20);
         println!("action {action} through {interface:?}: {existing:?}, {key}, {directory}");
         match (action, existing) {
+            (0..3, Some(existing)) if interface == Interface::Mount => self.update(interface, &existing),
             (0..6, _) | (_, None) => self.put(interface, key),
-            (6, Some(existing)) => self.update(&existing),
+            (6, Some(existing)) => self.update(interface, &existing),
             (7..9, Some(existing)) => self.copy(interface, &existing, key, directory),
             (9..11, Some(existing)) => self.move_file(interface, &existing, key, directory),
             (11, _) => self.move_directory(interface, directory),
@@ -64,7 +69,7 @@ impl Bucket {
     }
 
     fn library<T: Debug>(&self, call: impl Future<Output = Result<T, client::Error>>) -> bool {
-        let result = self.runtime.block_on(call);
+        let result = block_on(call);
         assert!(result.as_ref().err().is_none_or(|error| error.error_code() == ErrorCode::Quota), "{result:?}");
         result.is_ok()
     }
@@ -129,19 +134,33 @@ impl Bucket {
         self.record(key, file, is_accepted);
     }
 
-    /// Sends the old metadata back with a new time, as `dbfs update` does.
-    fn update(&mut self, key: &str) {
+    /// Sends the old metadata back with a new time, as `dbfs update` does, or rewrites the file in the mount.
+    fn update(&mut self, interface: Interface, key: &str) {
         if self.model.is_marker(key) {
             return;
         }
         let File { fill, size, modified_seconds, .. } = self.new_file();
         let file = File { fill, size, modified_seconds, ..self.model.current(key).unwrap().copy() };
+        // Truncating an empty file makes no new version.
+        if interface == Interface::Mount && file.size + self.model.current(key).unwrap().size > 0 {
+            let is_accepted = self.write_in_mount(&self.model.path(key), &file);
+            return self.record(key, file, is_accepted);
+        }
         let path = self.path(&self.model.path(key));
-        let mut metadata = self.runtime.block_on(self.client.stat(&path)).unwrap().metadata;
+        let mut metadata = block_on(self.client.stat(&path)).unwrap().metadata;
         metadata.insert(MODIFIED_NANOS.to_owned(), format!("{}000000000", modified_seconds.unwrap()));
         let options = UploadOptions { metadata, ..UploadOptions::default() };
         let is_accepted = self.library(self.client.update(Source::bytes(file.content()), &path, None, options));
         self.record(key, file, is_accepted);
+    }
+
+    /// Returns false if the quota refused the content.
+    fn write_in_mount(&self, path: &str, file: &File) -> bool {
+        let open = self.mount.open(path, REPLACE).unwrap();
+        open.write_at(0, &file.content()).unwrap();
+        let modified = file.modified_seconds.map(|seconds| Time::At(seconds.cast_signed() * 1_000_000_000));
+        open.set_attributes(AttributeChange { modified, ..AttributeChange::default() }).unwrap();
+        open.close().inspect_err(|errno| assert_eq!(*errno, Errno::DQUOT)).is_ok()
     }
 
     /// The key and the path of a copy by path. A file with an alias keeps that name, and any other becomes `key`.
@@ -169,10 +188,15 @@ impl Bucket {
     }
 
     fn rename(&self, interface: Interface, from: &str, to: &str) {
+        // A mount creates no missing directories.
+        let has_parent = to.rsplit_once('/').is_none_or(|(parent, _)| self.model.directories.contains_key(parent));
+        if interface == Interface::Mount && has_parent {
+            return self.mount.rename(from, to).unwrap();
+        }
         let (from, to) = (self.path(from), self.path(to));
         assert!(match interface {
             Interface::Rest => self.post("move", &json!({"from": from.as_str(), "to": to.as_str(), "replace": true})),
-            Interface::Library | Interface::S3 => self.library(self.client.rename(&from, &to, true)),
+            _ => self.library(self.client.rename(&from, &to, true)),
         });
     }
 
@@ -214,6 +238,7 @@ impl Bucket {
         assert!(match interface {
             _ if is_s3 => accepted(&self.s3.send("DELETE", key, &[], b"")),
             Interface::Rest => accepted(&self.rest.send("DELETE", &self.url(key), "")),
+            Interface::Mount => self.mount.remove(&self.model.path(key)).map(|()| true).unwrap(),
             _ => self.library(self.client.delete(&self.path(&self.model.path(key)), DeleteOptions::default())),
         });
         self.model.write(key, None);
@@ -229,7 +254,7 @@ impl Bucket {
         let (path, keys) = (self.path(directory), self.model.keys_below(directory));
         let deletion = self.client.delete(&path, DeleteOptions { recursive: true, ..DeleteOptions::default() });
         let files = keys.iter().filter(|key| !self.model.is_marker(key)).count();
-        assert_eq!(self.runtime.block_on(deletion).unwrap().files, files as u64);
+        assert_eq!(block_on(deletion).unwrap().files, files as u64);
         keys.iter().for_each(|key| self.model.write(key, None));
         self.model.take_directories(directory);
     }
@@ -276,7 +301,7 @@ impl Bucket {
     }
 
     fn restore_from_trash(&mut self, interface: Interface) {
-        let items = self.runtime.block_on(self.client.trash(&self.path("")).next_page()).unwrap().unwrap_or_default();
+        let items = block_on(self.client.trash(&self.path("")).next_page()).unwrap().unwrap_or_default();
         let restorable = items.iter().filter_map(|item| {
             let (key, file) = self.model.trash[&item.version?.get()].clone();
             assert!(!key.ends_with('/'), "the trash shows a directory marker");
@@ -287,7 +312,7 @@ impl Bucket {
         let Some((id, key, file)) = self.pick(restorable) else { return };
         assert!(match interface {
             Interface::Rest => self.post("trash/restore", &json!({"id": id})),
-            Interface::Library | Interface::S3 => self.library(self.client.restore(id, None)),
+            _ => self.library(self.client.restore(id, None)),
         });
         self.model.write(&key, Some(file));
     }

@@ -7,8 +7,12 @@ use std::time::{Duration, Instant};
 
 use common::random::Random;
 use dbfs_tests::{Caller, Ran, digest_of, write_generated};
+use mount::Errno;
 
 use super::plan::BAD_SUPERNODE;
+use crate::clients::connect_with_profile;
+use crate::mount::Mode;
+use crate::mount::driver::{Driver, REPLACE, block_on};
 
 /// Number of paths per client. It is small, so that most uploads replace a file.
 const PATHS: u64 = 6;
@@ -33,6 +37,12 @@ struct TrackedPath {
     is_open: bool,
 }
 
+impl TrackedPath {
+    fn name(&self) -> &str {
+        self.path.rsplit('/').next().unwrap()
+    }
+}
+
 /// The results of one client.
 #[derive(Default, Debug)]
 pub(super) struct Tally {
@@ -52,6 +62,8 @@ pub(super) struct LoadClient {
     random: Random,
     directory: PathBuf,
     paths: Vec<TrackedPath>,
+    /// If present, makes all changes and half of the reads.
+    mount: Option<Driver>,
     pub(super) tally: Tally,
 }
 
@@ -71,8 +83,43 @@ impl LoadClient {
             random: Random::seeded(seed),
             directory,
             paths: (0..PATHS).map(tracked).collect(),
+            mount: None,
             tally: Tally::default(),
         }
+    }
+
+    /// Mounts the client's remote directory, with the profile below `home`.
+    pub(super) fn with_mount(self, home: &Path, mode: Mode) -> Self {
+        let directory = self.paths[0].path.rsplit_once('/').unwrap().0;
+        self.caller.run(["mkdir", directory]).ok();
+        let mount = Driver::attach(&block_on(connect_with_profile(home)), directory.parse().unwrap(), mode, |_| {});
+        Self { mount: Some(mount.unwrap()), ..self }
+    }
+
+    pub(super) fn unmount(&mut self) {
+        let report = self.mount.take().map(|mut mount| mount.close()).unwrap_or_default();
+        self.tally.violations.extend(report.failure.map(|failure| format!("the mount has failed: {failure}")));
+    }
+
+    /// Records a change through the mount. Faults only delay a call, unless they fill the disk of a supernode.
+    fn record_call(&mut self, path: usize, content: Content, outcome: Result<(), Errno>) -> bool {
+        let tracked = &mut self.paths[path];
+        let Err(errno) = outcome else {
+            tracked.possible = BTreeSet::from([content]);
+            self.tally.acknowledged += 1;
+            return true;
+        };
+        if tracked.possible.contains(&None) {
+            // The file may have been created, but not written.
+            tracked.possible.insert(Some(blake3::hash(b"").to_hex().to_string()));
+        }
+        tracked.possible.insert(content);
+        tracked.is_open = true;
+        self.tally.failed += 1;
+        if errno != Errno::NOSPC {
+            self.tally.violations.push(format!("unexpected error: {} in the mount: {errno}", tracked.path));
+        }
+        false
     }
 
     /// Runs commands until `is_over`.
@@ -105,6 +152,12 @@ impl LoadClient {
         let digest = write_generated(&source, size, self.random.number());
         let tracked = &mut self.paths[path];
         tracked.sent.insert(digest.clone());
+        if let Some(mount) = &self.mount {
+            let outcome = mount.create(tracked.name(), REPLACE).and_then(|file| {
+                file.write_at(0, &std::fs::read(&source).unwrap()).and_then(|()| file.fsync()).and(file.close())
+            });
+            return self.record_call(path, Some(digest), outcome);
+        }
         let ran = self.caller.run(["upload", source.to_str().unwrap(), &tracked.path]);
         match ran.code {
             0 => {
@@ -124,6 +177,13 @@ impl LoadClient {
 
     fn delete(&mut self, path: usize) -> bool {
         let tracked = &mut self.paths[path];
+        if let Some(mount) = &self.mount {
+            let outcome = match mount.remove(tracked.name()) {
+                Err(Errno::NOENT) if tracked.possible.contains(&None) => Ok(()),
+                removed => removed.and_then(|()| mount.sync()),
+            };
+            return self.record_call(path, None, outcome);
+        }
         let ran = self.caller.run(["delete", "--yes", &tracked.path]);
         match ran.code {
             0 => {
@@ -177,6 +237,19 @@ impl LoadClient {
 
     /// Reads the content of a path; `None` if the read failed.
     fn content(&mut self, path: usize) -> Option<Content> {
+        if let Some(mount) = self.mount.as_ref().filter(|_| self.random.below(2) == 0) {
+            mount.drop_caches();
+            return match mount.read(self.paths[path].name()) {
+                Ok(bytes) => Some(Some(blake3::hash(&bytes).to_hex().to_string())),
+                Err(Errno::NOENT) => Some(None),
+                Err(errno) => {
+                    self.tally
+                        .violations
+                        .push(format!("{} cannot be read in the mount: {errno}", self.paths[path].path));
+                    None
+                }
+            };
+        }
         let path = &self.paths[path].path;
         let back = self.directory.join("back");
         let ran = self.caller.run(["download", path, back.to_str().unwrap()]);

@@ -1,0 +1,367 @@
+//! Makes the calls on a [`Filesystem`] that the kernel makes for a program, without FUSE.
+//!
+//! Like the kernel, it caches names, repeats a call once with fresh names after `ESTALE`, and closes a file with a flush
+//! and a release. Unlike the kernel, it keeps names until they are stale or dropped, caches no pages, and leaves it to
+//! the caller to pass entries of the right kind.
+
+use std::collections::HashMap;
+use std::sync::LazyLock;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use client::Client;
+use common::path::RemotePath;
+use mount::{
+    AttributeChange, Attributes, Errno, Filesystem, HandleId, Kind, Lock, LockKind, NewEntry, NodeId, OpenMode,
+    Options, Owner, Report, XattrMode,
+};
+use parking_lot::Mutex;
+use tempfile::TempDir;
+use tokio::runtime::{Builder, Runtime};
+
+use super::Mode;
+
+pub(crate) const READ: OpenMode = OpenMode { reads: true, writes: false, appends: false, truncates: false };
+pub(crate) const UPDATE: OpenMode = OpenMode { writes: true, ..READ };
+pub(crate) const APPEND: OpenMode = OpenMode { appends: true, ..UPDATE };
+pub(crate) const REPLACE: OpenMode = OpenMode { truncates: true, ..UPDATE };
+
+pub(super) const OWNER: Owner = Owner { uid: 1000, gid: 1000 };
+/// The size of the kernel's largest read or write.
+const REQUEST_BYTES: usize = 1 << 20;
+/// The number of entries that fit into one reply to `readdir`.
+const REPLY_ENTRIES: usize = 300;
+
+type Result<T, E = Errno> = std::result::Result<T, E>;
+
+static RUNTIME: LazyLock<Runtime> =
+    LazyLock::new(|| Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap());
+
+/// Runs `future` in the runtime of all drivers.
+pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
+    RUNTIME.block_on(Box::pin(future))
+}
+
+fn run<T>(filesystem: &Filesystem, call: impl Future<Output = Result<T>>) -> Result<T> {
+    block_on(filesystem.while_progressing(Box::pin(call)))
+}
+
+/// A mount. Paths are relative to its root, which is the empty path.
+pub(crate) struct Driver {
+    pub(crate) filesystem: Filesystem,
+    /// Each name holds a reference to its node.
+    names: Mutex<HashMap<(NodeId, String), NodeId>>,
+    /// The references of names that were replaced or removed.
+    unnamed: Mutex<Vec<NodeId>>,
+    is_closed: bool,
+    _state: TempDir,
+}
+
+impl Driver {
+    /// `client` must have been created in [`block_on`].
+    pub(crate) fn attach(
+        client: &Client,
+        path: RemotePath,
+        mode: Mode,
+        configure: impl FnOnce(&mut Options),
+    ) -> Result<Self, client::Error> {
+        let state = tempfile::tempdir().unwrap();
+        let mut options = Options::new(path, "/mnt/test".into(), state.path().to_owned());
+        (options.exclusive, options.owner) = (mode == Mode::Exclusive, OWNER);
+        configure(&mut options);
+        let filesystem = block_on(Filesystem::attach(client.clone(), options))?;
+        Ok(Self { filesystem, names: Mutex::default(), unnamed: Mutex::default(), is_closed: false, _state: state })
+    }
+
+    /// Ends the mount. The recovery directory stays until the driver is dropped.
+    pub(crate) fn close(&mut self) -> Report {
+        self.is_closed = true;
+        block_on(self.filesystem.close())
+    }
+
+    /// Ends a mount that must not have lost anything.
+    #[track_caller]
+    pub(crate) fn unmount(mut self) {
+        assert_eq!(self.close(), Report::default());
+    }
+
+    /// Forgets all nodes, as the kernel does under memory pressure.
+    pub(crate) fn drop_caches(&self) {
+        let _runtime = RUNTIME.enter();
+        let (names, unnamed) = (std::mem::take(&mut *self.names.lock()), std::mem::take(&mut *self.unnamed.lock()));
+        names.into_values().chain(unnamed).for_each(|id| self.filesystem.forget(id, 1));
+    }
+
+    fn run<T>(&self, call: impl Future<Output = Result<T>>) -> Result<T> {
+        run(&self.filesystem, call)
+    }
+
+    fn repeat_if_stale<T>(&self, call: impl Fn() -> Result<T>) -> Result<T> {
+        match call() {
+            Err(Errno::STALE) => {
+                self.unnamed.lock().extend(self.names.lock().drain().map(|(_, id)| id));
+                call()
+            }
+            outcome => outcome,
+        }
+    }
+
+    fn set_name(&self, (parent, name): (NodeId, &str), id: Option<NodeId>) {
+        let (key, mut names) = ((parent, name.to_owned()), self.names.lock());
+        let old = if let Some(id) = id { names.insert(key, id) } else { names.remove(&key) };
+        drop(names);
+        self.unnamed.lock().extend(old);
+    }
+
+    fn child(&self, (parent, name): (NodeId, &str)) -> Result<Option<NodeId>> {
+        if let Some(id) = self.names.lock().get(&(parent, name.to_owned())) {
+            return Ok(Some(*id));
+        }
+        let id = self.run(self.filesystem.lookup(parent, name))?.map(|(id, _)| id);
+        self.set_name((parent, name), id);
+        Ok(id)
+    }
+
+    fn place<'a>(&self, path: &'a str) -> Result<(NodeId, &'a str)> {
+        let (directory, name) = path.rsplit_once('/').unwrap_or(("", path));
+        Ok((self.node(directory)?, name))
+    }
+
+    fn node(&self, path: &str) -> Result<NodeId> {
+        if path.is_empty() { Ok(NodeId::ROOT) } else { self.child(self.place(path)?)?.ok_or(Errno::NOENT) }
+    }
+
+    fn with_node<T, F: Future<Output = Result<T>>>(&self, path: &str, call: impl Fn(NodeId) -> F) -> Result<T> {
+        self.repeat_if_stale(|| self.run(call(self.node(path)?)))
+    }
+
+    pub(crate) fn stat(&self, path: &str) -> Result<Attributes> {
+        self.with_node(path, |id| self.filesystem.attributes(id))
+    }
+
+    pub(crate) fn set_attributes(&self, path: &str, change: AttributeChange) -> Result<Attributes> {
+        self.with_node(path, |id| self.filesystem.set_attributes(id, change, false))
+    }
+
+    pub(super) fn read_link(&self, path: &str) -> Result<Vec<u8>> {
+        self.with_node(path, |id| self.filesystem.read_link(id)).map(Vec::from)
+    }
+
+    pub(crate) fn xattr(&self, path: &str, name: &str) -> Result<Vec<u8>> {
+        self.with_node(path, |id| self.filesystem.xattr(id, name))
+    }
+
+    pub(super) fn xattr_names(&self, path: &str) -> Result<Vec<String>> {
+        self.with_node(path, |id| self.filesystem.xattr_names(id))
+    }
+
+    pub(super) fn set_xattr(&self, path: &str, name: &str, value: Option<&[u8]>) -> Result<()> {
+        self.with_node(path, |id| self.filesystem.set_xattr(id, name, value, XattrMode::Any))
+    }
+
+    fn add(&self, path: &str, new: &NewEntry) -> Result<()> {
+        self.repeat_if_stale(|| {
+            let place = self.place(path)?;
+            let (id, _) = self.run(self.filesystem.create(place.0, place.1, new.clone()))?;
+            self.set_name(place, Some(id));
+            Ok(())
+        })
+    }
+
+    pub(crate) fn make_directory(&self, path: &str) -> Result<()> {
+        self.add(path, &NewEntry::new(Kind::Directory, 0o755, OWNER))
+    }
+
+    pub(super) fn symlink(&self, target: &[u8], path: &str) -> Result<()> {
+        self.add(path, &NewEntry { link: target.to_vec(), ..NewEntry::new(Kind::Symlink, 0o777, OWNER) })
+    }
+
+    /// Removes a file or an empty directory.
+    pub(crate) fn remove(&self, path: &str) -> Result<()> {
+        self.repeat_if_stale(|| {
+            let is_directory = self.run(self.filesystem.attributes(self.node(path)?))?.kind == Kind::Directory;
+            let place = self.place(path)?;
+            self.run(self.filesystem.remove(place.0, place.1, is_directory))?;
+            self.set_name(place, None);
+            Ok(())
+        })
+    }
+
+    pub(crate) fn rename(&self, from: &str, to: &str) -> Result<()> {
+        self.repeat_if_stale(|| {
+            let (from, to) = (self.place(from)?, self.place(to)?);
+            self.child(from)?.ok_or(Errno::NOENT)?;
+            self.child(to)?;
+            self.run(self.filesystem.rename(from, to, true))?;
+            let id = self.names.lock().remove(&(from.0, from.1.to_owned()));
+            self.set_name(to, id);
+            Ok(())
+        })
+    }
+
+    /// The names in a directory, in order.
+    pub(crate) fn list(&self, path: &str) -> Result<Vec<String>> {
+        self.list_while(path, |_| {})
+    }
+
+    /// Like [`Driver::list`], and calls `visit` for each name before it asks for further names.
+    pub(super) fn list_while(&self, path: &str, mut visit: impl FnMut(&str)) -> Result<Vec<String>> {
+        let (directory, mut names, mut position) = (self.node(path)?, Vec::new(), 0);
+        let handle = self.filesystem.open_directory(directory)?;
+        loop {
+            let mut reply = Vec::new();
+            self.run(self.filesystem.read_directory(handle, position, |next, name, id, _| {
+                let fits = reply.len() < REPLY_ENTRIES;
+                reply.extend(fits.then(|| (next, name.to_owned(), id)));
+                fits
+            }))?;
+            if reply.is_empty() {
+                self.filesystem.release_directory(handle);
+                return Ok(names);
+            }
+            for (next, name, id) in reply {
+                self.set_name((directory, &name), Some(id));
+                visit(&name);
+                names.push(name);
+                position = next;
+            }
+        }
+    }
+
+    /// `fsync` of a directory.
+    pub(crate) fn sync(&self) -> Result<()> {
+        self.run(self.filesystem.sync_directory())
+    }
+
+    /// Opens a file that exists.
+    pub(crate) fn open(&self, path: &str, mode: OpenMode) -> Result<OpenFile> {
+        let process = new_process();
+        self.repeat_if_stale(|| self.open_node(self.node(path)?, mode, process))
+    }
+
+    /// Opens a file with `O_CREAT`.
+    pub(crate) fn create(&self, path: &str, mode: OpenMode) -> Result<OpenFile> {
+        let process = new_process();
+        self.repeat_if_stale(|| {
+            let place = self.place(path)?;
+            if let Some(id) = self.child(place)? {
+                return self.open_node(id, mode, process);
+            }
+            let new = NewEntry::new(Kind::File, 0o644, OWNER);
+            let (id, _, handle) = self.run(self.filesystem.create_and_open(place.0, place.1, new, mode))?;
+            self.set_name(place, Some(id));
+            Ok(OpenFile { filesystem: self.filesystem.clone(), id, handle, process })
+        })
+    }
+
+    fn open_node(&self, id: NodeId, mode: OpenMode, process: u64) -> Result<OpenFile> {
+        let handle = self.run(self.filesystem.open(id, mode, process as u32))?;
+        Ok(OpenFile { filesystem: self.filesystem.clone(), id, handle, process })
+    }
+
+    pub(crate) fn read(&self, path: &str) -> Result<Vec<u8>> {
+        let file = self.open(path, READ)?;
+        let content = file.read_all()?;
+        file.close().map(|()| content)
+    }
+
+    /// Creates or replaces a file, in place.
+    pub(crate) fn write(&self, path: &str, content: &[u8]) -> Result<()> {
+        let file = self.create(path, REPLACE)?;
+        file.write_at(0, content).and(file.close())
+    }
+}
+
+impl Drop for Driver {
+    fn drop(&mut self) {
+        if !self.is_closed {
+            self.close();
+        }
+    }
+}
+
+fn new_process() -> u64 {
+    static LAST: AtomicU64 = AtomicU64::new(0);
+    LAST.fetch_add(1, Ordering::Relaxed) + 1
+}
+
+/// An open file. Each belongs to a process of its own.
+pub(crate) struct OpenFile {
+    filesystem: Filesystem,
+    id: NodeId,
+    handle: HandleId,
+    process: u64,
+}
+
+impl OpenFile {
+    pub(super) fn stat(&self) -> Result<Attributes> {
+        run(&self.filesystem, self.filesystem.attributes(self.id))
+    }
+
+    pub(super) fn read_at(&self, offset: usize, length: usize) -> Result<Vec<u8>> {
+        run(&self.filesystem, self.filesystem.read(self.handle, offset as u64, length as u64)).map(Vec::from)
+    }
+
+    pub(super) fn read_all(&self) -> Result<Vec<u8>> {
+        let mut content = Vec::new();
+        loop {
+            let part = self.read_at(content.len(), REQUEST_BYTES)?;
+            content.extend_from_slice(&part);
+            if part.len() < REQUEST_BYTES {
+                return Ok(content);
+            }
+        }
+    }
+
+    fn write(&self, offset: Option<usize>, bytes: &[u8]) -> Result<()> {
+        run(&self.filesystem, async {
+            for (index, part) in bytes.chunks(REQUEST_BYTES).enumerate() {
+                self.filesystem.wait_for_room(self.handle).await?;
+                self.filesystem.write(self.handle, offset.map(|it| (it + index * REQUEST_BYTES) as u64), part)?;
+            }
+            Ok(())
+        })
+    }
+
+    pub(crate) fn write_at(&self, offset: usize, bytes: &[u8]) -> Result<()> {
+        self.write(Some(offset), bytes)
+    }
+
+    pub(super) fn append(&self, bytes: &[u8]) -> Result<()> {
+        self.write(None, bytes)
+    }
+
+    pub(crate) fn set_attributes(&self, change: AttributeChange) -> Result<()> {
+        run(&self.filesystem, self.filesystem.set_attributes(self.id, change, true)).map(drop)
+    }
+
+    pub(crate) fn fsync(&self) -> Result<()> {
+        run(&self.filesystem, self.filesystem.fsync(self.handle))
+    }
+
+    /// `F_SETLK` on the whole file.
+    pub(super) fn lock(&self, kind: LockKind) -> Result<()> {
+        run(&self.filesystem, self.filesystem.set_lock(self.id, Lock::whole_file(self.process, false, kind)))
+    }
+
+    /// `F_GETLK` on the whole file.
+    pub(super) fn test_lock(&self, kind: LockKind) -> Result<Option<LockKind>> {
+        let request = Lock::whole_file(self.process, false, kind);
+        Ok(run(&self.filesystem, self.filesystem.test_lock(self.id, request))?.map(|held| held.kind))
+    }
+
+    /// `flock` without `LOCK_NB`.
+    pub(super) fn flock(&self, kind: LockKind) -> Result<()> {
+        run(&self.filesystem, self.filesystem.wait_for_lock(self.id, Lock::whole_file(self.process, true, kind)))
+    }
+
+    pub(crate) fn close(self) -> Result<()> {
+        run(&self.filesystem, self.filesystem.flush(self.handle, self.process, || false))
+    }
+}
+
+impl Drop for OpenFile {
+    fn drop(&mut self) {
+        let _runtime = RUNTIME.enter();
+        self.filesystem.release(self.handle, Some(self.process));
+    }
+}

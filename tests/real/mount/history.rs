@@ -1,0 +1,91 @@
+//! What saves through a mount leave in the trash and the history, and what they keep of a file.
+
+use super::driver::{Driver, block_on};
+use super::{SIZES, User, random_bytes};
+use crate::interfaces::s3::{S3, elements};
+
+/// Saves `in-place` and `by-rename` once for each of [`SIZES`], and uses a temporary file as often.
+fn save_repeatedly(user: &User, mount: Driver) {
+    for size in SIZES {
+        let content = random_bytes(size, 1);
+        for path in ["in-place", "new", "temporary"] {
+            mount.write(path, &content).unwrap();
+        }
+        mount.sync().unwrap();
+        mount.rename("new", "by-rename").unwrap();
+        mount.remove("temporary").unwrap();
+    }
+    mount.unmount();
+    assert_eq!(user.paths(), ["by-rename", "in-place"]);
+}
+
+fn upload_originals(user: &User) {
+    ["in-place", "by-rename"].into_iter().for_each(|path| user.upload(path, b"original"));
+}
+
+/// The keys and sizes of all versions, without delete markers.
+fn versions(user: &User) -> Vec<(String, usize)> {
+    let all = block_on(user.client.versions_below(&user.path(""), None).all()).unwrap();
+    all.into_iter().filter(|it| !it.delete_marker).map(|it| (it.key, it.size.get() as usize)).collect()
+}
+
+#[test]
+fn repeated_saves_leave_only_the_original_in_the_trash() {
+    User::in_each_mode("trash", |user, mode| {
+        upload_originals(user);
+        save_repeatedly(user, user.mount(mode));
+        let trash = block_on(user.client.trash(&user.path("")).all()).unwrap();
+        let mut trash: Vec<_> = trash.into_iter().map(|item| (item.path, item.size.unwrap().get())).collect();
+        trash.sort();
+        assert_eq!(trash, [(user.path("by-rename"), 8), (user.path("in-place"), 8)]);
+    });
+}
+
+#[test]
+fn repeated_saves_leave_only_the_original_in_the_history() {
+    User::in_each_mode("history", |user, mode| {
+        user.set_bucket("--versioning on");
+        upload_originals(user);
+        save_repeatedly(user, user.mount(mode));
+        let expected = ["by-rename", "in-place"].map(|key| [(key.to_owned(), SIZES[2]), (key.to_owned(), 8)]);
+        assert_eq!(versions(user), expected.concat());
+        let all = block_on(user.client.versions_below(&user.path(""), None).all()).unwrap();
+        assert_eq!(all.len(), 4, "temporary files have left delete markers: {all:?}");
+    });
+}
+
+#[test]
+fn object_lock_keeps_every_version() {
+    User::in_each_mode("object-lock", |user, mode| {
+        user.set_bucket("--object-lock");
+        save_repeatedly(user, user.mount(mode));
+        let versions = versions(user);
+        for key in ["in-place", "by-rename", "temporary"] {
+            assert!(SIZES.iter().all(|size| versions.contains(&(key.to_owned(), *size))), "{key}: {versions:?}");
+        }
+    });
+}
+
+#[test]
+fn rewrite_keeps_the_tags_and_headers_of_an_object() {
+    User::in_each_mode("tags", |user, mode| {
+        let key = user.tenant.run(["--json", "key", "create"]).ok().json();
+        let s3 = S3::new(&user.tenant.installation().s3_url(0), &user.name, &key);
+        let kept = [("content-type", "test/type"), ("cache-control", "max-age=7"), ("x-amz-meta-note", "kept")];
+        let headers: Vec<_> =
+            kept.iter().chain(&[("x-amz-tagging", "tag=7")]).map(|(name, it)| (*name, (*it).to_owned())).collect();
+        let mut etag = s3.send("PUT", "f", &headers, b"original").expect(200).header("etag").to_owned();
+        let mount = user.mount(mode);
+        assert_eq!(mount.xattr("f", "user.note").unwrap(), b"kept");
+        for size in SIZES {
+            let content = random_bytes(size, 1);
+            mount.write("f", &content).unwrap();
+            mount.sync().unwrap();
+            let object = s3.get("f");
+            assert!(object.body == content);
+            assert_eq!(kept.map(|(name, _)| (name, object.header(name))), kept);
+            assert_eq!(elements(&s3.get("f?tagging").text(), "Value"), ["7"]);
+            assert_ne!(std::mem::replace(&mut etag, object.header("etag").to_owned()), etag);
+        }
+    });
+}

@@ -1,0 +1,93 @@
+//! The commands around a mount, and behavior that depends on the kernel's caches and descriptors.
+
+use dbfs_tests::{Installation, http_get, own_ports, until};
+
+use super::{MountPoint, Mounted, run, start};
+
+#[test]
+fn mounts_work_with_the_other_commands() {
+    let Some(installation) = start("flock") else { return };
+    let metrics = format!("127.0.0.1:{}", own_ports(1));
+    let one = Mounted::new(&installation, "one", &["--metrics", &metrics]);
+    let other = Mounted::new(&installation, "other", &["--cache-ttl", "1h"]);
+    check_preserved_attributes(&installation);
+    check_kernel_caches(&installation);
+    check_late_writes(&installation);
+
+    let page = http_get(&metrics, "/metrics").unwrap();
+    let written = page.lines().find(|line| line.starts_with("dbfs_mount_written_bytes_total"));
+    assert!(written.is_some_and(|line| !line.ends_with(" 0")), "{page}");
+    let status = installation.status().unwrap()["mounts"].to_string();
+    assert!([&one, &other].iter().all(|mount| status.contains(mount.point.0.to_str().unwrap())), "{status}");
+    [one, other].into_iter().for_each(|mount| mount.unmount(&installation));
+    check_detached_mounts(&installation);
+}
+
+/// P13: `--preserve` and the mount store the same attributes.
+fn check_preserved_attributes(installation: &Installation) {
+    let script = r#"
+        describe() { (cd "$1" && stat -c '%n %F %a %.9Y' script && readlink link); }
+        fill() { mkdir "$1"; echo true >"$1/script"; chmod 750 "$1/script"; ln -s script "$1/link"; }
+        fill uploaded
+        dbfs upload --recursive --preserve uploaded /admin/
+        diff <(describe uploaded) <(describe one/uploaded)
+        one/uploaded/link
+        fill one/created
+        dbfs download --recursive --preserve /admin/created .
+        diff <(describe one/created) <(describe created)"#;
+    run(installation, script);
+}
+
+/// The kernel's pages and sizes never hide what another mount has closed.
+fn check_kernel_caches(installation: &Installation) {
+    let script = r#"
+        for text in first other 'a longer one' short; do echo "$text" >one/f; [[ $(<other/f) == "$text" ]]; done
+        echo 1 >one/log; echo 2 >>other/log; echo 3 >>one/log; echo 4 >>other/log
+        diff one/log <(seq 4)
+        exec 3<other/f
+        echo replaced >one/f
+        [[ $(<other/f) == replaced && $(cat <&3) == short ]]
+        flock one/f bash -c '! flock --nonblock other/f true'
+        flock --nonblock other/f true"#;
+    run(installation, script);
+}
+
+fn check_late_writes(installation: &Installation) {
+    // A shell closes a descriptor of the truncated file before it writes.
+    let script = r#"
+        echo old >one/f
+        { read -r seen <other/f; echo new; } >one/f
+        [[ $seen == old && $(<other/f) == new ]]
+        : >one/f
+        [[ -z $(<other/f) ]]"#;
+    run(installation, script);
+
+    // Python's `mmap` module would keep a descriptor open.
+    let script = r#"echo before >one/mapped; python3 -c '
+import ctypes, mmap, os
+libc, file = ctypes.CDLL(None), os.open("one/mapped", os.O_RDWR)
+libc.mmap.restype = ctypes.c_void_p
+address = libc.mmap(None, ctypes.c_size_t(6), mmap.PROT_WRITE, mmap.MAP_SHARED, file, ctypes.c_long(0))
+os.close(file)
+ctypes.memmove(address, b"mapped", 6)'"#;
+    run(installation, script);
+    until("the mapping to be published", || run(installation, "cat other/mapped") == "mapped\n");
+}
+
+fn check_detached_mounts(installation: &Installation) {
+    let point = MountPoint::new(installation, "detached");
+    let script = r#"
+        dbfs mount /admin detached --detach --exclusive
+        echo queued >detached/f
+        [[ $(dbfs lease list) == *detached* ]]
+        if (cd detached && dbfs unmount "$PWD"); then exit 1; fi
+        echo busy >>detached/f
+        dbfs unmount detached
+        [[ $(dbfs cat /admin/f) == $'queued\nbusy' && $(dbfs lease list) != *detached* ]]
+
+        dbfs mount /admin detached --detach --read-only
+        [[ $(head -1 detached/f) == queued && $(LC_ALL=C touch detached/g 2>&1) == *'Read-only file system'* ]]
+        dbfs unmount detached"#;
+    run(installation, script);
+    assert!(!point.is_mounted());
+}

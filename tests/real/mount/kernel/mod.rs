@@ -1,0 +1,100 @@
+//! Real programs in real mounts.
+//!
+//! Each test runs in its own mount namespace, so its mounts end with it, and no other test's namespace keeps them busy.
+//! Only scripts open files in a mount: a test that held one open would flush it whenever it starts a process.
+
+mod command;
+mod faults;
+mod programs;
+
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use dbfs_tests::{
+    Foreground, Installation, Isolation, Ran, Shape, Unavailable, isolate, skip, skip_unavailable, started_by, until,
+};
+
+use crate::settings::SMALL_CHUNKS;
+
+/// Starts an installation in the isolated process of the calling test. Returns `None` if the test has passed there, or
+/// is skipped. `programs` are separated by spaces.
+fn start(programs: &str) -> Option<Installation> {
+    let has_device = std::fs::File::options().read(true).write(true).open("/dev/fuse").is_ok();
+    if !has_device || !Command::new("unshare").args(["--mount", "true"]).output().is_ok_and(|it| it.status.success()) {
+        skip_unavailable(Unavailable::Fuse, "a real mount needs root and /dev/fuse");
+        return None;
+    }
+    match isolate(&format!("setpriv python3 {programs}"), Shape::ONE_CLUSTER.processes()) {
+        Isolation::Inside => return Some(Installation::start_with(Shape::ONE_CLUSTER, SMALL_CHUNKS)),
+        Isolation::Passed => {}
+        Isolation::Unavailable => skip(&format!("install iproute2, util-linux, python3 and: {programs}")),
+    }
+    None
+}
+
+/// A shell that runs `script` in the scratch directory, where `dbfs` is the command with the installation's profile.
+fn shell(installation: &Installation, script: &str) -> Command {
+    let dbfs = installation.command();
+    let mut shell = Command::new("timeout");
+    shell.args(["--kill-after", "10", "900", "bash", "-euxo", "pipefail", "-c", script]);
+    shell.envs(dbfs.get_envs().filter_map(|(name, value)| Some((name, value?))));
+    let directory = Path::new(dbfs.get_program()).parent().unwrap();
+    shell.env("PATH", format!("{}:{}", directory.display(), std::env::var("PATH").unwrap()));
+    shell.current_dir(installation.scratch()).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    shell
+}
+
+#[track_caller]
+fn run(installation: &Installation, script: &str) -> String {
+    Ran::from(shell(installation, script).output().unwrap()).ok().out
+}
+
+/// A directory below the scratch directory. Dropping it aborts a mount that is still there, which frees every process
+/// that waits for it.
+struct MountPoint(PathBuf);
+
+impl MountPoint {
+    fn new(installation: &Installation, name: &str) -> Self {
+        std::fs::set_permissions(installation.scratch(), PermissionsExt::from_mode(0o755)).unwrap();
+        std::fs::create_dir_all(installation.scratch().join(name)).unwrap();
+        Self(installation.scratch().join(name))
+    }
+
+    fn is_mounted(&self) -> bool {
+        std::fs::read_to_string("/proc/self/mounts").unwrap().contains(&format!(" {} fuse", self.0.display()))
+    }
+}
+
+impl Drop for MountPoint {
+    fn drop(&mut self) {
+        let _ = Command::new("umount").args(["--force", "--lazy", "--no-canonicalize"]).arg(&self.0).output();
+    }
+}
+
+/// `dbfs mount /admin` in the foreground. Dropping it kills the process.
+struct Mounted {
+    process: Foreground,
+    point: MountPoint,
+}
+
+impl Mounted {
+    fn new(installation: &Installation, name: &str, flags: &[&str]) -> Self {
+        let (point, mut mount) = (MountPoint::new(installation, name), installation.command());
+        mount.args(["mount", "/admin"]).arg(&point.0).args(flags);
+        let mut mount = started_by("exec setpriv --pdeathsig KILL", &mount);
+        let mut process = Foreground(mount.stdout(Stdio::inherit()).stderr(Stdio::inherit()).spawn().unwrap());
+        until("the mount", || {
+            assert_eq!(process.0.try_wait().unwrap(), None);
+            point.is_mounted()
+        });
+        Self { process, point }
+    }
+
+    #[track_caller]
+    fn unmount(mut self, installation: &Installation) {
+        installation.run([Path::new("unmount"), &self.point.0]).ok();
+        assert!(until("the mount to exit", || self.process.0.try_wait().unwrap()).success());
+        assert!(!self.point.is_mounted());
+    }
+}

@@ -1,0 +1,82 @@
+//! Test suites for file systems, and everyday programs.
+
+use dbfs_tests::Ran;
+
+use super::{Mounted, run, shell, start};
+
+const PROGRAMS: &str = "fsx fio git tar rsync make cc sqlite3 setfattr";
+
+/// Runs the programs, and verifies their results in a new mount, which has nothing cached.
+fn run_programs(flags: &[&str], scale: u32) {
+    let Some(installation) = start(PROGRAMS) else { return };
+    let seed = dbfs_tests::seed(1);
+    for stage in ["work", "verify"] {
+        let mount = Mounted::new(&installation, "mnt", flags);
+        run(&installation, &format!("scale={scale} seed={seed}\n{}\n{stage}", include_str!("programs.sh")));
+        mount.unmount(&installation);
+    }
+}
+
+#[test]
+fn programs_work_in_a_shared_mount() {
+    run_programs(&[], 1);
+}
+
+#[test]
+fn programs_work_in_an_exclusive_mount() {
+    run_programs(&["--exclusive"], 1);
+}
+
+#[test]
+#[ignore = "soak"]
+fn programs_work_at_length_in_a_shared_mount() {
+    run_programs(&["--memory", "4MiB"], 20);
+}
+
+#[test]
+#[ignore = "soak"]
+fn programs_work_at_length_in_an_exclusive_mount() {
+    run_programs(&["--exclusive", "--memory", "4MiB"], 20);
+}
+
+/// The prefixes of the tests that must fail, each with its reason.
+const EXPECTED_FAILURES: [(&str, &str); 1] = [("link::", "there are no hard links")];
+
+const CONFIGURATION: &str = r#"
+[features]
+posix_fallocate = {}
+utime_now = {}
+utimensat = {}
+[settings]
+naptime = 0.01
+[dummy_auth]
+entries = [["nobody", "nogroup"], ["daemon", "daemon"]]
+"#;
+
+fn run_pjdfstest(flags: &[&str]) {
+    let Some(installation) = start("pjdfstest") else { return };
+    std::fs::write(installation.scratch().join("pjdfstest.toml"), CONFIGURATION).unwrap();
+    let mount = Mounted::new(&installation, "mnt", &[flags, &["--allow-other"]].concat());
+    let script = r#"NO_COLOR=1 pjdfstest --configuration-file pjdfstest.toml --path "$PWD/mnt""#;
+    let ran = Ran::from(shell(&installation, script).output().unwrap());
+    let with_result = |result| ran.out.lines().filter_map(move |line| line.strip_suffix(result)).map(str::trim);
+    let is_expected = |test: &str| EXPECTED_FAILURES.iter().any(|(prefix, _)| test.starts_with(prefix));
+    let unexpected: Vec<_> = with_result(" FAILED").filter(|test| !is_expected(test)).collect();
+    assert!(unexpected.is_empty() && ran.out.contains("Summary"), "{}\n{}\n{unexpected:#?}", ran.out, ran.err);
+    for (prefix, reason) in EXPECTED_FAILURES {
+        assert!(with_result(" FAILED").any(|test| test.starts_with(prefix)), "{prefix} passes although {reason}");
+    }
+    assert!(with_result(" ok").count() > 300, "{}", ran.out);
+    mount.unmount(&installation);
+}
+
+#[test]
+fn pjdfstest_passes_in_an_exclusive_mount() {
+    run_pjdfstest(&["--exclusive"]);
+}
+
+#[test]
+#[ignore = "soak"]
+fn pjdfstest_passes_in_a_shared_mount() {
+    run_pjdfstest(&[]);
+}

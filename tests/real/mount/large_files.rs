@@ -1,0 +1,55 @@
+//! Large files need neither a full transfer for a small change, nor local space for their content (P10).
+
+use common::units::ByteCount;
+
+use super::driver::{APPEND, REPLACE, UPDATE};
+use super::{User, assert_same, random_bytes};
+use crate::settings::CHUNK;
+
+const MIB: usize = 1 << 20;
+
+#[test]
+fn small_change_uploads_one_chunk() {
+    User::in_each_mode("patch", |user, mode| {
+        let mut content = random_bytes(2 * CHUNK as usize + 100, 1);
+        user.upload("f", &content);
+        let mount = user.mount(mode);
+        let (file, offset) = (mount.open("f", UPDATE).unwrap(), CHUNK as usize + 5);
+        file.write_at(offset, b"new").unwrap();
+        content[offset..][..3].copy_from_slice(b"new");
+        file.fsync().unwrap();
+        assert_eq!(mount.filesystem.statistics().uploaded_bytes, CHUNK);
+
+        let log = mount.open("f", APPEND).unwrap();
+        log.append(b"end").unwrap();
+        content.extend(b"end");
+        log.close().unwrap();
+        mount.sync().unwrap();
+        assert_eq!(mount.filesystem.statistics().uploaded_bytes, CHUNK + 103);
+        user.assert_stored("f", &content);
+    });
+}
+
+#[test]
+fn file_may_exceed_memory_and_staging_space() {
+    User::in_each_mode("stream", |user, mode| {
+        let limits = (ByteCount::mib(2), ByteCount::mib(4));
+        let mount = user.mount_with(mode, |it| (it.memory_bytes_max, it.staging_bytes_max) = limits);
+        let (file, mut content) = (mount.create("f", REPLACE).unwrap(), random_bytes(18 * MIB + 7, 1));
+        for part in content.chunks(MIB) {
+            file.append(part).unwrap();
+            let statistics = mount.filesystem.statistics();
+            // A write is admitted while memory is within its limit.
+            assert!(statistics.memory_bytes <= 4 << 20 && statistics.staging_bytes <= 4 << 20, "{statistics:?}");
+        }
+        file.write_at(0, b"header").unwrap();
+        content[..6].copy_from_slice(b"header");
+        for offset in [0, 4 * MIB - 50, 18 * MIB - 93] {
+            assert_same(&file.read_at(offset, 100).unwrap(), &content[offset..][..100], "the open file");
+        }
+        assert!(user.paths().is_empty() || user.stat("f").size().get() == 0, "a partial file was published");
+        file.close().unwrap();
+        mount.unmount();
+        user.assert_stored("f", &content);
+    });
+}

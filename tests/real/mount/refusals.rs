@@ -1,0 +1,82 @@
+//! A refusal arrives as the right error number, at the latest from `close`, and leaves the mount usable (P11).
+
+use mount::{AttributeChange, Errno};
+
+use super::driver::{Driver, REPLACE, block_on};
+use super::{Mode, User, random_bytes};
+
+#[test]
+fn quota_shows_in_statfs_and_refuses_with_edquot() {
+    const QUOTA: u64 = 100_000;
+    User::in_each_mode("quota", |user, mode| {
+        user.set_bucket(&format!("--quota {QUOTA}"));
+        let (mount, content) = (user.mount(mode), random_bytes(60_000, 1));
+        mount.write("first", &content).unwrap();
+        assert_eq!(mount.write("second", &content), Err(Errno::DQUOT));
+        assert_eq!(mount.write("first", &random_bytes(1_200_000, 2)), Err(Errno::DQUOT));
+        assert!(mount.read("first").unwrap() == content);
+        let space = block_on(mount.filesystem.space()).unwrap();
+        assert_eq!((space.total_bytes, space.free_bytes), (QUOTA, QUOTA - 60_000));
+
+        let file = mount.create("second", REPLACE).unwrap();
+        file.write_at(0, &content).unwrap();
+        assert_eq!(file.fsync(), Err(Errno::DQUOT));
+        mount.remove("first").unwrap();
+        file.fsync().unwrap();
+        file.close().unwrap();
+        mount.unmount();
+        user.assert_stored("second", &content);
+    });
+}
+
+#[test]
+fn names_and_rules_of_the_bucket_are_enforced() {
+    User::in_each_mode("rules", |user, mode| {
+        let mount = user.mount(mode);
+        assert_eq!(mount.write(&"n".repeat(256), b""), Err(Errno::NAMETOOLONG));
+        assert_eq!(mount.write("line\nbreak", b""), Err(Errno::ILSEQ));
+        let odd = ["%2F", "back\\slash", "star*?", " space ", "é", &"n".repeat(255)];
+        for name in odd {
+            mount.write(name, name.as_bytes()).unwrap();
+        }
+        mount.unmount();
+        let mount = user.mount(mode);
+        odd.into_iter().for_each(|name| assert_eq!(mount.read(name).unwrap(), name.as_bytes()));
+        mount.unmount();
+
+        user.set_bucket("--allowed-extensions txt --max-file-size 1000");
+        let mount = user.mount(mode);
+        mount.write("a.txt", b"text").unwrap();
+        assert_eq!(mount.write("a.exe", b"text"), Err(Errno::PERM));
+        assert_eq!(mount.rename("a.txt", "a.exe"), Err(Errno::PERM));
+        assert_eq!(mount.write("a.txt", &[0; 1001]), Err(Errno::FBIG));
+        assert_eq!(mount.read("a.txt").unwrap(), b"text");
+        mount.unmount();
+    });
+}
+
+#[test]
+fn reader_cannot_change_anything() {
+    let (owner, reader) = (User::new("grants-owner"), User::new("grants-reader"));
+    owner.upload("d/f", b"content");
+    owner.tenant.run(["grant", "add", owner.path("d").as_str(), "--user", &reader.name, "--rights", "list,read"]).ok();
+    let attach = |user: &User, path, mode| Driver::attach(&user.client, owner.path(path), mode, |_| {});
+    assert!(attach(&reader, "d", Mode::Exclusive).is_err_and(|error| error.is_denied()));
+    let read_only = Driver::attach(&owner.client, owner.path("d"), Mode::Shared, |it| it.read_only = true);
+    for (mount, errno) in [(attach(&reader, "d", Mode::Shared), Errno::ACCESS), (read_only, Errno::ROFS)] {
+        let mount = mount.unwrap();
+        let outcomes = [
+            mount.write("f", b"changed"),
+            mount.write("new", b"new"),
+            mount.make_directory("directory"),
+            mount.rename("f", "moved"),
+            mount.remove("f"),
+            mount.set_attributes("f", AttributeChange { mode: Some(0o600), ..AttributeChange::default() }).map(drop),
+            mount.set_xattr("f", "user.note", Some(b"x")),
+        ];
+        assert_eq!(outcomes, [Err(errno); 7]);
+        assert_eq!(mount.list("").unwrap(), ["f"]);
+        assert_eq!(mount.read("f").unwrap(), b"content");
+        mount.unmount();
+    }
+}

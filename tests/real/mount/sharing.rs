@@ -1,0 +1,133 @@
+//! Two shared mounts of one directory: close-to-open, conflicts and locks.
+
+use std::time::Duration;
+
+use mount::{Errno, LockKind};
+
+use super::driver::{APPEND, Driver, READ, REPLACE, UPDATE};
+use super::{Mode, SIZES, User, assert_same, random_bytes};
+
+/// The mounts trust their caches for the whole test, so that only `open` and locks can refresh them.
+fn two_mounts(user: &User) -> [Driver; 2] {
+    ["one", "other"].map(|host| {
+        user.mount_with(Mode::Shared, |it| (it.host, it.cache_ttl) = (host.to_owned(), Duration::from_secs(3600)))
+    })
+}
+
+#[test]
+fn open_sees_what_another_mount_has_closed() {
+    let user = User::new("close-to-open");
+    let [one, other] = two_mounts(&user);
+    assert_eq!(other.read("f"), Err(Errno::NOENT));
+    for (seed, size) in (0..).zip(SIZES.into_iter().chain([100, 100])) {
+        let content = random_bytes(size, seed);
+        one.write("f", &content).unwrap();
+        assert_same(&other.read("f").unwrap(), &content, "f");
+    }
+    one.write("new", b"1").unwrap();
+    one.rename("new", "f").unwrap();
+    for (mount, line) in [(&other, b"2"), (&one, b"3"), (&other, b"4")] {
+        let log = mount.open("f", APPEND).unwrap();
+        log.append(line).unwrap();
+        log.close().unwrap();
+    }
+    let file = one.open("f", UPDATE).unwrap();
+    file.write_at(0, b"x").unwrap();
+    assert_eq!(other.read("f").unwrap(), b"1234");
+    file.fsync().unwrap();
+    assert_eq!(other.read("f").unwrap(), b"x234");
+    file.close().unwrap();
+    one.remove("f").unwrap();
+    assert_eq!(other.read("f"), Err(Errno::NOENT));
+    assert_eq!(user.paths(), [""; 0]);
+}
+
+#[test]
+fn open_reader_keeps_its_version_while_the_file_is_replaced() {
+    let user = User::new("reader");
+    let [one, other] = two_mounts(&user);
+    for size in SIZES {
+        let (old, new) = (random_bytes(size, 1), random_bytes(size, 2));
+        user.upload("f", &old);
+        let reader = one.open("f", READ).unwrap();
+        assert_eq!(reader.read_at(0, 10).unwrap(), old[..10]);
+        other.write("f", &new).unwrap();
+        assert_same(&one.read("f").unwrap(), &new, "the new version");
+        assert_same(&reader.read_all().unwrap(), &old, "the replaced version");
+        other.remove("f").unwrap();
+        assert_same(&reader.read_all().unwrap(), &old, "the deleted version");
+    }
+}
+
+#[test]
+fn second_writer_gets_estale_and_a_conflict_copy() {
+    let user = User::new("conflict");
+    let [one, other] = two_mounts(&user);
+    // The last size is long enough to be sent before the file is closed.
+    for size in SIZES.into_iter().chain([17 << 20]) {
+        let (name, content) = (format!("{size}.bin"), random_bytes(size, 1));
+        user.upload(&name, b"original");
+        let (late, before) = (one.open(&name, REPLACE).unwrap(), one.filesystem.statistics().uploaded_bytes);
+        late.write_at(0, &content).unwrap();
+        if size > 16 << 20 {
+            dbfs_tests::until("a chunk to be sent", || one.filesystem.statistics().uploaded_bytes > before);
+        }
+        other.write(&name, b"first").unwrap();
+        assert_eq!(late.close(), Err(Errno::STALE));
+        assert_eq!(one.read(&name).unwrap(), b"first");
+        let copies: Vec<_> =
+            user.paths().into_iter().filter(|it| it.starts_with(&format!("{size}.conflict-one-"))).collect();
+        assert!(copies.len() == 1 && copies[0].ends_with(".bin"), "{copies:?}");
+        user.assert_stored(&copies[0], &content);
+    }
+    assert_eq!(one.filesystem.statistics().conflicts, 4);
+
+    // The copy of a partly changed file has the rest of the version that was opened.
+    let mut content = random_bytes(SIZES[2], 2);
+    user.upload("d/edited", &content);
+    let late = one.open("d/edited", UPDATE).unwrap();
+    late.write_at(5, b"edit").unwrap();
+    content[5..9].copy_from_slice(b"edit");
+    other.remove("d/edited").unwrap();
+    assert_eq!(late.close(), Err(Errno::STALE));
+    let [copy] = other.list("d").unwrap().try_into().unwrap();
+    user.assert_stored(&format!("d/{copy}"), &content);
+    one.unmount();
+}
+
+#[test]
+fn locks_exclude_other_mounts_and_pass_on_the_data() {
+    let user = User::new("locks");
+    let mounts = two_mounts(&user);
+    user.upload("f", &[0]);
+    let [one, other] = mounts.each_ref().map(|mount| mount.open("f", UPDATE).unwrap());
+    one.lock(LockKind::Read).unwrap();
+    other.lock(LockKind::Read).unwrap();
+    assert_eq!(one.lock(LockKind::Write), Err(Errno::AGAIN));
+    assert_eq!(one.test_lock(LockKind::Write), Ok(Some(LockKind::Read)));
+    other.lock(LockKind::Unlock).unwrap();
+    one.lock(LockKind::Write).unwrap();
+    assert_eq!(other.lock(LockKind::Read), Err(Errno::AGAIN));
+    assert_eq!(mounts[0].open("f", READ).unwrap().lock(LockKind::Read), Err(Errno::AGAIN));
+    one.write_at(0, &[100]).unwrap();
+    one.close().unwrap();
+    other.lock(LockKind::Write).unwrap();
+    assert_eq!(other.read_all().unwrap(), [100]);
+    other.close().unwrap();
+
+    std::thread::scope(|scope| {
+        for mount in [&mounts[0], &mounts[0], &mounts[1]] {
+            scope.spawn(move || {
+                let file = mount.open("f", UPDATE).unwrap();
+                for _ in 0..8 {
+                    file.flock(LockKind::Write).unwrap();
+                    file.write_at(0, &[file.read_all().unwrap()[0] + 1]).unwrap();
+                    file.flock(LockKind::Unlock).unwrap();
+                }
+                file.close().unwrap();
+            });
+        }
+    });
+    user.assert_stored("f", &[124]);
+    assert_eq!(user.paths(), ["f"]);
+}
