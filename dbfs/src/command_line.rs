@@ -9,8 +9,8 @@ use cli::options::{Options, is_dry_run};
 use cli::output::failure::{Exit, Failure};
 
 use crate::{
-    backup, bench, cert, cluster, completion, debug, demo, doctor, encryption, help, k8s, local, man, monitoring, node,
-    role, salvage,
+    backup, bench, cert, cluster, completion, debug, demo, doctor, encryption, help, k8s, local, man, monitoring,
+    mount, node, role, salvage,
 };
 
 /// A replicated, self-healing distributed file system in one binary.
@@ -45,6 +45,9 @@ pub(crate) struct CommandLine {
 pub(crate) enum Command {
     #[command(flatten)]
     Client(cli::Command),
+    Mount(mount::args::Args),
+    #[command(alias = "umount")]
+    Unmount(mount::unmount::Args),
     Cluster(cluster::Args),
     Node(node::Args),
     Backup(backup::Args),
@@ -79,7 +82,11 @@ impl Command {
 
     /// Whether the command continues after its stdout is closed. Commands of `cli` decide this themselves.
     pub(crate) const fn ignores_closed_output(&self) -> bool {
-        self.is_server() || matches!(self, Command::Up(_) | Command::Down(_) | Command::Demo(_) | Command::Cert(_))
+        self.is_server()
+            || matches!(
+                self,
+                Command::Up(_) | Command::Down(_) | Command::Demo(_) | Command::Cert(_) | Command::Mount(_)
+            )
     }
 
     /// Whether the command runs until it receives a signal.
@@ -97,6 +104,7 @@ impl Command {
             Command::Bench(_) | Command::Salvage(_) => Some(cli::TRANSFER_GRACE),
             Command::Up(_)
             | Command::Demo(_)
+            | Command::Mount(_)
             | Command::Supernode(_)
             | Command::Chunkserver(_)
             | Command::Gateway(_) => None,

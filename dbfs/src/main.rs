@@ -28,6 +28,7 @@ mod demo;
 mod doctor;
 mod local;
 mod man;
+mod mount;
 mod node;
 mod salvage;
 mod stopped;
@@ -51,13 +52,22 @@ use common::net::TASKS_PER_EVENT_CHECK;
 use common::shutdown::Shutdown;
 use common::time::Clock;
 use local::launch::RUNTIME_THREADS;
+use mount::helper::Call;
 use proto::error::ErrorCode;
 
 /// Extra time after a command's grace period before the process exits anyway.
 const END_WITHIN: Duration = Duration::from_millis(500);
 
 fn main() -> ExitCode {
-    let line = match command_line::parse(std::env::args_os()) {
+    let arguments = match mount::helper::translate(std::env::args_os().collect()) {
+        Ok(Call::Run(arguments)) => arguments,
+        Ok(Call::Fake) => return ExitCode::SUCCESS,
+        Err(message) => {
+            eprintln!("{}", Failure::usage(message));
+            return Exit::Usage.into();
+        }
+    };
+    let line = match command_line::parse(arguments.iter().cloned()) {
         Ok(line) => line,
         Err(exit) => return exit.into(),
     };
@@ -66,6 +76,10 @@ fn main() -> ExitCode {
     let mut context = Context::of_process(line.options.clone(), Environment::of_process(), shutdown.clone());
     context.console = context.console.without(streams::closed());
     let context = Arc::new(context);
+    if matches!(&line.command, Command::Mount(args) if mount::detach::is_parent(args, &context.environment)) {
+        let started = mount::detach::start_child(&arguments);
+        return started.unwrap_or_else(|error| fail_with_io_error(&context, "start the mount process", &error).into());
+    }
     let runtime = match runtime_builder(&line.command).enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => return fail_with_io_error(&context, "start threads", &error).into(),
@@ -81,12 +95,14 @@ fn main() -> ExitCode {
             } else {
                 signals::Hangup::End
             };
-            let interrupted = match signals::listen(&shutdown, hangup) {
+            let hurry = Shutdown::new();
+            let second = matches!(line.command, Command::Mount(_)).then(|| hurry.clone());
+            let interrupted = match signals::listen(&shutdown, second, hangup) {
                 Ok(interrupted) => interrupted,
                 Err(error) => return fail_with_io_error(&context, "listen for signals", &error),
             };
             let serves = line.command.runs_until_signal();
-            match Box::pin(run(&context, line)).await {
+            match Box::pin(run(&context, line, &hurry)).await {
                 // For a server, SIGTERM is a normal shutdown (exit 0) and Ctrl-C is an interruption (exit 130).
                 Ok(()) if serves && interrupted.is_set() => Exit::Interrupted,
                 Ok(()) => Exit::Ok,
@@ -129,26 +145,28 @@ fn fail_with_io_error(context: &Context, what: &str, error: &std::io::Error) -> 
 }
 
 /// Sets the number of runtime threads. A client uses half of the cores and leaves the rest to its hashing threads and
-/// to servers on the same machine. More threads would mostly add wake-ups.
+/// to servers on the same machine. More threads would mostly add wake-ups. A mount serves many programs, and
+/// uses all cores.
 fn runtime_builder(command: &Command) -> tokio::runtime::Builder {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     let is_set = std::env::var_os(RUNTIME_THREADS).is_some();
     if command.is_server() {
         builder.event_interval(TASKS_PER_EVENT_CHECK).global_queue_interval(TASKS_PER_EVENT_CHECK);
     }
-    if !command.is_server() && !is_set {
+    if !command.is_server() && !matches!(command, Command::Mount(_)) && !is_set {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         builder.worker_threads((cores / 2).max(1));
     }
     builder
 }
 
-async fn run(context: &Context, line: CommandLine) -> Result<(), Failure> {
+async fn run(context: &Context, line: CommandLine, hurry: &Shutdown) -> Result<(), Failure> {
     if line.command.ignores_closed_output() {
         context.console.only_reports();
     }
     if !line.command.is_server() {
         let filter = match line.options.verbose {
+            0 if matches!(line.command, Command::Mount(_)) => "error,dbfs_mount=warn,dbfs::mount=warn,dbfs::logs=warn",
             0 => "error",
             1 => "warn,dbfs_client=info",
             _ => "info,dbfs_client=debug",
@@ -160,6 +178,8 @@ async fn run(context: &Context, line: CommandLine) -> Result<(), Failure> {
     let grace = line.command.shutdown_timeout();
     let result = match line.command {
         Command::Client(command) => cli::run(context, command).await,
+        Command::Mount(args) => Box::pin(mount::serve::run(context, args, hurry)).await,
+        Command::Unmount(args) => run_interruptible(context, grace, mount::unmount::run(context, args)).await,
         Command::Supernode(args) => role::supernode(context, args).await,
         Command::Chunkserver(args) => role::chunkserver(context, args).await,
         Command::Gateway(args) => role::gateway(context, args).await,

@@ -91,6 +91,7 @@ fn metrics_reference() -> String {
     sections.extend(chunkserver::metrics::sections());
     sections.extend(kv::metrics::sections());
     sections.extend(gateway::metrics::sections());
+    sections.push(section::<crate::mount::metrics::Metrics>());
     let mut text = HEADER.to_owned();
     for Section { title, rows } in sections {
         // Writing to a string cannot fail.

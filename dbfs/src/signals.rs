@@ -44,9 +44,14 @@ impl Interrupted {
     }
 }
 
-/// Triggers `shutdown` at the first SIGINT or SIGTERM and exits at the second. A SIGINT or SIGHUP that was ignored
-/// when this process started stays ignored, except that a server always reloads on SIGHUP.
-pub(crate) fn listen(shutdown: &Shutdown, hangup: Hangup) -> std::io::Result<Interrupted> {
+/// Triggers `shutdown` at the first SIGINT or SIGTERM, then `second` if there is one, and exits at the next signal. A
+/// SIGINT or SIGHUP that was ignored when this process started stays ignored, except that a server always reloads on
+/// SIGHUP.
+pub(crate) fn listen(
+    shutdown: &Shutdown,
+    mut second: Option<Shutdown>,
+    hangup: Hangup,
+) -> std::io::Result<Interrupted> {
     let ignored = ignored_signals();
     let is_ignored = |kind: SignalKind| ignored & (1 << (kind.as_raw_value() - 1)) != 0;
     let on = |kind| (!is_ignored(kind)).then(|| signal(kind)).transpose();
@@ -76,7 +81,8 @@ pub(crate) fn listen(shutdown: &Shutdown, hangup: Hangup) -> std::io::Result<Int
                 }
             };
             if is_second {
-                exit_immediately();
+                second.take().unwrap_or_else(|| exit_immediately()).trigger();
+                continue;
             }
             is_second = true;
             first.0.store(by_interrupt, Ordering::SeqCst);

@@ -15,6 +15,7 @@ pub mod certificates;
 pub mod connection;
 pub mod encryption;
 mod first_contact;
+mod lasting_login;
 pub mod secret;
 
 pub mod commands;
@@ -22,6 +23,7 @@ pub mod output;
 mod transfer;
 
 pub use transfer::attributes::restore as restore_attributes;
+pub use transfer::remote::Remote;
 
 #[cfg(test)]
 #[path = "../../src/health/fixture.rs"]
@@ -34,9 +36,9 @@ use std::time::Duration;
 #[cfg(test)]
 use client::names;
 use commands::{
-    apply, audit, bucket, check, cluster, cp, delete, download, du, explain, grant, group, heal, key, kv, leader, list,
-    locate, login, mkdir, mv, node, placement, rebalance, replication, scrub, search, share, stat, status, sync, tier,
-    top, trash, update, upload, user, versions,
+    apply, audit, bucket, check, cluster, cp, delete, download, du, explain, grant, group, heal, key, kv, leader,
+    lease, list, locate, login, mkdir, mv, node, placement, rebalance, replication, scrub, search, share, stat, status,
+    sync, tier, top, trash, update, upload, user, versions,
 };
 use context::Context;
 use futures::future::BoxFuture;
@@ -77,6 +79,7 @@ pub enum Command {
     Status(status::Args),
     Top(top::Args),
     Leader(leader::Args),
+    Lease(lease::Args),
     Login(login::Args),
     Logout(login::LogoutArgs),
     /// Shows the current user and their storage usage
@@ -129,6 +132,7 @@ const fn changes_something(command: &Command) -> bool {
         Command::Grant(args) => args.changes_something(),
         Command::Key(args) => args.changes_something(),
         Command::Kv(args) => args.changes_something(),
+        Command::Lease(args) => args.changes_something(),
         Command::Share(args) => args.changes_something(),
         Command::Apply(args) => args.changes_something(),
         Command::Rebalance(args) => args.changes_something(),
@@ -221,6 +225,7 @@ async fn dispatch(context: &Context, command: Command) -> Result<(), Failure> {
         Command::Status(args) => status::run(context, args).await,
         Command::Top(args) => top::run(context, args).await,
         Command::Leader(args) => leader::run(context, args).await,
+        Command::Lease(args) => lease::run(context, args).await,
         Command::Login(args) => login::run(context, args).await,
         Command::Logout(args) => login::logout(context, args).await,
         Command::Whoami => user::whoami(context).await,

@@ -118,6 +118,14 @@ fn parse_bandwidth(text: &str) -> Result<ByteCount, String> {
     Ok(rate)
 }
 
+/// The names and values in a file of shell assignments. Skips comments, other lines and empty values.
+pub(crate) fn assignments(text: &str) -> impl Iterator<Item = (&str, &str)> {
+    let lines = text.lines().map(str::trim).filter(|line| !line.starts_with('#'));
+    let pairs = lines.filter_map(|line| line.trim_start_matches("export ").split_once('='));
+    let pairs = pairs.map(|(name, value)| (name.trim(), value.trim().trim_matches(['"', '\''])));
+    pairs.filter(|(_, value)| !value.is_empty())
+}
+
 /// The environment variables, read once at the start. Secrets come from here, from a prompt or from stdin, never from
 /// an argument.
 #[derive(Clone, Default)]
@@ -144,6 +152,10 @@ impl Environment {
     pub fn of<'a>(pairs: impl IntoIterator<Item = (&'a str, &'a str)>) -> Self {
         let owned = pairs.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned()));
         Self(owned.collect())
+    }
+
+    pub fn set(&mut self, name: &str, value: &str) {
+        self.0.insert(name.to_owned(), value.to_owned());
     }
 
     /// The value of `name`, if it is set and not empty.

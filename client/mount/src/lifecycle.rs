@@ -207,7 +207,7 @@ impl Filesystem {
     }
 
     /// Makes all calls fail from now on, and saves the unpublished files.
-    pub(crate) fn fail(&self, reason: String) {
+    pub fn fail(&self, reason: String) {
         let mut state = self.state.lock();
         if state.failure.is_none() {
             tracing::error!(reason, "the mount has failed: unmount it and mount it again");

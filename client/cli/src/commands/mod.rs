@@ -19,6 +19,7 @@ pub(crate) mod heal;
 pub(crate) mod key;
 pub(crate) mod kv;
 pub(crate) mod leader;
+pub mod lease;
 pub(crate) mod list;
 pub(crate) mod locate;
 pub(crate) mod login;

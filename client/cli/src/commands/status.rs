@@ -4,13 +4,15 @@ use std::time::Duration;
 
 use common::units::ByteCount;
 use proto::error::ErrorCode;
+use serde_json::json;
 
-use crate::commands::kv;
 use crate::commands::replication::summarize;
+use crate::commands::{kv, lease};
 use crate::context::Context;
 use crate::output::console::{Colour, Console};
 use crate::output::failure::{Exit, Failure};
 use crate::output::human;
+use crate::output::json::WithExtra;
 use crate::{certificates, encryption};
 use client::access::AccessStatus;
 use client::health::Health;
@@ -31,6 +33,9 @@ pub struct Args {
 }
 
 const WATCH_PERIOD: Duration = Duration::from_secs(2);
+/// Only the leader lists the mounts, and the status must not wait for an election.
+const MOUNTS_WAIT: Duration = Duration::from_secs(2);
+const MOUNTS_SHOWN_MAX: usize = 10;
 
 /// Runs the command. An unhealthy installation is a result, not a failure, except with `--check`.
 pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
@@ -49,9 +54,15 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         }
         let expiring = expiring.as_deref().unwrap_or_default();
         let health = status.as_ref().map_or(Health::Unavailable, |report| report.assess().0);
+        // Servers of an earlier release know no mounts.
+        let mut mounts = None;
+        if status.as_ref().is_ok_and(|report| report.installation.names.leader.is_some()) {
+            let listed = context.seams.clock.timeout(MOUNTS_WAIT, lease::fetch(&connection.client)).await;
+            mounts = listed.and_then(Result::ok);
+        }
         match status {
             Ok(report) if console.is_json() => {
-                let status = report.to_json(expiring);
+                let status = WithExtra { object: &report.to_json(expiring), extra: json!({ "mounts": mounts }) };
                 if args.watch { console.object(&status)? } else { console.document(&status)? }
             }
             Ok(report) => {
@@ -66,6 +77,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
                 if let Some(keys) = &keys {
                     console.line(&format!("{}  {keys}", console.paint_out(Colour::Bold, "encryption")))?;
                 }
+                mount_lines(console, &mounts.unwrap_or_default()).iter().try_for_each(|line| console.line(line))?;
             }
             // With `--watch`, temporary errors are printed and the command continues.
             Err(error) if args.watch && error.kind().is_passing() => console.failure(&error.into()),
@@ -170,6 +182,17 @@ fn lines(console: &Console, report: &Report, expiring: &[String]) -> Vec<String>
         lines.extend([String::new(), access_line(console, access)]);
     }
     lines.extend(report.backup.iter().map(|backup| backup_line(console, backup)));
+    lines
+}
+
+fn mount_lines(console: &Console, mounts: &[lease::Row]) -> Vec<String> {
+    if mounts.is_empty() {
+        return Vec::new();
+    }
+    let (shown, rest) = mounts.split_at(mounts.len().min(MOUNTS_SHOWN_MAX));
+    let mut lines = vec![String::new(), console.paint_out(Colour::Bold, "mounts")];
+    lines.extend(lease::table(console, shown, "  "));
+    lines.extend((!rest.is_empty()).then(|| format!("  and {} more: see `dbfs lease list`", rest.len())));
     lines
 }
 

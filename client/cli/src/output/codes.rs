@@ -220,7 +220,7 @@ codes! {
     LastAdmin, Conflict, "This is the last enabled administrator. Without one, nobody could manage users.", "create or \
         enable another administrator first";
     Leased, Conflict, "A mount holds an exclusive lease on the directory, or a lock on the file.", "make the change \
-        through that mount, or wait until it is unmounted";
+        through that mount, or unmount it; `dbfs lease list` shows it, and `dbfs lease break` ends its lease";
     LeaseLost, Conflict, "The mount's lease was broken, or expired and was taken over.", "mount the directory again";
     Limit, Usage, "The request has a page size of zero, or a replication limit below 1 MiB/s.", "use a larger value";
     Load, Other, "A chunkserver cannot measure the load of its machine. The leader uses the last known load.",
@@ -251,7 +251,8 @@ codes! {
     Method, Usage, "The route does not support this HTTP method.",
         "/openapi.json lists the methods of each route";
     Mount, Other, "The directory cannot be mounted or unmounted. The message states the reason.", "";
-    MountNotFound, NotFound, "No such mount exists.", "";
+    MountNotFound, NotFound, "No mount has this id, or holds a lease or a lock at this path.",
+        "`dbfs lease list` shows the mounts";
     MultipartNotFound, NotFound, "The multipart upload does not exist. It may have been completed or aborted, or it has expired.",
         "start a new multipart upload";
     NamesGroup, Unavailable, "A cluster is registered with a different names group (Raft group of supernodes). This \
@@ -455,7 +456,8 @@ codes! {
     Unreachable, Unavailable, "No server answers. A server that has just started may refuse connections until a \
         majority of its Raft group is running.", "check the addresses, and that the servers run; `dbfs up` starts a \
         local installation";
-    Unsaved, Unavailable, "A mount has changes that are not published yet.", "try again when the servers are reachable";
+    Unsaved, Partial, "A mount ended with changes that it could not store. It copied the changed files to its recovery \
+        directory, under their paths in DBFS.", "check the copies, upload those that you need, then delete them";
     Untrusted, Denied, "The server did not present the expected certificate. It belongs to another installation, or the connection is being intercepted. No secrets were sent.", "compare \
         `dbfs cert fingerprint` on a server with the fingerprint that `dbfs login` shows";
     UploadAborted, Conflict, "The upload was aborted before it was published. No file was created.",

@@ -8,7 +8,7 @@ use client::profile::is_profile_name;
 
 /// A remote path from the command line.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Remote {
+pub struct Remote {
     /// The profile before the colon, if any.
     pub profile: Option<String>,
     /// The path without a trailing slash.

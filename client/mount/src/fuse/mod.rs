@@ -36,7 +36,8 @@ impl Session {
         config.acl = if options.allow_other { SessionACL::All } else { SessionACL::Owner };
         config.mount_options = vec![
             MountOption::FSName(options.path.to_string()),
-            MountOption::Subtype("dbfs".to_owned()),
+            // `MountOption::Subtype` would reach only `fusermount3`, and a mount by root would have the type `fuse`.
+            MountOption::CUSTOM("subtype=dbfs".to_owned()),
             MountOption::DefaultPermissions,
             MountOption::NoAtime,
             MountOption::NoDev,

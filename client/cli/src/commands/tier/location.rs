@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use client::tier::{Location, S3Bucket, virtual_host_endpoint};
 use common::private::check_private;
 
+use crate::options::assignments;
 use crate::output::failure::Failure;
 
 const FILE_BYTES_MAX: u64 = 32 << 10;
@@ -110,9 +111,7 @@ fn credentials(file: &Path) -> Result<(String, String), Failure> {
 /// Accepts shell assignments, and AWS credentials files with one profile. The errors never quote the text.
 fn parse_credentials(text: &str) -> Result<(String, String), String> {
     let values = |wanted: &str| -> Vec<&str> {
-        let lines = text.lines().map(|line| line.trim().trim_start_matches("export ").split_once('='));
-        let found = lines.flatten().filter(|(name, _)| name.trim().eq_ignore_ascii_case(wanted));
-        found.map(|(_, value)| value.trim().trim_matches(['"', '\''])).filter(|value| !value.is_empty()).collect()
+        assignments(text).filter(|(name, _)| name.eq_ignore_ascii_case(wanted)).map(|(_, value)| value).collect()
     };
     let only = |name: &str| match values(name)[..] {
         [value] => Ok(value.to_owned()),

@@ -1,0 +1,239 @@
+//! `dbfs lease`: lists the mounts, and ends their leases and locks.
+
+use std::time::Duration;
+
+use client::Client;
+use common::path::RemotePath;
+use common::units::ByteCount;
+use proto::error::ErrorCode;
+use proto::mounts::v1::MountStatus;
+use serde::Serialize;
+use serde_json::json;
+
+use crate::commands::preflight::parse_name;
+use crate::context::Context;
+use crate::output::console::{Colour, Console};
+use crate::output::failure::Failure;
+use crate::output::human;
+use crate::transfer::remote::Remote;
+
+/// Lists the mounts, and ends their leases and locks.
+#[derive(Clone, Debug, clap::Args)]
+pub struct Args {
+    #[command(subcommand)]
+    verb: Verb,
+}
+
+#[derive(Clone, Debug, clap::Subcommand)]
+enum Verb {
+    /// Lists your mounts, or all mounts for an administrator
+    #[command(visible_alias = "ls")]
+    List,
+    /// Ends the lease and the locks of a mount, so that others can write again
+    Break {
+        /// The id that `dbfs lease list` shows, or a remote path for all leases and locks at, above or below it
+        #[arg(value_name = "ID|PATH", value_parser = parse_name)]
+        target: String,
+        /// Print what would be ended
+        #[arg(short = 'n', long)]
+        dry_run: bool,
+    },
+}
+
+impl Args {
+    pub(crate) const fn changes_something(&self) -> bool {
+        matches!(self.verb, Verb::Break { .. })
+    }
+}
+
+/// The name of a mount's mode.
+pub const fn mode(exclusive: bool, read_only: bool) -> &'static str {
+    match (exclusive, read_only) {
+        (true, _) => "exclusive",
+        (false, true) => "read-only",
+        (false, false) => "shared",
+    }
+}
+
+/// A mount, as `--json` shows it.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct Row {
+    #[serde(skip)]
+    number: u64,
+    id: String,
+    user: String,
+    host: String,
+    directory: String,
+    path: String,
+    mode: &'static str,
+    lock_count: u64,
+    locked_paths: Vec<String>,
+    staged_bytes: u64,
+    silent_millis: u64,
+    live: bool,
+}
+
+impl From<MountStatus> for Row {
+    fn from(status: MountStatus) -> Self {
+        let mount = status.mount.unwrap_or_default();
+        Self {
+            number: status.mount_id,
+            id: format!("{:016x}", status.mount_id),
+            user: status.user,
+            host: mount.host,
+            directory: mount.directory,
+            path: mount.path,
+            mode: mode(mount.exclusive, mount.read_only),
+            lock_count: status.lock_count,
+            locked_paths: status.locked_paths,
+            staged_bytes: mount.staged_bytes,
+            silent_millis: status.silent_millis,
+            live: status.live,
+        }
+    }
+}
+
+impl Row {
+    fn has_lease(&self) -> bool {
+        self.mode == mode(true, false)
+    }
+
+    /// Whether the mount's lease or one of its locks is at, above or below `path`.
+    fn holds(&self, path: &RemotePath) -> bool {
+        let held = self.locked_paths.iter().chain(self.has_lease().then_some(&self.path));
+        held.filter_map(|held| held.parse().ok()).any(|held: RemotePath| held.contains(path) || path.contains(&held))
+    }
+
+    /// What breaking the mount's lease ends.
+    fn describe_hold(&self) -> String {
+        let Self { id, user, host, directory, path, .. } = self;
+        let locks = human::count(self.lock_count, "lock");
+        let held = if self.has_lease() { format!("the lease on {path}") } else { format!("{locks} below {path}") };
+        format!("{held} of mount {id} ({user} at {host}:{directory}, {})", self.last_seen())
+    }
+
+    fn last_seen(&self) -> String {
+        format!("seen {} ago", human::span(Duration::from_millis(self.silent_millis)))
+    }
+}
+
+/// The mounts that the caller may see, in order of path.
+pub(crate) async fn fetch(client: &Client) -> Result<Vec<Row>, Failure> {
+    let mut rows: Vec<Row> = client.mounts().list().await?.into_iter().map(Row::from).collect();
+    rows.sort_by(|a, b| (&a.path, &a.host, &a.directory).cmp(&(&b.path, &b.host, &b.directory)));
+    Ok(rows)
+}
+
+pub(crate) fn table(console: &Console, rows: &[Row], indent: &str) -> Vec<String> {
+    let cells = |row: &Row| {
+        let expired = || console.paint_out(Colour::Red, &format!("expired, {}", row.last_seen()));
+        vec![
+            format!("{indent}{}", row.id),
+            row.user.clone(),
+            console.name_out(&row.host),
+            console.name_out(&row.directory),
+            console.name_out(&row.path),
+            row.mode.to_owned(),
+            human::count(row.lock_count, "lock"),
+            format!("{} staged", ByteCount::new(row.staged_bytes)),
+            if row.live { row.last_seen() } else { expired() },
+        ]
+    };
+    let id = format!("{indent}ID");
+    let header = [id.as_str(), "USER", "HOST", "MOUNT POINT", "PATH", "MODE", "LOCKS", "STAGED", "LAST SEEN"];
+    console.format_table(&header, &rows.iter().map(cells).collect::<Vec<_>>(), &[])
+}
+
+pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
+    match args.verb {
+        Verb::List => list(context).await,
+        Verb::Break { target, dry_run } => break_leases(context, target.trim(), dry_run).await,
+    }
+}
+
+async fn list(context: &Context) -> Result<(), Failure> {
+    let (console, rows) = (&context.console, fetch(&context.connection(None).await?.client).await?);
+    if console.is_json() {
+        return rows.iter().try_for_each(|row| console.object(row));
+    }
+    if rows.is_empty() {
+        console.note("no mounts");
+    }
+    table(console, &rows, "").iter().try_for_each(|line| console.line(line))
+}
+
+async fn break_leases(context: &Context, target: &str, dry_run: bool) -> Result<(), Failure> {
+    let console = &context.console;
+    let remote = target.contains('/').then(|| target.parse::<Remote>()).transpose()?;
+    let number = u64::from_str_radix(target, 16).ok();
+    if remote.is_none() && number.is_none() {
+        return Err(Failure::usage(format!("'{target}' is neither the id of a mount nor a path"))
+            .hint("`dbfs lease list` shows the ids; a path begins with its bucket, as in /me/project"));
+    }
+    let client = context.connection(remote.as_ref().and_then(|remote| remote.profile.as_deref())).await?.client;
+    let mut rows = fetch(&client).await?;
+    rows.retain(|row| remote.as_ref().map_or(number == Some(row.number), |remote| row.holds(&remote.path)));
+    if rows.is_empty() {
+        let has = if remote.is_some() { "a lease or a lock at" } else { "the id" };
+        return Err(Failure::of(ErrorCode::MountNotFound, format!("no mount that you may end has {has} {target}"))
+            .hint("`dbfs lease list` shows your mounts; only an administrator can end those of other users"));
+    }
+    if !dry_run {
+        for row in &rows {
+            let (hold, staged) = (row.describe_hold(), ByteCount::new(row.staged_bytes));
+            console.message(&console.name(&format!("this ends {hold}, which has {staged} of unsent changes")));
+        }
+        console.message(
+            "an exclusive mount then fails, and its unsent changes go to the recovery directory on its machine; \
+             `dbfs unmount` on that machine would store them",
+        );
+        context.confirm(format!("Break the leases and locks of {}?", human::count(rows.len() as u64, "mount"))).await?;
+    }
+    for row in rows {
+        let hold = console.name_out(&row.describe_hold());
+        if dry_run {
+            console.item(&json!({ "path": row.id, "dry_run": true }), || format!("would end {hold}"))?;
+            continue;
+        }
+        let changed = match client.mounts().break_lease(row.number).await {
+            // The mount has ended since the listing.
+            Err(error) if error.error_code() == ErrorCode::MountNotFound => false,
+            result => result.map(|()| true)?,
+        };
+        console.item(&json!({ "id": row.id, "changed": changed }), || format!("ended {hold}"))?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::mounts::v1::MountDescription;
+
+    use super::*;
+
+    fn row(exclusive: bool, locked: &[&str]) -> Row {
+        let mount = Some(MountDescription { path: "/ann/work".to_owned(), exclusive, ..Default::default() });
+        let locked_paths = locked.iter().map(|path| (*path).to_owned()).collect();
+        MountStatus { mount_id: 0xab, mount, locked_paths, ..Default::default() }.into()
+    }
+
+    #[test]
+    fn path_selects_only_mounts_whose_lease_or_lock_overlaps_it() {
+        let holds = |row: Row| {
+            ["/ann", "/ann/work", "/ann/work/db", "/ann/work/x", "/ann/worker"]
+                .map(|path| row.holds(&path.parse().unwrap()))
+        };
+        assert_eq!(holds(row(true, &[])), [true, true, true, true, false]);
+        assert_eq!(holds(row(false, &["/ann/work/db"])), [true, true, true, false, false]);
+        assert_eq!(holds(row(false, &[])), [false; 5]);
+    }
+
+    #[test]
+    fn table_shows_the_whole_id_and_an_expired_lease() {
+        let line = table(&Console::discarding(false), &[row(true, &[])], "").concat();
+        assert!(
+            line.starts_with("00000000000000ab") && line.contains("exclusive") && line.contains("expired"),
+            "{line}"
+        );
+    }
+}

@@ -1,0 +1,61 @@
+//! The arguments of `dbfs mount`.
+
+use std::path::PathBuf;
+
+use common::units::{ByteCount, Span};
+
+/// Mounts a directory of DBFS as a local directory
+///
+/// Runs until `dbfs unmount DIR`, SIGTERM or Ctrl-C. By default, several machines can mount and change the same
+/// directory: a file is stored when `close` or `fsync` returns, and the next `open` on any machine sees it.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct Args {
+    /// The remote directory
+    #[arg(value_name = "PATH")]
+    pub(super) path: String,
+    /// The mount point: an existing local directory
+    #[arg(value_name = "DIR")]
+    pub(super) directory: PathBuf,
+    /// Lease the directory, and send changes in batches. Faster, but other clients can only read, and a change is
+    /// durable only after `fsync` or a short delay
+    #[arg(long, conflicts_with = "read_only")]
+    pub(super) exclusive: bool,
+    /// Refuse all changes
+    #[arg(long)]
+    pub(super) read_only: bool,
+    /// Return when the mount works, and keep it running in the background
+    #[arg(long)]
+    pub(super) detach: bool,
+    /// Let other local users use the mount, subject to the files' modes
+    #[arg(long)]
+    pub(super) allow_other: bool,
+    /// How long a shared mount caches names and attributes
+    #[arg(long, value_name = "DURATION", default_value = "1s")]
+    pub(super) cache_ttl: Span,
+    /// How long a call waits for the servers before it fails with EIO
+    #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = parse_timeout)]
+    pub(super) outage_timeout: Span,
+    /// The limit on unsent data in memory
+    #[arg(long, value_name = "SIZE", default_value = "256MiB")]
+    pub(super) memory: ByteCount,
+    /// The limit on unsent data in the state directory
+    #[arg(long, value_name = "SIZE", default_value = "8GiB")]
+    pub(super) staging_size: ByteCount,
+    /// The directory for this mount's log, unsent data and unsaved files. Default: one per mount point in
+    /// $XDG_STATE_HOME/dbfs/mounts
+    #[arg(long, value_name = "DIR")]
+    pub(super) state_dir: Option<PathBuf>,
+    /// Read DBFS_* variables, such as the addresses and an access key, from this private file
+    #[arg(long, value_name = "FILE")]
+    pub(super) env_file: Option<PathBuf>,
+    /// Serve /metrics and /readyz at this host:port
+    #[arg(long, value_name = "ADDRESS")]
+    pub(super) metrics: Option<String>,
+}
+
+fn parse_timeout(text: &str) -> Result<Span, String> {
+    match text.parse::<Span>() {
+        Ok(span) if span.get().is_zero() => Err("must be above zero".to_owned()),
+        parsed => parsed.map_err(|error| error.to_string()),
+    }
+}

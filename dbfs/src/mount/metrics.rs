@@ -1,0 +1,55 @@
+//! The metrics of a mount process.
+
+use ::mount::Filesystem;
+use server::metrics::{MetricTable, PrometheusError, ReadCounter, ReadGauge};
+
+server::metrics! {
+    /// Mounts
+    pub(crate) struct Metrics {
+        /// Calls from the kernel.
+        calls: ReadCounter = "dbfs_mount_calls_total",
+        /// Calls that failed with `EIO` because the servers did not answer in time.
+        timeouts: ReadCounter = "dbfs_mount_timeouts_total",
+        /// Bytes that programs read, except from the kernel's cache.
+        read_bytes: ReadCounter = "dbfs_mount_read_bytes_total",
+        /// Bytes that programs wrote.
+        written_bytes: ReadCounter = "dbfs_mount_written_bytes_total",
+        /// Bytes of content that were sent to the servers.
+        uploaded_bytes: ReadCounter = "dbfs_mount_uploaded_bytes_total",
+        /// Files that were stored as conflict copies.
+        conflicts: ReadCounter = "dbfs_mount_conflicts_total",
+        /// Files that could not be stored, and went to the recovery directory.
+        unsaved_files: ReadCounter = "dbfs_mount_unsaved_files_total",
+        /// Unsent data in memory.
+        memory_bytes: ReadGauge = "dbfs_mount_memory_bytes",
+        /// Unsent data in the state directory.
+        staging_bytes: ReadGauge = "dbfs_mount_staging_bytes",
+        /// Changes that the servers have not acknowledged yet.
+        queued_changes: ReadGauge = "dbfs_mount_queued_changes",
+        /// Files and directories that the mount keeps in memory.
+        inodes: ReadGauge = "dbfs_mount_inodes",
+        /// Open files.
+        open_files: ReadGauge = "dbfs_mount_open_files",
+        /// 1 if all calls fail until the directory is mounted again, for example because the lease was lost.
+        failed: ReadGauge = "dbfs_mount_failed",
+    }
+}
+
+pub(super) fn register(registry: &prometheus::Registry, filesystem: Filesystem) -> Result<(), PrometheusError> {
+    Metrics::read_with(registry, &[], move |metrics| {
+        let now = filesystem.statistics();
+        metrics.calls.set([], now.calls as f64);
+        metrics.timeouts.set([], now.timeouts as f64);
+        metrics.read_bytes.set([], now.read_bytes as f64);
+        metrics.written_bytes.set([], now.written_bytes as f64);
+        metrics.uploaded_bytes.set([], now.uploaded_bytes as f64);
+        metrics.conflicts.set([], now.conflicts as f64);
+        metrics.unsaved_files.set([], now.unsaved_files as f64);
+        metrics.memory_bytes.set([], now.memory_bytes as f64);
+        metrics.staging_bytes.set([], now.staging_bytes as f64);
+        metrics.queued_changes.set([], now.queued_changes as f64);
+        metrics.inodes.set([], now.inodes as f64);
+        metrics.open_files.set([], now.open_files as f64);
+        metrics.failed.set([], f64::from(u8::from(now.has_failed)));
+    })
+}
