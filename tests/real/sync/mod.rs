@@ -30,6 +30,7 @@ const SCENARIOS: &[fn(&Scenario<'_>)] = &[
     deletion::local_file_changed_after_the_scan_is_kept,
     preserve::links_and_modes_survive_a_round_trip,
     preserve::times_of_directories_and_links_follow_the_source,
+    preserve::stored_special_files_are_skipped_until_they_get_content,
     preserve::setuid_and_invalid_links_are_not_restored,
     preserve::links_do_not_lead_out_of_the_destination,
 ];

@@ -45,6 +45,17 @@ pub(super) fn times_of_directories_and_links_follow_the_source(case: &Scenario<'
     assert_eq!(case.sync("s @/t --up --preserve"), ["touch time s/empty", "upload time s/dir/link"]);
 }
 
+pub(super) fn stored_special_files_are_skipped_until_they_get_content(case: &Scenario<'_>) {
+    case.shell("touch empty; echo 1 > one");
+    case.ok("upload --meta posix.type=fifo empty @/fifo");
+    assert!(case.exits(0, "download -r @ d").err.contains("left out 1 special file"));
+    assert!(case.exits(0, "sync @ d --down --preserve").err.contains("left out 1 special file"));
+    assert_eq!(case.shell("ls d").trim(), "");
+    case.ok("update one @/fifo");
+    case.ok("download -r @ d");
+    assert_eq!(case.shell("cat d/fifo").trim(), "1");
+}
+
 pub(super) fn setuid_and_invalid_links_are_not_restored(case: &Scenario<'_>) {
     case.shell("touch empty; seq 5000 > long");
     case.ok("upload --meta posix.mode=6755 empty @/f");

@@ -124,7 +124,8 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         return Err(Failure::usage("--version is for one file"));
     }
     if let Some(left_out) = plan.left_out.describe() {
-        context.console.note(&format!("left out {left_out} (--preserve restores links)"));
+        let advice = if plan.left_out.symbolic_links > 0 { " (--preserve restores links)" } else { "" };
+        context.console.note(&format!("left out {left_out}{advice}"));
     }
     if args.transfer.dry_run {
         return plan.jobs().try_for_each(|job| print_planned(context, &job?));

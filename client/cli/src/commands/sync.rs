@@ -15,6 +15,7 @@ use crate::output::human;
 use crate::output::json::WithExtra;
 use crate::transfer::attributes::SkippedCounts;
 use crate::transfer::batch::BatchResult;
+use crate::transfer::directory_times::DirectoryTimes;
 use crate::transfer::local_target::{FollowLinks, LocalTarget, TargetOptions};
 use crate::transfer::parallel::{self, JOBS_DEFAULT, PARALLEL_MAX};
 use crate::transfer::remote::Remote;
@@ -158,6 +159,7 @@ async fn run_phases(
         }
     };
     let most = if args.down { args.jobs.min(parallel::DOWNLOADS_MAX) } else { args.jobs };
+    let mut times = (args.up && executor.preserve && !args.dry_run).then(|| DirectoryTimes::new(context));
     for steps in phases {
         if steps.phase.deletes() && parts.has_failures() {
             continue;
@@ -167,6 +169,10 @@ async fn run_phases(
                 bad_copies.print(&report.entry.path, report);
             }
             summary.add(&step, &applied);
+            let relative = step.difference.relative();
+            if let Some(times) = times.as_mut().filter(|_| step.changes_names() && !relative.is_empty()) {
+                times.add(&roots.remote_path(relative.rsplit_once('/').unwrap_or_default().0)?, None)?;
+            }
             print_step(&context.console, roots, &step, &applied, args.dry_run)
         };
         let verb = if steps.phase.deletes() { "deleting" } else { "syncing" };
@@ -178,6 +184,9 @@ async fn run_phases(
         if parts.is_stopped() || (steps.phase == Phase::Root && parts.has_failures()) {
             break;
         }
+    }
+    if let Some(times) = times {
+        times.store(context, client).await;
     }
     bad_copies.print_unreachable();
     Ok(parts)

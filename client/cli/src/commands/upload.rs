@@ -4,6 +4,7 @@
 //! interrupted, `send.rs` first looks up the outcome of that upload and resumes it, to avoid sending data twice.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 use common::ids::VersionId;
 use common::path::RemotePath;
@@ -21,6 +22,7 @@ use crate::output::json::WithExtra;
 use crate::transfer::attributes::{self, SkippedCounts};
 use crate::transfer::batch::BatchResult;
 use crate::transfer::destination;
+use crate::transfer::directory_times::DirectoryTimes;
 use crate::transfer::parallel::{self, TransferOptions};
 use crate::transfer::remote::{Remote, sources_and_destination};
 use crate::transfer::resume::ResumeStates;
@@ -82,7 +84,7 @@ pub struct Args {
 /// The result for one file or directory.
 enum ItemOutcome {
     File(String, Box<UploadDetails>),
-    Directory(RemotePath),
+    Directory(PathBuf, RemotePath),
 }
 
 pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
@@ -150,8 +152,14 @@ async fn upload_all(
         async move { Box::pin(upload_one(&client, &states, work, options, args)).await }
     };
     let (mut files, mut bytes) = (0, 0);
+    let mut times = DirectoryTimes::new(context);
     let print = |done: ItemOutcome| match done {
-        ItemOutcome::Directory(path) => Ok(path.to_string()),
+        ItemOutcome::Directory(local, path) => {
+            if args.preserve {
+                times.add(&path, Some(&local))?;
+            }
+            Ok(path.to_string())
+        }
         ItemOutcome::File(source, details) => {
             files += 1;
             bytes += details.receipt.size.get();
@@ -164,6 +172,7 @@ async fn upload_all(
     let jobs = (plan.expected, plan.jobs);
     let at_once = transfer.files_at_once(&connection.client);
     let mut parts = parallel::run(context, verbs, jobs, at_once, send, print).await?;
+    times.store(context, &connection.client).await;
     let left_out = join_walk(plan.walking).await.unwrap_or_else(|failure| {
         parts.record_list_failure(failure, None);
         SkippedCounts::default()
@@ -198,7 +207,7 @@ async fn upload_one(
         Work::Directory { local, to } => {
             let made = client.make_directory(&to, attributes::read(&local, args.preserve)).await;
             made.map_err(|error| with_upload_hint(error.into(), false))?;
-            Ok(ItemOutcome::Directory(to))
+            Ok(ItemOutcome::Directory(local, to))
         }
         Work::File(item) => {
             if let Some(local) = item.local.as_deref().filter(|_| args.transfer.recursive || args.preserve) {

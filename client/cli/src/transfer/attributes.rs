@@ -11,19 +11,15 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
-use proto::metadata::{EXECUTABLE, MODIFIED_NANOS, OF_CONTENT, PREFIX, S3_MODIFIED, TRUE};
+use proto::metadata::{EXECUTABLE, MODE, MODIFIED_NANOS, OF_CONTENT, PREFIX, S3_MODIFIED, SYMLINK, TRUE, TYPE};
 use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, UTIME_OMIT};
 use serde::Serialize;
 
 use crate::output::failure::Failure;
 use crate::output::human;
 
-/// The metadata key of the permission bits, in octal. It lacks the reserved prefix, because servers refuse reserved
-/// keys that they do not know.
-const MODE: &str = "posix.mode";
-/// The metadata key and value that mark a file as a symbolic link.
-pub(crate) const TYPE: &str = "posix.type";
-pub(crate) const SYMLINK: &str = "symlink";
+/// The number of a device file that was created through a mount.
+const DEVICE: &str = "posix.device";
 /// The permission bits and the sticky bit. Setuid and setgid are neither stored nor restored.
 const MODE_BITS: u32 = 0o1777;
 
@@ -115,9 +111,17 @@ pub(crate) fn has_executable_bit(metadata: &BTreeMap<String, String>) -> bool {
 
 /// The entries of a stored file that still hold when a local file replaces its content and its mode.
 pub(crate) fn user_entries(metadata: BTreeMap<String, String>) -> impl Iterator<Item = (String, String)> {
-    metadata
-        .into_iter()
-        .filter(|(key, _)| !key.starts_with(PREFIX) && key != MODE && !OF_CONTENT.contains(&key.as_str()))
+    metadata.into_iter().filter(|(key, _)| !key.starts_with(PREFIX) && key != MODE && !describes_content(key))
+}
+
+/// Whether the metadata entry `key` is wrong for a file that has received new, regular content.
+pub(crate) fn describes_content(key: &str) -> bool {
+    key == TYPE || key == DEVICE || OF_CONTENT.contains(&key)
+}
+
+/// Whether a mount has stored the file as a FIFO, a socket or a device.
+pub(crate) fn is_special(metadata: &BTreeMap<String, String>) -> bool {
+    metadata.get(TYPE).is_some_and(|value| value != SYMLINK)
 }
 
 pub(crate) fn is_link(metadata: &BTreeMap<String, String>) -> bool {
@@ -212,6 +216,14 @@ mod tests {
             let expected = if mode & 0o100 == 0 { 0o640 } else { 0o750 };
             assert_eq!(back.mode() & 0o777, expected, "{name}");
         }
+    }
+
+    #[test]
+    fn new_content_drops_the_type_of_a_special_file() {
+        let stored = [(TYPE, "char"), (DEVICE, "259"), ("posix.uid", "7")];
+        let stored = BTreeMap::from(stored.map(|(key, value)| (key.to_owned(), value.to_owned())));
+        assert!(is_special(&stored));
+        assert_eq!(user_entries(stored).collect::<Vec<_>>(), [("posix.uid".to_owned(), "7".to_owned())]);
     }
 
     #[test]

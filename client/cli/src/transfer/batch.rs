@@ -18,7 +18,7 @@ const SHOWN_MAX: usize = 20;
 const REMEDIES_MAX: usize = 3;
 
 /// The number of concurrent namespace changes in a large batch. Concurrent changes share Raft commits.
-const CHANGES_AT_ONCE: usize = 16;
+pub(crate) const CHANGES_AT_ONCE: usize = 16;
 
 /// How many of `count` changes run in parallel. A small batch runs sequentially, like separate commands.
 pub(crate) const fn changes_at_once(count: u64) -> usize {

@@ -333,7 +333,9 @@ impl DownloadRequest<'_> {
                 let relative = entry.path.as_str().strip_prefix(above.as_str());
                 let relative = relative.unwrap_or_default().trim_start_matches('/');
                 if entry.is_file() {
-                    if selection.selects(relative) {
+                    if attributes::is_special(&entry.metadata) {
+                        plan.left_out.special_files += 1;
+                    } else if selection.selects(relative) {
                         plan.add_file(&entry, skipped)?;
                     }
                 } else if !selection.has_includes() && !selection.excludes_directory(relative) {

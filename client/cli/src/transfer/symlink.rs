@@ -7,10 +7,11 @@ use std::path::Path;
 
 use common::path::RemotePath;
 use proto::error::ErrorCode;
+use proto::metadata::{SYMLINK, TYPE};
 use tokio::io::AsyncReadExt;
 
 use crate::output::failure::Failure;
-use crate::transfer::attributes::{self, SYMLINK, TYPE};
+use crate::transfer::attributes;
 use crate::transfer::local_target::LocalTarget;
 use client::Client;
 use client::download::{DownloadOptions, DownloadReport, Sink};

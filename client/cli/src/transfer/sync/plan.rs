@@ -44,6 +44,13 @@ pub(crate) struct Step {
     pub(crate) difference: Difference,
 }
 
+impl Step {
+    /// Whether the step may change the time of the directory that contains its entry.
+    pub(crate) const fn changes_names(&self) -> bool {
+        !matches!(self.action, Action::Chmod | Action::Touch)
+    }
+}
+
 /// The phases of a sync. Each phase ends before the next one begins.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Phase {

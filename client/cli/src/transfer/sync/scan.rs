@@ -174,9 +174,11 @@ impl Scan {
         let (mut sorter, mut left_out) =
             (Sorter::new(&SpoolStorage::from_context(&self.context)), SkippedCounts::default());
         let mut see = |relative: &str, entry: &Entry| {
+            let is_special = entry.is_file() && !relative.is_empty() && attributes::is_special(&entry.metadata);
+            left_out.special_files += u64::from(is_special);
             let (kind, is_selected) = match symlink::is_link(entry) {
                 true => (Kind::Link, self.preserve && self.selection.selects(relative)),
-                false if entry.is_file() => (Kind::File, self.selection.selects(relative)),
+                false if entry.is_file() => (Kind::File, !is_special && self.selection.selects(relative)),
                 false => (Kind::Directory, !self.selection.excludes_directory(relative)),
             };
             left_out.symbolic_links += u64::from(kind == Kind::Link && !self.preserve);
