@@ -131,7 +131,7 @@ impl From<Problem> for Error {
             (ErrorCode::NotEmpty, _) => Code::BucketNotEmpty,
             (ErrorCode::AccessLimit, _) => Code::TooManyBuckets,
             (ErrorCode::Exists | ErrorCode::Version, _) => Code::PreconditionFailed,
-            (ErrorCode::Locked | ErrorCode::ExtensionNotAllowed, _) => Code::AccessDenied,
+            (ErrorCode::Locked | ErrorCode::Leased | ErrorCode::ExtensionNotAllowed, _) => Code::AccessDenied,
             (ErrorCode::ContentLost, _) => Code::InvalidObjectState,
             (ErrorCode::Part, _) => Code::InvalidPart,
             (ErrorCode::PartTooSmall, _) => Code::EntityTooSmall,
@@ -152,5 +152,20 @@ impl From<Problem> for Error {
             _ => Code::InternalError,
         };
         Self::new(code, detail)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lease_is_a_conflict_in_rest_and_a_final_error_in_s3() {
+        let message = "/ann/work is leased to ann on laptop";
+        let source = Box::new(proto::error::RpcError::new(common::error::Kind::Conflict, ErrorCode::Leased, message));
+        let problem = Problem::from(client::Error::Call { call: "open upload", source });
+        assert_eq!(problem.status, StatusCode::CONFLICT);
+        let error = Error::from(problem);
+        assert_eq!((error.code, error.message.as_str()), (Code::AccessDenied, message));
     }
 }
