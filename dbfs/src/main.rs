@@ -52,14 +52,14 @@ use common::net::TASKS_PER_EVENT_CHECK;
 use common::shutdown::Shutdown;
 use common::time::Clock;
 use local::launch::RUNTIME_THREADS;
-use mount::helper::Call;
+use mount::fstab::Call;
 use proto::error::ErrorCode;
 
 /// Extra time after a command's grace period before the process exits anyway.
 const END_WITHIN: Duration = Duration::from_millis(500);
 
 fn main() -> ExitCode {
-    let arguments = match mount::helper::translate(std::env::args_os().collect()) {
+    let arguments = match mount::fstab::translate(std::env::args_os().collect()) {
         Ok(Call::Run(arguments)) => arguments,
         Ok(Call::Fake) => return ExitCode::SUCCESS,
         Err(message) => {

@@ -25,6 +25,9 @@ const DEAD_AFTER: Span = Span::seconds(5);
 /// files, two replicas of each, the downloads, and a reserve.
 const DISK_FACTOR: u64 = 12;
 
+/// The name of the mount point in the temporary directory.
+pub(super) const MOUNT_POINT: &str = "mount";
+
 const POLL: Duration = Duration::from_millis(10);
 
 /// A running command, killed when this is dropped.
@@ -186,6 +189,8 @@ impl DemoEnvironment {
         if let Some(processes) = self.processes.take() {
             processes.stop(&self.context.seams.clock).await;
         }
+        // With the servers gone, an interrupted `dbfs mount` can no longer succeed after this.
+        crate::mount::unmount::discard(&self.scratch_path(MOUNT_POINT), &self.context.seams.clock).await?;
         let path = self.directory.path().to_owned();
         if self.keep {
             let path = self.directory.keep();

@@ -7,6 +7,7 @@
 
 mod environment;
 mod key_value;
+mod mounted;
 mod sample_files;
 mod scenario;
 mod web;

@@ -1,6 +1,6 @@
 //! The steps of the demonstration: store files, list and search them, kill a node during an upload, kill a leader while
-//! it holds a key-value store, wait until redundancy is back, verify every byte, update, delete, share, use HTTP, kill
-//! a whole cluster.
+//! it holds a key-value store, wait until redundancy is back, verify every byte, update, delete, share, use HTTP,
+//! mount, kill a whole cluster.
 
 use std::collections::BTreeSet;
 use std::os::unix::fs::FileExt;
@@ -20,7 +20,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::environment::DemoEnvironment;
 use super::sample_files::{self, LEFT_OUT, SampleFiles};
-use super::{key_value, web};
+use super::{key_value, mounted, web};
 
 const POLL: Duration = Duration::from_millis(20);
 /// How long each recovery may take.
@@ -69,7 +69,9 @@ pub(super) async fn run(demo: &mut DemoEnvironment, size: ByteCount) -> Result<(
     share(demo).await?;
     demo.print_step("12. Upload and download a file over HTTP, through the gateway")?;
     web::round_trip(demo, &client).await?;
-    demo.print_step("13. The status shows the dead nodes")?;
+    demo.print_step("13. Mount a bucket, and write a file to it as to a local directory")?;
+    mounted::round_trip(demo, &client).await?;
+    demo.print_step("14. The status shows the dead nodes")?;
     demo.dbfs(&["status"], Exit::Ok).await?;
     kill_cluster(demo, &client, &killed).await
 }
@@ -303,7 +305,7 @@ async fn share(demo: &DemoEnvironment) -> Result<(), Failure> {
 
 /// `dead` lists the nodes that earlier steps have killed.
 async fn kill_cluster(demo: &mut DemoEnvironment, client: &Client, dead: &[String]) -> Result<(), Failure> {
-    demo.print_step("14. Replicate a bucket, kill a whole cluster, and read every file of the bucket")?;
+    demo.print_step("15. Replicate a bucket, kill a whole cluster, and read every file of the bucket")?;
     let (source, back, remote) = (demo.scratch_path("records"), demo.scratch_path("records-back"), "/vault/records");
     std::fs::create_dir(&source).map_err(|error| Failure::local("cannot create", &source, &error))?;
     let name = |number: u64| format!("{number}.bin");

@@ -13,6 +13,7 @@ use super::table;
 
 const DEVICE: &str = "/dev/fuse";
 const FUSE_CONFIG: &str = "/etc/fuse.conf";
+const CAP_SYS_ADMIN: u64 = 1 << 21;
 
 pub(super) fn cannot(verb: &str, directory: &Path, reason: impl std::fmt::Display) -> Failure {
     let directory = directory.display().to_string();
@@ -62,6 +63,10 @@ pub(crate) fn check_fuse(allow_other: bool) -> Result<(), Failure> {
         };
         return refuse(format!("FUSE is unavailable: cannot open {DEVICE}: {error}"), hint);
     }
+    if !may_gain_admin_capability() {
+        let message = "FUSE is unavailable: this process cannot gain the capability SYS_ADMIN";
+        return refuse(message.to_owned(), "a container needs `--cap-add SYS_ADMIN`");
+    }
     if system::is_root() {
         return Ok(());
     }
@@ -79,4 +84,11 @@ pub(crate) fn check_fuse(allow_other: bool) -> Result<(), Failure> {
         return refuse(message, "add the line, or run as root");
     }
     Ok(())
+}
+
+/// Without the capability in the bounding set, neither root nor `fusermount3` can mount.
+fn may_gain_admin_capability() -> bool {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let set = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("CapBnd:")?.trim(), 16).ok());
+    set.is_none_or(|set| set & CAP_SYS_ADMIN != 0)
 }

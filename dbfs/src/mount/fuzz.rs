@@ -5,7 +5,7 @@ use std::os::unix::ffi::OsStringExt;
 
 use dbfs_tests::fuzz::{Target, run};
 
-use super::helper::{Call, translate};
+use super::fstab::{Call, translate};
 use super::table;
 
 /// No option may add an argument that is not a flag, which would take the place of the path.

@@ -171,7 +171,7 @@ impl Mount {
         let fail = |reason: String| cannot("mount at", &self.directory, reason.trim());
         metrics::register(&seams.metrics, self.filesystem.clone()).map_err(|error| fail(error.to_string()))?;
         let session = Session::start(&self.filesystem).map_err(|error| {
-            fail(error.to_string()).hint("a container needs `--device /dev/fuse --cap-add SYS_ADMIN`")
+            fail(error.to_string()).hint("check whether AppArmor, SELinux or a seccomp profile forbids FUSE mounts")
         })?;
         self.record.device = self.topmost_device().unwrap_or_default();
         self.record_file.write(&self.record);

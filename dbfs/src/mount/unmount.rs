@@ -73,6 +73,19 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     console.answer(&json, || format!("unmounted {shown}{result}"))
 }
 
+/// Removes the DBFS mount at `directory`, if there is one, and kills its process. Its unsent changes are lost.
+pub(crate) async fn discard(directory: &Path, clock: &Clock) -> Result<(), Failure> {
+    let fail = |error| cannot("unmount", directory, error);
+    let directory = table::resolve(directory).map_err(fail)?;
+    let Some(entry) = table::find(&directory)?.filter(table::Entry::is_dbfs) else { return Ok(()) };
+    if let Some(process) = RecordFile::find(&entry).and_then(|(_, record)| record.process) {
+        while process.signal(Signal::KILL) {
+            clock.sleep(POLL).await;
+        }
+    }
+    system::unmount(&directory, IfBusy::Detach).map_err(fail)
+}
+
 async fn unmount(directory: &Path, if_busy: IfBusy, clock: &Clock) -> std::io::Result<()> {
     let started = clock.now();
     loop {
