@@ -263,3 +263,9 @@ groups:
         annotations:
           summary: "Tier {{ $labels.tier }} needs over an hour to upload its backlog of {{ $value | humanize1024 }}B"
           runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfstierbacklog"
+      - alert: DbfsMountFailing
+        expr: max by (namespace, node) (dbfs_mount_failed + increase(dbfs_mount_unsaved_files_total[1h])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Mount {{ $labels.node }} has failed, or could not store files"
+          runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfsmountfailing"

@@ -451,3 +451,20 @@ tests:
           - exp_labels: {namespace: 'slow', tier: 'cold', severity: 'warning'}
             exp_annotations: {summary: "Tier cold needs over an hour to upload its backlog of 1MiB", runbook_url: docs/operate/alerts.md#dbfstierbacklog}
       - {eval_time: 45m, alertname: DbfsTierBacklog}
+  - name: DbfsMountFailing
+    interval: 1m
+    input_series:
+      - {series: 'dbfs_mount_failed{cluster="mounts", node="a:/mnt"}', values: '0x10 1x5 0x80'}
+      - {series: 'dbfs_mount_unsaved_files_total{cluster="mounts", node="a:/mnt"}', values: '0x95'}
+      - {series: 'dbfs_mount_failed{cluster="mounts", node="b:/mnt"}', values: '0x95'}
+      - {series: 'dbfs_mount_unsaved_files_total{cluster="mounts", node="b:/mnt"}', values: '0x10 2x85'}
+    alert_rule_test:
+      - {eval_time: 8m, alertname: DbfsMountFailing}
+      - eval_time: 13m
+        alertname: DbfsMountFailing
+        exp_alerts:
+          - exp_labels: {node: 'a:/mnt', severity: 'warning'}
+            exp_annotations: {summary: "Mount a:/mnt has failed, or could not store files", runbook_url: docs/operate/alerts.md#dbfsmountfailing}
+          - exp_labels: {node: 'b:/mnt', severity: 'warning'}
+            exp_annotations: {summary: "Mount b:/mnt has failed, or could not store files", runbook_url: docs/operate/alerts.md#dbfsmountfailing}
+      - {eval_time: 90m, alertname: DbfsMountFailing}
