@@ -68,6 +68,10 @@ fn install_and_purge_keep_user_data() {
 
     dpkg(&root, "--install", &package);
     run(Command::new(root.join("usr/bin/dbfs")).arg("version"));
+    for helper in ["mount.dbfs", "mount.fuse.dbfs"] {
+        run(Command::new(root.join("usr/sbin").join(helper)).args(["/a", "/mnt", "-f", "-o", "_netdev,exclusive"]));
+    }
+    assert!(root.join("usr/lib/systemd/system/dbfs-mount@.service").is_file());
     let (data, configuration) = (root.join("var/lib/dbfs"), root.join("etc/dbfs"));
     let users = fs::read_to_string(root.join("etc/passwd")).unwrap();
     let user = fs::metadata(&data).unwrap().uid();
@@ -130,5 +134,17 @@ fn units_stay_below_the_exposure_threshold() {
         command.args(["security", "--offline=true", "--threshold", EXPOSURE_MAX]).arg(units.join(unit));
         let complaints = String::from_utf8(run(&mut command).stderr).unwrap();
         assert_eq!(complaints, "", "{unit}");
+    }
+}
+
+/// Any setting that gives the unit its own mount namespace would hide the mount.
+#[test]
+fn mount_unit_is_valid_and_shares_its_mounts() {
+    let unit = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().join("packaging/systemd/dbfs-mount@.service");
+    let text = fs::read_to_string(&unit).unwrap();
+    assert!(text.contains("\nType=notify\n") && !text.contains("\nPrivate") && !text.contains("\nProtect"), "{text}");
+    if are_installed(&["systemd-analyze"]) {
+        let output = run(Command::new("systemd-analyze").args(["security", "--offline=true"]).arg(unit));
+        assert_eq!(String::from_utf8_lossy(&output.stderr), "");
     }
 }

@@ -7,15 +7,31 @@ use std::process::Command;
 use dbfs_tests::skip;
 use serde_json::Value;
 
-use super::{installations, to_text};
+use super::{command_of, documents, installations, repository, to_text};
 
 /// The oldest version is 1.27.
 const OLDEST: u32 = 27;
+const OLDEST_WITH_SIDECARS: u32 = 29;
 /// Custom resources of the Prometheus operator and cert-manager, for which Kubernetes has no schema.
 const FOREIGN: [&str; 2] = ["with api version monitoring.coreos.com/v1", "with api version cert-manager.io/v1"];
 
 #[test]
 fn every_version_of_kubernetes_accepts_all_objects() {
+    // Most objects occur in several installations, so validate each only once.
+    let all = installations().into_iter().flat_map(|(_, all)| all);
+    let distinct: BTreeMap<String, Value> = all.map(|object| (object.to_string(), object)).collect();
+    let distinct: Vec<Value> = distinct.into_values().collect();
+    validate(&distinct, OLDEST);
+}
+
+#[test]
+fn mount_example_is_valid_and_understands_its_arguments() {
+    let all = documents(&std::fs::read_to_string(repository().join("k8s/examples/mount.yaml")).unwrap());
+    assert!(matches!(command_of(&all[0]["spec"]["initContainers"][1]), crate::command_line::Command::Mount(_)));
+    validate(&all, OLDEST_WITH_SIDECARS);
+}
+
+fn validate(objects: &[Value], oldest: u32) {
     let Ok(version) = Command::new("kubernetes-validate").arg("--version").output() else {
         skip("kubernetes-validate is not installed: pip install kubernetes-validate");
         return;
@@ -23,15 +39,11 @@ fn every_version_of_kubernetes_accepts_all_objects() {
     // The validator's version number is the newest Kubernetes version for which it has schemas.
     let version = String::from_utf8(version.stdout).unwrap();
     let newest: u32 = version.trim().split('.').nth(1).unwrap().parse().unwrap();
-    let versions = (OLDEST..=newest).map(|minor| format!("--kubernetes-version=1.{minor}"));
+    let versions = (oldest..=newest).map(|minor| format!("--kubernetes-version=1.{minor}"));
 
-    // Most objects occur in several installations, so validate each only once.
-    let all = installations().into_iter().flat_map(|(_, all)| all);
-    let distinct: BTreeMap<String, Value> = all.map(|object| (object.to_string(), object)).collect();
-    let distinct: Vec<Value> = distinct.into_values().collect();
     let place = tempfile::tempdir().unwrap();
     let file = place.path().join("all.yaml");
-    std::fs::write(&file, to_text(&distinct).unwrap()).unwrap();
+    std::fs::write(&file, to_text(objects).unwrap()).unwrap();
 
     let output =
         Command::new("kubernetes-validate").args(["--strict", "--quiet"]).args(versions).arg(file).output().unwrap();
