@@ -10,7 +10,7 @@ use std::io::{BufRead, BufReader};
 use std::net::TcpStream;
 use std::process::{Child, Stdio};
 
-use dbfs_tests::{Installation, Ran, Shape, interruptible, signal, until};
+use dbfs_tests::{Installation, Ran, Shape, interruptible, signal, skip, until};
 use serde_json::Value;
 
 use page::Page;
@@ -38,6 +38,7 @@ fn every_command_prints_json_as_documented() {
     let differences = contract.run(&["check", "--preserve", "TREE", "/admin/t"]).out;
     contract.page.check("check", &values(&differences)[0]);
     contract.change_disks();
+    contract.mount();
     contract.watch();
     contract.check_doctor();
     for (arguments, path) in rows::FAILURES {
@@ -208,6 +209,31 @@ impl Contract {
         let text = std::fs::read_to_string(&config).unwrap().replace(&self.local("DISK"), &self.local("EMPTY"));
         std::fs::write(self.local("CONFIG"), text).unwrap();
         self.check_success("node disk add", &["node", "disk", "replace", "-n", "EMPTY", "--config", "CONFIG"]);
+    }
+
+    fn mount(&mut self) {
+        if std::fs::File::options().read(true).write(true).open("/dev/fuse").is_err() {
+            skip("/dev/fuse is unavailable; run this test as a user who can mount FUSE file systems");
+            return self.succeeded.extend(["mount", "unmount", "lease-list", "lease-break"].map(str::to_owned));
+        }
+        std::fs::create_dir(self.local("MOUNTED")).unwrap();
+        let mounted = self.run(&["mount", "/admin/t", "MOUNTED", "--detach"]).ok();
+        let id = values(&mounted.out)[0]["id"].as_str().unwrap().to_owned();
+        // The output is checked only after the unmount, so that a failed check leaves no mount behind.
+        let rows: [(&str, &[&str]); 5] = [
+            ("lease list", &["lease", "list"]),
+            ("status", &["status"]),
+            ("lease --dry-run", &["lease", "break", "-n", &id]),
+            ("lease break", &["lease", "break", "--yes", &id]),
+            ("unmount", &["unmount", "MOUNTED"]),
+        ];
+        let results = rows.map(|(section, arguments)| (section, arguments, self.run(arguments)));
+        for (section, arguments, ran) in results.into_iter().chain([("mount", ["mount"].as_slice(), mounted)]) {
+            let ran = ran.ok();
+            self.check_stderr(&ran.err);
+            self.page.check(section, &values(&ran.out)[0]);
+            self.succeeded.insert(self.command_of(arguments));
+        }
     }
 
     /// `status --watch` prints until it is interrupted.
