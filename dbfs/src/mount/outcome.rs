@@ -12,7 +12,7 @@ pub(super) fn check(directory: &Path, report: &Report) -> Result<(), Failure> {
     let directory = directory.display().to_string();
     let failure = match (&report.recovery_directory, &report.failure) {
         (None, None) if report.unsaved_files == 0 => return Ok(()),
-        (None, Some(reason)) if reason.contains("lease") => {
+        (None, Some(reason)) if reason.contains("lost its lease") => {
             Failure::of(ErrorCode::LeaseLost, format!("{directory} is unmounted, but the mount had failed: {reason}"))
         }
         (recovery, reason) => {
@@ -37,13 +37,13 @@ mod tests {
         let result = |report: &Report| check(Path::new("/mnt/x"), report);
         assert_eq!(result(&Report::default()), Ok(()));
         let failed = |reason: &str| Report { failure: Some(reason.to_owned()), ..Report::default() };
-        assert_eq!(result(&failed("no server answered")).unwrap_err().code, ErrorCode::Unsaved);
-        let lost = failed("the lease was lost");
+        assert_eq!(result(&failed("/a/release was refused")).unwrap_err().code, ErrorCode::Unsaved);
+        let lost = failed("mount 7 has lost its lease");
         assert_eq!(result(&lost).unwrap_err().code, ErrorCode::LeaseLost);
         let unsaved = Report { unsaved_files: 2, recovery_directory: Some("/state/unsaved".into()), ..lost };
         assert_eq!(
             result(&unsaved).unwrap_err().to_string(),
-            "error[E_UNSAVED]: /mnt/x is unmounted, but 2 files could not be stored, see /state/unsaved: the lease was lost"
+            "error[E_UNSAVED]: /mnt/x is unmounted, but 2 files could not be stored, see /state/unsaved: mount 7 has lost its lease"
         );
     }
 }

@@ -18,6 +18,7 @@ use super::{outcome, table};
 
 /// A program that has just ended, or a file indexer, may use the mount for a moment.
 const BUSY_WAIT: Duration = Duration::from_millis(500);
+const SILENT_WAIT: Duration = Duration::from_secs(5);
 const KILLED: &str =
     "its process was killed: changes after the last fsync, or in shared mode the last close, may be lost";
 const IN_USE: &str = "its process still serves a bind mount or a container, and continues to store their changes";
@@ -44,6 +45,11 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let entry =
         entry.ok_or_else(|| refuse("it is not a DBFS mount").hint("`findmnt -t fuse.dbfs` lists the mounts"))?;
     std::env::set_current_dir("/").ok();
+    let waiting = context.clone();
+    tokio::spawn(async move {
+        waiting.seams.clock.sleep(SILENT_WAIT).await;
+        waiting.console.note("waiting for the mount to store its changes");
+    });
     let process = RecordFile::find(&entry);
     let is_dead = process.is_none() && system::is_dead(&directory, clock).await;
     let if_busy = if args.force || is_dead { IfBusy::Detach } else { IfBusy::Fail };
