@@ -54,6 +54,7 @@ impl Filesystem {
                 queue: Default::default(),
                 locks: HashMap::new(),
                 repeated_opens: HashMap::new(),
+                prefetched: Default::default(),
                 space: Space::default(),
                 failure: None,
                 unreported: None,

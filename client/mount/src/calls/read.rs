@@ -14,6 +14,9 @@ impl Filesystem {
     /// Returns `length` bytes, or fewer at the end of the file.
     pub async fn read(&self, handle: HandleId, offset: u64, length: u64) -> Result<Bytes> {
         let (id, _) = self.working_state()?.handles.file(handle)?;
+        if self.options.exclusive && offset == 0 {
+            self.prefetch_siblings(&mut self.state.lock(), id).ok();
+        }
         self.read_node(id, offset, length).await
     }
 

@@ -21,7 +21,7 @@ pub(crate) struct Base {
 /// The means of reading a base. They are kept only while the file is open.
 #[derive(Default)]
 struct Sources {
-    /// The content of a small version that this mount has written.
+    /// The content of a small version that this mount has written or has read ahead.
     bytes: Option<(Bytes, OwnedSemaphorePermit)>,
     reader: Option<Reader>,
 }
@@ -33,6 +33,12 @@ impl Base {
 
     pub(crate) fn bytes(&self) -> Option<Bytes> {
         self.sources.lock().bytes.as_ref().map(|(bytes, _)| bytes.clone())
+    }
+
+    /// Whether a read needs no lookup.
+    pub(crate) fn is_fetched(&self) -> bool {
+        let sources = self.sources.lock();
+        sources.bytes.is_some() || sources.reader.is_some()
     }
 
     pub(crate) fn keep_bytes(&self, bytes: Bytes, permit: OwnedSemaphorePermit) {

@@ -69,6 +69,8 @@ impl Filesystem {
     }
 
     async fn read_base(&self, base: &Arc<Base>, at: &Location, range: Range<u64>, reads_ahead: bool) -> Result<Bytes> {
+        // The file may be being read ahead.
+        drop(base.opening.lock().await);
         if let Some(bytes) = base.bytes() {
             return Ok(bytes.slice(range.start as usize..range.end as usize));
         }

@@ -5,3 +5,4 @@ pub(crate) mod content;
 pub(crate) mod staging;
 
 mod gather;
+mod prefetch;

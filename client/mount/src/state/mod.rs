@@ -9,7 +9,7 @@ pub(crate) mod tree;
 
 pub(crate) mod absorb;
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 
 use common::time::Instant;
 use proto::mounts::v1 as wire;
@@ -18,6 +18,7 @@ use crate::errno::Errno;
 use crate::report::Statistics;
 use handles::Handles;
 use lock_table::LockTable;
+use node::NodeId;
 use queue::Queue;
 use tree::Tree;
 
@@ -29,6 +30,8 @@ pub(crate) struct State {
     pub(crate) locks: HashMap<u64, LockTable>,
     /// By thread id: the opens that were refused with `ESTALE`, and that the kernel is about to repeat.
     pub(crate) repeated_opens: HashMap<u32, (wire::Place, Instant)>,
+    /// The files that were last read ahead, oldest first.
+    pub(crate) prefetched: VecDeque<NodeId>,
     /// The last known space, which decides whether changes may be queued.
     pub(crate) space: wire::Space,
     /// Why all calls fail.

@@ -63,6 +63,8 @@ pub(crate) struct Directory {
     pub(crate) is_complete: bool,
     /// In exclusive mode: a lookup has loaded the first page.
     pub(crate) was_probed: bool,
+    /// In exclusive mode: the file that was last read from its start.
+    pub(crate) last_read: Option<NodeId>,
     /// The names whose removal is queued, each with the number of the round that sends it.
     pub(crate) removed: HashMap<String, u64>,
     /// The tick of the last local change that this directory no longer remembers. Older replies cannot be used.

@@ -1,0 +1,74 @@
+//! Reads the next small files of a directory ahead, while a program reads them in order of name.
+//!
+//! The client sends concurrent lookups in one request, which costs much less than one request per file. A shared mount
+//! does not read ahead, because each `open` has to ask the supernodes anyway.
+
+use std::ops::Bound;
+use std::sync::Arc;
+
+use common::ids::VersionId;
+use common::path::RemotePath;
+
+use super::base::Base;
+use crate::attributes::Kind;
+use crate::errno::Result;
+use crate::filesystem::Filesystem;
+use crate::state::State;
+use crate::state::node::NodeId;
+
+const FILE_BYTES_MAX: u64 = 128 << 10;
+/// How many entries of the directory one step looks at.
+const STEP_ENTRIES: usize = 32;
+/// How many files stay in memory although no program has opened them (P10).
+const UNREAD_FILES_MAX: usize = 4 * STEP_ENTRIES;
+
+impl Filesystem {
+    /// Call this before the first byte of a file is read.
+    pub(crate) fn prefetch_siblings(&self, state: &mut State, id: NodeId) -> Result<()> {
+        let node = state.tree.node(id)?;
+        let (parent, name, is_fetched) = (node.parent, node.place.name.clone(), node.file()?.content.base.is_fetched());
+        let directory = state.tree.directory(parent)?;
+        let last_read = directory.last_read.replace(id);
+        if is_fetched {
+            return Ok(());
+        }
+        let entries = |from, to| directory.children.range::<str, _>((from, to)).map(|(_, id)| *id);
+        let before: Vec<_> = entries(Bound::Unbounded, Bound::Excluded(&*name)).rev().take(STEP_ENTRIES).collect();
+        let after: Vec<_> = entries(Bound::Excluded(&*name), Bound::Unbounded).take(STEP_ENTRIES).collect();
+        if before.into_iter().find(|id| stored_base(state, *id).is_some()) != last_read {
+            return Ok(());
+        }
+
+        let mut files = Vec::new();
+        for id in after {
+            if let Some(base) = stored_base(state, id).filter(|it| it.size <= FILE_BYTES_MAX && !it.is_fetched()) {
+                files.push((base, state.tree.location(id)?.path));
+                state.prefetched.push_back(id);
+            }
+        }
+        for id in state.prefetched.drain(..state.prefetched.len().saturating_sub(UNREAD_FILES_MAX)) {
+            state.tree.file(id).into_iter().filter(|file| file.users == 0).for_each(|file| file.content.base.close());
+        }
+        let filesystem = self.clone();
+        tokio::spawn(async move {
+            let fetches = futures::future::join_all(files.iter().map(|(base, path)| filesystem.prefetch(base, path)));
+            filesystem.shutdown.guard(fetches).await
+        });
+        Ok(())
+    }
+
+    /// A failure is left for the program's own read to report.
+    async fn prefetch(&self, base: &Base, path: &RemotePath) -> Option<()> {
+        let _opening = base.opening.try_lock().ok()?;
+        let permit = Arc::clone(&self.base_memory).try_acquire_many_owned(base.size as u32).ok()?;
+        let reader = self.client.open_reader(path, Some(VersionId::new(base.version))).await.ok()?;
+        base.keep_bytes(reader.read_parts(0, base.size).await.ok()?.concat().into(), permit);
+        Some(())
+    }
+}
+
+/// The base of a regular file that is not empty and has no unpublished changes.
+fn stored_base(state: &mut State, id: NodeId) -> Option<Arc<Base>> {
+    let content = &state.tree.node(id).ok().filter(|node| node.kind == Kind::File)?.file().ok()?.content;
+    (content.size > 0 && !content.is_dirty()).then(|| Arc::clone(&content.base))
+}
