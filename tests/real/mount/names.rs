@@ -1,6 +1,6 @@
 //! Inode numbers, the times of directories, and long listings.
 
-use mount::{AttributeChange, Time};
+use mount::{AttributeChange, Errno, Time};
 
 use super::driver::block_on;
 use super::{Mode, User};
@@ -56,6 +56,17 @@ fn time_of_a_directory_follows_its_names() {
         mount.unmount();
         user.upload("d/uploaded", b"x");
         assert!(user.mount(mode).stat("d").unwrap().modified > before);
+    });
+}
+
+#[test]
+fn used_name_is_refused_with_eexist() {
+    User::in_each_mode("used-name", |user, mode| {
+        user.upload("d/f", b"");
+        let mount = user.mount(mode);
+        for path in ["d", "d/f"] {
+            assert_eq!([mount.symlink(b"target", path), mount.make_directory(path)], [Err(Errno::EXIST); 2], "{path}");
+        }
     });
 }
 

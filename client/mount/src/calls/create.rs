@@ -96,7 +96,8 @@ impl Filesystem {
         let content = node.file()?.content.clone();
         let mut job = Job::new(node, location, content);
         job.target.if_absent = true;
-        let published = self.publish(&job).await?;
+        let published =
+            self.publish(&job).await.map_err(|errno| if errno == Errno::ISDIR { Errno::EXIST } else { errno })?;
         let file = node.file()?;
         file.content.rebase(&published.base, job.content.sequence);
         let since = (job.content.size > 0).then(|| self.now());
