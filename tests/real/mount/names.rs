@@ -2,7 +2,7 @@
 
 use mount::{AttributeChange, Errno, Time};
 
-use super::driver::block_on;
+use super::driver::{UPDATE, block_on};
 use super::{Mode, User};
 
 #[test]
@@ -60,13 +60,18 @@ fn time_of_a_directory_follows_its_names() {
 }
 
 #[test]
-fn used_name_is_refused_with_eexist() {
+fn names_in_use_are_not_taken_over() {
     User::in_each_mode("used-name", |user, mode| {
         user.upload("d/f", b"");
         let mount = user.mount(mode);
         for path in ["d", "d/f"] {
             assert_eq!([mount.symlink(b"target", path), mount.make_directory(path)], [Err(Errno::EXIST); 2], "{path}");
         }
+        mount.make_directory("e").unwrap();
+        let new = mount.create("e/new", UPDATE).unwrap();
+        assert_eq!([mount.rename("d", "e"), mount.remove("e")], [Err(Errno::NOTEMPTY); 2]);
+        new.close().unwrap();
+        mount.unmount();
     });
 }
 

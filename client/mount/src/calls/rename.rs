@@ -39,6 +39,12 @@ impl Filesystem {
         if is_file && self.queues {
             return self.queue_move(it).await;
         }
+        // The supernodes do not know of new files that are still open.
+        if let Some(replaced) = replaced.filter(|_| self.queues)
+            && !self.is_empty_directory(replaced).await?
+        {
+            return Err(Errno::NOTEMPTY);
+        }
         // The supernodes may refuse to move a directory for reasons that the mount cannot foresee.
         self.drain().await?;
         if is_file && replaced.is_some() {
