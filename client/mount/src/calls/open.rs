@@ -5,6 +5,8 @@
 
 use std::time::Duration;
 
+use proto::mounts::v1 as wire;
+
 use crate::errno::{Errno, Result};
 use crate::filesystem::Filesystem;
 use crate::state::State;
@@ -43,8 +45,7 @@ impl Filesystem {
                 Ok(()) if self.state.lock().tree.file(id)?.is_stale_in_kernel => {}
                 checked => return checked.and_then(|()| self.add_handle(&mut *self.working_state()?, id, mode)),
             }
-            self.state.lock().repeated_opens.insert(thread, (place, self.now()));
-            return Err(Errno::STALE);
+            return Err(self.refuse_as_stale(thread, place));
         }
         // The kernel drops the pages of a truncated file by itself, and holds locks meanwhile.
         if !mode.truncates {
@@ -53,6 +54,13 @@ impl Filesystem {
         let state = &mut *self.working_state()?;
         state.tree.file(id)?.is_stale_in_kernel &= !mode.truncates;
         self.add_handle(state, id, mode)
+    }
+
+    /// Records that the thread's `open` of `place` is refused with `ESTALE`. The kernel repeats it only once, so the next
+    /// one must not be refused.
+    pub(crate) fn refuse_as_stale(&self, thread: u32, place: wire::Place) -> Errno {
+        self.state.lock().repeated_opens.insert(thread, (place, self.now()));
+        Errno::STALE
     }
 
     /// Checks that the node is still the file at its name, and updates it.

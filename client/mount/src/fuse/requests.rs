@@ -252,12 +252,17 @@ impl fuser::Filesystem for Dispatcher {
         reply: ReplyCreate,
     ) {
         let (name, new) = (convert::name(name), NewEntry::new(Kind::File, mode, convert::owner(owner)));
+        let thread = request.pid();
         let must_be_new = flags.cast_unsigned() & rustix::fs::OFlags::EXCL.bits() != 0;
         let (mode, open_flags) = (convert::open_mode(flags), self.open_flags(convert::open_mode(flags)));
         let call = |it: Filesystem| async move {
-            match it.create_and_open(NodeId(parent.0), &name?, new, mode).await {
+            let (parent, name) = (NodeId(parent.0), name?);
+            match it.create_and_open(parent, &name, new, mode).await {
                 // Another client has just created the file. The kernel looks it up, and opens it.
-                Err(Errno::EXIST) if !must_be_new => Err(Errno::STALE),
+                Err(Errno::EXIST) if !must_be_new => {
+                    let place = it.state.lock().tree.place(parent, &name)?;
+                    Err(it.refuse_as_stale(thread, place))
+                }
                 created => created,
             }
         };
