@@ -1,8 +1,8 @@
 //! Makes the calls on a [`Filesystem`] that the kernel makes for a program, without FUSE.
 //!
-//! Like the kernel, it caches names, repeats a call once with fresh names after `ESTALE`, and closes a file with a flush
-//! and a release. Unlike the kernel, it keeps names until they are stale or dropped, caches no pages, and leaves it to
-//! the caller to pass entries of the right kind.
+//! Like the kernel, it caches names, repeats a call once with fresh names after `ESTALE`, and closes a file with a
+//! flush and a release. Unlike the kernel, it keeps names until they are stale or dropped, caches no pages, and leaves
+//! it to the caller to pass entries of the right kind.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;

@@ -40,7 +40,10 @@ fn programs_work_at_length_in_an_exclusive_mount() {
 }
 
 /// The prefixes of the tests that must fail, each with its reason.
-const EXPECTED_FAILURES: [(&str, &str); 1] = [("link::", "there are no hard links")];
+const EXPECTED_FAILURES: [(&str, &str); 2] = [
+    ("link::", "there are no hard links"),
+    ("open::interact_2gb", "holes are stored as zeros, and the quota keeps the test short"),
+];
 
 const CONFIGURATION: &str = r#"
 [features]
@@ -56,6 +59,7 @@ entries = [["nobody", "nogroup"], ["daemon", "daemon"]]
 fn run_pjdfstest(flags: &[&str]) {
     let Some(installation) = start("pjdfstest") else { return };
     std::fs::write(installation.scratch().join("pjdfstest.toml"), CONFIGURATION).unwrap();
+    installation.run(["bucket", "set", "admin", "--quota", "500MiB"]).ok();
     let mount = Mounted::new(&installation, "mnt", &[flags, &["--allow-other"]].concat());
     let script = r#"NO_COLOR=1 pjdfstest --configuration-file pjdfstest.toml --path "$PWD/mnt""#;
     let ran = Ran::from(shell(&installation, script).output().unwrap());
