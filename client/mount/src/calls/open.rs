@@ -56,8 +56,8 @@ impl Filesystem {
         self.add_handle(state, id, mode)
     }
 
-    /// Records that the thread's `open` of `place` is refused with `ESTALE`. The kernel repeats it only once, so the next
-    /// one must not be refused.
+    /// Records that the thread's `open` of `place` is refused with `ESTALE`. The kernel repeats it only once, so the
+    /// next one must not be refused.
     pub(crate) fn refuse_as_stale(&self, thread: u32, place: wire::Place) -> Errno {
         self.state.lock().repeated_opens.insert(thread, (place, self.now()));
         Errno::STALE
