@@ -224,7 +224,19 @@ fn every_page_with_commands_is_run_or_says_why_not() {
         .chain(FOR_OPERATORS)
         .chain(REBUILDS)
         .chain(RESTORES)
-        .chain([QUICK_START, MOUNT, KEY_VALUE, S3, SALVAGE, LOST_CLUSTER, OVERLAY, ENCRYPTION, TIER, ALERTS, machines::PAGE])
+        .chain([
+            QUICK_START,
+            MOUNT,
+            KEY_VALUE,
+            S3,
+            SALVAGE,
+            LOST_CLUSTER,
+            OVERLAY,
+            ENCRYPTION,
+            TIER,
+            ALERTS,
+            machines::PAGE,
+        ])
         .chain(NOT_RUN.map(|(page, _)| page))
         .collect();
     let all = DIRECTORIES.into_iter().flat_map(pages_in).map(|page| page.replace("./", ""));

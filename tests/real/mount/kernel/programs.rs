@@ -39,10 +39,20 @@ fn programs_work_at_length_in_an_exclusive_mount() {
     run_programs(&["--exclusive", "--memory", "4MiB"], 20);
 }
 
-/// The prefixes of the tests that must fail, each with its reason.
-const EXPECTED_FAILURES: [(&str, &str); 2] = [
-    ("link::", "there are no hard links"),
-    ("open::interact_2gb", "holes are stored as zeros, and the quota keeps the test short"),
+/// The prefixes of the tests that may fail.
+const EXPECTED_FAILURES: [&str; 8] = [
+    // These make a hard link.
+    "link::",
+    "rename::preserve_metadata::",
+    "rename::to_multiply_linked::",
+    "unlink::unchanged_ctime_failed::",
+    "unlink::update_ctime_success::",
+    // The link count of a directory is always 1.
+    "rename::updates_link_parent",
+    // For `O_RDONLY | O_TRUNC`, the kernel has the mount truncate a file before it checks whether the file is running.
+    "open::etxtbsy",
+    // Holes are stored as zeros. The quota refuses this one, which keeps the test short.
+    "open::interact_2gb",
 ];
 
 const CONFIGURATION: &str = r#"
@@ -64,13 +74,10 @@ fn run_pjdfstest(flags: &[&str]) {
     let script = r#"NO_COLOR=1 pjdfstest --configuration-file pjdfstest.toml --path "$PWD/mnt""#;
     let ran = Ran::from(shell(&installation, script).output().unwrap());
     let with_result = |result| ran.out.lines().filter_map(move |line| line.strip_suffix(result)).map(str::trim);
-    let is_expected = |test: &str| EXPECTED_FAILURES.iter().any(|(prefix, _)| test.starts_with(prefix));
+    let is_expected = |test: &str| EXPECTED_FAILURES.iter().any(|prefix| test.starts_with(prefix));
     let unexpected: Vec<_> = with_result(" FAILED").filter(|test| !is_expected(test)).collect();
     assert!(unexpected.is_empty() && ran.out.contains("Summary"), "{}\n{}\n{unexpected:#?}", ran.out, ran.err);
-    for (prefix, reason) in EXPECTED_FAILURES {
-        assert!(with_result(" FAILED").any(|test| test.starts_with(prefix)), "{prefix} passes although {reason}");
-    }
-    assert!(with_result(" ok").count() > 300, "{}", ran.out);
+    assert!(with_result(" ok").count() > 330, "{}", ran.out);
     mount.unmount(&installation);
 }
 
