@@ -80,7 +80,7 @@ fn check_detached_mounts(installation: &Installation) {
         dbfs mount /admin detached --detach --exclusive
         echo queued >detached/f
         [[ $(dbfs lease list) == *detached* ]]
-        if (cd detached && dbfs unmount "$PWD"); then exit 1; fi
+        if dbfs unmount detached 3<detached/f; then exit 1; fi
         echo busy >>detached/f
         dbfs unmount detached
         [[ $(dbfs cat /admin/f) == $'queued\nbusy' && $(dbfs lease list) != *detached* ]]
