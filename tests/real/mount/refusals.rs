@@ -30,6 +30,22 @@ fn quota_shows_in_statfs_and_refuses_with_edquot() {
 }
 
 #[test]
+fn file_whose_content_is_refused_replaces_nothing() {
+    User::in_each_mode("refused-save", |user, mode| {
+        user.upload("document", b"original");
+        user.upload("new", b"");
+        let mount = user.mount(mode);
+        let new = mount.open("new", REPLACE).unwrap();
+        new.write_at(0, &random_bytes(40_000, 1)).unwrap();
+        user.set_bucket("--quota 1000");
+        assert_eq!(mount.rename("new", "document"), Err(Errno::DQUOT));
+        assert_eq!(new.close(), Err(Errno::DQUOT));
+        mount.unmount();
+        user.assert_stored("document", b"original");
+    });
+}
+
+#[test]
 fn names_and_rules_of_the_bucket_are_enforced() {
     User::in_each_mode("rules", |user, mode| {
         let mount = user.mount(mode);

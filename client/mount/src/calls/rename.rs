@@ -66,9 +66,13 @@ impl Filesystem {
     async fn queue_move(&self, it: Move<'_>) -> Result<()> {
         self.wait_for_room_in_queue().await?;
         if self.must_publish_first(it)? {
-            self.drain().await?;
+            if it.replaced.is_some() { self.save(it.id).await? } else { self.drain().await? }
         }
         let state = &mut *self.writable_state()?;
+        // The file has lost its name if its content was refused.
+        if state.tree.child(it.from.0, it.from.1)? != Some(it.id) {
+            return Err(Errno::STALE);
+        }
         let (time, action) = (self.next_time(state), self.move_action(state, it)?);
         if state.tree.file(it.id)?.is_stored {
             self.log_departure(state, it.from.0, it.from.1, wire::Change { time_nanos: time, action: Some(action) })?;
@@ -93,7 +97,8 @@ impl Filesystem {
         let node = state.tree.node(it.id)?;
         let is_in_flight = node.changes_in_flight > 0;
         let file = node.file()?;
-        Ok(if file.is_stored { is_in_flight || file.ready.is_some() } else { replaces_open_file })
+        let lacks_content = it.replaced.is_some() && file.content.is_dirty();
+        Ok(if file.is_stored { is_in_flight || file.ready.is_some() || lacks_content } else { replaces_open_file })
     }
 
     fn move_action(&self, state: &mut State, it: Move<'_>) -> Result<Action> {
