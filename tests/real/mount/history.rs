@@ -2,7 +2,7 @@
 
 use super::driver::{Driver, block_on};
 use super::{SIZES, User, random_bytes};
-use crate::interfaces::s3::{S3, elements};
+use crate::interfaces::s3::elements;
 
 /// Saves `in-place` and `by-rename` once for each of [`SIZES`], and uses a temporary file as often.
 fn save_repeatedly(user: &User, mount: Driver) {
@@ -69,8 +69,7 @@ fn object_lock_keeps_every_version() {
 #[test]
 fn rewrite_keeps_the_tags_and_headers_of_an_object() {
     User::in_each_mode("tags", |user, mode| {
-        let key = user.tenant.run(["--json", "key", "create"]).ok().json();
-        let s3 = S3::new(&user.tenant.installation().s3_url(0), &user.name, &key);
+        let s3 = user.s3();
         let kept = [("content-type", "test/type"), ("cache-control", "max-age=7"), ("x-amz-meta-note", "kept")];
         let headers: Vec<_> =
             kept.iter().chain(&[("x-amz-tagging", "tag=7")]).map(|(name, it)| (*name, (*it).to_owned())).collect();

@@ -20,6 +20,7 @@ use common::random::Random;
 use mount::Options;
 
 use crate::clients::connect_with_profile;
+use crate::interfaces::s3::S3;
 use crate::tenant::Tenant;
 use driver::{Driver, block_on};
 
@@ -73,6 +74,11 @@ impl User {
 
     fn mount_with(&self, mode: Mode, configure: impl FnOnce(&mut Options)) -> Driver {
         Driver::attach(&self.client, self.path(""), mode, configure).unwrap()
+    }
+
+    fn s3(&self) -> S3 {
+        let key = self.tenant.run(["--json", "key", "create"]).ok().json();
+        S3::new(&self.tenant.installation().s3_url(0), &self.name, &key)
     }
 
     /// Changes the bucket as the administrator.

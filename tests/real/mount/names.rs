@@ -2,7 +2,7 @@
 
 use mount::{AttributeChange, Errno, Time};
 
-use super::driver::{UPDATE, block_on};
+use super::driver::{Driver, UPDATE, block_on};
 use super::{Mode, User};
 
 #[test]
@@ -73,6 +73,34 @@ fn names_in_use_are_not_taken_over() {
         new.close().unwrap();
         mount.unmount();
     });
+}
+
+#[test]
+fn directory_made_through_s3_is_empty() {
+    User::in_each_mode("markers", |user, mode| {
+        let s3 = user.s3();
+        for key in ["removed/", "moved/", "replaced/"] {
+            s3.send("PUT", key, &[], b"").expect(200);
+        }
+        let mount = user.mount(mode);
+        assert_eq!(mount.list("removed").unwrap(), [""; 0]);
+        mount.remove("removed").unwrap();
+        mount.rename("moved", "replaced").unwrap();
+        mount.unmount();
+        assert_eq!(user.paths(), ["replaced"]);
+    });
+}
+
+#[test]
+fn move_between_buckets_fails_with_exdev() {
+    let [from, to] = ["from", "to"].map(User::new);
+    from.upload("f", b"content");
+    let admin = block_on(crate::clients::connect(from.tenant.installation()));
+    let mount = Driver::attach(&admin, "/".parse().unwrap(), Mode::Shared, |_| {}).unwrap();
+    assert_eq!(mount.rename("mount-from/f", "mount-to/f"), Err(Errno::XDEV));
+    assert_eq!(mount.write("beside-the-buckets", b""), Err(Errno::PERM));
+    mount.unmount();
+    assert_eq!((from.paths().len(), to.paths().len()), (1, 0));
 }
 
 #[test]
