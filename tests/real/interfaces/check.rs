@@ -78,10 +78,16 @@ impl Bucket {
             all.sort_by_key(|item| item["path"].to_string());
         }
         assert_eq!(items, files);
+    }
 
-        let mut mounted: Vec<_> = self.list_mount("").iter().map(|path| self.path(path)).collect();
-        mounted.sort();
-        assert_eq!(mounted, listed.into_keys().collect::<Vec<_>>());
+    pub(super) fn check_mount_listing(&self) {
+        let files = self.model.files().filter(|(key, _)| !self.model.is_marker(key));
+        let mut expected: Vec<_> = files.map(|(key, _)| self.model.path(key)).collect();
+        expected.extend(self.model.directories.keys().cloned());
+        let mut listed = self.list_mount("");
+        expected.sort();
+        listed.sort();
+        assert_eq!(listed, expected);
     }
 
     /// The paths below `directory` in the mount. `directory` is empty, or ends in a slash.

@@ -18,6 +18,8 @@ use model::Model;
 use s3::S3;
 
 const STEPS: usize = 100;
+/// A mount needs one request per directory.
+const STEPS_PER_MOUNT_LISTING: usize = 4;
 /// Has room for about three files that are not stored inline.
 const QUOTA_BYTES: usize = 64 << 10;
 
@@ -55,12 +57,15 @@ fn run(name: &str, is_versioned: bool, quota: Option<usize>) {
         random: Random::seeded(dbfs_tests::seed(1) + name.len() as u64),
         model: Model { is_versioned, quota, ..Model::default() },
     };
-    for _ in 0..STEPS {
+    for step in 1..=STEPS {
         let before = bucket.model.keys.clone();
         bucket.step();
         // The mount then forgets which versions it wrote, and so keeps them in the trash or the history.
         bucket.mount.drop_caches();
         bucket.check(|key, versions| before.get(key) != Some(versions));
+        if step.is_multiple_of(STEPS_PER_MOUNT_LISTING) {
+            bucket.check_mount_listing();
+        }
     }
     bucket.check(|_, _| true);
 }

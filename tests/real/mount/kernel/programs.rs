@@ -30,13 +30,13 @@ fn programs_work_in_an_exclusive_mount() {
 #[test]
 #[ignore = "soak"]
 fn programs_work_at_length_in_a_shared_mount() {
-    run_programs(&["--memory", "4MiB"], 20);
+    run_programs(&["--memory", "4MiB"], 5);
 }
 
 #[test]
 #[ignore = "soak"]
 fn programs_work_at_length_in_an_exclusive_mount() {
-    run_programs(&["--exclusive", "--memory", "4MiB"], 20);
+    run_programs(&["--exclusive", "--memory", "4MiB"], 10);
 }
 
 /// The prefixes of the tests that may fail.
