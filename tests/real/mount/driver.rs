@@ -206,7 +206,7 @@ impl Driver {
     /// Like [`Driver::list`], and calls `visit` for each name before it asks for further names.
     pub(super) fn list_while(&self, path: &str, mut visit: impl FnMut(&str)) -> Result<Vec<String>> {
         let (directory, mut names, mut position) = (self.node(path)?, Vec::new(), 0);
-        let handle = self.filesystem.open_directory(directory)?;
+        let handle = self.run(async { self.filesystem.open_directory(directory) })?;
         loop {
             let mut reply = Vec::new();
             self.run(self.filesystem.read_directory(handle, position, |next, name, id, _| {

@@ -1,6 +1,7 @@
 //! Lists directories. A listing holds one page at a time, so its memory does not depend on the directory's size.
 
 use std::ops::Bound;
+use std::sync::Arc;
 
 use proto::mounts::v1 as wire;
 
@@ -26,6 +27,9 @@ impl Filesystem {
         let (evictions, handle) = (state.tree.directory(directory)?.evictions, state.handles.next_id());
         let listing = Listing { directory, page: Vec::new(), position: 0, next: Some(String::new()), evictions };
         state.handles.listings.insert(handle, listing);
+        if self.options.exclusive {
+            self.prefetch_directories(&mut state, directory).ok();
+        }
         Ok(handle)
     }
 
@@ -108,6 +112,8 @@ impl Filesystem {
 
     /// The page after the name `after`. `evictions` is the directory's count at the first page.
     async fn next_page(&self, directory: NodeId, after: &str, evictions: u64) -> Result<Page> {
+        let loading = Arc::clone(&self.working_state()?.tree.directory(directory)?.loading);
+        let _loading = if self.options.exclusive { Some(loading.lock().await) } else { None };
         loop {
             let (request, asked) = {
                 let mut state = self.working_state()?;

@@ -8,6 +8,7 @@ mod create;
 mod listing;
 mod locks;
 pub(crate) mod open;
+mod prefetch;
 mod read;
 mod remove;
 mod rename;

@@ -5,4 +5,3 @@ pub(crate) mod content;
 pub(crate) mod staging;
 
 mod gather;
-mod prefetch;

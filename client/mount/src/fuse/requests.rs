@@ -401,6 +401,7 @@ impl fuser::Filesystem for Dispatcher {
     }
 
     fn opendir(&self, _: &Request, node: INodeNo, _: OpenFlags, reply: ReplyOpen) {
+        let _runtime = self.runtime.enter();
         match self.filesystem.open_directory(NodeId(node.0)) {
             Ok(handle) => reply.opened(FileHandle(handle.0), FopenFlags::empty()),
             Err(error) => reply.error(errno(error)),

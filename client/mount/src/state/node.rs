@@ -1,6 +1,7 @@
 //! A file or directory as the kernel knows it.
 
 use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
 
 use common::path::RemotePath;
 use common::time::Instant;
@@ -61,8 +62,12 @@ pub(crate) struct Directory {
     pub(crate) children: BTreeMap<String, NodeId>,
     /// In exclusive mode: `children` has every entry.
     pub(crate) is_complete: bool,
-    /// In exclusive mode: a lookup has loaded the first page.
+    /// In exclusive mode: the first page has been asked for without a listing.
     pub(crate) was_probed: bool,
+    /// In exclusive mode: a program has listed the directory.
+    pub(crate) was_opened: bool,
+    /// In exclusive mode: held while a page is loaded, so that no two calls ask for the same one.
+    pub(crate) loading: Arc<tokio::sync::Mutex<()>>,
     /// In exclusive mode: the file that was last read from its start.
     pub(crate) last_read: Option<NodeId>,
     /// The names whose removal is queued, each with the number of the round that sends it.

@@ -1,4 +1,4 @@
-//! Reads the next small files of a directory ahead, while a program reads them in order of name.
+//! Reads small files and directories ahead, while a program walks a tree in order of name.
 //!
 //! The client sends concurrent lookups in one request, which costs much less than one request per file. A shared mount
 //! does not read ahead, because each `open` has to ask the supernodes anyway.
@@ -9,8 +9,8 @@ use std::sync::Arc;
 use common::ids::VersionId;
 use common::path::RemotePath;
 
-use super::base::Base;
 use crate::attributes::Kind;
+use crate::data::base::Base;
 use crate::errno::Result;
 use crate::filesystem::Filesystem;
 use crate::state::State;
@@ -21,10 +21,35 @@ const FILE_BYTES_MAX: u64 = 128 << 10;
 const STEP_ENTRIES: usize = 32;
 /// How many files stay in memory although no program has opened them (P10).
 const UNREAD_FILES_MAX: usize = 4 * STEP_ENTRIES;
+/// How many subdirectories, and how many later siblings, of an opened directory are listed ahead.
+const STEP_DIRECTORIES: usize = 8;
 
 impl Filesystem {
+    /// Call this when a directory is opened.
+    pub(super) fn prefetch_directories(&self, state: &mut State, id: NodeId) -> Result<()> {
+        let node = state.tree.node(id)?;
+        let (parent, name) = (node.parent, node.place.name.clone());
+        node.directory()?.was_opened = true;
+        if id == NodeId::ROOT || !state.tree.directory(parent)?.was_opened {
+            return Ok(());
+        }
+        for (directory, from) in [(id, Bound::Unbounded), (parent, Bound::Excluded(&*name))] {
+            let entries = state.tree.directory(directory)?.children.range::<str, _>((from, Bound::Unbounded));
+            let mut next: Vec<_> = entries.map(|(_, id)| *id).take(STEP_ENTRIES).collect();
+            next.retain(|id| state.tree.directory(*id).is_ok());
+            for id in next.into_iter().take(STEP_DIRECTORIES) {
+                let directory = state.tree.directory(id)?;
+                if !directory.is_complete && !std::mem::replace(&mut directory.was_probed, true) {
+                    let filesystem = self.clone();
+                    tokio::spawn(async move { filesystem.shutdown.guard(Box::pin(filesystem.probe(id))).await });
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Call this before the first byte of a file is read.
-    pub(crate) fn prefetch_siblings(&self, state: &mut State, id: NodeId) -> Result<()> {
+    pub(super) fn prefetch_siblings(&self, state: &mut State, id: NodeId) -> Result<()> {
         let node = state.tree.node(id)?;
         let (parent, name, is_fetched) = (node.parent, node.place.name.clone(), node.file()?.content.base.is_fetched());
         let directory = state.tree.directory(parent)?;
