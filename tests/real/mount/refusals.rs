@@ -30,6 +30,18 @@ fn quota_shows_in_statfs_and_refuses_with_edquot() {
 }
 
 #[test]
+fn closed_file_gets_the_quota_before_a_later_one() {
+    let user = User::new("quota-order");
+    user.set_bucket("--quota 1205000");
+    let (mount, content) = (user.mount(Mode::Exclusive), random_bytes(1_200_000, 1));
+    mount.write("large", &content).unwrap();
+    // An inline file would be stored sooner.
+    assert_eq!(mount.write("small", &[1; 10_000]), Err(Errno::DQUOT));
+    mount.unmount();
+    user.assert_stored("large", &content);
+}
+
+#[test]
 fn file_whose_content_is_refused_replaces_nothing() {
     User::in_each_mode("refused-save", |user, mode| {
         user.upload("document", b"original");

@@ -14,14 +14,18 @@ use crate::state::State;
 use crate::state::file::CHUNKS_IN_FLIGHT_MAX;
 use crate::state::node::{Link, NodeId};
 
+/// The bytes that are free once the queue is sent.
+const fn room_in_quota(state: &State) -> u64 {
+    state.space.free_bytes.saturating_sub(state.queue.bytes + state.queue.bytes_in_flight)
+}
+
 impl Filesystem {
     /// What `close` does: publishes the file, or queues it if nothing speaks against that.
     pub(crate) async fn commit(&self, id: NodeId) -> Result<()> {
         if self.queues {
             self.wait_for_room_in_queue().await?;
             let state = &mut *self.working_state()?;
-            let room = state.space.free_bytes.saturating_sub(state.queue.bytes + state.queue.bytes_in_flight);
-            let file = state.tree.file(id)?;
+            let (room, file) = (room_in_quota(state), state.tree.file(id)?);
             // Sent chunks have no local copy that could be rescued after a refusal.
             let is_safe = file.stream.draft.is_none() && file.content.draft().is_none() && file.failure.is_none();
             if !file.content.is_dirty() || (is_safe && file.content.size <= room) {
@@ -45,6 +49,14 @@ impl Filesystem {
 
     /// Like [`Filesystem::save`], but leaves a refusal in the file's state.
     pub(crate) async fn save_unreported(&self, id: NodeId) -> Result<()> {
+        // The files of a round compete for the quota. Those whose `close` has succeeded must get it first.
+        let may_displace = {
+            let state = &mut *self.working_state()?;
+            state.queue.has_content() && room_in_quota(state) < state.tree.file(id)?.content.size
+        };
+        if may_displace {
+            self.drain().await?;
+        }
         let slots = Arc::clone(&self.working_state()?.tree.file(id)?.stream.slots);
         let streamed = slots.acquire_many(CHUNKS_IN_FLIGHT_MAX).await;
         let in_use = {
