@@ -176,6 +176,21 @@ impl Filesystem {
         self.retry(attempt).await
     }
 
+    /// Waits for `request`, which changes these entries. If it is dropped or its outcome stays unknown, the next lookup
+    /// of each entry asks the supernodes, even in exclusive mode.
+    pub(crate) async fn change_names(
+        &self,
+        entries: &[(NodeId, &str)],
+        request: impl Future<Output = Result<()>>,
+    ) -> Result<()> {
+        let mut unknown = UnknownEntries(self, entries);
+        let outcome = request.await;
+        if outcome != Err(Errno::IO) {
+            unknown.1 = &[];
+        }
+        outcome
+    }
+
     /// Starts `work` in a task that [`Filesystem::close`] waits for. The returned future need not be polled.
     pub(crate) fn spawn<T: Send + 'static, F: Future<Output = Result<T>> + Send + 'static>(
         &self,
@@ -223,6 +238,18 @@ impl Drop for ChangeInFlight {
         tree.node(self.1).map(|node| node.changes_in_flight -= 1).ok();
         tree.mark_changed(self.1);
         tree.release_to_cache(self.1);
+    }
+}
+
+struct UnknownEntries<'a>(&'a Filesystem, &'a [(NodeId, &'a str)]);
+
+impl Drop for UnknownEntries<'_> {
+    fn drop(&mut self) {
+        for (parent, name) in self.1 {
+            self.0.state.lock().tree.forget_entry(*parent, name);
+            let (parent, name) = (*parent, (*name).to_owned());
+            drop(self.0.notify_kernel(move |kernel| kernel.forget_name(parent, &name)));
+        }
     }
 }
 

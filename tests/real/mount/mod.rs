@@ -2,9 +2,9 @@
 //! run real programs in a real mount.
 
 pub(crate) mod driver;
+pub(crate) mod kernel;
 
 mod history;
-mod kernel;
 mod large_files;
 mod leases;
 mod model;

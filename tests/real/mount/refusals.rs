@@ -1,5 +1,6 @@
 //! A refusal arrives as the right error number, at the latest from `close`, and leaves the mount usable (P11).
 
+use client::upload::{Source, UploadOptions};
 use mount::{AttributeChange, Errno};
 
 use super::driver::{Driver, REPLACE, block_on};
@@ -107,4 +108,19 @@ fn reader_cannot_change_anything() {
         assert_eq!(mount.read("f").unwrap(), b"content");
         mount.unmount();
     }
+}
+
+#[test]
+fn mode_that_exceeds_the_metadata_limit_is_refused_alone() {
+    User::in_each_mode("metadata", |user, mode| {
+        let metadata = (0..64).map(|key| (format!("k{key}"), "v".to_owned())).collect();
+        let options = UploadOptions { metadata, ..UploadOptions::default() };
+        block_on(user.client.upload(Source::bytes(b"old".to_vec()), &user.path("full"), options)).unwrap();
+        let mount = user.mount(mode);
+        let changed = mount.set_attributes("full", AttributeChange { mode: Some(0o600), ..AttributeChange::default() });
+        assert!(changed.and_then(|_| mount.sync()).is_err());
+        mount.write("other", b"new").unwrap();
+        mount.unmount();
+        user.assert_stored("other", b"new");
+    });
 }

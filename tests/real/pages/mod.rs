@@ -26,7 +26,7 @@ const FOR_USERS: [&str; 7] = [
     "docs/versions.md",
 ];
 
-/// A page that uses the installation of the README, and needs FUSE.
+/// A page that needs an installation and FUSE.
 const MOUNT: &str = "docs/mount.md";
 
 /// A page that starts and deletes its own installation.
@@ -130,6 +130,15 @@ fn key_value_examples_work() {
         return skip("install valkey-cli, and redis-py with `pip install redis`");
     }
     PageRunner::new(Shape::FULL.processes(), &[]).run_page(KEY_VALUE);
+}
+
+#[test]
+fn mount_examples_work() {
+    if crate::mount::kernel::is_isolated("sync") {
+        let mut reader = PageRunner::new(Shape::ONE_CLUSTER.processes(), &[]);
+        assert_eq!(reader.shell.run("dbfs up --detach --clusters 1").1, 0);
+        reader.run_page(MOUNT);
+    }
 }
 
 #[test]

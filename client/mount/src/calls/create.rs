@@ -66,10 +66,13 @@ impl Filesystem {
         };
         self.drain().await?;
         let _parent = self.begin_change(&mut self.state.lock(), parent);
-        match make_directory(&node, &location.place).and_then(|change| change.action) {
-            Some(action) => self.change(node.properties.changed, action).await?,
-            None => self.store_new_file(&mut node, location).await?,
-        }
+        let store = async {
+            match make_directory(&node, &location.place).and_then(|change| change.action) {
+                Some(action) => self.change(node.properties.changed, action).await,
+                None => self.store_new_file(&mut node, location).await,
+            }
+        };
+        self.change_names(&[(parent, name)], store).await?;
         self.add_node(&mut *self.working_state()?, node, parent, name)
     }
 

@@ -23,7 +23,7 @@ impl Filesystem {
             let changes: Vec<_> = id.into_iter().chain([parent]).map(|id| self.begin_change(state, id)).collect();
             (self.next_time(state), action, changes)
         };
-        self.change(time, action).await?;
+        self.change_names(&[(parent, name)], self.change(time, action)).await?;
         let state = &mut *self.state.lock();
         self.touch_directory(state, parent, time);
         id.into_iter().for_each(|id| self.mark_removed(state, id, time));

@@ -59,7 +59,7 @@ impl Filesystem {
                 replaced.into_iter().chain([id, from.0, to.0]).map(|id| self.begin_change(state, id)).collect();
             (self.next_time(state), action, changes)
         };
-        self.change(time, action).await?;
+        self.change_names(&[from, to], self.change(time, action)).await?;
         self.move_node(&mut self.state.lock(), it, time)
     }
 

@@ -4,7 +4,7 @@
 //! files in parallel, and then attributes. Invariant: rounds do not overlap, so after a round the servers have the
 //! names that the tree had when the round began.
 //!
-//! A refused file affects only itself. A refused change of a name leaves the tree different from the servers', so the
+//! A refused file or attribute affects only itself. A refused change of a name leaves the tree different from the servers', so the
 //! mount fails.
 
 use std::time::Duration;
@@ -141,7 +141,8 @@ impl Filesystem {
     async fn send_round(&self, round: Round) -> Result<(), String> {
         let Round { number, log, files, attributes, nodes } = round;
         let has_sent = !log.is_empty() || !files.is_empty();
-        self.send_in_order(log).await?;
+        let fail = |refusal| Err(format!("a queued change was refused: {}", common::error::chain(&refusal)));
+        self.send_in_order(log, fail).await?;
         let (inline, uploaded): (Vec<_>, Vec<_>) = files.into_iter().partition(|file| self.fits_inline(&file.job));
         let batches = stream::iter(batches(inline, |file| put_bytes_max(&file.job)));
         tokio::join!(
@@ -150,7 +151,12 @@ impl Filesystem {
                 stream::iter(uploaded).for_each_concurrent(UPLOADS_IN_FLIGHT_MAX, |file| self.send_upload(file))
             ),
         );
-        self.send_in_order(attributes).await?;
+        let report = |refusal| {
+            let errno = self.to_errno(&refusal);
+            self.state.lock().unreported = Some(errno);
+            Ok(())
+        };
+        self.send_in_order(attributes, report).await?;
         if has_sent {
             self.refresh_space().await;
         }
@@ -170,14 +176,16 @@ impl Filesystem {
         Ok(())
     }
 
-    async fn send_in_order(&self, changes: Vec<wire::Change>) -> Result<(), String> {
+    async fn send_in_order(
+        &self,
+        changes: Vec<wire::Change>,
+        on_refusal: impl Fn(client::Error) -> Result<(), String>,
+    ) -> Result<(), String> {
         for batch in batches(changes, Message::encoded_len) {
             let outcomes = self.send(batch).await.map_err(|errno| format!("cannot send queued changes: {errno}"))?;
             // A file is absent if its content was refused.
-            let mut refusals = outcomes.into_iter().filter_map(Result::err);
-            if let Some(refusal) = refusals.find(|refusal| refusal.error_code() != ErrorCode::Absent) {
-                return Err(format!("a queued change was refused: {}", common::error::chain(&refusal)));
-            }
+            let refusals = outcomes.into_iter().filter_map(Result::err);
+            refusals.filter(|refusal| refusal.error_code() != ErrorCode::Absent).try_for_each(&on_refusal)?;
         }
         Ok(())
     }

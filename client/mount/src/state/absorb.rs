@@ -184,6 +184,16 @@ mod tests {
     }
 
     #[test]
+    fn exclusive_tree_follows_a_rename_whose_reply_was_lost() {
+        let mut tree = tree();
+        tree.is_exclusive = true;
+        let id = absorb(&mut tree, "old", version(1, 10, 0)).unwrap();
+        assert_eq!(absorb(&mut tree, "old", None), Some(id));
+        tree.forget_entry(ROOT, "old");
+        assert_eq!([absorb(&mut tree, "old", None), absorb(&mut tree, "new", version(1, 10, 0))], [None, Some(id)]);
+    }
+
+    #[test]
     fn reply_from_before_a_local_rename_is_ignored() {
         let mut tree = tree();
         let id = absorb(&mut tree, "old", version(1, 10, 0)).unwrap();

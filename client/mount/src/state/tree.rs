@@ -155,6 +155,13 @@ impl Tree {
         }
     }
 
+    /// Makes the next lookup of the entry ask the servers. Its node continues wherever it is found.
+    pub(crate) fn forget_entry(&mut self, parent: NodeId, name: &str) {
+        let Ok(directory) = self.directory(parent) else { return };
+        (directory.is_complete, directory.evictions) = (false, directory.evictions + 1);
+        directory.children.get(name).copied().into_iter().for_each(|id| self.unlink(id, Link::Detached));
+    }
+
     /// Records that this mount has changed the node, so that replies to earlier requests are ignored.
     pub(crate) fn mark_changed(&mut self, id: NodeId) {
         self.tick += 1;

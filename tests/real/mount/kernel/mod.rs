@@ -17,20 +17,24 @@ use dbfs_tests::{
 
 use crate::settings::SMALL_CHUNKS;
 
-/// Starts an installation in the isolated process of the calling test. Returns `None` if the test has passed there, or
-/// is skipped. `programs` are separated by spaces.
-fn start(programs: &str) -> Option<Installation> {
+/// Runs the calling test again in its own namespaces, and returns true there. `programs` are separated by spaces.
+pub(crate) fn is_isolated(programs: &str) -> bool {
     let has_device = std::fs::File::options().read(true).write(true).open("/dev/fuse").is_ok();
     if !has_device || !Command::new("unshare").args(["--mount", "true"]).output().is_ok_and(|it| it.status.success()) {
         skip_unavailable(Unavailable::Fuse, "a real mount needs root and /dev/fuse");
-        return None;
+        return false;
     }
     match isolate(&format!("setpriv python3 {programs}"), Shape::ONE_CLUSTER.processes()) {
-        Isolation::Inside => return Some(Installation::start_with(Shape::ONE_CLUSTER, SMALL_CHUNKS)),
+        Isolation::Inside => return true,
         Isolation::Passed => {}
         Isolation::Unavailable => skip(&format!("install iproute2, util-linux, python3 and: {programs}")),
     }
-    None
+    false
+}
+
+/// Starts an installation if the calling test [`is_isolated`].
+fn start(programs: &str) -> Option<Installation> {
+    is_isolated(programs).then(|| Installation::start_with(Shape::ONE_CLUSTER, SMALL_CHUNKS))
 }
 
 /// A shell that runs `script` in the scratch directory, where `dbfs` is the command with the installation's profile.
