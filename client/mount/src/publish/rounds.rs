@@ -4,8 +4,8 @@
 //! files in parallel, and then attributes. Invariant: rounds do not overlap, so after a round the servers have the
 //! names that the tree had when the round began.
 //!
-//! A refused file or attribute affects only itself. A refused change of a name leaves the tree different from the servers', so the
-//! mount fails.
+//! A refused file or attribute affects only itself. A refused change of a name leaves the tree different from the
+//! servers', so the mount fails.
 
 use std::time::Duration;
 
