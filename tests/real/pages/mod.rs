@@ -315,9 +315,7 @@ impl PageRunner {
     }
 
     fn run_command(&mut self, page: &str, mut command: Command) {
-        for (text, by) in &self.replaced {
-            command.text = command.text.replace(text, by);
-        }
+        command.text = substitute(&command.text, &self.replaced);
         let mut attempt = || {
             let (printed, code) = self.shell.run(&command.text);
             println!("$ {}\n{printed}", command.text);
@@ -329,6 +327,24 @@ impl PageRunner {
             assert!(attempt().is_some(), "{page} shows a different result for: {}\n{}", command.text, command.shown);
         }
     }
+}
+
+/// Replaces in one pass, because a substituted port may contain the prefix of another one.
+fn substitute(mut text: &str, replaced: &[(String, String)]) -> String {
+    let mut result = String::new();
+    while let Some((at, from, to)) =
+        replaced.iter().filter_map(|(from, to)| Some((text.find(from)?, from, to))).min_by_key(|(at, ..)| *at)
+    {
+        result.extend([&text[..at], to]);
+        text = &text[at + from.len()..];
+    }
+    result + text
+}
+
+#[test]
+fn substituted_ports_are_not_substituted_again() {
+    let replaced = [("700", "1710"), ("710", "1711")].map(|(from, to)| (from.to_owned(), to.to_owned()));
+    assert_eq!(substitute("a:7001 b:7102", &replaced), "a:17101 b:17112");
 }
 
 fn is_skipped(command: &Command) -> bool {
