@@ -7,12 +7,14 @@ use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 
 use dbfs_tests::{
-    Installation, Prometheus, Ran, S3Server, Shape, Unavailable, promtool, skip_unavailable, until, write_generated,
+    Installation, Prometheus, Ran, S3Server, Shape, Unavailable, own_ports, promtool, skip_unavailable, until,
+    write_generated,
 };
 use serde_json::Value;
 
 use crate::full_disk::SmallDisk;
 use crate::gateway::web::Web;
+use crate::mount::kernel::{Mounted, can_mount};
 use crate::paused_upload::nodes;
 use crate::placement::set_capacity;
 use crate::repair::{damage, holders};
@@ -74,7 +76,9 @@ fn prometheus_scrapes_all_metrics_and_faults_fire_alerts() {
     }
     let mut installation =
         Installation::start_with_gateways(Shape::ONE_CLUSTER, 1, &[("DBFS__CHUNKSERVER__TIER__PERIOD", "1s")]);
-    let prometheus = start_prometheus(&installation);
+    let mount_metrics = can_mount().then(|| format!("127.0.0.1:{}", own_ports(1)));
+    let mount = mount_metrics.as_ref().map(|address| Mounted::new(&installation, "mnt", &["--metrics", address]));
+    let prometheus = start_prometheus(&installation, mount_metrics.as_deref());
     let source = installation.scratch().join("source");
     write_generated(&source, 3 << 20, 1);
     run_typical_commands(&installation, source.to_str().unwrap());
@@ -92,6 +96,7 @@ fn prometheus_scrapes_all_metrics_and_faults_fire_alerts() {
     let may_be_empty = |expression: &str| EMPTY.iter().any(|(part, _)| expression.contains(part));
     let mut missing = all;
     missing.retain(|expression| s3.is_some() || !expression.contains("dbfs_tier_"));
+    missing.retain(|expression| mount.is_some() || !expression.contains("dbfs_mount_"));
     let back = installation.scratch().join("again");
     until("every expression to return data", || {
         // A rate needs activity after the first scrape.
@@ -174,7 +179,7 @@ fn check_variables(prometheus: &Prometheus) {
 }
 
 /// Starts a Prometheus for `installation`. The `for` clauses are removed, so that alerts fire at once.
-fn start_prometheus(installation: &Installation) -> Prometheus {
+fn start_prometheus(installation: &Installation, mount_metrics: Option<&str>) -> Prometheus {
     let rules = installation.scratch().join("rules");
     std::fs::create_dir(&rules).unwrap();
     for file in files("rules") {
@@ -187,6 +192,8 @@ fn start_prometheus(installation: &Installation) -> Prometheus {
     let printed = installation.run(arguments).ok().out;
     assert!(printed.contains("15s"), "{printed}");
     let config = installation.scratch().join("prometheus.yml");
+    let mounts = format!("  - job_name: mounts\n    static_configs: [{{targets: {:?}}}]\n", mount_metrics.as_slice());
+    let printed = printed.replace("scrape_configs:\n", &format!("scrape_configs:\n{mounts}"));
     std::fs::write(&config, printed.replace("15s", "1s")).unwrap();
     promtool(&["check", "config", config.to_str().unwrap()], "").ok();
     Prometheus::start(&config)

@@ -17,11 +17,19 @@ use dbfs_tests::{
 
 use crate::settings::SMALL_CHUNKS;
 
-/// Runs the calling test again in its own namespaces, and returns true there. `programs` are separated by spaces.
-pub(crate) fn is_isolated(programs: &str) -> bool {
+/// Reports a skip if this process cannot mount.
+pub(crate) fn can_mount() -> bool {
     let has_device = std::fs::File::options().read(true).write(true).open("/dev/fuse").is_ok();
     if !has_device || !Command::new("unshare").args(["--mount", "true"]).output().is_ok_and(|it| it.status.success()) {
         skip_unavailable(Unavailable::Fuse, "a real mount needs root and /dev/fuse");
+        return false;
+    }
+    true
+}
+
+/// Runs the calling test again in its own namespaces, and returns true there. `programs` are separated by spaces.
+pub(crate) fn is_isolated(programs: &str) -> bool {
+    if !can_mount() {
         return false;
     }
     match isolate(&format!("setpriv python3 {programs}"), Shape::ONE_CLUSTER.processes()) {
@@ -77,13 +85,13 @@ impl Drop for MountPoint {
 }
 
 /// `dbfs mount /admin` in the foreground. Dropping it kills the process.
-struct Mounted {
+pub(crate) struct Mounted {
     process: Foreground,
     point: MountPoint,
 }
 
 impl Mounted {
-    fn new(installation: &Installation, name: &str, flags: &[&str]) -> Self {
+    pub(crate) fn new(installation: &Installation, name: &str, flags: &[&str]) -> Self {
         let (point, mut mount) = (MountPoint::new(installation, name), installation.command());
         mount.args(["mount", "/admin"]).arg(&point.0).args(flags);
         let mut mount = started_by("exec setpriv --pdeathsig KILL", &mount);
