@@ -205,7 +205,7 @@ impl Error {
     }
 
     /// Whether the supernodes rejected the token because it is invalid, expired or revoked.
-    pub fn is_token_rejected(&self) -> bool {
+    pub(crate) fn is_token_rejected(&self) -> bool {
         matches!(self.error_code(), ErrorCode::Unauthenticated | ErrorCode::TokenRevoked)
     }
 

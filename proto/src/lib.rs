@@ -91,6 +91,11 @@ pub mod mounts {
     pub const CHOSEN_NUMBER_MIN: u64 = 1 << 62;
     /// The size limit of a `ChangeFilesRequest`.
     pub const REQUEST_BYTES_MAX: usize = 512 << 10;
+
+    /// A wall-clock time in the unit of an `Inode`. Times after 2262 are clamped.
+    pub fn nanos(wall_millis: u64) -> i64 {
+        i64::try_from(wall_millis).unwrap_or(i64::MAX).saturating_mul(1_000_000)
+    }
 }
 
 /// Lost content: administrator -> supernode.

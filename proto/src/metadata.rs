@@ -42,6 +42,8 @@ pub const MODE: &str = "posix.mode";
 pub const TYPE: &str = "posix.type";
 /// The value of [`TYPE`] for a symbolic link. The file's content is the link's target.
 pub const SYMLINK: &str = "symlink";
+/// The number of a device file, in decimal.
+pub const DEVICE: &str = "posix.device";
 
 /// Maximum number of entries per version or directory.
 pub const ENTRIES_MAX: usize = 64;

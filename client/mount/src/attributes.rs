@@ -10,7 +10,7 @@ use std::time::Duration;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use proto::metadata::{
-    BYTES_MAX, ENTRIES_MAX, EXECUTABLE, KEY_BYTES_MAX, MODE, MODIFIED_NANOS, OF_CONTENT, POSIX_PREFIX, PREFIX,
+    BYTES_MAX, DEVICE, ENTRIES_MAX, EXECUTABLE, KEY_BYTES_MAX, MODE, MODIFIED_NANOS, OF_CONTENT, POSIX_PREFIX, PREFIX,
     S3_MODIFIED, SYMLINK, TRUE, TYPE,
 };
 use proto::mounts::v1::Pair;
@@ -19,7 +19,6 @@ use crate::errno::{Errno, Result};
 
 const UID: &str = "posix.uid";
 const GID: &str = "posix.gid";
-const DEVICE: &str = "posix.device";
 const ACCESSED_NANOS: &str = "posix.accessed-nanos";
 /// Precedes the name of an extended attribute that is stored in base64.
 const ENCODED_XATTR: &str = "posix.xattr.";

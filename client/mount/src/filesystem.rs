@@ -99,7 +99,7 @@ impl Filesystem {
 
     /// The time of a change, in nanoseconds since 1970. No two changes get the same time.
     pub(crate) fn next_time(&self, state: &mut State) -> i64 {
-        let wall = i64::try_from(self.clock.wall().as_millis()).unwrap_or_default().saturating_mul(1_000_000);
+        let wall = proto::mounts::nanos(self.clock.wall().as_millis());
         // After the clock was set back, follow it instead of staying in the future.
         let is_close = (0..1_000_000).contains(&(state.last_nanos - wall));
         state.last_nanos = if is_close { state.last_nanos + 1 } else { wall };
@@ -131,7 +131,7 @@ impl Filesystem {
     pub(crate) fn to_errno(&self, error: &client::Error) -> Errno {
         let (errno, text) = (errno::of_error(error), common::error::chain(error));
         match errno {
-            _ if error.error_code() == ErrorCode::LeaseLost && self.options.exclusive => self.fail(text),
+            _ if error.error_code() == ErrorCode::LeaseLost && self.options.exclusive => self.fail_with(text, true),
             // The next renewal registers the mount again.
             _ if error.error_code() == ErrorCode::LeaseLost => return PASSING,
             Errno::NOENT | Errno::EXIST | Errno::NOTEMPTY | Errno::STALE => tracing::debug!(error = text, "refused"),

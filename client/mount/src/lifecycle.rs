@@ -1,7 +1,7 @@
 //! Registers a mount, keeps its lease and its memory in order, and ends it.
 //!
 //! Invariant (P7): the mount's safety never depends on its own clock. The supernodes refuse its changes once its lease
-//! is gone, and the mount then fails for good.
+//! is gone, and the mount then fails permanently.
 
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
@@ -57,6 +57,7 @@ impl Filesystem {
                 prefetched: Default::default(),
                 space: Space::default(),
                 failure: None,
+                has_lost_lease: false,
                 unreported: None,
                 counts: Statistics::default(),
                 last_nanos: 0,
@@ -203,16 +204,25 @@ impl Filesystem {
             let state = self.state.lock();
             let unsaved_files = state.counts.unsaved_files;
             let recovery_directory = (unsaved_files > 0).then(|| self.options.recovery_directory.clone());
-            Report { failure: state.failure.clone(), unsaved_files, recovery_directory }
+            Report {
+                failure: state.failure.clone(),
+                has_lost_lease: state.has_lost_lease,
+                unsaved_files,
+                recovery_directory,
+            }
         })
     }
 
     /// Makes all calls fail from now on, and saves the unpublished files.
     pub fn fail(&self, reason: String) {
+        self.fail_with(reason, false);
+    }
+
+    pub(crate) fn fail_with(&self, reason: String, has_lost_lease: bool) {
         let mut state = self.state.lock();
         if state.failure.is_none() {
             tracing::error!(reason, "the mount has failed: unmount it and mount it again");
-            state.failure = Some(reason);
+            (state.failure, state.has_lost_lease) = (Some(reason), has_lost_lease);
             drop(state);
             self.rounds.send_replace(u64::MAX);
             self.unlocked.notify_waiters();

@@ -9,6 +9,8 @@ use serde::{Deserialize, Serialize};
 pub struct Report {
     /// Why the mount stopped serving calls, or could not publish its last changes.
     pub failure: Option<String>,
+    /// Whether that failure is the loss of the lease.
+    pub has_lost_lease: bool,
     /// The number of files that were not published.
     pub unsaved_files: u64,
     /// The directory that has copies of those files, under their paths in DBFS.

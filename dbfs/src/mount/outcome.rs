@@ -12,7 +12,7 @@ pub(super) fn check(directory: &Path, report: &Report) -> Result<(), Failure> {
     let directory = directory.display().to_string();
     let failure = match (&report.recovery_directory, &report.failure) {
         (None, None) if report.unsaved_files == 0 => return Ok(()),
-        (None, Some(reason)) if reason.contains("lost its lease") => {
+        (None, Some(reason)) if report.has_lost_lease => {
             Failure::of(ErrorCode::LeaseLost, format!("{directory} is unmounted, but the mount had failed: {reason}"))
         }
         (recovery, reason) => {
@@ -38,7 +38,7 @@ mod tests {
         assert_eq!(result(&Report::default()), Ok(()));
         let failed = |reason: &str| Report { failure: Some(reason.to_owned()), ..Report::default() };
         assert_eq!(result(&failed("/a/release was refused")).unwrap_err().code, ErrorCode::Unsaved);
-        let lost = failed("mount 7 has lost its lease");
+        let lost = Report { has_lost_lease: true, ..failed("mount 7 has lost its lease") };
         assert_eq!(result(&lost).unwrap_err().code, ErrorCode::LeaseLost);
         let unsaved = Report { unsaved_files: 2, recovery_directory: Some("/state/unsaved".into()), ..lost };
         assert_eq!(

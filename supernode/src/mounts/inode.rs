@@ -9,8 +9,8 @@
 use common::ids::{DirectoryId, VersionId};
 use consensus::level_of_tables;
 use proto::metadata::MODIFIED_NANOS;
-use proto::mounts::CHOSEN_NUMBER_MIN;
 use proto::mounts::v1::Inode;
+use proto::mounts::{CHOSEN_NUMBER_MIN, nanos};
 use proto::names_log::v1 as log;
 use rusqlite::Connection;
 use service::row::{self, Encoded, NUMBER_MAX, sql};
@@ -21,10 +21,6 @@ use crate::machine::{counter, levels};
 
 /// A directory's time goes backwards only if it is this far ahead of a change. The clocks of writers differ.
 const SKEW_NANOS_MAX: i64 = 60_000_000_000;
-
-pub(super) fn nanos(wall_millis: u64) -> i64 {
-    i64::try_from(wall_millis).unwrap_or(i64::MAX).saturating_mul(1_000_000)
-}
 
 const fn derive(id: u64) -> u64 {
     (id << 1) % CHOSEN_NUMBER_MIN

@@ -55,6 +55,7 @@ fn holder_of_a_broken_lease_cannot_write_and_keeps_its_files_locally() {
         assert_eq!(holder.make_directory("d"), Err(Errno::IO));
         let report = holder.close();
         assert!(report.failure.is_some() && report.unsaved_files == 2, "{report:?}");
+        assert!(report.has_lost_lease);
         let copies = report.recovery_directory.unwrap().join(&user.name);
         for name in ["synced", "open"] {
             assert_same(&std::fs::read(copies.join(name)).unwrap(), &content, name);

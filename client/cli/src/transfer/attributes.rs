@@ -11,15 +11,13 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
-use proto::metadata::{EXECUTABLE, MODE, MODIFIED_NANOS, OF_CONTENT, PREFIX, S3_MODIFIED, SYMLINK, TRUE, TYPE};
+use proto::metadata::{DEVICE, EXECUTABLE, MODE, MODIFIED_NANOS, OF_CONTENT, PREFIX, S3_MODIFIED, SYMLINK, TRUE, TYPE};
 use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, UTIME_OMIT};
 use serde::Serialize;
 
 use crate::output::failure::Failure;
 use crate::output::human;
 
-/// The number of a device file that was created through a mount.
-const DEVICE: &str = "posix.device";
 /// The permission bits and the sticky bit. Setuid and setgid are neither stored nor restored.
 const MODE_BITS: u32 = 0o1777;
 

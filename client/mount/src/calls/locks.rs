@@ -25,7 +25,7 @@ use crate::state::node::{Link, NodeId};
 const POLLS: Schedule =
     Schedule { first: Duration::from_millis(5), longest: Duration::from_millis(100), tries_max: u32::MAX };
 /// The kernel reports the end of a `flock` lock only after `close` has returned. A request that does not wait still
-/// waits this long for another mount, whose release may be under way.
+/// waits this long for another mount, whose release may be in progress.
 const FLOCK_GRACE: Duration = Duration::from_millis(100);
 const RANGES_PER_FILE_MAX: usize = 10_000;
 

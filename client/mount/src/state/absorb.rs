@@ -36,7 +36,7 @@ impl From<wire::Node> for Found {
     fn from(node: wire::Node) -> Self {
         let (entry, inode) = (node.entry.unwrap_or_default(), node.inode.unwrap_or_default());
         let is_file = entry.kind() == EntryKind::File;
-        let written = i64::try_from(entry.modified_wall_millis).unwrap_or(i64::MAX).saturating_mul(1_000_000);
+        let written = proto::mounts::nanos(entry.modified_wall_millis);
         let mut properties = Properties::from_stored(entry.metadata, written, inode.changed_nanos);
         if !is_file {
             properties.modified = inode.modified_nanos;

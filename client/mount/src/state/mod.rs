@@ -36,6 +36,7 @@ pub(crate) struct State {
     pub(crate) space: wire::Space,
     /// Why all calls fail.
     pub(crate) failure: Option<String>,
+    pub(crate) has_lost_lease: bool,
     /// The error of a file that was closed before its publication failed. The next `fsync` of a directory reports it.
     pub(crate) unreported: Option<Errno>,
     pub(crate) counts: Statistics,

@@ -139,7 +139,7 @@ impl Tree {
         }
     }
 
-    /// Detaches the node for good, so that the next lookup of its name asks the servers.
+    /// Detaches the node permanently, so that the next lookup of its name asks the servers.
     pub(crate) fn disown(&mut self, id: NodeId) {
         let Ok(Node { number, parent, link, changed_at, .. }) = self.node(id).map(|node| &*node) else { return };
         let (number, parent, link, changed_at) = (*number, *parent, *link, *changed_at);

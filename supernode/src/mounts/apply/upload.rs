@@ -18,7 +18,7 @@ use crate::files::apply::editor::Editor;
 use crate::files::tree;
 use crate::machine::context::ApplyContext;
 use crate::machine::error::ApplyError;
-use crate::mounts::{inode, lease, place, registration};
+use crate::mounts::{lease, place, registration};
 use crate::uploads::apply::destination::without_replaced;
 use crate::uploads::apply::plan::Plan;
 use crate::uploads::session::{self, UploadSession};
@@ -63,7 +63,7 @@ pub(crate) fn plan<'a>(
         entries: session.metadata.0.entries.clone(),
         size_bytes: item.size,
         digest,
-        changed_nanos: inode::nanos(item.modified_wall_millis),
+        changed_nanos: proto::mounts::nanos(item.modified_wall_millis),
         wall_millis: item.modified_wall_millis,
         trash_keep_millis,
         session: Some(session),

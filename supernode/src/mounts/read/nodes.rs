@@ -39,7 +39,7 @@ fn node(
             let path: RemotePath = entry.path.parse().map_err(unreadable)?;
             // The times of a directory that only leads to a visible one would reveal hidden changes (P9).
             let is_open = path.is_root() || rules::rules(tables, caller, &path)?.1.may_see_entry(caller);
-            let created = inode::nanos(entry.modified_wall_millis);
+            let created = proto::mounts::nanos(entry.modified_wall_millis);
             if is_open { inode } else { Inode { changed_nanos: created, modified_nanos: created, ..inode } }
         }
     };
