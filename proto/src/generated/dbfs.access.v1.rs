@@ -105,6 +105,10 @@ pub struct Grantee {
     /// Whether `name` is a group and not a user.
     #[prost(bool, tag = "2")]
     pub group: bool,
+    /// Anyone, also without a login. Only `list` and `read` can be granted. Needs feature level 16. A request leaves `name`
+    /// empty, so that an older supernode refuses it. A reply has the name `*`.
+    #[prost(bool, tag = "3")]
+    pub everyone: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Grant {
@@ -114,6 +118,9 @@ pub struct Grant {
     pub grantee: ::core::option::Option<Grantee>,
     #[prost(uint32, tag = "3")]
     pub rights: u32,
+    /// A grant to everyone that has no effect, because the installation or the bucket forbids public access.
+    #[prost(bool, tag = "4")]
+    pub suspended: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ChangeGrantRequest {
@@ -135,6 +142,10 @@ pub struct ListGrantsRequest {
     pub path: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub page_token: ::prost::alloc::string::String,
+    /// Lists only the grants to everyone: those at the path and its ancestors, and those below it where the caller has a
+    /// right of their own. An older supernode ignores this field.
+    #[prost(bool, tag = "3")]
+    pub everyone: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListGrantsReply {
@@ -188,6 +199,9 @@ pub struct AccessKey {
     /// Absent: the key does not expire. 0: it has expired.
     #[prost(uint64, optional, tag = "6")]
     pub expires_in_millis: ::core::option::Option<u64>,
+    /// The label that its creator chose; may be empty.
+    #[prost(string, tag = "7")]
+    pub name: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateKeyRequest {
@@ -202,6 +216,14 @@ pub struct CreateKeyRequest {
     /// Absent: the key does not expire.
     #[prost(uint64, optional, tag = "4")]
     pub lifetime_millis: ::core::option::Option<u64>,
+    /// The remaining fields need feature level 16 (`HelloReply.feature_level`). An older supernode ignores them.
+    #[prost(string, tag = "5")]
+    pub name: ::prost::alloc::string::String,
+    /// Admin: the key's id and secret, both or neither. Creating an identical key again succeeds and changes nothing.
+    #[prost(string, tag = "6")]
+    pub access_key_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "7")]
+    pub secret_access_key: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateKeyReply {
@@ -209,6 +231,9 @@ pub struct CreateKeyReply {
     pub key: ::core::option::Option<AccessKey>,
     #[prost(string, tag = "2")]
     pub secret_access_key: ::prost::alloc::string::String,
+    /// An identical key with the chosen id already existed.
+    #[prost(bool, tag = "3")]
+    pub existed: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListKeysRequest {
@@ -226,6 +251,8 @@ pub struct RevokeKeyRequest {
     #[prost(string, tag = "1")]
     pub access_key_id: ::prost::alloc::string::String,
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LoginAnonymouslyRequest {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LoginWithKeyRequest {
     #[prost(string, tag = "1")]
@@ -427,6 +454,7 @@ crate::control::unary_service! {
     list_shares_below "/dbfs.access.v1.Access/ListSharesBelow" (crate::access::v1::ListSharesBelowRequest) -> crate::access::v1::ListSharesBelowReply, is_idempotent: true;
     revoke_share "/dbfs.access.v1.Access/RevokeShare" (crate::access::v1::RevokeShareRequest) -> crate::access::v1::Changed, is_idempotent: false;
     open_share "/dbfs.access.v1.Access/OpenShare" (crate::access::v1::OpenShareRequest) -> crate::access::v1::OpenShareReply, is_idempotent: false;
+    login_anonymously "/dbfs.access.v1.Access/LoginAnonymously" (crate::access::v1::LoginAnonymouslyRequest) -> crate::names::v1::LoginReply, is_idempotent: true;
     save_upload_progress "/dbfs.access.v1.Access/SaveUploadProgress" (crate::access::v1::SaveUploadProgressRequest) -> crate::access::v1::Changed, is_idempotent: false;
     load_upload_progress "/dbfs.access.v1.Access/LoadUploadProgress" (crate::access::v1::LoadUploadProgressRequest) -> crate::access::v1::LoadUploadProgressReply, is_idempotent: true;
     read_audit "/dbfs.access.v1.Access/ReadAudit" (crate::access::v1::ReadAuditRequest) -> crate::access::v1::ReadAuditReply, is_idempotent: true;

@@ -65,6 +65,10 @@ pub struct BucketConfig {
     /// The longest lifetime of a share link; from 1 ms to 100 years.
     #[prost(message, optional, tag = "19")]
     pub link_millis_max: ::core::option::Option<Limit>,
+    /// Whether rights can be granted to everyone. In a request, false sets all four flags of the bucket's
+    /// `PublicAccessBlock`, and true removes it. Needs the right `manage` and feature level 16; replies omit it below that.
+    #[prost(bool, optional, tag = "20")]
+    pub public: ::core::option::Option<bool>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Limit {

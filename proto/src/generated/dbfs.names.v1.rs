@@ -33,6 +33,9 @@ pub struct HelloReply {
     /// The smallest chunk size that a client should choose for a file of known size. Absent: use the configured size.
     #[prost(uint64, optional, tag = "8")]
     pub chunk_bytes_min: ::core::option::Option<u64>,
+    /// The feature level of the supernodes; 0 from a supernode that knows only levels below 16.
+    #[prost(uint32, tag = "9")]
+    pub feature_level: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Endpoint {
@@ -244,6 +247,9 @@ pub struct OpenUploadRequest {
     /// The id of the client's home cluster, which gets the file if it has room. Empty: no preference.
     #[prost(bytes = "bytes", tag = "9")]
     pub home_cluster_id: ::prost::bytes::Bytes,
+    /// 16 bytes: the trace id for the audit record, if a gateway sends items of several requests in one batch.
+    #[prost(bytes = "bytes", tag = "10")]
+    pub request_id: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ClusterLocation {
@@ -335,6 +341,9 @@ pub struct FilePut {
     /// BLAKE3 of the content, 32 bytes. The file is refused if it does not match.
     #[prost(bytes = "bytes", tag = "7")]
     pub digest: ::prost::bytes::Bytes,
+    /// As in OpenUploadRequest.
+    #[prost(bytes = "bytes", tag = "8")]
+    pub request_id: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PutFilesReply {

@@ -11,6 +11,9 @@ pub struct Command {
     /// Set if a client's request caused the command. Since feature level 5.
     #[prost(message, optional, tag = "3")]
     pub source: ::core::option::Option<super::super::audit::v1::Source>,
+    /// How many buckets one user may own. Absent: 100. Since feature level 16.
+    #[prost(uint64, optional, tag = "4")]
+    pub buckets_per_user_max: ::core::option::Option<u64>,
     #[prost(
         oneof = "command::Body",
         tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 44, 30, 31, 32, 33, 34, 35, 40, 41, 42, 43, 50, 60, 61, 62, 70, 63, 64, 65, 66, 90, 67, 68, 71, 72, 73, 140, 100, 101, 150, 151"
@@ -925,6 +928,9 @@ pub struct ChangeGrant {
     pub add: u32,
     #[prost(uint32, tag = "5")]
     pub remove: u32,
+    /// Since feature level 16.
+    #[prost(bool, tag = "6")]
+    pub to_everyone: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateKey {
@@ -941,6 +947,14 @@ pub struct CreateKey {
     pub key_id: u64,
     #[prost(bytes = "bytes", tag = "6")]
     pub secret: ::prost::bytes::Bytes,
+    /// Since feature level 16.
+    #[prost(string, tag = "7")]
+    pub name: ::prost::alloc::string::String,
+    /// The id and the secret that an administrator chose. Clients use them instead of the random ones.
+    #[prost(string, tag = "8")]
+    pub chosen_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "9")]
+    pub chosen_secret: ::prost::alloc::string::String,
 }
 /// Stores audit records of requests that have no command of their own.
 #[derive(Clone, PartialEq, ::prost::Message)]

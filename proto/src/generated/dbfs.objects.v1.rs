@@ -89,6 +89,10 @@ pub struct Write {
     /// Set if a mount writes the file. The other fields are then ignored. Since feature level 15.
     #[prost(message, optional, tag = "6")]
     pub mount: ::core::option::Option<super::super::mounts::v1::MountWrite>,
+    /// Set by a writer that has not read the bucket's settings. The write is refused with E_BUCKET_STATE unless this field
+    /// says whether versioning is enabled, and the bucket does not require encryption. Since feature level 16.
+    #[prost(bool, optional, tag = "7")]
+    pub assumes_versioning: ::core::option::Option<bool>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ByPath {
@@ -149,6 +153,25 @@ pub struct BucketSettings {
     /// The longest lifetime of a share link, counted from its creation. Absent: no limit.
     #[prost(uint64, optional, tag = "8")]
     pub link_millis_max: ::core::option::Option<u64>,
+    /// Since feature level 16.
+    #[prost(message, optional, tag = "9")]
+    pub public_access_block: ::core::option::Option<PublicAccessBlock>,
+}
+/// Guards a bucket against grants to everyone. A grant that does not come from the bucket's ACL counts as a policy.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PublicAccessBlock {
+    /// Refuses a public ACL.
+    #[prost(bool, tag = "1")]
+    pub block_acls: bool,
+    /// Suspends the rights that the public ACL gives.
+    #[prost(bool, tag = "2")]
+    pub ignore_acls: bool,
+    /// Refuses a policy, and any other new grant to everyone.
+    #[prost(bool, tag = "3")]
+    pub block_policy: bool,
+    /// Suspends all grants to everyone that do not come from the public ACL.
+    #[prost(bool, tag = "4")]
+    pub restrict_policy: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LifecycleRule {
@@ -219,6 +242,33 @@ pub struct BucketRules {
     pub cors: ::prost::alloc::vec::Vec<CorsRule>,
     #[prost(message, repeated, tag = "3")]
     pub tags: ::prost::alloc::vec::Vec<Pair>,
+    /// The text of the S3 policy from which the grants to everyone were made. Cleared when they are changed in another way.
+    #[prost(string, tag = "4")]
+    pub policy: ::prost::alloc::string::String,
+}
+/// Rights that everyone has at and below a path.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PublicPath {
+    #[prost(string, tag = "1")]
+    pub path: ::prost::alloc::string::String,
+    /// As in access.proto.
+    #[prost(uint32, tag = "2")]
+    pub rights: u32,
+}
+/// Replaces the bucket's grants to everyone, except for the one that its ACL gives.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SetPolicy {
+    /// At most 20 KiB. Empty together with `paths`: deletes the policy.
+    #[prost(string, tag = "1")]
+    pub policy: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "2")]
+    pub paths: ::prost::alloc::vec::Vec<PublicPath>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetPublicAccessBlock {
+    /// Absent: removes the block.
+    #[prost(message, optional, tag = "1")]
+    pub block: ::core::option::Option<PublicAccessBlock>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AuthenticateRequest {
@@ -267,6 +317,12 @@ pub struct GetBucketSettingsReply {
     /// Whether all supernodes and all nodes encrypt their data.
     #[prost(bool, tag = "4")]
     pub encrypted: bool,
+    /// With the rules: the grants to everyone that do not come from the ACL, including suspended ones.
+    #[prost(message, repeated, tag = "5")]
+    pub public_paths: ::prost::alloc::vec::Vec<PublicPath>,
+    /// Whether the bucket has the ACL `public-read`, even if it is ignored.
+    #[prost(bool, tag = "6")]
+    pub public_acl: bool,
 }
 /// A version of a key, or a delete marker.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -301,6 +357,9 @@ pub struct GetObjectRequest {
     /// in Names.Resolve, so it may be in the trash. Lower levels ignore the path, and refuse an empty key as invalid.
     #[prost(string, tag = "5")]
     pub path: ::prost::alloc::string::String,
+    /// As in OpenUploadRequest.
+    #[prost(bytes = "bytes", tag = "6")]
+    pub request_id: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GetObjectReply {
@@ -310,6 +369,23 @@ pub struct GetObjectReply {
     pub content: ::core::option::Option<super::super::names::v1::ResolveReply>,
     #[prost(message, optional, tag = "3")]
     pub settings: ::core::option::Option<BucketSettings>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BatchGetObjectRequest {
+    #[prost(message, repeated, tag = "1")]
+    pub items: ::prost::alloc::vec::Vec<GetObjectRequest>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BatchGetObjectReply {
+    #[prost(message, repeated, tag = "1")]
+    pub outcomes: ::prost::alloc::vec::Vec<GetObjectOutcome>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetObjectOutcome {
+    #[prost(message, optional, tag = "1")]
+    pub reply: ::core::option::Option<GetObjectReply>,
+    #[prost(message, optional, tag = "2")]
+    pub refusal: ::core::option::Option<super::super::names::v1::Refusal>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListObjectsRequest {
@@ -467,7 +543,7 @@ pub struct Change {
     pub condition: ::core::option::Option<super::super::names::v1::Condition>,
     #[prost(
         oneof = "change::Action",
-        tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 30, 31, 32, 33, 34, 35, 36, 37, 38"
+        tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41"
     )]
     pub action: ::core::option::Option<change::Action>,
 }
@@ -521,6 +597,14 @@ pub mod change {
         SetCors(super::CorsRules),
         #[prost(message, tag = "38")]
         SetBucketTags(super::Tags),
+        /// Since feature level 16.
+        #[prost(message, tag = "39")]
+        SetPolicy(super::SetPolicy),
+        /// Adds or removes the ACL `public-read`: a grant of `list` and `read` to everyone at the bucket.
+        #[prost(bool, tag = "40")]
+        SetPublicAcl(bool),
+        #[prost(message, tag = "41")]
+        SetPublicAccessBlock(super::SetPublicAccessBlock),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -683,6 +767,7 @@ crate::control::unary_service! {
     get_cors_rules "/dbfs.objects.v1.Objects/GetCorsRules" (crate::objects::v1::GetCorsRulesRequest) -> crate::objects::v1::CorsRules, is_idempotent: true;
     get_bucket_settings "/dbfs.objects.v1.Objects/GetBucketSettings" (crate::objects::v1::GetBucketSettingsRequest) -> crate::objects::v1::GetBucketSettingsReply, is_idempotent: true;
     get_object "/dbfs.objects.v1.Objects/GetObject" (crate::objects::v1::GetObjectRequest) -> crate::objects::v1::GetObjectReply, is_idempotent: true;
+    batch_get_object "/dbfs.objects.v1.Objects/BatchGetObject" (crate::objects::v1::BatchGetObjectRequest) -> crate::objects::v1::BatchGetObjectReply, is_idempotent: true;
     list_objects "/dbfs.objects.v1.Objects/ListObjects" (crate::objects::v1::ListObjectsRequest) -> crate::objects::v1::ListObjectsReply, is_idempotent: true;
     list_multipart_uploads "/dbfs.objects.v1.Objects/ListMultipartUploads" (crate::objects::v1::ListMultipartUploadsRequest) -> crate::objects::v1::ListMultipartUploadsReply, is_idempotent: true;
     list_parts "/dbfs.objects.v1.Objects/ListParts" (crate::objects::v1::ListPartsRequest) -> crate::objects::v1::ListPartsReply, is_idempotent: true;

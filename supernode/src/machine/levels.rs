@@ -79,8 +79,13 @@ pub(crate) const TIER_VIRTUAL_HOST: FeatureLevel = LOST_CONTENT;
 /// Inode numbers and the times of directories; the changes, leases and locks of mounts.
 pub(crate) const MOUNTS: FeatureLevel = FeatureLevel::new(15);
 
+/// Grants to everyone, named and chosen access keys, and a configurable number of buckets.
+pub(crate) const PUBLIC_READ: FeatureLevel = FeatureLevel::new(16);
+/// Batched lookups of keys, and writes that assume the settings of their bucket.
+pub(crate) const OBJECT_BATCHES: FeatureLevel = PUBLIC_READ;
+
 /// The highest feature level that this build knows.
-pub(crate) const LATEST: FeatureLevel = MOUNTS;
+pub(crate) const LATEST: FeatureLevel = PUBLIC_READ;
 
 /// The lowest level at which `command` may be proposed. The match has no wildcard, so that every new command must be
 /// assigned a level. A new field needs an arm with a guard, because older members exit when they meet an unknown field.
