@@ -207,6 +207,22 @@ pub struct LifecycleRule {
     /// Aborts unfinished multipart uploads after this many days.
     #[prost(uint32, optional, tag = "13")]
     pub abort_days: ::core::option::Option<u32>,
+    /// Since feature level 16. Absent: the rule is returned in its shortest form.
+    #[prost(message, optional, tag = "14")]
+    pub form: ::core::option::Option<LifecycleForm>,
+}
+/// How a lifecycle rule was written. The form has no effect, but Terraform waits until it reads the same form back.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LifecycleForm {
+    /// The filter has a `Prefix` element, even if it is empty.
+    #[prost(bool, tag = "1")]
+    pub has_prefix: bool,
+    /// The filter has an `And` element, even for one condition.
+    #[prost(bool, tag = "2")]
+    pub has_and: bool,
+    /// The request's `x-amz-transition-default-minimum-object-size` was `varies_by_storage_class`.
+    #[prost(bool, tag = "3")]
+    pub transition_size_varies: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LifecycleRules {

@@ -101,6 +101,7 @@ fn read_rule(number: usize, rule: &Element) -> Result<LifecycleRule> {
         noncurrent_days: positive(noncurrent.number("NoncurrentDays"))?,
         noncurrent_kept: positive(noncurrent.number("NewerNoncurrentVersions"))?,
         abort_days: positive(rule.child("AbortIncompleteMultipartUpload").number("DaysAfterInitiation"))?,
+        form: None,
     };
     check_actions(&converted).map(|()| converted)
 }
