@@ -1,84 +1,94 @@
-//! Downloads to a writer: fetches pieces in parallel and writes them in order.
+//! Downloads to a writer: fetches pieces in parallel, also across parts, and writes them in order.
 //!
 //! Invariant (P10): the number of bytes fetched but not yet written never exceeds the configured window. Each block is
-//! verified before it is written. The digest of the whole file is checked after the last byte.
+//! verified before it is written. The digest of each part is checked after its last byte.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use common::digest::ChunkHasher;
 use common::units::ByteCount;
-use futures::StreamExt;
-use tokio::io::AsyncWriteExt;
+use futures::stream::{self, BoxStream};
+use futures::{Stream, StreamExt, TryStreamExt};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::digests::ChunkDigests;
-use super::fetch::Fetcher;
-use super::pieces::{Piece, Selection, pieces};
-use super::range::Extent;
+use super::job::{DeliveryResult, Job};
+use super::pieces::{Piece, pieces};
 use super::sink::Output;
+use crate::buffer::IN_PLACE_BYTES_MAX;
 use crate::error::Error;
 use crate::task::run_blocking;
 
 /// The number of bytes per request.
 pub(super) const PIECE_BYTES: u64 = 4 << 20;
 
-/// Writes `selection` of the version to `output`. Returns the digests of the chunks if all of the file was read.
+/// A piece of a job. A job that needs no chunk has one step without a piece.
+type Step = (Arc<Job>, Option<Piece>);
+
+/// Writes the bytes of `jobs` to `output`, and returns the result of each job.
 pub(super) async fn write_all(
-    fetcher: &Fetcher,
-    selection: &Selection,
+    jobs: impl Stream<Item = Result<Job, Error>>,
     output: &mut Output,
-    window: Option<ByteCount>,
-) -> Result<ChunkDigests, Error> {
-    let cannot_write = |error| Error::local("write", "the output", error);
-    let window = window.unwrap_or(fetcher.version.router.settings.limits.download_window_bytes_max).get();
-    let piece_bytes = PIECE_BYTES.min(window.max(1));
-    let at_once = usize::try_from(window / piece_bytes).unwrap_or(1).max(1);
-    let is_whole = selection.extent == Extent::whole(fetcher.version.size);
-    let fetching = pieces(Arc::clone(&fetcher.version), selection, piece_bytes)
-        .map(|piece| fetch(fetcher, piece))
-        .buffered(at_once);
-    let mut fetching = std::pin::pin!(fetching);
-    let mut digests = ChunkDigests::default();
-    let mut hasher = None::<ChunkHasher>;
-    while let Some(fetched) = fetching.next().await {
-        let (piece, frames) = fetched?;
-        if is_whole {
-            let offset = piece.chunk.offset;
-            let (mut hashing, hashed) = (hasher.unwrap_or_else(|| ChunkHasher::new(offset)), frames.clone());
-            hasher = run_blocking(move || {
-                hashed.iter().for_each(|frame| hashing.update(frame));
-                Ok(Some(hashing))
-            })
-            .await?;
+    window: ByteCount,
+) -> Result<Vec<DeliveryResult>, Error> {
+    let piece_bytes = PIECE_BYTES.min(window.get().max(1));
+    let at_once = usize::try_from(window.get() / piece_bytes).unwrap_or(1).max(1);
+    let steps = jobs.map_ok(move |job| steps(job, piece_bytes)).try_flatten();
+    let mut fetching = std::pin::pin!(steps.map(fetch).buffered(at_once));
+    let (mut results, mut digests, mut hasher) = (Vec::new(), ChunkDigests::default(), None::<ChunkHasher>);
+    while let Some(((job, piece), frames)) = fetching.try_next().await? {
+        let Some(piece) = piece else {
+            let result = match job.prefetched() {
+                Some((bytes, result)) => output.write(bytes).await.map(|()| result),
+                None => job.finish(&digests),
+            };
+            results.push(result?);
+            continue;
+        };
+        if job.is_whole() {
+            hasher = Some(hash(hasher.unwrap_or_else(|| ChunkHasher::new(piece.chunk.offset)), &frames).await?);
         }
         for frame in frames {
-            output.write_all(&frame).await.map_err(cannot_write)?;
+            output.write(frame).await?;
         }
         if piece.ends_chunk() {
             if let Some(hasher) = hasher.take() {
                 digests.add(piece.chunk.index, &hasher);
             }
-            fetcher.progress.record_chunk_done();
+            job.fetcher.progress.record_chunk_done();
+        }
+        if piece.chunk.offset + piece.wanted.end == job.selection.extent.end {
+            results.push(job.finish(&std::mem::take(&mut digests))?);
         }
     }
-    output.flush().await.map_err(cannot_write)?;
-    Ok(digests)
+    output.flush().await?;
+    Ok(results)
 }
 
-/// Writes `bytes` to `output` and flushes it.
-pub(super) async fn write(output: &mut Output, bytes: &[u8]) -> Result<(), Error> {
-    let written = async {
-        output.write_all(bytes).await?;
-        output.flush().await
-    };
-    written.await.map_err(|error| Error::local("write", "the output", error))
+fn steps(job: Job, piece_bytes: u64) -> BoxStream<'static, Result<Step, Error>> {
+    let job = Arc::new(job);
+    if job.fetcher.version.content.is_some() || job.selection.extent.length() == 0 {
+        return stream::iter([Ok((job, None))]).boxed();
+    }
+    let pieces = pieces(Arc::clone(&job.fetcher.version), &job.selection, piece_bytes);
+    pieces.map_ok(move |piece| (Arc::clone(&job), Some(piece))).boxed()
 }
 
-/// Fetches a piece on a separate task.
-async fn fetch(fetcher: &Fetcher, piece: Result<Piece, Error>) -> Result<(Piece, Vec<Bytes>), Error> {
-    let piece = piece?;
-    let task = tokio::spawn(fetcher.fetch_to_memory(Arc::clone(&piece.chunk), piece.wanted));
+/// Fetches the piece of a step on a separate task.
+async fn fetch(step: Result<Step, Error>) -> Result<(Step, Vec<Bytes>), Error> {
+    let step = step?;
+    let (job, Some(piece)) = &step else { return Ok((step, Vec::new())) };
+    let task = tokio::spawn(job.fetcher.fetch_to_memory(Arc::clone(&piece.chunk), piece.wanted));
     let (frames, _) = AbortOnDropHandle::new(task).await.map_err(Error::of_task)??;
-    Ok((piece, frames))
+    Ok((step, frames))
+}
+
+async fn hash(mut hasher: ChunkHasher, frames: &[Bytes]) -> Result<ChunkHasher, Error> {
+    let (is_small, frames) = (frames.iter().map(Bytes::len).sum::<usize>() <= IN_PLACE_BYTES_MAX, frames.to_vec());
+    let work = move || {
+        frames.iter().for_each(|frame| hasher.update(frame));
+        Ok(hasher)
+    };
+    if is_small { work() } else { run_blocking(work).await }
 }

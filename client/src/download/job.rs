@@ -4,18 +4,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use common::ids::Digest;
-use common::units::ByteCount;
 
 use super::by_chunk::{self, FetchResult};
 use super::digests::ChunkDigests;
 use super::fetch::Fetcher;
-use super::in_order;
 use super::manifest::Version;
 use super::options::MissingRange;
 use super::part::PartFile;
 use super::pieces::Selection;
 use super::range::Extent;
-use super::sink::Output;
 use crate::error::{BadCopy, Error};
 use crate::task::run_blocking;
 
@@ -45,21 +42,15 @@ impl Job {
         Extent { start: offset + start, end: offset + end }
     }
 
-    pub(super) async fn deliver_in_order(
-        &self,
-        output: &mut Output,
-        window: Option<ByteCount>,
-    ) -> Result<DeliveryResult, Error> {
-        if let Some((bytes, delivered)) = self.prefetched() {
-            in_order::write(output, &bytes).await?;
-            return Ok(delivered);
-        }
-        let digests = in_order::write_all(&self.fetcher, &self.selection, output, window).await?;
-        Ok(DeliveryResult {
-            verified: self.verify(&digests)?,
-            bad: self.fetcher.bad_copies(),
-            ..DeliveryResult::default()
-        })
+    /// Whether all of the version or part is read.
+    pub(super) fn is_whole(&self) -> bool {
+        self.selection.extent == Extent::whole(self.version().size)
+    }
+
+    /// The result of a job that has delivered all its bytes.
+    pub(super) fn finish(&self, digests: &ChunkDigests) -> Result<DeliveryResult, Error> {
+        let verified = self.verify(digests)?;
+        Ok(DeliveryResult { verified, bad: self.fetcher.bad_copies(), ..DeliveryResult::default() })
     }
 
     pub(super) async fn deliver_by_chunk(
@@ -97,7 +88,7 @@ impl Job {
 
     /// If the names group or the shared cache already supplied the content, returns the selected bytes and the job's
     /// result. That content was verified on arrival.
-    fn prefetched(&self) -> Option<(Bytes, DeliveryResult)> {
+    pub(super) fn prefetched(&self) -> Option<(Bytes, DeliveryResult)> {
         let content = self.version().content.as_ref()?;
         let place = |at: u64| usize::try_from(at).unwrap_or(usize::MAX).min(content.len());
         let wanted = content.slice(place(self.selection.extent.start)..place(self.selection.extent.end));
@@ -108,7 +99,7 @@ impl Job {
     /// The size and the digest of the content; `None` if only a range is read, because a range has no digest.
     fn expected_size_and_digest(&self) -> Option<(u64, Digest)> {
         let Version { size, digest, .. } = *self.version();
-        (self.selection.extent == Extent::whole(size)).then_some((size, digest))
+        self.is_whole().then_some((size, digest))
     }
 
     fn verify(&self, digests: &ChunkDigests) -> Result<Option<(u64, Digest)>, Error> {

@@ -65,7 +65,7 @@ pub(super) async fn open_target(path: PathBuf, clock: &Clock) -> Result<OutputKi
 }
 
 fn stream(path: PathBuf, output: impl AsyncWrite + Send + 'static) -> OutputKind {
-    OutputKind::Direct { output: Box::pin(output), path, disk: None }
+    OutputKind::Direct { output: Output::Writer(Box::pin(output)), path, disk: None }
 }
 
 /// Opens a pipe once it has a reader. Polls instead of blocking, so that a cancelled wait leaves no thread behind.
@@ -91,7 +91,7 @@ fn open(path: PathBuf, mut options: OpenOptions) -> Result<OutputKind, Error> {
         true => Some(file.try_clone().map_err(|error| Error::local("write", &path, error))?),
         false => None,
     };
-    Ok(OutputKind::Direct { output: Box::pin(tokio::fs::File::from_std(file)), path, disk })
+    Ok(OutputKind::Direct { output: Output::Writer(Box::pin(tokio::fs::File::from_std(file))), path, disk })
 }
 
 /// Resolves the symbolic links of `path` one by one, because a link to a file descriptor does not contain the path of

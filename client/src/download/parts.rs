@@ -8,11 +8,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use common::ids::Digest;
 use common::units::ByteCount;
-use futures::{Stream, StreamExt, TryStreamExt, stream};
+use futures::future::join_all;
+use futures::{FutureExt, Stream, StreamExt, TryStreamExt, stream};
 use proto::objects::digest_of_parts;
+use tokio::sync::mpsc;
 
 use super::cached::CacheCollector;
 use super::fetch::Fetcher;
+use super::in_order;
 use super::job::{DeliveryResult, Job};
 use super::manifest::Version;
 use super::options::DownloadOptions;
@@ -26,6 +29,8 @@ use crate::error::Error;
 const FIRST_PAGE_CHUNKS: u32 = 16;
 /// How many parts are written to a file at the same time.
 const PARTS_AT_ONCE: usize = 4;
+/// How many parts are resolved together.
+const PARTS_AHEAD_MAX: u64 = 16;
 
 /// The parts of a version that overlap a range.
 pub(super) struct Parts {
@@ -42,23 +47,34 @@ pub(super) struct Parts {
 impl Parts {
     /// Resolves the part in which the range begins, and reads the first page of its manifest.
     pub(super) async fn first_job(&self) -> Result<Job, Error> {
-        self.prepare(self.extent.start).await
+        let (known, start) = (&self.known, self.extent.start);
+        if known.part.is_none() || known.contains(start) || self.extent.length() == 0 {
+            return self.prepare(Arc::clone(known)).await;
+        }
+        let mut part = Box::pin(known.part_at(start)).await?;
+        part.prefer_home(&self.options);
+        self.prepare(Arc::new(part)).await
     }
 
-    /// Writes the range to `output`. Resolves the next part while writing the current one.
+    /// Writes the range to `output`.
     pub(super) async fn deliver_in_order(
         &self,
         first: Job,
         mut output: Output,
         window: Option<ByteCount>,
     ) -> Result<DeliveryResult, Error> {
-        let (mut all, mut next) = (Vec::new(), Some(first));
-        while let Some(job) = next {
-            let delivered;
-            (delivered, next) = tokio::try_join!(job.deliver_in_order(&mut output, window), self.next_job(&job))?;
-            all.push(delivered);
-        }
-        self.combine(all)
+        let window = window.unwrap_or(self.known.router.settings.limits.download_window_bytes_max);
+        // The jobs pass through a channel, so that their calls continue while the output is blocked.
+        let (sender, mut receiver) = mpsc::channel(1);
+        let prepare = async move {
+            let mut jobs = self.jobs(first).boxed();
+            while let Some(job) = jobs.next().await
+                && sender.send(job).await.is_ok()
+            {}
+            Ok(())
+        };
+        let jobs = stream::poll_fn(move |context| receiver.poll_recv(context));
+        self.combine(tokio::try_join!(prepare, in_order::write_all(jobs, &mut output, window).boxed())?.1)
     }
 
     /// Writes the range to `file`, or only verifies it.
@@ -77,32 +93,40 @@ impl Parts {
     }
 
     fn jobs(&self, first: Job) -> impl Stream<Item = Result<Job, Error>> + Send {
-        let rest = stream::try_unfold(first.file_extent().end, move |offset| async move {
+        let start = (first.file_extent().end, self.known.size, 1);
+        let rest = stream::try_unfold(start, move |(offset, size, count)| async move {
             if offset >= self.extent.end {
-                return Ok(None);
+                return Ok::<_, Error>(None);
             }
-            let job = self.prepare(offset).await?;
-            let end = job.file_extent().end;
-            Ok(Some((job, end)))
+            let parts = self.resolve_from(offset, size, count).await?;
+            let (end, last_size) = parts.last().map_or((offset, size), |last| (last.offset() + last.size, last.size));
+            let count = if last_size == size { PARTS_AHEAD_MAX.min(count * 4) } else { 1 };
+            let jobs = join_all(parts.into_iter().map(|part| self.prepare(Arc::new(part)))).await;
+            Ok(Some((stream::iter(jobs), (end, last_size, count))))
         });
-        stream::iter([Ok(first)]).chain(rest)
+        stream::iter([Ok(first)]).chain(rest.try_flatten())
     }
 
-    async fn next_job(&self, job: &Job) -> Result<Option<Job>, Error> {
-        match job.file_extent().end {
-            offset if offset < self.extent.end => self.prepare(offset).await.map(Some),
-            _ => Ok(None),
+    /// Resolves from 1 to `count` consecutive parts, starting at `offset`. Parts usually have the same `size`, so their
+    /// offsets can be guessed, and their lookups share one call.
+    async fn resolve_from(&self, offset: u64, size: u64, count: u64) -> Result<Vec<Version>, Error> {
+        let guesses = (0..count).map(|index| offset + index * size).take_while(|guess| *guess < self.extent.end);
+        let (mut parts, mut next) = (Vec::new(), offset);
+        for found in join_all(guesses.map(|guess| self.known.part_at(guess))).await {
+            match found {
+                Ok(mut part) if part.contains(next) => {
+                    next = part.offset() + part.size;
+                    part.prefer_home(&self.options);
+                    parts.push(part);
+                }
+                Err(error) if parts.is_empty() => return Err(error),
+                _ => break,
+            }
         }
+        Ok(parts)
     }
 
-    async fn prepare(&self, offset: u64) -> Result<Job, Error> {
-        let version = if self.known.part.is_none() || self.known.contains(offset) || self.extent.length() == 0 {
-            Arc::clone(&self.known)
-        } else {
-            let mut part = Box::pin(self.known.part_at(offset)).await?;
-            part.prefer_home(&self.options);
-            Arc::new(part)
-        };
+    async fn prepare(&self, version: Arc<Version>) -> Result<Job, Error> {
         let start = version.offset();
         let extent = self.extent.within(start, start + version.size).unwrap_or(Extent::whole(0));
         // All chunks except the last have the same length. Every manifest page includes that length.

@@ -1,12 +1,41 @@
 //! The targets of a download: a file, a writer, or none.
 
+use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::pin::Pin;
 
+use bytes::Bytes;
 use common::units::ByteCount;
-use tokio::io::AsyncWrite;
+use tokio::io::{AsyncWrite, AsyncWriteExt};
+use tokio::sync::mpsc;
 
-pub(super) type Output = Pin<Box<dyn AsyncWrite + Send>>;
+use crate::error::Error;
+
+/// A target that takes the bytes in order.
+pub(super) enum Output {
+    Writer(Pin<Box<dyn AsyncWrite + Send>>),
+    Channel(mpsc::Sender<Bytes>),
+}
+
+impl Output {
+    pub(super) async fn write(&mut self, bytes: Bytes) -> Result<(), Error> {
+        match self {
+            Self::Writer(writer) => writer.write_all(&bytes).await.map_err(write_error),
+            Self::Channel(sender) => sender.send(bytes).await.map_err(|_| write_error(ErrorKind::BrokenPipe.into())),
+        }
+    }
+
+    pub(super) async fn flush(&mut self) -> Result<(), Error> {
+        match self {
+            Self::Writer(writer) => writer.flush().await.map_err(write_error),
+            Self::Channel(_) => Ok(()),
+        }
+    }
+}
+
+fn write_error(error: std::io::Error) -> Error {
+    Error::local("write", "the output", error)
+}
 
 /// The target of a download.
 pub struct Sink(pub(super) Target);
@@ -54,12 +83,17 @@ impl Sink {
     /// A writer, which receives the bytes in order. Each block is verified before it is written. At the end the writer
     /// is flushed but not shut down.
     pub fn writer(output: impl AsyncWrite + Send + 'static) -> Self {
-        Self(Target::Writer(Box::pin(output), None))
+        Self(Target::Writer(Output::Writer(Box::pin(output)), None))
     }
 
     /// Like [`Sink::writer`], but `window` replaces [`crate::Limits::download_window_bytes_max`].
     pub fn writer_with_window(output: impl AsyncWrite + Send + 'static, window: ByteCount) -> Self {
-        Self(Target::Writer(Box::pin(output), Some(window)))
+        Self(Target::Writer(Output::Writer(Box::pin(output)), Some(window)))
+    }
+
+    /// Like [`Sink::writer_with_window`], but passes the received buffers, of at most 1 MiB each, without a copy.
+    pub const fn channel(output: mpsc::Sender<Bytes>, window: ByteCount) -> Self {
+        Self(Target::Writer(Output::Channel(output), Some(window)))
     }
 
     /// No target: the bytes are verified and dropped, for checks and benchmarks.

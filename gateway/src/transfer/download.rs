@@ -6,9 +6,8 @@ use axum::body::Body;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use client::download::{ByteRange, DownloadOptions, Sink};
+use client::download::{ByteRange, DownloadOptions};
 use client::names::Entry;
-use common::units::ByteCount;
 use headers::{AcceptRanges, CacheControl, ContentLength, HeaderMapExt, LastModified};
 use proto::error::ErrorCode;
 
@@ -94,7 +93,7 @@ pub(crate) fn memory_bytes(length: u64, window: u64) -> u64 {
 
 /// The number of bytes that a new download may read ahead. It depends on how much memory is free now.
 pub(crate) fn window_bytes(caller: &Caller) -> u64 {
-    if caller.exchange.gateway.memory.has_spare_memory() { 12 << 20 } else { 1 << 20 }
+    if caller.exchange.gateway.memory.has_spare_memory() { 14 << 20 } else { 1 << 20 }
 }
 
 /// Writes the content of `entry` to `to`: the whole version, or `range`, which must not be empty.
@@ -105,8 +104,9 @@ pub(super) async fn read(
     window: u64,
     to: Pipe,
 ) -> Result<(), Problem> {
+    let length = range.as_ref().map_or(entry.size().get(), |range| range.end - range.start);
     let range = range.map(|range| ByteRange::Between(range.start, range.end - 1));
     let options = DownloadOptions { range, version: entry.version(), ..DownloadOptions::default() };
-    caller.download(&entry.path, Sink::writer_with_window(to, ByteCount::new(window)), options).await?;
+    caller.download(&entry.path, to.into_sink(length, window), options).await?;
     Ok(())
 }

@@ -10,21 +10,38 @@ use std::time::Duration;
 
 use axum::body::Body;
 use bytes::Bytes;
+use client::download::Sink;
+use common::units::ByteCount;
 use futures::{StreamExt, TryStreamExt, stream};
 use tokio::sync::mpsc;
 use tokio_util::sync::PollSender;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::exchange::Exchange;
-use crate::memory::Reservation;
+use crate::memory::{Reservation, SMALL_BYTES_MAX};
 use crate::problem::Problem;
 
 const PIECE_BYTES_MAX: usize = 128 << 10;
 /// Limit on the memory of the pieces that are queued between a task and its socket.
 pub(super) const BUFFERED_BYTES_MAX: u64 = 8 * PIECE_BYTES_MAX as u64;
 
+/// Limit on the memory of the received frames that the queued pieces refer to.
+const SHARED_FRAME_BYTES_MAX: u64 = 2 << 20;
+/// With a smaller window, the pieces are copies, which need less memory.
+const SHARING_WINDOW_MIN: u64 = 8 << 20;
+
 /// A writer that sends its bytes to a channel.
 pub(crate) struct Pipe(PollSender<Bytes>);
+
+impl Pipe {
+    /// The target for a download of `length` bytes, which holds at most `window` bytes besides [`BUFFERED_BYTES_MAX`].
+    pub(crate) fn into_sink(self, length: u64, window: u64) -> Sink {
+        match self.0.get_ref().filter(|_| length > SMALL_BYTES_MAX && window >= SHARING_WINDOW_MIN) {
+            Some(sender) => Sink::channel(sender.clone(), ByteCount::new(window - SHARED_FRAME_BYTES_MAX)),
+            None => Sink::writer_with_window(self, ByteCount::new(window)),
+        }
+    }
+}
 
 pub(super) fn pipe() -> (Pipe, mpsc::Receiver<Bytes>) {
     let (sender, receiver) = mpsc::channel(1);
@@ -62,14 +79,20 @@ async fn relay(
     to: mpsc::Sender<Bytes>,
 ) -> Result<Bytes, Problem> {
     let mut last = None;
-    while let Some(piece) = pieces.recv().await {
-        exchange.gateway.metrics.sent_bytes.inc_by(piece.len() as u64);
-        if let Some(earlier) = last.replace(piece)
-            && exchange.wait_for_peer(&mut Duration::default(), to.send(earlier)).await.is_none()
-        {
-            return Err(disconnect(exchange));
+    let mut is_part_of_frame = false;
+    while let Some(mut bytes) = pieces.recv().await {
+        exchange.gateway.metrics.sent_bytes.inc_by(bytes.len() as u64);
+        is_part_of_frame |= bytes.len() > PIECE_BYTES_MAX;
+        while !bytes.is_empty() {
+            if let Some(earlier) = last.replace(bytes.split_to(bytes.len().min(PIECE_BYTES_MAX)))
+                && exchange.wait_for_peer(&mut Duration::default(), to.send(earlier)).await.is_none()
+            {
+                return Err(disconnect(exchange));
+            }
         }
     }
+    // The last piece outlives the reservation, so it must not keep a whole frame in memory.
+    let last = last.map(|piece| if is_part_of_frame { Bytes::copy_from_slice(&piece) } else { piece });
     // Keep the memory reserved until the client has read the queued pieces.
     let drained = exchange.wait_for_peer(&mut Duration::default(), to.reserve_many(to.max_capacity())).await;
     drained.map(|_| last.unwrap_or_default()).ok_or_else(|| disconnect(exchange))
