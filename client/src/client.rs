@@ -253,7 +253,7 @@ impl Client {
     }
 
     /// The future is boxed, so that its code is generated in this crate and not again in each caller.
-    fn run_upload<'a>(
+    pub(crate) fn run_upload<'a>(
         &'a self,
         source: Source,
         to: &'a RemotePath,

@@ -3,6 +3,7 @@
 //! They take and return protocol messages, to which later releases add fields. Build each message with
 //! `..Default::default()`.
 
+use bytes::Bytes;
 use common::path::RemotePath;
 use futures::future::BoxFuture;
 use prost::Message;
@@ -15,6 +16,7 @@ use crate::client::Client;
 use crate::download::{self, ByteRange, DownloadOptions, Sink};
 use crate::error::Error;
 use crate::routing::CallSpec;
+use crate::upload::{SendScope, Source, UploadOptions, UploadReceipt};
 
 /// Changes are combined into requests of up to this size.
 const BATCH_BYTES_MAX: usize = 32 << 10;
@@ -53,7 +55,18 @@ impl<'a> Objects<'a> {
 
     /// Returns one version of a key.
     pub fn get(self, request: wire::GetObjectRequest) -> Reply<'a, wire::GetObjectReply> {
-        Box::pin(self.0.read("get object", request))
+        self.0.0.get_object(request)
+    }
+
+    /// Like [`Client::upload`], but stores `content` as one chunk, and commits nothing before its publication.
+    pub fn put(self, content: Bytes, to: &'a RemotePath, options: UploadOptions) -> Reply<'a, UploadReceipt> {
+        let upload = self.0.run_upload(Source::bytes(content), to, options, SendScope::OneChunk, None);
+        Box::pin(async move { Ok(upload.await?.receipt) })
+    }
+
+    /// Whether the supernodes are known to check `Write.assumes_versioning`.
+    pub fn checks_assumptions(self) -> bool {
+        self.0.0.takes_object_batches()
     }
 
     /// Like [`Client::download`], but reads `content`, a version that [`Objects::get`] has already resolved.

@@ -52,6 +52,7 @@ async fn run_process(config: Config, seams: Seams) -> Result<(), Error> {
         link: RwLock::new(link),
         memory: Budget::new(config.limits.memory_bytes_max.get(), seams.clock.clone(), &metrics),
         appends: Cache::new(config.limits.connections_max as usize),
+        s3_hints: crate::s3::Hints::default(),
         key_tokens: Cache::new(KEY_TOKENS_MAX),
         metrics,
         config,

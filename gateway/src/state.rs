@@ -33,4 +33,5 @@ pub(crate) struct Shared {
     /// One lock per resumable upload. Each appending request holds a read lock, so that HEAD can wait for appends to
     /// finish. Correctness does not depend on these locks.
     pub(crate) appends: Cache<(UserId, UploadId), Arc<tokio::sync::RwLock<()>>>,
+    pub(crate) s3_hints: crate::s3::Hints,
 }

@@ -146,7 +146,8 @@ impl NamesGroup {
         dedupe: Option<log::Dedupe>,
     ) -> Result<log::Reply, RpcError> {
         let entries_per_user_max = Some(self.entries_per_user_max);
-        let command = log::Command { dedupe, entries_per_user_max, source, body: Some(body) };
+        let command =
+            log::Command { dedupe, entries_per_user_max, source, body: Some(body), buckets_per_user_max: None };
         self.group.propose(command).await.map_err(group_error)
     }
 

@@ -85,7 +85,11 @@ impl Client {
         let (Grantee::User(name) | Grantee::Group(name)) = grantee;
         let request = wire::ChangeGrantRequest {
             path: path.to_string(),
-            grantee: Some(wire::Grantee { name: name.clone(), group: matches!(grantee, Grantee::Group(_)) }),
+            grantee: Some(wire::Grantee {
+                name: name.clone(),
+                group: matches!(grantee, Grantee::Group(_)),
+                everyone: false,
+            }),
             add: add.bits(),
             remove: remove.bits(),
         };
@@ -96,7 +100,8 @@ impl Client {
     pub fn list_grants(&self, path: &RemotePath) -> Pages<Grant> {
         let (client, path) = (self.clone(), path.to_string());
         Pages::new(move |page_token| {
-            let (client, request) = (client.clone(), wire::ListGrantsRequest { path: path.clone(), page_token });
+            let (client, request) =
+                (client.clone(), wire::ListGrantsRequest { path: path.clone(), page_token, everyone: false });
             async move {
                 let reply = client.read("list grants", request).await?;
                 Ok((parse_grants(reply.grants)?, reply.next_page_token))
@@ -130,7 +135,8 @@ fn parse_grants(wire: Vec<wire::Grant>) -> Result<Vec<Grant>, Error> {
 impl TryFrom<wire::Grant> for Grant {
     type Error = Error;
     fn try_from(wire: wire::Grant) -> Result<Self, Error> {
-        let wire::Grantee { name, group } = wire.grantee.ok_or_else(|| Error::protocol("a grant without a grantee"))?;
+        let wire::Grantee { name, group, .. } =
+            wire.grantee.ok_or_else(|| Error::protocol("a grant without a grantee"))?;
         let grantee = if group { Grantee::Group(name) } else { Grantee::User(name) };
         Ok(Self { path: parse_path(&wire.path)?, grantee, rights: Rights::from_known_bits(wire.rights) })
     }

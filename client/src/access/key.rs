@@ -89,6 +89,7 @@ impl Client {
             path: key.path.to_string(),
             rights: key.rights.bits(),
             lifetime_millis: key.lifetime.map(|lifetime| u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX)),
+            ..wire::CreateKeyRequest::default()
         };
         let reply = self.change("create key", request).await?;
         let key: AccessKey = reply.key.ok_or_else(|| Error::protocol("a secret without its access key"))?.try_into()?;

@@ -139,6 +139,7 @@ impl From<BucketConfig> for wire::BucketConfig {
             trash_strict: config.trash_strict,
             links: config.links,
             link_millis_max: config.link_max_age.map(|limit| limit.map(millis).into()),
+            public: None,
         }
     }
 }

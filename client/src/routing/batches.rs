@@ -15,12 +15,15 @@ use futures::future::BoxFuture;
 use prost::Message;
 use proto::error::RpcError;
 use proto::names::v1 as names;
+use proto::objects::v1 as objects;
 use tokio::sync::oneshot;
 
 use super::call::ChangeKey;
 use super::request_queue::{Overlap, REQUEST_BYTES_MAX, RequestQueue, StoredFile};
 use super::{Call, CallSpec, Router, decode};
 use crate::error::Error;
+
+const OBJECT_BATCHES_LEVEL: u32 = 16;
 
 /// The result of a batched request, with one result per item.
 type Outcomes<R> = Result<Vec<Result<R, Error>>, Error>;
@@ -78,6 +81,21 @@ impl Router {
                 None => self.enqueue(request).await,
             }
         })
+    }
+
+    /// Whether the supernodes know `BatchGetObject` and `Write.assumes_versioning`.
+    pub(crate) fn takes_object_batches(&self) -> bool {
+        self.feature_level() >= OBJECT_BATCHES_LEVEL
+    }
+
+    pub(crate) fn get_object(
+        self: &Arc<Self>,
+        request: objects::GetObjectRequest,
+    ) -> BoxFuture<'_, Result<objects::GetObjectReply, Error>> {
+        if !self.takes_object_batches() {
+            return Box::pin(self.ask(CallSpec::any("get object", self.supernodes()), request));
+        }
+        Box::pin(self.enqueue(objects::GetObjectRequest { request_id: self.item_request_id(), ..request }))
     }
 
     pub(crate) fn delete(
@@ -141,7 +159,7 @@ impl Item for names::FilePut {
     const OVERLAP: Overlap = Overlap::WhenFull;
 
     fn queue(router: &Router) -> &RequestQueue<Self, Self::Reply> {
-        &router.queues.files
+        &router.queues.shared.files
     }
 
     async fn send(router: &Router, files: Vec<Self>) -> Outcomes<Self::Reply> {
@@ -180,6 +198,21 @@ impl Item for names::ResolveRequest {
         let spec = CallSpec::any("resolve", router.supernodes());
         let reply = router.ask(spec, names::BatchResolveRequest { items }).await?;
         Ok(reply.outcomes.into_iter().map(|one| router.to_item_result("resolve", one.reply, one.refusal)).collect())
+    }
+}
+
+impl Item for objects::GetObjectRequest {
+    type Reply = objects::GetObjectReply;
+    const OVERLAP: Overlap = Overlap::Always;
+
+    fn queue(router: &Router) -> &RequestQueue<Self, Self::Reply> {
+        &router.queues.shared.objects
+    }
+
+    async fn send(router: &Router, items: Vec<Self>) -> Outcomes<Self::Reply> {
+        let spec = CallSpec::any("get object", router.supernodes());
+        let reply = router.ask(spec, objects::BatchGetObjectRequest { items }).await?;
+        Ok(reply.outcomes.into_iter().map(|one| router.to_item_result("get object", one.reply, one.refusal)).collect())
     }
 }
 

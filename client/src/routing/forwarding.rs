@@ -2,8 +2,9 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 
+use bytes::Bytes;
 use common::tls::Reloadable;
 use parking_lot::{Mutex, RwLock};
 use proto::trace::TraceParent;
@@ -12,7 +13,6 @@ use tokio_util::task::TaskTracker;
 
 use super::Router;
 use super::login_pools::LoginPools;
-use super::request_queue::RequestQueues;
 use super::session::Session;
 use crate::descriptors::DescriptorBudget;
 use crate::settings::Settings;
@@ -29,11 +29,10 @@ impl Router {
     }
 
     /// A router for one request from `address`. It shares this router's connections, buffers and knowledge about the
-    /// servers, but no state that belongs to a caller.
+    /// servers. It shares batches only with requests that have the same token and address.
     pub(crate) fn for_forwarded_request(&self, token: Option<String>, address: IpAddr) -> Self {
-        let (settings, queues) = (self.settings.clone(), RequestQueues::default());
-        queues.small_file_bytes_max.store(self.small_file_bytes_max(), Ordering::Relaxed);
-        queues.takes_batches.store(self.queues.takes_batches.load(Ordering::Relaxed), Ordering::Relaxed);
+        let shared = self.login_pools.as_ref().zip(token.as_ref()).map(|(pools, token)| pools.queues(token, address));
+        let (settings, queues) = (self.settings.clone(), self.queues.with_shared(shared.unwrap_or_default()));
         Self {
             groups: self.groups.clone(),
             data_tls: self.data_tls.clone(),
@@ -60,10 +59,16 @@ impl Router {
         }
     }
 
+    /// The request id for an item of a shared batch. Empty outside a gateway, where a call has only one request id.
+    pub(crate) fn item_request_id(&self) -> Bytes {
+        self.forwarded_for.as_ref().map(|_| Bytes::copy_from_slice(self.trace.id().bytes())).unwrap_or_default()
+    }
+
     /// Closes a gateway's idle data connections, and applies its current identity to new ones.
     pub(crate) fn maintain_login_pools(&self) {
         if let Some(pools) = &self.login_pools {
             pools.reload_tls();
+            pools.forget_unused_queues();
             pools.evict_idle(self.settings.seams.clock.now());
         }
     }

@@ -1,12 +1,13 @@
-//! The data connections of a gateway. Each login has its own pool, because a node counts a connection against the limit
-//! of the first login that uses it, and closes the connection when that login ends.
+//! The data connections and the batch queues of a gateway. Each login has its own pool, because a node counts a
+//! connection against the limit of the first login that uses it, and closes the connection when that login ends.
 //!
 //! Invariant (P10): there are limits on the number of idle pools, their connections and their age. The gateway limits
 //! the number of transfers, and thus the number of pools in use. A pool is created only after a supernode has accepted
 //! the token and returned a cluster, so requests with invalid tokens cannot evict other pools.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::net::IpAddr;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use common::ids::ClusterId;
@@ -16,6 +17,7 @@ use parking_lot::Mutex;
 use rustls::ClientConfig;
 
 use super::cluster::Cluster;
+use super::request_queue::SharedQueues;
 use crate::error::Error;
 
 const IDLE_POOLS_MAX: usize = 256;
@@ -23,6 +25,8 @@ const IDLE_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// The digest of a token, and a cluster.
 type PoolKey = ([u8; 32], ClusterId);
+/// The digest of a token, and the address of an HTTP client.
+type QueueKey = ([u8; 32], IpAddr);
 
 pub(super) struct LoginPools {
     control_tls: Reloadable<ClientConfig>,
@@ -31,12 +35,14 @@ pub(super) struct LoginPools {
     idle_connections_max: usize,
     /// Guards the pools, each with the time of its last use.
     pools: Mutex<BTreeMap<PoolKey, (Instant, Arc<Cluster>)>>,
+    /// Guards the queues of the requests in progress.
+    queues: Mutex<BTreeMap<QueueKey, Weak<SharedQueues>>>,
 }
 
 impl LoginPools {
     pub(super) fn new(control_tls: Reloadable<ClientConfig>, idle_connections_max: usize) -> Self {
         let data_tls = Reloadable::new(data_config(&control_tls));
-        Self { control_tls, data_tls, idle_connections_max, pools: Mutex::default() }
+        Self { control_tls, data_tls, idle_connections_max, pools: Mutex::default(), queues: Mutex::default() }
     }
 
     /// Returns the connections to the cluster `id` that belong to the login with this `token`.
@@ -58,6 +64,22 @@ impl LoginPools {
         drop(pools);
         self.evict_idle(now);
         Ok(cluster)
+    }
+
+    /// Returns the queues of the requests with this `token` from `address`.
+    pub(super) fn queues(&self, token: &str, address: IpAddr) -> Arc<SharedQueues> {
+        let key = (*blake3::hash(token.as_bytes()).as_bytes(), address);
+        let mut all = self.queues.lock();
+        let known = all.entry(key).or_default();
+        known.upgrade().unwrap_or_else(|| {
+            let queues = Arc::default();
+            *known = Arc::downgrade(&queues);
+            queues
+        })
+    }
+
+    pub(super) fn forget_unused_queues(&self) {
+        self.queues.lock().retain(|_, queues| queues.strong_count() > 0);
     }
 
     pub(super) fn reload_tls(&self) {
@@ -96,10 +118,25 @@ mod tests {
     use super::*;
     use crate::settings::Settings;
 
+    fn pools() -> LoginPools {
+        let tls = common::tls::client_builder().with_root_certificates(RootCertStore::empty()).with_no_client_auth();
+        LoginPools::new(Reloadable::new(tls), 8)
+    }
+
+    #[test]
+    fn queues_are_shared_only_by_running_requests_of_one_token_and_address() {
+        let (pools, [here, there]) = (pools(), [1, 2].map(|last| IpAddr::from([192, 0, 2, last])));
+        let running = pools.queues("one", here);
+        assert!(Arc::ptr_eq(&running, &pools.queues("one", here)));
+        assert!(!Arc::ptr_eq(&running, &pools.queues("one", there)));
+        assert!(!Arc::ptr_eq(&running, &pools.queues("two", here)));
+        pools.forget_unused_queues();
+        assert_eq!(pools.queues.lock().len(), 1);
+    }
+
     #[tokio::test]
     async fn pools_are_per_token_and_only_idle_pools_are_evicted() {
-        let tls = common::tls::client_builder().with_root_certificates(RootCertStore::empty()).with_no_client_auth();
-        let (pools, settings) = (LoginPools::new(Reloadable::new(tls), 8), Settings::new(Vec::new(), ""));
+        let (pools, settings) = (pools(), Settings::new(Vec::new(), ""));
         let (id, location) =
             (ClusterId::new([1; 16]), ClusterLocation { name: "alpha".to_owned(), ..Default::default() });
         let at = |millis| Instant::default() + Duration::from_millis(millis);

@@ -6,13 +6,14 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 
 use common::time::Instant;
 use parking_lot::Mutex;
 use prost::Message;
 use proto::ITEMS_PER_REQUEST_MAX;
 use proto::names::v1 as names;
+use proto::objects::v1 as objects;
 use tokio::sync::oneshot;
 
 use crate::error::Error;
@@ -42,22 +43,42 @@ pub(crate) struct StoredFile {
 /// The queues of one client, and the batching capabilities of the supernodes.
 #[derive(Default)]
 pub(super) struct RequestQueues {
-    pub(super) files: RequestQueue<names::FilePut, StoredFile>,
+    pub(super) shared: Arc<SharedQueues>,
     pub(super) stats: RequestQueue<names::StatRequest, names::Entry>,
     pub(super) resolves: RequestQueue<names::ResolveRequest, names::ResolveReply>,
     pub(super) deletions: RequestQueue<names::Deletion, names::DeleteReply>,
-    pub(super) openings: Batcher<names::OpenUploadRequest, names::OpenUploadOutcome>,
-    /// Each upload or download in progress holds a clone.
-    pub(super) transfers: Arc<()>,
     /// The size limit for inline files; 0 while they are disabled.
     pub(super) small_file_bytes_max: AtomicU64,
     /// Whether the supernodes support batched stats, resolves and deletions.
     pub(super) takes_batches: AtomicBool,
+    /// As in `HelloReply`.
+    pub(super) feature_level: AtomicU32,
     /// Each call in progress holds a clone, so the reference count gives the number of calls.
     calls: Arc<()>,
 }
 
+/// The queues that a gateway shares between the requests of one login and address. Their items carry request ids.
+#[derive(Default)]
+pub(super) struct SharedQueues {
+    pub(super) files: RequestQueue<names::FilePut, StoredFile>,
+    pub(super) objects: RequestQueue<objects::GetObjectRequest, objects::GetObjectReply>,
+    pub(super) openings: Batcher<names::OpenUploadRequest, names::OpenUploadOutcome>,
+    /// Each upload or download in progress holds a clone.
+    pub(super) transfers: Arc<()>,
+}
+
 impl RequestQueues {
+    /// Empty queues around `shared`, with the same knowledge about the supernodes.
+    pub(super) fn with_shared(&self, shared: Arc<SharedQueues>) -> Self {
+        Self {
+            shared,
+            small_file_bytes_max: self.small_file_bytes_max.load(Ordering::Relaxed).into(),
+            takes_batches: self.takes_batches.load(Ordering::Relaxed).into(),
+            feature_level: self.feature_level.load(Ordering::Relaxed).into(),
+            ..Self::default()
+        }
+    }
+
     /// Counts a call as in progress until the returned guard is dropped.
     pub(super) fn begin_call(&self) -> Arc<()> {
         Arc::clone(&self.calls)

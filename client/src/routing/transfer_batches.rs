@@ -36,11 +36,11 @@ pub(crate) trait Batched: Message + Sized + 'static {
 impl Router {
     /// Counts a transfer as in progress until the returned guard is dropped.
     pub(crate) fn begin_transfer(&self) -> Arc<()> {
-        Arc::clone(&self.queues.transfers)
+        Arc::clone(&self.queues.shared.transfers)
     }
 
     pub(crate) fn has_concurrent_transfers(&self) -> bool {
-        Arc::strong_count(&self.queues.transfers) > 2
+        Arc::strong_count(&self.queues.shared.transfers) > 2
     }
 
     /// Sends `item` in a batch if other transfers are in progress. `None` means that the caller must send it singly.
@@ -94,7 +94,7 @@ impl Batched for names::OpenUploadRequest {
     type Reply = names::OpenUploadOutcome;
 
     fn queue(router: &Router) -> &Batcher<Self, Self::Reply> {
-        &router.queues.openings
+        &router.queues.shared.openings
     }
 
     async fn send(router: &Router, _: &Router, items: Vec<Self>) -> Replies<Self> {

@@ -55,6 +55,7 @@ pub(super) async fn store(
         metadata: options.metadata.clone().into_iter().collect(),
         content: bytes,
         digest: content.digest.bytes().to_vec().into(),
+        request_id: router.item_request_id(),
     };
     if !Router::is_small_enough(&file) {
         return Ok(None);

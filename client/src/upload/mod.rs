@@ -86,6 +86,8 @@ pub(crate) fn new_key(router: &Router) -> BoxFuture<'_, Result<UploadKey, Error>
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum SendScope {
     WholeFile,
+    /// The whole file in one chunk, which is sent again if the supernodes lose the session.
+    OneChunk,
     /// Only the chunks that differ from the file's current version.
     Changes,
 }
@@ -128,17 +130,20 @@ pub(crate) async fn run(
         true => options.shutdown.guard(Box::pin(BaseVersion::find(router, path))).await.flatten(),
         false => None,
     };
-    Box::pin(store_in_cluster(router, (input, base), key, path, options, resumed)).await
+    Box::pin(store_in_cluster(router, (input, base, scope), key, path, options, resumed)).await
 }
 
 /// Describes `input` for the request that opens the upload, including the preferred chunk size and cluster.
 fn describe_input(
     router: &Router,
-    input: &Input,
-    base: Option<&BaseVersion>,
+    (input, base, scope): (&Input, Option<&BaseVersion>, SendScope),
     resumed: Option<&ResumedUpload>,
 ) -> UploadHints {
     let expected = input.upload_hints();
+    if let (SendScope::OneChunk, Some(size)) = (scope, expected.size) {
+        let chunk_bytes_max = Some(size.next_power_of_two().max(ASKED_CHUNK_BYTES_MIN));
+        return UploadHints { repeatable: true, chunk_bytes_max, ..expected };
+    }
     let chunk_bytes = resumed.map(|resumed| resumed.chunk_bytes).or_else(|| {
         let size = expected.size?;
         let of_base = base.and_then(|base| chunk_size::of_base(size, base));
@@ -151,7 +156,7 @@ fn describe_input(
 /// Opens the upload, and sends and seals `input`. Starts again if the supernodes lose the session.
 async fn store_in_cluster(
     router: &Arc<Router>,
-    (mut input, base): (Input, Option<Arc<BaseVersion>>),
+    (mut input, base, scope): (Input, Option<Arc<BaseVersion>>, SendScope),
     key: UploadKey,
     path: &RemotePath,
     options: UploadOptions,
@@ -159,7 +164,7 @@ async fn store_in_cluster(
 ) -> Result<UploadDetails, Error> {
     let mut lost = 0;
     let (receipt, session) = loop {
-        let expected = describe_input(router, &input, base.as_deref(), resumed.as_ref());
+        let expected = describe_input(router, (&input, base.as_deref(), scope), resumed.as_ref());
         let opening = Box::pin(session::open(router, key, path, expected, &options));
         let opened = options.shutdown.guard(opening).await.unwrap_or(Err(Error::Interrupted));
         let opened = opened.map_err(|error| failed_upload::open_error(error, key, path, &options))?;
@@ -182,7 +187,7 @@ async fn store_in_cluster(
                 break (receipt, session);
             }
         }
-        let again = input.clone_for_restart().filter(|_| lost < SESSIONS_LOST_MAX);
+        let again = input.repeatable().filter(|_| expected.repeatable && lost < SESSIONS_LOST_MAX);
         let (source, sealed) = (input.repeatable(), OnceLock::new());
         let work = Box::pin(send_and_seal(&session, (input, base.clone()), &options, known, &sealed));
         let cause = match (options.shutdown.guard(work).await, again) {
@@ -193,7 +198,7 @@ async fn store_in_cluster(
                     "the supernodes lost the session; restarting the upload"
                 );
                 options.progress.record_restart();
-                (input, lost) = (again, lost + 1);
+                (input, lost) = (Input::Repeatable(again), lost + 1);
                 continue;
             }
             (Some(Err(error)), _) => error,

@@ -109,6 +109,7 @@ pub(super) async fn open(
         repeatable: expected.repeatable,
         chunk_bytes_max: expected.chunk_bytes_max,
         home_cluster_id: expected.cluster.map_or_else(|| router.home_id(), |id| id.bytes().to_vec().into()),
+        request_id: router.item_request_id(),
     };
     let batched = if request.repeatable { router.try_batch(router, request.clone()).await } else { None };
     let wire = match batched.map(|outcome| router.to_item_result("open upload", outcome.reply, outcome.refusal)) {

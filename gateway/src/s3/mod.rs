@@ -19,6 +19,7 @@ mod operations;
 mod body;
 mod call;
 mod error;
+mod hints;
 mod timestamp;
 mod xml;
 
@@ -34,4 +35,5 @@ mod object;
 #[cfg(test)]
 mod fuzz;
 
+pub(crate) use hints::Hints;
 pub(crate) use serve::Service;

@@ -17,7 +17,9 @@ use super::call::{Call, parse_part_number};
 use super::error::{Code, Error, Result};
 use super::guard::ENCRYPTION;
 use super::list::page_size;
-use super::object::{self, CopySource, ObjectInfo, STORAGE_CLASS, StoredObject, conditions, description, range};
+use super::object::{
+    self, Content, CopySource, ObjectInfo, STORAGE_CLASS, StoredObject, conditions, description, range,
+};
 use super::xml::read::{Element, Kind, Schema};
 use super::xml::write::Writer;
 
@@ -93,7 +95,12 @@ async fn copy_range(call: &Call, streams: &Semaphore, source: CopySource) -> Res
 
 async fn store_part(call: &Call, payload: Payload, mut expected: ExpectedDigests) -> Result<StoredObject> {
     let part_number = parse_part_number(call.address.parameter("partNumber").unwrap_or_default())?;
-    let upload = find(call, 0, 0).await?.upload.unwrap_or_default();
+    let (known, id) = (&call.caller.exchange.gateway.s3_hints.uploads, (call.caller.user.id, call.upload_id()?));
+    let upload = match known.get(&id) {
+        Some(upload) => upload,
+        None => find(call, 0, 0).await?.upload.unwrap_or_default(),
+    };
+    known.insert(id, upload.clone());
     if let Some(algorithm) = upload.checksum.map(|checksum| checksum.algorithm())
         && *expected.algorithm.get_or_insert(algorithm) != algorithm
     {
@@ -101,7 +108,9 @@ async fn store_part(call: &Call, payload: Payload, mut expected: ExpectedDigests
     }
     let write =
         wire::Write { key: call.key(), multipart_id: Some(upload.multipart_id), part_number, ..Default::default() };
-    let (_, digests) = object::store(call, write, BTreeMap::new(), Condition::Any, payload, expected).await?;
+    let content = Content::receive(call, payload, expected).await?;
+    let stored = object::store(call, write, BTreeMap::new(), Condition::Any, content).await;
+    let (_, digests) = stored.inspect_err(|_| drop(known.remove(&id)))?;
     Ok(StoredObject { digests, version_id: None, encrypted: upload.encrypted })
 }
 

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use client::upload::{
-    ChunkWriter, ChunkedOptions, ChunkedUpload, Condition, Source, StoredChunk, UploadOptions, UploadReceipt,
+    ChunkWriter, ChunkedOptions, ChunkedUpload, Condition, StoredChunk, UploadOptions, UploadReceipt,
 };
 use common::ids::UploadId;
 use common::path::RemotePath;
@@ -22,13 +22,14 @@ use utoipa::ToSchema;
 use super::{conditions, media_type};
 use crate::auth::Caller;
 use crate::extract::Json;
-use crate::memory::SMALL_BYTES_MAX;
 use crate::problem::Problem;
 use crate::request_body::RequestBody;
 
 const FILE_BYTES_MAX: u64 = CHUNK_BYTES_MAX * proto::CHUNKS_PER_VERSION_MAX as u64;
 const CHUNKS_IN_FLIGHT_MAX: usize = 4;
 const CHUNK_BYTES_MIN: u64 = 4 << 20;
+/// The default part size of the AWS tools.
+const WHOLE_BYTES_MAX: u64 = 8 << 20;
 /// Larger files get larger chunks, so that a file has at most this many chunks.
 const CHUNKS_WANTED_MAX: u64 = 1024;
 
@@ -70,10 +71,10 @@ pub(super) async fn put(
         return Err(Problem::invalid("PUT cannot store a part of a file").hint("resume uploads with /api/v1/uploads"));
     }
     let metadata = media_type::metadata(headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok()));
-    if let Some(length) = body.length.filter(|length| *length <= SMALL_BYTES_MAX) {
+    if let Some(length) = whole_length(caller, body.length) {
         let _memory = caller.reserve(length).await?;
         let options = UploadOptions { condition, metadata, ..UploadOptions::default() };
-        return Ok(caller.upload(Source::bytes(body.read_all(length).await?), path, options).await?);
+        return Ok(caller.objects().put(body.read_all(length).await?.into(), path, options).await?);
     }
     let mut upload = caller.open_chunked_upload(path, options(caller, body.length, condition, metadata)?).await?;
     let guard = AbortGuard::new(caller, upload.id());
@@ -87,6 +88,11 @@ pub(super) async fn put(
     let receipt = upload.finish().await?;
     guard.disarm();
     Ok(receipt)
+}
+
+/// Returns `length` if a body of that length is read into memory and stored as one chunk, which saves two commits.
+pub(crate) fn whole_length(caller: &Caller, length: Option<u64>) -> Option<u64> {
+    length.filter(|length| *length <= WHOLE_BYTES_MAX.min(caller.exchange.gateway.memory.share_bytes() / 2))
 }
 
 pub(crate) fn options(

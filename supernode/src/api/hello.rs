@@ -32,6 +32,7 @@ pub(super) async fn handle(call: Call, request: wire::HelloRequest) -> Result<wi
         names_time_millis: call.context.now().as_millis(),
         supernodes: convert::supernodes(&status),
         takes_batches: call.context.group.level() >= levels::INLINE_FILES,
+        feature_level: call.context.group.level().get(),
         inline_file_bytes_max: call.context.inline_file_bytes_max().get(),
         chunk_bytes_min: Some(call.context.config.limits.chunk_bytes_min.get()),
         dedupe_window_millis: call.context.config.timings.dedupe_window.as_millis(),

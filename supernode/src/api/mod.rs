@@ -223,6 +223,8 @@ calls! {
             = "RevokeKey" access::api::keys::revoke in changes;
         login_with_key(sharing::LoginWithKeyRequest) -> wire::LoginReply
             = "LoginWithKey" access::api::keys::login in lookups, then login::delay_refusal;
+        login_anonymously(sharing::LoginAnonymouslyRequest) -> wire::LoginReply
+            = "LoginAnonymously" access::api::keys::login_anonymously in lookups;
         create_share(sharing::CreateShareRequest) -> sharing::Share
             = "CreateShare" access::api::shares::create in changes;
         list_shares(sharing::ListSharesRequest) -> sharing::ListSharesReply
@@ -251,6 +253,8 @@ calls! {
         get_bucket_settings(object::GetBucketSettingsRequest) -> object::GetBucketSettingsReply
             = "GetBucketSettings" objects::api::get::bucket_settings in lookups;
         get_object(object::GetObjectRequest) -> object::GetObjectReply = "GetObject" objects::api::get::object in lookups;
+        batch_get_object(object::BatchGetObjectRequest) -> object::BatchGetObjectReply
+            = "BatchGetObject" objects::api::get::batch in lookups * weight::batch_get_object;
         list_objects(object::ListObjectsRequest) -> object::ListObjectsReply
             = "ListObjects" objects::api::list::objects in clients;
         list_multipart_uploads(object::ListMultipartUploadsRequest) -> object::ListMultipartUploadsReply

@@ -1,13 +1,14 @@
 //! The context of a call: the caller's token, idempotency key and certificate. `server::dispatch` admits the call,
 //! counts it and limits its time.
 
+use std::borrow::Cow;
 use std::future::Future;
 use std::sync::Arc;
 
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use common::error::Kind;
-use common::ids::{ClusterId, Epoch, IdempotencyKey, UserId};
+use common::ids::{ClusterId, Epoch, IdempotencyKey, RequestId, UserId};
 use common::tls::Role;
 use prost::Message;
 use proto::control::Rpc;
@@ -35,7 +36,7 @@ use crate::machine::error::ApplyError;
 use crate::names_group::{reply_body, split_refusal};
 
 /// A call without its request message.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Call {
     pub(crate) context: Arc<Context>,
     /// The token after `Bearer`; empty if the request has none.
@@ -83,6 +84,12 @@ impl Call {
             trail: Arc::clone(trail),
             peer: Peer::of(request).cloned(),
         })
+    }
+
+    /// The call for one item of a batch. If the item has its own `request_id`, its audit records get that id.
+    pub(crate) fn of_item(&self, request_id: &[u8]) -> Cow<'_, Self> {
+        let with_id = |id| Cow::Owned(Self { trail: Arc::new(self.trail.of_item(id)), ..self.clone() });
+        RequestId::try_from(request_id).map_or(Cow::Borrowed(self), with_id)
     }
 
     /// Like [`NamesGroup::scan`](crate::names_group::NamesGroup::scan), but scheduled round-robin between users, so

@@ -17,6 +17,10 @@ pub(super) fn batch_resolve(request: &wire::BatchResolveRequest) -> u64 {
     batch_weight(request.items.len(), LOOKUPS_PER_PERMIT)
 }
 
+pub(super) fn batch_get_object(request: &proto::objects::v1::BatchGetObjectRequest) -> u64 {
+    batch_weight(request.items.len(), LOOKUPS_PER_PERMIT)
+}
+
 pub(super) fn batch_delete(request: &wire::BatchDeleteRequest) -> u64 {
     batch_weight(request.items.len(), CHANGES_PER_PERMIT)
 }

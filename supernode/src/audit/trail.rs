@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::error::Kind;
+use common::ids::RequestId;
 use parking_lot::Mutex;
 use proto::audit::v1::{Record, Source};
 use proto::error::RpcError;
@@ -20,13 +21,15 @@ use crate::machine::levels;
 /// How long a reply waits for the commit of its records. After that time, the records stay queued.
 const COMMIT_WAIT_MAX: Duration = Duration::from_secs(1);
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Trail {
     context: Arc<Context>,
     /// The name of the RPC.
     call: &'static str,
     peer: Option<SocketAddr>,
-    state: Mutex<State>,
+    /// Replaces the id of the call's trace.
+    request_id: Option<RequestId>,
+    state: Arc<Mutex<State>>,
 }
 
 #[derive(Debug, Default)]
@@ -40,7 +43,12 @@ struct State {
 
 impl Trail {
     pub(crate) fn new(context: &Arc<Context>, call: &'static str, peer: Option<SocketAddr>) -> Self {
-        Self { context: Arc::clone(context), call, peer, state: Mutex::default() }
+        Self { context: Arc::clone(context), call, peer, request_id: None, state: Arc::default() }
+    }
+
+    /// The trail of one item of a batch, whose records get the item's `request_id`.
+    pub(crate) fn of_item(&self, request_id: RequestId) -> Self {
+        Self { request_id: Some(request_id), ..self.clone() }
     }
 
     pub(crate) fn identify(&self, user: &str, key: Option<AccessKeyId>) {
@@ -49,10 +57,11 @@ impl Trail {
 
     /// The time, address and request id for an audit record. `None` below level `AUDIT_LOG`.
     pub(crate) fn source(&self) -> Option<Source> {
+        let request_id = self.request_id.or_else(|| TraceParent::handled().map(TraceParent::id));
         (self.context.group.level() >= levels::AUDIT_LOG).then(|| Source {
             wall_millis: self.context.clock.wall().as_millis(),
             address: self.peer.map(|peer| peer.ip().to_canonical().to_string()).unwrap_or_default(),
-            request_id: TraceParent::handled().map(|trace| trace.id().to_string()).unwrap_or_default(),
+            request_id: request_id.map(|id| id.to_string()).unwrap_or_default(),
         })
     }
 
@@ -106,7 +115,7 @@ impl Trail {
 fn action(call: &str) -> String {
     let action = match call {
         "LoginWithKey" | "Authenticate" => "login",
-        "Resolve" | "BatchResolve" | "GetObject" | "Lookup" => "download",
+        "Resolve" | "BatchResolve" | "GetObject" | "BatchGetObject" | "Lookup" => "download",
         "OpenUpload" | "BatchOpenUpload" | "PutFiles" | "GetUpload" | "AbortUpload" => "upload",
         "BatchStat" | "GetSpace" => "stat",
         "ListObjects" | "ListMultipartUploads" | "ListParts" | "ReadDirectory" => "list",

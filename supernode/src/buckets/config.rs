@@ -66,6 +66,7 @@ pub(super) fn read(tables: &Connection, caller: Caller, bucket: &Bucket) -> Resu
     let settings = settings::of_bucket(tables, bucket.id)?;
     let limits = settings.history_limits.unwrap_or_default();
     let config = wire::BucketConfig {
+        public: None,
         owner: Some(owner.name),
         quota_bytes: usage.map(|_| details.quota_bytes.into()),
         audit_reads: Some(details.audit_reads),

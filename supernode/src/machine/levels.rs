@@ -91,6 +91,9 @@ pub(crate) const LATEST: FeatureLevel = PUBLIC_READ;
 /// assigned a level. A new field needs an arm with a guard, because older members exit when they meet an unknown field.
 pub(super) fn level_of(command: &Command) -> FeatureLevel {
     match command {
+        _ if uploads(command).flat_map(|upload| &upload.write).any(|write| write.assumes_versioning.is_some()) => {
+            OBJECT_BATCHES
+        }
         Command::ChangeFiles(_) | Command::ChangeMounts(_) => MOUNTS,
         _ if uploads(command).flat_map(|upload| &upload.write).any(|write| write.mount.is_some()) => MOUNTS,
         Command::RecordLosses(_) | Command::WriteOff(_) => LOST_CONTENT,

@@ -87,7 +87,7 @@ impl Input {
     /// The content's size and whether it can be resent, for the request that opens the upload.
     pub(crate) fn upload_hints(&self) -> UploadHints {
         let size = self.repeatable().map(|source| source.size());
-        UploadHints { size, repeatable: self.clone_for_restart().is_some(), ..UploadHints::default() }
+        UploadHints { size, repeatable: size.is_some_and(|size| size <= REPEATED_BYTES_MAX), ..UploadHints::default() }
     }
 
     /// The source, if it can be read any number of times.
@@ -101,11 +101,6 @@ impl Input {
     /// The identity of the local file; `None` for any other source.
     pub(crate) fn stamp(&self) -> Option<SourceStamp> {
         self.repeatable().and_then(|source| source.stamp())
-    }
-
-    /// Returns the same input for a restart of the upload. `None` if the input cannot be read again or is too large.
-    pub(crate) fn clone_for_restart(&self) -> Option<Self> {
-        self.repeatable().filter(|source| source.size() <= REPEATED_BYTES_MAX).map(Input::Repeatable)
     }
 
     /// All chunks of the input. Holds at most `chunks_held_max` chunks of a stream in memory.

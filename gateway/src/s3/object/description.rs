@@ -24,7 +24,16 @@ pub(in crate::s3) async fn from_request(call: &Call) -> Result<(Description, Buc
     if encrypted {
         call.require_encryption().await?;
     }
-    let (retention, legal_hold) = lock::from_headers(call, &settings)?;
+    Ok((describe(call, &settings, encrypted)?, settings))
+}
+
+/// Whether the request asks for encryption or a lock, which [`from_request`] checks.
+pub(super) fn needs_settings(call: &Call) -> bool {
+    [ENCRYPTION, lock::MODE, lock::UNTIL, lock::LEGAL_HOLD].into_iter().any(|name| call.headers.contains_key(name))
+}
+
+pub(super) fn describe(call: &Call, settings: &BucketSettings, encrypted: bool) -> Result<Description> {
+    let (retention, legal_hold) = lock::from_headers(call, settings)?;
     let mut metadata = media_type::metadata(call.header(CONTENT_TYPE));
     for name in call.headers.keys() {
         if let Some(key) = name.as_str().strip_prefix(METADATA_PREFIX) {
@@ -43,7 +52,7 @@ pub(in crate::s3) async fn from_request(call: &Call) -> Result<(Description, Buc
     let attributes =
         Attributes { headers: headers.collect(), tags, retention, legal_hold, encrypted, ..Default::default() };
     let metadata = metadata.into_iter().map(|(name, value)| Pair::new(name, value)).collect();
-    Ok((Description { metadata, attributes: Some(attributes) }, settings))
+    Ok(Description { metadata, attributes: Some(attributes) })
 }
 
 /// Joins repeated headers. Values that are not UTF-8 are read as Latin-1, as HTTP once specified.

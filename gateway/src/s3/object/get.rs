@@ -5,8 +5,7 @@ use std::ops::Range;
 use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use client::download::{ByteRange, Sink};
-use common::units::ByteCount;
+use client::download::ByteRange;
 use proto::names::v1::ResolveReply;
 use proto::objects::v1::{Checksum, GetObjectRequest, ListPartsRequest};
 
@@ -15,7 +14,8 @@ use crate::s3::body::checksum;
 use crate::s3::call::{Call, parse_part_number};
 use crate::s3::error::{Code, Error, Result};
 use crate::s3::timestamp;
-use crate::transfer::{download, response_body};
+use crate::transfer::download;
+use crate::transfer::response_body::{self, Pipe};
 
 pub(in crate::s3) async fn get(call: &Call, with_body: bool) -> Result<Response> {
     // HTTP says to ignore a Range header that is invalid.
@@ -24,7 +24,7 @@ pub(in crate::s3) async fn get(call: &Call, with_body: bool) -> Result<Response>
     let (bucket, key, version) = (call.bucket(), call.key(), call.version()?);
     let found = ObjectInfo::get(
         call,
-        GetObjectRequest { bucket, key, version, read_offset: with_body.then_some(first), path: String::new() },
+        GetObjectRequest { bucket, key, version, read_offset: with_body.then_some(first), ..Default::default() },
     );
     let mut found = found.await?;
     let mut headers = headers_of(call, &found)?;
@@ -108,8 +108,7 @@ pub(super) async fn read(call: &Call, content: ResolveReply, range: Range<u64>, 
     let is_whole = content.entry.as_ref().is_some_and(|entry| entry.size == length);
     let range = (!is_whole).then_some(ByteRange::Between(range.start, range.end - 1));
     let memory = caller.reserve(download::memory_bytes(length, window)).await?;
-    let produce = |pipe| async move {
-        Ok(caller.objects().read(content, range, Sink::writer_with_window(pipe, ByteCount::new(window))).await?)
-    };
+    let produce =
+        |pipe: Pipe| async move { Ok(caller.objects().read(content, range, pipe.into_sink(length, window)).await?) };
     Ok(response_body::stream(&call.caller.exchange, memory, produce).await?)
 }

@@ -17,7 +17,7 @@ use proto::objects::v1::{self as wire, Attributes, BucketSettings, Checksum, Ver
 
 pub(super) use copy::{CopySource, copy};
 pub(super) use get::get;
-pub(super) use put::{StoredObject, put, store, store_object};
+pub(super) use put::{Content, StoredObject, put, store, store_object};
 
 use super::call::{Call, version_id};
 use super::error::{Code, Error, Result};

@@ -1,18 +1,21 @@
 //! Stores a payload as an object or as a part.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use axum::http::HeaderMap;
 use axum::response::{IntoResponse, Response};
-use client::upload::{Condition, Source, UploadOptions};
+use bytes::Bytes;
+use client::upload::{Condition, UploadOptions};
 use proto::objects::path_of_key;
 use proto::objects::v1::change::Action;
-use proto::objects::v1::{Change, Description, Digests, SetDigests, VersioningState, Write};
+use proto::objects::v1::{BucketSettings, Change, Description, Digests, SetDigests, VersioningState, Write};
 
 use super::{conditions, description, set_header};
-use crate::memory::SMALL_BYTES_MAX;
+use crate::memory::Reservation;
 use crate::problem::Problem;
-use crate::s3::body::{ExpectedDigests, Payload, checksum};
+use crate::request_body::RequestBody;
+use crate::s3::body::{ExpectedDigests, Payload, Verdict, checksum};
 use crate::s3::call::Call;
 use crate::s3::error::{Code, Error, Result};
 use crate::s3::guard::ENCRYPTION;
@@ -49,28 +52,112 @@ impl StoredObject {
     }
 }
 
+/// The content of an object or a part.
+pub(in crate::s3) enum Content {
+    Whole(WholeContent),
+    /// Too large for one chunk, or of unknown length. It has not been read yet.
+    Streamed(Box<RequestBody>, Verdict),
+}
+
+/// Verified content in memory.
+#[derive(Clone)]
+pub(in crate::s3) struct WholeContent {
+    bytes: Bytes,
+    digests: Digests,
+    _memory: Arc<Reservation>,
+}
+
+impl Content {
+    pub(in crate::s3) async fn receive(call: &Call, payload: Payload, expected: ExpectedDigests) -> Result<Self> {
+        let (mut body, verdict) = payload.into_verifying_body(&call.caller.exchange, expected);
+        body.limit(PAYLOAD_BYTES_MAX)?;
+        let Some(length) = upload::whole_length(&call.caller, body.length) else {
+            return Ok(Self::Streamed(Box::new(body), verdict));
+        };
+        let _memory = Arc::new(call.caller.reserve(length).await?);
+        let (bytes, digests) = verdict.finish(body.read_all(length).await)?;
+        Ok(Self::Whole(WholeContent { bytes: bytes.into(), digests, _memory }))
+    }
+}
+
 pub(in crate::s3) async fn put(call: &Call, payload: Payload) -> Result<Response> {
-    let (expected, (description, settings)) =
-        (ExpectedDigests::from_headers(call, true)?, description::from_request(call).await?);
-    let stored = store_object(call, description, settings.versioning(), payload, expected).await?;
+    let (caller, expected) = (&call.caller, ExpectedDigests::from_headers(call, true)?);
+    let (known, bucket) = (&caller.exchange.gateway.s3_hints.versioning, (caller.user.id, call.bucket()));
+    let may_assume = upload::whole_length(caller, payload.length).is_some()
+        && caller.objects().checks_assumptions()
+        && !description::needs_settings(call);
+    let stored = match known.get(&bucket).filter(|_| may_assume) {
+        Some(versioning) => store_on_assumption(call, versioning, payload, expected)
+            .await
+            .inspect_err(|_| drop(known.remove(&bucket)))?,
+        None => {
+            let (description, versioning) = describe_and_remember(call).await?;
+            store_object(call, description, versioning, payload, expected).await?
+        }
+    };
     Ok(stored.headers().into_response())
+}
+
+/// Describes the new version, and updates the hint about its bucket.
+async fn describe_and_remember(call: &Call) -> Result<(Description, VersioningState)> {
+    let (description, settings) = description::from_request(call).await?;
+    let (known, bucket) = (&call.caller.exchange.gateway.s3_hints.versioning, (call.caller.user.id, call.bucket()));
+    match settings.requires_encryption {
+        true => drop(known.remove(&bucket)),
+        false => known.insert(bucket, settings.versioning()),
+    }
+    Ok((description, settings.versioning()))
+}
+
+/// Stores `payload` without reading the bucket's settings first. Stores it again if they have changed.
+async fn store_on_assumption(
+    call: &Call,
+    versioning: VersioningState,
+    payload: Payload,
+    expected: ExpectedDigests,
+) -> Result<StoredObject> {
+    let description = description::describe(call, &BucketSettings::default(), false)?;
+    let condition = conditions::for_write(call).await?;
+    let Content::Whole(content) = Content::receive(call, payload, expected).await? else {
+        return Err(Error::internal("the content is not in memory"));
+    };
+    match publish(call, description, (versioning, true), condition, Content::Whole(content.clone())).await {
+        Err(error) if error.code == Code::InvalidBucketState => {
+            let (description, versioning) = describe_and_remember(call).await?;
+            publish(call, description, (versioning, false), condition, Content::Whole(content)).await
+        }
+        // The bucket may have been deleted.
+        Err(error) if error.code == Code::AccessDenied => call.settings().await.and(Err(error)),
+        outcome => outcome,
+    }
 }
 
 /// Stores `payload` at the request's key, under the request's conditions.
 pub(in crate::s3) async fn store_object(
     call: &Call,
-    Description { metadata, attributes }: Description,
+    description: Description,
     versioning: VersioningState,
     payload: Payload,
     expected: ExpectedDigests,
 ) -> Result<StoredObject> {
-    let (condition, encrypted) =
-        (conditions::for_write(call).await?, attributes.as_ref().is_some_and(|it| it.encrypted));
+    let condition = conditions::for_write(call).await?;
+    publish(call, description, (versioning, false), condition, Content::receive(call, payload, expected).await?).await
+}
+
+async fn publish(
+    call: &Call,
+    Description { metadata, attributes }: Description,
+    (versioning, is_assumed): (VersioningState, bool),
+    condition: Condition,
+    content: Content,
+) -> Result<StoredObject> {
+    let (encrypted, versioned) =
+        (attributes.as_ref().is_some_and(|it| it.encrypted), versioning == VersioningState::Enabled);
     let metadata = metadata.into_iter().map(|pair| (pair.name, pair.value)).collect();
-    let write = Write { key: call.key(), attributes, ..Write::default() };
-    let (version, digests) = store(call, write, metadata, condition, payload, expected).await?;
-    let version_id = (versioning == VersioningState::Enabled).then(|| version.to_string());
-    Ok(StoredObject { digests, version_id, encrypted })
+    let write =
+        Write { key: call.key(), attributes, assumes_versioning: is_assumed.then_some(versioned), ..Write::default() };
+    let (version, digests) = Box::pin(store(call, write, metadata, condition, content)).await?;
+    Ok(StoredObject { digests, version_id: versioned.then(|| version.to_string()), encrypted })
 }
 
 /// Returns the new version and its digests.
@@ -79,22 +166,20 @@ pub(in crate::s3) async fn store(
     mut write: Write,
     mut metadata: BTreeMap<String, String>,
     condition: Condition,
-    payload: Payload,
-    expected: ExpectedDigests,
+    content: Content,
 ) -> Result<(u64, Digests)> {
     let caller = &call.caller;
     let path = path_of_key(&call.address.bucket, &write.key).map_err(Problem::from)?;
-    let (mut body, verdict) = payload.into_verifying_body(&caller.exchange, expected);
-    body.limit(PAYLOAD_BYTES_MAX)?;
-    if let Some(length) = body.length.filter(|length| *length <= SMALL_BYTES_MAX) {
-        let _memory = caller.reserve(length).await?;
-        let (content, digests) = verdict.finish(body.read_all(length).await)?;
-        write.attributes.get_or_insert_default().digests = Some(digests.clone());
-        metadata.extend([write.to_metadata()]);
-        let options = UploadOptions { condition, metadata, ..UploadOptions::default() };
-        let receipt = caller.upload(Source::bytes(content), &path, options).await.map_err(upload_error)?;
-        return Ok((receipt.version.get(), digests));
-    }
+    let (body, verdict) = match content {
+        Content::Streamed(body, verdict) => (*body, verdict),
+        Content::Whole(WholeContent { bytes, digests, _memory }) => {
+            write.attributes.get_or_insert_default().digests = Some(digests.clone());
+            metadata.extend([write.to_metadata()]);
+            let options = UploadOptions { condition, metadata, ..UploadOptions::default() };
+            let receipt = caller.objects().put(bytes, &path, options).await.map_err(upload_error)?;
+            return Ok((receipt.version.get(), digests));
+        }
+    };
     metadata.extend([write.to_metadata()]);
     let options = upload::options(caller, body.length, condition, metadata)?;
     let mut upload = caller.open_chunked_upload(&path, options).await.map_err(upload_error)?;

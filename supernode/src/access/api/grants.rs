@@ -22,9 +22,12 @@ const PAGE_GRANTS: usize = 1000;
 
 pub(crate) async fn change(call: Call, request: wire::ChangeGrantRequest) -> Result<wire::Changed, RpcError> {
     let wire::ChangeGrantRequest { path, grantee, add, remove } = request;
-    let wire::Grantee { name, group } = grantee.unwrap_or_default();
-    authenticate_and_commit(call, Change::Grant(log::ChangeGrant { path, grantee: name, to_group: group, add, remove }))
-        .await
+    let wire::Grantee { name, group, .. } = grantee.unwrap_or_default();
+    authenticate_and_commit(
+        call,
+        Change::Grant(log::ChangeGrant { path, grantee: name, to_group: group, add, remove, to_everyone: false }),
+    )
+    .await
 }
 
 pub(crate) async fn list(call: Call, request: wire::ListGrantsRequest) -> Result<wire::ListGrantsReply, RpcError> {
@@ -80,10 +83,19 @@ pub(crate) async fn explain(call: Call, request: wire::ExplainRequest) -> Result
 fn to_wire(tables: &Connection, grants: &[Grant]) -> rusqlite::Result<Vec<wire::Grant>> {
     let convert = |grant: &Grant| {
         let grantee = match group::by_id(tables, grant.grantee)? {
-            Some(group) => Some(wire::Grantee { name: group.name, group: true }),
-            None => user::by_id(tables, grant.grantee)?.map(|user| wire::Grantee { name: user.name, group: false }),
+            Some(group) => Some(wire::Grantee { name: group.name, group: true, everyone: false }),
+            None => user::by_id(tables, grant.grantee)?.map(|user| wire::Grantee {
+                name: user.name,
+                group: false,
+                everyone: false,
+            }),
         };
-        Ok(wire::Grant { path: grant.prefix.trim_end_matches('/').to_owned(), grantee, rights: grant.rights.bits() })
+        Ok(wire::Grant {
+            path: grant.prefix.trim_end_matches('/').to_owned(),
+            grantee,
+            rights: grant.rights.bits(),
+            suspended: false,
+        })
     };
     grants.iter().map(convert).collect()
 }

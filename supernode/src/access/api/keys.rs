@@ -24,17 +24,22 @@ use crate::names_group::unexpected_reply;
 
 pub(crate) async fn create(call: Call, request: wire::CreateKeyRequest) -> Result<wire::CreateKeyReply, RpcError> {
     let (session, context) = (authenticate(&call).await?, &call.context);
-    let wire::CreateKeyRequest { user, path, rights, lifetime_millis } = request;
+    let wire::CreateKeyRequest { user, path, rights, lifetime_millis, .. } = request;
     let key_id = AccessKeyId::from_random(context.random.number()).login();
     let secret = context.random.bytes::<SEED_BYTES>().to_vec().into();
-    let change = log::CreateKey { user: user.clone(), path, rights, lifetime_millis, key_id, secret };
+    let change =
+        log::CreateKey { user: user.clone(), path, rights, lifetime_millis, key_id, secret, ..Default::default() };
     // For a retry, the reply names the key that the first attempt created.
     let created = commit(&call, session, Change::CreateKey(change)).await?;
     let (id, now) = (created.key_id.and_then(AccessKeyId::of_login).ok_or_else(unexpected_reply)?, context.now());
     let query = move |tables: &Connection| {
         let user = user::account(tables, session.caller(tables)?, &user)?;
         let key = access_key::by_id(tables, id)?.ok_or_else(Refusal::no_access_key)?;
-        Ok(wire::CreateKeyReply { key: Some(to_wire(&key, &user, now)), secret_access_key: hex::encode(&key.secret.0) })
+        Ok(wire::CreateKeyReply {
+            key: Some(to_wire(&key, &user, now)),
+            secret_access_key: hex::encode(&key.secret.0),
+            existed: false,
+        })
     };
     context.read_local(query).await
 }
@@ -93,5 +98,11 @@ pub(super) fn to_wire(key: &AccessKey, user: &User, now: ClusterTime) -> wire::A
         rights: key.rights.bits(),
         created_wall_millis: key.created_wall_millis,
         expires_in_millis: key.millis_left(now),
+        name: String::new(),
     }
+}
+
+pub(crate) async fn login_anonymously(call: Call, _: wire::LoginAnonymouslyRequest) -> Result<LoginReply, RpcError> {
+    call.context.confirm_level(levels::PUBLIC_READ, "public read").await?;
+    Err(unexpected_reply())
 }

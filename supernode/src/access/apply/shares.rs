@@ -47,6 +47,7 @@ pub(crate) fn create(
         lifetime_millis: Some(lifetime_millis.min(lifetime_millis_max(at, caller)?)),
         key_id: command.key_id,
         secret: command.key_secret.clone(),
+        ..log::CreateKey::default()
     };
     let purged = keys_to_purge(at, caller.id)?;
     let id = access_keys::insert(at, caller.id, &key, wall_millis)?;

@@ -7,13 +7,16 @@ use proto::rights::Rights;
 use rusqlite::Connection;
 
 use super::{authenticate, to_wire};
+use crate::access::api::session::LoginSession;
+use crate::access::core::permission::Caller;
 use crate::access::{rules, user};
-use crate::api::convert;
 use crate::api::serve::Call;
+use crate::api::{batch, convert};
 use crate::buckets::settings;
 use crate::core::refusal::Refusal;
 use crate::files::api::resolve;
-use crate::files::read::resolve::{find_version, locate};
+use crate::files::read::resolve::{Resolved, find_version, locate};
+use crate::machine::error::ApplyError;
 use crate::machine::levels;
 use crate::objects::history::{self, SelectedVersion};
 use crate::objects::read::Object;
@@ -21,42 +24,66 @@ use crate::objects::slot::Slot;
 use crate::objects::{access, real_key};
 use crate::status::encryption_status::all_servers_encrypt;
 
+/// A version, its content if the request asked for it, and the settings of its bucket.
+type Found = (Object, Option<Resolved>, wire::BucketSettings);
+
 pub(crate) async fn object(call: Call, request: wire::GetObjectRequest) -> Result<wire::GetObjectReply, RpcError> {
     let session = authenticate(&call).await?;
-    let query = move |tables: &Connection| {
-        let wire::GetObjectRequest { bucket, key, version, read_offset, path } = request;
-        if !path.is_empty() && level_of_tables(tables)? >= levels::STABLE_KEYS {
-            let (caller, path) = (session.caller(tables)?, convert::parse_path(&path)?);
-            let permit = rules::authorize(tables, caller, &path, Rights::READ)?;
-            let row = find_version(tables, caller, &permit, &path, version)?;
-            let key = real_key::of_version(tables, &permit.bucket, &path, &row)?;
-            let latest = Slot::of_key(tables, &permit.bucket, &key)?.current == Some(row.id);
-            let object = Object { latest, ..Object::current(tables, key, path.to_string(), row.id)? };
-            let content = read_offset.map(|_| locate(tables, &permit, &path, &row, read_offset)).transpose()?;
-            return Ok((object, content, settings::of_bucket(tables, permit.bucket.id)?));
+    reply(&call, session, call.read(move |tables| find(tables, session.caller(tables)?, &request)).await?)
+}
+
+pub(crate) async fn batch(
+    call: Call,
+    request: wire::BatchGetObjectRequest,
+) -> Result<wire::BatchGetObjectReply, RpcError> {
+    let session = LoginSession::authenticate_at_level(&call, levels::OBJECT_BATCHES, "batched lookups of keys").await?;
+    batch::check_count(&request.items)?;
+    let mut outcomes = Vec::new();
+    for (item, found) in call.read(session.query_each(request.items, find)).await? {
+        let call = call.of_item(&item.request_id);
+        let found = found.map_err(|refusal| call.trail.refuse(refusal));
+        let (reply, refusal) = batch::split_outcome(found.and_then(|found| reply(&call, session, found)))?;
+        outcomes.push(wire::GetObjectOutcome { reply, refusal });
+    }
+    Ok(wire::BatchGetObjectReply { outcomes })
+}
+
+fn find(tables: &Connection, caller: Caller, request: &wire::GetObjectRequest) -> Result<Found, ApplyError> {
+    let &wire::GetObjectRequest { ref bucket, ref key, version, read_offset, ref path, request_id: _ } = request;
+    if !path.is_empty() && level_of_tables(tables)? >= levels::STABLE_KEYS {
+        let path = convert::parse_path(path)?;
+        let permit = rules::authorize(tables, caller, &path, Rights::READ)?;
+        let row = find_version(tables, caller, &permit, &path, version)?;
+        let key = real_key::of_version(tables, &permit.bucket, &path, &row)?;
+        let latest = Slot::of_key(tables, &permit.bucket, &key)?.current == Some(row.id);
+        let object = Object { latest, ..Object::current(tables, key, path.to_string(), row.id)? };
+        let content = read_offset.map(|_| locate(tables, &permit, &path, &row, read_offset)).transpose()?;
+        return Ok((object, content, settings::of_bucket(tables, permit.bucket.id)?));
+    }
+    let (path, key) = (access::key_path(bucket, key)?, key.clone());
+    let permit = access::authorize(tables, caller, &path, Rights::READ)?;
+    let (bucket, slot) = (&permit.bucket, Slot::of_key(tables, &permit.bucket, &key)?);
+    let selected = history::select(tables, bucket.id, &slot, version)?.ok_or_else(|| Refusal::no_path(&path))?;
+    let object = match &selected {
+        SelectedVersion::Current(row) => Object::current(tables, key, slot.path(), row.id)?,
+        SelectedVersion::Earlier(row, _) | SelectedVersion::Marker(row) => {
+            let newest = history::newest(tables, bucket.id, &key)?.filter(|_| slot.current.is_none());
+            Object::from_history(tables, bucket, row.clone(), newest.is_some_and(|it| it.version == row.version))?
         }
-        let path = access::key_path(&bucket, &key)?;
-        let permit = access::authorize(tables, session.caller(tables)?, &path, Rights::READ)?;
-        let (bucket, slot) = (&permit.bucket, Slot::of_key(tables, &permit.bucket, &key)?);
-        let selected = history::select(tables, bucket.id, &slot, version)?.ok_or_else(|| Refusal::no_path(&path))?;
-        let object = match &selected {
-            SelectedVersion::Current(row) => Object::current(tables, key, slot.path(), row.id)?,
-            SelectedVersion::Earlier(row, _) | SelectedVersion::Marker(row) => {
-                let newest = history::newest(tables, bucket.id, &key)?.filter(|_| slot.current.is_none());
-                Object::from_history(tables, bucket, row.clone(), newest.is_some_and(|it| it.version == row.version))?
-            }
-        };
-        let content = match (selected.into_version(), read_offset) {
-            (Some(row), Some(_)) => Some(locate(tables, &permit, &path, &row, read_offset)?),
-            _ => None,
-        };
-        Ok((object, content, settings::of_bucket(tables, bucket.id)?))
     };
-    let (object, content, settings) = call.read(query).await?;
+    let content = match (selected.into_version(), read_offset) {
+        (Some(row), Some(_)) => Some(locate(tables, &permit, &path, &row, read_offset)?),
+        _ => None,
+    };
+    Ok((object, content, settings::of_bucket(tables, bucket.id)?))
+}
+
+fn reply(call: &Call, session: LoginSession, found: Found) -> Result<wire::GetObjectReply, RpcError> {
+    let (object, content, settings) = found;
     if let Some(found) = content.as_ref().filter(|found| found.is_gone) {
         return Err(Refusal::content_lost(&found.entry.path).into());
     }
-    let content = content.map(|found| resolve::reply(&call, session, found, true)).transpose()?;
+    let content = content.map(|found| resolve::reply(call, session, found, true)).transpose()?;
     Ok(wire::GetObjectReply { object: Some(to_wire(object)), content, settings: Some(settings) })
 }
 
@@ -76,7 +103,7 @@ pub(crate) async fn bucket_settings(
             settings: Some(settings::of_bucket(tables, bucket.id)?),
             rules: with_rules.then(|| settings::configuration(tables, bucket.id)).transpose()?.map(|it| it.rules.0),
             owner: user::by_id(tables, bucket.owner)?.map(|owner| owner.name).unwrap_or_default(),
-            encrypted: false,
+            ..wire::GetBucketSettingsReply::default()
         })
     };
     let mut reply = call.read(query).await?;

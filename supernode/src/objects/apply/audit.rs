@@ -70,6 +70,7 @@ fn describe(change: &Change) -> Option<Record> {
         Action::SetLifecycle(it) => format!("lifecycle_rules={}", it.rules.len()),
         Action::SetCors(it) => format!("cors_rules={}", it.rules.len()),
         Action::SetBucketTags(it) => format!("tags={}", it.tags.len()),
+        Action::SetPolicy(_) | Action::SetPublicAcl(_) | Action::SetPublicAccessBlock(_) => return None,
     };
     Some(of_bucket("bucket.set", &setting))
 }

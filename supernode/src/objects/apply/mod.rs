@@ -63,5 +63,8 @@ fn run(request: Request<'_>) -> Result<Outcome, ApplyError> {
         Action::SetLifecycle(new) => bucket::configure(request, |it| it.rules.0.lifecycle.clone_from(&new.rules)),
         Action::SetCors(new) => bucket::configure(request, |it| it.rules.0.cors.clone_from(&new.rules)),
         Action::SetBucketTags(new) => bucket::configure(request, |it| it.rules.0.tags.clone_from(&new.tags)),
+        Action::SetPolicy(_) | Action::SetPublicAcl(_) | Action::SetPublicAccessBlock(_) => {
+            Err(crate::core::refusal::Refusal::no_bucket("").into())
+        }
     }
 }

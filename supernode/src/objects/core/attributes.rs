@@ -63,6 +63,14 @@ fn in_cluster_time(retention: Retention, at: CommandTime) -> Retention {
     Retention { until_millis: (at.now + left).as_millis(), ..retention }
 }
 
+/// Checks `Write.assumes_versioning`.
+pub(crate) fn check_assumption(settings: &BucketSettings, versioning: bool) -> Result<(), Refusal> {
+    if !settings.requires_encryption && versioning == (settings.versioning() == VersioningState::Enabled) {
+        return Ok(());
+    }
+    Err(Refusal::new(Kind::Conflict, ErrorCode::BucketState, "the bucket's settings have changed"))
+}
+
 pub(crate) fn require_object_lock(settings: &BucketSettings) -> Result<(), Refusal> {
     let missing = || Refusal::new(Kind::Conflict, ErrorCode::BucketState, "the bucket does not have object lock");
     settings.object_lock.map(drop).ok_or_else(missing)

@@ -16,9 +16,13 @@ pub(crate) async fn handle(
     let session = LoginSession::authenticate(&call).await?;
     call.context.require_leader()?;
     batch::check_count(&request.items)?;
-    let mut outcomes = Vec::new();
-    for opened in join_all(request.items.into_iter().map(|item| open_upload::open(&call, session, item))).await {
-        let (reply, refusal) = batch::split_outcome(opened.inspect_err(|error| call.trail.record_if_denied(error)))?;
+    let (call, mut outcomes) = (&call, Vec::new());
+    let open = |item: wire::OpenUploadRequest| async move {
+        let call = call.of_item(&item.request_id);
+        open_upload::open(&call, session, item).await.inspect_err(|error| call.trail.record_if_denied(error))
+    };
+    for opened in join_all(request.items.into_iter().map(open)).await {
+        let (reply, refusal) = batch::split_outcome(opened)?;
         outcomes.push(wire::OpenUploadOutcome { reply, refusal });
     }
     Ok(wire::BatchOpenUploadReply { outcomes })

@@ -26,8 +26,9 @@ pub(crate) async fn handle(call: Call, request: wire::PutFilesRequest) -> Result
     batch::check_count(&request.files)?;
     session.check(context).await?;
     let (bytes_max, copies) = (context.inline_file_bytes_max(), context.group.copies());
-    let put = |file| async move {
-        let (status, refusal) = batch::split_outcome(put(call, session, file, (bytes_max, copies)).await)?;
+    let put = |file: wire::FilePut| async move {
+        let call = call.of_item(&file.request_id);
+        let (status, refusal) = batch::split_outcome(put(&call, session, file, (bytes_max, copies)).await)?;
         Ok::<_, RpcError>(wire::PutOutcome { status, refusal })
     };
     let outcomes = context.group.together(try_join_all(request.files.into_iter().map(put))).await?;

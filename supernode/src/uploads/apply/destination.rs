@@ -17,6 +17,7 @@ use crate::machine::error::ApplyError;
 use crate::machine::fields::check_more_entries;
 use crate::mounts::lease;
 use crate::objects::access;
+use crate::objects::core::attributes;
 use crate::objects::multipart::{self, Multipart};
 use crate::objects::slot::Slot;
 use crate::uploads::core::publication::{Condition, Publication, Target, check_blind_condition, check_publication};
@@ -54,6 +55,9 @@ impl NewVersion<'_> {
         };
         if access::key_path(&self.permit.bucket.name, &write.key)? != *self.path {
             return Err(Refusal::invalid(ErrorCode::Path, "the upload's path is not the path of its key").into());
+        }
+        if let Some(versioning) = write.assumes_versioning {
+            attributes::check_assumption(&settings::of_bucket(at.tables, self.permit.bucket.id)?, versioning)?;
         }
         let Some(id) = write.multipart_id else {
             return self.resolve_key(at, &write.key).map(Destination::File);
