@@ -424,3 +424,11 @@ gateway:
     connections_max: 1024
     # How long a client may stall a request or leave a connection idle.
     stall_timeout: 60s
+  # The steps after SIGTERM. The supervisor must allow their sum and 5 s more: the Kubernetes manifests and the systemd
+  # unit allow 60 s.
+  shutdown:
+    # How long the gateway still accepts requests while /readyz fails, so that load balancers notice. An idle gateway
+    # without trusted_proxies does not wait.
+    delay: 5s
+    # How long running requests may continue after the delay.
+    grace: 50s

@@ -17,6 +17,7 @@ use cli::output::failure::{Exit, Failure};
 use common::encryption::{self, MasterKeys};
 use common::error::{Kind, chain};
 use common::private::{check_private, check_private_files};
+use common::shutdown::Shutdown;
 use common::tls::Identity;
 use prometheus::Registry;
 use proto::error::ErrorCode;
@@ -82,7 +83,8 @@ pub(crate) async fn supernode(context: &Context, args: Args) -> Result<(), Failu
     check_startup(own.validate(), &own.identity_dir, &own.data_dir)?;
     check_private(&own.admin.password_file)?;
     warn_if_root(&own.data_dir);
-    let seams = start_monitoring(context, &config, &owner, config.encryption.load(context).await?).await?;
+    let keys = config.encryption.load(context).await?;
+    let seams = start_monitoring(context, &config, &owner, keys, &context.shutdown).await?;
     let directories = args.rejoin_if_retired.then(|| Directories::of_supernode(own));
     let readiness = seams.readiness.clone();
     let ended = rejoin::run(context, directories, readiness, supernode::run(config.supernode, seams)).await?;
@@ -102,15 +104,17 @@ fn owner(cluster: &str, names: &[&String]) -> probes::Owner {
     probes::Owner { cluster: cluster.to_owned(), node: node.cloned().unwrap_or_default() }
 }
 
-/// Starts the endpoint for metrics and probes, and returns the server's dependencies.
+/// Starts the endpoint for metrics and probes, which runs until `end`, and returns the server's dependencies.
 async fn start_monitoring(
     context: &Context,
     config: &Config,
     owner: &probes::Owner,
     keys: Option<MasterKeys>,
+    end: &Shutdown,
 ) -> Result<supernode::Seams, Failure> {
     let mut seams = seams(context, keys);
-    probes::serve(&config.metrics, owner, &seams).await.map_err(|error| match error {
+    let until_end = supernode::Seams { shutdown: end.clone(), ..seams.clone() };
+    probes::serve(&config.metrics, owner, &until_end).await.map_err(|error| match error {
         probes::Error::Listen { .. } => Failure::of(ErrorCode::Address, chain(&error))
             .hint("configure another address at metrics.listen, or leave it empty"),
         probes::Error::Metrics(_) => Failure::of(ErrorCode::Process, chain(&error)),
@@ -146,7 +150,8 @@ pub(crate) async fn chunkserver(context: &Context, args: Args) -> Result<(), Fai
     check_startup(own.validate(), &own.identity_dir, &own.data_dir)?;
     check_private_files(&own.data_dir.join("group"))?;
     warn_if_root(&own.data_dir);
-    let seams = start_monitoring(context, &config, &owner, config.encryption.load(context).await?).await?;
+    let keys = config.encryption.load(context).await?;
+    let seams = start_monitoring(context, &config, &owner, keys, &context.shutdown).await?;
     let (disks, configured) = watch::channel(config.chunkserver.store.clone());
     let rereading = reread_disks(context, &args.server, own.data_dir.join(RELOAD_FILE), &disks);
     let directories = args.rejoin_if_retired.then(|| Directories::of_node(own));
@@ -168,7 +173,8 @@ pub(crate) async fn gateway(context: &Context, args: ServerArgs) -> Result<(), F
     })?;
     config.gateway.validate().map_err(|error| Failure::of(ErrorCode::Config, chain(&error)))?;
     check_identity(&config.gateway.identity_dir)?;
-    let seams = start_monitoring(context, &config, &owner, None).await?;
+    // Probes and metrics are answered for as long as the gateway finishes its requests.
+    let seams = start_monitoring(context, &config, &owner, None, &Shutdown::new()).await?;
     gateway::run(config.gateway, seams).await.map_err(|error| match error {
         gateway::Error::Identity(_) => {
             Failure::of(ErrorCode::Identity, chain(&error)).hint("`dbfs cert issue --gateway` writes an identity")

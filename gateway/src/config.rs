@@ -33,6 +33,7 @@ common::settings! {
         pub s3: S3 = S3::default(),
         pub tls: Tls = Tls::default(),
         pub limits: Limits = Limits::default(),
+        pub shutdown: ShutdownTimes = ShutdownTimes::default(),
     }
 }
 
@@ -79,6 +80,17 @@ common::settings! {
     }
 }
 
+common::settings! {
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(default, deny_unknown_fields)]
+    pub struct ShutdownTimes {
+        /// How long the gateway still accepts requests after it has stopped being ready.
+        pub delay: Span = Span::seconds(5),
+        /// How long running requests may continue after the delay.
+        pub grace: Span = Span::seconds(50),
+    }
+}
+
 impl Config {
     /// Errors: a value is invalid. The error names the key.
     pub fn validate(&self) -> Result<(), Invalid> {
@@ -104,6 +116,9 @@ impl Config {
         let is_pair = is_set(certificate_file) == is_set(key_file);
         SECTION.require(is_pair, "tls.key_file", "set both certificate_file and key_file, or neither")?;
         self.validate_s3()?;
+        for (key, span) in [("shutdown.delay", self.shutdown.delay), ("shutdown.grace", self.shutdown.grace)] {
+            SECTION.require(span.as_millis() <= 24 * 3_600_000, key, "must be at most 24h")?;
+        }
         let Limits { memory_bytes_max, connections_max, stall_timeout } = &self.limits;
         let is_usable = (32 << 20..=1 << 40).contains(&memory_bytes_max.get());
         SECTION.require(is_usable, "limits.memory_bytes_max", "must be between 32MiB and 1TiB")?;

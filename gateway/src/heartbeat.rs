@@ -32,7 +32,7 @@ pub(crate) async fn run(gateway: &Gateway, name: String) {
                 _ if was_registered.replace(outcome.is_ok()) == Some(outcome.is_ok()) => {}
                 Ok(()) => {
                     tracing::info!("registered with the supernodes");
-                    seams.readiness.set_ready(true);
+                    seams.readiness.set_ready(!seams.shutdown.is_triggered());
                 }
                 Err(error) => tracing::warn!(error = common::error::chain(&error), "cannot send a heartbeat; retrying"),
             }
@@ -40,7 +40,6 @@ pub(crate) async fn run(gateway: &Gateway, name: String) {
         }
     };
     seams.shutdown.guard(Box::pin(reporting)).await;
-    seams.readiness.set_ready(false);
     report.stopping = true;
     // If deregistration fails, the supernodes notice the missing heartbeats.
     seams.clock.timeout(PERIOD, Box::pin(link().heartbeat(&report))).await;

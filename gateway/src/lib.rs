@@ -11,6 +11,7 @@ mod config;
 mod error;
 mod run;
 
+mod drain;
 mod heartbeat;
 mod listener;
 
@@ -36,7 +37,7 @@ mod transfer;
 #[cfg(test)]
 mod fuzz;
 
-pub use config::{Config, Limits, S3, Tls};
+pub use config::{Config, Limits, S3, ShutdownTimes, Tls};
 pub use error::Error;
 pub use routes::openapi_document;
 pub use run::run;

@@ -7,8 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
+use axum::http::{HeaderValue, header};
 use common::net::{Connection, Listen};
 use common::tls::Reloadable;
+use futures::TryFutureExt;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -30,8 +32,6 @@ const BUFFER_BYTES_MAX: usize = 64 << 10;
 /// How long the gateway reads and discards the rest of a refused request. Closing at once would reset the connection,
 /// and a client that is still sending would never see the status.
 const LINGER_MAX: Duration = Duration::from_secs(20);
-/// How long running requests may continue after the shutdown signal.
-const SHUTDOWN_GRACE: Duration = Duration::from_secs(5);
 
 /// The protocol of a port.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -88,7 +88,7 @@ pub(crate) async fn serve(gateway: &Gateway, Port { protocol, mut socket, counts
         Protocol::S3 => s3::Service::router(gateway),
     };
     let tasks = TaskTracker::new();
-    while let Some((mut stream, slot)) = slots.accept(socket.as_mut(), &gateway.seams.shutdown).await {
+    while let Some((mut stream, slot)) = slots.accept(socket.as_mut(), &gateway.closing).await {
         let (gateway, router, tls, slot) = (Arc::clone(gateway), router.clone(), tls.clone(), Arc::new(slot));
         let weak = Arc::downgrade(&slot);
         // Each request in progress holds a reference to the slot, so more than one reference means that the connection
@@ -96,14 +96,17 @@ pub(crate) async fn serve(gateway: &Gateway, Port { protocol, mut socket, counts
         slot.busy_while(move || weak.strong_count() > 1);
         tasks.spawn(async move {
             if let Some(tls) = tls {
-                stream = slot.handshake(HANDSHAKE_TIME_MAX, slot.accept_tls(tls.current(), stream)).await?;
+                let handshake = slot.handshake(HANDSHAKE_TIME_MAX, slot.accept_tls(tls.current(), stream));
+                stream = gateway.closing.guard(handshake).await??;
             }
             slot.end().guard(serve_connection(&gateway, protocol, router, stream, &slot)).await
         });
     }
     drop(socket);
     tasks.close();
-    gateway.seams.clock.timeout(SHUTDOWN_GRACE, tasks.wait()).await;
+    if gateway.seams.clock.timeout(gateway.config.shutdown.grace.get(), tasks.wait()).await.is_none() {
+        tracing::warn!(connections = tasks.len(), "gateway.shutdown.grace has passed: cancelling running requests");
+    }
     slots.close();
 }
 
@@ -120,7 +123,14 @@ async fn serve_connection(
         }
         let exchange = Exchange::new(gateway, slot, request.headers());
         request.extensions_mut().insert(exchange);
-        router.clone().oneshot(request)
+        *gateway.last_request.lock() = Some(gateway.seams.clock.now());
+        router.clone().oneshot(request).map_ok(|mut response| {
+            // Make the client reconnect, so that it moves to another gateway before its connection is closed.
+            if gateway.seams.shutdown.is_triggered() {
+                response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+            }
+            response
+        })
     });
     let mut connection = Box::pin(
         http1::Builder::new()
@@ -132,12 +142,12 @@ async fn serve_connection(
             .serve_connection(TokioIo::new(&mut stream), service),
     );
     let seams = &gateway.seams;
-    match seams.shutdown.guard(connection.as_mut()).await {
+    match gateway.closing.guard(connection.as_mut()).await {
         Some(Err(error)) if !error.is_parse() => tracing::debug!(from = slot.address(), %error, "connection failed"),
         Some(_) => {
             drop(connection);
             let mut nowhere = tokio::io::sink();
-            seams.shutdown.guard(seams.clock.timeout(LINGER_MAX, tokio::io::copy(&mut stream, &mut nowhere))).await;
+            gateway.closing.guard(seams.clock.timeout(LINGER_MAX, tokio::io::copy(&mut stream, &mut nowhere))).await;
         }
         None => {
             connection.as_mut().graceful_shutdown();

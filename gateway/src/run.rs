@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use client::gateway::GatewayLink;
+use common::shutdown::Shutdown;
 use common::tls::{ALPN_CONTROL, Identity, Reloadable};
 use futures::future::{BoxFuture, OptionFuture};
 use parking_lot::{Mutex, RwLock};
@@ -17,7 +18,7 @@ use crate::listener::{Port, Protocol};
 use crate::memory::Budget;
 use crate::metrics::Metrics;
 use crate::state::{Gateway, Shared};
-use crate::{heartbeat, listener};
+use crate::{drain, heartbeat, listener};
 
 const KEY_TOKENS_MAX: usize = 4096;
 
@@ -46,6 +47,8 @@ async fn run_process(config: Config, seams: Seams) -> Result<(), Error> {
     let (address, port, machine) = (web.address(), web.number(), sysinfo::System::host_name().unwrap_or_default());
     let name = if config.name.is_empty() { format!("{machine}:{port}") } else { config.name.clone() };
     let gateway = Arc::new(Shared {
+        closing: Shutdown::new(),
+        last_request: Mutex::default(),
         url: config.url(&machine, &port),
         s3_url: s3.as_ref().map(|port| config.s3_url(&machine, &port.number())),
         proxies: config.proxies()?,
@@ -69,10 +72,12 @@ async fn run_process(config: Config, seams: Seams) -> Result<(), Error> {
     tokio::join!(
         listener::serve(&gateway, web, tls.clone()),
         OptionFuture::from(s3.map(|port| listener::serve(&gateway, port, tls.clone()))),
+        drain::close_after_delay(&gateway),
         Box::pin(heartbeat::run(&gateway, name)),
         shutdown.guard(reloading),
         shutdown.guard(reconnect_on_identity_change(&gateway, &identity, &expiry)),
     );
+    drain::wait_for_cleanup(&gateway).await;
     Ok(())
 }
 

@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use client::gateway::GatewayLink;
 use common::ids::{UploadId, UserId};
+use common::shutdown::Shutdown;
 use common::time::Instant;
 use ipnet::IpNet;
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use quick_cache::sync::Cache;
 use server::seams::Seams;
 
@@ -19,6 +20,10 @@ pub(crate) type Gateway = Arc<Shared>;
 pub(crate) struct Shared {
     pub(crate) config: Config,
     pub(crate) seams: Seams,
+    /// Triggered when the listeners stop accepting connections, some time after `seams.shutdown`.
+    pub(crate) closing: Shutdown,
+    /// When the latest request arrived.
+    pub(crate) last_request: Mutex<Option<Instant>>,
     /// The URL that users open, without a trailing slash.
     pub(crate) url: String,
     /// The S3 endpoint, if the gateway serves S3.

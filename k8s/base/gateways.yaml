@@ -18,6 +18,7 @@ spec:
       serviceAccountName: dbfs
       automountServiceAccountToken: false
       enableServiceLinks: false
+      # Must exceed the sum of gateway.shutdown.delay and gateway.shutdown.grace.
       terminationGracePeriodSeconds: 60
       securityContext:
         runAsNonRoot: true

@@ -21,7 +21,7 @@ use common::time::Clock;
 use proto::error::ErrorCode;
 use rustix::process::Signal;
 
-use super::layout::{InstallationDir, Kind, Plan, threads_per_runtime};
+use super::layout::{GATEWAY_PREFIX, InstallationDir, Kind, Plan, threads_per_runtime};
 use super::process::{Identity, RunningProcesses};
 use crate::signals::DETACH;
 
@@ -240,6 +240,11 @@ pub(crate) async fn stop_all(processes: &BTreeMap<String, Identity>, clock: &Clo
         if clock.now().since(began) > STOP_GRACE {
             for process in processes.values() {
                 process.signal(Signal::KILL);
+            }
+        } else if processes.iter().all(|(name, process)| name.starts_with(GATEWAY_PREFIX) || !process.is_running()) {
+            // Gateways cannot finish their requests without the other servers. A second signal ends their wait.
+            for process in processes.values() {
+                process.signal(Signal::TERM);
             }
         }
         clock.sleep(STOP_POLL).await;

@@ -37,6 +37,8 @@ const CLUSTERS_MAX: u32 = 8;
 const NODES_MAX: u32 = 12;
 /// One port each for HTTP, metrics and S3.
 pub(crate) const GATEWAY_PORTS: u32 = 3;
+/// The name of a gateway is this prefix and a number.
+pub(super) const GATEWAY_PREFIX: &str = "gateway-";
 
 /// The guaranteed durability.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, clap::ValueEnum)]
@@ -232,7 +234,7 @@ impl Plan {
         let mut free = self.unused_addresses(ports);
         let mut gateways = self.gateways().to_vec();
         for _ in 0..count {
-            let (name, web) = (format!("gateway-{}", gateways.len() + 1), format!("http://{}", free.next()?));
+            let (name, web) = (format!("{GATEWAY_PREFIX}{}", gateways.len() + 1), format!("http://{}", free.next()?));
             gateways.push(Process { name, web, metrics: free.next()?, ..Process::default() });
         }
         Some(Self { gateways: Some(gateways), ..self.clone() })

@@ -13,6 +13,7 @@ mod role;
 mod routes;
 mod schema;
 mod security;
+mod shutdown;
 mod team;
 mod versions;
 pub(crate) mod web;
