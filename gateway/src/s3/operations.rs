@@ -86,7 +86,7 @@ macro_rules! operations {
 
 operations! {
     ListBuckets = GET Service "", "Shows the buckets in which the key may list something.";
-    CreateBucket = PUT Bucket "", "Needs a key for `/` with the default rights. Any location constraint is accepted.";
+    CreateBucket = PUT Bucket "", "Needs a key for `/` with the default rights. Accepts tags and any location constraint.";
     DeleteBucket = DELETE Bucket "", "Also empties the bucket's trash and aborts its multipart uploads.";
     HeadBucket = HEAD Bucket "", "";
     GetBucketLocation = GET Bucket "location", "Returns `gateway.s3.region`.";

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use proto::objects::v1::change::Action;
-use proto::objects::v1::{LifecycleRule, LifecycleRules};
+use proto::objects::v1::{LifecycleForm, LifecycleRule, LifecycleRules};
 
 use crate::s3::call::Call;
 use crate::s3::error::{Code, Error, Result};
@@ -17,6 +17,10 @@ use crate::s3::xml::write::Writer;
 const RULES_MAX: usize = 1000;
 const ID_CHARS_MAX: usize = 255;
 const DAY_MILLIS: u64 = 24 * 3600 * 1000;
+/// This setting has no effect, because there are no transitions. Terraform waits until it reads it back.
+const TRANSITION_SIZE: &str = "x-amz-transition-default-minimum-object-size";
+const FIXED_SIZE: &str = "all_storage_classes_128K";
+const VARYING_SIZE: &str = "varies_by_storage_class";
 
 const CONFIGURATION: Schema =
     Schema::new("LifecycleConfiguration", Kind::Open(&[Schema::new("Rule", RULE).repeated()]));
@@ -48,11 +52,20 @@ pub(in crate::s3) async fn get(call: &Call) -> Result<Response> {
     if rules.is_empty() {
         return Err(Error::new(Code::NoSuchLifecycleConfiguration, "the bucket has no lifecycle rules"));
     }
-    Ok(to_xml(&rules).into_response())
+    let varies = rules.iter().any(|rule| rule.form.is_some_and(|form| form.transition_size_varies));
+    Ok(([(TRANSITION_SIZE, if varies { VARYING_SIZE } else { FIXED_SIZE })], to_xml(&rules)).into_response())
 }
 
 pub(in crate::s3) async fn put(call: &Call, body: &[u8]) -> Result<Response> {
-    call.apply_and_respond(Action::SetLifecycle(LifecycleRules { rules: from_xml(body)? }), StatusCode::OK).await
+    let (size, mut rules) = (call.header(TRANSITION_SIZE).unwrap_or(FIXED_SIZE), from_xml(body)?);
+    if ![FIXED_SIZE, VARYING_SIZE].contains(&size) {
+        return Err(Error::argument(format!("{TRANSITION_SIZE} must be {FIXED_SIZE} or {VARYING_SIZE}")));
+    }
+    for rule in &mut rules {
+        rule.form.get_or_insert_default().transition_size_varies = size == VARYING_SIZE;
+    }
+    call.apply_change(Action::SetLifecycle(LifecycleRules { rules })).await?;
+    Ok([(TRANSITION_SIZE, size)].into_response())
 }
 
 pub(in crate::s3) async fn delete(call: &Call) -> Result<Response> {
@@ -101,7 +114,11 @@ fn read_rule(number: usize, rule: &Element) -> Result<LifecycleRule> {
         noncurrent_days: positive(noncurrent.number("NoncurrentDays"))?,
         noncurrent_kept: positive(noncurrent.number("NewerNoncurrentVersions"))?,
         abort_days: positive(rule.child("AbortIncompleteMultipartUpload").number("DaysAfterInitiation"))?,
-        form: None,
+        form: rule.find("Filter").map(|outer| LifecycleForm {
+            has_prefix: prefix.is_some() || filter.find("Prefix").is_some(),
+            has_and: outer.find("And").is_some(),
+            transition_size_varies: false,
+        }),
     };
     check_actions(&converted).map(|()| converted)
 }
@@ -176,8 +193,9 @@ pub(in crate::s3) fn to_xml(rules: &[LifecycleRule]) -> Writer {
 
 fn write_filter(xml: &mut Writer, rule: &LifecycleRule) {
     let others = rule.tags.len() + rule.larger_than.iter().chain(&rule.smaller_than).count();
-    let prefix = Some(&rule.prefix).filter(|prefix| !prefix.is_empty() || others == 0);
-    let needs_and = others + usize::from(prefix.is_some()) > 1;
+    let has_prefix = rule.form.map_or(!rule.prefix.is_empty() || others == 0, |form| form.has_prefix);
+    let needs_and = rule.form.map_or(others + usize::from(has_prefix) > 1, |form| form.has_and);
+    let prefix = has_prefix.then_some(&rule.prefix);
     xml.open("Filter");
     if needs_and {
         xml.open("And");

@@ -14,13 +14,14 @@ use proto::objects::v1::change::Action;
 
 use super::call::Call;
 use super::error::{Code, Error, Result};
+use super::object::tags;
 use super::xml::read::{Kind, Schema};
 use super::xml::write::Writer;
 
 /// S3 reports this region as an empty location.
 const DEFAULT_REGION: &str = "us-east-1";
 
-/// The values are checked for their form only.
+/// Except for the tags, the values are checked for their form only.
 pub(super) const CONFIGURATION: Schema = Schema::new(
     "CreateBucketConfiguration",
     Kind::Open(&[
@@ -30,6 +31,7 @@ pub(super) const CONFIGURATION: Schema = Schema::new(
         ),
         Schema::new("Location", Kind::Closed(&[Schema::new("Name", Kind::Text), Schema::new("Type", Kind::Text)])),
         Schema::new("LocationConstraint", Kind::Text),
+        Schema::new("Tags", Kind::Closed(&[tags::TAG.repeated()])),
     ]),
 );
 
@@ -69,7 +71,8 @@ fn is_valid_name(name: &str) -> bool {
 }
 
 pub(super) async fn create(call: &Call, body: &[u8]) -> Result<Response> {
-    CONFIGURATION.parse_optional(body)?;
+    let tags = CONFIGURATION.parse_optional(body)?.map(|it| tags::read_for_bucket(it.child("Tags"))).transpose()?;
+    let tags = tags.filter(|it| !it.tags.is_empty());
     let (name, object_lock) = (&call.address.bucket, call.is_true("x-amz-bucket-object-lock-enabled"));
     let created = if is_valid_name(name) {
         call.apply_change(Action::CreateBucket(CreateBucket { object_lock })).await.map(drop)
@@ -80,9 +83,12 @@ pub(super) async fn create(call: &Call, body: &[u8]) -> Result<Response> {
     // failure, therefore, check whether the bucket already exists.
     if let Err(error) = created {
         let Ok(existing) = call.settings().await else { return Err(error) };
-        if existing.owner != call.caller.user.name || object_lock || region(call) != DEFAULT_REGION {
+        if existing.owner != call.caller.user.name || object_lock || tags.is_some() || region(call) != DEFAULT_REGION {
             return Err(Error::new(Code::BucketAlreadyOwnedByYou, "the bucket exists, and you have access to it"));
         }
+    }
+    if let Some(tags) = tags {
+        call.apply_change(Action::SetBucketTags(tags)).await?;
     }
     Ok([("location", format!("/{name}"))].into_response())
 }

@@ -70,6 +70,11 @@ fn validate_and_sort(mut tags: Vec<Pair>, count_max: usize) -> Result<Vec<Pair>>
     Err(Error::new(Code::InvalidTag, message))
 }
 
+/// Reads and checks the `Tag` elements of a new bucket.
+pub(in crate::s3) fn read_for_bucket(parent: &Element) -> Result<Tags> {
+    Ok(Tags { tags: validate_and_sort(read(parent), TAGS_PER_BUCKET_MAX)? })
+}
+
 fn parse_body(body: &[u8], count_max: usize) -> Result<Tags> {
     Ok(Tags { tags: validate_and_sort(from_xml(&TAGGING.parse_required(body)?), count_max)? })
 }

@@ -17,7 +17,7 @@ use crate::names_group::unexpected_reply;
 
 pub(crate) async fn handle(
     call: Call,
-    request: wire::ChangeObjectsRequest,
+    mut request: wire::ChangeObjectsRequest,
 ) -> Result<wire::ChangeObjectsReply, RpcError> {
     let (session, context) = (LoginSession::authenticate(&call).await?, &call.context);
     context.require_level(levels::OBJECTS, FEATURES)?;
@@ -25,6 +25,14 @@ pub(crate) async fn handle(
     let has = |wanted: fn(&Action) -> bool| request.changes.iter().filter_map(|it| it.action.as_ref()).any(wanted);
     let discards_parts = has(|it| matches!(it, Action::AbortMultipart(_) | Action::CompleteMultipart(_)));
     let changes_expiry = has(|it| matches!(it, Action::SetLifecycle(_) | Action::SetHistoryLimits(_)));
+    if context.group.level() < levels::PUBLIC_READ {
+        // Members of the previous release would not store the form of a lifecycle rule.
+        for change in &mut request.changes {
+            if let Some(Action::SetLifecycle(new)) = &mut change.action {
+                new.rules.iter_mut().for_each(|rule| rule.form = None);
+            }
+        }
+    }
     let command = log::ChangeObjects {
         caller: Some(session.to_log_caller()),
         changes: request.changes,
