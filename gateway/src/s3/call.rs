@@ -7,20 +7,31 @@ use proto::objects::v1::{BucketRules, Change, GetBucketSettingsReply, GetBucketS
 use proto::objects::{NULL_VERSION, PARTS_MAX};
 
 use super::address::Address;
+use super::early_headers::EarlyHeaders;
 use super::error::{Code, Error, Result};
 use crate::auth::Caller;
 
+const SSE_S3: &str =
+    "SSE-S3 until an administrator turns on encryption at rest on all servers; see docs/operate/encryption.md";
+
+#[derive(Clone)]
 pub(super) struct Call {
     pub(super) caller: Caller,
     pub(super) address: Address,
     /// In a form upload, these headers are built from the form's fields.
     pub(super) headers: HeaderMap,
+    pub(super) early_headers: EarlyHeaders,
 }
 
 impl Call {
     /// Returns an empty text for a value that is not UTF-8.
     pub(super) fn header(&self, name: &str) -> Option<&str> {
         self.headers.get(name).map(|value| str::from_utf8(value.as_bytes()).unwrap_or_default())
+    }
+
+    /// Whether the client is boto3 or the AWS CLI.
+    pub(super) fn is_from_botocore(&self) -> bool {
+        self.header("user-agent").is_some_and(|agent| agent.contains("Botocore/") || agent.starts_with("aws-cli/"))
     }
 
     pub(super) fn bucket(&self) -> String {
@@ -57,7 +68,7 @@ impl Call {
         let request = GetBucketSettingsRequest { bucket: self.bucket(), with_rules: false, with_encryption: true };
         match self.caller.objects().bucket_settings(request).await?.encrypted {
             true => Ok(()),
-            false => Err(Error::unsupported("server-side encryption until all servers have a master key")),
+            false => Err(Error::unsupported(SSE_S3)),
         }
     }
 

@@ -10,7 +10,7 @@ use super::call::Call;
 use super::error::{Code, Error, Result};
 use super::object::{delete, lock, tags};
 use super::operations::Operation;
-use super::{acl, cors, list, multipart};
+use super::{acl, cors, keep_alive, list, multipart};
 use crate::guard::charge_memory;
 use crate::memory::SMALL_BYTES_MAX;
 
@@ -25,7 +25,7 @@ pub(super) async fn run(call: &Call, operation: Operation, method: &Method, payl
         return Err(Error::new(Code::MaxMessageLengthExceeded, format!("the XML exceeds {XML_BYTES_MAX} bytes")));
     }
     let needed = if method == Method::GET { SMALL_BYTES_MAX } else { length * PARSED_PER_TEXT_BYTE };
-    let _memory = caller.reserve(needed.min(caller.exchange.gateway.memory.share_bytes())).await?;
+    let memory = caller.reserve(needed.min(caller.exchange.gateway.memory.share_bytes())).await?;
     // The checksum headers of `CompleteMultipartUpload` describe the object, not the request's body.
     let of_body = !matches!(operation, Operation::CompleteMultipartUpload | Operation::CreateMultipartUpload);
     let (body, verdict) = payload.into_verifying_body(&caller.exchange, ExpectedDigests::from_headers(call, of_body)?);
@@ -33,6 +33,15 @@ pub(super) async fn run(call: &Call, operation: Operation, method: &Method, payl
     if !call.address.key.is_empty() {
         // Refuses a request that names two versions.
         call.address.unique_parameter("versionId")?;
+    }
+    if operation == Operation::CompleteMultipartUpload {
+        return keep_alive::run(call, operation, |call| {
+            Box::pin(async move {
+                let _memory = memory;
+                start_handler(&call, operation, &body)?.await
+            })
+        })
+        .await;
     }
     let response = start_handler(call, operation, &body)?.await?;
     Ok(charge_memory(&caller.exchange, response).await?)

@@ -59,11 +59,13 @@ pub(super) struct Error {
     pub(super) message: String,
     /// The version id of the delete marker that caused the error.
     pub(super) delete_marker: Option<String>,
+    /// The header whose precondition does not hold.
+    condition: Option<&'static str>,
 }
 
 impl Error {
     pub(super) fn new(code: Code, message: impl ToString) -> Self {
-        Self { code, message: message.to_string(), delete_marker: None }
+        Self { code, message: message.to_string(), delete_marker: None, condition: None }
     }
 
     pub(super) fn argument(message: impl ToString) -> Self {
@@ -86,8 +88,9 @@ impl Error {
         Self::new(Code::NotImplemented, format!("DBFS does not support {feature}"))
     }
 
-    pub(super) fn precondition() -> Self {
-        Self::new(Code::PreconditionFailed, "at least one of the preconditions does not hold")
+    pub(super) fn precondition(header: &'static str) -> Self {
+        let error = Self::new(Code::PreconditionFailed, "at least one of the preconditions does not hold");
+        Self { condition: Some(header), ..error }
     }
 
     pub(super) fn internal(cause: impl ToString) -> Self {
@@ -103,7 +106,8 @@ impl Error {
         let mut xml = Writer::without_namespace("Error");
         // Messages quote keys, and XML cannot carry control characters.
         let message = self.message.replace(char::is_control, "?");
-        xml.text("Code", self.code.name()).text("Message", message).text("RequestId", request_id);
+        xml.text("Code", self.code.name()).text("Message", message);
+        xml.optional("Condition", self.condition).text("RequestId", request_id);
         let marker =
             self.delete_marker.map(|id| [("x-amz-delete-marker", "true".to_owned()), ("x-amz-version-id", id)]);
         let status = self.code.status();
@@ -120,6 +124,11 @@ impl From<client::Error> for Error {
 
 impl From<Problem> for Error {
     fn from(Problem { status, code, detail, .. }: Problem) -> Self {
+        let condition = match code {
+            ErrorCode::Exists => Some("If-None-Match"),
+            ErrorCode::Version => Some("If-Match"),
+            _ => None,
+        };
         let code = match (code, status) {
             (ErrorCode::Signature, _) => Code::SignatureDoesNotMatch,
             (ErrorCode::BucketNotFound, _) => Code::NoSuchBucket,
@@ -151,7 +160,7 @@ impl From<Problem> for Error {
             (_, StatusCode::SERVICE_UNAVAILABLE | StatusCode::GONE) => Code::ServiceUnavailable,
             _ => Code::InternalError,
         };
-        Self::new(code, detail)
+        Self { condition, ..Self::new(code, detail) }
     }
 }
 

@@ -55,7 +55,7 @@ pub(super) async fn upload(
     drop(held);
     let sizes = form_policy::check(&fields, exchange.gateway.seams.clock.wall().as_millis())?;
 
-    let call = Call { caller, address, headers: headers_of(&fields)? };
+    let call = Call { caller, address, headers: headers_of(&fields)?, early_headers: Default::default() };
     guard::check(&call, Operation::PostObject).await?;
     let (expected, (description, settings)) =
         (ExpectedDigests::from_headers(&call, true)?, description::from_request(&call).await?);

@@ -22,10 +22,10 @@ use super::auth::{ChunkSeed, Signature, SignedRequest};
 use super::body::chunked::Decoder;
 use super::bucket::{self, lifecycle, settings};
 use super::error::Result;
-use super::object::{copy, delete, lock, range, tags};
+use super::object::{copy, delete, lock, metadata_text, range, tags};
 use super::operations::Operation;
 use super::xml::read::Schema;
-use super::xml::write::Writer;
+use super::xml::write::{DECLARATION, Writer};
 use super::{acl, cors, form, form_policy, multipart, timestamp};
 
 /// 2027-01-15T08:00:00Z.
@@ -213,7 +213,6 @@ fn forms_and_policies_are_refused_or_parsed() {
     ]);
 }
 
-const DECLARATION: &str = r#"<?xml version="1.0" encoding="UTF-8"?>"#;
 const TAGGING: &str = "<Tagging xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\"><TagSet>\
     <Tag><Key>a&amp;é</Key><Value></Value></Tag><Tag><Key>b</Key><Value>&lt;c&gt;</Value></Tag></TagSet></Tagging>";
 const LIFECYCLE: &str = "<LifecycleConfiguration xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\">\
@@ -226,7 +225,10 @@ const LIFECYCLE: &str = "<LifecycleConfiguration xmlns=\"http://s3.amazonaws.com
     <Rule><Expiration><ExpiredObjectDeleteMarker>true</ExpiredObjectDeleteMarker></Expiration>\
     <Filter><Prefix></Prefix></Filter><ID>c</ID><NoncurrentVersionExpiration>\
     <NewerNoncurrentVersions>5</NewerNoncurrentVersions><NoncurrentDays>6</NoncurrentDays>\
-    </NoncurrentVersionExpiration><Status>Enabled</Status></Rule></LifecycleConfiguration>";
+    </NoncurrentVersionExpiration><Status>Enabled</Status></Rule>\
+    <Rule><Expiration><Days>1</Days></Expiration><Filter></Filter><ID>d</ID><Status>Enabled</Status></Rule>\
+    <Rule><Expiration><Days>1</Days></Expiration><Filter><And><Prefix></Prefix></And></Filter><ID>e</ID>\
+    <Status>Enabled</Status></Rule></LifecycleConfiguration>";
 const CORS: &str = "<CORSConfiguration xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\"><CORSRule>\
     <AllowedHeader>x-*</AllowedHeader><AllowedMethod>GET</AllowedMethod><AllowedMethod>PUT</AllowedMethod>\
     <AllowedOrigin>*</AllowedOrigin><ExposeHeader>ETag</ExposeHeader><ID>a</ID><MaxAgeSeconds>60</MaxAgeSeconds>\
@@ -262,7 +264,8 @@ fn xml_documents_are_refused_or_round_trip() {
     let encryption = "<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault><SSEAlgorithm>AES256\
         </SSEAlgorithm></ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>";
     let versioning = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
-    let location = "<CreateBucketConfiguration><LocationConstraint>EU</LocationConstraint></CreateBucketConfiguration>";
+    let location = "<CreateBucketConfiguration><LocationConstraint>EU</LocationConstraint>\
+        <Tags><Tag><Key>k</Key><Value>v</Value></Tag></Tags></CreateBucketConfiguration>";
     run(&[
         document("tagging", TAGGING, read_tags, |it| tags::to_xml(it)),
         document("lifecycle", LIFECYCLE, lifecycle::from_xml, |it| lifecycle::to_xml(it)),
@@ -311,6 +314,11 @@ fn headers_are_refused_or_round_trip() {
             tags::parse_header(from_utf8(bytes).ok()?).ok()
         }),
         Target::new("HTTP date", [NOW.as_millis()], write_time, |bytes| timestamp::parse_http(from_utf8(bytes).ok()?)),
+        accepted("metadata", &["=?UTF-8?B?w6k=?= =?iso-8859-1?q?=E9_%?=", "é"], |bytes| {
+            let (text, charset) = metadata_text::decode(bytes);
+            axum::http::HeaderValue::try_from(metadata_text::encode(&text, charset)).expect("any text can be sent");
+            true
+        }),
         accepted("range", &["bytes=5-99", "bytes=5-", "bytes=-5"], |bytes| read_range(bytes).is_some()),
     ]);
 }

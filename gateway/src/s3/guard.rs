@@ -7,13 +7,19 @@ use super::operations::Operation;
 const CUSTOMER_KEY: &str = "x-amz-server-side-encryption-customer-";
 pub(super) const ENCRYPTION: &str = "x-amz-server-side-encryption";
 
+pub(super) const OTHER_KEYS: &str =
+    "SSE-C or SSE-KMS; use SSE-S3 (AES256), which needs encryption at rest; see docs/operate/encryption.md";
+/// The classes whose objects can be read at once. All are stored and reported as `STANDARD`.
+const STORAGE_CLASSES: &[&str] =
+    &["STANDARD", "STANDARD_IA", "ONEZONE_IA", "INTELLIGENT_TIERING", "GLACIER_IR", "REDUCED_REDUNDANCY"];
+
 /// Prefixes of header names, each with the feature that it belongs to.
 const UNSUPPORTED: [(&str, &str); 8] = [
     ("x-amz-grant-", "ACL grants; use `dbfs grant`"),
-    (CUSTOMER_KEY, "customer-provided encryption keys"),
-    ("x-amz-copy-source-server-side-encryption-", "customer-provided encryption keys"),
-    ("x-amz-server-side-encryption-aws-", "KMS keys"),
-    ("x-amz-server-side-encryption-context", "KMS keys"),
+    (CUSTOMER_KEY, OTHER_KEYS),
+    ("x-amz-copy-source-server-side-encryption-", OTHER_KEYS),
+    ("x-amz-server-side-encryption-aws-", OTHER_KEYS),
+    ("x-amz-server-side-encryption-context", OTHER_KEYS),
     ("x-amz-mfa", "multi-factor authentication"),
     ("x-amz-website-", "websites"),
     ("x-amz-write-offset-bytes", "appending to an object"),
@@ -23,7 +29,7 @@ const UNSUPPORTED: [(&str, &str); 8] = [
 const VALUES: [(&str, &[&str]); 4] = [
     ("x-amz-acl", &["private", "bucket-owner-full-control"]),
     ("x-amz-object-ownership", &["BucketOwnerEnforced"]),
-    ("x-amz-storage-class", &["STANDARD"]),
+    ("x-amz-storage-class", STORAGE_CLASSES),
     (ENCRYPTION, &["AES256"]),
 ];
 
@@ -54,7 +60,7 @@ pub(super) async fn check(call: &Call, operation: Operation) -> Result<()> {
     }
 }
 
-/// Reports the combinations of encryption headers that are invalid in S3 itself.
+/// Reports the combinations of encryption headers that are invalid in S3 itself, and refuses SSE-KMS.
 fn check_encryption_syntax(call: &Call, operation: Operation) -> Result<()> {
     let of_customer = ["algorithm", "key", "key-md5"].map(|name| call.header(&format!("{CUSTOMER_KEY}{name}")));
     let of_server = call.headers.contains_key(ENCRYPTION);
@@ -63,5 +69,9 @@ fn check_encryption_syntax(call: &Call, operation: Operation) -> Result<()> {
         [Some(_), Some(key), Some(md5)] => !of_server && super::body::is_md5_of(md5, key),
         _ => false,
     };
-    if is_consistent { Ok(()) } else { Err(Error::argument("the encryption headers are incomplete or inconsistent")) }
+    match call.header(ENCRYPTION) {
+        _ if !is_consistent => Err(Error::argument("the encryption headers are incomplete or inconsistent")),
+        Some(algorithm) if algorithm.starts_with("aws:kms") => Err(Error::unsupported(OTHER_KEYS)),
+        _ => Ok(()),
+    }
 }

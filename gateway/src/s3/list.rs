@@ -56,6 +56,17 @@ impl<'a> Options<'a> {
         if self.encoding.is_some() { encode_path(text) } else { text.to_owned() }
     }
 
+    /// In ListObjects, botocore does not decode the echoed prefix. The Java SDK does, and uses it to ask for the next
+    /// page. So the prefix is encoded only if XML cannot carry it, or if a client might decode it to other text.
+    fn prefix_of_v1(&self, is_for_botocore: bool) -> String {
+        let needs_encoding = |it: char| match it {
+            '%' | '+' => !is_for_botocore,
+            '\t' | '\n' | '\r' => false,
+            _ => it < ' ' || matches!(it, '\u{fffe}' | '\u{ffff}'),
+        };
+        if self.prefix.contains(needs_encoding) { self.encode(self.prefix) } else { self.prefix.to_owned() }
+    }
+
     fn delimiter(&self) -> Option<String> {
         self.delimiter.map(|text| self.encode(text))
     }
@@ -106,7 +117,7 @@ pub(super) async fn objects(call: &Call) -> Result<Response> {
     let marker = call.address.unique_parameter("marker")?.unwrap_or_default();
     let page = options.page(call, marker, None).await?;
     let mut xml = Writer::new("ListBucketResult");
-    xml.text("Name", call.bucket()).text("Prefix", options.encode(options.prefix));
+    xml.text("Name", call.bucket()).text("Prefix", options.prefix_of_v1(call.is_from_botocore()));
     xml.text("Marker", options.encode(marker)).text("MaxKeys", options.max).text("IsTruncated", page.truncated);
     page.objects.into_iter().for_each(|object| options.write_object(&mut xml, object, Detail::Owner));
     options.write_prefixes(&mut xml, &page.common_prefixes);
@@ -196,6 +207,14 @@ mod tests {
     use proto::objects::v1::{Attributes, Checksum, ChecksumAlgorithm, Digests};
 
     use super::*;
+
+    #[test]
+    fn prefix_of_v1_is_encoded_only_where_needed() {
+        for (prefix, echoes) in [("é b/\n", ["é b/\n"; 2]), ("a+%/", ["a+%/", "a%2B%25/"]), ("\u{1}", ["%01"; 2])] {
+            let options = Options { prefix, delimiter: None, encoding: Some("url"), max: 1, limit: 1 };
+            assert_eq!([true, false].map(|is_for_botocore| options.prefix_of_v1(is_for_botocore)), echoes);
+        }
+    }
 
     #[test]
     fn object_version_and_delete_marker_have_their_own_elements() {

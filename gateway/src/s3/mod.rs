@@ -18,8 +18,11 @@ mod operations;
 
 mod body;
 mod call;
+mod early_headers;
 mod error;
 mod hints;
+mod keep_alive;
+mod report;
 mod timestamp;
 mod xml;
 

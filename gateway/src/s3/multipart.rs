@@ -85,6 +85,7 @@ pub(super) async fn copy_part(call: &Call, streams: &Semaphore) -> Result<Respon
 
 async fn copy_range(call: &Call, streams: &Semaphore, source: CopySource) -> Result<Response> {
     let range = range::for_copy(call.header("x-amz-copy-source-range"), source.found.entry.size)?;
+    source.announce(call, false, false);
     let _permit = streams.acquire().await.map_err(Error::internal)?;
     let stored = store_part(call, source.read(call, range).await?, ExpectedDigests::default()).await?;
     let mut xml = Writer::without_namespace("CopyPartResult");

@@ -11,12 +11,13 @@ use axum::response::{IntoResponse, Response};
 use tokio::sync::Semaphore;
 
 use super::address::Address;
-use super::auth::{Logins, SignedRequest};
+use super::auth::{Logins, SignedRequest, mismatch};
 use super::body::Payload;
 use super::call::Call;
 use super::error::{Code, Error, Result};
 use super::operations::Operation;
-use super::{cors, dispatch, form, guard, multipart, object};
+use super::report::{count, error_response};
+use super::{cors, dispatch, form, guard, keep_alive, multipart, object};
 use crate::exchange::Exchange;
 use crate::state::Gateway;
 
@@ -28,7 +29,7 @@ pub(crate) struct Service {
     /// The base domains of virtual hosts.
     domains: Vec<String>,
     logins: Logins,
-    copies: Semaphore,
+    copies: Arc<Semaphore>,
 }
 
 impl Service {
@@ -38,7 +39,7 @@ impl Service {
         let service = Arc::new(Self {
             domains: domains.map(str::to_ascii_lowercase).collect(),
             logins: Logins::default(),
-            copies: Semaphore::new((gateway.memory.share_bytes() / BUDGET_BYTES_PER_COPY).max(1) as usize),
+            copies: Semaphore::new((gateway.memory.share_bytes() / BUDGET_BYTES_PER_COPY).max(1) as usize).into(),
         });
         axum::Router::new().fallback_service(tower::service_fn(move |request| {
             let service = Arc::clone(&service);
@@ -70,8 +71,9 @@ impl Service {
         if request.headers.contains_key(header::EXPECT) && (is_empty || !status.is_success()) {
             response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
         }
-        tracing::debug!(id, operation = name, status = status.as_u16(), from = %exchange.address, "request answered");
-        exchange.gateway.metrics.s3_requests.with_label_values(&[name, status.as_str()]).inc();
+        if response.extensions().get::<keep_alive::Unfinished>().is_none() {
+            count(&exchange, name, status);
+        }
         ([("x-amz-request-id", id.as_str()), ("x-content-type-options", "nosniff")], response).into_response()
     }
 
@@ -87,9 +89,10 @@ impl Service {
             return Box::pin(form::upload(exchange, &self.logins, request, address, body)).await;
         }
         let signed = SignedRequest::parse(request, &address, exchange.gateway.seams.clock.wall())?;
-        let (caller, signing_key) = self.logins.authenticate(exchange, &signed.signature).await?;
+        let login = self.logins.authenticate(exchange, &signed.signature).await;
+        let (caller, signing_key) = login.map_err(|error| mismatch::explain(error, request, &address))?;
         let (payload, headers) = (Payload::new(&signed, signing_key, body)?, signed.headers);
-        let call = Call { caller, address, headers };
+        let call = Call { caller, address, headers, early_headers: Default::default() };
         let outcome = async {
             guard::check(&call, operation).await?;
             match operation {
@@ -97,9 +100,8 @@ impl Service {
                 Operation::GetObject => object::get(&call, true).await,
                 Operation::HeadObject => object::get(&call, false).await,
                 Operation::GetObjectAttributes => object::attributes::get(&call).await,
-                Operation::CopyObject => object::copy(&call, &self.copies).await,
+                Operation::CopyObject | Operation::UploadPartCopy => self.copy(&call, operation).await,
                 Operation::UploadPart => multipart::upload_part(&call, payload).await,
-                Operation::UploadPartCopy => multipart::copy_part(&call, &self.copies).await,
                 _ => dispatch::run(&call, operation, &request.method, payload).await,
             }
         };
@@ -113,12 +115,13 @@ impl Service {
             outcome => outcome,
         }
     }
-}
 
-fn error_response(exchange: &Exchange, operation: &str, error: Error) -> Response {
-    let id = exchange.id();
-    if matches!(error.code, Code::InternalError | Code::ServiceUnavailable) {
-        tracing::warn!(id, operation, detail = error.message, "request failed");
+    async fn copy(&self, call: &Call, operation: Operation) -> Result<Response> {
+        let copies = Arc::clone(&self.copies);
+        keep_alive::run(call, operation, |call| match operation {
+            Operation::UploadPartCopy => Box::pin(async move { multipart::copy_part(&call, &copies).await }),
+            _ => Box::pin(async move { object::copy(&call, &copies).await }),
+        })
+        .await
     }
-    error.into_response(&id)
 }

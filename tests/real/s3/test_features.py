@@ -3,14 +3,19 @@
 import base64
 import datetime
 import hashlib
+import os
+import signal
 import zlib
 
 import pytest
+from botocore.exceptions import ClientError
 from harness import (
     ENDPOINT,
+    INSTALLATION,
     MIB,
     PART,
     Multipart,
+    begin,
     connect,
     content,
     dbfs,
@@ -20,6 +25,7 @@ from harness import (
     multipart_etag,
     post_form,
     read,
+    rows,
     send,
     until,
 )
@@ -236,3 +242,122 @@ def test_lifecycle_rule_with_a_past_date_expires_matching_objects(s3, bucket):
     s3.put_bucket_lifecycle_configuration(Bucket=bucket, LifecycleConfiguration={"Rules": rules})
     until("the expiry", lambda: keys(s3, bucket, Prefix="logs/") == [])
     assert keys(s3, bucket) == ["future/a", "logs2", "off/a"]
+
+
+def test_new_bucket_gets_its_tags_but_an_existing_one_does_not(s3):
+    def create(*tags):
+        return s3.create_bucket(Bucket="tagged", CreateBucketConfiguration={"Tags": list(tags)})
+
+    tag = {"Key": "team", "Value": "a"}
+    assert error_of(create, tag, tag) == "InvalidTag"
+    assert error_of(s3.head_bucket, Bucket="tagged") == "404"
+    create(tag)
+    assert error_of(create, {**tag, "Value": "b"}) == "BucketAlreadyOwnedByYou"
+    assert s3.get_bucket_tagging(Bucket="tagged")["TagSet"] == [tag]
+
+
+def test_lifecycle_rules_return_exactly_as_terraform_wrote_them(s3, bucket):
+    tags, size = [{"Key": "b", "Value": "1"}, {"Key": "a", "Value": ""}], "TransitionDefaultMinimumObjectSize"
+    filters = [{}, {"Prefix": ""}, {"And": {"Prefix": "a"}}, {"And": {"Prefix": "", "Tags": tags}}, {"Tag": tags[0]}]
+    rules = [
+        {"ID": str(number), "Status": "Enabled", "Filter": one, "Expiration": {"Days": 1}}
+        for number, one in enumerate(filters)
+    ]
+    for asked in [{size: "varies_by_storage_class"}, {}]:
+        put = s3.put_bucket_lifecycle_configuration(Bucket=bucket, LifecycleConfiguration={"Rules": rules}, **asked)
+        got = s3.get_bucket_lifecycle_configuration(Bucket=bucket)
+        assert got["Rules"] == rules
+        assert put[size] == got[size] == asked.get(size, "all_storage_classes_128K")
+
+
+def test_slow_copy_sends_white_space_first_and_a_late_error_in_its_body(s3, bucket):
+    data, target = content(2 * MIB), {"Bucket": "copies", "Key": "file"}
+    s3.put_object(Bucket=bucket, Key="source", Body=data)
+    s3.create_bucket(Bucket="copies")
+    signer, source = connect(signature_version="s3v4"), {"CopySource": f"{bucket}/source"}
+    header, node = {"x-amz-copy-source": source["CopySource"], "Content-Length": 0}, INSTALLATION["pids"]["alpha-1"]
+    kept, aborted = Multipart(s3, "copies", "kept"), Multipart(s3, "copies", "aborted")
+    urls = [
+        signer.generate_presigned_url("copy_object", {**target, **source}),
+        signer.generate_presigned_url("copy_object", {**target, **source, "Key": "abandoned"}),
+        signer.generate_presigned_url("upload_part_copy", {**kept.target, **source, "PartNumber": 1}),
+        signer.generate_presigned_url("upload_part_copy", {**aborted.target, **source, "PartNumber": 1}),
+    ]
+    os.kill(node, signal.SIGSTOP)
+    try:
+        connections = [begin("PUT", url, header) for url in urls]
+        copied, abandoned, part, failed = responses = [connection.getresponse() for connection in connections]
+        declaration = b'<?xml version="1.0" encoding="UTF-8"?> '
+        assert [(one.status, one.read(len(declaration))) for one in responses] == [(200, declaration)] * 4
+        abandoned.close()
+        connections[1].close()
+        s3.abort_multipart_upload(**aborted.target)
+    finally:
+        os.kill(node, signal.SIGCONT)
+    assert copied.read().lstrip().startswith(b"<CopyObjectResult>")
+    assert part.read().lstrip().startswith(b"<CopyPartResult>")
+    assert failed.read().lstrip().startswith(b"<Error><Code>NoSuchUpload</Code>")
+    assert digest(read(s3, "copies", "file")) == digest(data)
+    s3.abort_multipart_upload(**kept.target)
+    until("all uploads to be closed", lambda: rows("status")[0]["uploads_open"] == 0)
+    assert keys(s3, "copies") == ["file"]
+
+
+def test_signature_version_2_covers_later_pages_and_subresources(bucket):
+    s3, names = connect(signature_version="s3"), ["é b+/1", "é b+/2"]
+    s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
+    for name in names:
+        s3.put_object(Bucket=bucket, Key=name)
+        Multipart(s3, bucket, name)
+    for call, field in [("list_objects", "Contents"), ("list_object_versions", "Versions")]:
+        pages = list(s3.get_paginator(call).paginate(Bucket=bucket, Prefix="é b+", PaginationConfig={"PageSize": 1}))
+        assert [(page["Prefix"], page[field][0]["Key"]) for page in pages] == [("é b+", name) for name in names]
+    uploads = s3.get_paginator("list_multipart_uploads").paginate(Bucket=bucket, PaginationConfig={"PageSize": 1})
+    assert list(uploads.search("Uploads[].Key")) == names
+    assert len(s3.list_buckets(MaxBuckets=1)["Buckets"]) == 1
+    target = {"Bucket": bucket, "Key": names[0]}
+    assert s3.get_object_attributes(**target, ObjectAttributes=["ObjectSize"])["ObjectSize"] == 0
+    assert send("GET", s3.generate_presigned_url("get_object", target) + "&attributes").status == 403
+
+
+def test_failed_precondition_is_named(s3, bucket):
+    target = {"Bucket": bucket, "Key": "file"}
+    etag = s3.put_object(**target)["ETag"]
+    copy = {"Key": "copy", "CopySource": f"{bucket}/file"}
+    for call, options, condition in [
+        (s3.put_object, {"IfNoneMatch": "*"}, "If-None-Match"),
+        (s3.put_object, {"IfMatch": "other"}, "If-Match"),
+        (s3.get_object, {"IfUnmodifiedSince": "2020-01-01"}, "If-Unmodified-Since"),
+        (s3.copy_object, {**copy, "CopySourceIfNoneMatch": etag}, "x-amz-copy-source-If-None-Match"),
+        (s3.delete_object, {"IfMatchSize": 1}, "x-amz-if-match-size"),
+    ]:
+        with pytest.raises(ClientError) as raised:
+            call(**{**target, **options})
+        assert raised.value.response["Error"]["Condition"] == condition
+
+
+def test_non_ascii_metadata_is_the_same_text_in_every_interface(s3, bucket):
+    target, word = {"Bucket": bucket, "Key": "file"}, "=?UTF-8?B?TcOkcno=?="
+    signer = connect(signature_version="s3v4")
+    signer.meta.events.register("before-call.s3.PutObject", lambda params, **_: params["headers"].update(raw))
+    raw = {"x-amz-meta-month": "März"}
+    for write, for_boto3, on_the_wire in [
+        (lambda: s3.put_object(**target, Metadata={"month": word}), word, word.encode()),
+        (lambda: signer.put_object(**target), "März", "März".encode()),
+        (lambda: dbfs("upload", "--meta", "month=März", "-", f"/{bucket}/file", input=b""), word, word.encode()),
+    ]:
+        write()
+        assert rows("stat", f"/{bucket}/file")[0]["metadata"]["month"] == "März"
+        assert s3.head_object(**target)["Metadata"] == {"month": for_boto3}
+        response = send("GET", signer.generate_presigned_url("get_object", target))
+        assert response.getheader("x-amz-meta-month").encode("latin-1") == on_the_wire
+
+
+def test_storage_class_must_allow_immediate_reads_and_sse_needs_encryption_at_rest(s3, bucket):
+    target = {"Bucket": bucket, "Key": "file"}
+    s3.put_object(**target, StorageClass="STANDARD_IA")
+    assert s3.list_objects_v2(Bucket=bucket)["Contents"][0]["StorageClass"] == "STANDARD"
+    assert error_of(s3.put_object, **target, StorageClass="GLACIER") == "NotImplemented"
+    for algorithm in ["AES256", "aws:kms"]:
+        with pytest.raises(ClientError, match="encryption at rest"):
+            s3.put_object(**target, ServerSideEncryption=algorithm)

@@ -8,6 +8,7 @@
 
 mod chain;
 mod logins;
+pub(super) mod mismatch;
 mod signed;
 mod v2;
 mod v4;

@@ -1,6 +1,7 @@
 //! Signature Version 2. boto3 and version 1 of the AWS CLI still use it for presigned URLs and forms by default.
 
 use axum::http::HeaderMap;
+use axum::http::header::AUTHORIZATION;
 use axum::http::request::Parts;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -12,10 +13,11 @@ use crate::s3::error::{Error, Result};
 
 /// Parameters that are not signed. All others must be signed. AWS instead signs only a fixed set, but that rule would
 /// let anyone add parameters to a presigned URL.
-const UNSIGNED: [&str; 19] = [
+const UNSIGNED: [&str; 23] = [
     "AWSAccessKeyId",
     "Expires",
     "Signature",
+    "bucket-region",
     "content-md5",
     "content-type",
     "continuation-token",
@@ -25,6 +27,7 @@ const UNSIGNED: [&str; 19] = [
     "key-marker",
     "list-type",
     "marker",
+    "max-buckets",
     "max-keys",
     "max-parts",
     "max-uploads",
@@ -32,7 +35,13 @@ const UNSIGNED: [&str; 19] = [
     "prefix",
     "start-after",
     "upload-id-marker",
+    "version-id-marker",
+    "x-id",
 ];
+/// Subresources that are newer than this signature version, so that only some clients sign them. A presigned URL must
+/// sign them, or its holder could turn it into another operation.
+const NEWER_SUBRESOURCES: [&str; 7] =
+    ["attributes", "encryption", "legal-hold", "ownershipControls", "policyStatus", "publicAccessBlock", "retention"];
 
 pub(super) fn parse_header(request: &Parts, address: &Address, fields: &str, now: i64) -> Result<SignedRequest> {
     let (id, value) = fields.split_once(':').ok_or_else(|| Error::argument("the Authorization header is malformed"))?;
@@ -80,7 +89,13 @@ fn build_signed_request(
     if address.key.is_empty() && !request.uri.path().ends_with('/') {
         paths.push(format!("{}/", request.uri.path()));
     }
-    let texts = paths.into_iter().map(|mut resource| {
+    let mut queries = vec![query.clone(), query];
+    if let Some(first) = queries.first_mut().filter(|_| request.headers.contains_key(AUTHORIZATION)) {
+        first.retain(|(name, _)| !NEWER_SUBRESOURCES.contains(&name.as_str()));
+    }
+    queries.dedup();
+    let resources = queries.iter().flat_map(|query| paths.iter().map(move |path| (path.clone(), query)));
+    let texts = resources.map(|(mut resource, query)| {
         for (at, (name, value)) in query.iter().enumerate() {
             resource.extend([if at == 0 { "?" } else { "&" }, name, if value.is_empty() { "" } else { "=" }, value]);
         }

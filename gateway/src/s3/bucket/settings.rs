@@ -7,6 +7,7 @@ use proto::objects::v1::change::Action;
 
 use crate::s3::call::Call;
 use crate::s3::error::{Code, Error, Result};
+use crate::s3::guard::OTHER_KEYS;
 use crate::s3::xml::read::{Kind, Schema};
 use crate::s3::xml::write::Writer;
 
@@ -63,7 +64,7 @@ pub(in crate::s3) async fn put_encryption(call: &Call, body: &[u8]) -> Result<Re
     let configuration = ENCRYPTION.parse_required(body)?;
     let default = configuration.child("Rule").child(BY_DEFAULT);
     if default.text("SSEAlgorithm") != Some("AES256") || default.text("KMSMasterKeyID").is_some() {
-        return Err(Error::unsupported("encryption other than AES256"));
+        return Err(Error::unsupported(OTHER_KEYS));
     }
     call.require_encryption().await?;
     call.apply_and_respond(Action::SetRequiresEncryption(true), StatusCode::OK).await

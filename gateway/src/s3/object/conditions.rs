@@ -18,18 +18,29 @@ pub(in crate::s3) fn date_header_seconds(call: &Call, header: &str) -> Option<u6
     timestamp::parse_http(call.header(header)?).map(|millis| millis / 1000)
 }
 
-/// Evaluates the four conditional headers whose names begin with `prefix`. Returns false if the client already has this
-/// version.
-pub(in crate::s3) fn check_read(call: &Call, prefix: &str, found: &ObjectInfo) -> Result<bool> {
-    let (etag, modified) = (found.etag(), found.entry.modified_wall_millis / 1000);
-    let compare = |by_tag: &str, by_time: &str| {
-        let of_time = || date_header_seconds(call, &format!("{prefix}{by_time}")).map(|since| modified <= since);
-        call.header(&format!("{prefix}{by_tag}")).map(|list| matches(list, &etag)).or_else(of_time)
-    };
-    if compare("if-match", "if-unmodified-since") == Some(false) {
-        return Err(Error::precondition());
+/// Returns false if the client already has this version.
+pub(in crate::s3) fn check_read(call: &Call, found: &ObjectInfo) -> Result<bool> {
+    if let Some((header, false)) = compare(call, found, "If-Match", "If-Unmodified-Since") {
+        return Err(Error::precondition(header));
     }
-    Ok(compare("if-none-match", "if-modified-since") != Some(true))
+    Ok(!matches!(compare(call, found, "If-None-Match", "If-Modified-Since"), Some((_, true))))
+}
+
+pub(super) fn check_copy_source(call: &Call, found: &ObjectInfo) -> Result<()> {
+    match (
+        compare(call, found, "x-amz-copy-source-If-Match", "x-amz-copy-source-If-Unmodified-Since"),
+        compare(call, found, "x-amz-copy-source-If-None-Match", "x-amz-copy-source-If-Modified-Since"),
+    ) {
+        (Some((header, false)), _) | (_, Some((header, true))) => Err(Error::precondition(header)),
+        _ => Ok(()),
+    }
+}
+
+/// Returns the first of the two headers that the request has, and whether `found` is the version that it describes.
+fn compare<'a>(call: &Call, found: &ObjectInfo, by_tag: &'a str, by_time: &'a str) -> Option<(&'a str, bool)> {
+    let modified = found.entry.modified_wall_millis / 1000;
+    let of_time = || date_header_seconds(call, by_time).map(|since| (by_time, modified <= since));
+    call.header(by_tag).map(|list| (by_tag, matches(list, &found.etag()))).or_else(of_time)
 }
 
 /// Turns If-Match and If-None-Match into a condition on the version, which the supernodes check at publication (P2).
@@ -46,8 +57,11 @@ pub(in crate::s3) async fn for_write(call: &Call) -> Result<Condition> {
         current => current?,
     };
     let is_in = |list| matches(list, &current.etag());
-    if !required.is_none_or(is_in) || excluded.is_some_and(is_in) {
-        return Err(Error::precondition());
+    if !required.is_none_or(is_in) {
+        return Err(Error::precondition("If-Match"));
+    }
+    if excluded.is_some_and(is_in) {
+        return Err(Error::precondition("If-None-Match"));
     }
     Ok(Condition::Version(VersionId::new(current.entry.version)))
 }

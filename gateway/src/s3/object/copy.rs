@@ -54,9 +54,7 @@ impl CopySource {
         let request = parse_source(call.header("x-amz-copy-source").unwrap_or_default())?;
         let found = ObjectInfo::get(call, request.clone()).await;
         let found = found.map_err(|error| error.recode(Code::MethodNotAllowed, Code::InvalidRequest))?;
-        if !conditions::check_read(call, "x-amz-copy-source-", &found)? {
-            return Err(Error::precondition());
-        }
+        conditions::check_copy_source(call, &found)?;
         Ok(Self { request, found })
     }
 
@@ -70,6 +68,12 @@ impl CopySource {
         let length = range.end - range.start;
         let pieces = get::read(call, content, range, WINDOW_BYTES).await?.into_data_stream();
         Ok(Payload::plain(Some(length), pieces.map_err(Error::internal).boxed()))
+    }
+
+    /// Announces the response headers of a copy that may take long.
+    pub(in crate::s3) fn announce(&self, call: &Call, encrypted: bool, is_versioned: bool) {
+        let stored = StoredObject { digests: Default::default(), version_id: None, encrypted };
+        call.early_headers.announce(self.headers(&stored), is_versioned);
     }
 
     /// The response headers for a completed copy. `stored` is the new object.
@@ -114,9 +118,9 @@ async fn copy_version(
     let ObjectInfo { entry, attributes, .. } = &source.found;
     let kept_algorithm = source.found.checksum().map(|it| it.algorithm());
     let algorithm = checksum::requested_algorithm(call)?.or(kept_algorithm);
+    let encrypted = description.attributes.as_ref().is_some_and(|it| it.encrypted);
     let (stored, etag, parts, modified) = if source.request.bucket == call.address.bucket && algorithm == kept_algorithm
     {
-        let encrypted = description.attributes.as_ref().is_some_and(|it| it.encrypted);
         let copy = CopyObject {
             source_key: source.request.key.clone(),
             source_version: entry.version,
@@ -129,6 +133,7 @@ async fn copy_version(
         let stored = StoredObject { digests: attributes.digests.clone().unwrap_or_default(), version_id, encrypted };
         (stored, source.found.etag(), attributes.parts, outcome.modified_wall_millis)
     } else {
+        source.announce(call, encrypted, versioning == VersioningState::Enabled);
         let _permit = streams.acquire().await.map_err(Error::internal)?;
         let payload = source.read(call, 0..entry.size).await?;
         let stored = store_object(call, description, versioning, payload, ExpectedDigests::compute_only(algorithm));

@@ -13,6 +13,8 @@ use crate::s3::xml::read::{Element, Kind, Schema};
 use crate::s3::xml::write::Writer;
 
 const KEYS_MAX: usize = 1000;
+const SIZE: &str = "x-amz-if-match-size";
+const TIME: &str = "x-amz-if-match-last-modified-time";
 
 pub(in crate::s3) const DELETE: Schema =
     Schema::new("Delete", Kind::Open(&[Schema::new("Object", OBJECT).repeated(), Schema::new("Quiet", Kind::Bool)]));
@@ -39,11 +41,10 @@ impl DeleteCondition {
 }
 
 pub(in crate::s3) async fn one(call: &Call) -> Result<Response> {
-    const TIME: &str = "x-amz-if-match-last-modified-time";
     let invalid = || Error::argument("a condition of the request is invalid");
     let required = DeleteCondition {
         etag: call.header("if-match").map(str::to_owned),
-        size: call.header("x-amz-if-match-size").map(|size| size.parse().map_err(|_| invalid())).transpose()?,
+        size: call.header(SIZE).map(|size| size.parse().map_err(|_| invalid())).transpose()?,
         modified_seconds: call
             .header(TIME)
             .map(|_| conditions::date_header_seconds(call, TIME).ok_or_else(invalid))
@@ -124,7 +125,8 @@ async fn with_condition(call: &Call, mut change: Change, required: &DeleteCondit
     };
     let found = match ObjectInfo::get(call, request).await {
         Err(error) if error.delete_marker.is_some() && change.version.is_none() && !required.is_wildcard() => {
-            return Err(Error::precondition());
+            let other = if required.size.is_some() { SIZE } else { TIME };
+            return Err(Error::precondition(if required.etag.is_some() { "If-Match" } else { other }));
         }
         Err(error) if matches!(error.code, Code::NoSuchKey | Code::NoSuchVersion | Code::MethodNotAllowed) => {
             change.condition = Some(Condition { if_absent: true, ..Condition::default() });
@@ -132,11 +134,13 @@ async fn with_condition(call: &Call, mut change: Change, required: &DeleteCondit
         }
         found => found?,
     };
-    let holds = required.etag.as_ref().is_none_or(|list| conditions::matches(list, &found.etag()))
-        && required.size.is_none_or(|size| u64::try_from(size) == Ok(found.entry.size))
-        && required.modified_seconds.is_none_or(|seconds| seconds == found.entry.modified_wall_millis / 1000);
-    if !holds {
-        return Err(Error::precondition());
+    let checks = [
+        ("If-Match", required.etag.as_ref().is_none_or(|list| conditions::matches(list, &found.etag()))),
+        (SIZE, required.size.is_none_or(|size| u64::try_from(size) == Ok(found.entry.size))),
+        (TIME, required.modified_seconds.is_none_or(|seconds| seconds == found.entry.modified_wall_millis / 1000)),
+    ];
+    if let Some((header, _)) = checks.into_iter().find(|(_, holds)| !holds) {
+        return Err(Error::precondition(header));
     }
     match change.version {
         // S3's `null` version may be replaced meanwhile, so use the DBFS id of the checked version.

@@ -5,6 +5,7 @@ use axum::http::HeaderMap;
 use proto::metadata::{CONTENT_TYPE, MODIFIED_NANOS, S3_MODIFIED, format_seconds, parse_seconds};
 use proto::objects::v1::{Attributes, BucketSettings, Description, Pair};
 
+use super::metadata_text::{self, LATIN_1, RAW_CHARSET, UTF_8};
 use super::{ObjectInfo, lock, set_header, tags};
 use crate::s3::call::Call;
 use crate::s3::error::{Error, Result};
@@ -35,12 +36,15 @@ pub(super) fn needs_settings(call: &Call) -> bool {
 pub(super) fn describe(call: &Call, settings: &BucketSettings, encrypted: bool) -> Result<Description> {
     let (retention, legal_hold) = lock::from_headers(call, settings)?;
     let mut metadata = media_type::metadata(call.header(CONTENT_TYPE));
+    let mut raw_charset = None;
     for name in call.headers.keys() {
         if let Some(key) = name.as_str().strip_prefix(METADATA_PREFIX) {
             if key.starts_with(proto::metadata::PREFIX) {
                 return Err(Error::argument(format!("the metadata key {key} is reserved")));
             }
-            metadata.insert(key.to_owned(), header_text(&call.headers, name.as_str()));
+            let (text, charset) = metadata_text::decode(&header_bytes(&call.headers, name.as_str()));
+            raw_charset = raw_charset.or(charset);
+            metadata.insert(key.to_owned(), text);
         }
     }
     let headers = STORED_HEADERS.into_iter().filter_map(|name| {
@@ -48,6 +52,7 @@ pub(super) fn describe(call: &Call, settings: &BucketSettings, encrypted: bool) 
         let value = if name == "content-encoding" { without_chunking(&value) } else { value };
         (!value.is_empty()).then(|| Pair::new(name, value))
     });
+    let headers = headers.chain(raw_charset.map(|charset| Pair::new(RAW_CHARSET, charset)));
     let tags = tags::parse_header(call.header("x-amz-tagging").unwrap_or_default())?;
     let attributes =
         Attributes { headers: headers.collect(), tags, retention, legal_hold, encrypted, ..Default::default() };
@@ -55,10 +60,14 @@ pub(super) fn describe(call: &Call, settings: &BucketSettings, encrypted: bool) 
     Ok(Description { metadata, attributes: Some(attributes) })
 }
 
-/// Joins repeated headers. Values that are not UTF-8 are read as Latin-1, as HTTP once specified.
+/// Joins repeated headers.
+fn header_bytes(headers: &HeaderMap, name: &str) -> Vec<u8> {
+    headers.get_all(name).iter().map(|value| value.as_bytes()).collect::<Vec<_>>().join(&b',')
+}
+
+/// Values that are not UTF-8 are read as Latin-1, as HTTP once specified.
 fn header_text(headers: &HeaderMap, name: &str) -> String {
-    let bytes = headers.get_all(name).iter().map(|value| value.as_bytes()).collect::<Vec<_>>().join(&b',');
-    String::from_utf8(bytes).unwrap_or_else(|error| error.as_bytes().iter().copied().map(char::from).collect())
+    String::from_utf8(header_bytes(headers, name)).unwrap_or_else(|error| metadata_text::from_latin_1(error.as_bytes()))
 }
 
 /// Removes the encoding `aws-chunked`, which describes the request, not the object.
@@ -76,7 +85,7 @@ pub(super) fn implied_content_type(ObjectInfo { entry, attributes, .. }: &Object
 }
 
 /// Adds the headers that describe `found`.
-pub(in crate::s3) fn add_headers(found: &ObjectInfo, headers: &mut HeaderMap) {
+pub(in crate::s3) fn add_headers(call: &Call, found: &ObjectInfo, headers: &mut HeaderMap) {
     let ObjectInfo { entry, attributes, .. } = found;
     set_header(headers, CONTENT_TYPE, implied_content_type(found).as_deref().unwrap_or("binary/octet-stream"));
     for Pair { name, value } in attributes.headers.iter().filter(|pair| STORED_HEADERS.contains(&pair.name.as_str())) {
@@ -86,7 +95,12 @@ pub(in crate::s3) fn add_headers(found: &ObjectInfo, headers: &mut HeaderMap) {
     let of_user = |(key, value): &(&String, &String)| {
         !key.starts_with(proto::metadata::PREFIX) && declared.get(*key) != Some(*value)
     };
-    let shown = entry.metadata.iter().filter(of_user);
+    let charset = match attributes.headers.iter().find(|pair| pair.name == RAW_CHARSET).map(|it| it.value.as_str()) {
+        // botocore writes headers in UTF-8, but reads them as Latin-1.
+        Some(UTF_8) if call.is_from_botocore() => Some(LATIN_1),
+        other => other,
+    };
+    let shown = entry.metadata.iter().filter(of_user).map(|(key, value)| (key, metadata_text::encode(value, charset)));
     let missing = shown.filter(|(key, value)| !set_header(headers, &format!("{METADATA_PREFIX}{key}"), value)).count();
     // Keep the writer's own spelling of the time, and a value that is no time.
     if let Some(nanos) = entry.metadata.get(MODIFIED_NANOS).and_then(|text| text.parse::<i64>().ok())

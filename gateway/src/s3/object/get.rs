@@ -28,7 +28,7 @@ pub(in crate::s3) async fn get(call: &Call, with_body: bool) -> Result<Response>
     );
     let mut found = found.await?;
     let mut headers = headers_of(call, &found)?;
-    if !conditions::check_read(call, "", &found)? {
+    if !conditions::check_read(call, &found)? {
         return Ok((StatusCode::NOT_MODIFIED, headers).into_response());
     }
     let size = found.entry.size;
@@ -59,7 +59,7 @@ pub(in crate::s3) async fn get(call: &Call, with_body: bool) -> Result<Response>
 
 fn headers_of(call: &Call, found: &ObjectInfo) -> Result<HeaderMap> {
     let mut headers = HeaderMap::new();
-    description::add_headers(found, &mut headers);
+    description::add_headers(call, found, &mut headers);
     set_header(&mut headers, "etag", format!("\"{}\"", found.etag()));
     set_header(&mut headers, "last-modified", timestamp::format_http(found.entry.modified_wall_millis));
     set_header(&mut headers, "accept-ranges", "bytes");

@@ -7,6 +7,7 @@ pub(super) mod delete;
 pub(super) mod description;
 mod get;
 pub(super) mod lock;
+pub(super) mod metadata_text;
 mod put;
 pub(super) mod range;
 pub(super) mod tags;

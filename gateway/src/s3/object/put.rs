@@ -184,6 +184,7 @@ pub(in crate::s3) async fn store(
     let options = upload::options(caller, body.length, condition, metadata)?;
     let mut upload = caller.open_chunked_upload(&path, options).await.map_err(upload_error)?;
     let guard = AbortGuard::new(caller, upload.id());
+    call.early_headers.set_version(upload.id().version());
     let ((), digests) = verdict.finish(upload::append(caller, &mut upload, body).await)?;
     let action = Action::SetDigests(SetDigests { upload_id: upload.id().get(), digests: Some(digests.clone()) });
     caller.objects().change(Change { action: Some(action), ..Change::default() }).await?;

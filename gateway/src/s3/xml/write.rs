@@ -8,6 +8,7 @@ use quick_xml::escape::escape;
 
 use crate::s3::timestamp;
 
+pub(in crate::s3) const DECLARATION: &str = r#"<?xml version="1.0" encoding="UTF-8"?>"#;
 const NAMESPACE: &str = r#" xmlns="http://s3.amazonaws.com/doc/2006-03-01/""#;
 
 /// A document in progress. Elements that are still open at its end are closed.
@@ -27,7 +28,7 @@ impl Writer {
     }
 
     fn start(root: &'static str, attributes: &'static str) -> Self {
-        let mut writer = Self { text: r#"<?xml version="1.0" encoding="UTF-8"?>"#.to_owned(), open: Vec::new() };
+        let mut writer = Self { text: DECLARATION.to_owned(), open: Vec::new() };
         writer.open_with(root, attributes);
         writer
     }

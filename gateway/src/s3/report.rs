@@ -1,0 +1,22 @@
+//! Reports the outcome of a request in the log and the metrics.
+
+use axum::http::StatusCode;
+use axum::response::Response;
+
+use super::error::{Code, Error};
+use crate::exchange::Exchange;
+
+/// Logs and counts a finished request.
+pub(super) fn count(exchange: &Exchange, operation: &str, status: StatusCode) {
+    let from = exchange.address;
+    tracing::debug!(id = exchange.id(), operation, status = status.as_u16(), %from, "request answered");
+    exchange.gateway.metrics.s3_requests.with_label_values(&[operation, status.as_str()]).inc();
+}
+
+pub(super) fn error_response(exchange: &Exchange, operation: &str, error: Error) -> Response {
+    let id = exchange.id();
+    if matches!(error.code, Code::InternalError | Code::ServiceUnavailable) {
+        tracing::warn!(id, operation, detail = error.message, "request failed");
+    }
+    error.into_response(&id)
+}
