@@ -3,10 +3,12 @@ kind: Ingress
 metadata:
   name: s3
   labels: {app.kubernetes.io/name: dbfs}
-  # Any controller must use HTTPS to the pods, and must neither buffer nor limit bodies.
+  # Any controller must use HTTPS to the pods, and must neither buffer nor limit bodies. For metadata names with "_",
+  # set enable-underscores-in-headers in the ConfigMap of ingress-nginx.
   annotations:
     nginx.ingress.kubernetes.io/backend-protocol: HTTPS
     nginx.ingress.kubernetes.io/proxy-body-size: "0"
+    nginx.ingress.kubernetes.io/proxy-buffer-size: 16k
     nginx.ingress.kubernetes.io/proxy-buffering: "off"
     nginx.ingress.kubernetes.io/proxy-request-buffering: "off"
     nginx.ingress.kubernetes.io/proxy-read-timeout: "300"

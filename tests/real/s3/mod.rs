@@ -47,6 +47,14 @@ fn parts_of_an_upload_share_a_cluster() {
 }
 
 #[test]
+fn nginx_example_works() {
+    match Command::new("nginx").arg("-v").output() {
+        Ok(_) => run("test_proxy.py", SMALLEST, 1, &[]),
+        Err(_) => skip("install nginx"),
+    }
+}
+
+#[test]
 fn bad_input_stores_nothing() {
     run("test_bad_input.py", WITH_INLINE_FILES, 1, &[]);
 }

@@ -93,6 +93,7 @@ fn the_objects_of_each_installation_fit_together() {
                 }
                 "StatefulSet" => check_stateful_set(document, &all),
                 "Ingress" => gateways::check_ingress(document, &all, &pods),
+                "HTTPRoute" => gateways::check_route(document, &all, &pods),
                 "Certificate" => check_authority(document, &all, &pods),
                 _ => {}
             }

@@ -12,8 +12,12 @@ use super::{command_of, documents, installations, repository, to_text};
 /// The oldest version is 1.27.
 const OLDEST: u32 = 27;
 const OLDEST_WITH_SIDECARS: u32 = 29;
-/// Custom resources of the Prometheus operator and cert-manager, for which Kubernetes has no schema.
-const FOREIGN: [&str; 2] = ["with api version monitoring.coreos.com/v1", "with api version cert-manager.io/v1"];
+/// Custom resources of the Prometheus operator, cert-manager and Gateway API, for which Kubernetes has no schema.
+const FOREIGN: [&str; 3] = [
+    "with api version gateway.networking.k8s.io/v1",
+    "with api version monitoring.coreos.com/v1",
+    "with api version cert-manager.io/v1",
+];
 
 #[test]
 fn every_version_of_kubernetes_accepts_all_objects() {
