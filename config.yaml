@@ -424,6 +424,12 @@ gateway:
     connections_max: 1024
     # How long a client may stall a request or leave a connection idle.
     stall_timeout: 60s
+    # Concurrent requests without credentials. Further ones get status 503.
+    anonymous_requests_max: 256
+    # The same for one IPv4 address or IPv6 /64 network. Behind a proxy, set trusted_proxies.
+    anonymous_requests_per_address_max: 64
+    # Memory for anonymous downloads, in addition to memory_bytes_max. A download of more than 1 MiB takes 2 MiB.
+    anonymous_memory_bytes_max: 64 MiB
   # The steps after SIGTERM. The supervisor must allow their sum and 5 s more: the Kubernetes manifests and the systemd
   # unit allow 60 s.
   shutdown:

@@ -240,6 +240,11 @@
         - {title: Throughput, unit: Bps, queries: {'{{node}} in': 'rate(dbfs_gateway_received_bytes_total{@}[5m])', '{{node}} out': 'rate(dbfs_gateway_sent_bytes_total{@}[5m])'}}
         - {title: Reserved memory, unit: bytes, queries: {'{{node}}': 'dbfs_gateway_memory_reserved_bytes{@}'}}
         - {title: Transfers waiting for memory, unit: short, queries: {'{{node}}': 'dbfs_gateway_transfers_waiting{@}'}}
+    - row: Anonymous requests
+      panels:
+        - {title: Anonymous requests by refusing limit, unit: reqps, queries: {'{{limit}}': 'sum by (limit) (rate(dbfs_gateway_anonymous_requests_total{@}[5m]))'}}
+        - {title: Anonymous requests in progress, unit: short, queries: {'{{node}}': 'dbfs_gateway_anonymous_requests_active{@}', '{{node}} waiting': 'dbfs_gateway_anonymous_requests_waiting{@}'}}
+        - {title: Memory of anonymous requests, unit: bytes, queries: {'{{node}}': 'dbfs_gateway_anonymous_memory_reserved_bytes{@}'}}
     - row: Process
       panels:
         - {title: Process CPU, unit: percentunit, queries: {'{{node}}': 'rate(process_cpu_seconds_total{@, cluster="gateways"}[5m])'}}

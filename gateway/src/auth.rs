@@ -9,7 +9,7 @@ use axum::http::request::Parts;
 use axum::http::{StatusCode, header};
 use client::Client;
 use client::access::KeyCredentials;
-use client::names::User;
+use client::names::{Login, User};
 use common::ids::UserId;
 use headers::authorization::{Basic, Bearer};
 use headers::{Authorization, Cookie, HeaderMapExt};
@@ -80,6 +80,15 @@ impl Caller {
         Self { client: exchange.client(Some(token.to_owned())), account: user.id, user, exchange }.admit()
     }
 
+    /// `exchange` must have been admitted as anonymous. Its connection gets none of the users' slots.
+    pub(crate) fn for_everyone(exchange: Exchange, login: Login, account: UserId) -> Self {
+        Self { client: exchange.client(Some(login.token)), user: login.user, account, exchange }
+    }
+
+    pub(crate) const fn is_anonymous(&self) -> bool {
+        self.exchange.anonymous.is_some()
+    }
+
     async fn with_token(exchange: Exchange, token: &str) -> Result<Self, Problem> {
         Self::identify(exchange, token).await?.admit()
     }
@@ -118,7 +127,7 @@ impl Caller {
     }
 
     pub(crate) async fn reserve(&self, bytes: u64) -> Result<Reservation, Problem> {
-        self.exchange.gateway.memory.reserve(self.account, bytes).await
+        self.exchange.memory().reserve(self.account, bytes).await
     }
 }
 

@@ -77,6 +77,12 @@ common::settings! {
         pub connections_max: u32 = 1024,
         /// How long a client may stall a request or leave a connection idle.
         pub stall_timeout: Span = Span::seconds(60),
+        /// Concurrent requests without credentials.
+        pub anonymous_requests_max: u32 = 256,
+        /// Concurrent requests without credentials from one IPv4 address or IPv6 /64 network.
+        pub anonymous_requests_per_address_max: u32 = 64,
+        /// Memory for anonymous downloads, in addition to `memory_bytes_max`.
+        pub anonymous_memory_bytes_max: ByteCount = ByteCount::mib(64),
     }
 }
 
@@ -119,9 +125,19 @@ impl Config {
         for (key, span) in [("shutdown.delay", self.shutdown.delay), ("shutdown.grace", self.shutdown.grace)] {
             SECTION.require(span.as_millis() <= 24 * 3_600_000, key, "must be at most 24h")?;
         }
-        let Limits { memory_bytes_max, connections_max, stall_timeout } = &self.limits;
-        let is_usable = (32 << 20..=1 << 40).contains(&memory_bytes_max.get());
-        SECTION.require(is_usable, "limits.memory_bytes_max", "must be between 32MiB and 1TiB")?;
+        let limits @ Limits { connections_max, stall_timeout, .. } = &self.limits;
+        for (key, bytes) in [
+            ("limits.memory_bytes_max", limits.memory_bytes_max),
+            ("limits.anonymous_memory_bytes_max", limits.anonymous_memory_bytes_max),
+        ] {
+            SECTION.require((32 << 20..=1 << 40).contains(&bytes.get()), key, "must be between 32MiB and 1TiB")?;
+        }
+        for (key, count) in [
+            ("limits.anonymous_requests_max", limits.anonymous_requests_max),
+            ("limits.anonymous_requests_per_address_max", limits.anonymous_requests_per_address_max),
+        ] {
+            SECTION.require((1..=16_384).contains(&count), key, "must be between 1 and 16384")?;
+        }
         SECTION.require(*connections_max >= 8, "limits.connections_max", "must be at least 8")?;
         let is_usable = (1000..=3_600_000).contains(&stall_timeout.as_millis());
         SECTION.require(is_usable, "limits.stall_timeout", "must be between 1s and 1h")

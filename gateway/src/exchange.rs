@@ -13,6 +13,8 @@ use ipnet::IpNet;
 use parking_lot::Mutex;
 use server::slots::ConnectionSlot;
 
+use crate::anonymous_state::Permit;
+use crate::memory::Budget;
 use crate::metrics::GaugeGuard;
 use crate::state::Gateway;
 
@@ -29,6 +31,8 @@ pub(crate) struct Exchange {
     /// The trace id of the DBFS client that was last created for this request. All servers log that client's calls
     /// under this id.
     id: Arc<Mutex<Option<String>>>,
+    /// Set once the request is admitted as an anonymous one.
+    pub(crate) anonymous: Option<Arc<Permit>>,
     _active: Arc<GaugeGuard>,
 }
 
@@ -40,6 +44,7 @@ impl Exchange {
             slot: Arc::clone(slot),
             address: client_address(peer, headers, &gateway.proxies),
             id: Arc::default(),
+            anonymous: None,
             _active: Arc::new(GaugeGuard::new(&gateway.metrics.requests_active, 1)),
         }
     }
@@ -58,12 +63,17 @@ impl Exchange {
         client
     }
 
+    /// The budget from which the request takes its memory.
+    pub(crate) fn memory(&self) -> &Budget {
+        if self.anonymous.is_some() { &self.gateway.anonymous.memory } else { &self.gateway.memory }
+    }
+
     /// Awaits `work`, which depends on the HTTP client, and adds the time to `waited`. Returns `None` if the client has
     /// stalled for too long.
     pub(crate) async fn wait_for_peer<T>(&self, waited: &mut Duration, work: impl Future<Output = T>) -> Option<T> {
         let (gateway, mut work) = (&self.gateway, pin!(work));
         loop {
-            let is_in_the_way = *waited >= CONTENDED_STALL_MAX && gateway.metrics.transfers_waiting.get() > 0;
+            let is_in_the_way = *waited >= CONTENDED_STALL_MAX && self.memory().is_contended();
             if is_in_the_way || *waited >= gateway.config.limits.stall_timeout.get() {
                 return None;
             }

@@ -19,6 +19,8 @@ mod guard;
 mod openapi;
 mod routes;
 
+mod anonymous;
+mod anonymous_state;
 mod auth;
 mod exchange;
 mod extract;

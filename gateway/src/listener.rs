@@ -24,7 +24,7 @@ use crate::error::Error;
 use crate::exchange::Exchange;
 use crate::state::Gateway;
 use crate::transfer::tus;
-use crate::{routes, s3};
+use crate::{anonymous_state, routes, s3};
 
 const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(10);
 /// The size of a connection's read buffer, which also limits the size of a request's line and headers.
@@ -76,7 +76,7 @@ impl Port {
 
 pub(crate) async fn serve(gateway: &Gateway, Port { protocol, mut socket, counts }: Port, tls: Option<Reloadable>) {
     let limits = ConnectionLimits {
-        unauthenticated_max: 512,
+        unauthenticated_max: 512 + anonymous_state::connections_max(&gateway.config.limits),
         principals_max: gateway.config.limits.connections_max as usize,
         principal_share_percent: 75,
         members_max: 1,

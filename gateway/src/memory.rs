@@ -27,6 +27,7 @@ pub(crate) struct Budget {
     small: Pool,
     large: Pool,
     clock: Clock,
+    wait_max: Duration,
     reserved: IntGauge,
     waiting: IntGauge,
 }
@@ -46,8 +47,18 @@ pub(crate) struct Reservation {
 
 impl Budget {
     pub(crate) fn new(bytes: u64, clock: Clock, metrics: &Metrics) -> Self {
-        let (reserved, waiting) = (metrics.memory_bytes.clone(), metrics.transfers_waiting.clone());
-        Self { small: Pool::new(bytes / 8), large: Pool::new(bytes - bytes / 8), clock, reserved, waiting }
+        Self::with_gauges(bytes, clock, WAIT_MAX, [&metrics.memory_bytes, &metrics.transfers_waiting])
+    }
+
+    /// `gauges` count the reserved bytes and the waiting transfers.
+    pub(crate) fn with_gauges(bytes: u64, clock: Clock, wait_max: Duration, gauges: [&IntGauge; 2]) -> Self {
+        let [reserved, waiting] = gauges.map(IntGauge::clone);
+        Self { small: Pool::new(bytes / 8), large: Pool::new(bytes - bytes / 8), clock, wait_max, reserved, waiting }
+    }
+
+    /// Whether a transfer is waiting for memory.
+    pub(crate) fn is_contended(&self) -> bool {
+        self.waiting.get() > 0
     }
 
     /// The largest possible reservation.
@@ -69,7 +80,7 @@ impl Budget {
         let mut permits = acquiring.as_mut().now_or_never();
         if permits.is_none() {
             let _waiting = GaugeGuard::new(&self.waiting, 1);
-            permits = self.clock.timeout(WAIT_MAX, acquiring).await;
+            permits = self.clock.timeout(self.wait_max, acquiring).await;
         }
         let permits = permits.flatten().ok_or_else(|| Problem::busy("the gateway has too many transfers"))?;
         Ok(Reservation { _permits: permits, _gauge: GaugeGuard::new(&self.reserved, bytes.cast_signed()) })

@@ -25,6 +25,14 @@ server::metrics! {
         memory_bytes: IntGauge = "dbfs_gateway_memory_reserved_bytes",
         /// Transfers that wait for memory.
         transfers_waiting: IntGauge = "dbfs_gateway_transfers_waiting",
+        /// Anonymous reads, by the request limit that refused them: `none`, `total` or `address`.
+        anonymous_requests: IntCounterVec = "dbfs_gateway_anonymous_requests_total" ["limit"],
+        /// Anonymous requests in progress.
+        anonymous_active: IntGauge = "dbfs_gateway_anonymous_requests_active",
+        /// Memory that anonymous requests have reserved.
+        anonymous_memory_bytes: IntGauge = "dbfs_gateway_anonymous_memory_reserved_bytes",
+        /// Anonymous requests that wait for memory.
+        anonymous_waiting: IntGauge = "dbfs_gateway_anonymous_requests_waiting",
         /// 1 if the supernodes acknowledged the last heartbeat.
         registered: IntGauge = "dbfs_gateway_registered",
     }

@@ -12,6 +12,7 @@ use server::certificate::PublicCertificate;
 use server::metrics::{CertificateState, MetricTable, register_certificate};
 use server::seams::Seams;
 
+use crate::anonymous_state::Anonymous;
 use crate::config::Config;
 use crate::error::{Cause, Error};
 use crate::listener::{Port, Protocol};
@@ -54,6 +55,7 @@ async fn run_process(config: Config, seams: Seams) -> Result<(), Error> {
         proxies: config.proxies()?,
         link: RwLock::new(link),
         memory: Budget::new(config.limits.memory_bytes_max.get(), seams.clock.clone(), &metrics),
+        anonymous: Anonymous::new(&config.limits, seams.clock.clone(), &metrics),
         appends: Cache::new(config.limits.connections_max as usize),
         s3_hints: crate::s3::Hints::default(),
         key_tokens: Cache::new(KEY_TOKENS_MAX),

@@ -11,6 +11,7 @@ use parking_lot::{Mutex, RwLock};
 use quick_cache::sync::Cache;
 use server::seams::Seams;
 
+use crate::anonymous_state::Anonymous;
 use crate::config::Config;
 use crate::memory::Budget;
 use crate::metrics::Metrics;
@@ -32,6 +33,7 @@ pub(crate) struct Shared {
     /// Replaced when the gateway's certificate or the CA changes.
     pub(crate) link: RwLock<GatewayLink>,
     pub(crate) memory: Budget,
+    pub(crate) anonymous: Anonymous,
     pub(crate) metrics: Metrics,
     /// Caches the token of each access key with its time of issue, keyed by a digest of the key's id and secret.
     pub(crate) key_tokens: Cache<blake3::Hash, (String, Instant)>,

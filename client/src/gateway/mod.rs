@@ -4,6 +4,7 @@
 
 mod link;
 mod progress;
+mod public;
 
 pub use link::{GatewayLink, GatewayReport};
 pub use progress::UploadProgress;

@@ -6,7 +6,7 @@
 
 mod input;
 mod output;
-mod page;
+pub(crate) mod page;
 mod rights;
 
 mod audit;

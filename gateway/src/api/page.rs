@@ -11,7 +11,7 @@ use crate::problem::Problem;
 const ITEMS_MAX: u32 = 1000;
 
 #[derive(Serialize, ToSchema)]
-pub(super) struct Page<T> {
+pub(crate) struct Page<T> {
     /// May be empty even if more pages follow.
     pub(super) items: Vec<T>,
     /// The `page_token` of the next request, whose other parameters must be the same. Null on the last page.
@@ -24,14 +24,14 @@ impl<T> Page<T> {
         Self { items: items.into_iter().map(Into::into).collect(), next_page_token }
     }
 
-    pub(super) async fn fetch(pages: Pages<impl Into<T>>, token: Option<String>) -> Result<Self, Problem> {
+    pub(crate) async fn fetch(pages: Pages<impl Into<T>>, token: Option<String>) -> Result<Self, Problem> {
         let mut pages = pages.starting_at(token.unwrap_or_default());
         let items = pages.next_page().await?.unwrap_or_default();
         Ok(Self::new(items, pages.next_page_token().map(str::to_owned)))
     }
 }
 
-pub(super) fn parse_limit(limit: Option<u32>) -> Result<NonZeroU32, Problem> {
+pub(crate) fn parse_limit(limit: Option<u32>) -> Result<NonZeroU32, Problem> {
     NonZeroU32::new(limit.unwrap_or(ITEMS_MAX).min(ITEMS_MAX))
         .ok_or_else(|| Problem::invalid("the limit must be at least 1"))
 }

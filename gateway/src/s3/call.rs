@@ -59,8 +59,13 @@ impl Call {
     }
 
     pub(super) async fn rules(&self) -> Result<BucketRules> {
+        Ok(self.settings_with_rules().await?.rules.unwrap_or_default())
+    }
+
+    /// Needs the right to manage the bucket.
+    pub(super) async fn settings_with_rules(&self) -> Result<GetBucketSettingsReply> {
         let request = GetBucketSettingsRequest { bucket: self.bucket(), with_rules: true, with_encryption: false };
-        Ok(self.caller.objects().bucket_settings(request).await?.rules.unwrap_or_default())
+        Ok(self.caller.objects().bucket_settings(request).await?)
     }
 
     /// Fails unless all servers encrypt their data.

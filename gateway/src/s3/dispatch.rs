@@ -10,6 +10,7 @@ use super::call::Call;
 use super::error::{Code, Error, Result};
 use super::object::{delete, lock, tags};
 use super::operations::Operation;
+use super::policy::{self, block};
 use super::{acl, cors, keep_alive, list, multipart};
 use crate::guard::charge_memory;
 use crate::memory::SMALL_BYTES_MAX;
@@ -67,6 +68,14 @@ fn start_handler<'a>(call: &'a Call, operation: Operation, body: &'a [u8]) -> Re
         Operation::DeleteBucketCors => Box::pin(cors::delete(call)),
         Operation::GetBucketAcl => Box::pin(acl::get_for_bucket(call)),
         Operation::PutBucketAcl => Box::pin(acl::put_for_bucket(call, body)),
+        Operation::GetBucketOwnershipControls => Box::pin(acl::get_ownership_controls(call)),
+        Operation::GetBucketPolicy => Box::pin(policy::get(call)),
+        Operation::PutBucketPolicy => Box::pin(policy::put(call, body)),
+        Operation::DeleteBucketPolicy => Box::pin(policy::delete(call)),
+        Operation::GetBucketPolicyStatus => Box::pin(policy::get_status(call)),
+        Operation::GetPublicAccessBlock => Box::pin(block::get(call)),
+        Operation::PutPublicAccessBlock => Box::pin(block::put(call, body)),
+        Operation::DeletePublicAccessBlock => Box::pin(block::delete(call)),
         Operation::GetBucketTagging => Box::pin(tags::get_for_bucket(call)),
         Operation::PutBucketTagging => Box::pin(tags::put_for_bucket(call, body)),
         Operation::DeleteBucketTagging => Box::pin(tags::delete_for_bucket(call)),

@@ -37,12 +37,13 @@ codes! {
     BAD_REQUEST: AuthorizationHeaderMalformed, AuthorizationQueryParametersError, BadDigest, EntityTooLarge,
         EntityTooSmall, IncompleteBody, InvalidArgument, InvalidBucketName, InvalidDigest, InvalidPart,
         InvalidPartOrder, InvalidPolicyDocument, InvalidRequest, InvalidRetentionPeriod, InvalidTag, InvalidToken,
-        InvalidURI, KeyTooLongError, MalformedPOSTRequest, MalformedXML, MaxMessageLengthExceeded,
+        InvalidURI, KeyTooLongError, MalformedPOSTRequest, MalformedPolicy, MalformedXML, MaxMessageLengthExceeded,
         MaxPostPreDataLengthExceededError, MetadataTooLarge, MissingRequestBodyError, RequestTimeout,
         ServerSideEncryptionConfigurationNotFoundError, TooManyBuckets, XAmzContentSHA256Mismatch;
     FORBIDDEN: AccessDenied, InvalidAccessKeyId, InvalidObjectState, QuotaExceeded, RequestTimeTooSkewed, SignatureDoesNotMatch;
-    NOT_FOUND: NoSuchBucket, NoSuchCORSConfiguration, NoSuchKey, NoSuchLifecycleConfiguration,
-        NoSuchObjectLockConfiguration, NoSuchTagSet, NoSuchUpload, NoSuchVersion, ObjectLockConfigurationNotFoundError;
+    NOT_FOUND: NoSuchBucket, NoSuchBucketPolicy, NoSuchCORSConfiguration, NoSuchKey, NoSuchLifecycleConfiguration,
+        NoSuchObjectLockConfiguration, NoSuchPublicAccessBlockConfiguration, NoSuchTagSet, NoSuchUpload, NoSuchVersion,
+        ObjectLockConfigurationNotFoundError, OwnershipControlsNotFoundError;
     METHOD_NOT_ALLOWED: MethodNotAllowed;
     CONFLICT: BucketAlreadyExists, BucketAlreadyOwnedByYou, BucketNotEmpty, InvalidBucketState;
     PRECONDITION_FAILED: PreconditionFailed;

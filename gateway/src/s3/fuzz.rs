@@ -24,6 +24,7 @@ use super::bucket::{self, lifecycle, settings};
 use super::error::Result;
 use super::object::{copy, delete, lock, metadata_text, range, tags};
 use super::operations::Operation;
+use super::policy::{self, block};
 use super::xml::read::Schema;
 use super::xml::write::{DECLARATION, Writer};
 use super::{acl, cors, form, form_policy, multipart, timestamp};
@@ -235,6 +236,10 @@ const CORS: &str = "<CORSConfiguration xmlns=\"http://s3.amazonaws.com/doc/2006-
     </CORSRule></CORSConfiguration>";
 const LOCK: &str = "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule><DefaultRetention>\
     <Days>7</Days><Mode>COMPLIANCE</Mode></DefaultRetention></Rule></ObjectLockConfiguration>";
+const BLOCK: &str = "<PublicAccessBlockConfiguration xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\">\
+    <BlockPublicAcls>true</BlockPublicAcls><IgnorePublicAcls>false</IgnorePublicAcls>\
+    <BlockPublicPolicy>false</BlockPublicPolicy><RestrictPublicBuckets>true</RestrictPublicBuckets>\
+    </PublicAccessBlockConfiguration>";
 
 /// A target for a document that is both read and written. Checks that `example` is written exactly as it was read.
 fn document<T: PartialEq + std::fmt::Debug + 'static>(
@@ -271,6 +276,7 @@ fn xml_documents_are_refused_or_round_trip() {
         document("lifecycle", LIFECYCLE, lifecycle::from_xml, |it| lifecycle::to_xml(it)),
         document("CORS", CORS, cors::from_xml, |it| cors::to_xml(it)),
         document("object lock", LOCK, lock::from_xml, lock::to_xml),
+        document("public access block", BLOCK, block::from_xml, |it| block::to_xml(*it)),
         request("deletion", delete::DELETE, deletion),
         request("completion", multipart::COMPLETION, completion),
         request("ACL", acl::POLICY, policy),
@@ -280,6 +286,22 @@ fn xml_documents_are_refused_or_round_trip() {
         request("versioning", settings::VERSIONING, versioning),
         request("new bucket", bucket::CONFIGURATION, location),
     ]);
+}
+
+#[test]
+fn bucket_policies_are_refused_or_grant_only_reads_in_their_bucket() {
+    let example = r#"{"Version": "2012-10-17", "Statement": [
+        {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": ["arn:aws:s3:::b/d/*"]},
+        {"Effect": "Allow", "Principal": {"AWS": ["*"]}, "Action": ["s3:ListBucket"], "Resource": "arn:aws:s3:::b",
+         "Condition": {"StringLike": {"s3:prefix": "d/e/*"}}}]}"#;
+    run(&[accepted("bucket policy", &[example], |bytes| {
+        let Ok(parsed) = policy::document::parse("b", bytes) else { return false };
+        for public in &parsed.paths {
+            assert_eq!(public.path.parse::<common::path::RemotePath>().unwrap().bucket(), Some("b"));
+            assert!((1..=3).contains(&public.rights));
+        }
+        true
+    })]);
 }
 
 /// Checks that an accepted range is inside the object.

@@ -1,5 +1,6 @@
 //! Refuses headers that request unsupported features. A security setting is never silently ignored.
 
+use super::acl;
 use super::call::Call;
 use super::error::{Code, Error, Result};
 use super::operations::Operation;
@@ -14,8 +15,7 @@ const STORAGE_CLASSES: &[&str] =
     &["STANDARD", "STANDARD_IA", "ONEZONE_IA", "INTELLIGENT_TIERING", "GLACIER_IR", "REDUCED_REDUNDANCY"];
 
 /// Prefixes of header names, each with the feature that it belongs to.
-const UNSUPPORTED: [(&str, &str); 8] = [
-    ("x-amz-grant-", "ACL grants; use `dbfs grant`"),
+const UNSUPPORTED: [(&str, &str); 7] = [
     (CUSTOMER_KEY, OTHER_KEYS),
     ("x-amz-copy-source-server-side-encryption-", OTHER_KEYS),
     ("x-amz-server-side-encryption-aws-", OTHER_KEYS),
@@ -26,8 +26,7 @@ const UNSUPPORTED: [(&str, &str); 8] = [
 ];
 
 /// Headers of which only some values are supported.
-const VALUES: [(&str, &[&str]); 4] = [
-    ("x-amz-acl", &["private", "bucket-owner-full-control"]),
+const VALUES: [(&str, &[&str]); 3] = [
     ("x-amz-object-ownership", &["BucketOwnerEnforced"]),
     ("x-amz-storage-class", STORAGE_CLASSES),
     (ENCRYPTION, &["AES256"]),
@@ -52,6 +51,7 @@ pub(super) async fn check(call: &Call, operation: Operation) -> Result<()> {
     if call.headers.contains_key("x-amz-source-expected-bucket-owner") {
         return Err(Error::unsupported("x-amz-source-expected-bucket-owner"));
     }
+    acl::check_headers(call, operation).await?;
     match call.header("x-amz-expected-bucket-owner") {
         Some(expected) if expected != call.settings().await?.owner => {
             Err(Error::denied("the bucket has another owner"))

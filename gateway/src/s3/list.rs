@@ -119,7 +119,8 @@ pub(super) async fn objects(call: &Call) -> Result<Response> {
     let mut xml = Writer::new("ListBucketResult");
     xml.text("Name", call.bucket()).text("Prefix", options.prefix_of_v1(call.is_from_botocore()));
     xml.text("Marker", options.encode(marker)).text("MaxKeys", options.max).text("IsTruncated", page.truncated);
-    page.objects.into_iter().for_each(|object| options.write_object(&mut xml, object, Detail::Owner));
+    let detail = if call.caller.is_anonymous() { Detail::Plain } else { Detail::Owner };
+    page.objects.into_iter().for_each(|object| options.write_object(&mut xml, object, detail));
     options.write_prefixes(&mut xml, &page.common_prefixes);
     xml.optional("Delimiter", options.delimiter());
     xml.optional("NextMarker", page.truncated.then(|| options.encode(&page.next_key)));
@@ -130,7 +131,8 @@ pub(super) async fn objects(call: &Call) -> Result<Response> {
 pub(super) async fn objects_v2(call: &Call) -> Result<Response> {
     let (address, options) = (&call.address, Options::parse(&call.address, "max-keys")?);
     let (token, start) = (address.unique_parameter("continuation-token")?, address.unique_parameter("start-after")?);
-    let detail = if address.parse_parameter("fetch-owner")? == Some(true) { Detail::Owner } else { Detail::Plain };
+    let with_owner = address.parse_parameter("fetch-owner")? == Some(true) && !call.caller.is_anonymous();
+    let detail = if with_owner { Detail::Owner } else { Detail::Plain };
     let after = match token.filter(|token| !token.is_empty()) {
         Some(token) => {
             let key = BASE64_URL_SAFE_NO_PAD.decode(token).ok().and_then(|key| String::from_utf8(key).ok());

@@ -6,11 +6,12 @@
 //!
 //! `serve.rs` handles a request: `address` and `operations` identify it, `auth` verifies it, and `guard` refuses
 //! settings that DBFS would not enforce. Operations that stream content are answered directly. `dispatch` reads the
-//! body of any other operation into memory and calls its handler.
+//! body of any other operation into memory and calls its handler. `anonymous` handles unsigned requests.
 
 mod serve;
 
 mod address;
+mod anonymous;
 mod auth;
 mod dispatch;
 mod guard;
@@ -34,6 +35,7 @@ mod form_policy;
 mod list;
 mod multipart;
 mod object;
+mod policy;
 
 #[cfg(test)]
 mod fuzz;

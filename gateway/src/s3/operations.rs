@@ -17,7 +17,7 @@ enum Level {
 /// Parameters that select an operation even though they have a value.
 const SELECTORS: [&str; 2] = ["list-type", "uploadId"];
 /// Unsupported subresources of a bucket. `events` is MinIO's.
-const UNSUPPORTED_SUBRESOURCES: [&str; 17] = [
+const UNSUPPORTED_SUBRESOURCES: [&str; 13] = [
     "accelerate",
     "analytics",
     "events",
@@ -27,10 +27,6 @@ const UNSUPPORTED_SUBRESOURCES: [&str; 17] = [
     "metadataTable",
     "metrics",
     "notification",
-    "ownershipControls",
-    "policy",
-    "policyStatus",
-    "publicAccessBlock",
     "replication",
     "requestPayment",
     "session",
@@ -110,8 +106,16 @@ operations! {
     GetBucketEncryption = GET Bucket "encryption", "";
     PutBucketEncryption = PUT Bucket "encryption", "Only `AES256`, and only if all servers encrypt at rest.";
     DeleteBucketEncryption = DELETE Bucket "encryption", "";
-    GetBucketAcl = GET Bucket "acl", "Shows only the owner, not the grants of DBFS.";
-    PutBucketAcl = PUT Bucket "acl", "Only `private`. The grants of DBFS stay in force.";
+    GetBucketAcl = GET Bucket "acl", "Shows only the owner and `public-read`, not the other grants of DBFS.";
+    PutBucketAcl = PUT Bucket "acl", "Only `private` and `public-read`. The other grants of DBFS stay in force.";
+    GetBucketPolicy = GET Bucket "policy", "Also describes the grants to everyone that `dbfs grant` made.";
+    PutBucketPolicy = PUT Bucket "policy", "Only [public read](../s3.md#public-read). Replaces the grants to everyone.";
+    DeleteBucketPolicy = DELETE Bucket "policy", "Removes the grants to everyone, except for the ACL.";
+    GetBucketPolicyStatus = GET Bucket "policyStatus", "Includes the ACL, and suspended grants.";
+    GetPublicAccessBlock = GET Bucket "publicAccessBlock", "";
+    PutPublicAccessBlock = PUT Bucket "publicAccessBlock", "Grants from `dbfs grant` count as a policy.";
+    DeletePublicAccessBlock = DELETE Bucket "publicAccessBlock", "";
+    GetBucketOwnershipControls = GET Bucket "ownershipControls", "Reports that there are none. They cannot be set.";
     PostObject = POST Bucket "", "Form upload with a signed policy, up to 5 GiB.";
     DeleteObjects = POST Bucket "delete", "Up to 1,000 keys.";
     PutObject = PUT Object "", "Up to 5 GiB.";
@@ -127,8 +131,8 @@ operations! {
     PutObjectRetention = PUT Object "retention", "Bypassing governance mode needs `manage`.";
     GetObjectLegalHold = GET Object "legal-hold", "";
     PutObjectLegalHold = PUT Object "legal-hold", "Releasing a hold needs `manage`.";
-    GetObjectAcl = GET Object "acl", "As GetBucketAcl.";
-    PutObjectAcl = PUT Object "acl", "As PutBucketAcl.";
+    GetObjectAcl = GET Object "acl", "Shows the owner, and whether the object is public.";
+    PutObjectAcl = PUT Object "acl", "Accepts only the ACL that already holds.";
     CreateMultipartUpload = POST Object "uploads", "";
     UploadPart = PUT Object "uploadId", "5 MiB to 5 GiB; the last part may be smaller.";
     UploadPartCopy = PUT Object "uploadId", "The bytes pass through the gateway.";
@@ -204,11 +208,11 @@ mod tests {
             ("PUT", "/b/k?renameObject"),
             ("PUT", "/b/k?append=true"),
             ("PUT", "/b/k?partNumber=1"),
-            ("PUT", "/b?policy="),
+            ("PUT", "/b?website="),
             ("DELETE", "/b?acl"),
             ("DELETE", "/b/k?retention"),
             ("DELETE", "/b?cors&policy"),
-            ("GET", "/b?policy"),
+            ("GET", "/b?website"),
             ("GET", "/b?events=s3:ObjectCreated:*"),
         ] {
             assert_eq!(operation(method, uri), None, "{method} {uri}");

@@ -17,7 +17,7 @@ use super::call::Call;
 use super::error::{Code, Error, Result};
 use super::operations::Operation;
 use super::report::{count, error_response};
-use super::{cors, dispatch, form, guard, keep_alive, multipart, object};
+use super::{anonymous, cors, dispatch, form, guard, keep_alive, multipart, object};
 use crate::exchange::Exchange;
 use crate::state::Gateway;
 
@@ -55,15 +55,26 @@ impl Service {
         let operation =
             address.as_ref().map_err(Error::clone).and_then(|address| Operation::from_request(&request, address));
         let address = address.unwrap_or_default();
+        let is_anonymous = request.method != Method::OPTIONS && anonymous::is_anonymous(&request, &address);
         let (name, outcome) = if request.method == Method::OPTIONS {
             ("Preflight", cors::preflight(&exchange, &request, &address.bucket).await)
         } else {
             let name = operation.as_ref().map_or("unknown", |operation| operation.name());
-            let outcome = async { self.run(&exchange, &request, address.clone(), operation?, body).await };
+            let outcome = async {
+                match is_anonymous {
+                    true => anonymous::respond(&exchange, &request, address.clone(), operation).await,
+                    false => self.run(&exchange, &request, address.clone(), operation?, body).await,
+                }
+            };
             (name, Box::pin(outcome).await)
         };
         let mut response = outcome.unwrap_or_else(|error| error_response(&exchange, name, error));
-        if request.method != Method::OPTIONS {
+        if is_anonymous {
+            crate::anonymous::limit_keep_alive(&exchange, response.headers_mut());
+        }
+        // A request that is refused at a limit must not cause a call to the supernodes.
+        let is_shed = is_anonymous && response.status().is_server_error();
+        if request.method != Method::OPTIONS && !is_shed {
             cors::add_headers(&exchange, &request, &address.bucket, response.headers_mut()).await;
         }
         let (id, status) = (exchange.id(), response.status());

@@ -19,7 +19,7 @@ use crate::memory::SMALL_BYTES_MAX;
 use crate::problem::Problem;
 
 /// Limit on how many times a download restarts because the file was replaced after its lookup.
-const RESTARTS_MAX: u32 = 5;
+pub(super) const RESTARTS_MAX: u32 = 5;
 
 pub(super) async fn respond(
     caller: &Caller,
@@ -93,7 +93,7 @@ pub(crate) fn memory_bytes(length: u64, window: u64) -> u64 {
 
 /// The number of bytes that a new download may read ahead. It depends on how much memory is free now.
 pub(crate) fn window_bytes(caller: &Caller) -> u64 {
-    if caller.exchange.gateway.memory.has_spare_memory() { 14 << 20 } else { 1 << 20 }
+    if !caller.is_anonymous() && caller.exchange.gateway.memory.has_spare_memory() { 14 << 20 } else { 1 << 20 }
 }
 
 /// Writes the content of `entry` to `to`: the whole version, or `range`, which must not be empty.

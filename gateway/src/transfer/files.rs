@@ -26,15 +26,15 @@ pub(super) fn routes() -> OpenApiRouter<Gateway> {
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Path)]
-struct Location {
+pub(super) struct Location {
     /// `BUCKET/PATH`. Its slashes need no escaping.
     #[param(example = "team/docs/report.pdf")]
-    path: String,
+    pub(super) path: String,
 }
 
 impl Location {
     /// Accepts a trailing slash.
-    fn parse(&self) -> Result<RemotePath, Problem> {
+    pub(super) fn parse(&self) -> Result<RemotePath, Problem> {
         let path = self.path.strip_suffix('/').filter(|rest| !rest.is_empty()).unwrap_or(&self.path);
         Ok(format!("/{path}").parse()?)
     }

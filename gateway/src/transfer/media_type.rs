@@ -32,19 +32,28 @@ pub(crate) fn for_entry(entry: &Entry) -> Mime {
     })
 }
 
+/// Whether browsers show content of this type without running any of it.
+pub(crate) fn is_passive(media_type: &str) -> bool {
+    parse(media_type).is_some_and(|it| {
+        let is_media = [mime::IMAGE, mime::AUDIO, mime::VIDEO].contains(&it.type_()) && !it.essence_str().contains('+');
+        is_media || ["application/pdf", "text/plain"].contains(&it.essence_str())
+    })
+}
+
+/// Whether a browser will run the response as a script or apply it as a style.
+pub(super) fn is_loaded_as_code(request: &HeaderMap) -> bool {
+    let destination = request.get("sec-fetch-dest").and_then(|value| value.to_str().ok()).unwrap_or_default();
+    ["script", "style", "worker", "worklet"].iter().any(|kind| destination.ends_with(kind))
+}
+
 pub(super) fn headers(entry: &Entry, request: &HeaderMap, is_attachment: bool) -> [(HeaderName, String); 3] {
     // Never serve a user's file as a script or style, because the console's content security policy allows all scripts
     // and styles from its own origin.
-    let destination = request.get("sec-fetch-dest").and_then(|value| value.to_str().ok()).unwrap_or_default();
-    let is_loaded_as_code = ["script", "style", "worker", "worklet"].iter().any(|kind| destination.ends_with(kind));
-    let media_type = if is_loaded_as_code { mime::APPLICATION_OCTET_STREAM } else { for_entry(entry) };
+    let media_type = if is_loaded_as_code(request) { mime::APPLICATION_OCTET_STREAM } else { for_entry(entry) };
     let is_pdf = media_type.essence_str() == "application/pdf";
-    let is_media =
-        [mime::IMAGE, mime::AUDIO, mime::VIDEO].contains(&media_type.type_()) && media_type.suffix().is_none();
-    let is_passive = is_pdf || is_media || media_type.essence_str() == "text/plain";
     // Browsers refuse to show a PDF in a sandbox. A PDF needs none, because PDF viewers run in another origin.
     let sandbox = if is_pdf { "" } else { "sandbox; default-src 'none'; media-src 'self'; " };
-    let mode = if is_passive && !is_attachment { "inline" } else { "attachment" };
+    let mode = if is_passive(media_type.as_ref()) && !is_attachment { "inline" } else { "attachment" };
     [
         (header::CONTENT_TYPE, media_type.to_string()),
         (header::CONTENT_DISPOSITION, disposition(mode, entry.path.name().unwrap_or_default())),

@@ -1,9 +1,10 @@
 //! The routes that carry file content.
 //!
-//! `files`, `tus`, `zip` and `links` are the routes. `upload` and `download` move the bytes.
+//! `files`, `tus`, `zip`, `links` and `public` are the routes. `upload` and `download` move the bytes.
 
 mod files;
 mod links;
+mod public;
 pub(crate) mod tus;
 mod zip;
 
@@ -18,5 +19,5 @@ use utoipa_axum::router::OpenApiRouter;
 use crate::state::Gateway;
 
 pub(crate) fn routes() -> OpenApiRouter<Gateway> {
-    files::routes().merge(tus::routes()).merge(links::routes())
+    files::routes().merge(tus::routes()).merge(links::routes()).merge(public::routes())
 }

@@ -1,6 +1,7 @@
 //! Calls every route of `/openapi.json` as every class of caller (P9).
 //!
-//! A permitted request must have its effect, or show its data. Any other request must do neither.
+//! A permitted request must have its effect, or show its data. Any other request must do neither. The callers
+//! without valid credentials make every request again after `/team/docs` has become public.
 
 mod callers;
 mod case;
@@ -24,7 +25,7 @@ enum Outcome {
     Refused(u16),
 }
 
-fn expected(class: Class, method: &str, is_public: bool, letters: &str) -> Outcome {
+fn expected(class: Class, method: &str, is_public: bool, letters: &str, is_published: bool) -> Outcome {
     let is_change = !matches!(method, "GET" | "HEAD" | "OPTIONS");
     let column = match class {
         Class::OtherOrigin if is_change => return Outcome::Refused(403),
@@ -37,7 +38,8 @@ fn expected(class: Class, method: &str, is_public: bool, letters: &str) -> Outco
         b'+' => Outcome::Permitted,
         b'f' => Outcome::Filtered,
         b'D' => Outcome::Refused(403),
-        b'N' => Outcome::Refused(404),
+        b'P' if is_published => Outcome::Permitted,
+        b'N' | b'P' => Outcome::Refused(404),
         _ => panic!("unknown letter in {letters}"),
     }
 }
@@ -67,12 +69,23 @@ fn every_route_permits_exactly_the_callers_with_its_right() {
 
     let (mut callers, mut wrong) = (Callers::new(team), Vec::new());
     let mut names = (1000..).map(|number| format!("object{number}"));
-    for row @ (_, letters, prepare) in ROWS.iter().flat_map(|rows| rows.iter()) {
+    let rows = || ROWS.iter().flat_map(|rows| rows.iter());
+    let mut is_published = false;
+    for (at, row @ (_, letters, prepare)) in rows().chain(rows()).enumerate() {
+        if at == rows().count() {
+            callers
+                .team
+                .change("PATCH grants", json!({"path": "/team/docs", "everyone": true, "add": ["list", "read"]}));
+            is_published = true;
+        }
         let (route, method) = (route_of(row), parse_request(row.0).0);
         let operation = operations[&route];
         let is_public = operation["security"] == json!([{}]);
         let mut unused = None;
         for index in 0..callers.all.len() {
+            if is_published && !is_public && !matches!(callers.all[index].1, Class::Unauthenticated) {
+                continue;
+            }
             let case = unused.take().unwrap_or_else(|| prepare(&callers, &names.next().unwrap()));
             let (name, class, web) = &callers.all[index];
             let (reply, has_effect) = case.run(&callers, method, web);
@@ -81,7 +94,7 @@ fn every_route_permits_exactly_the_callers_with_its_right() {
                 _ if has_effect => Outcome::Permitted,
                 _ => Outcome::Filtered,
             };
-            let wanted = expected(*class, method, is_public, letters);
+            let wanted = expected(*class, method, is_public, letters, is_published);
             if outcome != wanted || has_effect != (wanted == Outcome::Permitted) {
                 let text = reply.text();
                 wrong

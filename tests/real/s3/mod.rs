@@ -55,6 +55,11 @@ fn nginx_example_works() {
 }
 
 #[test]
+fn anonymous_callers_read_only_public_files() {
+    run("test_public.py", SMALLEST, 1, &[("DBFS__GATEWAY__LIMITS__ANONYMOUS_REQUESTS_PER_ADDRESS_MAX", "4")]);
+}
+
+#[test]
 fn bad_input_stores_nothing() {
     run("test_bad_input.py", WITH_INLINE_FILES, 1, &[]);
 }
@@ -67,7 +72,8 @@ fn multipart_upload_survives_killed_gateway_and_leaders() {
 
 /// If a client is missing, reports a skipped test and returns false.
 pub(crate) fn has_clients() -> bool {
-    let modules = "import importlib.util as u; assert all(map(u.find_spec, ['boto3', 'pyarrow', 'pytest']))";
+    let modules =
+        "import importlib.util as u; assert all(map(u.find_spec, ['boto3', 'pyarrow', 'pytest', 'storages']))";
     let probe = format!("command -v aws && command -v rclone && command -v restic && python3 -c \"{modules}\"");
     let found = Command::new("sh").args(["-c", &probe]).output().unwrap().status.success();
     if !found {
@@ -90,6 +96,7 @@ fn run(file: &str, shape: Shape, gateways: u32, overrides: Overrides) {
         "dbfs": dbfs_binary(),
         "ca": installation.data().join("ca/ca.pem"),
         "endpoints": urls.iter().map(|url| url.replace("http://", scheme)).collect::<Vec<_>>(),
+        "web": installation.gateway_url(0),
         "pids": pids,
     });
 

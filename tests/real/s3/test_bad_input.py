@@ -216,12 +216,12 @@ def test_security_setting_that_is_not_enforced(s3, bucket, url, setting):
     assert error_of(s3.create_multipart_upload, **target) == "NotImplemented"
 
 
-def test_public_access_is_refused(s3, bucket, url):
-    assert error_of(s3.create_bucket, Bucket="public", ACL="public-read") == "NotImplemented"
+def test_public_access_that_is_not_enforced(s3, bucket, url):
+    assert error_of(s3.create_bucket, Bucket="public", ACL="public-read-write") == "NotImplemented"
     assert error_of(s3.head_bucket, Bucket="public") == "404"
-    assert error_of(s3.put_bucket_acl, Bucket=bucket, ACL="public-read") == "NotImplemented"
+    assert error_of(s3.put_bucket_acl, Bucket=bucket, ACL="authenticated-read") == "NotImplemented"
     assert error_of(s3.put_object_acl, Bucket=bucket, Key="file", ACL="public-read") == "NotImplemented"
-    assert error_of(s3.put_bucket_policy, Bucket=bucket, Policy="{}") == "NotImplemented"
+    assert error_of(s3.put_bucket_policy, Bucket=bucket, Policy="{}") == "MalformedPolicy"
     form = s3.generate_presigned_post(bucket, "file", {"acl": "public-read"}, [{"acl": "public-read"}])
     assert error(post_form(form, b"new")) == (501, "NotImplemented")
     assert error(send("GET", url)) == error(send("PUT", url, b"new")) == (403, "AccessDenied")

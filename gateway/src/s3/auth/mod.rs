@@ -29,7 +29,7 @@ impl SignedRequest {
         let now = (now.as_millis() / 1000).cast_signed();
         let authorization = request.headers.get(header::AUTHORIZATION).map(|it| it.to_str().unwrap_or_default());
         match (authorization, address.parameter("X-Amz-Signature"), address.parameter("Signature")) {
-            (None, None, None) => Err(Error::denied("anonymous access is not allowed")),
+            (None, None, None) => Err(Error::denied("the request has credentials, but no signature")),
             (None, Some(_), None) => v4::parse_presigned(request, address, now),
             (None, None, Some(_)) => v2::parse_presigned(request, address, now),
             (Some(text), None, None) => match text.split_once(' ') {

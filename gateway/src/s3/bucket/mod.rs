@@ -12,6 +12,7 @@ use common::path::RemotePath;
 use proto::objects::v1::CreateBucket;
 use proto::objects::v1::change::Action;
 
+use super::acl::{self, Acl};
 use super::call::Call;
 use super::error::{Code, Error, Result};
 use super::object::tags;
@@ -74,6 +75,7 @@ pub(super) async fn create(call: &Call, body: &[u8]) -> Result<Response> {
     let tags = CONFIGURATION.parse_optional(body)?.map(|it| tags::read_for_bucket(it.child("Tags"))).transpose()?;
     let tags = tags.filter(|it| !it.tags.is_empty());
     let (name, object_lock) = (&call.address.bucket, call.is_true("x-amz-bucket-object-lock-enabled"));
+    let is_public = acl::from_headers(call)? == Some(Acl::PublicRead);
     let created = if is_valid_name(name) {
         call.apply_change(Action::CreateBucket(CreateBucket { object_lock })).await.map(drop)
     } else {
@@ -82,10 +84,18 @@ pub(super) async fn create(call: &Call, body: &[u8]) -> Result<Response> {
     // Clients such as rclone create a bucket before they use it, even if their key may not create buckets. After any
     // failure, therefore, check whether the bucket already exists.
     if let Err(error) = created {
-        let Ok(existing) = call.settings().await else { return Err(error) };
+        // A caller who has only the rights of everyone does not see the owner.
+        let Some(existing) = call.settings().await.ok().filter(|it| !it.owner.is_empty()) else { return Err(error) };
         if existing.owner != call.caller.user.name || object_lock || tags.is_some() || region(call) != DEFAULT_REGION {
             return Err(Error::new(Code::BucketAlreadyOwnedByYou, "the bucket exists, and you have access to it"));
         }
+        if is_public && !existing.public_acl {
+            return Err(Error::new(Code::BucketAlreadyOwnedByYou, "the bucket exists with another ACL"));
+        }
+    } else if is_public && let Err(error) = call.apply_change(Action::SetPublicAcl(true)).await {
+        // A refused request leaves no bucket behind.
+        call.caller.objects().delete_bucket(name).await?;
+        return Err(error);
     }
     if let Some(tags) = tags {
         call.apply_change(Action::SetBucketTags(tags)).await?;

@@ -14,8 +14,8 @@ use crate::s3::body::checksum;
 use crate::s3::call::{Call, parse_part_number};
 use crate::s3::error::{Code, Error, Result};
 use crate::s3::timestamp;
-use crate::transfer::download;
 use crate::transfer::response_body::{self, Pipe};
+use crate::transfer::{download, media_type};
 
 pub(in crate::s3) async fn get(call: &Call, with_body: bool) -> Result<Response> {
     // HTTP says to ignore a Range header that is invalid.
@@ -73,8 +73,7 @@ fn headers_of(call: &Call, found: &ObjectInfo) -> Result<HeaderMap> {
     }
     // A stored page must not run scripts. The console may use another port of this host, and browsers share cookies
     // between ports.
-    let content_type = headers.get(header::CONTENT_TYPE).map(|value| value.as_bytes().to_ascii_lowercase());
-    if content_type.is_some_and(|text| text.windows(2).any(|pair| pair == b"ml")) {
+    if !headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok()).is_some_and(media_type::is_passive) {
         set_header(&mut headers, "content-security-policy", "sandbox");
     }
     Ok(headers)

@@ -11,9 +11,9 @@ use crate::s3::timestamp;
 use crate::s3::xml::read::{Element, Kind, Schema};
 use crate::s3::xml::write::Writer;
 
-pub(super) const MODE: &str = "x-amz-object-lock-mode";
-pub(super) const UNTIL: &str = "x-amz-object-lock-retain-until-date";
-pub(super) const LEGAL_HOLD: &str = "x-amz-object-lock-legal-hold";
+pub(in crate::s3) const MODE: &str = "x-amz-object-lock-mode";
+pub(in crate::s3) const UNTIL: &str = "x-amz-object-lock-retain-until-date";
+pub(in crate::s3) const LEGAL_HOLD: &str = "x-amz-object-lock-legal-hold";
 const YEARS_MAX: i64 = 100;
 
 pub(in crate::s3) const RETENTION: Schema = Schema::new(

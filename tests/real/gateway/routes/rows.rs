@@ -3,7 +3,8 @@
 //! The eight columns are: an unrelated user, `list` only, `list` and `read`, `write` only, an administrator's key for
 //! another path, the owner's key for the path, the owner, and an administrator.
 //!
-//! The outcomes are `+` (permitted), `f` (succeeds, but omits the data), `D` (403) and `N` (404).
+//! The outcomes are `+` (permitted), `f` (succeeds, but omits the data), `D` (403), `N` (404) and `P` (404 until
+//! `/team/docs` is public).
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -17,7 +18,7 @@ use crate::gateway::team::{CONTENT, PASSWORD, call};
 /// The route, the outcomes, and a function that prepares a request for a new object with the given name.
 pub(super) type Row = (&'static str, &'static str, fn(&Callers, &str) -> Case);
 
-pub(super) const ROWS: [&[Row]; 6] = [FILES, UPLOADS, LINKS, ACCOUNTS, SHARING, VERSIONS];
+pub(super) const ROWS: [&[Row]; 7] = [FILES, UPLOADS, LINKS, PUBLIC, ACCOUNTS, SHARING, VERSIONS];
 
 const ALL: &str = "++++++++";
 const LIST: &str = "N++NN+++";
@@ -94,6 +95,17 @@ const LINKS: &[Row] = &[
     }),
     ("PUT /s/{secret}/{name}", "DDDDDDDD", |all, name| {
         change(format!("{}/{name}", link(all, "/team/docs", false).1)).body(json!(1)).with_file_probe(name)
+    }),
+];
+
+/// Credentials give no rights here.
+const PUBLIC: &[Row] = &[
+    ("GET /public/{path}", "PPPPPPPP", |_, _| read("/public/team/docs/report.pdf", CONTENT)),
+    ("HEAD /public/{path}", "PPPPPPPP", |_, _| read("/public/team/docs/report.pdf", "etag: \"")),
+    ("GET /public/{path}", "PPPPPPPP", |_, _| read("/public/team/docs/", "report.pdf")),
+    ("GET /public/{path}", "NNNNNNNN", |all, name| {
+        all.team.put(&format!("/team/{name}"));
+        read(format!("/public/team/{name}"), CONTENT)
     }),
 ];
 
