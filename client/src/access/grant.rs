@@ -1,10 +1,10 @@
-//! Grants: the rights of users and groups at paths.
+//! Grants: the rights of users, groups and everyone at paths.
 
 use std::fmt;
 
 use common::path::RemotePath;
 use proto::access::v1 as wire;
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 
 use super::{AccessKey, Rights, parse_path};
 use crate::client::Client;
@@ -12,7 +12,7 @@ use crate::error::Error;
 use crate::json;
 use crate::names::Pages;
 
-/// The holder of a grant. Displayed as `user NAME` or `group NAME`.
+/// The holder of a grant. Displayed as `user NAME`, `group NAME` or `everyone`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
@@ -21,6 +21,13 @@ pub enum Grantee {
     User(String),
     /// Every member of the group with this name.
     Group(String),
+    /// Anyone, also without a login. Can hold only [`Rights::LIST`] and [`Rights::READ`].
+    #[serde(serialize_with = "serialize_true")]
+    Everyone,
+}
+
+fn serialize_true<S: Serializer>(serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_bool(true)
 }
 
 impl fmt::Display for Grantee {
@@ -28,6 +35,7 @@ impl fmt::Display for Grantee {
         match self {
             Self::User(name) => write!(f, "user {name}"),
             Self::Group(name) => write!(f, "group {name}"),
+            Self::Everyone => f.write_str("everyone"),
         }
     }
 }
@@ -45,6 +53,9 @@ pub struct Grant {
     /// At least one right.
     #[serde(serialize_with = "json::rights")]
     pub rights: Rights,
+    /// Whether this is a grant to everyone that has no effect, because the installation or the bucket forbids it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub suspended: bool,
 }
 
 /// A user's rights at a path, and the rules that give them.
@@ -62,7 +73,7 @@ pub struct Explanation {
     pub owner: bool,
     /// Whether the user is disabled, and so has no rights.
     pub disabled: bool,
-    /// The grants that the user holds, directly or through a group, at or above the path.
+    /// The grants that the user holds, directly or through a group, and those to everyone, at or above the path.
     pub grants: Vec<Grant>,
     /// The caller's access key, if it limits the rights.
     pub key: Option<AccessKey>,
@@ -74,7 +85,7 @@ impl Client {
     ///
     /// # Errors
     /// `Denied`, `NotFound` for the bucket or the grantee, `Invalid` for `/` or a file, `Full` if the bucket has too
-    /// many grants.
+    /// many grants. A grant to everyone is refused where public access is forbidden.
     pub async fn change_grant(
         &self,
         path: &RemotePath,
@@ -82,14 +93,17 @@ impl Client {
         add: Rights,
         remove: Rights,
     ) -> Result<bool, Error> {
-        let (Grantee::User(name) | Grantee::Group(name)) = grantee;
+        let grantee = match grantee.clone() {
+            Grantee::User(name) => wire::Grantee { name, ..wire::Grantee::default() },
+            Grantee::Group(name) => wire::Grantee { name, group: true, everyone: false },
+            Grantee::Everyone => {
+                self.require_public_read().await?;
+                wire::Grantee { everyone: true, ..wire::Grantee::default() }
+            }
+        };
         let request = wire::ChangeGrantRequest {
             path: path.to_string(),
-            grantee: Some(wire::Grantee {
-                name: name.clone(),
-                group: matches!(grantee, Grantee::Group(_)),
-                everyone: false,
-            }),
+            grantee: Some(grantee),
             add: add.bits(),
             remove: remove.bits(),
         };
@@ -98,13 +112,28 @@ impl Client {
 
     /// Lists the grants that the caller manages or holds at or below `path`.
     pub fn list_grants(&self, path: &RemotePath) -> Pages<Grant> {
+        self.grant_pages(path, false)
+    }
+
+    /// Lists the grants to everyone at `path` and its ancestors, and those below it where the caller has a right of
+    /// their own. Includes suspended grants.
+    pub fn list_public_grants(&self, path: &RemotePath) -> Pages<Grant> {
+        self.grant_pages(path, true)
+    }
+
+    fn grant_pages(&self, path: &RemotePath, everyone: bool) -> Pages<Grant> {
         let (client, path) = (self.clone(), path.to_string());
         Pages::new(move |page_token| {
             let (client, request) =
-                (client.clone(), wire::ListGrantsRequest { path: path.clone(), page_token, everyone: false });
+                (client.clone(), wire::ListGrantsRequest { path: path.clone(), page_token, everyone });
             async move {
                 let reply = client.read("list grants", request).await?;
-                Ok((parse_grants(reply.grants)?, reply.next_page_token))
+                let grants = parse_grants(reply.grants)?;
+                // An older supernode ignores the filter, and has no grants to everyone.
+                if everyone && grants.iter().any(|grant| grant.grantee != Grantee::Everyone) {
+                    return Ok((Vec::new(), String::new()));
+                }
+                Ok((grants, reply.next_page_token))
             }
         })
     }
@@ -135,9 +164,12 @@ fn parse_grants(wire: Vec<wire::Grant>) -> Result<Vec<Grant>, Error> {
 impl TryFrom<wire::Grant> for Grant {
     type Error = Error;
     fn try_from(wire: wire::Grant) -> Result<Self, Error> {
-        let wire::Grantee { name, group, .. } =
-            wire.grantee.ok_or_else(|| Error::protocol("a grant without a grantee"))?;
-        let grantee = if group { Grantee::Group(name) } else { Grantee::User(name) };
-        Ok(Self { path: parse_path(&wire.path)?, grantee, rights: Rights::from_known_bits(wire.rights) })
+        let grantee = match wire.grantee.ok_or_else(|| Error::protocol("a grant without a grantee"))? {
+            wire::Grantee { everyone: true, .. } => Grantee::Everyone,
+            wire::Grantee { name, group: true, .. } => Grantee::Group(name),
+            wire::Grantee { name, .. } => Grantee::User(name),
+        };
+        let rights = Rights::from_known_bits(wire.rights);
+        Ok(Self { path: parse_path(&wire.path)?, grantee, rights, suspended: wire.suspended })
     }
 }

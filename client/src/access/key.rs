@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
+use common::error::Kind;
 use common::path::RemotePath;
 use common::time::WallTime;
 use proto::access::v1 as wire;
+use proto::error::{ErrorCode, RpcError};
 use serde::Serialize;
 
 use super::{KeyCredentials, Rights, parse_path};
@@ -20,6 +22,8 @@ pub struct AccessKey {
     /// The public id, which also appears in the audit log.
     #[serde(rename = "access_key_id")]
     pub id: String,
+    /// A label; may be empty.
+    pub name: String,
     /// The user for whom the key acts.
     pub user: String,
     /// The key works only at and below this path.
@@ -48,12 +52,16 @@ pub struct NewKey {
     pub user: Option<String>,
     /// `None` for a key that never expires.
     pub lifetime: Option<Duration>,
+    /// See [`AccessKey::name`].
+    pub name: String,
+    /// Admin: the id and the secret. `None` for random ones.
+    pub credentials: Option<KeyCredentials>,
 }
 
 impl NewKey {
     /// A key of the caller that never expires.
     pub const fn new(path: RemotePath, rights: Rights) -> Self {
-        Self { path, rights, user: None, lifetime: None }
+        Self { path, rights, user: None, lifetime: None, name: String::new(), credentials: None }
     }
 }
 
@@ -65,6 +73,8 @@ pub struct CreatedKey {
     pub key: AccessKey,
     /// The id and the secret. No other call returns the secret.
     pub credentials: KeyCredentials,
+    /// Whether an identical key with the chosen id already existed.
+    pub existed: bool,
 }
 
 impl Client {
@@ -82,18 +92,34 @@ impl Client {
     ///
     /// # Errors
     /// `Denied` if the caller uses an access key, `NotFound` if the user has no right at or below the path, `Full` if
-    /// the user has too many keys.
+    /// the user has too many keys, `Conflict` if a different key has the chosen id.
     pub async fn create_key(&self, key: NewKey) -> Result<CreatedKey, Error> {
+        // An older supernode would ignore these fields, and create a random key.
+        if !key.name.is_empty() || key.credentials.is_some() {
+            self.require_public_read().await?;
+        }
+        let chosen = key.credentials.as_ref();
+        // The supernodes would take two empty values as a request for a random key.
+        if chosen.is_some_and(|chosen| chosen.id().is_empty()) {
+            let source = Box::new(RpcError::new(Kind::Invalid, ErrorCode::Invalid, "the id of the key is empty"));
+            return Err(Error::Call { call: "create key", source });
+        }
         let request = wire::CreateKeyRequest {
             user: key.user.unwrap_or_default(),
             path: key.path.to_string(),
             rights: key.rights.bits(),
             lifetime_millis: key.lifetime.map(|lifetime| u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX)),
-            ..wire::CreateKeyRequest::default()
+            name: key.name,
+            access_key_id: chosen.map(KeyCredentials::id).unwrap_or_default().to_owned(),
+            secret_access_key: chosen.map(KeyCredentials::secret).unwrap_or_default().to_owned(),
         };
         let reply = self.change("create key", request).await?;
         let key: AccessKey = reply.key.ok_or_else(|| Error::protocol("a secret without its access key"))?.try_into()?;
-        Ok(CreatedKey { credentials: KeyCredentials::new(&key.id, reply.secret_access_key), key })
+        Ok(CreatedKey {
+            credentials: KeyCredentials::new(&key.id, reply.secret_access_key),
+            key,
+            existed: reply.existed,
+        })
     }
 
     /// Lists the caller's access keys (`user` is `None`) or, as an admin, those of any user. Includes expired keys.
@@ -121,6 +147,7 @@ impl TryFrom<wire::AccessKey> for AccessKey {
     fn try_from(wire: wire::AccessKey) -> Result<Self, Error> {
         Ok(Self {
             id: wire.access_key_id,
+            name: wire.name,
             user: wire.user,
             path: parse_path(&wire.path)?,
             rights: Rights::from_known_bits(wire.rights),

@@ -57,6 +57,8 @@ pub struct BucketConfig {
     pub links: Option<bool>,
     /// The longest lifetime of a share link.
     pub link_max_age: Option<Option<Duration>>,
+    /// Whether grants to everyone are allowed. `false` refuses new ones and suspends the existing ones.
+    pub public: Option<bool>,
 }
 
 /// Whether a [`BucketConfig`] is meant for a new or an existing bucket.
@@ -107,6 +109,7 @@ impl BucketConfig {
             trash_strict: differing(self.trash_strict, current.trash_strict.as_ref()),
             links: differing(self.links, current.links.as_ref()),
             link_max_age: differing(self.link_max_age, current.link_max_age.as_ref()),
+            public: differing(self.public, current.public.as_ref()),
         }
     }
 }
@@ -139,7 +142,7 @@ impl From<BucketConfig> for wire::BucketConfig {
             trash_strict: config.trash_strict,
             links: config.links,
             link_millis_max: config.link_max_age.map(|limit| limit.map(millis).into()),
-            public: None,
+            public: config.public,
         }
     }
 }

@@ -47,14 +47,16 @@ pub struct BucketDetails {
     /// How long deleted and replaced files stay in the trash. Zero: the trash is off. `None`: the supernodes' default.
     #[serde(rename = "trash_millis", serialize_with = "json::millis")]
     pub trash: Option<Duration>,
-    /// Whether a write that would exceed a quota is refused, instead of purging the oldest trash. This field and
-    /// `links` are `None` if the supernodes do not report them.
+    /// Whether a write that would exceed a quota is refused, instead of purging the oldest trash. This field, `links`
+    /// and `public` are `None` if the supernodes do not report them.
     pub trash_strict: Option<bool>,
     /// Whether share links can be created and used.
     pub links: Option<bool>,
     /// The longest lifetime of a share link; `None` if unlimited.
     #[serde(rename = "link_max_age_millis", serialize_with = "json::millis")]
     pub link_max_age: Option<Duration>,
+    /// Whether grants to everyone are allowed.
+    pub public: Option<bool>,
     /// The parts of `used`. `None` if the usage is hidden, or if the supernodes do not report them.
     #[serde(rename = "bucket_usage")]
     pub usage: Option<UsageBreakdown>,
@@ -116,6 +118,7 @@ impl BucketDetails {
             trash_strict: self.trash_strict,
             links: self.links,
             link_max_age: self.links.map(|_| self.link_max_age),
+            public: self.public,
         }
     }
 }
@@ -135,6 +138,7 @@ impl From<wire::Bucket> for BucketDetails {
             trash_strict: config.and_then(|config| config.trash_strict),
             links: config.and_then(|config| config.links),
             link_max_age: config.and_then(|config| config.link_millis_max?.max).map(Duration::from_millis),
+            public: config.and_then(|config| config.public),
             usage: wire.usage.and_then(|usage| usage.breakdown).map(UsageBreakdown::from),
             ..names::Bucket::from(wire).into()
         }
@@ -158,6 +162,7 @@ impl From<names::Bucket> for BucketDetails {
             trash_strict: None,
             links: None,
             link_max_age: None,
+            public: None,
             usage: None,
             bucket: wire.into(),
         }

@@ -108,7 +108,12 @@ impl<'a> Requests<'a> {
             trash_strict,
             links,
             link_max_age,
+            public,
         } = config;
+        if public.is_some() {
+            let message = "the public access setting of buckets needs feature level 16 of the supernodes";
+            return Err(refuse(Kind::Invalid, ErrorCode::FeatureLevel, message.to_owned()));
+        }
         if trash.is_some() || trash_strict.is_some() || links.is_some() || link_max_age.is_some() {
             let message = "the trash and link settings of buckets need feature level 13 of the supernodes";
             return Err(refuse(Kind::Invalid, ErrorCode::FeatureLevel, message.to_owned()));
