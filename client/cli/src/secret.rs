@@ -16,7 +16,7 @@ use crate::output::failure::Failure;
 /// Reads the existing password of `user` for a login.
 pub(crate) async fn password(context: &Context, user: &str, from_stdin: bool) -> Result<Secret, Failure> {
     if from_stdin {
-        return context.run_prompt(|_| read_stdin_line()).await;
+        return context.run_prompt(|_| read_stdin_line("password")).await;
     }
     if let Some(password) = context.environment.password() {
         return Ok(password);
@@ -28,7 +28,7 @@ pub(crate) async fn password(context: &Context, user: &str, from_stdin: bool) ->
 /// read once.
 pub(crate) async fn new_password(context: &Context, user: &str, from_stdin: bool) -> Result<String, Failure> {
     let password = if from_stdin {
-        context.run_prompt(|_| read_stdin_line()).await?
+        context.run_prompt(|_| read_stdin_line("password")).await?
     } else if let Some(password) = context.environment.get("DBFS_NEW_PASSWORD") {
         Secret::of(password)
     } else {
@@ -68,14 +68,14 @@ async fn prompt(context: &Context, question: String) -> Result<String, Failure> 
     Err(failure)
 }
 
-/// Reads the password from the first line of `file`. The file must be readable only by its owner.
-pub(crate) fn read_password_file(console: &Console, file: &Path) -> Result<String, Failure> {
+/// Reads the first line of `file`, which must be readable only by its owner. `noun` names the secret in messages.
+pub(crate) fn read_file(console: &Console, file: &Path, noun: &str) -> Result<String, Failure> {
     check_private(file)?;
     let password = Secret::read_file(file).map_err(|error| Failure::local("cannot read", file, &error))?;
     if password.text.is_empty() {
-        return Err(Failure::usage(format!("{} has no password in its first line", file.display())));
+        return Err(Failure::usage(format!("{} has no {noun} in its first line", file.display())));
     }
-    if let Some(warning) = password.warning(&format!("the password in {}", file.display())) {
+    if let Some(warning) = password.warning(&format!("the {noun} in {}", file.display())) {
         console.warn(&warning);
     }
     Ok(password.text)
@@ -94,11 +94,12 @@ pub fn generate(file: &Path, random: &Random) -> Result<String, Failure> {
     Ok(password)
 }
 
-fn read_stdin_line() -> Result<Secret, Failure> {
+/// `noun` names the secret in errors.
+pub(crate) fn read_stdin_line(noun: &str) -> Result<Secret, Failure> {
     let password = Secret::read(&mut std::io::stdin().lock())
-        .map_err(|error| Failure::usage(format!("cannot read the password from stdin: {error}")))?;
+        .map_err(|error| Failure::usage(format!("cannot read the {noun} from stdin: {error}")))?;
     if password.text.is_empty() {
-        return Err(Failure::usage("stdin has no password"));
+        return Err(Failure::usage(format!("stdin has no {noun}")));
     }
     Ok(password)
 }

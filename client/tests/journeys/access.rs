@@ -108,3 +108,19 @@ async fn audit_continues_after_an_empty_page_and_a_lost_answer() {
     let records = user.dbfs(&["audit", "--json"]).await.json_objects();
     assert_eq!(records.iter().map(|record| record["sequence"].clone()).collect::<Vec<_>>(), [1, 3]);
 }
+
+#[tokio::test]
+async fn older_supernodes_refuse_public_access_and_chosen_keys_and_still_list() {
+    let user = User::new().await;
+    let file = user.write("keys.yaml", b"keys: [{id: app, user: me, secret_env: SECRET}]");
+    for line in [
+        "grant add /me --everyone --rights read",
+        "bucket set me --public off",
+        "key create --name app",
+        &format!("apply -f {file}"),
+    ] {
+        let failure = user.dbfs(&line.split(' ').collect::<Vec<_>>()).await.result.unwrap_err();
+        assert!(failure.code == "E_FEATURE_LEVEL" && failure.message.contains("level 16"), "{line}: {failure}");
+    }
+    assert_eq!(user.dbfs(&["list", "/"]).await.succeeds(), "me/\n");
+}

@@ -99,6 +99,7 @@ impl<'a> Accounts<'a> {
         change.trash_strict = (!settings.purges_trash).then_some(true);
         change.trash = settings.trash_millis.filter(|_| is_empty).map(Duration::from_millis);
         change.links = settings.forbids_links.then_some(false);
+        change.public = settings.public_access_block.filter(|block| *block != Default::default()).map(|_| false);
         let limit = settings.link_millis_max.map(Duration::from_millis);
         change.link_max_age = limit.filter(|limit| link_max_age.is_none_or(|own| *limit < own)).map(Some);
         // In a target from before these settings, every trash is strict.
@@ -197,6 +198,13 @@ impl<'a> Accounts<'a> {
             ORDER BY user_id";
         for (group, user) in self.rows::<(String, String)>("group_members", query)? {
             self.apply_change(&format!("group {group}"), client.change_members(&group, &[user], &[]))?;
+        }
+        // A grant to everyone may have been suspended, so restoring it could publish private files.
+        let query = "SELECT DISTINCT rtrim(prefix, '/') FROM grants WHERE grantee NOT IN
+            (SELECT user_id FROM users UNION SELECT group_id FROM user_groups) ORDER BY prefix";
+        for path in self.names.readable_rows::<String>(query, ()).0 {
+            let remedy = "`dbfs grant add --everyone` makes it public again";
+            self.report.console.warn(&format!("public access to {path} is not carried over; {remedy}"));
         }
         let to_user: fn(String) -> Grantee = Grantee::User;
         for (grantees, grantee) in [("users ON user_id", to_user), ("user_groups ON group_id", Grantee::Group)] {

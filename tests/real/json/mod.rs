@@ -90,7 +90,9 @@ impl Contract {
         std::fs::write(at("FILE"), b"12345").unwrap();
         let user = "{name: ann, password_file: ann.password, generate_password: true, quota: 1GiB, enabled: false}";
         let buckets = "[{name: ann, copies: 3}, {name: lab, owner: ann, clusters: 2, quota: 1GiB, audit_reads: true}]";
-        let sharing = "groups: [{name: lab, members: [bob]}]\ngrants: [{path: /lab, group: lab, rights: [read]}]";
+        let sharing = "groups: [{name: lab, members: [bob]}]\n\
+            grants: [{path: /lab, group: lab, rights: [read]}, {path: /lab, everyone: true, rights: [read]}]\n\
+            keys: [{id: lab-key, user: bob, secret_env: KEY_SECRET}]";
         std::fs::write(at("USERS"), format!("users: [{user}]\nbuckets: {buckets}\n{sharing}\n")).unwrap();
         std::fs::create_dir(at("TREE")).unwrap();
         std::fs::write(at("TREE/a"), b"1").unwrap();
@@ -131,6 +133,7 @@ impl Contract {
         command
             .arg("--json")
             .args(arguments.iter().map(|word| self.expand_placeholder(word)))
+            .env("KEY_SECRET", "good-enough-for-anybody")
             .env("DBFS_NEW_PASSWORD", "good enough for anybody");
         if arguments.contains(&"--profile") || arguments.contains(&"login") {
             // Another user, with separate profiles.

@@ -11,6 +11,7 @@ use proto::ITEMS_PER_REQUEST_MAX;
 use proto::error::ErrorCode;
 use serde_json::json;
 
+use crate::commands::public::PublicPaths;
 use crate::context::Context;
 use crate::output::console::Console;
 use crate::output::failure::Failure;
@@ -98,11 +99,14 @@ async fn plan(context: &Context, args: &Args) -> Result<(Client, CopyPlan), Fail
     }
     let client = context.connection(profile_of(sources.iter().chain([&to]))?).await?.client;
     let place = SpoolStorage::from_context(context);
+    let mut public = PublicPaths::look_up(&client, [&to.path]);
     let existing = if args.if_none_match { OverwritePolicy::Ignore } else { OverwritePolicy::Replace };
     if let (Some(version), [Remote { path, .. }]) = (args.version, sources.as_slice()) {
         let found = client.stat_version(path, VersionId::new(version)).await;
         let source = Entry { path: path.clone(), ..found.map_err(|error| Failure::from(error).at(path.as_str()))? };
         let target = destination::target(destination::classify(&to.as_typed(), false)?, &to.path, path)?;
+        public.wait(context).await;
+        public.note_targets(&context.console, std::iter::once(target.clone()));
         let plan = CopyPlan::new(&client, &place, [Ok((source, target))].into_iter(), &to.path, existing).await?;
         return Ok((client, plan));
     }
@@ -128,6 +132,8 @@ async fn plan(context: &Context, args: &Args) -> Result<(Client, CopyPlan), Fail
     }
     targets.check()?;
     let plan = CopyPlan::new(&client, &place, roots(), &to.path, existing).await?;
+    public.wait(context).await;
+    public.note_targets(&context.console, roots().flatten().map(|(_, target)| target));
     Ok((client, plan))
 }
 

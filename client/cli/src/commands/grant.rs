@@ -1,14 +1,18 @@
 //! `dbfs grant`: adds, removes, lists and explains rights on buckets and directories.
 
+use std::time::Duration;
+
 use client::Client;
 use client::access::{Explanation, Grant, Grantee, Rights};
 use client::names::Role;
 use common::path::RemotePath;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use proto::error::ErrorCode;
 use proto::rights::GRANT_PATH_BYTES_MAX;
 use serde_json::json;
 
 use crate::commands::preflight::{self, parse_name, print_planned};
+use crate::commands::public::PublicPaths;
 use crate::context::Context;
 use crate::output::console::Console;
 use crate::output::failure::Failure;
@@ -17,12 +21,19 @@ use crate::transfer::destination;
 use crate::transfer::remote::Remote;
 use crate::transfer::rights;
 
-/// Shares buckets and directories with users and groups.
+/// How long `grant add --everyone` waits to learn a gateway's URL.
+const GATEWAY_WAIT_MAX: Duration = Duration::from_secs(2);
+const SUSPENDED: &str = "(suspended: public access is forbidden)";
+/// The characters that are escaped in the path of a URL.
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+
+/// Shares buckets and directories with users, groups or everyone.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
   dbfs grant add /me/plans --group team --rights list,read
   dbfs grant add /me/inbox --user bob --rights write
+  dbfs grant add /me/site --everyone --rights read
   dbfs grant explain /me/plans/2027.pdf --user bob
   dbfs grant remove /me/plans --group team
 
@@ -34,7 +45,10 @@ Rights (no right implies another):
   manage    add and remove grants
 
 A grant applies at and below its path, and stays at that path if the directory is moved or deleted. The bucket's \
-owner and administrators have all rights.")]
+owner and administrators have all rights.
+
+--everyone makes a path public: anyone who can reach a gateway has the rights without a login, through S3 and at \
+/public/BUCKET/PATH. It accepts only read and list.")]
 pub struct Args {
     #[command(subcommand)]
     verb: Verb,
@@ -42,7 +56,7 @@ pub struct Args {
 
 #[derive(Clone, Debug, clap::Subcommand)]
 enum Verb {
-    /// Gives rights to a user or group, in addition to those that they have
+    /// Gives rights to a user, a group or everyone, in addition to those that they have
     Add {
         #[command(flatten)]
         grant: GrantArgs,
@@ -86,6 +100,9 @@ struct GrantArgs {
     /// The group that holds the grant
     #[arg(long, group = "grantee", value_parser = parse_name)]
     group: Option<String>,
+    /// Anyone holds the grant, also without a login
+    #[arg(long, group = "grantee")]
+    everyone: bool,
     /// Print what would be changed
     #[arg(short = 'n', long)]
     dry_run: bool,
@@ -93,7 +110,11 @@ struct GrantArgs {
 
 impl GrantArgs {
     fn grantee(&self) -> Grantee {
-        self.user.clone().map_or_else(|| Grantee::Group(self.group.clone().unwrap_or_default()), Grantee::User)
+        match (self.user.clone(), self.group.clone()) {
+            (Some(user), _) => Grantee::User(user),
+            (None, Some(group)) => Grantee::Group(group),
+            (None, None) => Grantee::Everyone,
+        }
     }
 }
 
@@ -111,10 +132,13 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     if args.changes_something() {
         check_path(&path).map_err(|reason| Failure::of(ErrorCode::Path, reason).at(path.as_str()))?;
     }
+    if let Verb::Add { grant, rights } = &args.verb {
+        check_rights(&grant.grantee(), *rights).map_err(|reason| Failure::usage(reason).at(path.as_str()))?;
+    }
     let (client, console) = (&context.connection(profile.as_deref()).await?.client, &context.console);
     let result = match args.verb {
-        Verb::Add { grant, rights } => add(console, client, &path, &grant, rights).await,
-        Verb::Remove { grant, rights } => remove(console, client, &path, &grant, rights.unwrap_or(Rights::ALL)).await,
+        Verb::Add { grant, rights } => add(context, client, &path, &grant, rights).await,
+        Verb::Remove { grant, rights } => remove(context, client, &path, &grant, rights.unwrap_or(Rights::ALL)).await,
         Verb::List { .. } => list(console, client, &path).await,
         Verb::Explain { user, .. } => explain(console, client, &path, user.as_deref()).await,
     };
@@ -132,14 +156,22 @@ pub(crate) fn check_path(path: &RemotePath) -> Result<(), String> {
     Ok(())
 }
 
+/// Refuses rights that `grantee` can never have.
+pub(crate) fn check_rights(grantee: &Grantee, rights: Rights) -> Result<(), &'static str> {
+    if *grantee == Grantee::Everyone && !Rights::LIST.union(Rights::READ).contains(rights) {
+        return Err("only read and list can be granted to everyone");
+    }
+    Ok(())
+}
+
 async fn add(
-    console: &Console,
+    context: &Context,
     client: &Client,
     path: &RemotePath,
     args: &GrantArgs,
     rights: Rights,
 ) -> Result<(), Failure> {
-    let grantee = args.grantee();
+    let (console, grantee) = (&context.console, args.grantee());
     let mut is_missing = false;
     if rights::fetch(client, path).await?.is_some_and(rights::allow_stat) {
         let nearest = destination::find_nearest(client, path).await?;
@@ -152,12 +184,26 @@ async fn add(
     let object = format!("{rights} on {path} to {grantee}");
     if args.dry_run {
         check_change(client, path, args).await?;
+        if args.everyone {
+            check_public_allowed(client, path).await?;
+        }
         print_planned(console, path.as_str(), &format!("grant {object}"))?;
     } else {
         let changed = client.change_grant(path, &grantee, rights, Rights::NONE).await?;
         let text =
             if changed { format!("granted {object}") } else { format!("{grantee} already has {rights} on {path}") };
-        console.answer(&change_json(path, &grantee, rights, changed), || console.name_out(&text))?;
+        let mut json = change_json(path, &grantee, rights, changed);
+        let url = if args.everyone { public_url(context, client, path).await } else { None };
+        if let (Some(url), Some(fields)) = (&url, json.extra.as_object_mut()) {
+            fields.insert("url".to_owned(), url.as_str().into());
+        }
+        let url_line = url.map(|url| format!("\npublic URL: {url}")).unwrap_or_default();
+        console.answer(&json, || console.name_out(&text) + &url_line)?;
+        if args.everyone {
+            console.flush()?;
+            let effective = PublicPaths::fetch(context, client, path).await.rights_at(path);
+            console.note(&console.name(&describe_exposure(path, effective)));
+        }
     }
     if is_missing {
         console
@@ -166,14 +212,30 @@ async fn add(
     Ok(())
 }
 
+/// The URL of the directory `path` for anonymous callers, if a gateway is running.
+async fn public_url(context: &Context, client: &Client, path: &RemotePath) -> Option<String> {
+    let gateway = context.seams.clock.timeout(GATEWAY_WAIT_MAX, Box::pin(client.gateway_url())).await?.ok()??;
+    Some(format!("{gateway}/public{}/", utf8_percent_encode(path.as_str(), ESCAPED)))
+}
+
+fn describe_exposure(path: &RemotePath, rights: Rights) -> String {
+    let ability = match (rights.contains(Rights::READ), rights.contains(Rights::LIST)) {
+        (true, true) => "list and download all files below it",
+        (true, false) => "download any file below it whose name they know",
+        (false, true) => "list all names below it",
+        (false, false) => return "`dbfs grant list` shows whether the grant is suspended".to_owned(),
+    };
+    format!("{path} is public: anyone can {ability}, without a login")
+}
+
 async fn remove(
-    console: &Console,
+    context: &Context,
     client: &Client,
     path: &RemotePath,
     args: &GrantArgs,
     rights: Rights,
 ) -> Result<(), Failure> {
-    let grantee = args.grantee();
+    let (console, grantee) = (&context.console, args.grantee());
     let named = if rights == Rights::ALL { "the grant".to_owned() } else { rights.to_string() };
     let object = format!("{named} on {path} from {grantee}");
     if args.dry_run {
@@ -190,6 +252,11 @@ async fn remove(
     {
         let kept = now.rights.intersection(rights);
         console.warn(&format!("{user} still has {kept} through another rule; `dbfs grant explain` shows it"));
+    }
+    if args.everyone
+        && let Some(grants) = PublicPaths::fetch(context, client, path).await.describe(path)
+    {
+        console.warn(&console.name(&format!("{path} is still public, at least in part: {grants}")));
     }
     Ok(())
 }
@@ -214,6 +281,9 @@ async fn check_change(client: &Client, path: &RemotePath, args: &GrantArgs) -> R
     if let Some(user) = &args.user {
         client.explain_rights(path, Some(user)).await?;
     }
+    if args.everyone {
+        client.require_public_read().await?;
+    }
     if let Some(group) = &args.group
         && client.whoami().await?.role == Role::Admin
     {
@@ -222,9 +292,19 @@ async fn check_change(client: &Client, path: &RemotePath, args: &GrantArgs) -> R
     Ok(())
 }
 
+async fn check_public_allowed(client: &Client, path: &RemotePath) -> Result<(), Failure> {
+    let name = path.bucket().unwrap_or_default();
+    if client.find_bucket(name).await?.is_some_and(|bucket| bucket.public == Some(false)) {
+        let failure = Failure::of(ErrorCode::Denied, format!("the bucket {name} forbids public access"));
+        return Err(failure.hint(format!("allow it with `dbfs bucket set {name} --public on`")));
+    }
+    Ok(())
+}
+
 async fn list(console: &Console, client: &Client, path: &RemotePath) -> Result<(), Failure> {
     let row = |grant: &Grant| {
-        vec![console.name_out(grant.path.as_str()), grant.grantee.to_string(), grant.rights.to_string()]
+        let state = if grant.suspended { SUSPENDED } else { "" }.to_owned();
+        vec![console.name_out(grant.path.as_str()), grant.grantee.to_string(), grant.rights.to_string(), state]
     };
     let mut header = ["PATH", "GRANTEE", "RIGHTS"].as_slice();
     let mut pages = client.list_grants(path);
@@ -253,16 +333,22 @@ async fn explain(console: &Console, client: &Client, path: &RemotePath, user: Op
 /// Describes why the user has or lacks `right` at `path`.
 fn deciding_rule(explanation: &Explanation, path: &RemotePath, right: Rights) -> String {
     let user = &explanation.user;
-    let grants = explanation.grants.iter().filter(|grant| grant.rights.contains(right));
-    let grants: Vec<String> = grants.map(|grant| format!("grant to {} on {}", grant.grantee, grant.path)).collect();
-    match &explanation.key {
-        _ if explanation.disabled => format!("{user} is disabled"),
+    let rule = match &explanation.key {
+        _ if explanation.disabled => Some(format!("{user} is disabled")),
         Some(key) if !key.rights.contains(right) || !key.path.contains(path) => {
-            format!("the access key is limited to {} on {}", key.rights, key.path)
+            Some(format!("the access key is limited to {} on {}", key.rights, key.path))
         }
-        _ if !explanation.rights.contains(right) => "no grant".to_owned(),
-        _ if explanation.owner => format!("{user} owns the bucket"),
-        _ if explanation.admin => format!("{user} is an administrator"),
-        _ => grants.join("; "),
-    }
+        _ if !explanation.rights.contains(right) => Some("no grant".to_owned()),
+        _ if explanation.owner => Some(format!("{user} owns the bucket")),
+        _ if explanation.admin => Some(format!("{user} is an administrator")),
+        _ => None,
+    };
+    // A grant to everyone is named even if another rule decides, because it makes the path public.
+    let is_named =
+        |grant: &&Grant| grant.rights.contains(right) && (rule.is_none() || grant.grantee == Grantee::Everyone);
+    let grants = explanation.grants.iter().filter(is_named).map(|grant| {
+        let text = format!("grant to {} on {}", grant.grantee, grant.path);
+        if grant.suspended { format!("{text} {SUSPENDED}") } else { text }
+    });
+    rule.iter().cloned().chain(grants).collect::<Vec<_>>().join("; ")
 }

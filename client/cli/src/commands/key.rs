@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use client::Client;
-use client::access::{AccessKey, CreatedKey, NewKey, Rights};
+use client::access::{AccessKey, CreatedKey, KeyCredentials, NewKey, Rights};
 use client::names::GatewayState;
 use common::path::RemotePath;
 use common::units::Span;
@@ -13,12 +13,13 @@ use proto::error::ErrorCode;
 use proto::rights::KEYS_PER_USER_MAX;
 use serde_json::json;
 
-use crate::commands::preflight::{parse_name, print_planned};
+use crate::commands::preflight::{self, parse_name, print_planned};
 use crate::context::Context;
 use crate::options::{ACCESS_KEY_ID, SECRET_ACCESS_KEY};
 use crate::output::failure::Failure;
 use crate::output::human;
 use crate::output::json::WithExtra;
+use crate::secret;
 use crate::transfer::remote::Remote;
 
 /// How long `key create` waits to learn the S3 endpoint, which it needs only for a hint.
@@ -29,6 +30,7 @@ const ENDPOINT_WAIT_MAX: Duration = Duration::from_secs(2);
 #[command(after_help = "\
 Examples:
   dbfs key create --path /me/backups --rights write --expires 90d
+  dbfs key create --name app --id app-key --secret-stdin < app.secret
   dbfs key revoke DBFS0123456789ABCDEF
 
 Commands use the key in DBFS_ACCESS_KEY_ID and DBFS_SECRET_ACCESS_KEY instead of any other login. Without a \
@@ -64,6 +66,15 @@ enum Verb {
 
 #[derive(Clone, Debug, clap::Args)]
 struct CreateArgs {
+    /// A label that `dbfs key list` shows
+    #[arg(long, value_parser = parse_name)]
+    name: Option<String>,
+    /// Use this id instead of a random one (admin). Creating an identical key again changes nothing
+    #[arg(long, value_parser = parse_name, requires = "secret_stdin")]
+    id: Option<String>,
+    /// With --id: read the secret from the first line of stdin
+    #[arg(long, requires = "id")]
+    secret_stdin: bool,
     /// The key works only at and below this path
     #[arg(long, default_value = "/")]
     path: String,
@@ -101,9 +112,10 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
             }
             let row = |key: &AccessKey| {
                 let (path, created) = (console.name_out(key.path.as_str()), human::date(key.created));
-                vec![key.id.clone(), key.user.clone(), path, key.rights.to_string(), created, expiry(key.expires_in)]
+                let (expiry, name) = (expiry(key.expires_in), console.name_out(&key.name));
+                vec![key.id.clone(), key.user.clone(), path, key.rights.to_string(), created, expiry, name]
             };
-            let header = ["ID", "USER", "PATH", "RIGHTS", "CREATED (UTC)", "EXPIRY"];
+            let header = ["ID", "USER", "PATH", "RIGHTS", "CREATED (UTC)", "EXPIRY", "NAME"];
             console.table_with_header(&header, &keys.iter().map(row).collect::<Vec<_>>(), &[])
         }
         Verb::Revoke { id, dry_run } => {
@@ -126,6 +138,12 @@ async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
     if new.lifetime == Some(Duration::ZERO) {
         return Err(Failure::usage("--expires must be above zero").hint("omit it for a key that never expires"));
     }
+    new.name = args.name.unwrap_or_default();
+    if let Some(id) = args.id {
+        console.check_stdin()?;
+        let secret = context.run_prompt(|_| secret::read_stdin_line("secret")).await?;
+        new.credentials = Some(KeyCredentials::new(id, secret.text));
+    }
     // Without stdout, the secret would be lost.
     console.check_stdout()?;
     let client = context.connection(remote.profile.as_deref()).await?.client;
@@ -137,10 +155,15 @@ async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
         check_new(&client, &new).await?;
         return print_planned(console, new.path.as_str(), &format!("create an access key that allows {scope}"));
     }
-    let CreatedKey { key, credentials, .. } = client.create_key(new).await?;
+    let CreatedKey { key, credentials, existed, .. } = client.create_key(new).await?;
     if console.is_json() {
-        return console
-            .document(&WithExtra { extra: json!({ "secret_access_key": credentials.secret() }), object: &key });
+        let extra = json!({ "secret_access_key": credentials.secret(), "changed": !existed });
+        return console.document(&WithExtra { extra, object: &key });
+    }
+    if args.secret_stdin {
+        let state = if existed { "already exists" } else { "created" };
+        let scope = format!("{} on {}, and {}", key.rights, key.path, expiry(key.expires_in));
+        return console.line(&console.name_out(&format!("access key {} {state}; it allows {scope}", key.id)));
     }
     console.line(&format!("{ACCESS_KEY_ID}={}", credentials.id()))?;
     console.line(&format!("{SECRET_ACCESS_KEY}={}", credentials.secret()))?;
@@ -160,9 +183,43 @@ async fn s3_endpoint(context: &Context, client: &Client) -> Option<String> {
     report.gateways.into_iter().filter(|one| one.state == GatewayState::Live).find_map(|one| one.s3_url)
 }
 
+/// The supernodes' rules for the parts of a key that its creator chooses. No message repeats its input.
+pub(crate) fn check_chosen(name: &str, id: Option<&str>, secret: Option<&str>) -> Result<(), &'static str> {
+    let is_printable =
+        |text: &str, min, max| (min..=max).contains(&text.chars().count()) && !text.chars().any(char::is_control);
+    let is_safe = |c: char| c.is_ascii_alphanumeric() || "-_.~".contains(c);
+    let looks_generated = |id: &str| {
+        let id = id.to_ascii_lowercase();
+        id.len() == 20 && id.strip_prefix("dbfs").is_some_and(|rest| rest.chars().all(|c| c.is_ascii_hexdigit()))
+    };
+    if !is_printable(name, 0, 64) || name.trim() != name {
+        Err("the name of an access key has at most 64 printable characters, and no space at either end")
+    } else if id.is_some_and(|id| !is_printable(id, 3, 128) || !id.chars().all(is_safe)) {
+        Err("the id of an access key has 3 to 128 letters, digits, '-', '_', '.' or '~'")
+    } else if id.is_some_and(looks_generated) {
+        Err("ids that consist of DBFS and 16 hexadecimal digits are reserved for generated keys")
+    } else if secret.is_some_and(|secret| !is_printable(secret, 8, 128)) {
+        Err("the secret of an access key has 8 to 128 printable characters")
+    } else {
+        Ok(())
+    }
+}
+
 /// The checks of a dry run.
 async fn check_new(client: &Client, new: &NewKey) -> Result<(), Failure> {
-    if client.list_keys(new.user.as_deref()).await?.len() as u64 >= KEYS_PER_USER_MAX {
+    if !new.name.is_empty() || new.credentials.is_some() {
+        client.require_public_read().await?;
+    }
+    let keys = client.list_keys(new.user.as_deref()).await?;
+    let chosen = new.credentials.as_ref().map(KeyCredentials::id);
+    check_chosen(&new.name, chosen, new.credentials.as_ref().map(KeyCredentials::secret))
+        .map_err(|reason| Failure::of(ErrorCode::Invalid, reason))?;
+    if chosen.is_some() {
+        preflight::require_admin(client).await?;
+    }
+    if keys.iter().filter(|key| chosen.is_none_or(|id| !key.id.eq_ignore_ascii_case(id))).count() as u64
+        >= KEYS_PER_USER_MAX
+    {
         return Err(Failure::of(ErrorCode::AccessLimit, format!("a user has at most {KEYS_PER_USER_MAX} access keys")));
     }
     if let Some(name) = new.path.bucket()

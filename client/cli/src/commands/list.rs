@@ -3,6 +3,7 @@
 use common::path::RemotePath;
 use proto::names::v1 as wire;
 
+use crate::commands::public::PublicPaths;
 use crate::connection::Connection;
 use crate::context::Context;
 use crate::output::console::{Colour, Console};
@@ -57,7 +58,9 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let recursive = args.recursive || remote.is_none();
     let place = SpoolStorage::from_context(context);
     let mut listing = Listing {
-        console: &context.console,
+        context,
+        public: PublicPaths::look_up(&connection.client, remote.iter().map(|remote| &remote.path)),
+        first_public: None,
         long: args.long,
         whole_paths: recursive,
         sort: args.sort,
@@ -105,6 +108,7 @@ async fn walk(
     let resolved = resolve::expand(context, client, place, std::slice::from_ref(remote), below).await?;
     let several = resolved.by_pattern;
     listing.whole_paths |= several;
+    listing.public.wait(context).await;
     for entry in resolved.entries() {
         let entry = entry?;
         if entry.is_file() || (several && !recursive) {
@@ -118,7 +122,10 @@ async fn walk(
 
 /// Prints the entries of a listing in batches. Sorts them first if the order is not by name.
 struct Listing<'a> {
-    console: &'a Console,
+    context: &'a Context,
+    public: PublicPaths,
+    /// The first listed entry that is public.
+    first_public: Option<RemotePath>,
     long: bool,
     whole_paths: bool,
     sort: Sort,
@@ -133,6 +140,7 @@ struct Listing<'a> {
 impl Listing<'_> {
     async fn add_pages(&mut self, mut pages: Pages) -> Result<(), Failure> {
         while let Some(page) = pages.next_page().await? {
+            self.public.wait(self.context).await;
             page.into_iter().try_for_each(|entry| self.add(entry))?;
             // Prints the batch now, so that the output is not delayed until the next page arrives.
             self.print_batch()?;
@@ -167,19 +175,32 @@ impl Listing<'_> {
                 self.add_in_order(Entry::try_from(entry?)?)?;
             }
         }
-        self.print_batch()
+        self.print_batch()?;
+        // Scripts read the lines as names, so a pipe gets the remark on stderr.
+        let console = &self.context.console;
+        if let Some(grants) =
+            self.first_public.filter(|_| !console.is_screen()).and_then(|at| self.public.describe(&at))
+        {
+            console.note(&console.name(&format!("the listing has public entries: {grants}")));
+        }
+        Ok(())
     }
 
     fn print_batch(&mut self) -> Result<(), Failure> {
         let entries = std::mem::take(&mut self.together);
-        if self.console.is_json() {
-            return entries.iter().try_for_each(|entry| self.console.object(entry));
+        let (console, public) = (&self.context.console, &self.public);
+        if console.is_json() {
+            return entries.iter().try_for_each(|entry| console.object(&public.mark(&entry.path, entry)));
         }
-        for line in format_entries(self.console, &entries, self.long, self.whole_paths, self.is_first) {
-            self.console.line(&line)?;
+        for line in format_entries(console, &entries, public, self.long, self.whole_paths, self.is_first) {
+            console.line(&line)?;
+        }
+        if self.first_public.is_none() {
+            let mut paths = entries.iter().map(|entry| &entry.path);
+            self.first_public = paths.find(|path| !public.rights_at(path).is_empty()).cloned();
         }
         self.is_first &= entries.is_empty();
-        self.console.flush()
+        console.flush()
     }
 }
 
@@ -187,6 +208,7 @@ impl Listing<'_> {
 pub(crate) fn format_entries(
     console: &Console,
     entries: &[Entry],
+    public: &PublicPaths,
     long: bool,
     whole_paths: bool,
     is_first: bool,
@@ -194,13 +216,14 @@ pub(crate) fn format_entries(
     let name = |entry: &Entry| {
         let text = if whole_paths { entry.path.as_str() } else { entry.path.name().unwrap_or("/") };
         let text = console.name_out(text);
-        match entry.is_file() {
+        let name = match entry.is_file() {
             true if entry.is_lost() && console.is_screen() => {
                 console.paint_out(Colour::Red, &format!("{text}  (lost)"))
             }
             true => text,
             false => console.paint_out(Colour::Bold, &format!("{text}/")),
-        }
+        };
+        name + &public.suffix(console, entry)
     };
     if !long {
         // Scripts read these lines as names, so a pipe gets the remark on stderr.

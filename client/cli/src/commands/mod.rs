@@ -31,6 +31,7 @@ mod mv_warnings;
 pub mod node;
 pub(crate) mod placement;
 pub(crate) mod preflight;
+mod public;
 pub(crate) mod quota;
 pub(crate) mod rebalance;
 pub(crate) mod replication;

@@ -11,6 +11,7 @@ use futures::{StreamExt, TryStreamExt};
 use proto::error::ErrorCode;
 use serde_json::json;
 
+use crate::commands::public::PublicPaths;
 use crate::commands::{mv_between_buckets, mv_warnings};
 use crate::context::Context;
 use crate::output::failure::Failure;
@@ -88,6 +89,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let planning = Box::pin(async {
         let client = context.connection(profile).await?.client;
         let place = SpoolStorage::from_context(context);
+        let mut public = PublicPaths::look_up(&client, [&to.path]);
         let sources = mv_between_buckets::remaining_sources(context, &client, &sources, &to).await?;
         let resolved = resolve::expand(context, &client, &place, &sources, NestedSources::LeaveOut).await?;
         let meaning = plan(&client, &place, &sources, &resolved, &to, args.replace).await?;
@@ -95,6 +97,8 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         let leaving = || moves.filter_by_bucket(false);
         let copies = mv_between_buckets::plan(&moves.client, &place, leaving, &to.path, args.replace).await?;
         mv_warnings::print(&context.console, &moves.client, || moves.all()).await?;
+        public.wait(context).await;
+        public.note_targets(&context.console, moves.all().flatten().map(|(_, target)| target));
         Ok((moves, copies))
     });
     let (moves, copies) = context.shutdown.guard(planning).await.unwrap_or_else(|| Err(Failure::interrupted()))?;

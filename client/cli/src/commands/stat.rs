@@ -3,6 +3,7 @@
 use proto::metadata::MODIFIED_NANOS;
 use time::UtcDateTime;
 
+use crate::commands::public::PublicPaths;
 use crate::context::Context;
 use crate::output::console::{Colour, Console};
 use crate::output::failure::Failure;
@@ -24,20 +25,22 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let remotes = parse_remotes(&args.paths)?;
     let connection = context.connection(profile_of(&remotes)?).await?;
     let place = SpoolStorage::from_context(context);
+    let mut public = PublicPaths::look_up(&connection.client, remotes.iter().map(|remote| &remote.path));
     let resolved = resolve::expand(context, &connection.client, &place, &remotes, NestedSources::Keep).await?;
+    public.wait(context).await;
     let is_single = remotes.len() == 1 && !resolved.by_pattern;
     for entry in resolved.entries() {
         let entry = entry?;
         match (context.console.is_json(), is_single) {
-            (true, true) => context.console.document(&entry)?,
-            (true, false) => context.console.object(&entry)?,
-            (false, _) => describe(context, &entry)?,
+            (true, true) => context.console.document(&public.mark(&entry.path, &entry))?,
+            (true, false) => context.console.object(&public.mark(&entry.path, &entry))?,
+            (false, _) => describe(context, &entry, &public)?,
         }
     }
     Ok(())
 }
 
-fn describe(context: &Context, entry: &Entry) -> Result<(), Failure> {
+fn describe(context: &Context, entry: &Entry, public: &PublicPaths) -> Result<(), Failure> {
     let console = &context.console;
     console.line(&console.name_out(entry.path.as_str()))?;
     let mut rows = Vec::new();
@@ -61,6 +64,10 @@ fn describe(context: &Context, entry: &Entry) -> Result<(), Failure> {
     }
     if !entry.owner.is_empty() {
         row("owner", console.name_out(&entry.owner));
+    }
+    if let Some(grants) = public.describe(&entry.path) {
+        let extent = if public.rights_at(&entry.path).is_empty() { "partly" } else { "yes" };
+        row("public", console.paint_out(Colour::Yellow, &format!("{extent} ({})", console.name_out(&grants))));
     }
     for (key, value) in entry.metadata.iter().filter(|(key, _)| *key != proto::metadata::LOST) {
         let (name, value) = metadata_row(console, key, value);

@@ -63,6 +63,7 @@ service! {
     list_shares_below(ListSharesBelowRequest) -> wire::ListSharesBelowReply;
     revoke_share(RevokeShareRequest) -> wire::Changed;
     open_share(OpenShareRequest) -> wire::OpenShareReply;
+    login_anonymously(LoginAnonymouslyRequest) -> LoginReply;
     save_upload_progress(SaveUploadProgressRequest) -> wire::Changed;
     load_upload_progress(LoadUploadProgressRequest) -> wire::LoadUploadProgressReply;
 }

@@ -108,6 +108,7 @@ impl Names for Supernode {
                 dedupe_window_millis: 1 << 30,
                 inline_file_bytes_max: state.inline_file_bytes_max,
                 takes_batches: false,
+                feature_level: 0,
             })
         };
         self.world.answer("hello", hello).await

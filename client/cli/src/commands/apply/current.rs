@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use client::Client;
-use client::access::{Grantee, Rights};
+use client::access::{AccessKey, Grantee, Rights};
 use client::buckets::BucketDetails;
 use client::names::User;
 use common::path::RemotePath;
@@ -22,6 +22,10 @@ pub(super) struct CurrentState {
     pub(super) grants: BTreeMap<(RemotePath, Grantee), Rights>,
     /// The grant paths that name a file or lie below a file. Only grants that would add rights are checked.
     pub(super) files: BTreeSet<RemotePath>,
+    /// The access keys of the users for whom the input file lists a key, by id in lower case.
+    pub(super) keys: BTreeMap<String, AccessKey>,
+    /// The lower-case ids of the keys whose secret differs from the desired one.
+    pub(super) other_secrets: BTreeSet<String>,
     /// The number of clusters that are not draining. 0 if the input file sets no `clusters`.
     pub(super) clusters: usize,
 }
@@ -39,6 +43,14 @@ impl CurrentState {
             let groups = client.list_groups(None).all().await?;
             current.groups = groups.into_iter().map(|group| (group.name, BTreeSet::from_iter(group.members))).collect();
         }
+        if desired.uses_public_read_level() {
+            client.require_public_read().await?;
+        }
+        for user in current.users.keys().filter(|user| desired.keys.iter().any(|key| key.user == **user)) {
+            current
+                .keys
+                .extend(client.list_keys(Some(user)).await?.into_iter().map(|key| (key.id.to_ascii_lowercase(), key)));
+        }
         if desired.buckets.iter().any(|bucket| bucket.config().clusters.is_some()) {
             let (replication, clusters) = (client.replication_status().await?, client.status().await?.clusters);
             current.clusters = clusters.iter().filter(|cluster| !replication.is_draining(&cluster.name)).count();
@@ -49,8 +61,11 @@ impl CurrentState {
             let path = &key.0;
             let Some(bucket) = path.bucket().filter(|bucket| current.buckets.contains_key(*bucket)) else { continue };
             if listed.insert(bucket.to_owned()) {
-                let grants = client.list_grants(&RemotePath::root().join(bucket)?).all().await?;
-                current.grants.extend(grants.into_iter().map(|grant| ((grant.path, grant.grantee), grant.rights)));
+                // A bucket's public ACL may be listed separately from another grant to everyone.
+                for grant in client.list_grants(&RemotePath::root().join(bucket)?).all().await? {
+                    let rights = current.grants.entry((grant.path, grant.grantee)).or_default();
+                    *rights = rights.union(grant.rights);
+                }
             }
             if !current.grants.get(&key).copied().unwrap_or_default().contains(grant.rights)
                 && checked.insert(path.clone())

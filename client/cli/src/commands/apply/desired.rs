@@ -1,4 +1,4 @@
-//! The input file of `dbfs apply`: the desired users, buckets, groups and grants.
+//! The input file of `dbfs apply`: the desired users, buckets, groups, grants and access keys.
 //!
 //! This file checks everything that does not depend on the installation; `plan.rs` checks the rest.
 
@@ -17,7 +17,8 @@ use serde::{Deserialize, Deserializer};
 use serde_saphyr::Spanned;
 
 use crate::commands::bucket::options::BucketOptions;
-use crate::commands::grant::check_path;
+use crate::commands::grant::{check_path, check_rights};
+use crate::commands::key::check_chosen;
 use crate::commands::quota::Quota;
 use crate::output::failure::Failure;
 use crate::transfer::remote::Remote;
@@ -29,6 +30,7 @@ pub(super) struct DesiredState {
     pub(super) buckets: Vec<BucketOptions>,
     pub(super) groups: Vec<DesiredGroup>,
     pub(super) grants: Vec<DesiredGrant>,
+    pub(super) keys: Vec<DesiredKey>,
 }
 
 /// A desired user. Fields that are `None` are left unchanged.
@@ -60,6 +62,8 @@ pub(super) struct DesiredGrant {
     pub(super) path: Spanned<String>,
     user: Option<String>,
     group: Option<String>,
+    #[serde(default)]
+    everyone: bool,
     /// The complete set of rights. An empty set removes the grant.
     #[serde(deserialize_with = "list_or_text")]
     pub(super) rights: Rights,
@@ -69,16 +73,68 @@ impl DesiredGrant {
     /// Validates the path and the grantee, which together identify the grant.
     pub(super) fn key(&self, file: &str) -> Result<(RemotePath, Grantee), Failure> {
         let refuse = |reason: &str| invalid_entry(file, &self.path, reason);
-        let remote = self.path.value.parse::<Remote>().map_err(|failure| refuse(&failure.message))?;
-        if remote.profile.is_some() {
-            return Err(refuse("the path of a grant cannot name a profile"));
+        let path = parse_path(&self.path.value).map_err(|reason| refuse(&reason))?;
+        check_path(&path).map_err(|reason| refuse(&reason))?;
+        let grantee = match (self.user.clone(), self.group.clone(), self.everyone) {
+            (Some(user), None, false) => Grantee::User(user),
+            (None, Some(group), false) => Grantee::Group(group),
+            (None, None, true) => Grantee::Everyone,
+            _ => return Err(refuse("a grant needs either a user or a group, or everyone: true")),
+        };
+        check_rights(&grantee, self.rights).map_err(refuse)?;
+        Ok((path, grantee))
+    }
+}
+
+/// A desired access key. Fields that are `None` are left unchanged.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct DesiredKey {
+    pub(super) id: Spanned<String>,
+    pub(super) user: String,
+    pub(super) name: Option<String>,
+    path: Option<String>,
+    /// An empty set revokes the key.
+    #[serde(default, deserialize_with = "some_rights")]
+    pub(super) rights: Option<Rights>,
+    pub(super) secret_file: Option<PathBuf>,
+    /// The name of an environment variable.
+    pub(super) secret_env: Option<String>,
+}
+
+fn some_rights<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Rights>, D::Error> {
+    list_or_text(deserializer).map(Some)
+}
+
+impl DesiredKey {
+    /// Checks everything that does not depend on the installation.
+    fn check(&self) -> Result<(), String> {
+        let id = (!self.is_revoked()).then_some(self.id.value.as_str());
+        check_chosen(self.name.as_deref().unwrap_or_default(), id, None)?;
+        if !self.is_revoked() && self.secret_file.is_some() == self.secret_env.is_some() {
+            return Err("a key needs either secret_file or secret_env".to_owned());
         }
-        check_path(&remote.path).map_err(|reason| refuse(&reason))?;
-        match (self.user.clone(), self.group.clone()) {
-            (Some(user), None) => Ok((remote.path, Grantee::User(user))),
-            (None, Some(group)) => Ok((remote.path, Grantee::Group(group))),
-            _ => Err(refuse("a grant needs either a user or a group")),
-        }
+        self.path().map(drop)
+    }
+
+    pub(super) fn path(&self) -> Result<Option<RemotePath>, String> {
+        self.path.as_deref().map(parse_path).transpose()
+    }
+
+    /// Ids are unique in any letter case.
+    pub(super) fn folded_id(&self) -> String {
+        self.id.value.to_ascii_lowercase()
+    }
+
+    pub(super) fn is_revoked(&self) -> bool {
+        self.rights == Some(Rights::NONE)
+    }
+}
+
+fn parse_path(text: &str) -> Result<RemotePath, String> {
+    match text.parse::<Remote>().map_err(|failure| failure.message.clone())? {
+        Remote { profile: None, path, .. } => Ok(path),
+        _ => Err("the path cannot name a profile".to_owned()),
     }
 }
 
@@ -117,6 +173,10 @@ impl DesiredState {
         check_distinct("user", file, desired.users.iter().map(|user| &user.name))?;
         check_distinct("bucket", file, desired.buckets.iter().map(|bucket| &bucket.name))?;
         check_distinct("group", file, desired.groups.iter().map(|group| &group.name))?;
+        check_distinct("key", file, desired.keys.iter().map(|key| &key.id))?;
+        for key in &desired.keys {
+            key.check().map_err(|reason| invalid_entry(file, &key.id, &reason))?;
+        }
         for user in &desired.users {
             check_name(&user.name.value).map_err(|reason| invalid_entry(file, &user.name, &reason))?;
             check_quota(file, &user.name, user.quota)?;
@@ -156,6 +216,11 @@ impl DesiredState {
     pub(super) fn uses_shared_access(&self) -> bool {
         !self.groups.is_empty() || !self.grants.is_empty()
     }
+
+    /// Whether the file has keys or grants to everyone.
+    pub(super) fn uses_public_read_level(&self) -> bool {
+        !self.keys.is_empty() || self.grants.iter().any(|grant| grant.everyone)
+    }
 }
 
 fn check_quota(file: &str, name: &Spanned<String>, quota: Option<Quota>) -> Result<(), Failure> {
@@ -177,7 +242,7 @@ pub(super) fn invalid_entry(file: &str, name: &Spanned<String>, reason: &str) ->
 fn check_distinct<'a>(kind: &str, file: &str, names: impl Iterator<Item = &'a Spanned<String>>) -> Result<(), Failure> {
     let mut lines = BTreeMap::new();
     for name in names {
-        if let Some(first) = lines.insert(&name.value, name.referenced.line()) {
+        if let Some(first) = lines.insert(name.value.to_ascii_lowercase(), name.referenced.line()) {
             return Err(invalid_entry(file, name, &format!("the {kind} is listed at line {first} and again")));
         }
     }
@@ -207,6 +272,13 @@ mod tests {
             ("grants:\n- {path: /a, user: b}", "rights"),
             ("grants:\n- {path: /, user: b, rights: read}", "not /"),
             ("grants:\n- {path: /a, user: b, group: c, rights: read}", "either a user or a group"),
+            ("grants:\n- {path: /a, user: b, everyone: true, rights: read}", "either a user or a group"),
+            ("grants:\n- {path: /a, everyone: false, rights: read}", "everyone: true"),
+            ("grants:\n- {path: /a, everyone: true, rights: [read, write]}", "only read and list"),
+            ("keys:\n- {id: a/b, user: b, secret_env: S}", "3 to 128 letters"),
+            ("keys:\n- {id: app, user: b}", "either secret_file or secret_env"),
+            ("keys:\n- {id: app, user: b, secret: in-the-file}", "secret"),
+            ("\nkeys: [{id: app, user: b, rights: []}, {id: APP, user: c, rights: []}]", "and again"),
             ("\ngrants: [{path: /a, user: b, rights: []}, {path: /a/, user: b, rights: read}]", "and again"),
         ] {
             let failure = DesiredState::parse(text, "i.yaml").unwrap_err();

@@ -1,6 +1,6 @@
 //! Applies one step of the plan of `dbfs apply`. If a step fails halfway, the next run plans the rest.
 
-use client::access::Rights;
+use client::access::{KeyCredentials, Rights};
 use client::buckets::ConfigureMode;
 use client::names::{NewUser, Role};
 use client::{Client, Error};
@@ -12,11 +12,12 @@ use super::step::{Action, Change, Kind, Step};
 use crate::output::failure::Failure;
 use crate::secret;
 
-/// `password` is set if the step creates a user.
+/// `password` is set if the step creates a user, and `credentials` if it is for a key that must exist.
 pub(super) async fn execute(
     client: &Client,
     step: &Step,
     password: Option<Password>,
+    credentials: Option<&KeyCredentials>,
     random: &Random,
 ) -> Result<(), Failure> {
     let (name, is_new) = (&step.name, step.action == Action::Create);
@@ -47,6 +48,14 @@ pub(super) async fn execute(
         Kind::Grant(grantee) => {
             if let [Change::Rights { from, to }] = *step.changes.as_slice() {
                 client.change_grant(&name.parse()?, grantee, to.without(from), Rights::ALL.without(to)).await?;
+            }
+        }
+        Kind::Key { user, key } => {
+            if step.action == Action::Change {
+                client.revoke_key(name).await?;
+            }
+            if let Some(credentials) = credentials.filter(|_| step.action != Action::Unchanged) {
+                client.create_key(key.to_new_key(user, credentials.clone())).await?;
             }
         }
     }

@@ -11,6 +11,8 @@ groups: [{name: team, members: [ada]}]
 grants:
   - {path: /projects/plans, group: team, rights: [list, read]}
   - {path: /projects, user: ada, rights: 'list,write'}
+  - {path: /projects/site, everyone: true, rights: read}
+keys: [{id: robot, user: ada, name: backup, path: /projects, rights: [read], secret_env: SECRET}]
 ";
 
 #[test]

@@ -1,4 +1,4 @@
-//! `dbfs apply`: creates and updates users, buckets, groups and grants to match a file.
+//! `dbfs apply`: creates and updates users, buckets, groups, grants and access keys to match a file.
 //!
 //! Invariant: anything that the file does not mention is left unchanged, and applying the file again changes nothing.
 //! All possible checks run before the first change.
@@ -6,6 +6,7 @@
 mod current;
 mod desired;
 mod execute;
+mod keys;
 mod passwords;
 mod plan;
 mod step;
@@ -28,7 +29,7 @@ use execute::execute;
 use plan::plan;
 use step::{Action, Kind, Step};
 
-/// Makes users, buckets, groups and grants match a YAML file (admin).
+/// Makes users, buckets, groups, grants and access keys match a YAML file (admin).
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "\
 An example file with every key:
@@ -60,15 +61,24 @@ An example file with every key:
       trash_strict: off              # on: a write never purges the trash
       links: on                      # or off
       link_max_age: 30d              # or forever
+      public: on                     # off: forbids grants to everyone
   groups:
     - name: team
       members: [ada]                 # exactly these users
   grants:
     - path: /projects/plans
-      group: team                    # or user: NAME
+      group: team                    # or user: NAME, or everyone: true
       rights: [list, read]           # exactly these rights; [] removes the grant
-Objects and settings that the file does not mention are left unchanged. password_file is relative to \
-the directory of the YAML file, and its first line is the password.")]
+  keys:
+    - id: backup-robot
+      user: ada
+      secret_file: robot.secret      # or secret_env: VARIABLE
+      name: nightly backup
+      path: /projects                # initially /
+      rights: [list, read]           # initially all except manage; [] revokes the key
+Objects and settings that the file does not mention are left unchanged. password_file and secret_file are \
+relative to the directory of the YAML file, and only their first line is used. A key that differs, also in its secret, \
+is revoked and created again.")]
 pub struct Args {
     /// The file (YAML), or - for stdin
     #[arg(short, long, value_name = "FILE")]
@@ -98,9 +108,11 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let connection = context.connection(None).await?;
     let client = &connection.client;
     let caller = preflight::require_admin(client).await?;
-    let steps = plan(&desired, &label, &CurrentState::read(client, &desired, &label).await?, &caller.name)?;
-    check_buckets(client, &desired, &label, &steps).await?;
     let directory = if is_stdin { Path::new("") } else { args.file.parent().unwrap_or(Path::new("")) };
+    let mut current = CurrentState::read(client, &desired, &label).await?;
+    let secrets = keys::read_secrets(context, &desired, &mut current, &label, directory).await?;
+    let steps = plan(&desired, &label, &current, &caller.name)?;
+    check_buckets(client, &desired, &label, &steps).await?;
     let mut passwords = passwords::read(console, &desired, &label, &steps, directory)?;
     if args.dry_run {
         return steps.iter().try_for_each(|step| print(context, step, true));
@@ -110,7 +122,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     for step in remaining.by_ref() {
         // Steps for users run first, so a later step for a bucket or group of the same name never takes the password.
         let password = passwords.remove(step.name.as_str());
-        let done = execute(client, step, password, &context.seams.random).await;
+        let done = execute(client, step, password, secrets.get(&step.name), &context.seams.random).await;
         // If the servers are unreachable, every remaining step would time out too.
         let is_cut_off = done.as_ref().is_err_and(|failure| failure.retryable);
         result.add(&step.title(), done, |()| print(context, step, false))?;

@@ -46,7 +46,7 @@ pub(super) fn read<'a>(
             }
             Password::Missing(file)
         } else {
-            let password = secret::read_password_file(console, &file)?;
+            let password = secret::read_file(console, &file, "password")?;
             check_password(&password)
                 .map_err(|reason| invalid_entry(label, &user.name, &format!("{}: {reason}", file.display())))?;
             Password::Known(password)

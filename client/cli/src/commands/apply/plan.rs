@@ -1,6 +1,6 @@
 //! Computes the differences between the input file of `dbfs apply` and the installation. Performs no I/O.
 //!
-//! Invariant: each step is checked against the state that the earlier steps leave, including the servers' limits.
+//! Invariant: each step is checked against the state that the earlier steps leave, including the servers' fixed limits.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,11 +9,11 @@ use client::buckets::BucketDetails;
 use client::names::Role;
 use common::units::ByteCount;
 use proto::COPIES_DEFAULT;
-use proto::rights::{BUCKETS_PER_USER_MAX, GRANTS_PER_BUCKET_MAX, GROUPS_MAX, GROUPS_PER_USER_MAX};
+use proto::rights::{GRANTS_PER_BUCKET_MAX, GROUPS_MAX, GROUPS_PER_USER_MAX, KEYS_PER_USER_MAX};
 
 use super::current::CurrentState;
-use super::desired::{DesiredGrant, DesiredGroup, DesiredState, DesiredUser, invalid_entry};
-use super::step::{Change, Kind, Step};
+use super::desired::{DesiredGrant, DesiredGroup, DesiredKey, DesiredState, DesiredUser, invalid_entry};
+use super::step::{Action, Change, Kind, Step};
 use crate::commands::bucket::options::BucketOptions;
 use crate::commands::bucket::setting;
 use crate::commands::quota::Quota;
@@ -41,6 +41,9 @@ pub(super) fn plan(
     for grant in &desired.grants {
         steps.push(planner.plan_grant(grant, file)?);
     }
+    for key in &desired.keys {
+        steps.push(planner.plan_key(key).map_err(|reason| invalid_entry(file, &key.id, &reason))?);
+    }
     Ok(steps)
 }
 
@@ -50,6 +53,8 @@ struct Planner<'a> {
     accounts: BTreeMap<String, Account>,
     /// Every bucket, with its number of grants.
     buckets: BTreeMap<String, u64>,
+    /// The buckets that forbid grants to everyone.
+    private_buckets: BTreeSet<String>,
     groups: BTreeSet<String>,
 }
 
@@ -58,8 +63,8 @@ struct Planner<'a> {
 struct Account {
     quota: Option<ByteCount>,
     used_bytes: u64,
-    buckets: u64,
     groups: u64,
+    keys: u64,
 }
 
 impl<'a> Planner<'a> {
@@ -69,8 +74,8 @@ impl<'a> Planner<'a> {
             accounts
                 .insert(name.clone(), Account { quota: user.quota, used_bytes: user.used.get(), ..Account::default() });
         }
-        for details in current.buckets.values() {
-            accounts.entry(details.bucket.owner.clone()).or_default().buckets += 1;
+        for key in current.keys.values() {
+            accounts.entry(key.user.clone()).or_default().keys += 1;
         }
         for member in current.groups.values().flatten() {
             accounts.entry(member.clone()).or_default().groups += 1;
@@ -79,7 +84,9 @@ impl<'a> Planner<'a> {
         for bucket in current.grants.keys().filter_map(|(path, _)| path.bucket()) {
             *buckets.entry(bucket.to_owned()).or_default() += 1;
         }
-        Self { current, accounts, buckets, groups: current.groups.keys().cloned().collect() }
+        let private = current.buckets.iter().filter(|(_, details)| details.public == Some(false));
+        let private_buckets = private.map(|(name, _)| name.clone()).collect();
+        Self { current, accounts, buckets, private_buckets, groups: current.groups.keys().cloned().collect() }
     }
 
     fn account(&mut self, name: &str) -> Result<&mut Account, String> {
@@ -102,7 +109,7 @@ impl<'a> Planner<'a> {
             return Err("a new user gets a bucket of the same name, but that bucket already exists");
         }
         let (role, enabled) = known.map_or((Role::User, true), |known| (known.role, known.enabled));
-        let account = self.accounts.entry(name.clone()).or_insert(Account { buckets: 1, ..Account::default() });
+        let account = self.accounts.entry(name.clone()).or_default();
         let changes = [
             user.role.filter(|to| *to != role).map(|to| Change::Role { from: role, to }),
             quota_change(account.quota, user.quota),
@@ -129,6 +136,11 @@ impl<'a> Planner<'a> {
             (Some(_), None) => {}
         }
         self.buckets.entry(name.clone()).or_default();
+        if config.public == Some(false) {
+            self.private_buckets.insert(name.clone());
+        } else if config.public == Some(true) {
+            self.private_buckets.remove(name);
+        }
         let available = self.current.clusters;
         if config.clusters.is_some_and(|to| !(1..=available).contains(&(to as usize))) {
             return Err(format!("clusters must be 1 to {available}, the number of clusters that are not draining"));
@@ -143,16 +155,13 @@ impl<'a> Planner<'a> {
     /// Charges a bucket of `bytes` to the user `to` instead of `from`.
     fn assign_bucket(&mut self, from: Option<&String>, to: &str, bytes: u64) -> Result<(), String> {
         let new = self.account(to)?;
-        (new.buckets, new.used_bytes) = (new.buckets + 1, new.used_bytes.saturating_add(bytes));
-        if new.buckets > BUCKETS_PER_USER_MAX {
-            return Err(format!("{to} would own more than {BUCKETS_PER_USER_MAX} buckets"));
-        }
+        new.used_bytes = new.used_bytes.saturating_add(bytes);
         if bytes > 0 && new.quota.is_some_and(|quota| new.used_bytes > quota.get()) {
             return Err(format!("the bucket does not fit into the quota of {to}"));
         }
         if let Some(from) = from {
             let old = self.account(from)?;
-            (old.buckets, old.used_bytes) = (old.buckets - 1, old.used_bytes.saturating_sub(bytes));
+            old.used_bytes = old.used_bytes.saturating_sub(bytes);
         }
         Ok(())
     }
@@ -186,7 +195,7 @@ impl<'a> Planner<'a> {
         let is_known = match &grantee {
             Grantee::User(name) => self.accounts.contains_key(name),
             Grantee::Group(name) => self.groups.contains(name),
-            _ => false,
+            _ => true,
         };
         if !is_known {
             return refuse(&format!("there is no {grantee}"));
@@ -196,6 +205,10 @@ impl<'a> Planner<'a> {
         };
         if !from.contains(to) && self.current.files.contains(&path) {
             return refuse("a grant needs a bucket or a directory, not a file");
+        }
+        let is_private = path.bucket().is_some_and(|bucket| self.private_buckets.contains(bucket));
+        if grantee == Grantee::Everyone && !from.contains(to) && is_private {
+            return refuse("the bucket forbids grants to everyone; give it public: on");
         }
         *count = *count + u64::from(!to.is_empty()) - u64::from(!from.is_empty());
         if *count > GRANTS_PER_BUCKET_MAX {
@@ -208,6 +221,25 @@ impl<'a> Planner<'a> {
             !is_new,
             [(from != to).then_some(Change::Rights { from, to })],
         ))
+    }
+
+    fn plan_key(&mut self, desired: &DesiredKey) -> Result<Step, String> {
+        let (id, user) = (&desired.folded_id(), &desired.user);
+        let step = desired.plan(self.current.keys.get(id), self.current.other_secrets.contains(id))?;
+        let Kind::Key { key, .. } = &step.kind else { return Ok(step) };
+        let lacks_bucket = key.path.bucket().is_some_and(|bucket| !self.buckets.contains_key(bucket));
+        let account = self.account(user)?;
+        match step.action {
+            Action::Unchanged => {}
+            _ if key.rights.is_empty() => account.keys -= 1,
+            _ if lacks_bucket => return Err("there is no such bucket".to_owned()),
+            Action::Create if account.keys >= KEYS_PER_USER_MAX => {
+                return Err(format!("{user} would have more than {KEYS_PER_USER_MAX} access keys"));
+            }
+            Action::Create => account.keys += 1,
+            Action::Change => {}
+        }
+        Ok(step)
     }
 }
 
@@ -225,13 +257,20 @@ mod tests {
     use super::*;
 
     /// Plans against an installation with the users `ada` and `bob`, the 5-byte bucket `docs`, and the group `team`,
-    /// which may read `docs`.
+    /// which may read `docs`. `ada` has the key `app`, and the key `old` with an outdated secret.
     fn plan_text(text: &str) -> Result<Vec<Step>, Failure> {
         let user = |name: &str| {
             (name.to_owned(), wire::User { name: name.to_owned(), ..Default::default() }.try_into().unwrap())
         };
         let docs = wire::Bucket { owner: "ada".to_owned(), bucket_used_bytes: 5, ..Default::default() };
+        let key = |id: &str| {
+            let (access_key_id, user, path) = (id.to_owned(), "ada".to_owned(), "/docs".to_owned());
+            let key = proto::access::v1::AccessKey { access_key_id, user, path, rights: 2, ..Default::default() };
+            (id.to_owned(), key.try_into().unwrap())
+        };
         let current = CurrentState {
+            keys: [key("app"), key("old")].into(),
+            other_secrets: ["old".to_owned()].into(),
             users: [user("ada"), user("bob")].into(),
             buckets: [("docs".to_owned(), docs.into())].into(),
             groups: [("team".to_owned(), ["ada".to_owned()].into())].into(),
@@ -276,6 +315,23 @@ users: [{name: eve, password_file: p}]";
     }
 
     #[test]
+    fn keys_are_created_replaced_and_revoked() {
+        for (key, line) in [
+            (
+                "id: new, name: CI, secret_env: S",
+                "create     key new of ada: name \"CI\", rights list,read,write,delete",
+            ),
+            ("id: app, secret_env: S", "unchanged  key app of ada"),
+            ("id: app, path: /docs/a/, secret_env: S", "change     key app of ada: path /docs -> /docs/a"),
+            ("id: old, secret_file: s", "change     key old of ada: secret"),
+            ("id: app, name: CI, rights: []", "change     key app of ada: rights read -> none"),
+            ("id: new, rights: []", "unchanged  key new of ada"),
+        ] {
+            assert_eq!(plan_text(&format!("keys: [{{user: ada, {key}}}]")).unwrap()[0].line(), line);
+        }
+    }
+
+    #[test]
     fn matching_or_omitted_settings_are_unchanged() {
         let text = "\
 buckets: [{name: docs, owner: ada, quota: none, audit_reads: false, tier: none, versioning: off}]
@@ -300,7 +356,10 @@ grants: [{path: /docs, group: team, rights: [read]}, {path: /docs, user: bob, ri
             ("grants: [{path: /docs, group: ada, rights: read}]", "no group ada"),
             ("grants: [{path: /none, user: bob, rights: read}]", "no such bucket"),
             ("grants: [{path: /docs/file, user: bob, rights: read}]", "not a file"),
-            (&many("buckets", BUCKETS_PER_USER_MAX, "owner: ada"), "ada would own more"),
+            ("buckets: [{name: docs, public: off}]\ngrants: [{path: /docs, everyone: true, rights: read}]", "forbids"),
+            ("keys: [{id: app, user: bob, secret_env: S}]", "a key of ada has this id"),
+            ("keys: [{id: new, user: eve, secret_env: S}]", "no user"),
+            ("keys: [{id: new, user: ada, path: /none, secret_env: S}]", "no such bucket"),
             (&many("groups", GROUPS_PER_USER_MAX, "members: [ada]"), "ada would be in more"),
         ] {
             let failure = plan_text(text).unwrap_err();

@@ -1,10 +1,12 @@
 //! One step of the plan of `dbfs apply`, and its text and JSON forms.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
-use client::access::{Grantee, Rights};
+use client::access::{Grantee, KeyCredentials, NewKey, Rights};
 use client::buckets::BucketConfig;
 use client::names::Role;
+use common::path::RemotePath;
 use common::units::ByteCount;
 use serde::{Serialize, Serializer};
 use serde_json::Value;
@@ -19,7 +21,7 @@ use crate::output::json::right_names;
 pub(super) struct Step {
     #[serde(flatten)]
     pub(super) kind: Kind,
-    /// The object's name or, for a grant, its path.
+    /// The object's name, a grant's path or a key's id.
     pub(super) name: String,
     pub(super) action: Action,
     pub(super) changes: Vec<Change>,
@@ -39,6 +41,30 @@ pub(super) enum Kind {
     },
     Group,
     Grant(Grantee),
+    Key {
+        user: String,
+        #[serde(skip)]
+        key: KeySettings,
+    },
+}
+
+/// The state of a key after its step.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct KeySettings {
+    pub(super) name: String,
+    pub(super) path: RemotePath,
+    /// Empty if the key must not exist.
+    pub(super) rights: Rights,
+    pub(super) lifetime: Option<Duration>,
+}
+
+impl KeySettings {
+    pub(super) fn to_new_key(&self, user: &str, credentials: KeyCredentials) -> NewKey {
+        let mut new = NewKey::new(self.path.clone(), self.rights);
+        (new.user, new.lifetime) = (Some(user.to_owned()), self.lifetime);
+        (new.name, new.credentials) = (self.name.clone(), Some(credentials));
+        new
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
@@ -76,6 +102,16 @@ pub(super) enum Change {
         #[serde(serialize_with = "as_names")]
         to: Rights,
     },
+    Name {
+        from: String,
+        to: String,
+    },
+    Path {
+        from: String,
+        to: String,
+    },
+    /// The secret of a key, whose values are never shown.
+    Secret,
     /// A setting of a bucket. `from` is `None` if the setting had no value, like the mode of a bucket without a tier.
     #[serde(untagged, serialize_with = "as_field_change")]
     Setting {
@@ -110,6 +146,9 @@ impl Change {
                 (to.key, from.as_ref().map_or("none", |from| &from.text).to_owned(), to.text.clone())
             }
             Self::Rights { from, to } => ("rights", from.to_string(), to.to_string()),
+            Self::Name { from, to } => ("name", format!("{from:?}"), format!("{to:?}")),
+            Self::Path { from, to } => ("path", from.clone(), to.clone()),
+            Self::Secret => return "secret".to_owned(),
             Self::Members { from, to } => {
                 let added = to.difference(from).map(|name| format!(" +{name}"));
                 let removed = from.difference(to).map(|name| format!(" -{name}"));
@@ -139,6 +178,7 @@ impl Step {
             Kind::Bucket { .. } => format!("bucket {name}"),
             Kind::Group => format!("group {name}"),
             Kind::Grant(grantee) => format!("grant {name} to {grantee}"),
+            Kind::Key { user, .. } => format!("key {name} of {user}"),
         }
     }
 

@@ -8,12 +8,13 @@ pub(crate) mod setting;
 use client::Client;
 use client::buckets::{BucketConfig, BucketDetails, ConfigureMode};
 use client::versions::Versioning;
+use common::path::RemotePath;
 use proto::account::check_name_of;
 use proto::error::ErrorCode;
 
 use crate::commands::preflight::{self, print_planned};
+use crate::commands::public::PublicPaths;
 use crate::context::Context;
-use crate::output::console::Console;
 use crate::output::failure::Failure;
 use options::BucketOptions;
 
@@ -26,12 +27,12 @@ pub struct Args {
 
 #[derive(Clone, Debug, clap::Subcommand)]
 enum Verb {
-    /// Creates a bucket (any user may set its quota, versioning, trash and links; the other settings need an admin)
+    /// Creates a bucket (any user may set its quota, versioning, trash, links and public; other settings need an admin)
     Create(ConfigureArgs),
     /// Lists all buckets (admin), or those that you can access
     #[command(visible_alias = "ls")]
     List,
-    /// Changes a bucket (admin; the owner may change its versioning, trash and links)
+    /// Changes a bucket (admin; the owner may change its versioning, trash, links and public)
     Set(ConfigureArgs),
     /// Deletes a bucket and its grants (owner or admin)
     Delete(deletion::Args),
@@ -54,39 +55,49 @@ impl Args {
 
 pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let connection = context.connection(None).await?;
-    let (console, client) = (&context.console, &connection.client);
+    let client = &connection.client;
     match args.verb {
         Verb::Create(args) => {
             check_name_of("bucket", &args.bucket.name.value).map_err(|why| Failure::of(ErrorCode::BucketName, why))?;
             if args.dry_run {
                 preflight::require_login(&connection)?;
             }
-            configure(console, client, &args, ConfigureMode::Create).await
+            configure(context, client, &args, ConfigureMode::Create).await
         }
-        Verb::List => {
-            let buckets = client.list_bucket_details().await?;
-            if console.is_json() {
-                return buckets.iter().try_for_each(|bucket| console.object(bucket));
-            }
-            let rows: Vec<Vec<String>> = buckets.iter().map(|bucket| row::cells(console, bucket)).collect();
-            console.table_with_header(&["BUCKET", "OWNER", "COPIES", "USED"], &rows, &[])
-        }
+        Verb::List => list(context, client).await,
         Verb::Set(args) if args.bucket.config().is_empty() => {
             Err(Failure::usage("nothing to change: `dbfs bucket set --help` lists the settings"))
         }
-        Verb::Set(args) => configure(console, client, &args, ConfigureMode::Change).await,
+        Verb::Set(args) => configure(context, client, &args, ConfigureMode::Change).await,
         Verb::Delete(args) => deletion::run(context, &connection, args).await,
     }
 }
 
+async fn list(context: &Context, client: &Client) -> Result<(), Failure> {
+    let (console, root) = (&context.console, RemotePath::root());
+    let mut public = PublicPaths::look_up(client, [&root]);
+    let buckets = client.list_bucket_details().await?;
+    public.wait(context).await;
+    let mut rows = Vec::new();
+    for details in &buckets {
+        let path = root.join(&details.bucket.name)?;
+        if console.is_json() {
+            console.object(&public.mark(&path, details))?;
+        } else {
+            rows.push(row::cells(console, details).into_iter().chain(public.label(&path, false)).collect());
+        }
+    }
+    console.table_with_header(&["BUCKET", "OWNER", "COPIES", "USED"], &rows, &[])
+}
+
 async fn configure(
-    console: &Console,
+    context: &Context,
     client: &Client,
     args: &ConfigureArgs,
     mode: ConfigureMode,
 ) -> Result<(), Failure> {
     let (name, config, is_new) = (&args.bucket.name.value, args.bucket.config(), mode == ConfigureMode::Create);
-    let settings = setting::list(&config);
+    let (console, settings) = (&context.console, setting::list(&config));
     if args.dry_run {
         client.check_bucket_config(name, &config, mode).await?;
         let options: Vec<_> = settings.iter().map(|it| format!("{} {}", it.key.replace('_', "-"), it.text)).collect();
@@ -96,6 +107,13 @@ async fn configure(
     let bucket = client.configure_bucket(name, &config, mode).await?;
     if !console.is_json() {
         notes(&config, &bucket, is_new).for_each(|note| console.note(note));
+    }
+    if config.public == Some(true) && !is_new {
+        let path = RemotePath::root().join(&bucket.bucket.name)?;
+        match PublicPaths::fetch(context, client, &path).await.describe(&path) {
+            Some(grants) => console.warn(&console.name(&format!("the bucket's grants to everyone apply: {grants}"))),
+            None => console.note("nothing is public yet: see `dbfs grant add --everyone`"),
+        }
     }
     console.answer(&bucket, || {
         if is_new || config.copies.is_none() || settings.len() > 1 {
@@ -129,6 +147,7 @@ fn notes(config: &BucketConfig, bucket: &BucketDetails, is_new: bool) -> impl It
             config.trash.is_some_and(|period| period.is_zero()) && !is_new,
             "deleted files can no longer be restored; `dbfs trash empty` removes the items that are already in the trash",
         ),
+        (config.public == Some(false) && !is_new, "any grants to everyone are suspended until --public on"),
         (sets_limits && versioning == (None, Versioning::Off), "the limits have no effect until --versioning on"),
     ];
     notes.into_iter().filter_map(|(applies, note)| applies.then_some(note))

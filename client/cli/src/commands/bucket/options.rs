@@ -84,6 +84,9 @@ pub(crate) struct BucketOptions {
     /// Limit the lifetime of new and existing share links, for example to 30d, or `forever`
     #[arg(long, value_name = "AGE")]
     link_max_age: Option<Limit<Span>>,
+    /// Allow grants to everyone (on, the initial state), or refuse new ones and suspend the existing ones (off)
+    #[arg(long, value_name = "STATE")]
+    public: Option<Switch>,
 }
 
 /// An option without a value, which is `None` if absent. The alias hides the `Option` from clap, which would fill it.
@@ -111,6 +114,7 @@ impl BucketOptions {
         config.trash_strict = self.trash_strict.map(|switch| switch.0);
         config.links = self.links.map(|switch| switch.0);
         config.link_max_age = self.link_max_age.map(|limit| limit.0.map(Span::get));
+        config.public = self.public.map(|switch| switch.0);
         config
     }
 }
@@ -274,7 +278,7 @@ mod tests {
         let line = "b --owner ada --quota 1KiB --copies 3 --clusters 2 --cluster-ack sync --tier cold --tier-mode move \
                     --tier-after 2d --audit-reads true --max-file-size 9 --allowed-extensions .PDF,txt --versioning on \
                     --keep-versions 0 --keep-versions-for 2m --object-lock --trash off --trash-strict on --links off \
-                    --link-max-age 3d";
+                    --link-max-age 3d --public off";
         let config = from_options(line).unwrap();
         let settings = setting::list(&config);
         let keys: Vec<_> = settings.iter().map(|it| format!("{}: '{}'", it.key, it.text)).collect();

@@ -69,6 +69,7 @@ pub(super) fn cells(console: &Console, details: &BucketDetails) -> Vec<String> {
         Some(false) => Some("no links".to_owned()),
         _ => details.link_max_age.map(|age| format!("links up to {}", span(age))),
     });
+    row.extend((details.public == Some(false)).then(|| "no public access".to_owned()));
     row.extend(details.usage.and_then(describe_breakdown));
     row
 }

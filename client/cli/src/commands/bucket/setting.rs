@@ -50,6 +50,7 @@ pub(crate) fn list(config: &BucketConfig) -> Vec<Setting> {
         config.trash_strict.map(|it| switch("trash_strict", it)),
         config.links.map(|it| switch("links", it)),
         config.link_max_age.map(|it| age("link_max_age", "link_max_age_millis", it)),
+        config.public.map(|it| switch("public", it)),
     ];
     settings.into_iter().flatten().collect()
 }

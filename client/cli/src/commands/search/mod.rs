@@ -5,6 +5,7 @@ mod filter;
 use common::path::RemotePath;
 
 use crate::commands::list;
+use crate::commands::public::PublicPaths;
 use crate::context::Context;
 use crate::output::failure::Failure;
 use crate::output::human;
@@ -72,6 +73,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let path = place.map_or_else(RemotePath::root, |place| place.path);
     let mut left = args.limit.unwrap_or(usize::MAX);
     let mut is_first = true;
+    let mut public = PublicPaths::look_up(&connection.client, [&path]);
     let mut pages = connection.client.search(&path, query);
     while left > 0
         && let Some(mut page) = pages.next_page().await?
@@ -79,7 +81,8 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         page.retain(|file| filter.matches(&path, file));
         page.truncate(left);
         left -= page.len();
-        show(context, &args, &page, is_first)?;
+        public.wait(context).await;
+        show(context, &args, &page, &public, is_first)?;
         is_first &= page.is_empty();
     }
     Ok(())
@@ -106,17 +109,23 @@ fn parse_criteria(context: &Context, args: &Args, text: &str) -> Result<(SearchQ
     Ok((query, Filter { name, older, metadata: args.meta.clone() }))
 }
 
-fn show(context: &Context, args: &Args, entries: &[Entry], is_first: bool) -> Result<(), Failure> {
+fn show(
+    context: &Context,
+    args: &Args,
+    entries: &[Entry],
+    public: &PublicPaths,
+    is_first: bool,
+) -> Result<(), Failure> {
     let console = &context.console;
     if console.is_json() {
-        entries.iter().try_for_each(|entry| console.object(entry))?;
+        entries.iter().try_for_each(|entry| console.object(&public.mark(&entry.path, entry)))?;
     } else if args.null {
         for entry in entries {
             console.raw(entry.path.as_str().as_bytes())?;
             console.raw(b"\0")?;
         }
     } else {
-        for line in list::format_entries(console, entries, args.long, true, is_first) {
+        for line in list::format_entries(console, entries, public, args.long, true, is_first) {
             console.line(&line)?;
         }
     }
