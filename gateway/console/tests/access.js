@@ -42,11 +42,29 @@ scenario("a new user reads a folder through a group's grant and with an access k
   await submit(ann, "Save", { "New password": `new ${password}`, "Repeat the password": `new ${password}` });
   await visit(ann, "keys");
   await button(ann, "New key").click();
-  await submit(ann, "Create", { Path: folder });
+  await submit(ann, "Create", { Name: "nightly", Path: folder });
   const key = `${await ann.getByLabel("Key ID").inputValue()}:${await ann.getByLabel("Secret").inputValue()}`;
+  await see(ann, "nightly");
   await ann.context().clearCookies();
   const response = await ann.request.get(`/api/v1/files${folder}/plan.txt`, {
     headers: { Authorization: `Basic ${btoa(key)}` },
   });
   assert.equal(await response.text(), "Ship on Friday");
+});
+
+scenario("a grant to everyone marks the files and gives them a public URL", async (page, folder) => {
+  await store(page, `${folder}/site/a b.txt`, "Hello");
+  await visit(page, "grants");
+  await button(page, "New grant").click();
+  await page.getByLabel("Grant to", { exact: true }).selectOption("everyone");
+  await checkAccessibility(page);
+  await submit(page, "Create", { Path: `${folder}/site` });
+  await visit(page, "buckets");
+  await see(page, "Partly public");
+  await visit(page, `files${folder}/site`);
+  await page.getByRole("row").getByText("Public", { exact: true }).waitFor();
+  await chooseFromMenu(page, "Actions for a b.txt", "Public URL");
+  const url = await page.getByLabel("Public URL").inputValue();
+  assert.equal(await (await fetch(url)).text(), "Hello");
+  await api(page, "PATCH", "grants", { path: `${folder}/site`, everyone: true, remove: ["list", "read"] });
 });

@@ -63,12 +63,14 @@ pub(super) struct Bucket {
     object_lock: bool,
     /// How long deleted and replaced files stay in the trash. 0: the trash is off. Null: the supernodes' default.
     trash_millis: Option<u64>,
-    /// Whether a write that would exceed a quota is refused, instead of purging the oldest trash. This field and
-    /// `links` are null until all supernodes support them.
+    /// Whether a write that would exceed a quota is refused, instead of purging the oldest trash. This field, `links`
+    /// and `public` are null until all supernodes support them.
     trash_strict: Option<bool>,
     /// Whether share links can be created and used.
     links: Option<bool>,
     link_max_age_millis: Option<u64>,
+    /// Whether grants to everyone are allowed. Only such a grant makes files public.
+    public: Option<bool>,
 }
 
 impl From<BucketDetails> for Bucket {
@@ -98,6 +100,7 @@ impl From<BucketDetails> for Bucket {
             trash_strict: details.trash_strict,
             links: details.links,
             link_max_age_millis: details.link_max_age.map(millis),
+            public: details.public,
         }
     }
 }
@@ -163,6 +166,8 @@ macro_rules! body_with_settings {
             #[serde(default, deserialize_with = "nullable")]
             #[schema(value_type = Option<u64>, minimum = 1)]
             link_max_age_millis: Option<Option<u64>>,
+            /// False refuses new grants to everyone, and suspends the existing ones.
+            public: Option<bool>,
         }
 
         impl $body {
@@ -187,6 +192,7 @@ macro_rules! body_with_settings {
                 config.trash_strict = self.trash_strict;
                 config.links = self.links;
                 config.link_max_age = self.link_max_age_millis.map(|limit| limit.map(Duration::from_millis));
+                config.public = self.public;
                 check_limits(self.keep_versions, self.keep_versions_for_millis)?;
                 check(&config).map(|()| config)
             }
@@ -205,7 +211,8 @@ fn check(config: &BucketConfig) -> Result<(), Problem> {
 }
 
 body_with_settings! {
-    /// Any user may set the quota and the settings of the history, the trash and links. Others need an administrator.
+    /// Any user may set the quota and the settings of the history, the trash, links and public access. Others need
+    /// an administrator.
     struct NewBucket {
         #[schema(example = "photos")]
         name: String,
@@ -228,8 +235,8 @@ body_with_settings! {
     struct BucketChange {}
 }
 
-/// Changes a bucket. The settings of the history, the trash and links need the right `manage`; the others need
-/// an administrator.
+/// Changes a bucket. The settings of the history, the trash, links and public access need the right `manage`; the
+/// others need an administrator.
 #[utoipa::path(patch, path = "/api/v1/buckets/{name}", tag = "buckets", request_body = BucketChange,
     params(("name" = String, Path, example = "team")),
     responses((status = OK, description = "The changed bucket", body = Bucket)))]

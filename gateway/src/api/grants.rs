@@ -1,10 +1,10 @@
-//! The rights of users and groups at paths.
+//! The rights of users, groups and everyone at paths.
 
 use client::access::{self, Grantee};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::input::{SubtreeQuery, parse_path, parse_path_or_root, parse_user};
+use super::input::{parse_path, parse_path_or_root, parse_user};
 use super::keys::AccessKey;
 use super::output::Changed;
 use super::page::Page;
@@ -13,7 +13,7 @@ use crate::auth::Caller;
 use crate::extract::{Json, Query};
 use crate::problem::Problem;
 
-/// The rights of either a user or a group at and below a path.
+/// The rights of a user, a group or everyone at and below a path.
 #[derive(Serialize, ToSchema)]
 pub(super) struct Grant {
     path: String,
@@ -21,32 +21,49 @@ pub(super) struct Grant {
     user: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     group: Option<String>,
+    /// Present if anyone has the rights, also without a login.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    everyone: bool,
     rights: Vec<Right>,
+    /// Present if the grant has no effect, because the installation or the bucket forbids public access.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    suspended: bool,
 }
 
 impl From<access::Grant> for Grant {
     fn from(grant: access::Grant) -> Self {
+        let (everyone, suspended) = (grant.grantee == Grantee::Everyone, grant.suspended);
         let (user, group) = match grant.grantee {
             Grantee::User(name) => (Some(name), None),
             Grantee::Group(name) => (None, Some(name)),
             _ => (None, None),
         };
-        Self { path: grant.path.to_string(), user, group, rights: Right::split(grant.rights) }
+        Self { path: grant.path.to_string(), user, group, everyone, rights: Right::split(grant.rights), suspended }
     }
 }
 
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+pub(super) struct GrantQuery {
+    /// Selects the grants at or below this path. Default: `/`.
+    #[param(example = "/team")]
+    path: Option<String>,
+    /// Lists only the grants to everyone, including those above the path. Needs no `manage` right.
+    everyone: Option<bool>,
+    /// The `next_page_token` of the previous page.
+    page_token: Option<String>,
+}
+
 /// Lists the grants that the caller manages or holds.
-#[utoipa::path(get, path = "/api/v1/grants", tag = "grants", params(SubtreeQuery),
+#[utoipa::path(get, path = "/api/v1/grants", tag = "grants", params(GrantQuery),
     responses((status = OK, description = "One page of grants", body = Page<Grant>)))]
-pub(super) async fn list_grants(
-    caller: Caller,
-    Query(query): Query<SubtreeQuery>,
-) -> Result<Json<Page<Grant>>, Problem> {
-    let pages = caller.list_grants(&parse_path_or_root(query.path.as_deref())?);
+pub(super) async fn list_grants(caller: Caller, Query(query): Query<GrantQuery>) -> Result<Json<Page<Grant>>, Problem> {
+    let path = parse_path_or_root(query.path.as_deref())?;
+    let pages = if query.everyone == Some(true) { caller.list_public_grants(&path) } else { caller.list_grants(&path) };
     Page::fetch(pages, query.page_token).await.map(Json)
 }
 
-/// Names either a user or a group. A right in both lists is added.
+/// Names a user, a group or everyone. A right in both lists is added.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(examples(json!({"path": "/team/docs", "user": "alice", "add": ["list", "read"]})))]
@@ -55,6 +72,8 @@ pub(super) struct GrantChange {
     path: String,
     user: Option<String>,
     group: Option<String>,
+    /// True: anyone, also without a login. Only `list` and `read` can be granted.
+    everyone: Option<bool>,
     #[serde(default)]
     add: Vec<Right>,
     #[serde(default)]
@@ -65,10 +84,11 @@ pub(super) struct GrantChange {
 #[utoipa::path(patch, path = "/api/v1/grants", tag = "grants", request_body = GrantChange,
     responses((status = OK, description = "The change is applied", body = Changed)))]
 pub(super) async fn change_grant(caller: Caller, Json(change): Json<GrantChange>) -> Result<Json<Changed>, Problem> {
-    let grantee = match (change.user, change.group) {
-        (Some(user), None) => Grantee::User(user),
-        (None, Some(group)) => Grantee::Group(group),
-        _ => return Err(Problem::invalid("a grant needs either a user or a group")),
+    let grantee = match (change.user, change.group, change.everyone.unwrap_or_default()) {
+        (Some(user), None, false) => Grantee::User(user),
+        (None, Some(group), false) => Grantee::Group(group),
+        (None, None, true) => Grantee::Everyone,
+        _ => return Err(Problem::invalid("a grant needs either a user or a group, or everyone")),
     };
     let (path, add, remove) = (parse_path(&change.path)?, Right::join(&change.add), Right::join(&change.remove));
     Ok(Json(Changed { changed: caller.change_grant(&path, &grantee, add, remove).await? }))
@@ -93,7 +113,7 @@ pub(super) struct Explanation {
     /// Whether the user owns the bucket.
     owner: bool,
     disabled: bool,
-    /// The grants to the user and their groups at the path and its ancestors.
+    /// The grants to the user, their groups and everyone at the path and its ancestors.
     grants: Vec<Grant>,
     /// The caller's access key, which limits the rights.
     key: Option<AccessKey>,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use client::access::{self, Rights};
+use client::access::{self, KeyCredentials, Rights};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -18,6 +18,8 @@ use crate::problem::Problem;
 #[derive(Serialize, ToSchema)]
 pub(super) struct AccessKey {
     access_key_id: String,
+    /// A label; may be empty.
+    name: String,
     user: String,
     /// The key works only at and below this path.
     path: String,
@@ -32,6 +34,7 @@ impl From<access::AccessKey> for AccessKey {
     fn from(key: access::AccessKey) -> Self {
         Self {
             access_key_id: key.id,
+            name: key.name,
             user: key.user,
             path: key.path.to_string(),
             rights: Right::split(key.rights),
@@ -54,6 +57,11 @@ pub(super) async fn list_keys(
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct NewKey {
+    /// A label.
+    name: Option<String>,
+    /// Use this id instead of a random one (admin). Needs `secret_access_key`.
+    access_key_id: Option<String>,
+    secret_access_key: Option<String>,
     /// Default: `/`.
     #[schema(example = "/team/docs")]
     path: Option<String>,
@@ -76,7 +84,8 @@ pub(super) struct CreatedKey {
 
 /// Creates an access key. An access key cannot create one.
 #[utoipa::path(post, path = "/api/v1/keys", tag = "keys", request_body = NewKey,
-    responses((status = CREATED, description = "The new key and its secret", body = CreatedKey)))]
+    responses((status = CREATED, description = "The new key and its secret", body = CreatedKey),
+        (status = OK, description = "An identical key with the chosen id exists", body = CreatedKey)))]
 pub(super) async fn create_key(
     caller: Caller,
     Json(new): Json<NewKey>,
@@ -85,9 +94,16 @@ pub(super) async fn create_key(
     let mut key = access::NewKey::new(parse_path_or_root(new.path.as_deref())?, rights);
     key.user = parse_user(new.user.as_deref())?.map(str::to_owned);
     key.lifetime = new.expires_in_millis.map(Duration::from_millis);
+    key.name = new.name.unwrap_or_default();
+    key.credentials = match (new.access_key_id, new.secret_access_key) {
+        (Some(id), Some(secret)) => Some(KeyCredentials::new(id, secret)),
+        (None, None) => None,
+        _ => return Err(Problem::invalid("give both access_key_id and secret_access_key, or neither")),
+    };
     let created = caller.create_key(key).await?;
+    let status = if created.existed { StatusCode::OK } else { StatusCode::CREATED };
     let secret_access_key = created.credentials.secret().to_owned();
-    Ok((StatusCode::CREATED, Json(CreatedKey { key: created.key.into(), secret_access_key })))
+    Ok((status, Json(CreatedKey { key: created.key.into(), secret_access_key })))
 }
 
 /// Revokes an access key and stops its transfers.

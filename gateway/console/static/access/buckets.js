@@ -3,6 +3,7 @@
 import { send } from "../api/http.js";
 import { folderUrl } from "../api/paths.js";
 import { pathLabel } from "../files/kinds.js";
+import { loadExposure, publicBadge } from "../files/public.js";
 import { createButton } from "../ui/buttons.js";
 import { ask, confirmAction } from "../ui/dialogs.js";
 import { h } from "../ui/dom.js";
@@ -20,16 +21,24 @@ import { editTrashAndLinks } from "./trash-and-links.js";
 
 /** @param {import("../router.js").Context} context */
 export function bucketsPage({ user, isAdmin, signal }) {
+  let exposure = loadExposure("/", signal);
+  /** @param {Bucket} bucket */
+  async function editAndMark(bucket) {
+    const isChanged = await editPublicAccess(bucket);
+    if (isChanged) exposure = loadExposure("/", signal);
+    return isChanged;
+  }
   const { element, thenReload } = table({
     route: "buckets",
     signal,
-    cells,
+    cells: (/** @type {Bucket} */ bucket) => cells(bucket, exposure),
     empty: emptyState("bucket", "No buckets", "Create a bucket to store files."),
     actions(bucket) {
       /** @type {import("../ui/buttons.js").MenuItem[]} */
       const items = [
         [`Versioning of ${bucket.name}`, "clock", () => editHistory(bucket)],
         [`Trash and links of ${bucket.name}`, "restore", () => editTrashAndLinks(bucket)],
+        [`Public access to ${bucket.name}`, "globe", () => editAndMark(bucket)],
       ];
       if (isAdmin) items.push([`Edit ${bucket.name}`, "edit", () => edit(bucket)]);
       if (isAdmin || bucket.owner === user) items.push([`Delete ${bucket.name}`, "trash", () => remove(bucket)]);
@@ -40,12 +49,14 @@ export function bucketsPage({ user, isAdmin, signal }) {
   return [heading("Buckets", "Top-level folders, each with an owner and its own limits.", add), element];
 }
 
-/** @param {Bucket} bucket */
-function cells({ name, owner, max_file_bytes, usage_hidden, ...bucket }) {
+/** @param {Bucket} bucket @param {ReturnType<typeof loadExposure>} exposure */
+function cells({ name, owner, max_file_bytes, usage_hidden, ...bucket }, exposure) {
+  const label = h("div", "row wrap tight", h("a", { href: folderUrl(`/${name}`) }, pathLabel(name, "bucket")));
+  exposure.then((of) => label.append(publicBadge(of(`/${name}`)) || ""));
   const sizeLimit = max_file_bytes === null ? "" : ` up to ${bytes(max_file_bytes)}`;
   const ownerQuota = bucket.quota_bytes === null ? "Unlimited" : usage(bucket.used_bytes, bucket.quota_bytes);
   return {
-    Name: h("a", { href: folderUrl(`/${name}`) }, pathLabel(name, "bucket")),
+    Name: label,
     Owner: owner,
     Storage:
       !usage_hidden &&
@@ -108,6 +119,18 @@ function edit(bucket) {
         allowed_extensions: parseList(extensions.value),
         audit_reads: audit.checked,
       }),
+  });
+}
+
+/** @param {Bucket} bucket */
+function editPublicAccess(bucket) {
+  const allowed = checkbox(bucket.public ?? false);
+  const help = "Only a grant to everyone makes files public. Forbidding them also suspends the existing ones.";
+  return ask({
+    title: `Public access to ${bucket.name}`,
+    action: "Save",
+    fields: [checkField(allowed, "Allow grants to everyone"), h("p", "muted", help)],
+    submit: () => patchChanged(`buckets/${bucket.name}`, { public: !!bucket.public }, { public: allowed.checked }),
   });
 }
 

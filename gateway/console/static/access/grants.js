@@ -2,10 +2,11 @@
 
 import { get, send } from "../api/http.js";
 import { pathLabel } from "../files/kinds.js";
+import { showPublicUrl } from "../files/public.js";
 import { button, createButton } from "../ui/buttons.js";
 import { ask, confirmAction, openDialog } from "../ui/dialogs.js";
 import { fill, h } from "../ui/dom.js";
-import { emptyState } from "../ui/feedback.js";
+import { badge, emptyState } from "../ui/feedback.js";
 import { capitalize } from "../ui/format.js";
 import { field, form, input, select } from "../ui/forms.js";
 import { heading } from "../ui/heading.js";
@@ -16,14 +17,17 @@ import { rightBadges, rightsField } from "./rights.js";
 /** @import { Explanation, Grant } from "../api/documents.js" */
 
 /** @param {Grant} grant */
-const holder = ({ user, group }) => (user ? `user ${user}` : `group ${group}`);
+const holder = ({ user, group, everyone }) => (everyone ? "everyone" : user ? `user ${user}` : `group ${group}`);
 
 /** @param {Grant} grant */
 const title = (grant) => `the grant to ${holder(grant)} on ${grant.path}`;
 
 /** @param {Grant} grant @param {string[]} wanted */
-const setRights = ({ path, user, group, rights }, wanted) =>
-  send("PATCH", "grants", { path, user, group, ...difference(rights, wanted) });
+const setRights = ({ path, user, group, everyone, rights }, wanted) =>
+  send("PATCH", "grants", { path, user, group, everyone, ...difference(rights, wanted) });
+
+/** @param {Grant} grant */
+const stateBadge = ({ suspended }) => (suspended ? badge("Suspended") : badge("Public", "warn"));
 
 /** @param {import("../router.js").Context} context */
 export function grantsPage({ user, signal }) {
@@ -33,13 +37,19 @@ export function grantsPage({ user, signal }) {
     empty: emptyState("shield", "No grants", "Without a grant, only its owner and administrators can use a bucket."),
     cells: (/** @type {Grant} */ grant) => ({
       Path: pathLabel(grant.path, "directory"),
-      "Granted to": capitalize(holder(grant)),
+      "Granted to": h("div", "row wrap tight", capitalize(holder(grant)), grant.everyone && stateBadge(grant)),
       Rights: rightBadges(grant.rights),
     }),
-    actions: (grant) => [
-      [`Edit ${title(grant)}`, "edit", () => edit(grant)],
-      [`Remove ${title(grant)}`, "trash", () => remove(grant)],
-    ],
+    actions(grant) {
+      /** @type {import("../ui/buttons.js").MenuItem[]} */
+      const items = [
+        [`Edit ${title(grant)}`, "edit", () => edit(grant)],
+        [`Remove ${title(grant)}`, "trash", () => remove(grant)],
+      ];
+      if (grant.everyone && !grant.suspended && grant.rights.includes("read"))
+        items.unshift([`Public URL of ${grant.path}`, "globe", () => showPublicUrl({ ...grant, kind: "directory" })]);
+      return items;
+    },
   });
   const actions = h(
     "div",
@@ -50,7 +60,7 @@ export function grantsPage({ user, signal }) {
       thenReload(() => create(user)),
     ),
   );
-  return [heading("Grants", "The rights of users and groups on buckets and folders.", actions), element];
+  return [heading("Grants", "The rights of users, groups and everyone on buckets and folders.", actions), element];
 }
 
 /** @param {string} user */
@@ -59,19 +69,30 @@ function create(user) {
   const kind = select([
     ["user", "A user"],
     ["group", "A group"],
+    ["everyone", "Everyone"],
   ]);
   const rights = rightsField(["list", "read"]);
+  const nameField = field("Name", name);
+  const warning = h("p", { class: "notice warn", hidden: true }, "Anyone gets these rights, without a login.");
+  kind.addEventListener("change", () => {
+    const isPublic = kind.value === "everyone";
+    nameField.hidden = name.disabled = isPublic;
+    warning.hidden = !isPublic;
+    rights.restrict(isPublic);
+  });
+  const grantee = () => ({ [kind.value]: name.disabled || name.value.trim() });
   return ask({
     title: "New grant",
     action: "Create",
-    fields: [field("Path", path), field("Grant to", kind), field("Name", name), rights.element],
-    submit: () => setRights({ path: path.value, [kind.value]: name.value.trim(), rights: [] }, rights.chosen()),
+    fields: [field("Path", path), field("Grant to", kind), nameField, warning, rights.element],
+    submit: () => setRights({ path: path.value, ...grantee(), rights: [] }, rights.chosen()),
   });
 }
 
 /** @param {Grant} grant */
 function edit(grant) {
   const rights = rightsField(grant.rights);
+  rights.restrict(!!grant.everyone);
   const submit = () => `${rights.chosen()}` === `${grant.rights}` || setRights(grant, rights.chosen());
   return ask({ title: `Edit ${title(grant)}`, action: "Save", fields: [rights.element], submit });
 }
@@ -93,7 +114,10 @@ function explain(caller) {
       found.disabled && "The user is disabled.",
       found.admin && "The user is an administrator.",
       found.owner && "The user owns the bucket.",
-      ...found.grants.map((grant) => `${capitalize(title(grant))} gives ${grant.rights.join(", ")}.`),
+      ...found.grants.map(
+        (grant) =>
+          `${capitalize(title(grant))} ${grant.suspended ? "is suspended" : `gives ${grant.rights.join(", ")}`}.`,
+      ),
     ];
     const rights = found.rights.length ? rightBadges(found.rights) : "No rights at this path.";
     fill(result, rights, ...reasons.map((reason) => reason && h("p", "muted", reason)));

@@ -23,6 +23,7 @@ export function keysPage({ user: caller, query, signal }) {
     empty: emptyState("key", "No access keys", "Create a key to use DBFS from curl or a script without a password."),
     cells: (/** @type {AccessKey} */ key) => ({
       "Key ID": h("code", {}, key.access_key_id),
+      Name: key.name,
       Path: h("span", "path", key.path),
       Rights: rightBadges(key.rights),
       Expires: expiry(key.expires_in_millis),
@@ -44,15 +45,23 @@ function expiry(millis) {
 
 /** @param {string | null} user Null for the caller. @param {string} home */
 async function create(user, home) {
+  const name = input({ placeholder: "Optional" });
   const path = input({ value: home, required: true });
   const days = input({ type: "number", min: 1, value: 90, placeholder: "Unlimited" });
   const rights = rightsField(["list", "read", "write"]);
   let key = { access_key_id: "", secret_access_key: "" };
   async function submit() {
     const expires_in_millis = Number(days.value) * DAY_MILLIS || null;
-    key = await send("POST", "keys", { user, path: path.value, rights: rights.chosen(), expires_in_millis });
+    key = await send("POST", "keys", {
+      user,
+      name: name.value.trim(),
+      path: path.value,
+      rights: rights.chosen(),
+      expires_in_millis,
+    });
   }
   const fields = [
+    field("Name", name),
     field("Path", path, "The key works only at and below it."),
     rights.element,
     field("Lifetime in days", days),

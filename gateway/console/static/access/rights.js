@@ -27,5 +27,12 @@ export function rightsField(initial) {
   return {
     element: h("fieldset", "stack tight", h("legend", {}, "Rights"), ...labels),
     chosen: () => choices.filter(({ box }) => box.checked).map(({ right }) => right),
+    /** Everyone can have only two of the rights. @param {boolean} isPublic */
+    restrict(isPublic) {
+      for (const { box } of choices.filter(({ right }) => right !== "list" && right !== "read")) {
+        box.disabled = isPublic;
+        box.checked &&= !isPublic;
+      }
+    },
   };
 }

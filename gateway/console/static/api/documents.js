@@ -95,6 +95,7 @@
  * @property {boolean | null} trash_strict
  * @property {boolean | null} links
  * @property {number | null} link_max_age_millis
+ * @property {boolean | null} public
  */
 
 /**
@@ -109,11 +110,11 @@
 
 /** @typedef {{name: string, members: string[]}} Group */
 
-/** @typedef {{path: string, user?: string, group?: string, rights: string[]}} Grant */
+/** @typedef {{path: string, user?: string, group?: string, everyone?: true, rights: string[], suspended?: true}} Grant */
 
 /** @typedef {{rights: string[], admin: boolean, owner: boolean, disabled: boolean, grants: Grant[]}} Explanation */
 
-/** @typedef {{access_key_id: string, path: string, rights: string[], expires_in_millis: number | null}} AccessKey */
+/** @typedef {{access_key_id: string, name: string, path: string, rights: string[], expires_in_millis: number | null}} AccessKey */
 
 /**
  * @typedef {object} AuditRecord

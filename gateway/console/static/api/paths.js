@@ -9,6 +9,9 @@ export const nameOf = (path) => path.slice(path.lastIndexOf("/") + 1);
 /** @param {string} path */
 export const parentOf = (path) => path.slice(0, path.lastIndexOf("/")) || "/";
 
+/** @param {string} ancestor @param {string} path */
+export const contains = (ancestor, path) => ancestor === "/" || `${path}/`.startsWith(`${ancestor}/`);
+
 /** @param {string} directory @param {string} name */
 export const join = (directory, name) => `${directory.replace(/\/+$/, "")}/${name}`;
 

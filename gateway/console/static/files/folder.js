@@ -10,6 +10,7 @@ import { icon } from "../ui/icons.js";
 import { choose } from "../uploads/sources.js";
 import { createFolder, download } from "./actions.js";
 import { Listing } from "./listing.js";
+import { loadExposure, publicBadge } from "./public.js";
 import { share } from "./shares.js";
 import { showDeletedFiles } from "./versions.js";
 
@@ -38,7 +39,9 @@ export function folderPage(context) {
     ["Download as zip", "download", () => download({ path, kind: "directory" })],
     ["Deleted files", "restore", () => showDeletedFiles(path).then(listing.reload)],
   ]);
-  return [heading(nameOf(path), breadcrumbs(path), h("div", "row", upload, create, more)), listing.element];
+  const crumbs = breadcrumbs(path);
+  loadExposure(path, signal).then((of) => crumbs.append(publicBadge({ ...of(path), below: false }) || ""));
+  return [heading(nameOf(path), crumbs, h("div", "row", upload, create, more)), listing.element];
 }
 
 /**

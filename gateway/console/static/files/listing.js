@@ -7,6 +7,7 @@ import { errorState, loading } from "../ui/feedback.js";
 import { count, describe } from "../ui/format.js";
 import { VirtualRows } from "../ui/virtual-rows.js";
 import { move, remove } from "./actions.js";
+import { loadExposure } from "./public.js";
 import { entryRow, headRow } from "./row.js";
 
 /** @import { Entry } from "../api/documents.js" */
@@ -23,6 +24,8 @@ export class Listing {
   #selected = new Set();
   /** Missing while a request is in progress or has failed. @type {Pages<Entry> | undefined} */
   #idlePages;
+  /** @type {(path: string) => import("./public.js").Exposure} */
+  #exposureOf = () => ({ read: false, list: false, below: false });
   #isComplete = false;
   #generation = 0;
   #rows = new VirtualRows(
@@ -47,10 +50,14 @@ export class Listing {
     /** @type {Pages<Entry>} */
     const pages = new Pages(route, query, signal);
     this.#idlePages = undefined;
-    const failure = await pages.load(this.#entries.length || 1).catch((error) => errorState(error, this.reload));
+    const [failure, exposureOf] = await Promise.all([
+      pages.load(this.#entries.length || 1).catch((error) => errorState(error, this.reload)),
+      loadExposure(String(query.path || "/"), signal),
+    ]);
     // Replacing the rows would lose a click in progress, or close a menu.
     while (this.#rows.element.querySelector(":active, :popover-open")) await new Promise(requestAnimationFrame);
     if (generation !== this.#generation) return;
+    this.#exposureOf = exposureOf;
     this.#entries = failure ? [] : pages.items;
     this.#idlePages = failure ? undefined : pages;
     this.#isComplete = pages.isComplete;
@@ -90,6 +97,7 @@ export class Listing {
     const row = entryRow(entry, {
       selected: this.#selected.has(entry.path),
       showFolder,
+      exposure: this.#exposureOf(entry.path),
       onToggle,
       onChange: this.reload,
     });

@@ -2,14 +2,11 @@
 
 import { get } from "../api/http.js";
 import { Pages } from "../api/pages.js";
-import { parentOf } from "../api/paths.js";
+import { contains, parentOf } from "../api/paths.js";
 import { h } from "../ui/dom.js";
 import { count } from "../ui/format.js";
 
 /** @import { Entry, Explanation } from "../api/documents.js" */
-
-/** @param {string} ancestor @param {string} path */
-const contains = (ancestor, path) => ancestor === "/" || `${path}/`.startsWith(`${ancestor}/`);
 
 /** Returns a notice, or false if the move breaks nothing. @param {Entry[]} entries */
 export async function moveWarning(entries) {

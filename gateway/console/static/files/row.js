@@ -7,6 +7,7 @@ import { badge } from "../ui/feedback.js";
 import { bytes, date } from "../ui/format.js";
 import { download, move, remove, rename } from "./actions.js";
 import { fileIcon } from "./kinds.js";
+import { publicBadge, showPublicUrl } from "./public.js";
 import { share } from "./shares.js";
 import { showVersions } from "./versions.js";
 import { openViewer } from "./viewer.js";
@@ -31,36 +32,44 @@ export function headRow(selectAll) {
 
 /**
  * @param {Entry} entry
- * @param {{selected: boolean, showFolder: boolean, onToggle: () => void, onChange: () => unknown}} options
+ * @param {{selected: boolean, showFolder: boolean, exposure: import("./public.js").Exposure,
+ *   onToggle: () => void, onChange: () => unknown}} options
  */
-export function entryRow(entry, { selected, showFolder, onToggle, onChange }) {
+export function entryRow(entry, { selected, showFolder, exposure, onToggle, onChange }) {
   const { path, kind } = entry;
   const name = nameOf(path);
   const box = h("input", { type: "checkbox", checked: selected, "aria-label": `Select ${name}`, onchange: onToggle });
   box.disabled = kind === "bucket";
   const opener =
-    kind === "file" ? h("button", { onclick: () => openViewer(entry) }) : h("a", { href: folderUrl(path) });
+    kind === "file"
+      ? h("button", { onclick: () => openViewer(entry, exposure.read) })
+      : h("a", { href: folderUrl(path) });
   const folder = showFolder && h("small", "clip", parentOf(path));
   opener.className = "name row";
   opener.append(fileIcon(name, kind), h("span", { class: "grow", title: path }, h("span", "clip", name), folder));
   if (entry.lost) opener.append(badge("Lost", "bad"));
+  opener.append(publicBadge(exposure) || "");
   const actions = h(
     "div",
     "row end",
     iconButton(`Share ${name}`, "link", () => share(entry), "optional"),
-    menuButton(`Actions for ${name}`, () => menuItems(entry, showFolder, onChange)),
+    menuButton(`Actions for ${name}`, () => menuItems(entry, showFolder, exposure.read, onChange)),
   );
   const size = entry.size === undefined ? "" : bytes(entry.size);
   return row("entry", "cell", [box, opener, size, date(entry.modified_millis), entry.owner, actions]);
 }
 
-/** @param {Entry} entry @param {boolean} showFolder @param {() => unknown} onChange @returns {MenuItem[]} */
-function menuItems(entry, showFolder, onChange) {
+/**
+ * @param {Entry} entry @param {boolean} showFolder @param {boolean} isPublic @param {() => unknown} onChange
+ * @returns {MenuItem[]}
+ */
+function menuItems(entry, showFolder, isPublic, onChange) {
   /** @type {MenuItem[]} */
   const items = [
     [entry.kind === "file" ? "Download" : "Download as zip", "download", () => download(entry)],
     ["Share", "link", () => share(entry)],
   ];
+  if (isPublic) items.push(["Public URL", "globe", () => showPublicUrl(entry)]);
   if (entry.kind === "file") items.push(["Versions", "clock", () => showVersions(entry.path).then(onChange)]);
   if (showFolder) items.push(["Open folder", "folder", () => location.assign(folderUrl(parentOf(entry.path)))]);
   if (entry.kind === "bucket") return items;

@@ -10,6 +10,7 @@ import { badge } from "../ui/feedback.js";
 import { bytes, count, date, describe } from "../ui/format.js";
 import { download } from "./actions.js";
 import { preview } from "./preview.js";
+import { publicUrlField } from "./public.js";
 import { share } from "./shares.js";
 
 /** @import { Entry, Placement, Replica } from "../api/documents.js" */
@@ -23,7 +24,7 @@ const LABELS = new Map([
 ]);
 
 /** @param {Entry} entry */
-export function openViewer(entry) {
+export function openViewer(entry, isPublic = false) {
   const { path, size = 0 } = entry;
   const actions = h(
     "div",
@@ -38,7 +39,7 @@ export function openViewer(entry) {
     entry.lost
       ? h("p", "notice bad", "The content of this file is lost. Upload it again, or restore an earlier version.")
       : preview(nameOf(path), size, contentUrl(path)),
-    h("div", "stack", actions, details),
+    h("div", "stack", actions, isPublic && publicUrlField(path, true), details),
   );
   openDialog(nameOf(path), content).classList.add("wide");
   if (entry.lost) details.removeAttribute("aria-busy");

@@ -19,6 +19,7 @@ const PATHS = {
   edit: "M4 20l1-5L16 4l4 4L9 19zM13.5 6.5l4 4",
   file: SHEET,
   folder: "M3 7a2 2 0 0 1 2-2h4l2 3h8a2 2 0 0 1 2 2v8a2 2 0 0 1-2 2H5a2 2 0 0 1-2-2z",
+  globe: `${circle(12, 12, 9)}M3 12h18M12 3c-5 5-5 13 0 18 5-5 5-13 0-18`,
   group: `${circle(9, 8, 3.5)}M2.5 20c0-7 13-7 13 0M16 4.5c4 1 4 6 0 7M18 15c2.5 1 3.5 3 3.5 5`,
   image: `${FRAME}${circle(8.5, 9.5, 1.5)}M6 20l9-9 6 6`,
   key: `${circle(8, 16, 4.5)}M11.5 12.5L20 4M17 7l3 3`,
