@@ -55,6 +55,9 @@ supernode:
   join: []
   # Number of voting supernodes: 1, 3 or 5.
   voters: 3
+  # Whether rights can be granted to everyone. If false, existing grants to everyone have no effect. Use the same value
+  # on all supernodes.
+  public_read: true
   # The first administrator.
   admin:
     # User name. Empty: no administrator is created.
@@ -135,6 +138,8 @@ supernode:
     uploads_failed_per_user_max: 10000
     # Files and directories per user, including those in the trash. Each KiB of metadata counts as one more entry.
     entries_per_user_max: 10000000
+    # Buckets and key-value stores that one user may own; at most 10000.
+    buckets_per_user_max: 100
     # Files up to this size are stored inline on the supernodes, in a single commit. At most 32 KiB; 0 disables this.
     # With fewer than three voters, no files are stored inline.
     inline_file_bytes_max: 16 KiB

@@ -209,10 +209,11 @@
         - {type: stat, title: Buckets, unit: short, queries: {buckets: 'sum(max by (namespace) (dbfs_buckets{@namespace}))'}}
         - {type: stat, title: Groups, unit: short, queries: {groups: 'sum(max by (namespace) (dbfs_groups{@namespace}))'}}
         - {type: stat, title: Grants, unit: short, queries: {grants: 'sum(max by (namespace) (dbfs_grants{@namespace}))'}}
+        - {type: stat, title: Grants to everyone, unit: short, queries: {grants: 'sum(max by (namespace) (dbfs_public_grants{@namespace}))'}}
         - {type: stat, title: Access keys, unit: short, queries: {keys: 'sum(max by (namespace) (dbfs_access_keys{@namespace}))'}}
     - row: Audit log
       panels:
-        - {title: Denied requests, unit: reqps, queries: {denials: 'sum(rate(dbfs_denials_total{@namespace}[5m]))'}}
+        - {title: Denied requests, unit: reqps, queries: {denials: 'sum(rate(dbfs_denials_total{@namespace}[5m]))', anonymous: 'sum(rate(dbfs_anonymous_denials_total{@namespace}[5m]))'}}
         - {title: Audit log size, unit: bytes, queries: {bytes: 'sum(max by (namespace) (dbfs_audit_bytes{@namespace}))'}}
         - {title: Dropped audit records, unit: ops, queries: {'{{node}}': 'sum by (node) (rate(dbfs_audit_records_dropped_total{@namespace}[5m]))'}}
 

@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use common::address;
 use common::units::{BLOCK_BYTES, ByteCount, CHUNK_BYTES_MAX, Span};
 use proto::ASKED_CHUNK_BYTES_MIN;
+use proto::rights::BUCKETS_PER_USER_MAX;
 use serde::{Deserialize, Serialize};
 use server::config::{Invalid, Section};
 
@@ -37,6 +38,9 @@ common::settings! {
         pub join: Vec<String> = Vec::new(),
         /// How many supernodes vote: 1, 3 or 5.
         pub voters: u32 = 3,
+        /// Whether rights can be granted to everyone. If false, existing grants to everyone have no effect. It must be
+        /// the same on all supernodes.
+        pub public_read: bool = true,
         pub admin: Admin = Admin::default(),
         pub backup: Backup = Backup::default(),
         pub timings: Timings = Timings::default(),
@@ -153,6 +157,8 @@ common::settings! {
         pub uploads_failed_per_user_max: u32 = 10_000,
         /// Files and directories per user, including the trash. Each KiB of metadata counts as one more entry.
         pub entries_per_user_max: u64 = 10_000_000,
+        /// Buckets and key-value stores that one user may own.
+        pub buckets_per_user_max: u64 = BUCKETS_PER_USER_MAX,
         /// Files up to this size are stored inline on the supernodes. 0 disables inline storage. A group of fewer than
         /// three voters stores no files inline.
         pub inline_file_bytes_max: ByteCount = ByteCount::new(16 << 10),
@@ -282,6 +288,11 @@ impl Config {
             limits.inline_file_bytes_max <= INLINE_FILE_BYTES_LIMIT,
             "limits.inline_file_bytes_max",
             "write at most 32KiB: client requests are limited to 64KiB",
+        )?;
+        SECTION.require(
+            (1..=10_000).contains(&limits.buckets_per_user_max),
+            "limits.buckets_per_user_max",
+            "write a number from 1 to 10000",
         )?;
         SECTION.require(limits.audit_bytes_max.get() >= 64 << 10, "limits.audit_bytes_max", "write at least 64KiB")?;
         let chunk_bytes = limits.chunk_bytes.get();

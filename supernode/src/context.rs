@@ -17,6 +17,7 @@ use server::dispatch::Dispatcher;
 
 use crate::access::active_users::ActiveUsers;
 use crate::access::key;
+use crate::access::key_limits::KeyLimits;
 use crate::access::keyring::Keyring;
 use crate::access::login_limits::LoginLimits;
 use crate::access::passwords::Passwords;
@@ -60,6 +61,7 @@ pub(crate) struct Context {
     pub(crate) search_index: Arc<SearchIndex>,
     pub(crate) passwords: Passwords,
     pub(crate) logins: LoginLimits,
+    pub(crate) key_logins: KeyLimits,
     pub(crate) audit: AuditQueue,
     pub(crate) backups: BackupState,
     pub(crate) losses: WatchState,

@@ -78,6 +78,7 @@ fn set_census_metrics(metrics: &CensusMetrics, census: &UsageStats) {
         metrics.buckets.set([], access.buckets as f64);
         metrics.groups.set([], access.groups as f64);
         metrics.grants.set([], access.grants as f64);
+        metrics.public_grants.set([], access.public_grants as f64);
         metrics.access_keys.set([], access.access_keys as f64);
         metrics.audit_bytes.set([], access.audit_bytes as f64);
     }

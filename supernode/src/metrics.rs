@@ -22,13 +22,15 @@ server::metrics! {
     pub(crate) struct Metrics {
         requests: RequestMetrics;
         loops: LoopMetrics;
-        /// Logins, by outcome: `ok`, `wrong`, or `delayed` after too many wrong passwords.
+        /// Logins, by outcome: `ok`, `wrong`, or `delayed` after too many wrong passwords or secrets.
         logins: IntCounterVec = "dbfs_logins_total" ["outcome"],
         /// Look-ups in the shared cache that clients have reported, by outcome: `hit`, `miss`, `wrong` or
         /// `unavailable`.
         shared_cache_lookups: IntCounterVec = "dbfs_shared_cache_lookups_total" ["outcome"],
         /// Requests that were denied for lack of permission, including failed logins.
         denials: IntCounter = "dbfs_denials_total",
+        /// Anonymous requests that were denied. They count nowhere else, and have no audit record.
+        anonymous_denials: IntCounter = "dbfs_anonymous_denials_total",
         /// Audit records of logins, reads and denials that were lost, because the queue or a metadata disk was full.
         audit_dropped: IntCounter = "dbfs_audit_records_dropped_total",
         /// Versions that this process released from the trash as leader.
@@ -91,6 +93,8 @@ server::metrics! {
         groups: ReadGauge = "dbfs_groups",
         /// Grants in all buckets.
         grants: ReadGauge = "dbfs_grants",
+        /// Grants to everyone, including suspended ones.
+        public_grants: ReadGauge = "dbfs_public_grants",
         /// Access keys, including expired keys.
         access_keys: ReadGauge = "dbfs_access_keys",
         /// Size of the audit log.

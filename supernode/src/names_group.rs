@@ -11,13 +11,14 @@ use proto::error::{ErrorCode, RpcError};
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
+use proto::rights::BUCKETS_PER_USER_MAX;
 use rusqlite::Connection;
 
 use crate::clusters::cluster::{self, Cluster};
 use crate::core::refusal::Refusal;
-use crate::machine::NamesMachine;
 use crate::machine::context::decode_refusal;
 use crate::machine::error::ApplyError;
+use crate::machine::{NamesMachine, levels};
 
 /// Retry delay that callers get while the group cannot answer.
 const RETRY_AFTER: Duration = Duration::from_millis(200);
@@ -30,11 +31,17 @@ pub(crate) struct NamesGroup {
     pub(crate) group: Group<NamesMachine>,
     /// Maximum number of files and directories per user.
     pub(crate) entries_per_user_max: u64,
+    pub(crate) buckets_per_user_max: u64,
 }
 
 impl NamesGroup {
     pub(crate) fn now(&self) -> ClusterTime {
         self.group.now()
+    }
+
+    /// How many buckets one user may own at the group's feature level.
+    pub(crate) fn buckets_max(&self) -> u64 {
+        if self.group.level() >= levels::BUCKET_LIMIT { self.buckets_per_user_max } else { BUCKETS_PER_USER_MAX }
     }
 
     /// The epoch in which this supernode leads.
@@ -146,8 +153,8 @@ impl NamesGroup {
         dedupe: Option<log::Dedupe>,
     ) -> Result<log::Reply, RpcError> {
         let entries_per_user_max = Some(self.entries_per_user_max);
-        let command =
-            log::Command { dedupe, entries_per_user_max, source, body: Some(body), buckets_per_user_max: None };
+        let buckets_per_user_max = Some(self.buckets_max()).filter(|max| *max != BUCKETS_PER_USER_MAX);
+        let command = log::Command { dedupe, entries_per_user_max, source, body: Some(body), buckets_per_user_max };
         self.group.propose(command).await.map_err(group_error)
     }
 

@@ -33,6 +33,7 @@ use service::inspect::InspectService;
 use service::process::{Error, Process, bind, member_record};
 
 use crate::access::active_users::ActiveUsers;
+use crate::access::key_limits::KeyLimits;
 use crate::access::keyring::Keyring;
 use crate::access::login_limits::LoginLimits;
 use crate::access::passwords::Passwords;
@@ -160,6 +161,7 @@ fn context(config: Config, seams: &Seams, group: Group<NamesMachine>, metrics: M
             seams.random.clone(),
         ),
         logins: LoginLimits::new(clock.clone()),
+        key_logins: KeyLimits::default(),
         audit: AuditQueue::default(),
         backups: BackupState::default(),
         losses: WatchState::default(),
@@ -189,7 +191,11 @@ fn context(config: Config, seams: &Seams, group: Group<NamesMachine>, metrics: M
         metrics,
         census: parking_lot::Mutex::default(),
         tiers: parking_lot::Mutex::default(),
-        names: NamesGroup { group, entries_per_user_max: limits.entries_per_user_max },
+        names: NamesGroup {
+            group,
+            entries_per_user_max: limits.entries_per_user_max,
+            buckets_per_user_max: limits.buckets_per_user_max,
+        },
         config,
     }
 }

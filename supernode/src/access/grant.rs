@@ -20,10 +20,21 @@ service::row! {
     pub(crate) struct Grant in grants {
         /// See [`prefix_of`].
         pub(crate) prefix: String,
-        /// A user or a group.
+        /// A user, a group, or everyone (`public.rs`).
         pub(crate) grantee: UserId,
         pub(crate) bucket: BucketId = bucket_id,
         pub(crate) rights: Rights,
+    }
+}
+
+impl Grant {
+    /// The prefix and the grantee, by which listings are sorted.
+    pub(crate) fn position(&self) -> (&str, UserId) {
+        (&self.prefix, self.grantee)
+    }
+
+    pub(crate) fn path(&self) -> &str {
+        self.prefix.trim_end_matches('/')
     }
 }
 
@@ -71,14 +82,24 @@ pub(crate) fn held_below(
     rights: Rights,
     limit: usize,
 ) -> rusqlite::Result<Vec<Grant>> {
-    let query = "SELECT * FROM grants WHERE grantee = ?1 AND prefix >= ?2 AND prefix < ?3 AND rights & ?4
-        ORDER BY prefix LIMIT +?5";
     let (mut found, end) = (Vec::new(), end_of(prefix));
     for grantee in group::of_user(tables, user)?.into_iter().chain([user]) {
-        let left = (limit - found.len()) as u64;
-        found.extend(row::all::<Grant>(tables, query, (sql(grantee), prefix, &end, sql(rights), sql(left)))?);
+        found.extend(of_grantee(tables, grantee, (prefix, &end), rights, limit - found.len())?);
     }
     Ok(found)
+}
+
+/// The first `limit` grants to `grantee` that include one of `rights`, from the prefix `start` until before `end`.
+pub(super) fn of_grantee(
+    tables: &Connection,
+    grantee: UserId,
+    (start, end): (&str, &str),
+    rights: Rights,
+    limit: usize,
+) -> rusqlite::Result<Vec<Grant>> {
+    let query = "SELECT * FROM grants WHERE grantee = ?1 AND prefix >= ?2 AND prefix < ?3 AND rights & ?4
+        ORDER BY prefix LIMIT +?5";
+    row::all(tables, query, (sql(grantee), start, end, sql(rights), sql(limit as u64)))
 }
 
 /// Up to `limit` grants at or below `prefix`, ordered by prefix and grantee, starting after the pair `after`.

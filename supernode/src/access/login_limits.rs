@@ -219,7 +219,7 @@ impl Tables {
 }
 
 /// Removes the entry with the lowest `rank` if `key` is new and `table` is full; entries without a rank stay.
-fn make_room<V>(table: &mut HashMap<u64, V>, key: u64, rank: impl Fn(&V) -> Option<Instant>) {
+pub(super) fn make_room<V>(table: &mut HashMap<u64, V>, key: u64, rank: impl Fn(&V) -> Option<Instant>) {
     if table.len() < ENTRIES_MAX || table.contains_key(&key) {
         return;
     }

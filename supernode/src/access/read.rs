@@ -10,7 +10,7 @@ use super::core::permission::Caller;
 use super::grant::{self, Grant};
 use super::rules::{self, LISTING_GRANTS_MAX};
 use super::share::{self, Share};
-use super::share_target;
+use super::{public, share_target};
 use crate::machine::error::ApplyError;
 
 /// Up to `limit` grants at or below `path`, ordered by prefix and grantee, starting after the pair `after`.
@@ -35,15 +35,41 @@ pub(crate) fn list(
     let held = grant::held_below(tables, caller.id, &base, Rights::ALL, LISTING_GRANTS_MAX + 1)?;
     rules::check_listing_size(path, held.len())?;
     let scope = grant::prefix_of(&rules::key_scope(tables, caller)?.0);
-    found.extend(held.into_iter().filter(|grant| grant.prefix.starts_with(&scope) && sort_key(grant) > after));
-    found.sort_by(|one, other| sort_key(one).cmp(&sort_key(other)));
-    found.dedup_by(|one, other| sort_key(one) == sort_key(other));
+    found.extend(held.into_iter().filter(|grant| grant.prefix.starts_with(&scope) && grant.position() > after));
+    found.sort_by(|one, other| one.position().cmp(&other.position()));
+    found.dedup_by(|one, other| one.position() == other.position());
     found.truncate(limit);
     Ok(found)
 }
 
-fn sort_key(grant: &Grant) -> (&str, UserId) {
-    (&grant.prefix, grant.grantee)
+/// The grants to everyone at `path` and its ancestors. A caller without a right of their own at or below `path` sees
+/// only those that are in force (P9).
+pub(crate) fn public_at(tables: &Connection, caller: Caller, path: &RemotePath) -> rusqlite::Result<Vec<Grant>> {
+    let found = public::applicable_at(tables, path)?;
+    if found.is_empty() || rules::has_any_below(tables, caller.with_public(false), path, Rights::ALL)? {
+        return Ok(found);
+    }
+    if caller.public { public::in_force(tables, found) } else { Ok(Vec::new()) }
+}
+
+/// Like [`list`], for the grants of [`public_at`], and the grants to everyone below `path` where `caller` has a right.
+pub(crate) fn list_public(
+    tables: &Connection,
+    caller: Caller,
+    path: &RemotePath,
+    after: (&str, UserId),
+    limit: usize,
+) -> Result<Vec<Grant>, ApplyError> {
+    let (base, visible) =
+        (grant::prefix_of(path), rules::visible(tables, caller.with_public(false), path, Rights::ALL)?);
+    let mut found = public_at(tables, caller, path)?;
+    found.retain(|grant| grant.position() > after);
+    found.truncate(limit);
+    for subtree in visible.subtrees() {
+        let after = found.last().map_or(after, Grant::position);
+        found.extend(public::below(tables, &format!("{base}{subtree}"), public::RIGHTS, after, limit - found.len())?);
+    }
+    Ok(found)
 }
 
 /// Up to `limit` unexpired links at or below `path` that `caller` may revoke, ordered by [`Share::position`], starting

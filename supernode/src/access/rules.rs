@@ -12,10 +12,11 @@ use super::core::permission::{Action, Caller, Rules, check};
 use super::core::quota::{Quota, Scope};
 use super::core::visible::Visible;
 use super::user::User;
-use super::{access_key, grant};
+use super::{access_key, grant, public};
 use crate::buckets::bucket::{self, Bucket};
 use crate::buckets::usage;
 use crate::core::refusal::Refusal;
+use crate::files::tree::{self, PathLookup};
 use crate::machine::error::ApplyError;
 use crate::machine::levels;
 
@@ -30,6 +31,8 @@ pub(crate) struct Permit {
     pub(crate) sees_entry: bool,
     /// Whether the access depends on a grant or an access key.
     pub(crate) delegated: bool,
+    /// Whether the access depends on a grant to everyone, which covers only current versions, without their tags.
+    pub(crate) is_public: bool,
 }
 
 impl Permit {
@@ -58,9 +61,23 @@ pub(crate) fn authorize(
     needs: Rights,
 ) -> Result<Permit, ApplyError> {
     let (bucket, rules) = rules(tables, caller, path)?;
-    check(caller, Action::Path { path, rules, needs })?;
+    if let Err(refusal) = check(caller, Action::Path { path, rules, needs }) {
+        // A refused change must not claim that a public path does not exist.
+        if refusal.denied_path().is_some()
+            && !public::RIGHTS.contains(needs)
+            && self::rules(tables, caller.with_public(true), path)?.1.may_see_entry(caller)
+        {
+            return Err(Refusal::needs_rights(path.as_str(), needs.without(rules.rights(caller))).into());
+        }
+        return Err(refusal.into());
+    }
     let bucket = bucket.ok_or_else(|| Refusal::no_path(path))?;
-    Ok(Permit { sees_entry: rules.may_see_entry(caller), delegated: !caller.controls(bucket.owner), bucket })
+    Ok(Permit {
+        sees_entry: rules.may_see_entry(caller),
+        delegated: !caller.controls(bucket.owner),
+        is_public: !rules.own_rights(caller).contains(needs),
+        bucket,
+    })
 }
 
 /// The effective rights of `caller` at `path`.
@@ -76,16 +93,30 @@ pub(crate) fn rules(
 ) -> rusqlite::Result<(Option<Bucket>, Rules)> {
     let bucket = bucket::by_name(tables, path.bucket().unwrap_or_default())?;
     let owner = bucket.as_ref().map(|bucket| bucket.owner);
-    let mut granted = Rights::NONE;
+    let (mut granted, mut of_everyone) = (Rights::NONE, Rights::NONE);
     if !caller.admin && owner != Some(caller.id) && level_of_tables(tables)? >= levels::SHARING {
-        granted = grant::applicable_to(tables, caller.id, path)?
-            .iter()
-            .map(|grant| grant.rights)
-            .fold(granted, Rights::union);
+        if !caller.is_anonymous() {
+            let grants = grant::applicable_to(tables, caller.id, path)?;
+            granted = grants.iter().map(|grant| grant.rights).fold(granted, Rights::union);
+        }
+        if let Some(bucket) = bucket.as_ref().filter(|_| caller.public && !granted.contains(public::RIGHTS)) {
+            of_everyone = public_rights(tables, bucket, path)?;
+        }
     }
     let (scope, key_rights) = key_scope(tables, caller)?;
     let key_allows = if scope.contains(path) { key_rights } else { Rights::NONE };
-    Ok((bucket, Rules { owner, granted, key_allows }))
+    Ok((bucket, Rules { owner, granted, public: of_everyone, key_allows }))
+}
+
+/// A grant to everyone names a directory, as does `docs/*` in a policy. It does not cover a file of that name.
+fn public_rights(tables: &Connection, bucket: &Bucket, path: &RemotePath) -> rusqlite::Result<Rights> {
+    let mut rights = Rights::NONE;
+    for grant in public::in_force(tables, public::applicable_at(tables, path)?)? {
+        if grant.path() != path.as_str() || !matches!(tree::lookup(tables, bucket, path)?, PathLookup::File { .. }) {
+            rights = rights.union(grant.rights);
+        }
+    }
+    Ok(rights)
 }
 
 /// The path and the rights to which the caller's access key is limited.
@@ -138,6 +169,8 @@ fn subtrees(
 ) -> rusqlite::Result<Vec<String>> {
     let (scope, key_rights) = key_scope(tables, caller)?;
     let wanted = wanted.intersection(key_rights);
+    // The public buckets of others do not appear in `/`.
+    let caller = caller.with_public(caller.public && !path.is_root());
     let path = if path.contains(&scope) { &scope } else { path };
     if wanted.is_empty() || !scope.contains(path) {
         return Ok(Vec::new());
@@ -154,6 +187,11 @@ fn subtrees(
         found.extend(
             grant::held_below(tables, caller.id, &prefix, wanted, limit)?.into_iter().map(|grant| grant.prefix),
         );
+    }
+    if caller.public && level_of_tables(tables)? >= levels::PUBLIC_READ {
+        // The grants at `path` itself were checked above.
+        let grants = public::below(tables, &prefix, wanted, (&prefix, public::EVERYONE), limit)?;
+        found.extend(public::in_force(tables, grants)?.into_iter().map(|grant| grant.prefix));
     }
     Ok(found)
 }

@@ -11,6 +11,7 @@ use proto::ticket::v1 as ticket;
 use service::row::NUMBER_MAX;
 
 use crate::access::core::key_id::AccessKeyId;
+use crate::access::core::permission::{ANONYMOUS, ANONYMOUS_NAME};
 use crate::access::user::User;
 use crate::clusters::cluster::Cluster;
 use crate::clusters::cluster_reports::ClusterReports;
@@ -63,6 +64,11 @@ pub(crate) fn own_user(own: &User, key: Option<AccessKeyId>) -> wire::User {
         }
         None => user(own),
     }
+}
+
+pub(crate) fn anonymous_user() -> wire::User {
+    let (user_id, name, role) = (ANONYMOUS.get(), ANONYMOUS_NAME.to_owned(), wire::UserRole::User.into());
+    wire::User { user_id, name, role, enabled: true, ..wire::User::default() }
 }
 
 pub(crate) fn entry(entry: Entry) -> wire::Entry {

@@ -224,7 +224,7 @@ calls! {
         login_with_key(sharing::LoginWithKeyRequest) -> wire::LoginReply
             = "LoginWithKey" access::api::keys::login in lookups, then login::delay_refusal;
         login_anonymously(sharing::LoginAnonymouslyRequest) -> wire::LoginReply
-            = "LoginAnonymously" access::api::keys::login_anonymously in lookups;
+            = "LoginAnonymously" access::api::public::login in lookups;
         create_share(sharing::CreateShareRequest) -> sharing::Share
             = "CreateShare" access::api::shares::create in changes;
         list_shares(sharing::ListSharesRequest) -> sharing::ListSharesReply

@@ -39,6 +39,8 @@ use crate::names_group::{reply_body, split_refusal};
 #[derive(Clone, Debug)]
 pub(crate) struct Call {
     pub(crate) context: Arc<Context>,
+    /// The name of the RPC.
+    pub(crate) name: &'static str,
     /// The token after `Bearer`; empty if the request has none.
     pub(crate) token: String,
     pub(crate) key: Option<RequestKey>,
@@ -79,6 +81,7 @@ impl Call {
     fn from_request<Q>(context: &Arc<Context>, trail: &Arc<Trail>, request: &Request<Q>) -> Result<Self, RpcError> {
         Ok(Self {
             context: Arc::clone(context),
+            name: trail.call,
             token: token(request.metadata()),
             key: key(request.metadata())?,
             trail: Arc::clone(trail),

@@ -13,6 +13,8 @@ use rusqlite::Connection;
 use service::counter::Counter;
 use service::row::{self, Encoded, amount, sql};
 
+use crate::access::core::key_id::AccessKeyId;
+use crate::access::key_details;
 use crate::machine::counter;
 
 const SEQUENCE_BITS: u32 = 56;
@@ -77,6 +79,9 @@ pub(crate) fn limit_texts(record: &mut Record) {
 
 pub(crate) fn append(tables: &Connection, mut record: Record) -> rusqlite::Result<()> {
     limit_texts(&mut record);
+    if let Some(key) = AccessKeyId::parse(&record.access_key_id) {
+        record.access_key_id = key_details::of_key(tables, key)?.shown_id();
+    }
     record.sequence = counter::AUDIT.next(tables)?;
     let (class, bytes) = (Class::of(&record), record.encode_to_vec());
     class.bytes.add(tables, amount(ROW_BYTES + bytes.len() as u64)?)?;

@@ -13,7 +13,10 @@ use parking_lot::Mutex;
 use proto::audit::v1::Record;
 use tokio::sync::{Notify, watch};
 
-/// The capacity of the queue. Denials may fill only half of it, so that they cannot displace other records.
+use crate::access::core::permission::ANONYMOUS_NAME;
+
+/// The capacity of the queue. Denials may fill only half of it, and anonymous reads a quarter, so that they cannot
+/// displace other records.
 const RECORDS_MAX: usize = 8192;
 pub(crate) const BATCH_RECORDS_MAX: usize = 256;
 
@@ -30,7 +33,12 @@ impl AuditQueue {
     /// Returns the record's number for [`AuditQueue::wait_for`], or `None` if the queue is full.
     pub(crate) fn push(&self, record: Record) -> Option<u64> {
         let mut records = self.records.lock();
-        if records.len() >= if record.denied { RECORDS_MAX / 2 } else { RECORDS_MAX } {
+        let capacity = match record.denied {
+            true => RECORDS_MAX / 2,
+            false if record.user == ANONYMOUS_NAME => RECORDS_MAX / 4,
+            false => RECORDS_MAX,
+        };
+        if records.len() >= capacity {
             return None;
         }
         records.push_back(record);

@@ -18,8 +18,8 @@ use proto::tier::v1::change::Change as TierChange;
 use service::row::{self, sql};
 
 use super::audit_log;
-use crate::access::access_key;
 use crate::access::core::key_id::AccessKeyId;
+use crate::access::{access_key, key_details};
 use crate::buckets::audit::details;
 use crate::buckets::compat::config as compat;
 use crate::machine::context::ApplyContext;
@@ -173,6 +173,11 @@ fn describe_access(at: ApplyContext<'_>, command: &log::ChangeAccess) -> rusqlit
     if let Some(Change::RevokeKey(id) | Change::RevokeShare(id) | Change::CountDownload(id)) = command.change {
         record.path = access_key::of_login(at.tables, id)?.map(|key| key.path).unwrap_or_default();
     }
+    if let Some(Change::RevokeKey(login)) = command.change
+        && let Some(id) = AccessKeyId::of_login(login)
+    {
+        record.target = format!("key:{}", key_details::of_key(at.tables, id)?.shown_id());
+    }
     Ok(record)
 }
 
@@ -202,7 +207,8 @@ fn describe_change(change: &Change) -> Record {
             of_group("group.members", &it.group, &detail)
         }
         Change::Grant(it) => {
-            let target = format!("{}:{}", if it.to_group { "group" } else { "user" }, it.grantee);
+            let kind = if it.to_group { "group" } else { "user" };
+            let target = if it.to_everyone { "everyone".to_owned() } else { format!("{kind}:{}", it.grantee) };
             match (it.add, it.remove & !it.add) {
                 (0, removed) => event("grant.remove", &it.path, &target, &rights(removed)),
                 (added, 0) => event("grant.add", &it.path, &target, &rights(added)),
@@ -213,8 +219,10 @@ fn describe_change(change: &Change) -> Record {
         }
         Change::CreateKey(it) => {
             let lifetime = it.lifetime_millis.map(|millis| format!("lifetime={}s", millis / 1000));
-            let detail = join_words([Some(rights(it.rights)), pair("user", &it.user), lifetime]);
-            event("key.create", &it.path, &format!("key:{}", key_id(it.key_id)), &detail)
+            let detail =
+                join_words([Some(rights(it.rights)), pair("user", &it.user), lifetime, pair("name", &it.name)]);
+            let id = if it.chosen_id.is_empty() { key_id(it.key_id) } else { it.chosen_id.clone() };
+            event("key.create", &it.path, &format!("key:{id}"), &detail)
         }
         Change::CreateShare(it) => {
             let terms = if it.upload { "upload".to_owned() } else { limit("max_downloads", it.max_downloads) };

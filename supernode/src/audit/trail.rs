@@ -14,6 +14,7 @@ use proto::trace::TraceParent;
 
 use super::audit_log;
 use crate::access::core::key_id::AccessKeyId;
+use crate::access::core::permission::ANONYMOUS_NAME;
 use crate::context::Context;
 use crate::core::refusal::Refusal;
 use crate::machine::levels;
@@ -25,7 +26,7 @@ const COMMIT_WAIT_MAX: Duration = Duration::from_secs(1);
 pub(crate) struct Trail {
     context: Arc<Context>,
     /// The name of the RPC.
-    call: &'static str,
+    pub(crate) call: &'static str,
     peer: Option<SocketAddr>,
     /// Replaces the id of the call's trace.
     request_id: Option<RequestId>,
@@ -69,6 +70,11 @@ impl Trail {
     pub(crate) fn record(&self, record: Record) {
         let identity = self.state.lock().identity.clone();
         let Some(((user, key), source)) = identity.zip(self.source()) else { return };
+        // Anyone can cause anonymous denials, so they cause no commit.
+        if record.denied && user == ANONYMOUS_NAME {
+            self.state.lock().has_denial = true;
+            return self.context.metrics.anonymous_denials.inc();
+        }
         if record.denied {
             self.count_denial();
         }

@@ -9,7 +9,7 @@ use rusqlite::Connection;
 use super::bucket::{self, Bucket};
 use super::{restrictions, settings, usage};
 use crate::access::core::permission::Caller;
-use crate::access::{rules, user};
+use crate::access::{public, rules, user};
 use crate::core::refusal::Refusal;
 use crate::machine::error::ApplyError;
 use crate::machine::levels;
@@ -66,7 +66,8 @@ pub(super) fn read(tables: &Connection, caller: Caller, bucket: &Bucket) -> Resu
     let settings = settings::of_bucket(tables, bucket.id)?;
     let limits = settings.history_limits.unwrap_or_default();
     let config = wire::BucketConfig {
-        public: None,
+        public: (level_of_tables(tables)? >= levels::PUBLIC_READ)
+            .then_some(settings.public_access_block != Some(public::FULL_BLOCK)),
         owner: Some(owner.name),
         quota_bytes: usage.map(|_| details.quota_bytes.into()),
         audit_reads: Some(details.audit_reads),

@@ -20,7 +20,7 @@ use super::apply::create_delete::{self, charge, check_bucket_count};
 use super::bucket::{self, Bucket};
 use super::restrictions::{self, Restrictions};
 use super::settings::{self, Configuration};
-use crate::access::user;
+use crate::access::{public, user};
 use crate::core::refusal::Refusal;
 use crate::machine::context::ApplyContext;
 use crate::machine::error::ApplyError;
@@ -34,7 +34,7 @@ use crate::tiers::tier_table::{self, Policy};
 const NEW_BUCKET: BucketId = BucketId::new(0);
 /// The longest delay, period or lifetime: 100 years.
 const SPAN_MILLIS_MAX: u64 = 36_500 * 86_400_000;
-/// The size limit of a bucket's lifecycle rules, CORS rules and tags together.
+/// The size limit of a bucket's lifecycle rules, CORS rules, tags and policy together.
 const RULES_BYTES_MAX: usize = 64 << 10;
 
 /// The validated changes to one bucket. A field that is `None` stays unchanged.
@@ -178,7 +178,11 @@ impl Update {
         Ok(())
     }
 
-    pub(super) fn set_trash_and_links(&mut self, tables: &Connection, config: &BucketConfig) -> Result<(), ApplyError> {
+    pub(super) fn set_trash_and_sharing(
+        &mut self,
+        tables: &Connection,
+        config: &BucketConfig,
+    ) -> Result<(), ApplyError> {
         if config.trash_millis > Some(SPAN_MILLIS_MAX) {
             return Err(invalid("the trash period must be at most 100 years"));
         }
@@ -192,6 +196,9 @@ impl Update {
             new.purges_trash = config.trash_strict.map_or(new.purges_trash, |strict| !strict);
             new.forbids_links = config.links.map_or(new.forbids_links, |allowed| !allowed);
             new.link_millis_max = link_millis_max.unwrap_or(new.link_millis_max);
+            if let Some(is_allowed) = config.public {
+                new.public_access_block = (!is_allowed).then_some(public::FULL_BLOCK);
+            }
         })
     }
 
@@ -272,6 +279,6 @@ fn check_settings(before: &BucketSettings, after: &BucketSettings) -> Result<(),
     Err(Refusal::new(Kind::Conflict, ErrorCode::BucketState, message))
 }
 
-pub(super) fn invalid(reason: impl std::fmt::Display) -> ApplyError {
+pub(crate) fn invalid(reason: impl std::fmt::Display) -> ApplyError {
     Refusal::invalid(ErrorCode::Invalid, reason).into()
 }

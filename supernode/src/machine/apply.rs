@@ -47,7 +47,11 @@ use crate::{backups, losses, mounts, objects, stores, tiers};
 /// Applies `command`.
 /// Errors: SQLite failed, or a newer build has written the command: the member must stop.
 pub(crate) fn apply(at: ApplyContext<'_>, command: log::Command) -> rusqlite::Result<log::Reply> {
-    let at = ApplyContext { entries_max: command.entries_per_user_max.unwrap_or(u64::MAX), ..at };
+    let at = ApplyContext {
+        entries_max: command.entries_per_user_max.unwrap_or(u64::MAX),
+        buckets_max: command.buckets_per_user_max.unwrap_or(at.buckets_max),
+        ..at
+    };
     if let Err(refusal) = numbers::check(&command) {
         return reply(Err(refusal.into()));
     }

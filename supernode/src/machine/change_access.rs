@@ -7,7 +7,7 @@ use proto::names_log::v1::change_access::Change;
 use super::context::ApplyContext;
 use super::error::ApplyError;
 use super::fields;
-use crate::access::apply::{access_keys, grants, groups, remove_user, shares};
+use crate::access::apply::{access_keys, grants, groups, public, remove_user, shares};
 use crate::core::refusal::Refusal;
 use crate::{buckets, stores};
 
@@ -22,9 +22,11 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::ChangeAccess) -> Result
         Change::CreateGroup(name) => groups::create(at, caller, name)?,
         Change::DeleteGroup(name) => groups::delete(at, caller, name)?,
         Change::Members(members) => reply.changed = groups::change_members(at, caller, members)?,
+        Change::Grant(grant) if grant.to_everyone => reply.changed = public::change(at, caller, grant)?,
         Change::Grant(grant) => reply.changed = grants::change(at, caller, grant)?,
         Change::CreateKey(key) => {
-            reply.key_id = Some(access_keys::create(at, caller, key, command.wall_millis)?.login())
+            let (id, changed) = access_keys::create(at, caller, key, command.wall_millis)?;
+            reply = log::AccessChanged { changed, key_id: Some(id.login()) };
         }
         Change::CreateShare(share) => {
             reply.key_id = Some(shares::create(at, caller, share, command.wall_millis)?.login())

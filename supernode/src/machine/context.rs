@@ -3,6 +3,7 @@
 use common::time::ClusterTime;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::reply::Body as Reply;
+use proto::rights::BUCKETS_PER_USER_MAX;
 use rusqlite::Connection;
 
 use super::error::ApplyError;
@@ -17,12 +18,14 @@ pub(crate) struct ApplyContext<'a> {
     pub(crate) now: ClusterTime,
     /// Maximum number of files and directories per user ([`crate::files::core::metadata::entry_weight`]).
     pub(crate) entries_max: u64,
+    /// Maximum number of buckets per user.
+    pub(crate) buckets_max: u64,
     pub(crate) mount: MountContext,
 }
 
 impl<'a> ApplyContext<'a> {
     pub(crate) fn new(tables: &'a Connection, now: ClusterTime, entries_max: u64) -> Self {
-        Self { tables, now, entries_max, mount: MountContext::default() }
+        Self { tables, now, entries_max, buckets_max: BUCKETS_PER_USER_MAX, mount: MountContext::default() }
     }
 }
 

@@ -98,11 +98,12 @@ impl TestGroup {
         self.code(Command::ChangeAccess(command))
     }
 
-    /// Replaces the rights of `grantee`, which is a group if it begins with `@`.
+    /// Replaces the rights of `grantee`, which is a group if it begins with `@`, and everyone if it is `*`.
     pub(crate) fn grant(&mut self, user: &str, path: &str, grantee: &str, rights: Rights) -> String {
-        let (to_group, grantee) = (grantee.starts_with('@'), grantee.trim_start_matches('@').to_owned());
+        let (to_group, to_everyone) = (grantee.starts_with('@'), grantee == "*");
+        let (path, grantee) = (path.to_owned(), grantee.trim_start_matches(['@', '*']).to_owned());
         let (add, remove) = (rights.bits(), Rights::ALL.bits());
-        self.change(user, Change::Grant(log::ChangeGrant { path: path.to_owned(), grantee, to_group, add, remove }))
+        self.change(user, Change::Grant(log::ChangeGrant { path, grantee, to_group, add, remove, to_everyone }))
     }
 
     pub(crate) fn set_member(&mut self, group: &str, user: &str, is_member: bool) -> String {
@@ -121,6 +122,7 @@ impl TestGroup {
             lifetime_millis: Some(WINDOW_MILLIS),
             key_id,
             secret: vec![7; 32].into(),
+            ..log::CreateKey::default()
         };
         let code = self.change(user, Change::CreateKey(key));
         if code == "ok" { Ok(format!("{user}:{key_id}")) } else { Err(code) }

@@ -74,7 +74,14 @@ pub(crate) fn space_use(command: &log::Command) -> SpaceUse {
 
 fn object_space_use(changes: &[ObjectChange]) -> SpaceUse {
     let all = |test: fn(&Action) -> bool| changes.iter().filter_map(|change| change.action.as_ref()).all(test);
-    if all(|it| matches!(it, Action::Delete(_) | Action::AbortMultipart(_) | Action::DeleteBucket(_))) {
+    // Ending public access must not wait for disk space.
+    let frees = |action: &Action| match action {
+        Action::Delete(_) | Action::AbortMultipart(_) | Action::DeleteBucket(_) => true,
+        Action::SetPublicAcl(false) | Action::SetPublicAccessBlock(_) => true,
+        Action::SetPolicy(policy) => policy.paths.is_empty(),
+        _ => false,
+    };
+    if all(frees) {
         SpaceUse::Frees
     } else if all(|it| matches!(it, Action::SetDigests(_) | Action::CompleteMultipart(_))) {
         SpaceUse::Concludes

@@ -9,6 +9,8 @@ use proto::names_log::v1::change_access::Change;
 use proto::names_log::v1::change_replication::Change as ReplicationChange;
 use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::recovery::Step;
+use proto::objects::v1::Change as ObjectChange;
+use proto::objects::v1::change::Action;
 use proto::tier::v1 as tier;
 
 /// Small files are stored inline.
@@ -79,8 +81,12 @@ pub(crate) const TIER_VIRTUAL_HOST: FeatureLevel = LOST_CONTENT;
 /// Inode numbers and the times of directories; the changes, leases and locks of mounts.
 pub(crate) const MOUNTS: FeatureLevel = FeatureLevel::new(15);
 
-/// Grants to everyone, named and chosen access keys, and a configurable number of buckets.
+/// Grants to everyone, anonymous callers, and public access blocks.
 pub(crate) const PUBLIC_READ: FeatureLevel = FeatureLevel::new(16);
+/// Access keys with a name, or with a chosen id and secret.
+pub(crate) const CHOSEN_KEYS: FeatureLevel = PUBLIC_READ;
+/// The number of buckets per user is a setting.
+pub(crate) const BUCKET_LIMIT: FeatureLevel = PUBLIC_READ;
 /// Batched lookups of keys, and writes that assume the settings of their bucket.
 pub(crate) const OBJECT_BATCHES: FeatureLevel = PUBLIC_READ;
 
@@ -98,7 +104,12 @@ pub(super) fn level_of(command: &Command) -> FeatureLevel {
         _ if uploads(command).flat_map(|upload| &upload.write).any(|write| write.mount.is_some()) => MOUNTS,
         Command::RecordLosses(_) | Command::WriteOff(_) => LOST_CONTENT,
         Command::ConfigureBucket(command) => command.config.as_ref().map_or(BUCKET_CONFIG, level_of_config),
-        Command::ChangeObjects(_) | Command::ExpireObjects(_) => OBJECTS,
+        Command::ChangeObjects(command) => level_of_changes(&command.changes),
+        Command::ChangeAccess(log::ChangeAccess { change: Some(Change::Grant(it)), .. }) if it.to_everyone => {
+            PUBLIC_READ
+        }
+        Command::ChangeAccess(log::ChangeAccess { change: Some(Change::CreateKey(key)), .. }) => level_of_key(key),
+        Command::ExpireObjects(_) => OBJECTS,
         Command::Delete(command) if command.wall_millis != 0 || command.permanent => OBJECTS,
         _ if uploads(command).flat_map(|upload| &upload.write).any(|write| write.by_path.is_some()) => STABLE_KEYS,
         _ if uploads(command).any(|upload| upload.write.is_some()) => OBJECTS,
@@ -179,8 +190,25 @@ pub(super) fn level_of(command: &Command) -> FeatureLevel {
 
 /// The lowest level that knows every setting of `config`.
 pub(crate) const fn level_of_config(config: &BucketConfig) -> FeatureLevel {
+    if config.public.is_some() {
+        return PUBLIC_READ;
+    }
     let sets_trash = config.trash_millis.is_some() || config.trash_strict.is_some();
     if sets_trash || config.links.is_some() || config.link_millis_max.is_some() { TRASH_RULES } else { BUCKET_CONFIG }
+}
+
+pub(crate) fn level_of_changes(changes: &[ObjectChange]) -> FeatureLevel {
+    let is_public =
+        |it: &Action| matches!(it, Action::SetPolicy(_) | Action::SetPublicAcl(_) | Action::SetPublicAccessBlock(_));
+    if changes.iter().filter_map(|change| change.action.as_ref()).any(is_public) { PUBLIC_READ } else { OBJECTS }
+}
+
+pub(crate) fn level_of_key(key: &log::CreateKey) -> FeatureLevel {
+    if [&key.name, &key.chosen_id, &key.chosen_secret].iter().all(|text| text.is_empty()) {
+        SHARING
+    } else {
+        CHOSEN_KEYS
+    }
 }
 
 /// The requests to open an upload that `command` carries.

@@ -51,7 +51,12 @@ impl Machine for NamesMachine {
 
     fn level_of(command: &log::Command) -> FeatureLevel {
         let of_body = command.body.as_ref().map_or(FeatureLevel::FIRST, levels::level_of);
-        if command.source.is_some() { of_body.max(levels::AUDIT_LOG) } else { of_body }
+        let of_fields = match command {
+            log::Command { buckets_per_user_max: Some(_), .. } => levels::BUCKET_LIMIT,
+            log::Command { source: Some(_), .. } => levels::AUDIT_LOG,
+            _ => FeatureLevel::FIRST,
+        };
+        of_body.max(of_fields)
     }
 
     fn space_use(command: &log::Command) -> SpaceUse {

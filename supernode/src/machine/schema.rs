@@ -305,6 +305,7 @@ pub(crate) fn migrate(connection: &Connection, to: FeatureLevel) -> rusqlite::Re
             connection.execute_batch(include_str!("../tiers/owners.sql"))
         }
         levels::MOUNTS => connection.execute_batch(include_str!("../mounts/tables.sql")),
+        levels::PUBLIC_READ => connection.execute_batch(include_str!("../access/public.sql")),
         _ => Ok(()),
     }
 }

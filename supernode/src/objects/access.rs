@@ -10,6 +10,7 @@ use proto::objects::{KEY_BYTES_MAX, path_of_key};
 use proto::rights::Rights;
 use rusqlite::Connection;
 
+use super::history::{self, SelectedVersion};
 use super::slot::Slot;
 use crate::access::core::permission::Caller;
 use crate::access::rules::{self, Permit};
@@ -45,6 +46,26 @@ pub(crate) fn authorize(
         Err(ApplyError::Refused(_)) => Err(refusal(tables, caller, path)?.into()),
         outcome => outcome,
     }
+}
+
+/// Like [`history::select`], for a caller who has the `permit` to read the key. A grant to everyone covers only the
+/// current version, and not a key that merely has the name of a public directory.
+pub(crate) fn select_version(
+    tables: &Connection,
+    caller: Caller,
+    permit: &Permit,
+    slot: &Slot,
+    wanted: Option<u64>,
+) -> Result<Option<SelectedVersion>, ApplyError> {
+    let selected = history::select(tables, permit.bucket.id, slot, wanted)?;
+    if !permit.is_public {
+        return Ok(selected);
+    }
+    let (path, stored_at) = (key_path(&permit.bucket.name, &slot.key)?, slot.path());
+    if stored_at != path.as_str() && !rules::rights(tables, caller, &parse_path(&stored_at)?)?.contains(Rights::READ) {
+        return Ok(None);
+    }
+    Ok(selected.filter(|selected| matches!(selected, SelectedVersion::Current(_))))
 }
 
 /// The slot of `key`, if `caller` may write the key and any file that would get an alias because of it.
@@ -105,7 +126,7 @@ pub(crate) fn authorize_manage(tables: &Connection, caller: Caller, bucket: &str
 
 fn has_at_root(tables: &Connection, caller: Caller, wanted: Rights) -> rusqlite::Result<bool> {
     let (scope, rights) = rules::key_scope(tables, caller)?;
-    Ok(scope.is_root() && rights.contains(wanted))
+    Ok(!caller.is_anonymous() && scope.is_root() && rights.contains(wanted))
 }
 
 pub(crate) fn denied(path: &RemotePath) -> Refusal {

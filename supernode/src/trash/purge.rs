@@ -73,7 +73,7 @@ pub(crate) fn admit_restore(at: ApplyContext<'_>, bucket: &Bucket, content: Cont
         && usage::of_bucket(at.tables, bucket)?.purgeable > 0
         && let Some(owner) = user::by_id(at.tables, bucket.owner)?
     {
-        let permit = Permit { bucket: bucket.clone(), sees_entry: true, delegated: true };
+        let permit = Permit { bucket: bucket.clone(), sees_entry: true, delegated: true, is_public: false };
         permit.quota(at.tables, &owner, 0)?.admit(size_of_content(at.tables, content)?)?;
     }
     Ok(())

@@ -9,6 +9,7 @@ mod buckets;
 mod groups;
 mod hostile;
 mod old_clients;
+mod public;
 mod requests;
 mod stores;
 mod support;

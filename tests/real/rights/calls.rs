@@ -713,7 +713,7 @@ pub(crate) async fn prepare(installation: &mut Installation) -> (World, Vec<Call
     };
 
     let forger = forger(&owner);
-    let shared = world.sharing.callers(installation).await;
+    let shared = world.sharing.callers(installation, &world.supernode).await;
     // This check logs in, so it runs while tokens still have their normal lifetime.
     world.objects.check_paths(installation).await;
     let expired = expired_caller(installation, &world, &owner).await;

@@ -81,6 +81,12 @@ impl Objects {
                 ask!(get_bucket_settings(GetBucketSettingsRequest { with_rules: true })).settings.is_some()
             }
             "GetObject" => ask!(get_object(GetObjectRequest { key: "file".into() })).object.is_some(),
+            "BatchGetObject" => {
+                let item =
+                    objects::GetObjectRequest { bucket: BUCKET.into(), key: "file".into(), ..Default::default() };
+                let request = caller.request(objects::BatchGetObjectRequest { items: vec![item] });
+                ObjectsClient::new(to).batch_get_object(request).await?.into_inner().outcomes[0].reply.is_some()
+            }
             "ListObjects" => !ask!(list_objects(ListObjectsRequest { limit: 10 })).objects.is_empty(),
             "ListObjects with versions" => {
                 !ask!(list_objects(ListObjectsRequest { path: "/owner/file".into(), versions: true, limit: 10 }))
@@ -167,6 +173,9 @@ impl Objects {
             "set lifecycle rules" => change("", Action::SetLifecycle(objects::LifecycleRules::default())),
             "set CORS rules" => change("", Action::SetCors(objects::CorsRules::default())),
             "set a bucket's tags" => change("", Action::SetBucketTags(objects::Tags::default())),
+            "set the policy" => change("", Action::SetPolicy(objects::SetPolicy::default())),
+            "set the ACL" => change("", Action::SetPublicAcl(false)),
+            "set the public access block" => change("", Action::SetPublicAccessBlock(Default::default())),
             _ => panic!("write a request for {purpose} here, so that its callers are checked"),
         };
         // Without the right `manage`, a lock stays in force.

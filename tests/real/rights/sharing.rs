@@ -3,6 +3,7 @@
 use std::sync::Mutex;
 
 use common::random::Random;
+use common::tls::Role;
 use dbfs_tests::{Installation, eventually};
 use proto::access::v1 as access;
 use proto::access::v1::access_client::AccessClient;
@@ -75,7 +76,7 @@ impl Sharing {
         sharing
     }
 
-    pub(super) async fn callers(&self, installation: &Installation) -> Vec<Caller> {
+    pub(super) async fn callers(&self, installation: &Installation, address: &str) -> Vec<Caller> {
         let mut callers = Vec::new();
         let user = async |name, held| {
             let mut caller = Caller::client(installation, name, held);
@@ -115,6 +116,10 @@ impl Sharing {
         // key lacks `list`, because that right would let it see the parent directory.
         let elsewhere = self.create_key("owner", "/owner/f", Rights::ALL.without(Rights::LIST)).await;
         callers.push(log_in("a key for another directory", &["user", "bucket access"], elsewhere).await);
+        let gateway = Caller::process(installation, "the gateway of anonymous callers", &[], &Role::Gateway);
+        let mut as_gateway = AccessClient::new(gateway.channel(address, &Role::Supernode));
+        let token = as_gateway.login_anonymously(access::LoginAnonymouslyRequest {}).await.unwrap().into_inner().token;
+        callers.push(Caller { token, ..Caller::client(installation, "an anonymous caller", &["anonymous"]) });
         let revoked = self.create_key("owner", "/owner", Rights::ALL).await;
         let revoke = access::RevokeKeyRequest { access_key_id: revoked.access_key_id.clone() };
         callers.push(log_in("a revoked key", &[], revoked).await);
@@ -160,6 +165,7 @@ impl Sharing {
                 self.replace_key().await;
                 Ok(())
             }
+            "LoginAnonymously" => ask!(login_anonymously(access::LoginAnonymouslyRequest {})),
             "LoginWithKey" => ask!(login_with_key(key)),
             "CreateShare" => ask!(create_share(new_share("/owner/file", false))),
             "CreateShare for a directory" => ask!(create_share(new_share("/owner", false))),

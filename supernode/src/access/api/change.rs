@@ -19,14 +19,22 @@ pub(crate) async fn authenticate(call: &Call) -> Result<LoginSession, RpcError> 
 }
 
 pub(crate) async fn commit(call: &Call, session: LoginSession, change: Change) -> Result<log::AccessChanged, RpcError> {
+    commit_as(call, session, change.clone(), change).await
+}
+
+/// Like [`commit`], for a `change` that may differ between attempts. Retries are recognized by `asked`.
+pub(super) async fn commit_as(
+    call: &Call,
+    session: LoginSession,
+    change: Change,
+    asked: Change,
+) -> Result<log::AccessChanged, RpcError> {
     let context = &call.context;
     context.require_leader()?;
-    let command = log::ChangeAccess {
-        caller: Some(session.to_log_caller()),
-        wall_millis: context.clock.wall().as_millis(),
-        change: Some(change),
-    };
-    let Reply::AccessChanged(reply) = session.propose(call, Command::ChangeAccess(command)).await? else {
+    let (caller, wall_millis) = (Some(session.to_log_caller()), context.clock.wall().as_millis());
+    let command = |change| Command::ChangeAccess(log::ChangeAccess { caller, wall_millis, change: Some(change) });
+    let dedupe = call.key.map(|key| key.dedupe(session.principal, &command(asked)));
+    let Reply::AccessChanged(reply) = session.propose_once(call, command(change), dedupe).await? else {
         return Err(unexpected_reply());
     };
     // This empty read forces a SQLite commit, which makes the change visible to `read_lagging`. Opening an upload uses

@@ -8,26 +8,32 @@ use proto::names_log::v1::change_access::Change;
 use proto::rights::Rights;
 use rusqlite::Connection;
 
-use super::change::{authenticate, authenticate_and_commit};
+use super::change::{authenticate, commit};
 use super::keys;
+use super::public::{FEATURES, require_allowed};
 use crate::access;
 use crate::access::grant::{self, Grant};
-use crate::access::{access_key, group, rules, user};
+use crate::access::{access_key, group, public, rules, user};
 use crate::api::convert;
 use crate::api::serve::Call;
 use crate::core::page;
 use crate::core::refusal::Refusal;
+use crate::machine::levels;
 
 const PAGE_GRANTS: usize = 1000;
 
 pub(crate) async fn change(call: Call, request: wire::ChangeGrantRequest) -> Result<wire::Changed, RpcError> {
     let wire::ChangeGrantRequest { path, grantee, add, remove } = request;
-    let wire::Grantee { name, group, .. } = grantee.unwrap_or_default();
-    authenticate_and_commit(
-        call,
-        Change::Grant(log::ChangeGrant { path, grantee: name, to_group: group, add, remove, to_everyone: false }),
-    )
-    .await
+    let wire::Grantee { name, group, everyone } = grantee.unwrap_or_default();
+    let session = authenticate(&call).await?;
+    if everyone {
+        call.context.require_level(levels::PUBLIC_READ, FEATURES)?;
+        if add != 0 {
+            require_allowed(&call, &path)?;
+        }
+    }
+    let change = log::ChangeGrant { path, grantee: name, to_group: group, add, remove, to_everyone: everyone };
+    Ok(wire::Changed { changed: commit(&call, session, Change::Grant(change)).await?.changed })
 }
 
 pub(crate) async fn list(call: Call, request: wire::ListGrantsRequest) -> Result<wire::ListGrantsReply, RpcError> {
@@ -36,10 +42,14 @@ pub(crate) async fn list(call: Call, request: wire::ListGrantsRequest) -> Result
     let position = page::position(&request.page_token)?;
     let query = move |tables: &Connection| {
         let after = position.as_deref().map_or(Ok(("", UserId::new(0))), parse_position)?;
-        let found = access::read::list(tables, session.caller(tables)?, &path, after, PAGE_GRANTS)?;
+        let caller = session.caller(tables)?;
+        let found = match request.everyone {
+            true => access::read::list_public(tables, caller, &path, after, PAGE_GRANTS)?,
+            false => access::read::list(tables, caller.with_public(false), &path, after, PAGE_GRANTS)?,
+        };
         let token = |last: &Grant| page::token(&format!("{} {}", last.grantee.get(), last.prefix));
         let next_page_token = found.get(PAGE_GRANTS - 1).map(token).unwrap_or_default();
-        Ok(wire::ListGrantsReply { grants: to_wire(tables, &found)?, next_page_token })
+        Ok(wire::ListGrantsReply { grants: to_wire(tables, &found, session.public)?, next_page_token })
     };
     call.scan(query).await
 }
@@ -54,48 +64,52 @@ pub(crate) async fn explain(call: Call, request: wire::ExplainRequest) -> Result
     let (path, now) = (convert::parse_path(&request.path)?, call.context.now());
     let query = move |tables: &Connection| {
         let (mut user, mut subject) = session.user(tables)?;
+        let of_everyone = access::read::public_at(tables, subject, &path)?;
         if !request.user.is_empty() && request.user != user.name {
             rules::authorize(tables, subject, &path, Rights::MANAGE)?;
             user = user::require_by_name(tables, &request.user)?;
-            subject = user.unrestricted_caller();
+            subject = user.unrestricted_caller().with_public(session.public);
         }
         let (_, rules) = rules::rules(tables, subject, &path)?;
         let key = subject.key.map(|id| access_key::by_id(tables, id)).transpose()?.flatten();
         // A caller with an access key learns nothing about the user's rights outside the key's path.
         let in_scope = !rules.key_allows.is_empty();
+        let mut grants =
+            if in_scope { [grant::applicable_to(tables, user.id, &path)?, of_everyone].concat() } else { Vec::new() };
+        grants.sort_by_key(|grant| grant.prefix.len());
         Ok(wire::ExplainReply {
             rights: if user.enabled { rules.rights(subject) } else { Rights::NONE }.bits(),
             admin: in_scope && user.admin,
             owner: in_scope && rules.owner == Some(user.id),
             disabled: !user.enabled,
-            grants: if in_scope {
-                to_wire(tables, &grant::applicable_to(tables, user.id, &path)?)?
-            } else {
-                Vec::new()
-            },
-            key: key.map(|key| keys::to_wire(&key, &user, now)),
+            grants: to_wire(tables, &grants, session.public)?,
+            key: key.map(|key| keys::to_wire(tables, &key, &user, now)).transpose()?,
             user: user.name,
         })
     };
     call.read(query).await
 }
 
-fn to_wire(tables: &Connection, grants: &[Grant]) -> rusqlite::Result<Vec<wire::Grant>> {
+/// `allows_public` is the installation's setting. The ACL and another grant to everyone at the same bucket appear as
+/// one grant, unless only one of them is suspended.
+fn to_wire(tables: &Connection, grants: &[Grant], allows_public: bool) -> rusqlite::Result<Vec<wire::Grant>> {
     let convert = |grant: &Grant| {
+        let everyone = public::is_everyone(grant.grantee);
         let grantee = match group::by_id(tables, grant.grantee)? {
-            Some(group) => Some(wire::Grantee { name: group.name, group: true, everyone: false }),
-            None => user::by_id(tables, grant.grantee)?.map(|user| wire::Grantee {
-                name: user.name,
-                group: false,
-                everyone: false,
-            }),
+            Some(group) => Some(wire::Grantee { name: group.name, group: true, everyone }),
+            None if everyone => Some(wire::Grantee { name: "*".to_owned(), group: false, everyone }),
+            None => {
+                user::by_id(tables, grant.grantee)?.map(|it| wire::Grantee { name: it.name, group: false, everyone })
+            }
         };
-        Ok(wire::Grant {
-            path: grant.prefix.trim_end_matches('/').to_owned(),
-            grantee,
-            rights: grant.rights.bits(),
-            suspended: false,
-        })
+        let suspended = everyone && (!allows_public || public::is_blocked(tables, grant)?);
+        Ok(wire::Grant { path: grant.path().to_owned(), grantee, rights: grant.rights.bits(), suspended })
     };
-    grants.iter().map(convert).collect()
+    let mut shown = grants.iter().map(convert).collect::<rusqlite::Result<Vec<_>>>()?;
+    shown.dedup_by(|later, first| {
+        let is_same = (&later.path, &later.grantee, later.suspended) == (&first.path, &first.grantee, first.suspended);
+        first.rights |= if is_same { later.rights } else { 0 };
+        is_same
+    });
+    Ok(shown)
 }

@@ -11,11 +11,12 @@ use proto::names_log::v1::change_access::Change;
 use rusqlite::Connection;
 use zeroize::Zeroizing;
 
-use super::change::{authenticate, authenticate_and_commit, commit};
+use super::change::{authenticate, commit, commit_as};
 use super::session;
 use crate::access::access_key::{self, AccessKey};
 use crate::access::core::key_id::AccessKeyId;
 use crate::access::key::SEED_BYTES;
+use crate::access::key_details::{self, KeyDetails, SecretText};
 use crate::access::user::{self, User};
 use crate::api::serve::Call;
 use crate::core::refusal::Refusal;
@@ -24,11 +25,20 @@ use crate::names_group::unexpected_reply;
 
 pub(crate) async fn create(call: Call, request: wire::CreateKeyRequest) -> Result<wire::CreateKeyReply, RpcError> {
     let (session, context) = (authenticate(&call).await?, &call.context);
-    let wire::CreateKeyRequest { user, path, rights, lifetime_millis, .. } = request;
-    let key_id = AccessKeyId::from_random(context.random.number()).login();
-    let secret = context.random.bytes::<SEED_BYTES>().to_vec().into();
-    let change =
-        log::CreateKey { user: user.clone(), path, rights, lifetime_millis, key_id, secret, ..Default::default() };
+    let wire::CreateKeyRequest { user, path, rights, lifetime_millis, name, access_key_id, secret_access_key } =
+        request;
+    let change = log::CreateKey {
+        user: user.clone(),
+        path,
+        rights,
+        lifetime_millis,
+        key_id: AccessKeyId::from_random(context.random.number()).login(),
+        secret: context.random.bytes::<SEED_BYTES>().to_vec().into(),
+        name,
+        chosen_id: access_key_id,
+        chosen_secret: secret_access_key,
+    };
+    context.require_level(levels::level_of_key(&change), "names and chosen ids of access keys")?;
     // For a retry, the reply names the key that the first attempt created.
     let created = commit(&call, session, Change::CreateKey(change)).await?;
     let (id, now) = (created.key_id.and_then(AccessKeyId::of_login).ok_or_else(unexpected_reply)?, context.now());
@@ -36,9 +46,9 @@ pub(crate) async fn create(call: Call, request: wire::CreateKeyRequest) -> Resul
         let user = user::account(tables, session.caller(tables)?, &user)?;
         let key = access_key::by_id(tables, id)?.ok_or_else(Refusal::no_access_key)?;
         Ok(wire::CreateKeyReply {
-            key: Some(to_wire(&key, &user, now)),
-            secret_access_key: hex::encode(&key.secret.0),
-            existed: false,
+            key: Some(to_wire(tables, &key, &user, now)?),
+            secret_access_key: key_details::of_key(tables, id)?.secret(&key).expose().to_owned(),
+            existed: !created.changed,
         })
     };
     context.read_local(query).await
@@ -48,61 +58,111 @@ pub(crate) async fn list(call: Call, request: wire::ListKeysRequest) -> Result<w
     let (session, now) = (authenticate(&call).await?, call.context.now());
     let query = move |tables: &Connection| {
         let user = user::account(tables, session.caller(tables)?, &request.user)?;
-        let keys = access_key::of_user(tables, user.id)?.iter().map(|key| to_wire(key, &user, now)).collect();
+        let keys = access_key::of_user(tables, user.id)?;
+        let keys = keys.iter().map(|key| to_wire(tables, key, &user, now)).collect::<Result<_, _>>()?;
         Ok(wire::ListKeysReply { keys })
     };
     call.read(query).await
 }
 
 pub(crate) async fn revoke(call: Call, request: wire::RevokeKeyRequest) -> Result<wire::Changed, RpcError> {
-    authenticate_and_commit(
-        call,
-        Change::RevokeKey(AccessKeyId::parse(&request.access_key_id).map_or(0, AccessKeyId::login)),
-    )
-    .await
+    let (session, text) = (authenticate(&call).await?, request.access_key_id);
+    let changed = if let Some(id) = AccessKeyId::parse(&text) {
+        commit(&call, session, Change::RevokeKey(id.login())).await?
+    } else {
+        call.context.require_leader()?;
+        // A retry no longer finds the key, so the request is identified by the chosen id (P4).
+        let asked = Change::RevokeKey(
+            blake3::hash(text.as_bytes()).as_bytes().iter().fold(0, |sum, byte| sum << 8 | u64::from(*byte)),
+        );
+        let id = call.context.read(move |tables| Ok(key_details::resolve_id(tables, &text)?)).await?;
+        commit_as(&call, session, Change::RevokeKey(id.map_or(0, AccessKeyId::login)), asked).await?
+    };
+    Ok(wire::Changed { changed: changed.changed })
 }
 
-/// Unlike password logins, key logins have no limit on failed attempts, because 256 random bits cannot be guessed.
 pub(crate) async fn login(call: Call, request: wire::LoginWithKeyRequest) -> Result<LoginReply, RpcError> {
     call.context.confirm_level(levels::SHARING, "access keys").await?;
-    let context = &call.context;
-    let secret = Zeroizing::new(hex::decode(Zeroizing::new(request.secret_access_key)).unwrap_or_default());
-    let found = find_key(&call, &request.access_key_id).await?;
-    // Digests compare in constant time.
-    let valid = found.filter(|(_, key)| blake3::hash(&secret) == blake3::hash(key.secret.0.as_slice()));
-    context.metrics.logins.with_label_values(&[if valid.is_some() { "ok" } else { "wrong" }]).inc();
-    let Some((user, key)) = valid else {
-        let error = RpcError::new(Kind::Denied, ErrorCode::Login, "the access key is wrong, revoked or expired");
-        return Err(error.hint("check the key's id and secret, or create a new key with `dbfs key create`"));
+    let mut secret = Zeroizing::new(request.secret_access_key);
+    let wrong = || {
+        RpcError::new(Kind::Denied, ErrorCode::Login, "the access key is wrong, revoked or expired")
+            .hint("check the key's id and secret, or create a new key with `dbfs key create`")
     };
-    session::issue(context, &user, Some(&key)).inspect(|_| call.trail.record(Record::default()))
+    let found = find_key(&call, &request.access_key_id).await?.ok_or_else(wrong)?;
+    if found.details.chosen_id.is_none() {
+        // A generated secret is a hexadecimal number.
+        secret.make_ascii_lowercase();
+    }
+    let verified = found.log_in(&call, secret.as_bytes(), |right| right.matches(&secret).then_some(()))?;
+    verified.map(|(login, ())| login).ok_or_else(wrong)
 }
 
-/// Finds the access key `id` and its user, if both are valid. Attributes the call to them for the audit log.
-pub(crate) async fn find_key(call: &Call, id: &str) -> Result<Option<(User, AccessKey)>, RpcError> {
-    let id = AccessKeyId::parse(id);
-    let query = move |tables: &Connection| match id.map(|id| access_key::by_id(tables, id)).transpose()?.flatten() {
-        Some(key) => Ok(user::by_id(tables, key.user)?.map(|user| (user, key))),
-        None => Ok(None),
+/// An unexpired access key of an enabled user.
+pub(crate) struct ValidKey {
+    user: User,
+    key: AccessKey,
+    details: KeyDetails,
+}
+
+/// Finds the access key `id`, and attributes the call to it for the audit log. `None` counts as a failed login.
+pub(crate) async fn find_key(call: &Call, id: &str) -> Result<Option<ValidKey>, RpcError> {
+    let (text, generated) = (id.to_owned(), AccessKeyId::parse(id));
+    let query = move |tables: &Connection| {
+        let Some(id) = key_details::resolve_id(tables, &text)? else { return Ok(None) };
+        let (Some(key), details) = (access_key::by_id(tables, id)?, key_details::of_key(tables, id)?) else {
+            return Ok(None);
+        };
+        Ok(user::by_id(tables, key.user)?.map(|user| ValidKey { user, key, details }))
     };
     let found = call.context.read(query).await?;
-    call.trail.identify(found.as_ref().map_or("", |(user, _)| &user.name), id);
-    Ok(found.filter(|(user, key)| user.enabled && key.is_valid_at(call.context.now())))
+    let id = found.as_ref().map(|found| found.key.id).or(generated);
+    call.trail.identify(found.as_ref().map_or("", |found| &found.user.name), id);
+    let valid = found.filter(|found| found.user.enabled && found.key.is_valid_at(call.context.now()));
+    if valid.is_none() {
+        call.context.metrics.logins.with_label_values(&["wrong"]).inc();
+    }
+    Ok(valid)
 }
 
-pub(super) fn to_wire(key: &AccessKey, user: &User, now: ClusterTime) -> wire::AccessKey {
-    wire::AccessKey {
-        access_key_id: key.id.to_string(),
+impl ValidKey {
+    /// Issues a token if `verify` finds that `proof`, a secret or a signature, matches the key's secret.
+    /// Errors: `Busy`: the caller has guessed a chosen secret too often.
+    pub(crate) fn log_in<T>(
+        &self,
+        call: &Call,
+        proof: &[u8],
+        verify: impl FnOnce(&SecretText) -> Option<T>,
+    ) -> Result<Option<(LoginReply, T)>, RpcError> {
+        let (context, secret) = (&call.context, self.details.secret(&self.key));
+        let count = |outcome| context.metrics.logins.with_label_values(&[outcome]).inc();
+        let verified = if self.details.chosen_id.is_some() {
+            let (origin, now) = ((self.key.id, call.peer_address()), context.clock.now());
+            context.key_logins.check(origin, proof, now, || verify(&secret)).inspect_err(|_| count("delayed"))?
+        } else {
+            verify(&secret)
+        };
+        count(if verified.is_some() { "ok" } else { "wrong" });
+        let Some(verified) = verified else { return Ok(None) };
+        let login = session::issue(context, &self.user, Some(&self.key))?;
+        call.trail.record(Record::default());
+        Ok(Some((login, verified)))
+    }
+}
+
+pub(super) fn to_wire(
+    tables: &Connection,
+    key: &AccessKey,
+    user: &User,
+    now: ClusterTime,
+) -> rusqlite::Result<wire::AccessKey> {
+    let details = key_details::of_key(tables, key.id)?;
+    Ok(wire::AccessKey {
+        access_key_id: details.shown_id(),
         user: user.name.clone(),
         path: key.path.clone(),
         rights: key.rights.bits(),
         created_wall_millis: key.created_wall_millis,
         expires_in_millis: key.millis_left(now),
-        name: String::new(),
-    }
-}
-
-pub(crate) async fn login_anonymously(call: Call, _: wire::LoginAnonymouslyRequest) -> Result<LoginReply, RpcError> {
-    call.context.confirm_level(levels::PUBLIC_READ, "public read").await?;
-    Err(unexpected_reply())
+        name: details.name,
+    })
 }

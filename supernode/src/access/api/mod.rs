@@ -10,6 +10,7 @@ pub(crate) mod keys;
 pub(crate) mod list_users;
 pub(crate) mod login;
 pub(crate) mod logout;
+pub(crate) mod public;
 pub(crate) mod session;
 pub(crate) mod set_password;
 pub(crate) mod set_quota;

@@ -19,15 +19,34 @@ use rusqlite::Connection;
 
 use crate::access::access_key::AccessKey;
 use crate::access::core::key_id::{AccessKeyId, password_login};
-use crate::access::core::permission::{Action, Caller, check};
+use crate::access::core::permission::{ANONYMOUS, ANONYMOUS_NAME, Action, Caller, check};
 use crate::access::user::{self, TokenHolder, User};
 use crate::api::convert;
 use crate::api::serve::Call;
 use crate::context::Context;
 use crate::core::refusal::Refusal;
+use crate::files::read::entry::Entry;
 use crate::machine::error::ApplyError;
 use crate::machine::requests::stored_reply;
 use crate::names_group::{reply_body, split_refusal};
+
+/// The calls that accept the token of anonymous callers. All other calls refuse it.
+const ANONYMOUS_CALLS: [&str; 12] = [
+    "GetObject",
+    "BatchGetObject",
+    "ListObjects",
+    "ListParts",
+    "GetBucketSettings",
+    "Resolve",
+    "BatchResolve",
+    "Stat",
+    "BatchStat",
+    "List",
+    "WhoAmI",
+    "ReportCacheUse",
+];
+/// The further calls in which grants to everyone count for a user.
+const PUBLIC_CALLS: [&str; 7] = ["Search", "ListGrants", "Explain", "Register", "Lookup", "ReadDirectory", "GetSpace"];
 
 /// The items of a request, each with its result or its refusal.
 type ItemResults<Q, R> = Vec<(Q, Result<R, Refusal>)>;
@@ -38,6 +57,8 @@ pub(crate) struct LoginSession {
     pub(crate) principal: Principal,
     /// When the token expires.
     pub(crate) expires: ClusterTime,
+    /// See [`Caller::public`].
+    pub(crate) public: bool,
 }
 
 impl LoginSession {
@@ -70,7 +91,13 @@ impl LoginSession {
             Some(Purpose::Session(named) | Purpose::KeySession(named)) => {
                 call.trail.identify(&named.user, AccessKeyId::of_login(body.login_id));
                 let expires = ClusterTime::from_millis(body.expires_millis);
-                let session = Self { principal: body.principal(), expires };
+                let admits_anonymous = ANONYMOUS_CALLS.contains(&call.name);
+                let public = context.config.public_read && (admits_anonymous || PUBLIC_CALLS.contains(&call.name));
+                let session = Self { principal: body.principal(), expires, public };
+                // Anonymous callers commit nothing, so they do not count as active users.
+                if session.is_anonymous() {
+                    return if admits_anonymous { Ok(session) } else { Err(needs_login().into()) };
+                }
                 if call.is_unauthenticated() && context.read_lagging(move |tables| session.user(tables)).await.is_ok() {
                     call.mark_authenticated(session.user_id());
                 }
@@ -97,15 +124,25 @@ impl LoginSession {
         self.principal.user
     }
 
+    pub(crate) fn is_anonymous(self) -> bool {
+        self.principal.user == ANONYMOUS
+    }
+
+    /// Converts `entry` for a reply. Anonymous callers do not learn user names (P9).
+    pub(crate) fn show(self, entry: Entry) -> wire::Entry {
+        convert::entry(if self.is_anonymous() { Entry { owner: String::new(), ..entry } } else { entry })
+    }
+
     /// The user's row and their identity for permission checks, if the token is not revoked.
     /// Errors: `Denied`: the user was disabled, or the login has ended.
     pub(crate) fn user(self, tables: &Connection) -> Result<(User, Caller), ApplyError> {
-        user::caller(tables, Some(self.to_log_caller()))
+        let (user, caller) = user::caller(tables, Some(self.to_log_caller()))?;
+        Ok((user, caller.with_public(self.public)))
     }
 
-    /// Like [`LoginSession::user`], but returns the form that the permission check takes.
+    /// Like [`LoginSession::user`], but returns the form that the permission check takes. Accepts anonymous callers.
     pub(crate) fn caller(self, tables: &Connection) -> Result<Caller, ApplyError> {
-        Ok(self.user(tables)?.1)
+        Ok(if self.is_anonymous() { Caller::anonymous().with_public(self.public) } else { self.user(tables)?.1 })
     }
 
     /// A query that checks the login once, and runs `query` for each of `items`.
@@ -141,7 +178,7 @@ impl LoginSession {
     /// commit.
     /// Errors: `Denied`: the login has ended.
     pub(crate) async fn check(self, context: &Context) -> Result<(), RpcError> {
-        match context.read_lagging(move |tables| self.user(tables)).await {
+        match context.read_lagging(move |tables| self.caller(tables)).await {
             Ok(_) => Ok(()),
             // The lagging read may miss a new login, so check again with a linearizable read.
             Err(_) => context.read(move |tables| self.user(tables)).await.map(drop),
@@ -154,8 +191,18 @@ impl LoginSession {
     /// Errors: `Denied`: the login has ended. Other errors are the same as for
     /// [`NamesGroup::propose`](crate::names_group::NamesGroup::propose).
     pub(crate) async fn propose(self, call: &Call, command: Command) -> Result<Reply, RpcError> {
-        let context = &call.context;
         let dedupe = call.key.map(|key| key.dedupe(self.principal, &command));
+        self.propose_once(call, command, dedupe).await
+    }
+
+    /// Like [`LoginSession::propose`], with the caller's own deduplication record.
+    pub(super) async fn propose_once(
+        self,
+        call: &Call,
+        command: Command,
+        dedupe: Option<log::Dedupe>,
+    ) -> Result<Reply, RpcError> {
+        let context = &call.context;
         if context.read_lagging(move |tables| self.user(tables)).await.is_err() {
             // The lagging read may miss a new login, so check again with a linearizable read.
             let asked = dedupe.clone();
@@ -194,6 +241,11 @@ pub(super) fn earlier_token<'a>(call: &'a Call, name: &str) -> Option<&'a str> {
     is_own.then_some(&call.token)
 }
 
+fn needs_login() -> Refusal {
+    Refusal::new(Kind::Denied, ErrorCode::Denied, "anonymous callers can only read and list public files")
+        .hint("log in")
+}
+
 fn unauthenticated(message: &str) -> RpcError {
     RpcError::new(Kind::Denied, ErrorCode::Unauthenticated, message).hint("log in")
 }
@@ -212,4 +264,14 @@ pub(crate) fn issue(context: &Context, user: &User, key: Option<&AccessKey>) -> 
     let ticket = context.keyring.sign(now, Duration::from_millis(expires_in_millis), principal, purpose)?;
     let user = Some(convert::own_user(user, key.map(|key| key.id)));
     Ok(wire::LoginReply { token: BASE64_URL_SAFE_NO_PAD.encode(ticket), expires_in_millis, user })
+}
+
+/// Creates a token for anonymous callers. It is never revoked, because each call checks the grants to everyone.
+pub(super) fn issue_anonymous(context: &Context) -> Result<wire::LoginReply, RpcError> {
+    let (lifetime, principal) =
+        (context.config.timings.token_lifetime, Principal { user: ANONYMOUS, generation: 1, login: 1 });
+    let purpose = Purpose::Session(ticket::v1::Session { user: ANONYMOUS_NAME.to_owned() });
+    let token =
+        BASE64_URL_SAFE_NO_PAD.encode(context.keyring.sign(context.now(), lifetime.get(), principal, purpose)?);
+    Ok(wire::LoginReply { token, expires_in_millis: lifetime.as_millis(), user: Some(convert::anonymous_user()) })
 }

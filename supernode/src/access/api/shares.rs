@@ -110,7 +110,7 @@ pub(crate) async fn open(call: Call, request: wire::OpenShareRequest) -> Result<
     let token = session::issue(context, &user, Some(&share.key))?.token;
     let shown = if request.count_download {
         let principal = Principal { user: user.id, generation: user.token_generation, login: share.key.id.login() };
-        count_download(&call, LoginSession { principal, expires: now }, usable).await?
+        count_download(&call, LoginSession { principal, expires: now, public: false }, usable).await?
     } else {
         usable.map_err(|refusal| call.trail.refuse(refusal))?;
         call.trail.record(Record { path: share.key.path.clone(), ..Record::default() });

@@ -9,6 +9,9 @@ use crate::api::serve::Call;
 
 pub(crate) async fn handle(call: Call, _: wire::WhoAmIRequest) -> Result<wire::User, RpcError> {
     let session = LoginSession::authenticate(&call).await?;
+    if session.is_anonymous() {
+        return Ok(convert::anonymous_user());
+    }
     let (user, caller) = call.context.read(move |tables| session.user(tables)).await?;
     Ok(convert::own_user(&user, caller.key))
 }

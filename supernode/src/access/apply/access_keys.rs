@@ -14,9 +14,11 @@ use zeroize::Zeroizing;
 
 use super::grants::{check_scope, parse_rights, parse_scope_path};
 use crate::access::access_key::{self, AccessKey};
+use crate::access::core::chosen_key;
 use crate::access::core::key_id::AccessKeyId;
 use crate::access::core::permission::{Action, Caller, check};
 use crate::access::key::Secret;
+use crate::access::key_details::{self, KeyDetails, SecretText};
 use crate::access::{revocation, rules, share, user};
 use crate::core::refusal::Refusal;
 use crate::machine::context::ApplyContext;
@@ -27,22 +29,33 @@ use crate::machine::levels;
 /// row is deleted.
 const REVOCATION_KEPT: Duration = Duration::from_secs(3600);
 
+/// Returns the key, and whether it is new.
 pub(crate) fn create(
     at: ApplyContext<'_>,
     caller: Caller,
     command: &log::CreateKey,
     wall_millis: u64,
-) -> Result<AccessKeyId, ApplyError> {
+) -> Result<(AccessKeyId, bool), ApplyError> {
     let user = user::account(at.tables, caller, &command.user)?;
     let (path, rights) = (parse_scope_path(&command.path)?, parse_rights(command.rights)?);
     if command.lifetime_millis == Some(0) {
         return Err(Refusal::invalid(ErrorCode::Invalid, "the lifetime of an access key must be above zero").into());
     }
+    chosen_key::check_name(&command.name)?;
+    let is_chosen = !command.chosen_id.is_empty() || !command.chosen_secret.is_empty();
+    if is_chosen {
+        check(caller, Action::Administer("choose the id and the secret of an access key"))?;
+        chosen_key::check_credentials(&command.chosen_id, &command.chosen_secret)?;
+        let id = key_details::resolve_id(at.tables, &command.chosen_id)?;
+        if let Some(key) = id.map(|id| access_key::by_id(at.tables, id)).transpose()?.flatten() {
+            return check_identical(at, &key, user.id, command).map(|()| (key.id, false));
+        }
+    }
     if !path.is_root() {
         // A key that could not be used anywhere is probably a mistake.
-        let is_usable = rules::has_any_below(at.tables, user.unrestricted_caller(), &path, Rights::ALL)?;
-        let needs = if is_usable { Rights::NONE } else { rights };
-        check_scope(at, &rules::authorize(at.tables, user.unrestricted_caller(), &path, needs)?.bucket, &path)?;
+        let holder = user.unrestricted_caller().with_public(true);
+        let needs = if rules::has_any_below(at.tables, holder, &path, Rights::ALL)? { Rights::NONE } else { rights };
+        check_scope(at, &rules::authorize(at.tables, holder, &path, needs)?.bucket, &path)?;
     }
     if access_key::of_user(at.tables, user.id)?.len() as u64 >= KEYS_PER_USER_MAX {
         let message = format!("user '{}' already has {KEYS_PER_USER_MAX} access keys", user.name);
@@ -50,7 +63,37 @@ pub(crate) fn create(
             .hint("revoke unused and expired keys with `dbfs key revoke`")
             .into());
     }
-    insert(at, user.id, command, wall_millis)
+    let id = insert(at, user.id, command, wall_millis)?;
+    if is_chosen || !command.name.is_empty() {
+        let (name, chosen_id) = (command.name.clone(), is_chosen.then(|| command.chosen_id.clone()));
+        KeyDetails { id, name, chosen_id, chosen_secret: SecretText::new(command.chosen_secret.clone()) }
+            .insert(at.tables)?;
+    }
+    Ok((id, true))
+}
+
+/// Checks that `key`, which has the chosen id of `command`, is the key that the command asks for.
+fn check_identical(
+    at: ApplyContext<'_>,
+    key: &AccessKey,
+    user: UserId,
+    command: &log::CreateKey,
+) -> Result<(), ApplyError> {
+    let details = key_details::of_key(at.tables, key.id)?;
+    let differences = [
+        (key.user != user, "belongs to another user"),
+        (!details.chosen_secret.matches(&command.chosen_secret), "has another secret"),
+        (key.scope()? != parse_scope_path(&command.path)?, "has another path"),
+        (key.rights.bits() != command.rights, "has other rights"),
+        (!command.name.is_empty() && details.name != command.name, "has another name"),
+        (!key.is_valid_at(at.now), "has expired"),
+        (key.expires.is_some() != command.lifetime_millis.is_some(), "has another lifetime"),
+    ];
+    let Some((_, difference)) = differences.into_iter().find(|(differs, _)| *differs) else { return Ok(()) };
+    let id = details.shown_id();
+    let refusal =
+        Refusal::new(Kind::Conflict, ErrorCode::Exists, format!("access key '{id}' exists, and {difference}"));
+    Err(refusal.hint(format!("choose another id, or first run `dbfs key revoke {id}`")).into())
 }
 
 /// Inserts a key for `user`. The caller has checked permissions and limits.

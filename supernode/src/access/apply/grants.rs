@@ -19,10 +19,7 @@ use crate::stores::kv_store;
 
 /// Returns whether the grant has changed.
 pub(crate) fn change(at: ApplyContext<'_>, caller: Caller, command: &log::ChangeGrant) -> Result<bool, ApplyError> {
-    let path = parse_scope_path(&command.path)?;
-    if path.is_root() {
-        return Err(Refusal::invalid(ErrorCode::Path, "rights are granted on a bucket or directory, not on /").into());
-    }
+    let path = parse_grant_path(&command.path)?;
     let (affected, added) = (parse_rights(command.add | command.remove)?, Rights::from_known_bits(command.add));
     let permit = rules::authorize(at.tables, caller, &path, Rights::MANAGE)?;
     let grantee = match command.to_group {
@@ -33,18 +30,37 @@ pub(crate) fn change(at: ApplyContext<'_>, caller: Caller, command: &log::Change
     let before = grant::find(at.tables, &prefix, grantee)?.map_or(Rights::NONE, |grant| grant.rights);
     let rights = before.without(affected).union(added);
     if before.is_empty() && !rights.is_empty() {
-        check_scope(at, &bucket, &path)?;
-        if matches!(tree::lookup(at.tables, &bucket, &path)?, PathLookup::File { .. } | PathLookup::BelowFile(_)) {
-            let refusal = Refusal::invalid(ErrorCode::Path, format!("{path} is not a directory"));
-            return Err(refusal.hint("grant the rights on a bucket or directory").into());
-        }
-        if bucket::details(at.tables, bucket.id)?.unwrap_or_default().grants >= GRANTS_PER_BUCKET_MAX {
-            let message = format!("bucket '{}' already has {GRANTS_PER_BUCKET_MAX} grants", bucket.name);
-            return Err(Refusal::access_limit(message).into());
-        }
+        check_new(at, &bucket, &path)?;
     }
     grant::set(at.tables, &Grant { prefix, grantee, bucket: bucket.id, rights })?;
     Ok(rights != before)
+}
+
+/// Checks that `bucket` may get another grant, at `path`.
+pub(super) fn check_new(at: ApplyContext<'_>, bucket: &Bucket, path: &RemotePath) -> Result<(), ApplyError> {
+    check_scope(at, bucket, path)?;
+    if matches!(tree::lookup(at.tables, bucket, path)?, PathLookup::File { .. } | PathLookup::BelowFile(_)) {
+        let refusal = Refusal::invalid(ErrorCode::Path, format!("{path} is not a directory"));
+        return Err(refusal.hint("grant the rights on a bucket or directory").into());
+    }
+    check_count(at, bucket, 1)
+}
+
+/// Checks that `bucket` may get `more` grants.
+pub(super) fn check_count(at: ApplyContext<'_>, bucket: &Bucket, more: usize) -> Result<(), ApplyError> {
+    if bucket::details(at.tables, bucket.id)?.unwrap_or_default().grants + more as u64 <= GRANTS_PER_BUCKET_MAX {
+        return Ok(());
+    }
+    let has = if more == 1 { "already has" } else { "would have more than" };
+    Err(Refusal::access_limit(format!("bucket '{}' {has} {GRANTS_PER_BUCKET_MAX} grants", bucket.name)).into())
+}
+
+pub(super) fn parse_grant_path(text: &str) -> Result<RemotePath, Refusal> {
+    let path = parse_scope_path(text)?;
+    if path.is_root() {
+        return Err(Refusal::invalid(ErrorCode::Path, "rights are granted on a bucket or directory, not on /"));
+    }
+    Ok(path)
 }
 
 /// Refuses a grant or access key below the root of a store, where it would have no effect.

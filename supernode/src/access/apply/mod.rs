@@ -5,6 +5,7 @@ pub(crate) mod create_user;
 pub(crate) mod grants;
 pub(crate) mod groups;
 pub(crate) mod logout;
+pub(crate) mod public;
 pub(crate) mod remove_user;
 pub(crate) mod review_shares;
 pub(crate) mod rotate_signing_key;

@@ -86,7 +86,13 @@ fn authorize(
         return Err(Refusal::invalid(ErrorCode::Path, "/ cannot be shared: name a bucket, directory or file").into());
     }
     let rights = if command.upload { Rights::WRITE } else { Rights::READ };
-    let bucket = rules::authorize(at.tables, caller, path, rights)?.bucket;
+    let rules::Permit { bucket, is_public, .. } = rules::authorize(at.tables, caller.with_public(true), path, rights)?;
+    if is_public {
+        let refusal = Refusal::needs_rights(path.as_str(), rights);
+        return Err(refusal
+            .hint("a share link cannot depend on a grant to everyone; a public path needs no link")
+            .into());
+    }
     kv_store::require_file_bucket(at.tables, &bucket)?;
     match (tree::lookup(at.tables, &bucket, path)?, command.upload) {
         (PathLookup::Directory(_) | PathLookup::Nothing { .. }, true) | (PathLookup::File { .. }, false) => {

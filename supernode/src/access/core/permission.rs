@@ -15,6 +15,11 @@ use proto::rights::Rights;
 use super::key_id::AccessKeyId;
 use crate::core::refusal::Refusal;
 
+/// The id of anonymous callers. No user, group or grantee has it.
+pub(crate) const ANONYMOUS: UserId = UserId::new(i64::MAX.cast_unsigned() - 2);
+/// The name of anonymous callers, which is not a valid user name.
+pub(crate) const ANONYMOUS_NAME: &str = "(anonymous)";
+
 /// The user who makes a request: enabled, and identified by a valid token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Caller {
@@ -23,9 +28,24 @@ pub(crate) struct Caller {
     pub(crate) admin: bool,
     /// The access key that limits the request.
     pub(crate) key: Option<AccessKeyId>,
+    /// Whether grants to everyone count. Only requests that read current files set it, so that these grants never
+    /// reach the trash, the history, share links or the list of buckets.
+    pub(crate) public: bool,
 }
 
 impl Caller {
+    pub(crate) const fn anonymous() -> Self {
+        Self { id: ANONYMOUS, admin: false, key: None, public: false }
+    }
+
+    pub(crate) fn is_anonymous(self) -> bool {
+        self.id == ANONYMOUS
+    }
+
+    pub(crate) const fn with_public(self, public: bool) -> Self {
+        Self { public, ..self }
+    }
+
     /// Whether the caller controls the objects of `owner` without a grant, and is not limited by a key.
     pub(crate) fn controls(self, owner: UserId) -> bool {
         self.key.is_none() && (self.admin || self.id == owner)
@@ -44,6 +64,8 @@ pub(crate) struct Rules {
     pub(crate) owner: Option<UserId>,
     /// The rights granted to the user and their groups, at the path and its ancestors.
     pub(crate) granted: Rights,
+    /// The rights of everyone at the path, if they count for the caller.
+    pub(crate) public: Rights,
     /// The rights that the caller's access key allows at the path. All rights if there is no key.
     pub(crate) key_allows: Rights,
 }
@@ -51,6 +73,11 @@ pub(crate) struct Rules {
 impl Rules {
     /// The effective rights of `caller`.
     pub(crate) fn rights(self, caller: Caller) -> Rights {
+        self.own_rights(caller).union(self.public.intersection(self.key_allows))
+    }
+
+    /// The effective rights of `caller` without those of everyone.
+    pub(crate) fn own_rights(self, caller: Caller) -> Rights {
         let of_user = if caller.admin || self.owner == Some(caller.id) { Rights::ALL } else { self.granted };
         of_user.intersection(self.key_allows)
     }
@@ -127,11 +154,11 @@ mod tests {
     const ADMIN: UserId = UserId::new(3);
 
     fn caller(id: UserId) -> Caller {
-        Caller { id, admin: id == ADMIN, key: None }
+        Caller { id, admin: id == ADMIN, key: None, public: false }
     }
 
     fn reading(path: &RemotePath, owner: Option<UserId>) -> Action<'_> {
-        let rules = Rules { owner, granted: Rights::NONE, key_allows: Rights::ALL };
+        let rules = Rules { owner, granted: Rights::NONE, public: Rights::NONE, key_allows: Rights::ALL };
         Action::Path { path, rules, needs: Rights::READ }
     }
 

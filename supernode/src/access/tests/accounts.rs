@@ -292,6 +292,7 @@ fn keyed_delete(bench: &TestGroup, path: &str, born: u64) -> log::Command {
         }),
         body: Some(body),
         entries_per_user_max: None,
+        buckets_per_user_max: None,
     }
 }
 

@@ -1,6 +1,8 @@
 //! Tests the commands for users and their permissions against in-memory tables.
 
 mod accounts;
+pub(crate) mod chosen_keys;
+mod public;
 mod share_lifetime;
 pub(crate) mod shares;
 mod sharing;

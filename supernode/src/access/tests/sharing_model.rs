@@ -10,6 +10,7 @@ use common::time::ClusterTime;
 use proto::names_log::v1::change_access::Change;
 use proto::rights::Rights;
 
+use crate::access::public;
 use crate::core::page;
 use crate::files::read::list::{Listing, Page, flat, recursive};
 use crate::files::read::walk::Budget;
@@ -24,11 +25,14 @@ use crate::trash;
 const NAMES: [&str; 3] = ["doc", "doc-b", "docs"];
 
 /// A user, or one of their keys.
+#[derive(Clone)]
 struct Actor {
     login: String,
     user: &'static str,
     scope: &'static str,
     allows: Rights,
+    /// Whether the grants to everyone count.
+    public: bool,
 }
 
 #[derive(Default)]
@@ -51,8 +55,9 @@ fn ancestors(path: &str) -> impl Iterator<Item = &str> {
 impl Model {
     fn may(&self, actor: &Actor, path: &str, right: Rights) -> bool {
         let holds = |grantee: &str| grantee == actor.user || (grantee == "@team" && self.team.contains(actor.user));
-        let granted =
-            self.grants.iter().any(|((top, to), rights)| within(path, top) && holds(to) && rights.contains(right));
+        let is_public = |top: &str| actor.public && !(top == path && self.is_file(path));
+        let applies = |top: &str, to: &str| within(path, top) && (holds(to) || (to == "*" && is_public(top)));
+        let granted = self.grants.iter().any(|((top, to), rights)| applies(top, to) && rights.contains(right));
         let owns = actor.user == "root" || within(path, &format!("/{}", actor.user));
         (owns || granted) && within(path, actor.scope) && actor.allows.contains(right)
     }
@@ -107,7 +112,7 @@ impl Run {
     fn change(&mut self, actor: &Actor) -> bool {
         let bucket = self.pick(&["/ada", "/ada", "/bob"]);
         let [path, to] = [(); 2].map(|()| self.path(bucket, &[1, 2, 2, 3, 3, 3]));
-        let (top, grantee) = (self.path(bucket, &[0, 1, 1, 2, 2, 2]), *self.pick(&["ada", "bob", "@team"]));
+        let (top, grantee) = (self.path(bucket, &[0, 1, 1, 2, 2, 2]), *self.pick(&["ada", "bob", "@team", "*"]));
         let Self { group, model, random, .. } = self;
         let (exists, kind) = (model.entries.contains_key(&path), random.below(12));
         let (code, expected) = match kind {
@@ -118,6 +123,7 @@ impl Run {
             }
             1..=3 => {
                 let rights = Rights::from_known_bits((random.below(32) * random.below(2)) as u32);
+                let rights = if grantee == "*" { rights.intersection(public::RIGHTS) } else { rights };
                 let is_new =
                     !rights.is_empty() && model.grants.get(&(top.clone(), grantee)).is_none_or(|old| old.is_empty());
                 let allowed = model.may(actor, &top, Rights::MANAGE)
@@ -186,7 +192,9 @@ impl Run {
     }
 
     fn compare(&self, actor: &Actor, at: &str) {
-        let (model, tables, caller) = (&self.model, &self.group.tables, self.group.as_caller(&actor.login));
+        let (model, tables, own_caller) = (&self.model, &self.group.tables, self.group.as_caller(&actor.login));
+        // Grants to everyone count for reads below `/`, and never for the trash.
+        let (own, caller, actor) = (actor, own_caller.with_public(true), &Actor { public: at != "/", ..actor.clone() });
         let (path, case) = (at.parse().unwrap(), format!("{} at {at}", actor.login));
         let reads = model.may(actor, at, Rights::READ) && model.entries.contains_key(at);
         assert_eq!(
@@ -220,11 +228,11 @@ impl Run {
         let (mut items, mut next) = (Vec::new(), Some(service::row::NUMBER_MAX));
         while let Some(before) = next {
             let asked = trash::read::Listing { path: &path, before, limit: 4, rows_max: 7, parts: false };
-            let page = trash::read::list(tables, caller, &asked, ClusterTime::default()).unwrap_or_default();
+            let page = trash::read::list(tables, own_caller, &asked, ClusterTime::default()).unwrap_or_default();
             items.extend(page.items.into_iter().map(|listed| listed.item.path));
             next = page.next;
         }
-        let trashed = model.trash.iter().rev().filter(|path| within(path, at) && model.may(actor, path, Rights::LIST));
+        let trashed = model.trash.iter().rev().filter(|path| within(path, at) && model.may(own, path, Rights::LIST));
         assert_eq!(items, trashed.cloned().collect::<Vec<_>>(), "trash: {case}");
     }
 }
@@ -235,12 +243,19 @@ fn reads_and_changes_of_every_caller_match_the_model() {
     for _ in 0..8 {
         let (mut group, directory) = (TestGroup::new(), tempfile::tempdir().unwrap());
         group.change("root", Change::CreateGroup("team".into()));
-        let user = |user: &'static str| Actor { login: user.into(), user, scope: "/", allows: Rights::ALL };
+        let user =
+            |user: &'static str| Actor { login: user.into(), user, scope: "/", allows: Rights::ALL, public: false };
         let mut actors = Vec::from(["root", "ada", "bob"].map(user));
         group.grant("ada", "/ada", "bob", Rights::LIST);
         for (user, scope) in [("root", "/ada/doc/docs"), ("bob", "/ada/doc"), ("ada", "/")] {
             let allows = Rights::from_known_bits((1 + random.below(31)) as u32);
-            actors.push(Actor { login: group.create_key(user, scope, allows).unwrap(), user, scope, allows });
+            actors.push(Actor {
+                login: group.create_key(user, scope, allows).unwrap(),
+                user,
+                scope,
+                allows,
+                public: false,
+            });
         }
         group.grant("ada", "/ada", "bob", Rights::NONE);
         let model = Model {

@@ -23,15 +23,15 @@ pub(crate) async fn handle(
     let wire::ConfigureBucketRequest { name, config, create, dry_run, config_bytes } = request;
     let mut config = config.unwrap_or_default();
     context.require_level(levels::BUCKET_CONFIG, "atomic changes to buckets")?;
-    context.require_level(levels::level_of_config(&config), "the trash and link settings of buckets")?;
+    context.require_level(levels::level_of_config(&config), "the trash, link and public settings of buckets")?;
     if config_bytes > config.encoded_len() as u64 {
         let refusal = Refusal::invalid(ErrorCode::FeatureLevel, "this supernode does not know all of the settings");
         return Err(refusal.hint("upgrade all supernodes").into());
     }
     if dry_run {
-        let (now, entries_max) = (context.now(), context.entries_per_user_max);
+        let (now, entries_max, buckets_max) = (context.now(), context.entries_per_user_max, context.buckets_max());
         let check = move |tables: &Connection| {
-            let at = ApplyContext::new(tables, now, entries_max);
+            let at = ApplyContext { buckets_max, ..ApplyContext::new(tables, now, entries_max) };
             validate(at, session.caller(tables)?, &name, &mut config, create).map(drop)
         };
         return call.read(check).await.map(|()| wire::ConfigureBucketReply::default());

@@ -68,7 +68,7 @@ pub(crate) fn validate(
         set_history(at.tables, &mut update, config)?;
     }
     if levels::level_of_config(config) >= levels::TRASH_RULES {
-        update.set_trash_and_links(at.tables, config)?;
+        update.set_trash_and_sharing(at.tables, config)?;
     }
     Ok(update)
 }
@@ -84,6 +84,7 @@ fn admin_settings(config: &BucketConfig) -> BucketConfig {
         trash_strict: None,
         links: None,
         link_millis_max: None,
+        public: None,
         ..config.clone()
     }
 }

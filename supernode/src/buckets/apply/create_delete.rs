@@ -9,7 +9,6 @@ use common::time::ClusterTime;
 use consensus::level_of_tables;
 use proto::COPIES_DEFAULT;
 use proto::error::ErrorCode;
-use proto::rights::BUCKETS_PER_USER_MAX;
 use rusqlite::Connection;
 use service::row::{self, TableRow, sql};
 
@@ -120,10 +119,16 @@ pub(crate) fn find(tables: &Connection, caller: Caller, name: &str) -> Result<(B
 }
 
 pub(crate) fn check_bucket_count(at: ApplyContext<'_>, owner: &User) -> Result<(), ApplyError> {
-    if (bucket::of_owner(at.tables, owner.id)?.len() as u64) < BUCKETS_PER_USER_MAX {
+    let owned = bucket::of_owner(at.tables, owner.id)?.len() as u64;
+    if owned < at.buckets_max {
         return Ok(());
     }
-    Err(Refusal::access_limit(format!("user '{}' already owns {BUCKETS_PER_USER_MAX} buckets", owner.name)).into())
+    let message = format!("user '{}' already owns {owned} buckets", owner.name);
+    if level_of_tables(at.tables)? < levels::BUCKET_LIMIT {
+        return Err(Refusal::access_limit(message).into());
+    }
+    let message = format!("{message}, and supernode.limits.buckets_per_user_max is {}", at.buckets_max);
+    Err(Refusal::access_limit(message).hint("delete a bucket, or ask an administrator to raise the limit").into())
 }
 
 /// Adds a bucket's totals to those of `owner`, or subtracts them if `sign` is -1.

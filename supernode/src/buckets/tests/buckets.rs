@@ -115,4 +115,11 @@ fn invalid_and_excess_buckets_are_refused() {
     }
     assert_eq!(group.change("ada", create("more", None)), "E_ACCESS_LIMIT");
     assert_eq!(group.change("root", transfer("bob", "ada")), "E_ACCESS_LIMIT");
+    let mut refusal_at = |max, change| {
+        let change = log::ChangeAccess { caller: Some(group.caller("ada")), wall_millis: 7, change: Some(change) };
+        let body = Some(log::command::Body::ChangeAccess(change));
+        group.apply(log::Command { body, buckets_per_user_max: Some(max), ..Default::default() }).refusal
+    };
+    assert_eq!(refusal_at(101, create("more", None)), None);
+    assert!(refusal_at(50, create("most", None)).unwrap().message.contains("buckets_per_user_max is 50"));
 }

@@ -73,6 +73,7 @@ fn everything() -> BucketConfig {
         trash_strict: Some(true),
         links: Some(false),
         link_millis_max: Some(Some(90).into()),
+        public: Some(false),
     }
 }
 
@@ -171,8 +172,14 @@ fn retry_gets_the_first_reply_and_changes_nothing() {
 #[test]
 fn older_commands_write_the_same_rows_and_audit_records() {
     let (mut old, mut new) = (group(), group());
-    let older =
-        BucketConfig { trash_millis: None, trash_strict: None, links: None, link_millis_max: None, ..everything() };
+    let older = BucketConfig {
+        trash_millis: None,
+        trash_strict: None,
+        links: None,
+        link_millis_max: None,
+        public: None,
+        ..everything()
+    };
     assert_eq!(create(&mut new, "root", "lab", older), "ok");
 
     let (name, caller) = (|| "lab".to_owned(), Some(old.caller("root")));

@@ -17,7 +17,7 @@ pub(crate) async fn handle(call: Call, request: wire::BatchStatRequest) -> Resul
     let mut outcomes = Vec::new();
     for (_, found) in call.context.read(query).await? {
         let (reply, refusal) =
-            batch::split_outcome(found.map(convert::entry).map_err(|refusal| call.trail.refuse(refusal)))?;
+            batch::split_outcome(found.map(|entry| session.show(entry)).map_err(|refusal| call.trail.refuse(refusal)))?;
         outcomes.push(wire::StatOutcome { reply, refusal });
     }
     Ok(wire::BatchStatReply { outcomes })

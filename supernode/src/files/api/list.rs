@@ -38,7 +38,8 @@ pub(crate) async fn handle(call: Call, request: wire::ListRequest) -> Result<wir
             Ok(page)
         })
         .await?;
-    Ok(wire::ListReply { entries: page.entries.into_iter().map(convert::entry).collect(), next_page_token: page.token })
+    let entries = page.entries.into_iter().map(|entry| session.show(entry)).collect();
+    Ok(wire::ListReply { entries, next_page_token: page.token })
 }
 
 /// Returns the page size: the requested one, capped at the configured limit.

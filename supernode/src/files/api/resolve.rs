@@ -98,7 +98,7 @@ pub(crate) fn reply(
         ContentLocation::Clusters(sources) => sources,
         // Even a client that does not accept inline content can read an empty file: it needs only the entry.
         ContentLocation::Names(content) if takes_content || content.is_empty() => {
-            let entry = Some(convert::entry(found.entry));
+            let entry = Some(session.show(found.entry));
             return Ok(wire::ResolveReply {
                 entry,
                 content: Some(content.into()),
@@ -129,7 +129,7 @@ pub(crate) fn reply(
     let ticket = context.keyring.sign(context.now(), lifetime.get(), session.principal, purpose)?;
     Ok(wire::ResolveReply {
         clusters: sources.iter().map(|source| convert::cluster(&source.cluster, &context.reports)).collect(),
-        entry: Some(convert::entry(found.entry)),
+        entry: Some(session.show(found.entry)),
         ticket: ticket.into(),
         ticket_expires_in_millis: lifetime.as_millis(),
         content: None,

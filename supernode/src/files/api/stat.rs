@@ -12,5 +12,5 @@ pub(crate) async fn handle(call: Call, request: wire::StatRequest) -> Result<wir
     let session = LoginSession::authenticate(&call).await?;
     let path = convert::parse_path(&request.path)?;
     let found = call.read(move |tables| entry::stat(tables, session.caller(tables)?, &path)).await?;
-    Ok(convert::entry(found))
+    Ok(session.show(found))
 }

@@ -88,9 +88,13 @@ pub(crate) fn find_version(
     let id = match (wanted.map(|id| VersionId::new(id.min(NUMBER_MAX))), &target) {
         (None, PathLookup::File { version, .. }) => *version,
         (Some(wanted), PathLookup::File { version, .. }) if wanted == *version => wanted,
-        (Some(wanted), _) if is_in_history(connection, permit, path, &target, wanted)? => wanted,
+        (Some(wanted), _) if !permit.is_public && is_in_history(connection, permit, path, &target, wanted)? => wanted,
         (_, PathLookup::Directory(_)) => return Err(Refusal::is_a_directory(path.as_str()).into()),
-        (Some(wanted), _) if was_at_path(connection, caller, path, &target, wanted)? => wanted,
+        (Some(wanted), _)
+            if !permit.is_public && was_at_path(connection, caller.with_public(false), path, &target, wanted)? =>
+        {
+            wanted
+        }
         (Some(wanted), PathLookup::File { .. }) => return Err(Refusal::no_version(path, wanted).into()),
         (_, PathLookup::Nothing { .. } | PathLookup::BelowFile(_)) => return Err(absent()),
     };
@@ -110,7 +114,7 @@ pub(crate) fn resolve_moved(
 ) -> Result<Resolved, ApplyError> {
     let permit = rules::authorize(connection, caller, path, Rights::READ)?;
     let top = RemotePath::root().join(&permit.bucket.name).map_err(service::row::unreadable)?;
-    if !is_proven && !rules::rights(connection, caller, &top)?.contains(Rights::READ) {
+    if !is_proven && !rules::rights(connection, caller.with_public(false), &top)?.contains(Rights::READ) {
         return resolve(connection, caller, path, Some(id), part_offset);
     }
     let row = version::by_id(connection, id)?.filter(|row| row.bucket == permit.bucket.id);

@@ -8,7 +8,7 @@ use service::row;
 
 use crate::access::core::permission::Caller;
 use crate::access::user::{self, User};
-use crate::access::{group, rules, share};
+use crate::access::{group, public, rules, share};
 use crate::audit::audit_log;
 use crate::core::refusal::Refusal;
 use crate::files::tree::{self, PathLookup};
@@ -63,6 +63,7 @@ pub(crate) struct AccessTotals {
     pub(crate) buckets: u64,
     pub(crate) groups: u64,
     pub(crate) grants: u64,
+    pub(crate) public_grants: u64,
     pub(crate) access_keys: u64,
     pub(crate) audit_bytes: u64,
 }
@@ -79,6 +80,7 @@ pub(crate) fn access_totals(connection: &Connection) -> rusqlite::Result<Option<
         buckets,
         groups: group::count(connection)?,
         grants,
+        public_grants: public::count(connection)?,
         access_keys,
         audit_bytes: audit_log::size_bytes(connection)?,
     }))

@@ -278,7 +278,7 @@ fn files_and_directories_of_a_user_are_limited() {
     let caller = Some(bench.caller("ada"));
     let try_at = |bench: &mut TestGroup, max: u64, body: Command| {
         let reply =
-            bench.apply(log::Command { source: None, entries_per_user_max: Some(max), dedupe: None, body: Some(body) });
+            bench.apply(log::Command { entries_per_user_max: Some(max), body: Some(body), ..log::Command::default() });
         reply.refusal.map_or_else(|| "ok".to_owned(), |refusal| refusal.code)
     };
     let make = |path: &str, metadata_bytes: usize| {

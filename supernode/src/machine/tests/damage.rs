@@ -9,7 +9,7 @@ use proto::objects::v1::change::Action;
 use proto::rights::Rights;
 use rusqlite::Connection;
 
-use crate::access::{access_key, grant, key, revocation, share, share_target, user};
+use crate::access::{access_key, grant, key, key_details, revocation, share, share_target, user};
 use crate::audit::audit_log;
 use crate::backups::{backup, recovery};
 use crate::buckets::{bucket, restrictions, settings, usage};
@@ -73,6 +73,7 @@ fn populated_group() -> TestGroup {
     fill_gateway_tables(&mut bench, open);
     bench.grant("ada", "/ada/d", "bob", Rights::LIST);
     bench.create_key("ada", "/", Rights::READ).unwrap();
+    bench.change("root", log::change_access::Change::CreateKey(crate::access::tests::chosen_keys::chosen(1)));
     bench.change("root", log::change_access::Change::CreateStore(crate::stores::tests::store("db", 7)));
     bench.put("ada", "/ada/d/y");
     bench.put_small("ada", "/ada/d/small", b"small");
@@ -110,6 +111,7 @@ fn populated_group() -> TestGroup {
         }),
         body: Some(Command::MakeDirectory(making)),
         entries_per_user_max: None,
+        buckets_per_user_max: None,
     });
     let bob = bench.caller("bob");
     let logout =
@@ -204,7 +206,9 @@ fn read_everything(tables: &Connection) -> Result<(), ApplyError> {
             policy::of(tables, owned.id)?;
             tier_table::policy(tables, owned.id)?;
         }
-        access_key::of_user(tables, one.id)?;
+        for key in access_key::of_user(tables, one.id)? {
+            key_details::of_key(tables, key.id)?;
+        }
         grant::held_below(tables, one.id, "/", Rights::ALL, 10)?;
         requests::find(tables, one.id, IdempotencyKey::new([9; 16]))?;
         let listed = Listing {

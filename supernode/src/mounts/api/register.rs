@@ -10,6 +10,7 @@ use super::FEATURES;
 use crate::access::api::session::LoginSession;
 use crate::api::convert;
 use crate::api::serve::Call;
+use crate::files::read::entry;
 use crate::machine::levels;
 use crate::mounts::read::nodes;
 
@@ -17,6 +18,11 @@ pub(crate) async fn handle(mut call: Call, request: wire::RegisterRequest) -> Re
     let (step, path) = (request.step(), request.mount.as_ref().map(|mount| mount.path.clone()).unwrap_or_default());
     // A renewal can be repeated, so its reply is not stored.
     call.key.take_if(|_| step == wire::Step::Renew);
+    // The state machine counts grants to everyone, because it does not know that the installation forbids them.
+    if step == wire::Step::Begin && !call.context.config.public_read {
+        let (session, path) = (LoginSession::authenticate(&call).await?, convert::parse_path(&path)?);
+        call.read(move |tables| entry::stat(tables, session.caller(tables)?, &path)).await?;
+    }
     let session = commit(&call, Change::Register(request)).await?;
     let mut reply = wire::RegisterReply::default();
     if step == wire::Step::Begin {

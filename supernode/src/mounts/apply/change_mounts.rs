@@ -137,6 +137,7 @@ fn insert(at: ApplyContext<'_>, caller: Caller, mount: &Mount, step: Step) -> Re
     }
     // A renewal skips these checks, because the directory of a shared mount may have moved.
     if step == Step::Begin && !path.is_root() {
+        let caller = caller.with_public(mount.lease.is_none());
         if entry::stat(tables, caller, &path)?.file.is_some() {
             return Err(Refusal::not_a_directory(path.as_str()).into());
         }

@@ -1,19 +1,25 @@
 //! Commits a batch of changes as one command.
 
 use common::error::Kind;
+use common::path::RemotePath;
 use proto::error::RpcError;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
 use proto::objects::v1 as wire;
 use proto::objects::v1::change::Action;
+use proto::rights::Rights;
+use rusqlite::Connection;
 
 use super::FEATURES;
+use crate::access::api::public;
 use crate::access::api::session::LoginSession;
+use crate::access::rules;
 use crate::api::batch;
 use crate::api::serve::Call;
 use crate::machine::levels;
 use crate::names_group::unexpected_reply;
+use crate::objects::access;
 
 pub(crate) async fn handle(
     call: Call,
@@ -21,7 +27,11 @@ pub(crate) async fn handle(
 ) -> Result<wire::ChangeObjectsReply, RpcError> {
     let (session, context) = (LoginSession::authenticate(&call).await?, &call.context);
     context.require_level(levels::OBJECTS, FEATURES)?;
+    context.require_level(levels::level_of_changes(&request.changes), public::FEATURES)?;
     batch::check_count(&request.changes)?;
+    if !context.config.public_read {
+        refuse_public_access(&call, session, &request.changes).await?;
+    }
     let has = |wanted: fn(&Action) -> bool| request.changes.iter().filter_map(|it| it.action.as_ref()).any(wanted);
     let discards_parts = has(|it| matches!(it, Action::AbortMultipart(_) | Action::CompleteMultipart(_)));
     let changes_expiry = has(|it| matches!(it, Action::SetLifecycle(_) | Action::SetHistoryLimits(_)));
@@ -52,4 +62,34 @@ pub(crate) async fn handle(
         context.expiry_due.notify_one();
     }
     Ok(reply)
+}
+
+/// Refuses the whole request if it grants a right to everyone, or copies a file that only such a grant makes readable.
+async fn refuse_public_access(call: &Call, session: LoginSession, changes: &[wire::Change]) -> Result<(), RpcError> {
+    let mut sources = Vec::new();
+    for change in changes {
+        match &change.action {
+            Some(Action::SetPolicy(policy)) if policy.paths.is_empty() => {}
+            Some(Action::SetPolicy(_) | Action::SetPublicAcl(true)) => {
+                public::require_allowed(call, &format!("/{}", change.bucket))?;
+            }
+            Some(Action::CopyObject(copy)) => sources.extend(access::key_path(&change.bucket, &copy.source_key).ok()),
+            Some(Action::CopyFile(copy)) => sources.extend(copy.from.parse::<RemotePath>().ok()),
+            _ => {}
+        }
+    }
+    if sources.is_empty() {
+        return Ok(());
+    }
+    let query = move |tables: &Connection| {
+        let caller = session.caller(tables)?.with_public(true);
+        for path in sources {
+            let (_, rules) = rules::rules(tables, caller, &path)?;
+            if rules.rights(caller).without(rules.own_rights(caller)).contains(Rights::READ) {
+                return Err(access::denied(&path).into());
+            }
+        }
+        Ok(())
+    };
+    call.read(query).await
 }

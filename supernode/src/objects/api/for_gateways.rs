@@ -1,15 +1,12 @@
 //! The calls that a gateway makes before it has a token for a request.
 
 use common::error::Kind;
-use proto::audit::v1::Record;
 use proto::error::{ErrorCode, RpcError};
 use proto::objects::v1 as wire;
 use rusqlite::Connection;
-use zeroize::Zeroizing;
 
 use super::FEATURES;
 use crate::access::api::keys::find_key;
-use crate::access::api::session;
 use crate::access::core::signature;
 use crate::api::serve::Call;
 use crate::buckets::{bucket, settings};
@@ -21,19 +18,13 @@ pub(crate) async fn authenticate(
 ) -> Result<wire::AuthenticateReply, RpcError> {
     call.require_gateway()?;
     call.context.confirm_level(levels::OBJECTS, FEATURES).await?;
-    let context = &call.context;
-    let refuse = |code, message| {
-        context.metrics.logins.with_label_values(&["wrong"]).inc();
-        RpcError::new(Kind::Denied, code, message)
-    };
+    let refuse = |code: ErrorCode, message: &str| RpcError::new(Kind::Denied, code, message);
     let found = find_key(&call, &request.access_key_id).await?;
-    let (user, key) = found.ok_or_else(|| refuse(ErrorCode::Login, "the access key is unknown, revoked or expired"))?;
-    let secret = Zeroizing::new(hex::encode(&key.secret.0));
-    let signing_key = signature::verify(&secret, &request, context.clock.wall().as_millis())
+    let key = found.ok_or_else(|| refuse(ErrorCode::Login, "the access key is unknown, revoked or expired"))?;
+    let wall_millis = call.context.clock.wall().as_millis();
+    let (login, signing_key) = key
+        .log_in(&call, &request.signature, |secret| signature::verify(secret.expose(), &request, wall_millis))?
         .ok_or_else(|| refuse(ErrorCode::Signature, "the signature does not match the request"))?;
-    context.metrics.logins.with_label_values(&["ok"]).inc();
-    let login = session::issue(context, &user, Some(&key))?;
-    call.trail.record(Record::default());
     Ok(wire::AuthenticateReply { login: Some(login), signing_key: signing_key.into() })
 }
 

@@ -9,7 +9,8 @@ use rusqlite::Connection;
 use super::{authenticate, to_wire};
 use crate::access::api::session::LoginSession;
 use crate::access::core::permission::Caller;
-use crate::access::{rules, user};
+use crate::access::rules::{self, Permit};
+use crate::access::{public, user};
 use crate::api::serve::Call;
 use crate::api::{batch, convert};
 use crate::buckets::settings;
@@ -58,12 +59,13 @@ fn find(tables: &Connection, caller: Caller, request: &wire::GetObjectRequest) -
         let latest = Slot::of_key(tables, &permit.bucket, &key)?.current == Some(row.id);
         let object = Object { latest, ..Object::current(tables, key, path.to_string(), row.id)? };
         let content = read_offset.map(|_| locate(tables, &permit, &path, &row, read_offset)).transpose()?;
-        return Ok((object, content, settings::of_bucket(tables, permit.bucket.id)?));
+        return with_settings(tables, &permit, object, content);
     }
     let (path, key) = (access::key_path(bucket, key)?, key.clone());
     let permit = access::authorize(tables, caller, &path, Rights::READ)?;
     let (bucket, slot) = (&permit.bucket, Slot::of_key(tables, &permit.bucket, &key)?);
-    let selected = history::select(tables, bucket.id, &slot, version)?.ok_or_else(|| Refusal::no_path(&path))?;
+    let selected =
+        access::select_version(tables, caller, &permit, &slot, version)?.ok_or_else(|| Refusal::no_path(&path))?;
     let object = match &selected {
         SelectedVersion::Current(row) => Object::current(tables, key, slot.path(), row.id)?,
         SelectedVersion::Earlier(row, _) | SelectedVersion::Marker(row) => {
@@ -75,7 +77,19 @@ fn find(tables: &Connection, caller: Caller, request: &wire::GetObjectRequest) -
         (Some(row), Some(_)) => Some(locate(tables, &permit, &path, &row, read_offset)?),
         _ => None,
     };
-    Ok((object, content, settings::of_bucket(tables, bucket.id)?))
+    with_settings(tables, &permit, object, content)
+}
+
+fn with_settings(
+    tables: &Connection,
+    permit: &Permit,
+    object: Object,
+    content: Option<Resolved>,
+) -> Result<Found, ApplyError> {
+    if permit.is_public {
+        return Ok((object.without_tags_and_locks(), content, wire::BucketSettings::default()));
+    }
+    Ok((object, content, settings::of_bucket(tables, permit.bucket.id)?))
 }
 
 fn reply(call: &Call, session: LoginSession, found: Found) -> Result<wire::GetObjectReply, RpcError> {
@@ -84,7 +98,7 @@ fn reply(call: &Call, session: LoginSession, found: Found) -> Result<wire::GetOb
         return Err(Refusal::content_lost(&found.entry.path).into());
     }
     let content = content.map(|found| resolve::reply(call, session, found, true)).transpose()?;
-    Ok(wire::GetObjectReply { object: Some(to_wire(object)), content, settings: Some(settings) })
+    Ok(wire::GetObjectReply { object: Some(to_wire(session, object)), content, settings: Some(settings) })
 }
 
 pub(crate) async fn bucket_settings(
@@ -94,19 +108,30 @@ pub(crate) async fn bucket_settings(
     let session = authenticate(&call).await?;
     let wire::GetBucketSettingsRequest { bucket, with_rules, with_encryption } = request;
     let query = move |tables: &Connection| {
-        let caller = session.caller(tables)?;
+        let (caller, path) = (session.caller(tables)?, access::bucket_path(&bucket)?);
         let bucket = match with_rules {
             true => access::authorize_manage(tables, caller, &bucket)?.bucket,
             false => access::authorize_in_bucket(tables, caller, &bucket, Rights::ALL)?.bucket,
         };
-        Ok(wire::GetBucketSettingsReply {
+        // A grant to everyone reveals only that the bucket exists.
+        if !with_rules && !rules::has_any_below(tables, caller.with_public(false), &path, Rights::ALL)? {
+            return Ok(None);
+        }
+        let of_policy = if with_rules { public::of_policy(tables, &bucket.name)? } else { Vec::new() };
+        let public_paths =
+            of_policy.iter().map(|it| wire::PublicPath { path: it.path().into(), rights: it.rights.bits() });
+        Ok(Some(wire::GetBucketSettingsReply {
             settings: Some(settings::of_bucket(tables, bucket.id)?),
             rules: with_rules.then(|| settings::configuration(tables, bucket.id)).transpose()?.map(|it| it.rules.0),
             owner: user::by_id(tables, bucket.owner)?.map(|owner| owner.name).unwrap_or_default(),
-            ..wire::GetBucketSettingsReply::default()
-        })
+            encrypted: false,
+            public_paths: public_paths.collect(),
+            public_acl: !public::acl_rights(tables, &bucket.name)?.is_empty(),
+        }))
     };
-    let mut reply = call.read(query).await?;
+    let Some(mut reply) = call.read(query).await? else {
+        return Ok(wire::GetBucketSettingsReply { settings: Some(Default::default()), ..Default::default() });
+    };
     if with_encryption {
         call.context.require_leader()?;
         reply.encrypted = all_servers_encrypt(&call.context).await?;

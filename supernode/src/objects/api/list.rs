@@ -13,7 +13,7 @@ use crate::core::refusal::Refusal;
 use crate::files::version;
 use crate::objects::access;
 use crate::objects::extents::{self, Extent};
-use crate::objects::history::{self, SelectedVersion};
+use crate::objects::history::SelectedVersion;
 use crate::objects::multipart::{self, Multipart};
 use crate::objects::read::list;
 use crate::objects::slot::Slot;
@@ -24,7 +24,7 @@ pub(crate) async fn objects(call: Call, request: wire::ListObjectsRequest) -> Re
     let objects = objects.into_iter().map(|mut object| {
         object.entry.metadata.retain(|entry| entry.key == proto::metadata::LOST);
         (object.attributes.headers, object.attributes.tags) = Default::default();
-        to_wire(object)
+        to_wire(session, if session.is_anonymous() { object.without_tags_and_locks() } else { object })
     });
     let (next_key, next_version) = pager.last;
     Ok(wire::ListObjectsReply {
@@ -60,9 +60,12 @@ pub(crate) async fn parts(call: Call, request: wire::ListPartsRequest) -> Result
     let wire::ListPartsRequest { bucket, key, id, completed, after_number, limit } = request;
     let query = move |tables: &Connection| {
         let (path, needs) = (access::key_path(&bucket, &key)?, if completed { Rights::READ } else { Rights::WRITE });
-        let bucket = access::authorize(tables, session.caller(tables)?, &path, needs)?.bucket;
+        let caller = session.caller(tables)?;
+        let permit = access::authorize(tables, caller, &path, needs)?;
+        let bucket = &permit.bucket;
         let (id, upload) = if completed {
-            let selected = history::select(tables, bucket.id, &Slot::of_key(tables, &bucket, &key)?, Some(id))?;
+            let selected =
+                access::select_version(tables, caller, &permit, &Slot::of_key(tables, bucket, &key)?, Some(id))?;
             (selected.and_then(SelectedVersion::into_version).ok_or_else(|| Refusal::no_path(&path))?.id, None)
         } else {
             (VersionId::new(id), Some(describe(tables, multipart::find(tables, bucket.id, &key, id)?)?))

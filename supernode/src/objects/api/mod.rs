@@ -10,7 +10,6 @@ use proto::objects::v1 as wire;
 
 use super::read::Object;
 use crate::access::api::session::LoginSession;
-use crate::api::convert;
 use crate::api::serve::Call;
 use crate::machine::levels;
 
@@ -21,8 +20,8 @@ async fn authenticate(call: &Call) -> Result<LoginSession, RpcError> {
     LoginSession::authenticate_at_level(call, levels::OBJECTS, FEATURES).await
 }
 
-fn to_wire(object: Object) -> wire::Object {
+fn to_wire(session: LoginSession, object: Object) -> wire::Object {
     let (delete_marker, Object { key, version, entry, attributes, latest, .. }) = (object.is_marker(), object);
-    let entry = proto::names::v1::Entry { version: version.get(), ..convert::entry(entry) };
+    let entry = proto::names::v1::Entry { version: version.get(), ..session.show(entry) };
     wire::Object { key, entry: Some(entry), attributes: Some(attributes), delete_marker, latest }
 }

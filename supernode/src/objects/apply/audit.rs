@@ -4,7 +4,8 @@ use proto::audit::v1::{Record, Source};
 use proto::names_log::v1 as log;
 use proto::objects::path_of_key;
 use proto::objects::v1::change::Action;
-use proto::objects::v1::{Change, Outcome, VersioningState};
+use proto::objects::v1::{Change, Outcome, PublicAccessBlock, PublicPath, VersioningState};
+use proto::rights::Rights;
 
 use crate::audit::audit_record::{add_caller, event, limit, store};
 use crate::machine::context::ApplyContext;
@@ -70,7 +71,20 @@ fn describe(change: &Change) -> Option<Record> {
         Action::SetLifecycle(it) => format!("lifecycle_rules={}", it.rules.len()),
         Action::SetCors(it) => format!("cors_rules={}", it.rules.len()),
         Action::SetBucketTags(it) => format!("tags={}", it.tags.len()),
-        Action::SetPolicy(_) | Action::SetPublicAcl(_) | Action::SetPublicAccessBlock(_) => return None,
+        Action::SetPolicy(it) => describe_policy(&it.paths),
+        Action::SetPublicAcl(on) => format!("acl={}", if *on { "public-read" } else { "private" }),
+        Action::SetPublicAccessBlock(it) => {
+            let PublicAccessBlock { block_acls, ignore_acls, block_policy, restrict_policy } =
+                it.block.unwrap_or_default();
+            let acls = format!("block_acls={block_acls} ignore_acls={ignore_acls}");
+            format!("{acls} block_policy={block_policy} restrict_policy={restrict_policy}")
+        }
     };
     Some(of_bucket("bucket.set", &setting))
+}
+
+/// Names only the first paths, which bounds the size of the record.
+fn describe_policy(paths: &[PublicPath]) -> String {
+    let named = paths.iter().take(8).map(|it| format!(" {}={}", Rights::from_known_bits(it.rights), it.path));
+    format!("public_paths={}{}", paths.len(), named.collect::<String>())
 }

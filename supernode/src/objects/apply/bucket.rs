@@ -56,6 +56,14 @@ pub(super) fn configure(request: Request<'_>, edit: impl FnOnce(&mut Configurati
     Ok(Outcome::default())
 }
 
+/// Lets `edit` change the bucket's grants to everyone.
+pub(super) fn publish(
+    Request { at, caller, change, .. }: Request<'_>,
+    edit: impl FnOnce(&Bucket) -> Result<(), ApplyError>,
+) -> Result<Outcome, ApplyError> {
+    edit(&access::authorize_manage(at.tables, caller, &change.bucket)?.bucket).map(|()| Outcome::default())
+}
+
 pub(super) fn delete(request: Request<'_>) -> Result<Outcome, ApplyError> {
     let Request { at, caller, change, .. } = request;
     let path = access::bucket_path(&change.bucket)?;

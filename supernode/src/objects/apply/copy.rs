@@ -24,15 +24,16 @@ use crate::objects::{access, extents, real_key};
 pub(super) fn by_key(request: Request<'_>, copy: &CopyObject) -> Result<Outcome, ApplyError> {
     let Request { at, caller, change, .. } = request;
     let from = access::key_path(&change.bucket, &copy.source_key)?;
-    let permit = access::authorize(at.tables, caller, &from, Rights::READ)?;
+    let permit = access::authorize(at.tables, caller.with_public(true), &from, Rights::READ)?;
     let target = request.authorize(Rights::WRITE)?;
     let bucket = &target.permit.bucket;
     let of_source = Slot::of_key(at.tables, bucket, &copy.source_key)?;
-    let source = history::select(at.tables, bucket.id, &of_source, Some(copy.source_version))?;
+    let source =
+        access::select_version(at.tables, caller.with_public(true), &permit, &of_source, Some(copy.source_version))?;
     let source = match source.and_then(SelectedVersion::into_version) {
         Some(source) => source,
         // The source may have been replaced since the caller looked it up.
-        None if target.editor.has_stable_keys()? => {
+        None if target.editor.has_stable_keys()? && !permit.is_public => {
             let found =
                 find_version(at.tables, caller, &permit, &parse_path(&of_source.path())?, Some(copy.source_version));
             found.map_err(|error| match error {
@@ -53,7 +54,7 @@ pub(super) fn by_path(request: Request<'_>, copy: &CopyFile) -> Result<Outcome, 
     let Request { at, caller, .. } = request;
     let (from, to) = (parse_path(&copy.from)?, parse_path(&copy.to)?);
     // Both paths are checked before the reply reveals anything about either (P9).
-    let of_source = rules::authorize(at.tables, caller, &from, Rights::READ)?;
+    let of_source = rules::authorize(at.tables, caller.with_public(true), &from, Rights::READ)?;
     let target = request.with_permit(to.clone(), rules::authorize(at.tables, caller, &to, Rights::WRITE)?)?;
     if of_source.bucket.id != target.permit.bucket.id {
         return Err(
@@ -71,6 +72,7 @@ pub(super) fn by_path(request: Request<'_>, copy: &CopyFile) -> Result<Outcome, 
         None => new.resolve_path(at)?,
     };
     let Attributes { headers, tags, .. } = source.attributes();
+    let tags = if of_source.is_public { Vec::new() } else { tags };
     let attributes = Attributes { headers, tags, ..Default::default() };
     let outcome = store(&target, &slot, &source, source.metadata.0.entries.clone(), attributes)?;
     let is_elsewhere = target.editor.has_stable_keys()? && slot.path() != to.as_str();

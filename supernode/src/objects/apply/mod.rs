@@ -17,6 +17,7 @@ use proto::objects::v1::{ChangeObjectsReply, Outcome};
 
 use request::Request;
 
+use crate::access::apply::public;
 use crate::access::apply::review_shares::{self, Cause};
 use crate::core::refusal::Refusal;
 use crate::machine::context::ApplyContext;
@@ -63,8 +64,10 @@ fn run(request: Request<'_>) -> Result<Outcome, ApplyError> {
         Action::SetLifecycle(new) => bucket::configure(request, |it| it.rules.0.lifecycle.clone_from(&new.rules)),
         Action::SetCors(new) => bucket::configure(request, |it| it.rules.0.cors.clone_from(&new.rules)),
         Action::SetBucketTags(new) => bucket::configure(request, |it| it.rules.0.tags.clone_from(&new.tags)),
-        Action::SetPolicy(_) | Action::SetPublicAcl(_) | Action::SetPublicAccessBlock(_) => {
-            Err(crate::core::refusal::Refusal::no_bucket("").into())
+        Action::SetPolicy(new) => bucket::publish(request, |bucket| public::set_policy(request.at, bucket, new)),
+        Action::SetPublicAcl(on) => bucket::publish(request, |bucket| public::set_acl(request.at, bucket, *on)),
+        Action::SetPublicAccessBlock(new) => {
+            bucket::configure(request, |it| it.settings.0.public_access_block = new.block)
         }
     }
 }

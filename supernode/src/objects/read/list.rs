@@ -37,6 +37,7 @@ pub(crate) fn objects(
     request: &ListObjectsRequest,
 ) -> Result<(Vec<Object>, KeyPager), ApplyError> {
     let ListObjectsRequest { delimiter, after_key, limit, .. } = request;
+    let caller = caller.with_public(caller.public && !request.versions);
     let ((bucket, ranges), prefix) = match request.path.is_empty() {
         true => (visible_keys(tables, caller, &request.bucket, Rights::LIST)?, request.prefix.as_str()),
         false => (keys_at_path(tables, caller, &request.path)?, ""),

@@ -55,6 +55,14 @@ impl Object {
         Ok(Self { key: row.key, version: row.version, entry, attributes, latest: is_newest, since })
     }
 
+    /// Removes the attributes that a grant to everyone does not reveal.
+    pub(crate) fn without_tags_and_locks(self) -> Self {
+        Self {
+            attributes: Attributes { tags: Vec::new(), retention: None, legal_hold: false, ..self.attributes },
+            ..self
+        }
+    }
+
     pub(crate) const fn is_marker(&self) -> bool {
         self.entry.file.is_none()
     }

@@ -96,10 +96,12 @@ pub(crate) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::S
         tiers: facts.tiers.status(context),
         retired_clusters: facts.clusters.iter().filter(|one| one.retired).map(|one| one.name.clone()).collect(),
         group_conflicts: context.conflicts.current(),
-        access: facts.access.map(|AccessTotals { buckets, groups, grants, access_keys, audit_bytes }| {
-            let audit_bytes_max = context.config.limits.audit_bytes_max.get();
-            wire::AccessStatus { buckets, groups, grants, access_keys, audit_bytes, audit_bytes_max }
-        }),
+        access: facts.access.map(
+            |AccessTotals { buckets, groups, grants, access_keys, audit_bytes, public_grants: _ }| {
+                let audit_bytes_max = context.config.limits.audit_bytes_max.get();
+                wire::AccessStatus { buckets, groups, grants, access_keys, audit_bytes, audit_bytes_max }
+            },
+        ),
     })
 }
 

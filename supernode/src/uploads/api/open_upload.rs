@@ -285,7 +285,7 @@ pub(super) async fn read_upload_status(
     user: UserId,
     id: UploadId,
 ) -> Result<wire::UploadStatus, RpcError> {
-    let owner = Caller { id: user, admin: false, key: None };
+    let owner = Caller { id: user, admin: false, key: None, public: false };
     Ok(convert::upload(context.read_local(move |tables| read::get(tables, owner, id)).await?))
 }
 

@@ -68,6 +68,15 @@ impl Installation {
         proto::control::connect(&network, address, &Role::Supernode, Arc::new(config)).unwrap()
     }
 
+    /// A channel to a supernode for a gateway.
+    pub fn gateway_channel(&self, address: &str) -> Channel {
+        let directory = self.root.path().join("tls-gateway");
+        if !directory.exists() {
+            self.authority.issue(&Role::Gateway, &[], &directory).unwrap();
+        }
+        self.node_channel(address, &Identity::load(&directory).unwrap())
+    }
+
     /// The identity of the node `node` of the cluster `name`.
     pub fn node_identity(&self, name: &str, node: &str) -> Identity {
         let directory: PathBuf = self.root.path().join(format!("tls-{name}-{node}"));
@@ -273,6 +282,7 @@ impl Client {
     pub async fn small_file(&self, path: &str, content: &[u8]) -> names::FilePut {
         let opening = self.opening(path).await;
         names::FilePut {
+            request_id: Default::default(),
             idempotency_key: opening.idempotency_key,
             key_born_millis: opening.key_born_millis,
             path: opening.path,
