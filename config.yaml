@@ -64,6 +64,11 @@ supernode:
     user: ""
     # File whose first line is the password.
     password_file: ""
+    # Id of an access key of this user, for S3 clients. A missing key is created again after a restart, and another id
+    # or secret replaces it. Empty: no key is created or revoked.
+    access_key_id: ""
+    # Secret of that key. If it is set here, only the owner may be able to read this file.
+    secret_access_key: ""
   # Lifetimes and periods.
   timings:
     # Lifetime of a user's token.

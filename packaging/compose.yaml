@@ -20,6 +20,11 @@ x-supernode: &supernode
   # The first member founds the group, if no other member belongs to one.
   command: [supernode, --config=/etc/dbfs/config.yaml, --found=supernode-1]
 
+# Optional: an access key of the administrator, for S3 clients. Set both variables in your shell or in ./.env.
+x-admin-key: &admin-key
+  DBFS__SUPERNODE__ADMIN__ACCESS_KEY_ID: ${DBFS_ADMIN_ACCESS_KEY_ID:-}
+  DBFS__SUPERNODE__ADMIN__SECRET_ACCESS_KEY: ${DBFS_ADMIN_SECRET_ACCESS_KEY:-}
+
 x-alpha: &alpha
   <<: *process
   command:
@@ -41,17 +46,17 @@ x-beta: &beta
 services:
   supernode-1:
     <<: *supernode
-    environment: {DBFS__SUPERNODE__NAME: supernode-1}
+    environment: {<<: *admin-key, DBFS__SUPERNODE__NAME: supernode-1}
     networks: {default: {ipv4_address: 10.77.7.11}}
     volumes: ["./installation/supernode-1:/var/lib/dbfs"]
   supernode-2:
     <<: *supernode
-    environment: {DBFS__SUPERNODE__NAME: supernode-2}
+    environment: {<<: *admin-key, DBFS__SUPERNODE__NAME: supernode-2}
     networks: {default: {ipv4_address: 10.77.7.12}}
     volumes: ["./installation/supernode-2:/var/lib/dbfs"]
   supernode-3:
     <<: *supernode
-    environment: {DBFS__SUPERNODE__NAME: supernode-3}
+    environment: {<<: *admin-key, DBFS__SUPERNODE__NAME: supernode-3}
     networks: {default: {ipv4_address: 10.77.7.13}}
     volumes: ["./installation/supernode-3:/var/lib/dbfs"]
   alpha-1:

@@ -21,4 +21,5 @@ for n in 1 2 3; do
   dbfs cert issue --ca-dir /installation/ca --chunkserver beta --host "10.77.7.3$n" "/installation/beta-$n/identity"
 done
 dbfs cert issue --ca-dir /installation/ca --gateway --host 10.77.7.41 /installation/gateway/identity
-echo "DBFS_USER=$user" > .env
+others=$(grep -sv '^DBFS_USER=' .env || true)
+printf '%s\n' "DBFS_USER=$user" ${others:+"$others"} > .env

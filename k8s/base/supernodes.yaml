@@ -92,6 +92,10 @@ spec:
             # Kubernetes copies this label from the host to the pod since version 1.35. Empty: the host is its own zone.
             - name: DBFS__SUPERNODE__ZONE
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
+            - name: DBFS__SUPERNODE__ADMIN__ACCESS_KEY_ID
+              valueFrom: {secretKeyRef: {name: dbfs-admin, key: access-key-id, optional: true}}
+            - name: DBFS__SUPERNODE__ADMIN__SECRET_ACCESS_KEY
+              valueFrom: {secretKeyRef: {name: dbfs-admin, key: secret-access-key, optional: true}}
             # For `kubectl exec supernode-0 -- dbfs ...`.
             - {name: HOME, value: /run/dbfs}
             - {name: DBFS_CA, value: /run/dbfs/identity/ca.pem}

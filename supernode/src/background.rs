@@ -8,7 +8,7 @@ use common::ids::Epoch;
 use proto::error::RpcError;
 use server::background::{Loops, Step};
 
-use crate::access::background::{admin_bootstrap, signing_keys};
+use crate::access::background::{admin_bootstrap, admin_key, signing_keys};
 use crate::context::Context;
 use crate::status::background::{census, peer_encryption};
 use crate::uploads::background::{persist_sessions, session_expiry};
@@ -28,6 +28,7 @@ pub(crate) fn start(context: &Arc<Context>) -> Loops<Arc<Context>> {
     loops.start(every(second * 10, "census"), |it| run_as_leader(it, census::count));
 
     loops.start(every(second * 10, "admin_bootstrap"), |it| run_as_leader(it, admin_bootstrap::create));
+    loops.start(every(second * 10, "admin_key"), |it| run_as_leader(it, admin_key::ensure));
     loops.start(every(second / 2, "persist_sessions"), |it| run_as_leader(it, persist_sessions::record));
     loops.start(every(tidy, "session_expiry"), |it| run_as_leader(it, session_expiry::expire));
     loops.start(every(tidy, "audit_commit").or_on_notify(&context.audit.pushed), audit::background::commit);

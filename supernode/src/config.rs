@@ -12,6 +12,8 @@ use proto::rights::BUCKETS_PER_USER_MAX;
 use serde::{Deserialize, Serialize};
 use server::config::{Invalid, Section};
 
+use crate::access::core::chosen_key;
+
 const SECTION: Section = Section("supernode");
 
 common::settings! {
@@ -78,6 +80,10 @@ pub struct Admin {
     pub user: String,
     /// File whose first line is the password.
     pub password_file: PathBuf,
+    /// Id of an access key that the leader keeps in place for the user. Empty: no key is created or revoked.
+    pub access_key_id: String,
+    /// Secret of that key.
+    pub secret_access_key: String,
 }
 
 common::settings! {
@@ -223,7 +229,15 @@ impl Config {
             self.admin.user.is_empty() || !self.admin.password_file.as_os_str().is_empty(),
             "admin.password_file",
             "name the file that holds the password of admin.user",
-        )
+        )?;
+        let Admin { user, access_key_id: id, secret_access_key: secret, .. } = &self.admin;
+        if id.is_empty() && secret.is_empty() {
+            return Ok(());
+        }
+        SECTION.require(!user.is_empty(), "admin.user", "name the user of admin.access_key_id")?;
+        chosen_key::check_credentials(id, secret).or_else(|refusal| {
+            SECTION.require(false, "admin.access_key_id", &proto::error::RpcError::from(refusal).message)
+        })
     }
 
     /// The address that other processes connect to, if the process is bound to `bound`.
@@ -347,10 +361,11 @@ mod tests {
     #[test]
     fn invalid_settings_are_reported_by_key() {
         type ConfigEdit = fn(&mut Config);
-        let cases: [(&str, ConfigEdit); 9] = [
+        let cases: [(&str, ConfigEdit); 10] = [
             ("voters", |config| config.voters = 2),
             ("listen", |config| config.listen = "7001".to_owned()),
             ("admin.password_file", |config| config.admin.user = "root".to_owned()),
+            ("admin.user", |config| config.admin.access_key_id = "minioadmin".to_owned()),
             ("timings.tidy_period", |config| {
                 config.timings.tidy_period = Span::millis(0);
             }),

@@ -169,7 +169,7 @@ fn collect_secrets<'a>(context: &Context, redactor: &mut Redactor, configs: impl
     let variables = variables.into_iter().map(|name| context.environment.value(name).map(str::to_owned));
     redactor.secrets.extend(profiles.chain(variables).flatten());
     for Config { metrics, supernode, chunkserver, gateway, .. } in configs {
-        redactor.secrets.push(metrics.token.clone());
+        redactor.secrets.extend([metrics.token.clone(), supernode.admin.secret_access_key.clone()]);
         let password = read(&supernode.admin.password_file).unwrap_or_default();
         redactor.secrets.extend(password.lines().next().map(str::to_owned));
         let disks = chunkserver.store.directories.iter().map(|disk| &disk.path);

@@ -33,7 +33,10 @@ const WATCH_PERIOD: Duration = Duration::from_millis(300);
 #[command(after_help = "\
 The first `dbfs up` creates an installation; later runs restart it with all its files. It runs until Ctrl-C, or with \
 --detach until `dbfs down`. All processes listen only on loopback. Use -v to see the state of each process during \
-start-up.")]
+start-up.
+
+To give the administrator an access key for S3 clients, set DBFS__SUPERNODE__ADMIN__ACCESS_KEY_ID and \
+DBFS__SUPERNODE__ADMIN__SECRET_ACCESS_KEY.")]
 pub(crate) struct Args {
     /// Number of clusters (default 2)
     #[arg(long, value_name = "N")]

@@ -4,6 +4,7 @@
 #![allow(clippy::result_large_err, reason = "tests are not hot")]
 #![allow(clippy::disallowed_methods, reason = "tests wait by the machine's clock")]
 
+mod admin_key;
 mod affiliation;
 mod buckets;
 mod groups;

@@ -21,12 +21,22 @@ struct Member {
     founds: bool,
 }
 
+/// Substitutes the user's variables, as `docker compose` does.
+fn interpolate(value: &str) -> &str {
+    match value {
+        "${DBFS_ADMIN_ACCESS_KEY_ID:-}" => "minioadmin",
+        "${DBFS_ADMIN_SECRET_ACCESS_KEY:-}" => "12345678",
+        _ => value,
+    }
+}
+
 fn member(name: &str, service: &Value, file: &Path) -> Member {
     let command = command_of(&json!({ "args": service["command"] }));
     let (Command::Supernode(args) | Command::Chunkserver(args)) = &command else { panic!("{command:?}") };
     assert_eq!(args.server.config, Path::new(&text(&service["configs"][0]["target"])));
     let variables = service["environment"].as_object().unwrap();
-    let environment = Environment::of(variables.iter().map(|(key, value)| (key.as_str(), value.as_str().unwrap())));
+    let variables = variables.iter().map(|(key, value)| (key.as_str(), interpolate(value.as_str().unwrap())));
+    let environment = Environment::of(variables);
     let config =
         config::load(file, &environment, &args.server.set).unwrap_or_else(|failure| panic!("{name}: {failure}"));
 
@@ -41,6 +51,7 @@ fn member(name: &str, service: &Value, file: &Path) -> Member {
         own.advertise = announced(&own.listen);
         own.validate().unwrap();
         assert!(own.name == name && own.data_dir.starts_with("/var/lib/dbfs"));
+        assert_eq!([&own.admin.access_key_id, &own.admin.secret_access_key], ["minioadmin", "12345678"]);
         let (group, supernodes) = ("supernodes".to_owned(), own.join.clone());
         return Member { group, address: own.advertise, join: own.join, supernodes, founds };
     }

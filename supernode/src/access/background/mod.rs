@@ -1,4 +1,5 @@
 //! The background loops for users and their permissions.
 
 pub(crate) mod admin_bootstrap;
+pub(crate) mod admin_key;
 pub(crate) mod signing_keys;
