@@ -7,6 +7,7 @@ use common::path::RemotePath;
 use consensus::level_of_tables;
 use proto::rights::Rights;
 use rusqlite::Connection;
+use service::row::unreadable;
 
 use super::core::permission::{Action, Caller, Rules, check};
 use super::core::quota::{Quota, Scope};
@@ -112,7 +113,7 @@ pub(crate) fn rules(
 fn public_rights(tables: &Connection, bucket: &Bucket, path: &RemotePath) -> rusqlite::Result<Rights> {
     let mut rights = Rights::NONE;
     for grant in public::in_force(tables, public::applicable_at(tables, path)?)? {
-        if grant.path() != path.as_str() || !matches!(tree::lookup(tables, bucket, path)?, PathLookup::File { .. }) {
+        if grant.path() != path.as_str() || !is_file(tables, bucket, path)? {
             rights = rights.union(grant.rights);
         }
     }
@@ -189,11 +190,38 @@ fn subtrees(
         );
     }
     if caller.public && level_of_tables(tables)? >= levels::PUBLIC_READ {
-        // The grants at `path` itself were checked above.
-        let grants = public::below(tables, &prefix, wanted, (&prefix, public::EVERYONE), limit)?;
-        found.extend(public::in_force(tables, grants)?.into_iter().map(|grant| grant.prefix));
+        found.extend(public_subtrees(tables, path, wanted, limit)?);
     }
     Ok(found)
+}
+
+/// Up to `limit` prefixes strictly below `path` at which everyone has one of the rights `wanted`.
+fn public_subtrees(
+    tables: &Connection,
+    path: &RemotePath,
+    wanted: Rights,
+    limit: usize,
+) -> rusqlite::Result<Vec<String>> {
+    let (prefix, mut found) = (grant::prefix_of(path), Vec::new());
+    let Some(bucket) = bucket::by_name(tables, path.bucket().unwrap_or_default())? else { return Ok(found) };
+    let mut after = prefix.clone();
+    while found.len() < limit {
+        // None of these grants comes from the ACL, so the bucket suspends either all of them or none.
+        let page = public::below(tables, &prefix, wanted, (&after, public::EVERYONE), limit - found.len())?;
+        let page = public::in_force(tables, page)?;
+        let Some(last) = page.last() else { break };
+        after.clone_from(&last.prefix);
+        for grant in page {
+            if !is_file(tables, &bucket, &grant.path().parse().map_err(unreadable)?)? {
+                found.push(grant.prefix);
+            }
+        }
+    }
+    Ok(found)
+}
+
+fn is_file(tables: &Connection, bucket: &Bucket, path: &RemotePath) -> rusqlite::Result<bool> {
+    Ok(matches!(tree::lookup(tables, bucket, path)?, PathLookup::File { .. }))
 }
 
 /// Returns the buckets that are at least partly visible, in order of name, or `None` if all buckets are visible.

@@ -160,10 +160,10 @@ fn public_path_is_a_source_of_copies_but_not_of_links() {
 #[test]
 fn listing_shows_strangers_only_the_grants_in_force_at_the_path() {
     let mut group = TestGroup::new();
-    group.configure(Action::SetPublicAcl(true));
     for path in ["/ada", "/ada/a", "/ada/a/b", "/ada/c"] {
         group.grant("ada", path, "*", Rights::READ);
     }
+    group.configure(Action::SetPublicAcl(true));
     let listed = |group: &TestGroup, user, path: &str| {
         let (caller, mut found) = (group.as_caller(user).with_public(true), Vec::new());
         for _ in 0..9 {

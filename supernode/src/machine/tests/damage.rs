@@ -73,7 +73,8 @@ fn populated_group() -> TestGroup {
     fill_gateway_tables(&mut bench, open);
     bench.grant("ada", "/ada/d", "bob", Rights::LIST);
     bench.create_key("ada", "/", Rights::READ).unwrap();
-    bench.change("root", log::change_access::Change::CreateKey(crate::access::tests::chosen_keys::chosen(1)));
+    let chosen = log::CreateKey { lifetime_millis: Some(1000), ..crate::access::tests::chosen_keys::chosen(1) };
+    bench.change("root", log::change_access::Change::CreateKey(chosen));
     bench.change("root", log::change_access::Change::CreateStore(crate::stores::tests::store("db", 7)));
     bench.put("ada", "/ada/d/y");
     bench.put_small("ada", "/ada/d/small", b"small");
