@@ -107,7 +107,7 @@ impl Caller {
             return Err(unauthenticated());
         }
         let (tokens, now) = (&exchange.gateway.key_tokens, exchange.gateway.seams.clock.now());
-        let digest = blake3::hash(format!("{id}:{secret}").as_bytes());
+        let digest = blake3::hash(format!("{}:{secret}", key_cache_id(&exchange, id)).as_bytes());
         if let Some((token, _)) = tokens.get(&digest).filter(|(_, issued)| now.since(*issued) < KEY_TOKEN_AGE_MAX) {
             match Self::with_token(exchange.clone(), &token).await {
                 Err(problem) if problem.status == StatusCode::UNAUTHORIZED => drop(tokens.remove(&digest)),
@@ -129,6 +129,13 @@ impl Caller {
     pub(crate) async fn reserve(&self, bytes: u64) -> Result<Reservation, Problem> {
         self.exchange.memory().reserve(self.account, bytes).await
     }
+}
+
+/// The name under which logins with the access key `id` are cached. The supernodes limit the guesses of a chosen secret
+/// per address, so the login of one address must not confirm a guess from another.
+pub(crate) fn key_cache_id(exchange: &Exchange, id: &str) -> String {
+    let is_hex = |digits: &str| digits.len() == 16 && digits.bytes().all(|digit| digit.is_ascii_hexdigit());
+    if id.strip_prefix("DBFS").is_some_and(is_hex) { id.to_owned() } else { format!("{id} {}", exchange.address) }
 }
 
 fn unauthenticated() -> Problem {

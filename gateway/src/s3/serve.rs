@@ -119,7 +119,7 @@ impl Service {
         match Box::pin(outcome).await {
             // Log in again. A password change revokes the user's cached token, but the access key stays valid.
             Err(error) if error.code == Code::InvalidAccessKeyId => {
-                self.logins.forget(&signed.signature);
+                self.logins.forget(exchange, &signed.signature);
                 self.logins.authenticate(exchange, &signed.signature).await?;
                 Err(Error::new(Code::ServiceUnavailable, "the gateway has renewed its login; repeat the request"))
             }

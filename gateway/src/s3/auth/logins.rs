@@ -10,7 +10,7 @@ use proto::objects::v1::AuthenticateRequest;
 use quick_cache::sync::Cache;
 
 use super::Signature;
-use crate::auth::{Caller, KEY_TOKEN_AGE_MAX};
+use crate::auth::{Caller, KEY_TOKEN_AGE_MAX, key_cache_id};
 use crate::exchange::Exchange;
 use crate::s3::error::{Code, Error, Result};
 
@@ -40,7 +40,7 @@ impl Logins {
         exchange: &Exchange,
         signature: &Signature,
     ) -> Result<(Caller, hmac::Key)> {
-        let (id, now) = (cache_key(signature), exchange.gateway.seams.clock.now());
+        let (id, now) = (cache_key(exchange, signature), exchange.gateway.seams.clock.now());
         if id.0.len() + id.1.len() > CREDENTIAL_BYTES_MAX {
             return Err(Error::new(Code::InvalidAccessKeyId, "the credential is too long"));
         }
@@ -65,13 +65,13 @@ impl Logins {
         Ok((Caller::from_login(exchange.clone(), &login.token, login.user.clone())?, login.signing_key.clone()))
     }
 
-    pub(in crate::s3) fn forget(&self, signature: &Signature) {
-        self.0.remove(&cache_key(signature));
+    pub(in crate::s3) fn forget(&self, exchange: &Exchange, signature: &Signature) {
+        self.0.remove(&cache_key(exchange, signature));
     }
 }
 
-fn cache_key(signature: &Signature) -> (String, String) {
-    (signature.access_key_id.clone(), signature.scope.clone())
+fn cache_key(exchange: &Exchange, signature: &Signature) -> (String, String) {
+    (key_cache_id(exchange, &signature.access_key_id), signature.scope.clone())
 }
 
 async fn log_in(exchange: &Exchange, signature: &Signature, now: Instant) -> Result<Login> {
