@@ -1,7 +1,7 @@
 //! Calls every route of `/openapi.json` as every class of caller (P9).
 //!
 //! A permitted request must have its effect, or show its data. Any other request must do neither. The callers
-//! without valid credentials make every request again after `/team/docs` has become public.
+//! without valid credentials also make every request while `/team/docs` is public.
 
 mod callers;
 mod case;
@@ -69,22 +69,21 @@ fn every_route_permits_exactly_the_callers_with_its_right() {
 
     let (mut callers, mut wrong) = (Callers::new(team), Vec::new());
     let mut names = (1000..).map(|number| format!("object{number}"));
-    let rows = || ROWS.iter().flat_map(|rows| rows.iter());
-    let mut is_published = false;
-    for (at, row @ (_, letters, prepare)) in rows().chain(rows()).enumerate() {
-        if at == rows().count() {
-            callers
-                .team
-                .change("PATCH grants", json!({"path": "/team/docs", "everyone": true, "add": ["list", "read"]}));
-            is_published = true;
-        }
+    for row @ (_, letters, prepare) in ROWS.iter().flat_map(|rows| rows.iter()) {
         let (route, method) = (route_of(row), parse_request(row.0).0);
         let operation = operations[&route];
         let is_public = operation["security"] == json!([{}]);
         let mut unused = None;
-        for index in 0..callers.all.len() {
-            if is_published && !is_public && !matches!(callers.all[index].1, Class::Unauthenticated) {
-                continue;
+        let everyone = 0..callers.all.len();
+        let anonymous = |index: &usize| is_public || matches!(callers.all[*index].1, Class::Unauthenticated);
+        let while_published = everyone.clone().filter(anonymous).map(|index| (index, true));
+        let turns: Vec<_> = while_published.chain(everyone.map(|index| (index, false))).collect();
+        let mut was_published = false;
+        for (index, is_published) in turns {
+            if std::mem::replace(&mut was_published, is_published) != is_published {
+                let change = if is_published { "add" } else { "remove" };
+                let grant = json!({"path": "/team/docs", "everyone": true, change: ["list", "read"]});
+                callers.team.change("PATCH grants", grant);
             }
             let case = unused.take().unwrap_or_else(|| prepare(&callers, &names.next().unwrap()));
             let (name, class, web) = &callers.all[index];

@@ -3,7 +3,7 @@
 //! The eight columns are: an unrelated user, `list` only, `list` and `read`, `write` only, an administrator's key for
 //! another path, the owner's key for the path, the owner, and an administrator.
 //!
-//! The outcomes are `+` (permitted), `f` (succeeds, but omits the data), `D` (403), `N` (404) and `P` (404 until
+//! The outcomes are `+` (permitted), `f` (succeeds, but omits the data), `D` (403), `N` (404) and `P` (404 unless
 //! `/team/docs` is public).
 
 use base64::Engine;
