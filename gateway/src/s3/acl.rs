@@ -10,6 +10,7 @@ use common::path::RemotePath;
 use proto::objects::path_of_key;
 use proto::objects::v1::GetObjectRequest;
 use proto::objects::v1::change::Action;
+use proto::rights::Rights;
 
 use super::call::Call;
 use super::error::{Code, Error, Result};
@@ -138,10 +139,12 @@ fn object_path(call: &Call) -> Result<RemotePath> {
 
 /// The ACL that holds for the request's key and version. Only a current version can be public.
 async fn of_object(call: &Call) -> Result<Acl> {
-    let mut is_public = match call.caller.is_public(&object_path(call)?).await.map_err(Error::from) {
-        Err(error) => return Err(error.recode(Code::NoSuchKey, Code::AccessDenied)),
-        Ok(is_public) => is_public,
-    };
+    let path = object_path(call)?;
+    // The grants at the ancestors sort first, so they are on the first page.
+    let page = call.caller.list_public_grants(&path).next_page().await;
+    let grants = page.map_err(|error| Error::from(error).recode(Code::NoSuchKey, Code::AccessDenied))?;
+    let mut in_force = grants.iter().flatten().filter(|grant| !grant.suspended && grant.rights.contains(Rights::READ));
+    let mut is_public = in_force.any(|grant| grant.path != path && grant.path.contains(&path));
     if is_public && call.version()?.is_some() {
         let request = GetObjectRequest { bucket: call.bucket(), key: call.key(), ..GetObjectRequest::default() };
         is_public = match ObjectInfo::get(call, request).await {
