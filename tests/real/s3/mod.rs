@@ -47,6 +47,11 @@ fn parts_of_an_upload_share_a_cluster() {
 }
 
 #[test]
+fn batches_and_hints_of_a_gateway_change_no_result() {
+    run("test_concurrent.py", WITH_INLINE_FILES, 1, &[]);
+}
+
+#[test]
 fn nginx_example_works() {
     match Command::new("nginx").arg("-v").output() {
         Ok(_) => run("test_proxy.py", SMALLEST, 1, &[]),

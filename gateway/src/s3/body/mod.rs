@@ -5,6 +5,7 @@
 
 pub(super) mod checksum;
 pub(super) mod chunked;
+mod digests;
 mod pieces;
 
 use std::io;
@@ -20,6 +21,7 @@ use md5::{Digest as _, Md5};
 use parking_lot::Mutex;
 use proto::objects::v1::{Checksum, ChecksumAlgorithm, Digests};
 
+use digests::Hashing;
 pub(super) use pieces::Pieces;
 use pieces::incomplete;
 
@@ -89,16 +91,14 @@ impl Payload {
         let (length, verdict) = (self.length, Verdict::default());
         let verifier = Verifier {
             received: 0,
-            md5: Md5::new(),
-            sha256: self.sha256.as_ref().map(|_| digest::Context::new(&digest::SHA256)),
-            checksum: expected.algorithm.map(checksum::Hasher::new),
+            hashing: Hashing::new(self.sha256.is_some(), expected.algorithm),
             payload: self,
             expected,
         };
         let pieces = stream::try_unfold((Box::new(verifier), verdict.clone()), async |(mut verifier, verdict)| {
             let result = match verifier.next().await {
                 Ok(Some(piece)) => return Ok(Some((piece, (verifier, verdict)))),
-                Ok(None) => verifier.finish(),
+                Ok(None) => verifier.finish().await,
                 Err(error) => Err(error),
             };
             let end = if result.is_ok() { Ok(None) } else { Err(io::Error::from(io::ErrorKind::InvalidData)) };
@@ -149,9 +149,7 @@ struct Verifier {
     payload: Payload,
     expected: ExpectedDigests,
     received: u64,
-    md5: Md5,
-    sha256: Option<digest::Context>,
-    checksum: Option<checksum::Hasher>,
+    hashing: Hashing,
 }
 
 impl Verifier {
@@ -165,21 +163,19 @@ impl Verifier {
         if self.payload.length.is_some_and(|length| self.received > length) {
             return Err(incomplete());
         }
-        self.md5.update(&piece);
-        self.sha256.iter_mut().for_each(|hasher| hasher.update(&piece));
-        self.checksum.iter_mut().for_each(|hasher| hasher.update(&piece));
+        self.hashing.update(piece.clone()).await?;
         Ok(Some(piece))
     }
 
-    fn finish(self: Box<Self>) -> Result<Digests> {
-        let Self { payload, mut expected, received, md5, sha256, checksum } = *self;
+    async fn finish(self: Box<Self>) -> Result<Digests> {
+        let Self { payload, mut expected, received, hashing } = *self;
         if payload.length.is_some_and(|length| length != received) {
             return Err(incomplete());
         }
-        if sha256.map(|hasher| hasher.finish().as_ref().to_vec()) != payload.sha256 {
+        let (Digests { md5, checksum }, sha256) = hashing.finish().await?;
+        if sha256 != payload.sha256 {
             return Err(Error::new(Code::XAmzContentSHA256Mismatch, "the body does not match x-amz-content-sha256"));
         }
-        let (md5, checksum) = (md5.finalize().to_vec(), checksum.map(checksum::Hasher::finish));
         if expected.md5.is_some_and(|expected| expected != md5) {
             return Err(Error::new(Code::BadDigest, "the body does not match Content-MD5"));
         }
@@ -191,7 +187,7 @@ impl Verifier {
         if expected.checksum.is_some_and(|expected| checksum.as_ref().is_none_or(|it| it.value != expected)) {
             return Err(checksum::mismatch());
         }
-        Ok(Digests { md5: md5.into(), checksum })
+        Ok(Digests { md5, checksum })
     }
 }
 

@@ -151,6 +151,21 @@ fn completing_keeps_the_chosen_parts_and_releases_the_others() {
 }
 
 #[test]
+fn write_with_a_wrong_assumption_is_refused_at_its_publication() {
+    for change in [Action::SetVersioning(VersioningState::Enabled.into()), Action::SetRequiresEncryption(true)] {
+        let mut group = TestGroup::new();
+        let write = Some(wire::Write { key: "a".into(), assumes_versioning: Some(false), ..Default::default() });
+        let [early, late] = [(); 2].map(|()| {
+            let opening = log::OpenUpload { write: write.clone(), ..group.open_command("ada", "/ada/a") };
+            group.open_with(opening).unwrap()
+        });
+        assert_eq!(group.publish(early, 1), "ok");
+        group.configure(change);
+        assert_eq!(group.publish(late, 1), "E_BUCKET_STATE");
+    }
+}
+
+#[test]
 fn commands_by_path_keep_the_history() {
     let mut group = versioned();
     let [first, second, moved] = [("/ada/d/f", b"1"), ("/ada/d/f", b"2"), ("/ada/g", b"3")]
