@@ -62,7 +62,7 @@ impl DesiredKey {
             (stays && key.name != name).then(|| Change::Name { from: name, to: key.name.clone() }),
             (stays && key.path != path).then(|| Change::Path { from: path.to_string(), to: key.path.to_string() }),
             (key.rights != rights).then_some(Change::Rights { from: rights, to: key.rights }),
-            secret_differs.then_some(Change::Secret),
+            secret_differs.then_some(Change::Secret { from: (), to: () }),
         ];
         Ok(Step::new(Kind::Key { user: self.user.clone(), key }, &self.id.value, known.is_some() || !stays, changes))
     }

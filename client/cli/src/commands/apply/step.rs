@@ -110,8 +110,11 @@ pub(super) enum Change {
         from: String,
         to: String,
     },
-    /// The secret of a key, whose values are never shown.
-    Secret,
+    /// The secret of a key, whose values are shown as null.
+    Secret {
+        from: (),
+        to: (),
+    },
     /// A setting of a bucket. `from` is `None` if the setting had no value, like the mode of a bucket without a tier.
     #[serde(untagged, serialize_with = "as_field_change")]
     Setting {
@@ -148,7 +151,7 @@ impl Change {
             Self::Rights { from, to } => ("rights", from.to_string(), to.to_string()),
             Self::Name { from, to } => ("name", format!("{from:?}"), format!("{to:?}")),
             Self::Path { from, to } => ("path", from.clone(), to.clone()),
-            Self::Secret => return "secret".to_owned(),
+            Self::Secret { .. } => return "secret".to_owned(),
             Self::Members { from, to } => {
                 let added = to.difference(from).map(|name| format!(" +{name}"));
                 let removed = from.difference(to).map(|name| format!(" -{name}"));
