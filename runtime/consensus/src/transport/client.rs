@@ -39,8 +39,9 @@ use crate::vfs::layout::PAGES;
 
 /// Snapshot parts read ahead of the network.
 const SNAPSHOT_PARTS_AHEAD: usize = 2;
-/// How long a new commit index is delayed so that it can be sent together with entries.
-const COMMIT_DELAY: Duration = Duration::from_millis(3);
+/// How long a new commit index is delayed so that it can be sent together with entries. A linearizable read does not
+/// wait for this, because its heartbeat carries the index.
+const COMMIT_DELAY: Duration = Duration::from_millis(15);
 /// The shortest time limit of a call: a new connection needs a TLS handshake.
 const CALL_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
@@ -326,6 +327,9 @@ impl RaftNetworkV2<Types> for PeerConnection {
             };
             let reply = match input.next().await {
                 Some(heartbeat) => {
+                    if let Some(pause) = heartbeats.pause(links.clock.now(), || links.peers.confirms_reads(target)) {
+                        links.clock.sleep(pause).await;
+                    }
                     let sending =
                         links.clock.timeout(heartbeat_limit, heartbeats.send(heartbeat, links.clock.now(), open));
                     sending.await.ok_or_else(|| unreachable("the heartbeat timed out"))??

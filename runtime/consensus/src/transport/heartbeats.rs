@@ -17,6 +17,9 @@ use crate::engine::Types;
 
 /// A stream is replaced after this time, so that heartbeats follow a new connection or address.
 const STREAM_AGE_MAX: Duration = Duration::from_secs(10);
+/// The shortest interval between heartbeats to a member that the quorum does not need. If the member is needed after
+/// all, a read waits at most this much longer.
+const SPARE_INTERVAL: Duration = Duration::from_millis(5);
 
 pub(super) type RpcResult<T> = Result<T, RPCError<Types>>;
 pub(super) type RequestStream = BoxStream<'static, AppendEntriesRequest<Types>>;
@@ -26,6 +29,7 @@ pub(super) type ReplyStream = BoxStream<'static, RpcResult<AppendResult<Types>>>
 pub(super) struct Heartbeats {
     /// An open stream with no outstanding reply. The lock only makes this type `Sync`, as openraft requires.
     idle: parking_lot::Mutex<Option<OpenStream>>,
+    last_sent: Option<Instant>,
 }
 
 struct OpenStream {
@@ -34,7 +38,19 @@ struct OpenStream {
     opened: Instant,
 }
 
+/// Whether `target` is one of the fewest `others` that form a quorum with the leader. `others` lists the other voters,
+/// each with whether it is silent.
+pub(super) fn is_in_first_quorum(others: &[(u64, bool)], target: u64) -> bool {
+    let answering = others.iter().filter(|(_, is_silent)| !is_silent);
+    answering.take(others.len().div_ceil(2)).any(|(node, _)| *node == target)
+}
+
 impl Heartbeats {
+    /// How long the next heartbeat must wait. Under a series of reads, only the needed members confirm each one.
+    pub(super) fn pause(&self, now: Instant, is_needed: impl FnOnce() -> bool) -> Option<Duration> {
+        SPARE_INTERVAL.checked_sub(now.since(self.last_sent?)).filter(|_| !is_needed())
+    }
+
     /// Sends `heartbeat` on the idle stream. Calls `open` for a new stream if there is no usable idle stream. Returns
     /// `None` if the member ends the stream without a reply. Dropping the future closes the stream.
     pub(super) async fn send<F: Future<Output = RpcResult<ReplyStream>>>(
@@ -43,6 +59,7 @@ impl Heartbeats {
         now: Instant,
         open: impl FnOnce(RequestStream) -> F,
     ) -> RpcResult<Option<AppendResult<Types>>> {
+        self.last_sent = Some(now);
         if let Some(idle) = self.idle.get_mut().take()
             && now.since(idle.opened) < STREAM_AGE_MAX
             && idle.requests.try_send(heartbeat.clone()).is_ok()
@@ -112,6 +129,25 @@ mod tests {
         }
         member.beat(&mut heartbeats, 5, STREAM_AGE_MAX).await;
         assert_eq!(member.streams.get(), 3);
+    }
+
+    #[test]
+    fn first_quorum_has_the_fewest_voters_that_answer() {
+        let quorum = |others: &[_]| (1..=5).filter(|node| is_in_first_quorum(others, *node)).collect::<Vec<_>>();
+        assert_eq!(quorum(&[(2, false)]), [2]);
+        assert_eq!(quorum(&[(2, false), (3, false)]), [2]);
+        assert_eq!(quorum(&[(2, true), (3, false)]), [3]);
+        assert_eq!(quorum(&[(1, false), (2, true), (4, false), (5, false)]), [1, 4]);
+    }
+
+    #[tokio::test]
+    async fn only_frequent_heartbeats_to_a_spare_member_wait() {
+        let (mut heartbeats, at) = (Heartbeats::default(), |after| Instant::default() + after);
+        assert_eq!(heartbeats.pause(at(Duration::ZERO), || false), None);
+        Member::default().beat(&mut heartbeats, 1, Duration::ZERO).await;
+        assert_eq!(heartbeats.pause(at(SPARE_INTERVAL / 5), || false), Some(SPARE_INTERVAL / 5 * 4));
+        assert_eq!(heartbeats.pause(at(SPARE_INTERVAL / 5), || true), None);
+        assert_eq!(heartbeats.pause(at(SPARE_INTERVAL * 2), || false), None);
     }
 
     #[tokio::test]

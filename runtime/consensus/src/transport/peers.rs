@@ -25,6 +25,7 @@ use crate::error::Error;
 use crate::settings::Settings;
 use crate::state::MemberRow;
 use crate::transport::MESSAGE_BYTES_MAX;
+use crate::transport::heartbeats::is_in_first_quorum;
 use crate::transport::label::LabelHeader;
 use crate::transport::member_keys::{MemberKeys, PeerDescription};
 use crate::transport::wire::Identity;
@@ -245,6 +246,14 @@ impl Peers {
         let hint = known.hints.get(&node).filter(|hint| hint.instead_of == recorded);
         let address = hint.map(|hint| hint.address.clone()).or(recorded);
         address.ok_or_else(|| Error::retry(format!("the address of node {node} is unknown")))
+    }
+
+    /// Whether this member, as the leader, needs the heartbeat replies of `node` to confirm a read.
+    pub(crate) fn confirms_reads(&self, node: u64) -> bool {
+        let mut others: Vec<u64> = self.members.borrow().iter().map(|row| row.node).collect();
+        others.retain(|other| *other != self.identity.node.get() && self.keys.is_voter(*other));
+        let silent = &self.known.lock().silent;
+        is_in_first_quorum(&others.iter().map(|other| (*other, silent.contains(other))).collect::<Vec<_>>(), node)
     }
 
     /// Records that member `node` answered a call, or why it did not. Logs changes only.
