@@ -1,7 +1,7 @@
 //! Downloads to a writer: fetches pieces in parallel, also across parts, and writes them in order.
 //!
 //! Invariant (P10): the number of bytes fetched but not yet written never exceeds the configured window. Each block is
-//! verified before it is written. The digest of each part is checked after its last byte.
+//! verified before it is written. A digest is checked after its last byte.
 
 use std::sync::Arc;
 
@@ -26,11 +26,13 @@ pub(super) const PIECE_BYTES: u64 = 4 << 20;
 /// A piece of a job. A job that needs no chunk has one step without a piece.
 type Step = (Arc<Job>, Option<Piece>);
 
-/// Writes the bytes of `jobs` to `output`, and returns the result of each job.
+/// Writes the bytes of `jobs` to `output`, and returns the result of each job. Digests are checked only if the jobs
+/// cover the whole file. The checksums of its blocks verify a range.
 pub(super) async fn write_all(
     jobs: impl Stream<Item = Result<Job, Error>>,
     output: &mut Output,
     window: ByteCount,
+    is_whole: bool,
 ) -> Result<Vec<DeliveryResult>, Error> {
     let piece_bytes = PIECE_BYTES.min(window.get().max(1));
     let at_once = usize::try_from(window.get() / piece_bytes).unwrap_or(1).max(1);
@@ -41,12 +43,12 @@ pub(super) async fn write_all(
         let Some(piece) = piece else {
             let result = match job.prefetched() {
                 Some((bytes, result)) => output.write(bytes).await.map(|()| result),
-                None => job.finish(&digests),
+                None => job.finish(is_whole.then_some(&digests)),
             };
             results.push(result?);
             continue;
         };
-        if job.is_whole() {
+        if is_whole {
             hasher = Some(hash(hasher.unwrap_or_else(|| ChunkHasher::new(piece.chunk.offset)), &frames).await?);
         }
         for frame in frames {
@@ -59,7 +61,7 @@ pub(super) async fn write_all(
             job.fetcher.progress.record_chunk_done();
         }
         if piece.chunk.offset + piece.wanted.end == job.selection.extent.end {
-            results.push(job.finish(&std::mem::take(&mut digests))?);
+            results.push(job.finish(is_whole.then_some(&std::mem::take(&mut digests)))?);
         }
     }
     output.flush().await?;

@@ -42,14 +42,9 @@ impl Job {
         Extent { start: offset + start, end: offset + end }
     }
 
-    /// Whether all of the version or part is read.
-    pub(super) fn is_whole(&self) -> bool {
-        self.selection.extent == Extent::whole(self.version().size)
-    }
-
     /// The result of a job that has delivered all its bytes.
-    pub(super) fn finish(&self, digests: &ChunkDigests) -> Result<DeliveryResult, Error> {
-        let verified = self.verify(digests)?;
+    pub(super) fn finish(&self, digests: Option<&ChunkDigests>) -> Result<DeliveryResult, Error> {
+        let verified = digests.map_or(Ok(None), |digests| self.verify(digests))?;
         Ok(DeliveryResult { verified, bad: self.fetcher.bad_copies(), ..DeliveryResult::default() })
     }
 
@@ -99,7 +94,7 @@ impl Job {
     /// The size and the digest of the content; `None` if only a range is read, because a range has no digest.
     fn expected_size_and_digest(&self) -> Option<(u64, Digest)> {
         let Version { size, digest, .. } = *self.version();
-        self.is_whole().then_some((size, digest))
+        (self.selection.extent == Extent::whole(size)).then_some((size, digest))
     }
 
     fn verify(&self, digests: &ChunkDigests) -> Result<Option<(u64, Digest)>, Error> {

@@ -1,7 +1,7 @@
 //! Reads a version as a sequence of parts. Only an S3 multipart upload creates more than one part.
 //!
-//! Invariant (P3): each part is verified like a file. If all parts are read, their combined digest must also match the
-//! version's digest, which verifies their order.
+//! Invariant (P3): each part is verified like a file, or like a range. If all parts are read, their combined digest
+//! must also match the version's digest, which verifies their order.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -74,7 +74,8 @@ impl Parts {
             Ok(())
         };
         let jobs = stream::poll_fn(move |context| receiver.poll_recv(context));
-        self.combine(tokio::try_join!(prepare, in_order::write_all(jobs, &mut output, window).boxed())?.1)
+        let is_whole = self.extent == Extent::whole(self.known.entry.size().get());
+        self.combine(tokio::try_join!(prepare, in_order::write_all(jobs, &mut output, window, is_whole).boxed())?.1)
     }
 
     /// Writes the range to `file`, or only verifies it.

@@ -203,7 +203,8 @@ impl Item for names::ResolveRequest {
 
 impl Item for objects::GetObjectRequest {
     type Reply = objects::GetObjectReply;
-    const OVERLAP: Overlap = Overlap::Always;
+    // A second request would wait for the leader's next heartbeat round anyway.
+    const OVERLAP: Overlap = Overlap::WhenFull;
 
     fn queue(router: &Router) -> &RequestQueue<Self, Self::Reply> {
         &router.queues.shared.objects
