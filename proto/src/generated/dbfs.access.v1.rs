@@ -105,8 +105,8 @@ pub struct Grantee {
     /// Whether `name` is a group and not a user.
     #[prost(bool, tag = "2")]
     pub group: bool,
-    /// Anyone, also without a login. Only `list` and `read` can be granted. Needs feature level 16. A request leaves `name`
-    /// empty, so that an older supernode refuses it. A reply has the name `*`.
+    /// Anyone, also without a login. Only `list` and `read` can be granted. Needs feature level 16. A request leaves
+    /// `name` empty, so that an older supernode refuses it. A reply has the name `*`.
     #[prost(bool, tag = "3")]
     pub everyone: bool,
 }

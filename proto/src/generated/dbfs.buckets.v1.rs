@@ -66,7 +66,7 @@ pub struct BucketConfig {
     #[prost(message, optional, tag = "19")]
     pub link_millis_max: ::core::option::Option<Limit>,
     /// Whether rights can be granted to everyone. In a request, false sets all four flags of the bucket's
-    /// `PublicAccessBlock`, and true removes it. Needs the right `manage` and feature level 16; replies omit it below that.
+    /// `PublicAccessBlock`, and true removes it. Needs `manage` and feature level 16; replies omit it below that.
     #[prost(bool, optional, tag = "20")]
     pub public: ::core::option::Option<bool>,
 }

@@ -258,7 +258,7 @@ pub struct BucketRules {
     pub cors: ::prost::alloc::vec::Vec<CorsRule>,
     #[prost(message, repeated, tag = "3")]
     pub tags: ::prost::alloc::vec::Vec<Pair>,
-    /// The text of the S3 policy from which the grants to everyone were made. Cleared when they are changed in another way.
+    /// The text of the S3 policy from which the grants to everyone were made. Any other change of them clears it.
     #[prost(string, tag = "4")]
     pub policy: ::prost::alloc::string::String,
 }
