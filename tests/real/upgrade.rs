@@ -39,6 +39,11 @@ const STORE_ENTRIES: [(&str, &str); 4] = [("bar", "first"), ("counter", "42"), (
 /// A file that is in a read cache. Fixtures have it from feature level 10 on.
 pub(crate) const CACHED: &str = "/far/cached";
 pub(crate) const CACHED_BYTES: u64 = 70_000;
+/// An empty file in the fixtures from feature level 16 on. They have [`PUBLIC`], and a key with the id [`CHOSEN_ID`].
+const PUBLIC_FILE: &str = "has-public-path";
+/// The bucket of [`CACHED`], which everyone may read.
+const PUBLIC: &str = "/far";
+const CHOSEN_ID: &str = "chosen-id";
 /// A file in the fixtures from cluster feature level 7 on. It holds the digest of [`UPDATED`].
 pub(crate) const UPDATED_DIGEST_FILE: &str = "updated.b3";
 /// A file whose first chunk was written for an earlier version.
@@ -163,6 +168,14 @@ fn write_the_data_of_this_release() {
     // Earlier releases send the whole file in an update.
     if caller.run(["sync", "--help"]).code == 0 {
         write_updated(&installation, &caller);
+    }
+    // Earlier releases have no public paths or chosen keys.
+    if caller.run(["grant", "add", PUBLIC, "--everyone", "--rights", "read"]).code == 0 {
+        caller.run(["bucket", "set", "reader", "--public", "off"]).ok();
+        let mut create = caller.command();
+        create.args(["key", "create", "--user", "ann", "--name", "chosen", "--id", CHOSEN_ID, "--secret-stdin"]);
+        Ran::from(create.stdin(std::fs::File::open(&password).unwrap()).output().unwrap()).ok();
+        std::fs::write(data.join(PUBLIC_FILE), "").unwrap();
     }
     let place = data.to_str().unwrap();
     installation.run(["down", "--data", place]).ok();
@@ -303,6 +316,14 @@ fn read_fixture(archive: &Path) {
     }
     if let Ok(key) = std::fs::read_to_string(data.join(STORE_KEY_FILE)) {
         check_store(&installation, &key);
+    }
+    if data.join(PUBLIC_FILE).exists() {
+        let mut stat = installation.caller().command();
+        stat.envs([("DBFS_ACCESS_KEY_ID", CHOSEN_ID), ("DBFS_SECRET_ACCESS_KEY", PASSWORD)]).args(["stat", CACHED]);
+        Ran::from(stat.output().unwrap()).ok();
+        assert!(
+            installation.run(["grant", "add", "/reader", "--everyone", "--rights", "read"]).err.contains("E_DENIED")
+        );
     }
     if has_cache {
         check_cache(&installation);
