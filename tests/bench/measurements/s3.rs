@@ -17,10 +17,10 @@ const DIRECTIONS: [&str; 2] = ["Upload", "Download"];
 #[derive(clap::Args)]
 #[command(after_help = "Each list is separated by commas.")]
 pub(crate) struct Options {
-    #[arg(long, value_delimiter = ',', default_value = "dbfs,dbfs-single,minio,seaweedfs")]
+    #[arg(long, value_delimiter = ',', default_value = "dbfs,minio,seaweedfs")]
     only: Vec<System>,
     /// The workloads, each as COUNTxSIZE.
-    #[arg(long, value_delimiter = ',', default_value = "2000x1KiB,256x1MiB,1x1GiB")]
+    #[arg(long, value_delimiter = ',', default_value = "2000x1KiB,1000x100KiB,200x1MiB,1x1GiB")]
     objects: Vec<UniformFiles>,
     /// The number of objects that rclone transfers at a time.
     #[arg(long, default_value_t = 16)]
@@ -31,11 +31,11 @@ pub(crate) struct Options {
 enum System {
     /// Three supernodes, three nodes and two replicas.
     Dbfs,
-    /// One supernode and one node. Like the peers, it keeps one replica.
+    /// One supernode and one node, with one replica.
     DbfsSingle,
-    /// One process with one directory.
+    /// One process with four directories.
     Minio,
-    /// One process with a master, a volume server, a filer and the S3 gateway.
+    /// Two replicas, behind one process with a master, a filer and the S3 gateway.
     Seaweedfs,
 }
 
@@ -57,8 +57,8 @@ impl System {
         match self {
             Self::Dbfs => start_dbfs(Shape::ONE_CLUSTER),
             Self::DbfsSingle => start_dbfs(Shape { supernodes: 1, clusters: 1, nodes: 1 }),
-            Self::Minio => start_minio(1),
-            Self::Seaweedfs => start_seaweedfs(1),
+            Self::Minio => start_minio(4),
+            Self::Seaweedfs => start_seaweedfs(2),
         }
     }
 }
