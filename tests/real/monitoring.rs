@@ -215,6 +215,7 @@ fn run_typical_commands(installation: &Installation, source: &str) {
     installation.run(["kv", "put", "cache", "greeting", "hello"]).ok();
     Web::new(&installation.gateway_url(0)).get("/").expect(200);
     Web::new(&installation.s3_url(0)).get("/").expect(403);
+    Web::new(&installation.gateway_url(0)).get("/public/admin/f").expect(404);
 }
 
 /// Returns every expression of the rules and dashboards. An alert expression returns no data on a healthy installation,

@@ -42,11 +42,11 @@ fn stalled_transfers_are_aborted_when_others_wait_for_memory() {
     };
     web.send("PUT", file, content(48 * MIB)).expect(201);
     let _reader = web.begin("GET", file);
-    wait_for_reserved(13);
+    wait_for_reserved(15);
     // Start enough stalled uploads that some have to wait for memory. The gateway must then abort every stalled
     // transfer.
     let first = stall();
-    wait_for_reserved(17);
+    wait_for_reserved(19);
     let others = [(); 12].map(|()| stall());
     web.send("PUT", "/api/v1/files/admin/small", "small files have their own budget").expect(201);
     Reply::read(first).expect(408);
