@@ -6,7 +6,6 @@ import signal
 from harness import (
     INSTALLATION,
     MIB,
-    PART,
     Multipart,
     begin,
     connect,
@@ -19,6 +18,9 @@ from harness import (
     rows,
     until,
 )
+
+# The gateway opens the upload of a smaller part only when it has the whole body.
+STREAMED = 9 * MIB
 
 
 def status():
@@ -47,7 +49,7 @@ def test_uploads_complete_and_abort_after_failures(bucket):
     # These clients retry like any application, because a gateway may answer 503 during an election.
     config = {"signature_version": "s3v4", "retries": {"mode": "standard", "total_max_attempts": 10}}
     first, second, third = (connect(endpoint=endpoint, **config) for endpoint in INSTALLATION["endpoints"])
-    parts = {number: content(PART + MIB, number) for number in range(1, 5)}
+    parts = {number: content(STREAMED, number) for number in range(1, 5)}
     kept, aborted = Multipart(third, bucket, "kept"), Multipart(third, bucket, "aborted")
     kept.put(4, parts[4], third)
     aborted.put(1, parts[1], second)
@@ -60,7 +62,7 @@ def test_uploads_complete_and_abort_after_failures(bucket):
         assert response.status == 200, response.read()
         kept.parts[number] = response.getheader("ETag")
 
-    connection = begin_part(third, kept, 1, content(PART + MIB, seed=9))
+    connection = begin_part(third, kept, 1, content(STREAMED, seed=9))
     kill("gateway-3")
     connection.close()
     assert [part["PartNumber"] for part in first.list_parts(**kept.target)["Parts"]] == [2, 3, 4]
