@@ -134,8 +134,7 @@ impl Caller {
 /// The name under which logins with the access key `id` are cached. The supernodes limit the guesses of a chosen secret
 /// per address, so the login of one address must not confirm a guess from another.
 pub(crate) fn key_cache_id(exchange: &Exchange, id: &str) -> String {
-    let is_hex = |digits: &str| digits.len() == 16 && digits.bytes().all(|digit| digit.is_ascii_hexdigit());
-    if id.strip_prefix("DBFS").is_some_and(is_hex) { id.to_owned() } else { format!("{id} {}", exchange.address) }
+    if proto::account::is_generated_key_id(id) { id.to_owned() } else { format!("{id} {}", exchange.address) }
 }
 
 fn unauthenticated() -> Problem {

@@ -1,5 +1,5 @@
-//! Rules for user names, passwords and quotas. A user name is also a bucket name. The supernodes enforce the rules, and
-//! clients check them before making a series of changes.
+//! Rules for user names, passwords, quotas and access keys. A user name is also a bucket name. The supernodes enforce
+//! the rules, and clients check them before making a series of changes.
 //!
 //! The error text for an invalid name becomes part of the supernodes' replicated state, so changing that text or the
 //! rule needs a new feature level.
@@ -50,4 +50,61 @@ pub fn check_password(password: &str) -> Result<(), String> {
         return Err(format!("the password is too long: at most {PASSWORD_BYTES_MAX} bytes"));
     }
     Ok(())
+}
+
+/// Checks the name of an access key. Like the other checks of keys, it never repeats its input, which may be a secret.
+///
+/// # Errors
+/// The rule that the name breaks.
+pub fn check_key_name(name: &str) -> Result<(), &'static str> {
+    let is_valid = is_printable(name, 0..=64) && name.trim() == name;
+    is_valid
+        .then_some(())
+        .ok_or("the name of an access key has at most 64 printable characters, and no space at either end")
+}
+
+/// Checks a chosen id of an access key. An id has none of the separators of S3 credentials, HTTP Basic authentication
+/// and Redis logins.
+///
+/// # Errors
+/// The rule that the id breaks.
+pub fn check_key_id(id: &str) -> Result<(), &'static str> {
+    let is_safe = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte);
+    if !(3..=128).contains(&id.len()) || !id.bytes().all(is_safe) {
+        return Err("the id of an access key has 3 to 128 letters, digits, '-', '_', '.' or '~'");
+    }
+    if is_generated_key_id(id) {
+        return Err("ids that consist of DBFS and 16 hexadecimal digits are reserved for generated keys");
+    }
+    Ok(())
+}
+
+/// Checks a chosen secret of an access key.
+///
+/// # Errors
+/// The rule that the secret breaks.
+pub fn check_key_secret(secret: &str) -> Result<(), &'static str> {
+    is_printable(secret, 8..=128).then_some(()).ok_or("the secret of an access key has 8 to 128 printable characters")
+}
+
+/// Checks the chosen id and secret of an access key.
+///
+/// # Errors
+/// The rule that they break.
+pub fn check_key_credentials(id: &str, secret: &str) -> Result<(), &'static str> {
+    if id.is_empty() || secret.is_empty() {
+        return Err("choose both the id and the secret of an access key, or neither");
+    }
+    check_key_id(id).and(check_key_secret(secret))
+}
+
+/// Whether `id` has the form of the ids that the supernodes generate, in any letter case.
+pub fn is_generated_key_id(id: &str) -> bool {
+    id.split_at_checked(4).is_some_and(|(prefix, digits)| {
+        prefix.eq_ignore_ascii_case("DBFS") && digits.len() == 16 && digits.bytes().all(|it| it.is_ascii_hexdigit())
+    })
+}
+
+fn is_printable(text: &str, length: std::ops::RangeInclusive<usize>) -> bool {
+    length.contains(&text.chars().count()) && !text.chars().any(char::is_control)
 }

@@ -45,6 +45,9 @@ pub const SYMLINK: &str = "symlink";
 /// The number of a device file, in decimal.
 pub const DEVICE: &str = "posix.device";
 
+/// The prefix of the keys that hold the properties which WebDAV clients set.
+pub const WEBDAV_PREFIX: &str = "webdav.";
+
 /// Maximum number of entries per version or directory.
 pub const ENTRIES_MAX: usize = 64;
 /// The longest key, in bytes.

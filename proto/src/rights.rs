@@ -42,6 +42,8 @@ impl Rights {
     pub const MANAGE: Self = Self(16);
     /// All five rights.
     pub const ALL: Self = Self(31);
+    /// The rights that can be granted to everyone.
+    pub const PUBLIC: Self = Self::LIST.union(Self::READ);
 
     /// Decodes the wire form. Returns `None` if an unknown bit is set.
     pub const fn from_bits(bits: u32) -> Option<Self> {

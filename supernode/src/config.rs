@@ -12,8 +12,6 @@ use proto::rights::BUCKETS_PER_USER_MAX;
 use serde::{Deserialize, Serialize};
 use server::config::{Invalid, Section};
 
-use crate::access::core::chosen_key;
-
 const SECTION: Section = Section("supernode");
 
 common::settings! {
@@ -235,9 +233,8 @@ impl Config {
             return Ok(());
         }
         SECTION.require(!user.is_empty(), "admin.user", "name the user of admin.access_key_id")?;
-        chosen_key::check_credentials(id, secret).or_else(|refusal| {
-            SECTION.require(false, "admin.access_key_id", &proto::error::RpcError::from(refusal).message)
-        })
+        proto::account::check_key_credentials(id, secret)
+            .or_else(|rule| SECTION.require(false, "admin.access_key_id", rule))
     }
 
     /// The address that other processes connect to, if the process is bound to `bound`.

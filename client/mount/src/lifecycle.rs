@@ -243,6 +243,7 @@ fn registration(mount_id: u64, options: &Options, step: wire::Step, staged_bytes
         host: printable(&options.host),
         directory: printable(&options.directory.to_string_lossy()),
         staged_bytes,
+        ..Default::default()
     };
     wire::RegisterRequest { mount_id, step: step.into(), mount: Some(mount) }
 }

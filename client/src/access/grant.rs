@@ -124,8 +124,10 @@ impl Client {
     fn grant_pages(&self, path: &RemotePath, everyone: bool) -> Pages<Grant> {
         let (client, path) = (self.clone(), path.to_string());
         Pages::new(move |page_token| {
-            let (client, request) =
-                (client.clone(), wire::ListGrantsRequest { path: path.clone(), page_token, everyone });
+            let (client, request) = (
+                client.clone(),
+                wire::ListGrantsRequest { path: path.clone(), page_token, everyone, ..Default::default() },
+            );
             async move {
                 let reply = client.read("list grants", request).await?;
                 let grants = parse_grants(reply.grants)?;

@@ -20,16 +20,12 @@ pub use proto::rights::Rights;
 pub use share::{CreatedShare, NewShare, OpenedShare, Share};
 pub use status::AccessStatus;
 
-use common::error::Kind;
 use common::path::RemotePath;
-use proto::error::{ErrorCode, RpcError};
 
 pub use crate::buckets::{BucketConfig as BucketChange, BucketDetails};
 use crate::client::Client;
 use crate::error::Error;
-
-/// The feature level of the supernodes that added grants to everyone, and named and chosen keys.
-const PUBLIC_READ_LEVEL: u32 = 16;
+use crate::routing::levels;
 
 impl Client {
     /// Checks that the supernodes support grants to everyone, and access keys with a name or a chosen id.
@@ -37,18 +33,7 @@ impl Client {
     /// # Errors
     /// `E_FEATURE_LEVEL` if they do not.
     pub async fn require_public_read(&self) -> Result<(), Error> {
-        // The level never falls, but it may have risen since it was last reported.
-        if self.0.feature_level() < PUBLIC_READ_LEVEL {
-            Box::pin(self.0.hello()).await?;
-        }
-        if self.0.feature_level() >= PUBLIC_READ_LEVEL {
-            return Ok(());
-        }
-        let message = format!(
-            "public access, and named or chosen keys, need feature level {PUBLIC_READ_LEVEL} of the supernodes"
-        );
-        let source = Box::new(RpcError::new(Kind::Invalid, ErrorCode::FeatureLevel, message));
-        Err(Error::Call { call: "check the feature level", source })
+        self.0.require_level(levels::PUBLIC_READ, "public access, and named or chosen keys,").await
     }
 }
 

@@ -106,6 +106,7 @@ impl Client {
             upload: share.upload,
             explicit_lifetime: share.has_explicit_lifetime || share.lifetime != LIFETIME_DEFAULT,
             secret_digest: blake3::hash(random.as_bytes()).as_bytes().to_vec().into(),
+            ..Default::default()
         };
         let share = Share::from(self.change("create share link", request).await?);
         Ok(CreatedShare { secret: format!("{}-{random}", share.id), share })
@@ -151,7 +152,12 @@ impl Client {
     /// and with `E_SHARE_NOT_FOUND` if it is unusable for another reason.
     pub async fn open_share(&self, secret: &str, count_download: bool) -> Result<OpenedShare, Error> {
         let (id, secret) = secret.split_once('-').unwrap_or_default();
-        let request = wire::OpenShareRequest { id: id.to_owned(), secret: secret.to_owned(), count_download };
+        let request = wire::OpenShareRequest {
+            id: id.to_owned(),
+            secret: secret.to_owned(),
+            count_download,
+            ..Default::default()
+        };
         let call = "open share link";
         let reply = match count_download {
             true => self.change(call, request).await?,

@@ -21,7 +21,7 @@ impl Client {
     /// # Errors
     /// `NotFound` if nothing is there, or if the caller is not allowed to see it.
     pub async fn stat(&self, path: &RemotePath) -> Result<Entry, Error> {
-        let request = wire::StatRequest { path: path.to_string() };
+        let request = wire::StatRequest { path: path.to_string(), ..Default::default() };
         self.0.stat(request).await?.try_into()
     }
 
@@ -47,6 +47,7 @@ impl Client {
                 prefix: options.prefix.clone(),
                 directories: options.directories,
                 markers,
+                ..Default::default()
             };
             let client = client.clone();
             async move {
@@ -68,6 +69,7 @@ impl Client {
                 size_min: query.size_min.map(ByteCount::get),
                 size_max: query.size_max.map(ByteCount::get),
                 newer_wall_millis: query.newer.map(WallTime::as_millis),
+                ..Default::default()
             };
             let client = client.clone();
             async move {

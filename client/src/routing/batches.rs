@@ -23,8 +23,6 @@ use super::request_queue::{Overlap, REQUEST_BYTES_MAX, RequestQueue, StoredFile}
 use super::{Call, CallSpec, Router, decode};
 use crate::error::Error;
 
-const OBJECT_BATCHES_LEVEL: u32 = 16;
-
 /// The result of a batched request, with one result per item.
 type Outcomes<R> = Result<Vec<Result<R, Error>>, Error>;
 
@@ -85,7 +83,7 @@ impl Router {
 
     /// Whether the supernodes know `BatchGetObject` and `Write.assumes_versioning`.
     pub(crate) fn takes_object_batches(&self) -> bool {
-        self.feature_level() >= OBJECT_BATCHES_LEVEL
+        self.feature_level() >= super::levels::PUBLIC_READ
     }
 
     pub(crate) fn get_object(

@@ -14,6 +14,7 @@ mod enter;
 mod forwarding;
 mod home;
 mod key_login;
+pub(crate) mod levels;
 mod login_pools;
 mod node_health;
 mod report_cache_use;

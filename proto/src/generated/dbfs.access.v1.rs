@@ -146,6 +146,9 @@ pub struct ListGrantsRequest {
     /// right of their own. An older supernode ignores this field.
     #[prost(bool, tag = "3")]
     pub everyone: bool,
+    /// Lists only the grants to the caller and to their groups, in the buckets of other users. Needs feature level 17.
+    #[prost(bool, tag = "4")]
+    pub held: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListGrantsReply {
@@ -202,6 +205,9 @@ pub struct AccessKey {
     /// The label that its creator chose; may be empty.
     #[prost(string, tag = "7")]
     pub name: ::prost::alloc::string::String,
+    /// When the key last logged in, approximately. Absent if it has not done so since feature level 17.
+    #[prost(uint64, optional, tag = "8")]
+    pub last_used_wall_millis: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateKeyRequest {
@@ -253,6 +259,58 @@ pub struct RevokeKeyRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LoginAnonymouslyRequest {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeSsoRequest {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeSsoReply {
+    /// The provider's name for a login button. Absent if single sign-on is not available.
+    #[prost(string, optional, tag = "1")]
+    pub provider: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BeginSsoRequest {
+    /// Gateway: selects the code flow with PKCE, after which the provider sends the browser to this address. Empty: the
+    /// device flow.
+    #[prost(string, tag = "1")]
+    pub redirect_url: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BeginSsoReply {
+    /// Opaque and secret, at most 3 KiB. The caller keeps it for FinishSso.
+    #[prost(string, tag = "1")]
+    pub attempt: ::prost::alloc::string::String,
+    /// Where the user logs in.
+    #[prost(string, tag = "2")]
+    pub url: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "3")]
+    pub expires_in_millis: u64,
+    /// Device flow: the code that the user enters or compares, and the pause between two calls of FinishSso.
+    #[prost(string, tag = "4")]
+    pub user_code: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "5")]
+    pub interval_millis: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FinishSsoRequest {
+    #[prost(string, tag = "1")]
+    pub attempt: ::prost::alloc::string::String,
+    /// Code flow: the parameters `code`, `state` and `iss` of the provider's redirect.
+    #[prost(string, tag = "2")]
+    pub code: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub state: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub issuer: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FinishSsoReply {
+    /// Absent while the user has not completed the device flow.
+    #[prost(message, optional, tag = "1")]
+    pub login: ::core::option::Option<super::super::names::v1::LoginReply>,
+    /// The provider asks for 5 more seconds between calls.
+    #[prost(bool, tag = "2")]
+    pub slow_down: bool,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LoginWithKeyRequest {
     #[prost(string, tag = "1")]
@@ -315,6 +373,8 @@ pub struct Share {
     /// The link was created for a directory.
     #[prost(bool, tag = "9")]
     pub directory: bool,
+    #[prost(bool, tag = "10")]
+    pub has_password: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateShareRequest {
@@ -334,6 +394,9 @@ pub struct CreateShareRequest {
     /// Refuses a lifetime above the bucket's limit, instead of shortening it.
     #[prost(bool, tag = "6")]
     pub explicit_lifetime: bool,
+    /// Recipients must enter this password. Needs feature level 17 (`HelloReply.feature_level`).
+    #[prost(string, tag = "7")]
+    pub password: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListSharesRequest {
@@ -376,6 +439,12 @@ pub struct OpenShareRequest {
     /// Whether to count one download. Only the leader does this.
     #[prost(bool, tag = "3")]
     pub count_download: bool,
+    /// A link with a password needs one of these: the password, which only the leader checks, or the `unlock` of an
+    /// earlier reply.
+    #[prost(string, tag = "4")]
+    pub password: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub unlock: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct OpenShareReply {
@@ -383,6 +452,9 @@ pub struct OpenShareReply {
     pub share: ::core::option::Option<Share>,
     #[prost(string, tag = "2")]
     pub token: ::prost::alloc::string::String,
+    /// For a link with a password: opaque proof that the caller has entered it.
+    #[prost(string, tag = "3")]
+    pub unlock: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ProgressPart {
@@ -455,6 +527,9 @@ crate::control::unary_service! {
     revoke_share "/dbfs.access.v1.Access/RevokeShare" (crate::access::v1::RevokeShareRequest) -> crate::access::v1::Changed, is_idempotent: false;
     open_share "/dbfs.access.v1.Access/OpenShare" (crate::access::v1::OpenShareRequest) -> crate::access::v1::OpenShareReply, is_idempotent: false;
     login_anonymously "/dbfs.access.v1.Access/LoginAnonymously" (crate::access::v1::LoginAnonymouslyRequest) -> crate::names::v1::LoginReply, is_idempotent: true;
+    describe_sso "/dbfs.access.v1.Access/DescribeSso" (crate::access::v1::DescribeSsoRequest) -> crate::access::v1::DescribeSsoReply, is_idempotent: true;
+    begin_sso "/dbfs.access.v1.Access/BeginSso" (crate::access::v1::BeginSsoRequest) -> crate::access::v1::BeginSsoReply, is_idempotent: true;
+    finish_sso "/dbfs.access.v1.Access/FinishSso" (crate::access::v1::FinishSsoRequest) -> crate::access::v1::FinishSsoReply, is_idempotent: true;
     save_upload_progress "/dbfs.access.v1.Access/SaveUploadProgress" (crate::access::v1::SaveUploadProgressRequest) -> crate::access::v1::Changed, is_idempotent: false;
     load_upload_progress "/dbfs.access.v1.Access/LoadUploadProgress" (crate::access::v1::LoadUploadProgressRequest) -> crate::access::v1::LoadUploadProgressReply, is_idempotent: true;
     read_audit "/dbfs.access.v1.Access/ReadAudit" (crate::access::v1::ReadAuditRequest) -> crate::access::v1::ReadAuditReply, is_idempotent: true;

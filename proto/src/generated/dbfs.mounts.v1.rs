@@ -329,9 +329,36 @@ pub struct MountDescription {
     /// The bytes that the mount has not published yet.
     #[prost(uint64, tag = "6")]
     pub staged_bytes: u64,
+    /// Makes the registration a WebDAV lock on `path` instead of a mount. Needs feature level 17.
+    #[prost(message, optional, tag = "7")]
+    pub lock: ::core::option::Option<PathLock>,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListMountsRequest {}
+/// A lock on a path, which need not exist. STEP_BEGIN takes it, and needs the right `write`. It is refused with E_LEASED
+/// if it conflicts with another such lock, or with the lease or a lock of a mount. STEP_RENEW extends a lock that has
+/// not expired. Like the locks of mounts, it excludes only other locks.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PathLock {
+    #[prost(bool, tag = "1")]
+    pub shared: bool,
+    /// Also locks everything below the path.
+    #[prost(bool, tag = "2")]
+    pub deep: bool,
+    /// The client's description of itself: XML, at most 4096 bytes.
+    #[prost(string, tag = "3")]
+    pub owner: ::prost::alloc::string::String,
+    /// The time from the last renewal until the lock expires.
+    #[prost(uint64, tag = "4")]
+    pub lifetime_millis: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListMountsRequest {
+    /// If not empty, lists instead the unexpired path locks of all users that cover this path, and with `below` those
+    /// below it, where the caller has a right. Needs feature level 17.
+    #[prost(string, tag = "1")]
+    pub locks_at: ::prost::alloc::string::String,
+    #[prost(bool, tag = "2")]
+    pub below: bool,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListMountsReply {
     #[prost(message, repeated, tag = "1")]

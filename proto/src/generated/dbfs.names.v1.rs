@@ -89,6 +89,9 @@ pub struct User {
     /// Files and directories, including the trash. Each KiB of metadata counts as one more entry.
     #[prost(uint64, tag = "8")]
     pub entries: u64,
+    /// The user logs in through the identity provider, and has no password.
+    #[prost(bool, tag = "9")]
+    pub single_sign_on: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateUserRequest {
@@ -419,6 +422,27 @@ pub struct Entry {
     /// Files only. Names of the clusters that hold the version; empty for an inline file.
     #[prost(string, repeated, tag = "9")]
     pub clusters: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Set if the request asked for `details`.
+    #[prost(message, optional, tag = "10")]
+    pub details: ::core::option::Option<EntryDetails>,
+}
+/// What a file manager shows in addition to an entry. Needs feature level 17 (`HelloReply.feature_level`).
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EntryDetails {
+    /// The files at any depth below a directory or bucket, and their size. Absent unless the caller may list all of it.
+    #[prost(uint64, optional, tag = "1")]
+    pub files: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "2")]
+    pub bytes: ::core::option::Option<u64>,
+    /// The caller's rights at the path, as in access.proto.
+    #[prost(uint32, tag = "3")]
+    pub rights: u32,
+    /// A user or a group has a grant at exactly this path. False unless the caller has the manage right there.
+    #[prost(bool, tag = "4")]
+    pub granted: bool,
+    /// An unexpired share link that the caller may revoke leads to exactly this path.
+    #[prost(bool, tag = "5")]
+    pub linked: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ResolveRequest {
@@ -500,6 +524,9 @@ pub struct ReportCacheUseReply {}
 pub struct StatRequest {
     #[prost(string, tag = "1")]
     pub path: ::prost::alloc::string::String,
+    /// As in ListRequest.
+    #[prost(bool, tag = "2")]
+    pub details: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BatchStatRequest {
@@ -603,6 +630,16 @@ pub struct ListRequest {
     /// listed.
     #[prost(bool, tag = "7")]
     pub markers: bool,
+    /// The remaining fields need feature level 17. An older supernode ignores them.
+    /// Every order but the default lists directories first, and cannot be combined with `recursive`.
+    #[prost(enumeration = "ListOrder", tag = "8")]
+    pub order: i32,
+    /// Reverses the order of the directories, and that of the files. Needs an order other than the default.
+    #[prost(bool, tag = "9")]
+    pub descending: bool,
+    /// Sets `details` in each entry.
+    #[prost(bool, tag = "10")]
+    pub details: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListReply {
@@ -611,6 +648,9 @@ pub struct ListReply {
     /// Empty on the last page.
     #[prost(string, tag = "2")]
     pub next_page_token: ::prost::alloc::string::String,
+    /// The number of entries on all pages. Absent for the default order.
+    #[prost(uint64, optional, tag = "3")]
+    pub total_entries: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SearchRequest {
@@ -635,6 +675,19 @@ pub struct SearchRequest {
     /// Modified at or after, wall clock; absent: at any time.
     #[prost(uint64, optional, tag = "7")]
     pub newer_wall_millis: ::core::option::Option<u64>,
+    /// The remaining fields need feature level 17. An older supernode ignores them.
+    /// Ignores letter case and Unicode form.
+    #[prost(bool, tag = "8")]
+    pub ignore_case: bool,
+    /// Splits `pattern` at white space. Every word must match, in any order.
+    #[prost(bool, tag = "9")]
+    pub words: bool,
+    /// Also finds directories, unless a size is given.
+    #[prost(bool, tag = "10")]
+    pub directories: bool,
+    /// As in ListRequest.
+    #[prost(bool, tag = "11")]
+    pub details: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SearchReply {
@@ -1354,6 +1407,41 @@ impl EntryKind {
             "ENTRY_KIND_FILE" => Some(Self::File),
             "ENTRY_KIND_DIRECTORY" => Some(Self::Directory),
             "ENTRY_KIND_BUCKET" => Some(Self::Bucket),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum ListOrder {
+    /// By the bytes of the names.
+    Unspecified = 0,
+    /// By name as people read it: regardless of letter case and Unicode form, and with digits compared as numbers.
+    Name = 1,
+    /// Entries of the same size or time are ordered by name.
+    Size = 2,
+    Modified = 3,
+}
+impl ListOrder {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "LIST_ORDER_UNSPECIFIED",
+            Self::Name => "LIST_ORDER_NAME",
+            Self::Size => "LIST_ORDER_SIZE",
+            Self::Modified => "LIST_ORDER_MODIFIED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "LIST_ORDER_UNSPECIFIED" => Some(Self::Unspecified),
+            "LIST_ORDER_NAME" => Some(Self::Name),
+            "LIST_ORDER_SIZE" => Some(Self::Size),
+            "LIST_ORDER_MODIFIED" => Some(Self::Modified),
             _ => None,
         }
     }

@@ -16,7 +16,7 @@ pub struct Command {
     pub buckets_per_user_max: ::core::option::Option<u64>,
     #[prost(
         oneof = "command::Body",
-        tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 44, 30, 31, 32, 33, 34, 35, 40, 41, 42, 43, 50, 60, 61, 62, 70, 63, 64, 65, 66, 90, 67, 68, 71, 72, 73, 140, 100, 101, 150, 151"
+        tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 44, 30, 31, 32, 33, 34, 35, 40, 41, 42, 43, 50, 60, 61, 62, 70, 63, 64, 65, 66, 90, 67, 68, 71, 72, 73, 140, 100, 101, 150, 151, 170"
     )]
     pub body: ::core::option::Option<command::Body>,
 }
@@ -130,6 +130,9 @@ pub mod command {
         ChangeFiles(super::ChangeFiles),
         #[prost(message, tag = "151")]
         ChangeMounts(super::ChangeMounts),
+        /// Since feature level 17.
+        #[prost(message, tag = "170")]
+        SsoLogin(super::SsoLogin),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -273,6 +276,35 @@ pub struct UserMade {
     /// Absent if no user was created (bootstrap on an installation that has an administrator).
     #[prost(uint64, optional, tag = "1")]
     pub user_id: ::core::option::Option<u64>,
+}
+/// Records a login whose ID token the proposer has verified. The reply is UserMade, also for an existing user.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SsoLogin {
+    /// These two identify the user.
+    #[prost(string, tag = "1")]
+    pub issuer: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub subject: ::prost::alloc::string::String,
+    /// The preferred name and the quota of a new user.
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(uint64, optional, tag = "4")]
+    pub quota_bytes: ::core::option::Option<u64>,
+    /// The groups that the provider reports, sorted.
+    #[prost(string, repeated, tag = "5")]
+    pub groups: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Absent: the role stays unchanged.
+    #[prost(bool, optional, tag = "6")]
+    pub admin: ::core::option::Option<bool>,
+    #[prost(uint64, tag = "7")]
+    pub wall_millis: u64,
+    /// The BLAKE3 digest of the token's signed part. A second login with it is refused for `replay_millis`.
+    #[prost(bytes = "bytes", tag = "8")]
+    pub token_digest: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "9")]
+    pub replay_millis: u64,
+    #[prost(message, optional, tag = "10")]
+    pub source: ::core::option::Option<super::super::audit::v1::Source>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetPassword {
@@ -1185,6 +1217,9 @@ pub struct CreateShare {
     /// As in dbfs.access.v1.CreateShareRequest. Since feature level 13.
     #[prost(bool, tag = "8")]
     pub explicit_lifetime: bool,
+    /// PHC string; empty for a link without a password. Since feature level 17.
+    #[prost(string, tag = "9")]
+    pub password_hash: ::prost::alloc::string::String,
 }
 /// The fields are explained in dbfs.access.v1.SaveUploadProgressRequest.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -20,8 +20,6 @@ use crate::machine::levels;
 pub(crate) const EVERYONE: UserId = UserId::new(NUMBER_MAX);
 /// The grantee of the ACL `public-read`, which has its own flags in the public access block.
 pub(crate) const EVERYONE_BY_ACL: UserId = UserId::new(NUMBER_MAX - 1);
-/// The rights that can be granted to everyone.
-pub(crate) const RIGHTS: Rights = Rights::LIST.union(Rights::READ);
 /// The block that `dbfs bucket set --public off` sets.
 pub(crate) const FULL_BLOCK: PublicAccessBlock =
     PublicAccessBlock { block_acls: true, ignore_acls: true, block_policy: true, restrict_policy: true };
@@ -83,7 +81,7 @@ pub(crate) fn acl_rights(tables: &Connection, bucket: &str) -> rusqlite::Result<
 pub(crate) fn of_policy(tables: &Connection, bucket: &str) -> rusqlite::Result<Vec<Grant>> {
     let prefix = format!("/{bucket}/");
     let limit = proto::rights::GRANTS_PER_BUCKET_MAX as usize;
-    grant::of_grantee(tables, EVERYONE, (&prefix, &grant::end_of(&prefix)), RIGHTS, limit)
+    grant::of_grantee(tables, EVERYONE, (&prefix, &grant::end_of(&prefix)), Rights::PUBLIC, limit)
 }
 
 pub(crate) fn count(tables: &Connection) -> rusqlite::Result<u64> {

@@ -67,7 +67,7 @@ pub(crate) fn list_public(
     found.truncate(limit);
     for subtree in visible.subtrees() {
         let after = found.last().map_or(after, Grant::position);
-        found.extend(public::below(tables, &format!("{base}{subtree}"), public::RIGHTS, after, limit - found.len())?);
+        found.extend(public::below(tables, &format!("{base}{subtree}"), Rights::PUBLIC, after, limit - found.len())?);
     }
     Ok(found)
 }

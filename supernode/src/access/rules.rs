@@ -65,7 +65,7 @@ pub(crate) fn authorize(
     if let Err(refusal) = check(caller, Action::Path { path, rules, needs }) {
         // A refused change must not claim that a public path does not exist.
         if refusal.denied_path().is_some()
-            && !public::RIGHTS.contains(needs)
+            && !Rights::PUBLIC.contains(needs)
             && self::rules(tables, caller.with_public(true), path)?.1.may_see_entry(caller)
         {
             return Err(Refusal::needs_rights(path.as_str(), needs.without(rules.rights(caller))).into());
@@ -100,7 +100,7 @@ pub(crate) fn rules(
             let grants = grant::applicable_to(tables, caller.id, path)?;
             granted = grants.iter().map(|grant| grant.rights).fold(granted, Rights::union);
         }
-        if let Some(bucket) = bucket.as_ref().filter(|_| caller.public && !granted.contains(public::RIGHTS)) {
+        if let Some(bucket) = bucket.as_ref().filter(|_| caller.public && !granted.contains(Rights::PUBLIC)) {
             of_everyone = public_rights(tables, bucket, path)?;
         }
     }

@@ -225,6 +225,12 @@ calls! {
             = "LoginWithKey" access::api::keys::login in lookups, then login::delay_refusal;
         login_anonymously(sharing::LoginAnonymouslyRequest) -> wire::LoginReply
             = "LoginAnonymously" access::api::public::login in lookups;
+        describe_sso(sharing::DescribeSsoRequest) -> sharing::DescribeSsoReply
+            = "DescribeSso" access::api::sso::describe in lookups;
+        begin_sso(sharing::BeginSsoRequest) -> sharing::BeginSsoReply
+            = "BeginSso" access::api::sso::begin in lookups;
+        finish_sso(sharing::FinishSsoRequest) -> sharing::FinishSsoReply
+            = "FinishSso" access::api::sso::finish in lookups;
         create_share(sharing::CreateShareRequest) -> sharing::Share
             = "CreateShare" access::api::shares::create in changes;
         list_shares(sharing::ListSharesRequest) -> sharing::ListSharesReply

@@ -88,6 +88,7 @@ pub(crate) fn describe(
         | Command::Forget(_)
         | Command::ForgetStores(_)
         | Command::ForgetTier(_)
+        | Command::SsoLogin(_)
         | Command::RequireEncryption(_)
         | Command::CloseUploads(_)
         | Command::ReserveUploads(_)

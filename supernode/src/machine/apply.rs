@@ -102,6 +102,11 @@ fn dispatch(at: ApplyContext<'_>, body: Command) -> Result<Reply, ApplyError> {
         Command::ChangeReplication(command) => Reply::Done(change_replication::apply(at, &command)?),
         Command::ChangeTiers(command) => Reply::Done(tiers::apply::apply(at, &command)?),
         Command::ForgetTier(command) => Reply::Done(tiers::apply::forget(at, &command)?),
+        Command::SsoLogin(_) => {
+            return Err(
+                crate::core::refusal::Refusal::invalid(proto::error::ErrorCode::Sso, "no identity provider").into()
+            );
+        }
         Command::RequireEncryption(command) => {
             counter::ENCRYPTION_REQUIRED.set(at.tables, command.required.into())?;
             Reply::Done(log::Done {})

@@ -66,6 +66,7 @@ pub(crate) fn space_use(command: &log::Command) -> SpaceUse {
         | Command::ChangeReplication(_)
         | Command::ChangeTiers(_)
         | Command::ForgetTier(_)
+        | Command::SsoLogin(_)
         | Command::RequireEncryption(_)
         | Command::RegisterCluster(_)
         | Command::RotateSigningKey(_) => SpaceUse::Frees,

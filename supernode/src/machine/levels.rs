@@ -90,8 +90,19 @@ pub(crate) const BUCKET_LIMIT: FeatureLevel = PUBLIC_READ;
 /// Batched lookups of keys, and writes that assume the settings of their bucket.
 pub(crate) const OBJECT_BATCHES: FeatureLevel = PUBLIC_READ;
 
+/// Sorted listings, the details of entries, and searches for directories or regardless of case.
+pub(crate) const BROWSING: FeatureLevel = FeatureLevel::new(17);
+/// Users who log in through an identity provider.
+pub(crate) const SINGLE_SIGN_ON: FeatureLevel = BROWSING;
+/// WebDAV locks.
+pub(crate) const PATH_LOCKS: FeatureLevel = BROWSING;
+/// Share links with a password.
+pub(crate) const LINK_PASSWORDS: FeatureLevel = BROWSING;
+/// Access keys record their last use.
+pub(crate) const KEY_USE: FeatureLevel = BROWSING;
+
 /// The highest feature level that this build knows.
-pub(crate) const LATEST: FeatureLevel = PUBLIC_READ;
+pub(crate) const LATEST: FeatureLevel = BROWSING;
 
 /// The lowest level at which `command` may be proposed. The match has no wildcard, so that every new command must be
 /// assigned a level. A new field needs an arm with a guard, because older members exit when they meet an unknown field.
@@ -118,6 +129,7 @@ pub(super) fn level_of(command: &Command) -> FeatureLevel {
             | log::ChangeTiers { change: Some(tier::Change { change: Some(tier::change::Change::TakeOver(_)) }), .. },
         ) => TIER_TAKEOVER,
         Command::ChangeTiers(_) | Command::ForgetTier(_) => TIERS,
+        Command::SsoLogin(_) => SINGLE_SIGN_ON,
         Command::RequireEncryption(_) => ENCRYPTION_RULE,
         Command::ChangeReplication(log::ChangeReplication { change: Some(ReplicationChange::Link(_)), .. }) => {
             CLUSTER_LINKS

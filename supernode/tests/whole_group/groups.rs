@@ -305,7 +305,9 @@ async fn deposed_leader_serves_no_stale_read() {
         names::SearchRequest { path: "/root".to_owned(), pattern: "y".to_owned(), ..names::SearchRequest::default() };
     let nodes = Cluster::new(&three.installation, &addresses[old], "alpha", 1);
     let (stats, resolves, resolved, entry, listed, searched, trash, upload, login, rules) = tokio::join!(
-        root.batch_stat(names::BatchStatRequest { items: vec![names::StatRequest { path: resolving.path.clone() }] }),
+        root.batch_stat(names::BatchStatRequest {
+            items: vec![names::StatRequest { path: resolving.path.clone(), ..Default::default() }]
+        }),
         root.batch_resolve(names::BatchResolveRequest { items: vec![resolving.clone()] }),
         root.resolve(resolving),
         root.stat_path("/root/x"),

@@ -192,7 +192,9 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
             ask_item!(put_files(names::PutFilesRequest { files }))
         }
         "names.v1.Names/BatchStat" => {
-            ask_item!(batch_stat(names::BatchStatRequest { items: vec![names::StatRequest { path: path() }] }))
+            ask_item!(batch_stat(names::BatchStatRequest {
+                items: vec![names::StatRequest { path: path(), ..Default::default() }]
+            }))
         }
         "names.v1.Names/BatchResolve" => {
             let items = vec![names::ResolveRequest { path: path(), ..names::ResolveRequest::default() }];
@@ -212,7 +214,7 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
         "names.v1.Names/Resolve" => {
             ask!(NamesClient.resolve(names::ResolveRequest { path: path(), ..names::ResolveRequest::default() }))
         }
-        "names.v1.Names/Stat" => ask!(NamesClient.stat(names::StatRequest { path: path() })),
+        "names.v1.Names/Stat" => ask!(NamesClient.stat(names::StatRequest { path: path(), ..Default::default() })),
         "names.v1.Names/List" => {
             ask!(NamesClient.list(names::ListRequest { path: "/owner".to_owned(), ..names::ListRequest::default() }))
         }

@@ -72,7 +72,9 @@ impl Mounts {
                 client.read_directory(caller.request(request)).await.map(drop)
             }
             "GetSpace" => client.get_space(caller.request(mounts::GetSpaceRequest { directory })).await.map(drop),
-            "ListMounts" => client.list_mounts(caller.request(mounts::ListMountsRequest {})).await.map(drop),
+            "ListMounts" => {
+                client.list_mounts(caller.request(mounts::ListMountsRequest { ..Default::default() })).await.map(drop)
+            }
             // A file is refused after the permission check.
             "Register" => client.register(caller.request(register(OWN, Step::Begin, "/owner/file"))).await.map(drop),
             "Register for a lease" => {

@@ -175,7 +175,7 @@ impl Sharing {
             "RevokeShare" => ask!(revoke_share(access::RevokeShareRequest { id: self.create_share().await })),
             "OpenShare" => {
                 let (id, secret) = (self.create_share().await, "secret".to_owned());
-                ask!(open_share(access::OpenShareRequest { id, secret, count_download: true }))
+                ask!(open_share(access::OpenShareRequest { id, secret, count_download: true, ..Default::default() }))
             }
             "SaveUploadProgress" => ask!(save_upload_progress(self.begin_upload(caller).await)),
             "LoadUploadProgress" => {

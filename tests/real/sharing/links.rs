@@ -117,8 +117,12 @@ async fn check_retry_of_last_download(ann: &Actor, channel: Channel, time: u64) 
     let url = ann.column("url", "share /ann --max-downloads 1 --gateway https://localhost/").remove(0);
     let (id, secret) = url.strip_prefix("https://localhost/s/").unwrap().split_once('-').unwrap();
     for (key, downloads) in [("1", Some(1)), ("1", Some(1)), ("2", None)] {
-        let mut request =
-            tonic::Request::new(OpenShareRequest { id: id.into(), secret: secret.into(), count_download: true });
+        let mut request = tonic::Request::new(OpenShareRequest {
+            id: id.into(),
+            secret: secret.into(),
+            count_download: true,
+            ..Default::default()
+        });
         request.metadata_mut().insert(proto::IDEMPOTENCY_KEY_HEADER, key.repeat(32).parse().unwrap());
         request.metadata_mut().insert(proto::IDEMPOTENCY_BORN_HEADER, time.into());
         let reply = AccessClient::new(channel.clone()).open_share(request).await;

@@ -158,7 +158,7 @@ pub(crate) fn check_path(path: &RemotePath) -> Result<(), String> {
 
 /// Refuses rights that `grantee` can never have.
 pub(crate) fn check_rights(grantee: &Grantee, rights: Rights) -> Result<(), &'static str> {
-    if *grantee == Grantee::Everyone && !Rights::LIST.union(Rights::READ).contains(rights) {
+    if *grantee == Grantee::Everyone && !Rights::PUBLIC.contains(rights) {
         return Err("only read and list can be granted to everyone");
     }
     Ok(())

@@ -185,24 +185,9 @@ async fn s3_endpoint(context: &Context, client: &Client) -> Option<String> {
 
 /// The supernodes' rules for the parts of a key that its creator chooses. No message repeats its input.
 pub(crate) fn check_chosen(name: &str, id: Option<&str>, secret: Option<&str>) -> Result<(), &'static str> {
-    let is_printable =
-        |text: &str, min, max| (min..=max).contains(&text.chars().count()) && !text.chars().any(char::is_control);
-    let is_safe = |c: char| c.is_ascii_alphanumeric() || "-_.~".contains(c);
-    let looks_generated = |id: &str| {
-        let id = id.to_ascii_lowercase();
-        id.len() == 20 && id.strip_prefix("dbfs").is_some_and(|rest| rest.chars().all(|c| c.is_ascii_hexdigit()))
-    };
-    if !is_printable(name, 0, 64) || name.trim() != name {
-        Err("the name of an access key has at most 64 printable characters, and no space at either end")
-    } else if id.is_some_and(|id| !is_printable(id, 3, 128) || !id.chars().all(is_safe)) {
-        Err("the id of an access key has 3 to 128 letters, digits, '-', '_', '.' or '~'")
-    } else if id.is_some_and(looks_generated) {
-        Err("ids that consist of DBFS and 16 hexadecimal digits are reserved for generated keys")
-    } else if secret.is_some_and(|secret| !is_printable(secret, 8, 128)) {
-        Err("the secret of an access key has 8 to 128 printable characters")
-    } else {
-        Ok(())
-    }
+    proto::account::check_key_name(name)?;
+    id.map_or(Ok(()), proto::account::check_key_id)?;
+    secret.map_or(Ok(()), proto::account::check_key_secret)
 }
 
 /// The checks of a dry run.

@@ -401,6 +401,7 @@ codes! {
         "ask its creator for a new link";
     ShareNotFound, NotFound, "The share link is unknown, has ended permanently, or is not one that you may revoke.",
         "`dbfs share list /` shows the links that you created or manage";
+    SharePassword, Denied, "The share link needs a password, or the password is wrong.", "ask its creator for the password";
     ShuttingDown, Unavailable, "The node is shutting down. The client tries another node or copy.", "";
     Signature, Denied, "The signature of an S3 request does not match the request.",
         "check the secret access key and the client's clock";
@@ -410,6 +411,10 @@ codes! {
     SourceChanged, Conflict, "The local file changed while it was read, so the upload would mix old and new \
         content. Nothing was stored. A file that only grows does not cause this.", "upload a copy or a snapshot \
         that nobody writes to";
+    Sso, Denied, "Single sign-on is not set up, or the login was refused or has expired.",
+        "start again with `dbfs login --sso`, or log in with a password";
+    SsoProvider, Unavailable, "The supernodes cannot reach the identity provider, or do not understand its answer.",
+        "check supernode.sso; users with a password can still log in";
     Start, Unavailable, "The local installation did not become ready in time. The message names the processes \
         that were not ready.", "see their logs in the installation's logs directory";
     Starting, Unavailable, "The installation or a node has just started and is not ready yet.", "run the \

@@ -64,6 +64,9 @@ service! {
     revoke_share(RevokeShareRequest) -> wire::Changed;
     open_share(OpenShareRequest) -> wire::OpenShareReply;
     login_anonymously(LoginAnonymouslyRequest) -> LoginReply;
+    describe_sso(DescribeSsoRequest) -> wire::DescribeSsoReply;
+    begin_sso(BeginSsoRequest) -> wire::BeginSsoReply;
+    finish_sso(FinishSsoRequest) -> wire::FinishSsoReply;
     save_upload_progress(SaveUploadProgressRequest) -> wire::Changed;
     load_upload_progress(LoadUploadProgressRequest) -> wire::LoadUploadProgressReply;
 }

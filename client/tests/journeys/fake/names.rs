@@ -315,6 +315,7 @@ impl Names for Supernode {
             Ok(ListReply {
                 entries: entries?,
                 next_page_token: after.get(1).filter(|_| after.len() > 2).cloned().unwrap_or_default(),
+                ..Default::default()
             })
         };
         self.answer_as_member("list", request, list).await

@@ -332,10 +332,12 @@ impl State {
             owner: "me".to_owned(),
             metadata: [("note".to_owned(), "x".repeat(300))].into(),
             clusters: vec![super::CLUSTER_NAME.to_owned()],
+            ..Default::default()
         };
         names::ListReply {
             entries: (first..end).map(entry).collect(),
             next_page_token: if end < self.many { end.to_string() } else { String::new() },
+            ..Default::default()
         }
     }
 
@@ -448,6 +450,7 @@ impl Version {
             owner: "me".to_owned(),
             metadata: Default::default(),
             clusters: vec![super::CLUSTER_NAME.to_owned()],
+            ..Default::default()
         }
     }
 }

@@ -164,5 +164,6 @@ pub(super) fn to_wire(
         created_wall_millis: key.created_wall_millis,
         expires_in_millis: key.millis_left(now),
         name: details.name,
+        ..Default::default()
     })
 }

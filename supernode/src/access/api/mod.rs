@@ -17,4 +17,5 @@ pub(crate) mod set_quota;
 pub(crate) mod set_role;
 pub(crate) mod set_user_enabled;
 pub(crate) mod shares;
+pub(crate) mod sso;
 pub(crate) mod who_am_i;

@@ -32,8 +32,9 @@ const PAGE_SHARES: usize = 1000;
 pub(crate) async fn create(call: Call, request: wire::CreateShareRequest) -> Result<wire::Share, RpcError> {
     let session = LoginSession::authenticate_at_level(&call, levels::SHARE_LINKS, FEATURES).await?;
     let context = &call.context;
-    let wire::CreateShareRequest { path, lifetime_millis, max_downloads, upload, secret_digest, explicit_lifetime } =
-        request;
+    let wire::CreateShareRequest {
+        path, lifetime_millis, max_downloads, upload, secret_digest, explicit_lifetime, ..
+    } = request;
     // Below this level, no bucket limits the lifetime.
     let explicit_lifetime = explicit_lifetime && context.group.level() >= levels::SHARE_TARGETS;
     let key_id = AccessKeyId::from_random(context.random.number()).login();
@@ -47,6 +48,7 @@ pub(crate) async fn create(call: Call, request: wire::CreateShareRequest) -> Res
         key_id,
         key_secret,
         explicit_lifetime,
+        ..Default::default()
     };
     // For a retry, the reply names the link that the first attempt created.
     let created = commit(&call, session, Change::CreateShare(change)).await?;
@@ -116,7 +118,7 @@ pub(crate) async fn open(call: Call, request: wire::OpenShareRequest) -> Result<
         call.trail.record(Record { path: share.key.path.clone(), ..Record::default() });
         to_wire(&share, &user, now)
     };
-    Ok(wire::OpenShareReply { share: Some(shown), token })
+    Ok(wire::OpenShareReply { share: Some(shown), token, ..Default::default() })
 }
 
 async fn count_download(call: &Call, link: LoginSession, usable: Result<(), Refusal>) -> Result<wire::Share, RpcError> {
@@ -166,5 +168,6 @@ fn to_wire(Share { key, row }: &Share, user: &User, now: ClusterTime) -> wire::S
         downloads: row.downloads,
         expires_in_millis: key.millis_left(now).unwrap_or(u64::MAX),
         created_wall_millis: key.created_wall_millis,
+        ..Default::default()
     }
 }

@@ -14,7 +14,6 @@ use zeroize::Zeroizing;
 
 use super::grants::{check_scope, parse_rights, parse_scope_path};
 use crate::access::access_key::{self, AccessKey};
-use crate::access::core::chosen_key;
 use crate::access::core::key_id::AccessKeyId;
 use crate::access::core::permission::{Action, Caller, check};
 use crate::access::key::Secret;
@@ -41,11 +40,12 @@ pub(crate) fn create(
     if command.lifetime_millis == Some(0) {
         return Err(Refusal::invalid(ErrorCode::Invalid, "the lifetime of an access key must be above zero").into());
     }
-    chosen_key::check_name(&command.name)?;
+    let invalid = |rule| Refusal::invalid(ErrorCode::Invalid, rule);
+    proto::account::check_key_name(&command.name).map_err(invalid)?;
     let is_chosen = !command.chosen_id.is_empty() || !command.chosen_secret.is_empty();
     if is_chosen {
         check(caller, Action::Administer("choose the id and the secret of an access key"))?;
-        chosen_key::check_credentials(&command.chosen_id, &command.chosen_secret)?;
+        proto::account::check_key_credentials(&command.chosen_id, &command.chosen_secret).map_err(invalid)?;
         let id = key_details::resolve_id(at.tables, &command.chosen_id)?;
         if let Some(key) = id.map(|id| access_key::by_id(at.tables, id)).transpose()?.flatten() {
             return check_identical(at, &key, user.id, command).map(|()| (key.id, false));

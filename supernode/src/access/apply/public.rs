@@ -88,15 +88,15 @@ pub(crate) fn set_acl(at: ApplyContext<'_>, bucket: &Bucket, is_public: bool) ->
         return Err(blocked(bucket, "BlockPublicAcls"));
     }
     check_count(at, bucket, usize::from(is_public && public::acl_rights(at.tables, &bucket.name)?.is_empty()))?;
-    let rights = if is_public { public::RIGHTS } else { Rights::NONE };
+    let rights = if is_public { Rights::PUBLIC } else { Rights::NONE };
     Ok(set(at, bucket, &format!("/{}/", bucket.name), EVERYONE_BY_ACL, rights)?)
 }
 
 fn check_rights(rights: Rights) -> Result<(), Refusal> {
-    if public::RIGHTS.contains(rights) {
+    if Rights::PUBLIC.contains(rights) {
         return Ok(());
     }
-    let message = format!("only list and read can be granted to everyone, not {}", rights.without(public::RIGHTS));
+    let message = format!("only list and read can be granted to everyone, not {}", rights.without(Rights::PUBLIC));
     Err(Refusal::invalid(ErrorCode::Rights, message).hint("`dbfs share create --upload` accepts files from anyone"))
 }
 

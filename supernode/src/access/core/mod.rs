@@ -1,6 +1,5 @@
 //! The pure decision logic for users and their permissions.
 
-pub(crate) mod chosen_key;
 pub(crate) mod key_id;
 pub(crate) mod permission;
 pub(crate) mod quota;

@@ -60,7 +60,7 @@ fn only_current_versions_below_the_path_are_public() {
     assert_eq!(["secret", "pub", "pub/gone"].map(|key| get(&group, key, None)), [None; 3]);
     assert_eq!(get(&group, "pub/f", Some(earlier)), None);
 
-    assert_eq!(group.grant("ada", "/ada", "*", public::RIGHTS), "ok");
+    assert_eq!(group.grant("ada", "/ada", "*", Rights::PUBLIC), "ok");
     let path = "/ada/pub/f".parse().unwrap();
     for caller in [ANYONE, group.as_caller("bob").with_public(true)] {
         for id in [trashed, earlier, secret, namesake].map(VersionId::new) {
@@ -110,9 +110,9 @@ fn policy_replaces_the_grants_and_loses_its_text_when_they_change() {
     let text = |group: &TestGroup| settings::configuration(&group.tables, id).unwrap().rules.0.policy;
     group.grant("ada", "/ada/old", "*", Rights::READ);
     group.configure(policy(&[("/ada/a", Rights::READ), ("/ada/a", Rights::LIST)]));
-    assert_eq!(["/ada/old/f", "/ada/a/f"].map(|path| rights(&group, path)), [Rights::NONE, public::RIGHTS]);
+    assert_eq!(["/ada/old/f", "/ada/a/f"].map(|path| rights(&group, path)), [Rights::NONE, Rights::PUBLIC]);
     group.configure(Action::SetPublicAcl(true));
-    group.grant("ada", "/ada/a", "*", public::RIGHTS);
+    group.grant("ada", "/ada/a", "*", Rights::PUBLIC);
     assert_eq!(text(&group), "text");
     let remove = log::ChangeGrant { path: "/ada".into(), to_everyone: true, remove: 1, ..Default::default() };
     assert_eq!(group.change("ada", Change::Grant(remove)), "ok");

@@ -10,7 +10,6 @@ use common::time::ClusterTime;
 use proto::names_log::v1::change_access::Change;
 use proto::rights::Rights;
 
-use crate::access::public;
 use crate::core::page;
 use crate::files::read::list::{Listing, Page, flat, recursive};
 use crate::files::read::walk::Budget;
@@ -123,7 +122,7 @@ impl Run {
             }
             1..=3 => {
                 let rights = Rights::from_known_bits((random.below(32) * random.below(2)) as u32);
-                let rights = if grantee == "*" { rights.intersection(public::RIGHTS) } else { rights };
+                let rights = if grantee == "*" { rights.intersection(Rights::PUBLIC) } else { rights };
                 let is_new =
                     !rights.is_empty() && model.grants.get(&(top.clone(), grantee)).is_none_or(|old| old.is_empty());
                 let allowed = model.may(actor, &top, Rights::MANAGE)

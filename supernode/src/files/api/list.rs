@@ -39,7 +39,7 @@ pub(crate) async fn handle(call: Call, request: wire::ListRequest) -> Result<wir
         })
         .await?;
     let entries = page.entries.into_iter().map(|entry| session.show(entry)).collect();
-    Ok(wire::ListReply { entries, next_page_token: page.token })
+    Ok(wire::ListReply { entries, next_page_token: page.token, ..Default::default() })
 }
 
 /// Returns the page size: the requested one, capped at the configured limit.

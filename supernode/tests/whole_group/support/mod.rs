@@ -314,7 +314,7 @@ impl Client {
     }
 
     pub async fn stat_path(&self, path: &str) -> Outcome<names::Entry> {
-        let request = names::StatRequest { path: path.to_owned() };
+        let request = names::StatRequest { path: path.to_owned(), ..Default::default() };
         self.stat(request).await
     }
 

@@ -1,0 +1,29 @@
+//! The feature levels of the supernodes that a client must know. An older supernode ignores a request's unknown fields,
+//! so the client checks the level before it relies on them.
+
+use common::error::Kind;
+use proto::error::{ErrorCode, RpcError};
+
+use super::Router;
+use crate::error::Error;
+
+/// Grants to everyone, named and chosen keys, and batched lookups of objects.
+pub(crate) const PUBLIC_READ: u32 = 16;
+/// Sorted listings, details, the options of searches, links with a password, and WebDAV locks.
+pub(crate) const BROWSING: u32 = 17;
+
+impl Router {
+    /// Fails with `E_FEATURE_LEVEL` below `level`. `features` is a plural subject for the message.
+    pub(crate) async fn require_level(&self, level: u32, features: &str) -> Result<(), Error> {
+        // The level never falls, but it may have risen since it was last reported.
+        if self.feature_level() < level {
+            Box::pin(self.hello()).await?;
+        }
+        if self.feature_level() >= level {
+            return Ok(());
+        }
+        let message = format!("{features} need feature level {level} of the supernodes");
+        let source = Box::new(RpcError::new(Kind::Invalid, ErrorCode::FeatureLevel, message));
+        Err(Error::Call { call: "check the feature level", source })
+    }
+}
