@@ -54,17 +54,45 @@ impl FromRequestParts<Gateway> for Caller {
         if let Some(Authorization(key)) = headers.typed_get::<Authorization<Basic>>() {
             return Box::pin(Self::with_key(exchange, key.username().trim(), key.password().trim())).await;
         }
-        if let Some(Authorization(bearer)) = headers.typed_get::<Authorization<Bearer>>() {
-            return Self::with_token(exchange, bearer.token()).await;
-        }
-        let cookies = headers.typed_get::<Cookie>().filter(|_| !headers.contains_key(header::AUTHORIZATION));
-        let token = cookies.as_ref().and_then(|cookies| cookies.get(COOKIE)).ok_or_else(unauthenticated)?;
-        if !parts.method.is_safe() && !headers.contains_key(CSRF_HEADER) {
-            let detail = "a change with the session cookie needs the header X-DBFS-CSRF";
-            return Err(Problem::new(StatusCode::FORBIDDEN, ErrorCode::Csrf, detail));
-        }
-        Self::with_token(exchange, token).await
+        Self::with_token(exchange, &token(parts)?).await
     }
+}
+
+/// A client for calls that work without a quorum. Unlike a [`Caller`], it does not first ask whose token it has,
+/// because that question needs a quorum. So does a login with an access key.
+pub(crate) struct WithoutQuorum(pub(crate) Client);
+
+impl FromRequestParts<Gateway> for WithoutQuorum {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, gateway: &Gateway) -> Result<Self, Problem> {
+        if parts.headers.typed_get::<Authorization<Basic>>().is_some() {
+            return Ok(Self(Caller::from_request_parts(parts, gateway).await?.client));
+        }
+        client_with(&Exchange::from_extensions(&parts.extensions), &token(parts)?).map(Self)
+    }
+}
+
+/// The bearer token of a request, or else the token in its session cookie.
+fn token(parts: &Parts) -> Result<String, Problem> {
+    let headers = &parts.headers;
+    if let Some(Authorization(bearer)) = headers.typed_get::<Authorization<Bearer>>() {
+        return Ok(bearer.token().to_owned());
+    }
+    let cookies = headers.typed_get::<Cookie>().filter(|_| !headers.contains_key(header::AUTHORIZATION));
+    let token = cookies.as_ref().and_then(|cookies| cookies.get(COOKIE)).ok_or_else(unauthenticated)?;
+    if !parts.method.is_safe() && !headers.contains_key(CSRF_HEADER) {
+        let detail = "a change with the session cookie needs the header X-DBFS-CSRF";
+        return Err(Problem::new(StatusCode::FORBIDDEN, ErrorCode::Csrf, detail));
+    }
+    Ok(token.to_owned())
+}
+
+fn client_with(exchange: &Exchange, token: &str) -> Result<Client, Problem> {
+    if token.len() > CREDENTIAL_BYTES_MAX || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
+        return Err(unauthenticated());
+    }
+    Ok(exchange.client(Some(token.to_owned())))
 }
 
 impl Caller {
@@ -94,10 +122,7 @@ impl Caller {
     }
 
     async fn identify(exchange: Exchange, token: &str) -> Result<Self, Problem> {
-        if token.len() > CREDENTIAL_BYTES_MAX || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
-            return Err(unauthenticated());
-        }
-        let client = exchange.client(Some(token.to_owned()));
+        let client = client_with(&exchange, token)?;
         let user = Box::pin(client.whoami()).await?;
         Ok(Self { client, account: user.id, user, exchange })
     }

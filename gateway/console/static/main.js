@@ -1,6 +1,7 @@
 // Starts the console: logs in, then shows the page that the URL's fragment names.
 
 import { get, hasStatus } from "./api/http.js";
+import { showOutage } from "./cluster/outage.js";
 import { loginPage, renewExpiredSessions } from "./login.js";
 import { startRouter } from "./router.js";
 import { shell } from "./shell.js";
@@ -22,11 +23,17 @@ function start({ user, role }) {
   account.queue.restore();
 }
 
+const OUTAGE_CHECK_MILLIS = 3000;
+
+// The gateway waits a long time for a quorum before it gives up.
+let outage = Promise.resolve(false);
+const check = setTimeout(() => (outage = showOutage()), OUTAGE_CHECK_MILLIS);
 try {
-  start(await get("session"));
+  const session = await get("session").finally(() => clearTimeout(check));
+  if (!(await outage)) start(session);
 } catch (error) {
   if (hasStatus(error, 401)) loginPage(start);
-  else
+  else if (!(await outage) && !(await showOutage()))
     fill(
       document.body,
       h(

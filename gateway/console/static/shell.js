@@ -3,6 +3,7 @@
 import { changePassword } from "./access/users.js";
 import { queryString, send } from "./api/http.js";
 import { folderUrl } from "./api/paths.js";
+import { healthIndicator } from "./cluster/monitor.js";
 import { currentRoute, SECTIONS } from "./router.js";
 import { iconButton, openMenu } from "./ui/buttons.js";
 import { confirmAction } from "./ui/dialogs.js";
@@ -19,7 +20,8 @@ export function shell(account, main) {
   const skip = h("button", { class: "visually-hidden", onclick: () => main.focus() }, "Skip to content");
   const toggle = iconButton("Navigation", "menu", () => showMenu(toggle.ariaExpanded !== "true"), "menu-toggle");
   const theme = iconButton("Switch theme", "theme", toggleTheme);
-  const top = h("header", "topbar row", skip, toggle, brand(), searchBox(), theme, accountMenu(account));
+  const health = account.isAdmin && healthIndicator();
+  const top = h("header", "topbar row", skip, toggle, brand(), searchBox(), health, theme, accountMenu(account));
   const sidebar = navigation(account);
   const frame = h("div", "shell", top, sidebar, main);
   /** @param {boolean} open */

@@ -1,5 +1,6 @@
 // The browser tests. tests/real/gateway/browser.rs starts an installation and runs this file.
 
+import "./types.js";
 import "./session.js";
 import "./uploads.js";
 import "./files.js";

@@ -1,7 +1,7 @@
 // These tests run last: the earlier ones fill the tables, and need all nodes.
 
 import assert from "node:assert/strict";
-import { api, checkAccessibility, scenario, see, site, visit } from "./browser.js";
+import { api, button, checkAccessibility, scenario, see, site, submit, visit } from "./browser.js";
 
 scenario("every page is accessible in both themes and fits a phone", async (page) => {
   await api(page, "POST", "keys", {});
@@ -78,6 +78,44 @@ scenario("a key-value store shows its usage, its replicas and its addresses", as
   const card = page.locator("section", { has: page.getByRole("heading", { name: "cache" }) });
   for (const text of ["Healthy", "1 key · 8 B · quota 1 MiB", store.resp[0], site.victim.name, "Leader", "Follower"])
     await see(card, text);
+});
+
+scenario("an administrator inspects a supernode and a node, and drains the node", async (page) => {
+  await visit(page, "buckets");
+  await page.getByRole("link", { name: "Cluster health: Healthy" }).click();
+  await page.locator("[data-group=supernodes]").click();
+  await see(page.getByRole("dialog"), "Leader");
+  await page.keyboard.press("Escape");
+  await button(page, site.victim.name).click();
+  const details = page.getByRole("dialog", { name: site.victim.name, exact: true });
+  await see(details, /used, .* free/);
+  await checkAccessibility(page);
+  await button(details, "Drain").click();
+  await submit(page, "Start drain");
+  await see(details, /^Drain(ing|ed)/);
+  await button(details, "Return to service").click();
+  await see(details, "Live");
+});
+
+scenario("an outage is explained, also after a reload, and no server is shown as working", async (page) => {
+  const status = await (await api(page, "GET", "status")).json();
+  const problem = { status: 503, json: { code: "E_UNREACHABLE", detail: "connection refused" } };
+  await visit(page, "cluster");
+  await see(page, "Up to date");
+  await page.route("**/api/v1/{status,session}", (route) => route.fulfill(problem));
+  await see(page, "No supernode answers the gateway");
+  await page.getByRole("link", { name: "Cluster health: Unavailable" }).waitFor();
+  assert.equal(await page.locator(".server.good").count(), 0);
+  await checkAccessibility(page);
+
+  const findings = [{ health: "unavailable", text: "the group has no leader", fix: "run `dbfs doctor`" }];
+  const json = { ...status, health: "unavailable", findings, names: { term: 2, leader: null } };
+  await page.route("**/api/v1/status", (route) => route.fulfill({ json }));
+  await page.reload();
+  await see(page, "Run dbfs doctor");
+  await checkAccessibility(page);
+  await page.unrouteAll();
+  await page.locator(".sidebar").waitFor();
 });
 
 scenario("a killed node turns red", async (page) => {

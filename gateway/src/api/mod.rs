@@ -19,6 +19,7 @@ mod keys;
 mod placement;
 mod shares;
 mod status;
+mod status_schema;
 mod stores;
 mod trash;
 mod users;
@@ -58,5 +59,6 @@ pub(crate) fn routes() -> OpenApiRouter<Gateway> {
         .routes(routes!(shares::revoke_share))
         .routes(routes!(audit::read_audit))
         .routes(routes!(status::get_status))
+        .routes(routes!(status::change_node))
         .routes(routes!(stores::list_stores))
 }

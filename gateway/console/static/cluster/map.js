@@ -5,7 +5,7 @@ import { badge, gauge } from "../ui/feedback.js";
 import { bytes, capitalize, count, duration } from "../ui/format.js";
 import { repairProgress } from "./progress.js";
 
-/** @import { Cluster, Gateway, Member, RaftGroup, Status, StorageNode } from "../api/documents.js" */
+/** @import { Cluster, Gateway, Status, StorageNode } from "../api/documents.js" */
 /** @import { Child } from "../ui/dom.js" */
 
 /** @param {string} state */
@@ -14,13 +14,18 @@ export function toneOf(state) {
   return ["suspect", "dead", "silent", "no_report"].includes(state) ? "bad" : "warn";
 }
 
+const SUPERNODES = "supernodes";
+
+/** The Raft groups, under the names that the API gives them. @param {Status} status */
+export const nodeGroups = ({ names, supernodes, clusters }) => [{ ...names, name: SUPERNODES, nodes: supernodes }, ...clusters];
+
 /** @param {Status} status @param {boolean} showLoad Only administrators receive load figures. */
-export function serverMap({ names, clusters, gateways }, showLoad) {
+export function serverMap({ names, supernodes, clusters, gateways }, showLoad) {
   return [
     group(
       "Supernodes",
       election(names),
-      names.members.map((member) => supernodeTile(member, names)),
+      supernodes.map((node) => supernodeTile(node, names.leader)),
     ),
     ...clusters.map((cluster) => clusterGroup(cluster, showLoad)),
     group(
@@ -33,11 +38,11 @@ export function serverMap({ names, clusters, gateways }, showLoad) {
 
 /** @param {string} title @param {Child} detail @param {Child[]} tiles @param {Child[]} footer */
 function group(title, detail, tiles, ...footer) {
-  const servers = tiles.length ? h("ul", "servers", ...tiles) : h("p", "muted", "No server has reported yet.");
+  const servers = tiles.length ? h("ul", "servers", ...tiles) : h("p", "muted", "None has reported.");
   return h("section", "card padded stack", h("div", "row wrap", h("h2", "grow", title), detail), servers, ...footer);
 }
 
-/** @param {RaftGroup} raft */
+/** @param {Status["names"]} raft */
 const election = ({ leader, term }) => (leader ? badge(`Term ${term}`) : badge("No known leader", "bad"));
 
 /** @param {Cluster} cluster @param {boolean} showLoad */
@@ -48,13 +53,13 @@ function clusterGroup(cluster, showLoad) {
 }
 
 /**
- * @param {{name: string, state: string, leads?: boolean, address: string, age: number | null}} server
+ * @param {{name: Child, state: string, leads?: boolean, address: string, age?: number | null}} server
  * @param {Child[]} details
  */
 function tile({ name, state, leads, address, age }, ...details) {
   const tone = toneOf(state);
   const title = h("div", "row wrap grow", h("h3", {}, name), leads && badge("Leader", "accent"));
-  const heartbeat = age === null ? "no heartbeat" : `heartbeat ${duration(age)} ago`;
+  const heartbeat = typeof age === "number" ? `heartbeat ${duration(age)} ago` : "no heartbeat";
   return h(
     "li",
     `server stack tight ${tone}`,
@@ -72,17 +77,25 @@ function gauges(permilles) {
   return h("div", "gauges", ...each);
 }
 
-/** @param {Member} member @param {RaftGroup} raft */
-function supernodeTile({ name, replication, control, silent_millis }, raft) {
-  return tile({ name, state: replication, leads: name === raft.leader, address: control, age: silent_millis });
+/** The button that opens the details. A node has no name until its cluster reports. @param {string} group @param {StorageNode} node */
+const nodeButton = (group, { name, node }) =>
+  h("button", { "data-group": group, "data-node": node, "aria-haspopup": "dialog" }, name || `Node ${node}`);
+
+/** @param {StorageNode} node @param {string | null | undefined} leader */
+function supernodeTile(node, leader) {
+  const state = ["draining", "drained", "no_report"].includes(node.state) ? node.state : node.replication;
+  const name = nodeButton(SUPERNODES, node);
+  return tile({ name, state, leads: node.name === leader, address: node.control, age: node.heartbeat_age_millis });
 }
 
 /** @param {StorageNode} node @param {Cluster} cluster @param {boolean} showLoad */
-function nodeTile({ name, state, control, heartbeat_age_millis: age, load, disks, copies }, cluster, showLoad) {
+function nodeTile(node, cluster, showLoad) {
+  const { name, state, control, heartbeat_age_millis: age, load, disks, copies } = node;
   const disk = load.capacity_bytes && 1000 * (1 - load.free_bytes / load.capacity_bytes);
   return tile(
-    { name, state, leads: name === cluster.leader, address: control, age },
+    { name: nodeButton(cluster.name, node), state, leads: name === cluster.leader, address: control, age },
     showLoad && toneOf(state) !== "bad" && gauges({ CPU: load.cpu_permille, RAM: load.memory_permille, Disk: disk }),
+    node.needed_because && h("small", {}, capitalize(node.needed_because)),
     showLoad && h("small", {}, `${count(copies, "replica")} · ${bytes(load.free_bytes)} free`),
     ...disks.map(({ path, failing }) => failing && h("p", "notice bad", `Disk ${path} is failing`)),
   );

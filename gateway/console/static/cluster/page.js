@@ -1,64 +1,87 @@
-// Polls the installation's status and draws it.
+// Draws the installation's status, and keeps it current.
 
-import { get } from "../api/http.js";
+import { Problem } from "../api/http.js";
 import { fill, h, patch } from "../ui/dom.js";
-import { badge, loading } from "../ui/feedback.js";
+import { loading } from "../ui/feedback.js";
 import { bytes, capitalize, describe } from "../ui/format.js";
 import { heading } from "../ui/heading.js";
 import { clusterGraph } from "./graph.js";
 import { serverMap } from "./map.js";
+import { fetchStatus, healthBadge, TONES } from "./monitor.js";
+import { openNode } from "./node.js";
 import { replicationProgress } from "./progress.js";
-import { expireReport } from "./staleness.js";
+import { expireStatus } from "./staleness.js";
 import { Throughput } from "./throughput.js";
 import { tierTable } from "./tiers.js";
 
 /** @import { Status } from "../api/documents.js" */
 
 const POLL_MILLIS = 2000;
-const TIMEOUT_MILLIS = 20_000;
-const TONES = /** @type {const} */ ({ healthy: "good", degraded: "warn", unavailable: "bad" });
 
-/** @param {import("../router.js").Context} context */
-export function clusterPage({ isAdmin, signal }) {
+/** @param {{isAdmin: boolean, signal: AbortSignal}} context @param {(status: Status) => void} [onStatus] */
+export function clusterPage({ isAdmin, signal }, onStatus) {
   const health = h("div", { role: "status" });
-  const failure = h("p", { class: "notice bad", hidden: true });
   const body = h("div", "stack", loading());
   const throughput = new Throughput();
-  /** Screen readers announce every change. @param {HTMLElement} next */
-  const showHealth = (next) => next.textContent === health.textContent || fill(health, next);
+  /** @type {Status | undefined} */
+  let status;
+  /** @type {((status: Status) => void) | undefined} */
+  let updateDialog;
 
+  /** @param {Status["findings"]} findings @param {Status["health"]} verdict */
+  function draw(findings, verdict) {
+    // Screen readers announce every change.
+    if (health.textContent !== capitalize(verdict)) fill(health, healthBadge(verdict));
+    const details = status && [
+      figures(status, isAdmin),
+      ...serverMap(status, isAdmin),
+      clusterGraph(status),
+      status.tiers.length > 0 && tierTable(status.tiers),
+      isAdmin && throughput.charts(),
+      status.replication && replicationProgress(status.replication),
+    ];
+    const list = findings.length > 0 && h("ul", `notice findings stack tight ${TONES[verdict]}`, ...findings.map(finding));
+    patch(body, h("div", "stack", list, ...(details ?? [])));
+    if (status) updateDialog?.(status);
+  }
   async function poll() {
     if (signal.aborted) return;
     try {
-      /** @type {Status} */
-      const status = await get("status", {}, AbortSignal.timeout(TIMEOUT_MILLIS));
-      status.clusters = status.clusters.map(expireReport);
+      status = await fetchStatus();
       throughput.record(status, performance.now());
-      showHealth(badge(capitalize(status.health), TONES[status.health]));
-      const problems = status.problems.map((problem) => h("li", {}, capitalize(problem)));
-      const next = h(
-        "div",
-        "stack",
-        problems.length > 0 && h("ul", `notice ${TONES[status.health]}`, ...problems),
-        figures(status, isAdmin),
-        ...serverMap(status, isAdmin),
-        clusterGraph(status),
-        status.tiers.length > 0 && tierTable(status.tiers),
-        isAdmin && throughput.charts(),
-        status.replication && replicationProgress(status.replication),
-      );
-      patch(body, next);
-      failure.hidden = true;
+      draw(status.findings, status.health);
+      onStatus?.(status);
     } catch (error) {
-      showHealth(badge("Unknown", "bad"));
-      fill(failure, `${describe(error)} This page is out of date, and keeps trying.`);
-      failure.hidden = false;
+      status &&= expireStatus(status);
+      draw([explainFailure(error)], "unavailable");
     }
-    body.classList.toggle("stale", !failure.hidden);
     setTimeout(poll, POLL_MILLIS);
   }
+  // `patch` keeps no listeners, so the page handles the clicks of all tiles.
+  body.addEventListener("click", ({ target }) => {
+    const { group, node } = (target instanceof Element && target.closest("button")?.dataset) || {};
+    if (status && group) updateDialog = openNode(group, Number(node), status, isAdmin);
+  });
   poll();
-  return [heading("Cluster", "The live state of every server.", health), failure, body];
+  return [heading("Cluster", "The live state of every server.", health), body];
+}
+
+/** @param {Status["findings"][number]} finding */
+function finding({ text, fix }) {
+  const parts = capitalize(fix).split("`").map((part, index) => (index % 2 ? h("code", {}, part) : part));
+  return h("li", {}, h("strong", {}, capitalize(text)), h("p", {}, ...parts));
+}
+
+/** @param {unknown} error @returns {Status["findings"][number]} */
+function explainFailure(error) {
+  const rest = "This page keeps trying, and its figures are out of date.";
+  const isAnswer = error instanceof Problem && error.code !== "";
+  if (isAnswer && error.status !== 503) return { health: "unavailable", text: describe(error), fix: rest };
+  if (!isAnswer && error instanceof Problem)
+    return { health: "unavailable", text: "The gateway does not answer", fix: `Check it and your connection. ${rest}` };
+  const cause = isAnswer ? ` ${describe(error)}` : "";
+  const fix = `Start a majority of the supernodes, and check that the gateway reaches them.${cause} ${rest}`;
+  return { health: "unavailable", text: "No supernode answers the gateway", fix };
 }
 
 /** @param {Status} status @param {boolean} isAdmin */

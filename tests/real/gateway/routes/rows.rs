@@ -142,6 +142,12 @@ const ACCOUNTS: &[Row] = &[
     }),
     ("GET audit", ADMIN, |_, _| read("audit?limit=1", "sequence")),
     ("GET status", "fffffff+", |_, _| read("status", "audit_bytes")),
+    ("PATCH clusters/{cluster}/nodes/{node}", ADMIN, |all, _| {
+        let status = call(&all.team.admin, "GET status", Value::Null).json();
+        let (cluster, node) = (&status["clusters"][0]["name"], &status["clusters"][0]["nodes"][0]["node"]);
+        let target = format!("clusters/{}/nodes/{node}", cluster.as_str().unwrap());
+        read(target, "\"plan\"").body(json!({"drain": false, "dry_run": true}))
+    }),
     ("GET stores", "ffffff++", |callers, name| {
         let create = ["kv", "create", name, "--shards", "1", "--replicas", "1", "--owner", "alice"];
         callers.team.installation.run(create).ok();

@@ -1,0 +1,19 @@
+// Explains an outage. The session cannot be confirmed without a quorum of supernodes, but the status can be read.
+
+import { fill, h } from "../ui/dom.js";
+import { brand } from "../ui/icons.js";
+import { fetchStatus } from "./monitor.js";
+import { clusterPage } from "./page.js";
+
+/** Shows the Cluster page by itself if the supernodes have no leader, and reloads once they have one. */
+export async function showOutage() {
+  const status = await fetchStatus().catch(() => undefined);
+  if (!status || status.names.leader) return false;
+  // Only administrators receive the capacity of a cluster.
+  const isAdmin = status.clusters.some(({ load }) => load.capacity_bytes > 0);
+  const page = clusterPage({ isAdmin, signal: new AbortController().signal }, ({ names }) => {
+    if (names.leader) location.reload();
+  });
+  fill(document.body, h("main", "page stack", brand(), ...page));
+  return true;
+}
