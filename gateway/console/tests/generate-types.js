@@ -11,7 +11,12 @@ const HEADER = "// Generated from /openapi.json by `npm run types`. Do not edit.
 export async function typesOf(gateway) {
   const { openapi, info, components } = await (await fetch(`${gateway}/openapi.json`)).json();
   const document = { openapi, info, components: { schemas: components.schemas } };
-  const nodes = await generate(document, { defaultNonNullable: false, rootTypes: true, rootTypesNoSchemaPrefix: true, silent: true });
+  const nodes = await generate(document, {
+    defaultNonNullable: false,
+    rootTypes: true,
+    rootTypesNoSchemaPrefix: true,
+    silent: true,
+  });
   return HEADER + astToString(nodes, { formatOptions: { removeComments: true } });
 }
 

@@ -34,43 +34,71 @@ pub(super) struct Bucket {
     #[schema(value_type = String)]
     cluster_ack: ClusterAck,
     /// The owner's quota.
+    #[schema(required)]
     quota_bytes: Option<u64>,
     /// The bytes in all buckets of the owner.
     used_bytes: u64,
+    #[schema(required)]
     bucket_quota_bytes: Option<u64>,
     /// The bytes in this bucket, including its trash and history.
     bucket_used_bytes: u64,
-    /// The parts of `bucket_used_bytes`: `file_bytes`, `history_bytes`, `trash_bytes` and `part_bytes` (unfinished
-    /// multipart uploads). Null if the usage is hidden.
-    #[schema(value_type = Option<Object>)]
+    /// The parts of `bucket_used_bytes`. Null if the usage is hidden.
+    #[schema(value_type = Option<BucketUsage>, required)]
     bucket_usage: Option<UsageBreakdown>,
     /// Whether the caller uses the bucket through a grant or an access key. If so, quotas are null and usage is 0.
     usage_hidden: bool,
     /// Whether downloads are recorded in the audit log.
     audit_reads: bool,
+    #[schema(required)]
     max_file_bytes: Option<u64>,
     /// An empty list allows every name.
     allowed_extensions: Vec<String>,
-    /// The S3 tier in use: its `name`, `mode` (`mirror` or `move`) and `after_millis`.
-    #[schema(value_type = Option<Object>)]
+    /// The S3 tier in use.
+    #[schema(value_type = Option<BucketTier>, required)]
     tier: Option<TierPolicy>,
     versioning: Versioning,
     /// How many earlier versions of each file are kept.
+    #[schema(required)]
     keep_versions: Option<u32>,
     /// How long a version is kept after it was replaced or deleted.
+    #[schema(required)]
     keep_versions_for_millis: Option<u64>,
     /// Whether versions can be locked.
     object_lock: bool,
     /// How long deleted and replaced files stay in the trash. 0: the trash is off. Null: the supernodes' default.
+    #[schema(required)]
     trash_millis: Option<u64>,
     /// Whether a write that would exceed a quota is refused, instead of purging the oldest trash. This field, `links`
     /// and `public` are null until all supernodes support them.
+    #[schema(required)]
     trash_strict: Option<bool>,
     /// Whether share links can be created and used.
+    #[schema(required)]
     links: Option<bool>,
+    #[schema(required)]
     link_max_age_millis: Option<u64>,
     /// Whether grants to everyone are allowed. Only such a grant makes files public.
+    #[schema(required)]
     public: Option<bool>,
+}
+
+#[derive(ToSchema)]
+#[expect(dead_code, reason = "only describes `TierPolicy`")]
+struct BucketTier {
+    name: String,
+    /// `mirror` or `move`.
+    mode: String,
+    after_millis: u64,
+}
+
+#[derive(ToSchema)]
+#[expect(dead_code, reason = "only describes `UsageBreakdown`")]
+struct BucketUsage {
+    file_bytes: u64,
+    history_bytes: u64,
+    trash_bytes: u64,
+    /// Unfinished multipart uploads.
+    part_bytes: u64,
 }
 
 impl From<BucketDetails> for Bucket {

@@ -23,12 +23,15 @@ pub(super) struct Entry {
     owner: String,
     modified_millis: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     version: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     size: Option<u64>,
     /// The BLAKE3 digest of the content, in hexadecimal. If `metadata` has the key `dbfs.parts`, it is instead a digest
     /// of the parts' digests.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     digest: Option<String>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     metadata: BTreeMap<String, String>,
@@ -76,15 +79,20 @@ impl From<names::Entry> for Entry {
 pub(super) struct ListQuery {
     /// The directory. The default, `/`, lists the buckets.
     #[param(example = "/team")]
+    #[schema(required)]
     path: Option<String>,
     /// Lists all files below the directory, and no directories.
+    #[schema(required)]
     recursive: Option<bool>,
     /// Selects the entries whose path relative to the directory begins with this text.
+    #[schema(required)]
     prefix: Option<String>,
     /// The `next_page_token` of the previous page.
+    #[schema(required)]
     page_token: Option<String>,
     /// Items per page. A page never has more than 1000.
     #[param(minimum = 1, format = "uint32")]
+    #[schema(required)]
     limit: Option<u32>,
 }
 
@@ -113,18 +121,24 @@ pub(super) struct SearchQuery {
     pattern: String,
     /// The directory to search. Default: `/`.
     #[param(example = "/team")]
+    #[schema(required)]
     path: Option<String>,
     #[param(format = "uint64")]
+    #[schema(required)]
     size_min: Option<u64>,
     #[param(format = "uint64")]
+    #[schema(required)]
     size_max: Option<u64>,
     /// The earliest modification time, in milliseconds since the Unix epoch.
     #[param(format = "uint64")]
+    #[schema(required)]
     newer_millis: Option<u64>,
     /// The `next_page_token` of the previous page.
+    #[schema(required)]
     page_token: Option<String>,
     /// Items per page. A page never has more than 1000.
     #[param(minimum = 1, format = "uint32")]
+    #[schema(required)]
     limit: Option<u32>,
 }
 

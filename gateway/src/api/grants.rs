@@ -18,8 +18,10 @@ use crate::problem::Problem;
 pub(super) struct Grant {
     path: String,
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     user: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     group: Option<String>,
     /// Present if anyone has the rights, also without a login.
     #[serde(skip_serializing_if = "std::ops::Not::not")]

@@ -27,6 +27,7 @@ pub(super) struct AccessKey {
     rights: Vec<Right>,
     created_millis: u64,
     /// 0 if the key has expired, and null if it never expires.
+    #[schema(required)]
     expires_in_millis: Option<u64>,
 }
 

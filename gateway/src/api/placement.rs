@@ -15,8 +15,10 @@ use crate::problem::Problem;
 pub(super) struct Placement {
     #[serde(flatten)]
     entry: Entry,
+    #[schema(required)]
     cluster_id: Option<String>,
     /// The first of the file's clusters that answered. Null if the supernodes store the file inline, without chunks.
+    #[schema(required)]
     cluster: Option<String>,
     /// The size of every chunk except the last.
     chunk_bytes: u64,

@@ -25,6 +25,7 @@ pub(super) struct Share {
     /// Whether the link accepts uploads instead of allowing downloads.
     upload: bool,
     /// Null if unlimited.
+    #[schema(required)]
     max_downloads: Option<u64>,
     downloads: u64,
     created_millis: u64,

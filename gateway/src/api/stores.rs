@@ -18,6 +18,7 @@ pub(super) struct Store {
     /// The number of replicas that each shard should have.
     replicas: u32,
     /// Null if there is no limit.
+    #[schema(required)]
     quota_bytes: Option<u64>,
     /// 0 without the list right.
     keys: u64,
@@ -49,6 +50,7 @@ enum StoreState {
 struct Shard {
     index: u32,
     /// The name of a node; null if the shard has no leader.
+    #[schema(required)]
     leader: Option<String>,
     keys: u64,
     bytes: u64,

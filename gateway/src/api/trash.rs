@@ -23,14 +23,17 @@ pub(super) struct TrashItem {
     /// The original path.
     path: String,
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     version: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     size: Option<u64>,
     trashed_ago_millis: u64,
     /// The time until permanent deletion.
     due_in_millis: u64,
     /// The path of the deleted directory that contains this entry. `id` then identifies that directory.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     inside: Option<String>,
     /// Present if the content is lost.
     #[serde(skip_serializing_if = "std::ops::Not::not")]

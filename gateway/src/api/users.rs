@@ -21,6 +21,7 @@ pub(super) struct User {
     /// Whether the user may log in.
     enabled: bool,
     /// Null if unlimited.
+    #[schema(required)]
     quota_bytes: Option<u64>,
     used_bytes: u64,
     /// The number of files and directories, including the trash. Each KiB of metadata counts as an extra entry.

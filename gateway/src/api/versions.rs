@@ -29,6 +29,7 @@ pub(super) struct Version {
     latest: bool,
     /// Whether this records a deletion. A delete marker has no content.
     delete_marker: bool,
+    #[schema(required)]
     retention: Option<Retention>,
     /// Whether a legal hold prevents the deletion of this version.
     legal_hold: bool,

@@ -17,7 +17,10 @@ export function toneOf(state) {
 const SUPERNODES = "supernodes";
 
 /** The Raft groups, under the names that the API gives them. @param {Status} status */
-export const nodeGroups = ({ names, supernodes, clusters }) => [{ ...names, name: SUPERNODES, nodes: supernodes }, ...clusters];
+export const nodeGroups = ({ names, supernodes, clusters }) => [
+  { ...names, name: SUPERNODES, nodes: supernodes },
+  ...clusters,
+];
 
 /** @param {Status} status @param {boolean} showLoad Only administrators receive load figures. */
 export function serverMap({ names, supernodes, clusters, gateways }, showLoad) {

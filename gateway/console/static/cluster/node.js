@@ -53,7 +53,12 @@ async function confirmDrain(route, { name, copies, load }) {
   const fields = [
     h("p", {}, data, plan && `${capitalize(plan)}. `, "Keep the machine running until its state is Drained."),
   ];
-  await ask({ title: `Drain ${name}?`, action: "Start drain", fields, submit: () => send("PATCH", route, { drain: true }) });
+  await ask({
+    title: `Drain ${name}?`,
+    action: "Start drain",
+    fields,
+    submit: () => send("PATCH", route, { drain: true }),
+  });
 }
 
 /** @param {StorageNode} node @param {boolean} leads */
@@ -72,15 +77,22 @@ function describeNode(node, leads) {
     "Log entries behind": lag ? lag.toLocaleString() : "",
     Replicas: node.disks.length > 0 && node.copies.toLocaleString(),
   };
-  const pairs = Object.entries(facts).flatMap(([name, value]) => (value ? [h("dt", {}, name), h("dd", {}, value)] : []));
+  const pairs = Object.entries(facts).flatMap(([name, value]) =>
+    value ? [h("dt", {}, name), h("dd", {}, value)] : [],
+  );
   return h("div", "stack", h("dl", "facts", ...pairs), ...node.disks.map(describeDisk));
 }
 
 /** @param {StorageNode["disks"][number]} disk */
 function describeDisk(disk) {
   const latencies = Object.entries({ reads: disk.read_micros, writes: disk.write_micros, syncs: disk.sync_micros });
-  const trouble = disk.failing ? "The disk is failing." : disk.draining ? "The disk is draining." : disk.refuses_because;
-  const verified = typeof disk.unverified_millis === "number" && ` · verified within ${duration(disk.unverified_millis)}`;
+  const trouble = disk.failing
+    ? "The disk is failing."
+    : disk.draining
+      ? "The disk is draining."
+      : disk.refuses_because;
+  const verified =
+    typeof disk.unverified_millis === "number" && ` · verified within ${duration(disk.unverified_millis)}`;
   return h(
     "div",
     "server stack tight",

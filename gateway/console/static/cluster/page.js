@@ -40,7 +40,8 @@ export function clusterPage({ isAdmin, signal }, onStatus) {
       isAdmin && throughput.charts(),
       status.replication && replicationProgress(status.replication),
     ];
-    const list = findings.length > 0 && h("ul", `notice findings stack tight ${TONES[verdict]}`, ...findings.map(finding));
+    const list =
+      findings.length > 0 && h("ul", `notice findings stack tight ${TONES[verdict]}`, ...findings.map(finding));
     patch(body, h("div", "stack", list, ...(details ?? [])));
     if (status) updateDialog?.(status);
   }
@@ -68,7 +69,9 @@ export function clusterPage({ isAdmin, signal }, onStatus) {
 
 /** @param {Status["findings"][number]} finding */
 function finding({ text, fix }) {
-  const parts = capitalize(fix).split("`").map((part, index) => (index % 2 ? h("code", {}, part) : part));
+  const parts = capitalize(fix)
+    .split("`")
+    .map((part, index) => (index % 2 ? h("code", {}, part) : part));
   return h("li", {}, h("strong", {}, capitalize(text)), h("p", {}, ...parts));
 }
 

@@ -1,0 +1,776 @@
+// Generated from /openapi.json by `npm run types`. Do not edit.
+
+export type paths = Record<string, never>;
+export type webhooks = Record<string, never>;
+export interface components {
+    schemas: {
+        AccessKey: {
+            access_key_id: string;
+            created_millis: number;
+            expires_in_millis?: number | null;
+            name: string;
+            path: string;
+            rights: components["schemas"]["Right"][];
+            user: string;
+        };
+        AuditRecord: {
+            access_key_id: string;
+            action: string;
+            address: string;
+            detail: string;
+            outcome: string;
+            path: string;
+            request_id: string;
+            sequence: number;
+            target: string;
+            time: string;
+            user: string;
+        };
+        Bucket: {
+            allowed_extensions: string[];
+            audit_reads: boolean;
+            bucket_quota_bytes?: number | null;
+            bucket_usage?: Record<string, never> | null;
+            bucket_used_bytes: number;
+            cluster_ack: string;
+            clusters: number;
+            copies: number;
+            keep_versions?: number | null;
+            keep_versions_for_millis?: number | null;
+            link_max_age_millis?: number | null;
+            links?: boolean | null;
+            max_file_bytes?: number | null;
+            name: string;
+            object_lock: boolean;
+            owner: string;
+            public?: boolean | null;
+            quota_bytes?: number | null;
+            tier?: Record<string, never> | null;
+            trash_millis?: number | null;
+            trash_strict?: boolean | null;
+            usage_hidden: boolean;
+            used_bytes: number;
+            versioning: components["schemas"]["Versioning"];
+        };
+        BucketChange: {
+            allowed_extensions?: string[] | null;
+            audit_reads?: boolean | null;
+            bucket_quota_bytes?: number | null;
+            cluster_ack?: string | null;
+            clusters?: number | null;
+            copies?: number | null;
+            keep_versions?: number | null;
+            keep_versions_for_millis?: number | null;
+            link_max_age_millis?: number | null;
+            links?: boolean | null;
+            max_file_bytes?: number | null;
+            object_lock?: boolean | null;
+            owner?: string | null;
+            public?: boolean | null;
+            tier?: string | null;
+            tier_after_millis?: number | null;
+            tier_mode?: string | null;
+            trash_millis?: number | null;
+            trash_strict?: boolean | null;
+            versioning?: components["schemas"]["Versioning"] | null;
+        };
+        Changed: {
+            changed: boolean;
+        };
+        Chunk: {
+            attempt: string;
+            copies: components["schemas"]["Replica"][];
+            copies_wanted: number;
+            digest: string;
+            index: number;
+            size: number;
+        };
+        Cluster: {
+            chunks: number;
+            leader?: string | null;
+            load: components["schemas"]["Load"];
+            name: string;
+            nodes: components["schemas"]["StorageNode"][];
+            refuses_because: string;
+            repair: components["schemas"]["Repair"];
+            report_age_millis?: number | null;
+            term: number;
+            under_replicated_chunks: number;
+            unreadable_unknown_because: string;
+        };
+        ClusterLink: {
+            first: string;
+            second: string;
+        };
+        Content: string;
+        CreatedKey: components["schemas"]["AccessKey"] & {
+            secret_access_key: string;
+        };
+        CreatedShare: components["schemas"]["Share"] & {
+            secret: string;
+            url: string;
+        };
+        Credentials: {
+            password: string;
+            user: string;
+        };
+        Disk: {
+            capacity_bytes: number;
+            draining: boolean;
+            failing: boolean;
+            free_bytes: number;
+            path: string;
+            read_micros: number;
+            refuses_because: string;
+            sync_micros: number;
+            unverified_millis?: number | null;
+            used_bytes: number;
+            write_micros: number;
+        };
+        Emptied: {
+            items: number;
+            path: string;
+        };
+        Entry: {
+            clusters?: string[];
+            digest?: string | null;
+            kind: components["schemas"]["EntryKind"];
+            lost?: boolean;
+            metadata?: {
+                [key: string]: string;
+            };
+            modified_millis: number;
+            owner: string;
+            path: string;
+            size?: number | null;
+            version?: number | null;
+        };
+        EntryKind: "file" | "directory" | "bucket";
+        Explanation: {
+            admin: boolean;
+            disabled: boolean;
+            grants: components["schemas"]["Grant"][];
+            key?: components["schemas"]["AccessKey"] | null;
+            owner: boolean;
+            path: string;
+            rights: components["schemas"]["Right"][];
+            user: string;
+        };
+        Finding: {
+            fix: string;
+            health: components["schemas"]["Health"];
+            text: string;
+        };
+        Gateway: {
+            cpu_permille: number;
+            heartbeat_age_millis: number;
+            memory_permille: number;
+            name: string;
+            received_bytes: number;
+            requests_active: number;
+            s3_url?: string | null;
+            sent_bytes: number;
+            state: string;
+            url: string;
+        };
+        Grant: {
+            everyone?: boolean;
+            group?: string | null;
+            path: string;
+            rights: components["schemas"]["Right"][];
+            suspended?: boolean;
+            user?: string | null;
+        };
+        GrantChange: {
+            add?: components["schemas"]["Right"][];
+            everyone?: boolean | null;
+            group?: string | null;
+            path: string;
+            remove?: components["schemas"]["Right"][];
+            user?: string | null;
+        };
+        Group: {
+            members: string[];
+            name: string;
+        };
+        Health: "healthy" | "degraded" | "unavailable";
+        History: {
+            keep_versions?: number | null;
+            keep_versions_for_millis?: number | null;
+            object_lock: boolean;
+            versioning: components["schemas"]["Versioning"];
+        };
+        HistoryChange: {
+            keep_versions?: number | null;
+            keep_versions_for_millis?: number | null;
+            versioning?: components["schemas"]["Versioning"] | null;
+        };
+        LinkInfo: {
+            content_type?: string | null;
+            downloads_left?: number | null;
+            expires_in_millis: number;
+            kind: string;
+            name: string;
+            size?: number | null;
+        };
+        Load: {
+            capacity_bytes: number;
+            cpu_permille: number;
+            free_bytes: number;
+            memory_permille: number;
+            used_bytes: number;
+        };
+        MembersChange: {
+            add?: string[];
+            remove?: string[];
+        };
+        Move: {
+            from: string;
+            replace?: boolean;
+            to: string;
+        };
+        NamesGroup: {
+            leader?: string | null;
+            term: number;
+        };
+        NewBucket: {
+            allowed_extensions?: string[] | null;
+            audit_reads?: boolean | null;
+            bucket_quota_bytes?: number | null;
+            cluster_ack?: string | null;
+            clusters?: number | null;
+            copies?: number | null;
+            keep_versions?: number | null;
+            keep_versions_for_millis?: number | null;
+            link_max_age_millis?: number | null;
+            links?: boolean | null;
+            max_file_bytes?: number | null;
+            name: string;
+            object_lock?: boolean | null;
+            owner?: string | null;
+            public?: boolean | null;
+            tier?: string | null;
+            tier_after_millis?: number | null;
+            tier_mode?: string | null;
+            trash_millis?: number | null;
+            trash_strict?: boolean | null;
+            versioning?: components["schemas"]["Versioning"] | null;
+        };
+        NewDirectory: {
+            path: string;
+        };
+        NewGroup: {
+            name: string;
+        };
+        NewKey: {
+            access_key_id?: string | null;
+            expires_in_millis?: number | null;
+            name?: string | null;
+            path?: string | null;
+            rights?: components["schemas"]["Right"][] | null;
+            secret_access_key?: string | null;
+            user?: string | null;
+        };
+        NewShare: {
+            expires_in_millis?: number | null;
+            max_downloads?: number | null;
+            path: string;
+            upload?: boolean;
+        };
+        NewUser: {
+            name: string;
+            password: string;
+            quota_bytes?: number | null;
+            role?: components["schemas"]["UserRole"] | null;
+        };
+        NodeChange: {
+            drain: boolean;
+            dry_run?: boolean;
+        };
+        NodePlan: {
+            plan: string;
+        };
+        Overlay: {
+            caches: components["schemas"]["ReadCache"][];
+            links: components["schemas"]["ClusterLink"][];
+        };
+        Page_AccessKey: {
+            items: {
+                access_key_id: string;
+                created_millis: number;
+                expires_in_millis?: number | null;
+                name: string;
+                path: string;
+                rights: components["schemas"]["Right"][];
+                user: string;
+            }[];
+            next_page_token: string | null;
+        };
+        Page_AuditRecord: {
+            items: {
+                access_key_id: string;
+                action: string;
+                address: string;
+                detail: string;
+                outcome: string;
+                path: string;
+                request_id: string;
+                sequence: number;
+                target: string;
+                time: string;
+                user: string;
+            }[];
+            next_page_token: string | null;
+        };
+        Page_Bucket: {
+            items: {
+                allowed_extensions: string[];
+                audit_reads: boolean;
+                bucket_quota_bytes?: number | null;
+                bucket_usage?: Record<string, never> | null;
+                bucket_used_bytes: number;
+                cluster_ack: string;
+                clusters: number;
+                copies: number;
+                keep_versions?: number | null;
+                keep_versions_for_millis?: number | null;
+                link_max_age_millis?: number | null;
+                links?: boolean | null;
+                max_file_bytes?: number | null;
+                name: string;
+                object_lock: boolean;
+                owner: string;
+                public?: boolean | null;
+                quota_bytes?: number | null;
+                tier?: Record<string, never> | null;
+                trash_millis?: number | null;
+                trash_strict?: boolean | null;
+                usage_hidden: boolean;
+                used_bytes: number;
+                versioning: components["schemas"]["Versioning"];
+            }[];
+            next_page_token: string | null;
+        };
+        Page_Entry: {
+            items: {
+                clusters?: string[];
+                digest?: string | null;
+                kind: components["schemas"]["EntryKind"];
+                lost?: boolean;
+                metadata?: {
+                    [key: string]: string;
+                };
+                modified_millis: number;
+                owner: string;
+                path: string;
+                size?: number | null;
+                version?: number | null;
+            }[];
+            next_page_token: string | null;
+        };
+        Page_Grant: {
+            items: {
+                everyone?: boolean;
+                group?: string | null;
+                path: string;
+                rights: components["schemas"]["Right"][];
+                suspended?: boolean;
+                user?: string | null;
+            }[];
+            next_page_token: string | null;
+        };
+        Page_Group: {
+            items: {
+                members: string[];
+                name: string;
+            }[];
+            next_page_token: string | null;
+        };
+        Page_PublicEntry: {
+            items: {
+                kind: string;
+                modified_millis: number;
+                path: string;
+                size?: number | null;
+            }[];
+            next_page_token: string | null;
+        };
+        Page_Share: {
+            items: {
+                created_millis: number;
+                directory: boolean;
+                downloads: number;
+                expires_in_millis: number;
+                id: string;
+                max_downloads?: number | null;
+                path: string;
+                upload: boolean;
+                user: string;
+            }[];
+            next_page_token: string | null;
+        };
+        Page_Store: {
+            items: {
+                bytes: number;
+                cluster: string;
+                keys: number;
+                name: string;
+                owner: string;
+                quota_bytes?: number | null;
+                replicas: number;
+                resp: string[];
+                resp_tls: boolean;
+                shards: components["schemas"]["Shard"][];
+                state: components["schemas"]["StoreState"];
+            }[];
+            next_page_token: string | null;
+        };
+        Page_TrashItem: {
+            items: {
+                due_in_millis: number;
+                id: number;
+                inside?: string | null;
+                kind: string;
+                lost?: boolean;
+                path: string;
+                size?: number | null;
+                trashed_ago_millis: number;
+                version?: number | null;
+            }[];
+            next_page_token: string | null;
+        };
+        Page_User: {
+            items: {
+                created_millis: number;
+                enabled: boolean;
+                entries: number;
+                id: number;
+                name: string;
+                quota_bytes?: number | null;
+                role: components["schemas"]["UserRole"];
+                used_bytes: number;
+            }[];
+            next_page_token: string | null;
+        };
+        Page_Version: {
+            items: {
+                delete_marker: boolean;
+                key: string;
+                latest: boolean;
+                legal_hold: boolean;
+                lost?: boolean;
+                modified_millis: number;
+                owner: string;
+                path: string;
+                retention?: components["schemas"]["Retention"] | null;
+                size: number;
+                version: number;
+            }[];
+            next_page_token: string | null;
+        };
+        Placement: components["schemas"]["Entry"] & {
+            chunk_bytes: number;
+            chunks: components["schemas"]["Chunk"][];
+            cluster?: string | null;
+            cluster_id?: string | null;
+        };
+        Problem: {
+            code: string;
+            detail: string;
+            hint: string;
+            request_id: string;
+            status: number;
+            title: string;
+            type: string;
+        };
+        PublicEntry: {
+            kind: string;
+            modified_millis: number;
+            path: string;
+            size?: number | null;
+        };
+        ReadCache: {
+            capacity_bytes: number;
+            cluster: string;
+            used_bytes: number;
+        };
+        Receipt: {
+            digest: string;
+            durability?: Record<string, never> | null;
+            path: string;
+            size: number;
+            version: number;
+        };
+        Repair: {
+            bytes_per_second: number;
+            held_because: string;
+            left_bytes: number;
+            needs_nodes: boolean;
+            unreadable_chunks: number;
+        };
+        Replica: {
+            host: string;
+            name: string;
+            node: number;
+            node_state: string;
+            state: string;
+            zone: string;
+        };
+        Replication: {
+            bytes_behind: number;
+            bytes_per_second: number;
+            eta_millis?: number | null;
+            files_behind: number;
+            files_lost: number;
+            replicated_buckets: number;
+            routes: components["schemas"]["ReplicationRoute"][];
+            scanning: boolean;
+        };
+        ReplicationRoute: {
+            files: number;
+            problem: string;
+            source: string;
+            target?: string | null;
+        };
+        Restore: {
+            id: number;
+            part?: string | null;
+            to?: string | null;
+        };
+        RestoredVersion: {
+            path: string;
+            size: number;
+            version: number;
+        };
+        Retention: {
+            compliance: boolean;
+            until_millis: number;
+        };
+        Right: "list" | "read" | "write" | "delete" | "manage";
+        Session: {
+            expires_in_millis?: number | null;
+            role: string;
+            token?: string | null;
+            user: string;
+        };
+        Shard: {
+            bytes: number;
+            index: number;
+            keys: number;
+            leader?: string | null;
+            lost: boolean;
+            replicas: components["schemas"]["ShardReplica"][];
+        };
+        ShardReplica: {
+            error: string;
+            leaving: boolean;
+            node: string;
+            state: components["schemas"]["ShardReplicaState"];
+        };
+        ShardReplicaState: "down" | "joining" | "follower" | "leader";
+        Share: {
+            created_millis: number;
+            directory: boolean;
+            downloads: number;
+            expires_in_millis: number;
+            id: string;
+            max_downloads?: number | null;
+            path: string;
+            upload: boolean;
+            user: string;
+        };
+        Status: {
+            buckets_with_one_copy: number;
+            clusters: components["schemas"]["Cluster"][];
+            files: number;
+            findings: components["schemas"]["Finding"][];
+            gateways: components["schemas"]["Gateway"][];
+            health: components["schemas"]["Health"];
+            logical_bytes: number;
+            names: components["schemas"]["NamesGroup"];
+            overlay: components["schemas"]["Overlay"];
+            problems: string[];
+            replication?: components["schemas"]["Replication"] | null;
+            supernodes: components["schemas"]["StorageNode"][];
+            tiers: components["schemas"]["Tier"][];
+            uploads_open: number;
+        };
+        StorageNode: {
+            control: string;
+            copies: number;
+            data: string;
+            disks: components["schemas"]["Disk"][];
+            heartbeat_age_millis?: number | null;
+            host: string;
+            lag_entries?: number | null;
+            load: components["schemas"]["Load"];
+            name: string;
+            needed_because: string;
+            node: number;
+            replication: string;
+            state: string;
+            voter: boolean;
+            zone: string;
+        };
+        Store: {
+            bytes: number;
+            cluster: string;
+            keys: number;
+            name: string;
+            owner: string;
+            quota_bytes?: number | null;
+            replicas: number;
+            resp: string[];
+            resp_tls: boolean;
+            shards: components["schemas"]["Shard"][];
+            state: components["schemas"]["StoreState"];
+        };
+        StoreState: "starting" | "healthy" | "degraded" | "unavailable" | "unknown" | "lost" | "unregistered";
+        Tier: {
+            bytes: number;
+            damaged_chunks: number;
+            moved_bytes: number;
+            name: string;
+            problems: string[];
+            read_only: boolean;
+            removing: boolean;
+            settled: boolean;
+            url: string;
+            waiting_bytes: number;
+        };
+        TrashItem: {
+            due_in_millis: number;
+            id: number;
+            inside?: string | null;
+            kind: string;
+            lost?: boolean;
+            path: string;
+            size?: number | null;
+            trashed_ago_millis: number;
+            version?: number | null;
+        };
+        User: {
+            created_millis: number;
+            enabled: boolean;
+            entries: number;
+            id: number;
+            name: string;
+            quota_bytes?: number | null;
+            role: components["schemas"]["UserRole"];
+            used_bytes: number;
+        };
+        UserChange: {
+            enabled?: boolean | null;
+            password?: string | null;
+            quota_bytes?: number | null;
+            role?: components["schemas"]["UserRole"] | null;
+        };
+        UserRole: "user" | "admin";
+        Version: {
+            delete_marker: boolean;
+            key: string;
+            latest: boolean;
+            legal_hold: boolean;
+            lost?: boolean;
+            modified_millis: number;
+            owner: string;
+            path: string;
+            retention?: components["schemas"]["Retention"] | null;
+            size: number;
+            version: number;
+        };
+        VersionChoice: {
+            path: string;
+            version?: number | null;
+        };
+        Versioning: "off" | "on" | "suspended";
+    };
+    responses: never;
+    parameters: never;
+    requestBodies: never;
+    headers: never;
+    pathItems: never;
+}
+export type AccessKey = components['schemas']['AccessKey'];
+export type AuditRecord = components['schemas']['AuditRecord'];
+export type Bucket = components['schemas']['Bucket'];
+export type BucketChange = components['schemas']['BucketChange'];
+export type Changed = components['schemas']['Changed'];
+export type Chunk = components['schemas']['Chunk'];
+export type Cluster = components['schemas']['Cluster'];
+export type ClusterLink = components['schemas']['ClusterLink'];
+export type Content = components['schemas']['Content'];
+export type CreatedKey = components['schemas']['CreatedKey'];
+export type CreatedShare = components['schemas']['CreatedShare'];
+export type Credentials = components['schemas']['Credentials'];
+export type Disk = components['schemas']['Disk'];
+export type Emptied = components['schemas']['Emptied'];
+export type Entry = components['schemas']['Entry'];
+export type EntryKind = components['schemas']['EntryKind'];
+export type Explanation = components['schemas']['Explanation'];
+export type Finding = components['schemas']['Finding'];
+export type Gateway = components['schemas']['Gateway'];
+export type Grant = components['schemas']['Grant'];
+export type GrantChange = components['schemas']['GrantChange'];
+export type Group = components['schemas']['Group'];
+export type Health = components['schemas']['Health'];
+export type History = components['schemas']['History'];
+export type HistoryChange = components['schemas']['HistoryChange'];
+export type LinkInfo = components['schemas']['LinkInfo'];
+export type Load = components['schemas']['Load'];
+export type MembersChange = components['schemas']['MembersChange'];
+export type Move = components['schemas']['Move'];
+export type NamesGroup = components['schemas']['NamesGroup'];
+export type NewBucket = components['schemas']['NewBucket'];
+export type NewDirectory = components['schemas']['NewDirectory'];
+export type NewGroup = components['schemas']['NewGroup'];
+export type NewKey = components['schemas']['NewKey'];
+export type NewShare = components['schemas']['NewShare'];
+export type NewUser = components['schemas']['NewUser'];
+export type NodeChange = components['schemas']['NodeChange'];
+export type NodePlan = components['schemas']['NodePlan'];
+export type Overlay = components['schemas']['Overlay'];
+export type PageAccessKey = components['schemas']['Page_AccessKey'];
+export type PageAuditRecord = components['schemas']['Page_AuditRecord'];
+export type PageBucket = components['schemas']['Page_Bucket'];
+export type PageEntry = components['schemas']['Page_Entry'];
+export type PageGrant = components['schemas']['Page_Grant'];
+export type PageGroup = components['schemas']['Page_Group'];
+export type PagePublicEntry = components['schemas']['Page_PublicEntry'];
+export type PageShare = components['schemas']['Page_Share'];
+export type PageStore = components['schemas']['Page_Store'];
+export type PageTrashItem = components['schemas']['Page_TrashItem'];
+export type PageUser = components['schemas']['Page_User'];
+export type PageVersion = components['schemas']['Page_Version'];
+export type Placement = components['schemas']['Placement'];
+export type Problem = components['schemas']['Problem'];
+export type PublicEntry = components['schemas']['PublicEntry'];
+export type ReadCache = components['schemas']['ReadCache'];
+export type Receipt = components['schemas']['Receipt'];
+export type Repair = components['schemas']['Repair'];
+export type Replica = components['schemas']['Replica'];
+export type Replication = components['schemas']['Replication'];
+export type ReplicationRoute = components['schemas']['ReplicationRoute'];
+export type Restore = components['schemas']['Restore'];
+export type RestoredVersion = components['schemas']['RestoredVersion'];
+export type Retention = components['schemas']['Retention'];
+export type Right = components['schemas']['Right'];
+export type Session = components['schemas']['Session'];
+export type Shard = components['schemas']['Shard'];
+export type ShardReplica = components['schemas']['ShardReplica'];
+export type ShardReplicaState = components['schemas']['ShardReplicaState'];
+export type Share = components['schemas']['Share'];
+export type Status = components['schemas']['Status'];
+export type StorageNode = components['schemas']['StorageNode'];
+export type Store = components['schemas']['Store'];
+export type StoreState = components['schemas']['StoreState'];
+export type Tier = components['schemas']['Tier'];
+export type TrashItem = components['schemas']['TrashItem'];
+export type User = components['schemas']['User'];
+export type UserChange = components['schemas']['UserChange'];
+export type UserRole = components['schemas']['UserRole'];
+export type Version = components['schemas']['Version'];
+export type VersionChoice = components['schemas']['VersionChoice'];
+export type Versioning = components['schemas']['Versioning'];
+export type $defs = Record<string, never>;
+export type operations = Record<string, never>;
