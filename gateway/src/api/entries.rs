@@ -79,20 +79,15 @@ impl From<names::Entry> for Entry {
 pub(super) struct ListQuery {
     /// The directory. The default, `/`, lists the buckets.
     #[param(example = "/team")]
-    #[schema(required)]
     path: Option<String>,
     /// Lists all files below the directory, and no directories.
-    #[schema(required)]
     recursive: Option<bool>,
     /// Selects the entries whose path relative to the directory begins with this text.
-    #[schema(required)]
     prefix: Option<String>,
     /// The `next_page_token` of the previous page.
-    #[schema(required)]
     page_token: Option<String>,
     /// Items per page. A page never has more than 1000.
     #[param(minimum = 1, format = "uint32")]
-    #[schema(required)]
     limit: Option<u32>,
 }
 
@@ -121,24 +116,18 @@ pub(super) struct SearchQuery {
     pattern: String,
     /// The directory to search. Default: `/`.
     #[param(example = "/team")]
-    #[schema(required)]
     path: Option<String>,
     #[param(format = "uint64")]
-    #[schema(required)]
     size_min: Option<u64>,
     #[param(format = "uint64")]
-    #[schema(required)]
     size_max: Option<u64>,
     /// The earliest modification time, in milliseconds since the Unix epoch.
     #[param(format = "uint64")]
-    #[schema(required)]
     newer_millis: Option<u64>,
     /// The `next_page_token` of the previous page.
-    #[schema(required)]
     page_token: Option<String>,
     /// Items per page. A page never has more than 1000.
     #[param(minimum = 1, format = "uint32")]
-    #[schema(required)]
     limit: Option<u32>,
 }
 

@@ -27,8 +27,10 @@ pub(super) enum Versioning {
 pub(super) struct History {
     versioning: Versioning,
     /// How many earlier versions of each file are kept.
+    #[schema(required)]
     keep_versions: Option<u32>,
     /// How long a version is kept after it was replaced or deleted.
+    #[schema(required)]
     keep_versions_for_millis: Option<u64>,
     /// Whether versions can be locked. Versioning then stays on.
     object_lock: bool,
