@@ -7,7 +7,7 @@ export interface components {
         AccessKey: {
             access_key_id: string;
             created_millis: number;
-            expires_in_millis?: number | null;
+            expires_in_millis: number | null;
             name: string;
             path: string;
             rights: components["schemas"]["Right"][];
@@ -29,25 +29,25 @@ export interface components {
         Bucket: {
             allowed_extensions: string[];
             audit_reads: boolean;
-            bucket_quota_bytes?: number | null;
-            bucket_usage?: Record<string, never> | null;
+            bucket_quota_bytes: number | null;
+            bucket_usage: components["schemas"]["BucketUsage"] | null;
             bucket_used_bytes: number;
             cluster_ack: string;
             clusters: number;
             copies: number;
-            keep_versions?: number | null;
-            keep_versions_for_millis?: number | null;
-            link_max_age_millis?: number | null;
-            links?: boolean | null;
-            max_file_bytes?: number | null;
+            keep_versions: number | null;
+            keep_versions_for_millis: number | null;
+            link_max_age_millis: number | null;
+            links: boolean | null;
+            max_file_bytes: number | null;
             name: string;
             object_lock: boolean;
             owner: string;
-            public?: boolean | null;
-            quota_bytes?: number | null;
-            tier?: Record<string, never> | null;
-            trash_millis?: number | null;
-            trash_strict?: boolean | null;
+            public: boolean | null;
+            quota_bytes: number | null;
+            tier: components["schemas"]["BucketTier"] | null;
+            trash_millis: number | null;
+            trash_strict: boolean | null;
             usage_hidden: boolean;
             used_bytes: number;
             versioning: components["schemas"]["Versioning"];
@@ -73,6 +73,17 @@ export interface components {
             trash_millis?: number | null;
             trash_strict?: boolean | null;
             versioning?: components["schemas"]["Versioning"] | null;
+        };
+        BucketTier: {
+            after_millis: number;
+            mode: string;
+            name: string;
+        };
+        BucketUsage: {
+            file_bytes: number;
+            history_bytes: number;
+            part_bytes: number;
+            trash_bytes: number;
         };
         Changed: {
             changed: boolean;
@@ -133,7 +144,7 @@ export interface components {
         };
         Entry: {
             clusters?: string[];
-            digest?: string | null;
+            digest?: string;
             kind: components["schemas"]["EntryKind"];
             lost?: boolean;
             metadata?: {
@@ -142,8 +153,8 @@ export interface components {
             modified_millis: number;
             owner: string;
             path: string;
-            size?: number | null;
-            version?: number | null;
+            size?: number;
+            version?: number;
         };
         EntryKind: "file" | "directory" | "bucket";
         Explanation: {
@@ -175,11 +186,11 @@ export interface components {
         };
         Grant: {
             everyone?: boolean;
-            group?: string | null;
+            group?: string;
             path: string;
             rights: components["schemas"]["Right"][];
             suspended?: boolean;
-            user?: string | null;
+            user?: string;
         };
         GrantChange: {
             add?: components["schemas"]["Right"][];
@@ -195,8 +206,8 @@ export interface components {
         };
         Health: "healthy" | "degraded" | "unavailable";
         History: {
-            keep_versions?: number | null;
-            keep_versions_for_millis?: number | null;
+            keep_versions: number | null;
+            keep_versions_for_millis: number | null;
             object_lock: boolean;
             versioning: components["schemas"]["Versioning"];
         };
@@ -298,7 +309,7 @@ export interface components {
             items: {
                 access_key_id: string;
                 created_millis: number;
-                expires_in_millis?: number | null;
+                expires_in_millis: number | null;
                 name: string;
                 path: string;
                 rights: components["schemas"]["Right"][];
@@ -326,25 +337,25 @@ export interface components {
             items: {
                 allowed_extensions: string[];
                 audit_reads: boolean;
-                bucket_quota_bytes?: number | null;
-                bucket_usage?: Record<string, never> | null;
+                bucket_quota_bytes: number | null;
+                bucket_usage: components["schemas"]["BucketUsage"] | null;
                 bucket_used_bytes: number;
                 cluster_ack: string;
                 clusters: number;
                 copies: number;
-                keep_versions?: number | null;
-                keep_versions_for_millis?: number | null;
-                link_max_age_millis?: number | null;
-                links?: boolean | null;
-                max_file_bytes?: number | null;
+                keep_versions: number | null;
+                keep_versions_for_millis: number | null;
+                link_max_age_millis: number | null;
+                links: boolean | null;
+                max_file_bytes: number | null;
                 name: string;
                 object_lock: boolean;
                 owner: string;
-                public?: boolean | null;
-                quota_bytes?: number | null;
-                tier?: Record<string, never> | null;
-                trash_millis?: number | null;
-                trash_strict?: boolean | null;
+                public: boolean | null;
+                quota_bytes: number | null;
+                tier: components["schemas"]["BucketTier"] | null;
+                trash_millis: number | null;
+                trash_strict: boolean | null;
                 usage_hidden: boolean;
                 used_bytes: number;
                 versioning: components["schemas"]["Versioning"];
@@ -354,7 +365,7 @@ export interface components {
         Page_Entry: {
             items: {
                 clusters?: string[];
-                digest?: string | null;
+                digest?: string;
                 kind: components["schemas"]["EntryKind"];
                 lost?: boolean;
                 metadata?: {
@@ -363,19 +374,19 @@ export interface components {
                 modified_millis: number;
                 owner: string;
                 path: string;
-                size?: number | null;
-                version?: number | null;
+                size?: number;
+                version?: number;
             }[];
             next_page_token: string | null;
         };
         Page_Grant: {
             items: {
                 everyone?: boolean;
-                group?: string | null;
+                group?: string;
                 path: string;
                 rights: components["schemas"]["Right"][];
                 suspended?: boolean;
-                user?: string | null;
+                user?: string;
             }[];
             next_page_token: string | null;
         };
@@ -402,7 +413,7 @@ export interface components {
                 downloads: number;
                 expires_in_millis: number;
                 id: string;
-                max_downloads?: number | null;
+                max_downloads: number | null;
                 path: string;
                 upload: boolean;
                 user: string;
@@ -416,7 +427,7 @@ export interface components {
                 keys: number;
                 name: string;
                 owner: string;
-                quota_bytes?: number | null;
+                quota_bytes: number | null;
                 replicas: number;
                 resp: string[];
                 resp_tls: boolean;
@@ -429,13 +440,13 @@ export interface components {
             items: {
                 due_in_millis: number;
                 id: number;
-                inside?: string | null;
+                inside?: string;
                 kind: string;
                 lost?: boolean;
                 path: string;
-                size?: number | null;
+                size?: number;
                 trashed_ago_millis: number;
-                version?: number | null;
+                version?: number;
             }[];
             next_page_token: string | null;
         };
@@ -446,7 +457,7 @@ export interface components {
                 entries: number;
                 id: number;
                 name: string;
-                quota_bytes?: number | null;
+                quota_bytes: number | null;
                 role: components["schemas"]["UserRole"];
                 used_bytes: number;
             }[];
@@ -462,7 +473,7 @@ export interface components {
                 modified_millis: number;
                 owner: string;
                 path: string;
-                retention?: components["schemas"]["Retention"] | null;
+                retention: components["schemas"]["Retention"] | null;
                 size: number;
                 version: number;
             }[];
@@ -471,8 +482,8 @@ export interface components {
         Placement: components["schemas"]["Entry"] & {
             chunk_bytes: number;
             chunks: components["schemas"]["Chunk"][];
-            cluster?: string | null;
-            cluster_id?: string | null;
+            cluster: string | null;
+            cluster_id: string | null;
         };
         Problem: {
             code: string;
@@ -557,7 +568,7 @@ export interface components {
             bytes: number;
             index: number;
             keys: number;
-            leader?: string | null;
+            leader: string | null;
             lost: boolean;
             replicas: components["schemas"]["ShardReplica"][];
         };
@@ -574,7 +585,7 @@ export interface components {
             downloads: number;
             expires_in_millis: number;
             id: string;
-            max_downloads?: number | null;
+            max_downloads: number | null;
             path: string;
             upload: boolean;
             user: string;
@@ -618,7 +629,7 @@ export interface components {
             keys: number;
             name: string;
             owner: string;
-            quota_bytes?: number | null;
+            quota_bytes: number | null;
             replicas: number;
             resp: string[];
             resp_tls: boolean;
@@ -641,13 +652,13 @@ export interface components {
         TrashItem: {
             due_in_millis: number;
             id: number;
-            inside?: string | null;
+            inside?: string;
             kind: string;
             lost?: boolean;
             path: string;
-            size?: number | null;
+            size?: number;
             trashed_ago_millis: number;
-            version?: number | null;
+            version?: number;
         };
         User: {
             created_millis: number;
@@ -655,7 +666,7 @@ export interface components {
             entries: number;
             id: number;
             name: string;
-            quota_bytes?: number | null;
+            quota_bytes: number | null;
             role: components["schemas"]["UserRole"];
             used_bytes: number;
         };
@@ -675,7 +686,7 @@ export interface components {
             modified_millis: number;
             owner: string;
             path: string;
-            retention?: components["schemas"]["Retention"] | null;
+            retention: components["schemas"]["Retention"] | null;
             size: number;
             version: number;
         };
@@ -695,6 +706,8 @@ export type AccessKey = components['schemas']['AccessKey'];
 export type AuditRecord = components['schemas']['AuditRecord'];
 export type Bucket = components['schemas']['Bucket'];
 export type BucketChange = components['schemas']['BucketChange'];
+export type BucketTier = components['schemas']['BucketTier'];
+export type BucketUsage = components['schemas']['BucketUsage'];
 export type Changed = components['schemas']['Changed'];
 export type Chunk = components['schemas']['Chunk'];
 export type Cluster = components['schemas']['Cluster'];
