@@ -13,6 +13,7 @@ use proto::error::ErrorCode;
 use server::slots::HeldBytes;
 
 use crate::auth::CSRF_HEADER;
+use crate::error_page;
 use crate::exchange::Exchange;
 use crate::problem::{self, Problem};
 use crate::state::Gateway;
@@ -32,8 +33,10 @@ pub(crate) async fn handle(exchange: Exchange, request: Request, next: Next) -> 
     // Logs and metrics name the route and not the URL, which may contain a secret.
     let route = request.extensions().get::<MatchedPath>().map_or("unknown", MatchedPath::as_str).to_owned();
     let (method, headers) = (request.method().clone(), request.headers());
+    let page_path = error_page::is_navigation(&request).then(|| request.uri().path().to_owned());
     // A `WWW-Authenticate` challenge would make a browser open its own login dialog.
-    let challenges = !headers.contains_key(CSRF_HEADER) && !headers.contains_key("sec-fetch-dest");
+    let challenges =
+        !headers.contains_key(CSRF_HEADER) && !headers.contains_key("sec-fetch-dest") && page_path.is_none();
     let mut response = match check_origin(&exchange.gateway, &request) {
         Ok(()) => charge_memory(&exchange, next.run(request).await).await.into_response(),
         Err(problem) => problem.into_response(),
@@ -43,8 +46,15 @@ pub(crate) async fn handle(exchange: Exchange, request: Request, next: Next) -> 
         if status.is_server_error() && problem.code != ErrorCode::Busy {
             tracing::warn!(id, %method, route, code = %problem.code, detail = problem.detail, "request failed");
         }
-        let body = serde_json::to_vec(&problem.document(id.clone())).unwrap_or_default();
-        response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(problem::MEDIA_TYPE));
+        let (media_type, body) = if let Some(path) = page_path {
+            response
+                .headers_mut()
+                .insert(header::CONTENT_SECURITY_POLICY, HeaderValue::from_static(error_page::POLICY));
+            (error_page::MEDIA_TYPE, error_page::render(&problem, &path, &id).into_bytes())
+        } else {
+            (problem::MEDIA_TYPE, serde_json::to_vec(&problem.document(id.clone())).unwrap_or_default())
+        };
+        response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(media_type));
         response.headers_mut().insert(header::CONTENT_LENGTH, body.len().into());
         *response.body_mut() = body.into();
     }

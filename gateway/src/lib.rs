@@ -22,6 +22,7 @@ mod routes;
 mod anonymous;
 mod anonymous_state;
 mod auth;
+mod error_page;
 mod exchange;
 mod extract;
 mod memory;

@@ -97,6 +97,7 @@ fn status_of(code: &ErrorCode, kind: Kind) -> StatusCode {
     use ErrorCode as Code;
     match (code, kind) {
         (Code::Login | Code::Unauthenticated | Code::TokenExpired | Code::TokenRevoked, _) => StatusCode::UNAUTHORIZED,
+        (Code::SharePassword, _) => StatusCode::UNAUTHORIZED,
         (Code::LoginDelayed | Code::TooManyUploads, _) => StatusCode::TOO_MANY_REQUESTS,
         (Code::FileTooLarge | Code::TooLarge | Code::TooManyChunks, _) => StatusCode::PAYLOAD_TOO_LARGE,
         (Code::ExtensionNotAllowed, _) => StatusCode::UNSUPPORTED_MEDIA_TYPE,

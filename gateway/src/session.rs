@@ -34,12 +34,18 @@ struct Session {
     token: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     expires_in_millis: Option<u64>,
+    /// The endpoint for S3 clients, if this gateway serves S3.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    s3_url: Option<String>,
+    /// The address for WebDAV clients.
+    webdav_url: String,
 }
 
-impl From<User> for Session {
-    fn from(user: User) -> Self {
+impl Session {
+    fn new(gateway: &Gateway, user: User) -> Self {
+        let (s3_url, webdav_url) = (gateway.s3_url.clone(), format!("{}/dav/", gateway.url));
         let role = if user.role == Role::Admin { "admin" } else { "user" };
-        Self { user: user.name, role, token: None, expires_in_millis: None }
+        Self { user: user.name, role, token: None, expires_in_millis: None, s3_url, webdav_url }
     }
 }
 
@@ -55,14 +61,14 @@ async fn log_in(
     let cookie = set_cookie(&exchange.gateway, &login.token, login.expires_in.as_secs());
     let token = Some(login.token).filter(|_| !headers.contains_key(CSRF_HEADER));
     let expires_in_millis = Some(login.expires_in.as_millis() as u64);
-    Ok((cookie, Json(Session { token, expires_in_millis, ..login.user.into() })))
+    Ok((cookie, Json(Session { token, expires_in_millis, ..Session::new(&exchange.gateway, login.user) })))
 }
 
 /// Returns the caller's name and role.
 #[utoipa::path(get, path = "/api/v1/session", tag = "session",
     responses((status = 200, description = "The caller", body = Session)))]
 async fn get_session(caller: Caller) -> Json<Session> {
-    Json(caller.user.into())
+    Json(Session::new(&caller.exchange.gateway, caller.user))
 }
 
 /// Ends the login and revokes its token.

@@ -61,6 +61,8 @@ pub(crate) struct Context {
     pub(crate) search_index: Arc<SearchIndex>,
     pub(crate) passwords: Passwords,
     pub(crate) logins: LoginLimits,
+    /// Separate from `logins`, so that guessing the password of a share link delays no user's login.
+    pub(crate) link_logins: LoginLimits,
     pub(crate) key_logins: KeyLimits,
     pub(crate) audit: AuditQueue,
     pub(crate) backups: BackupState,

@@ -161,6 +161,7 @@ fn context(config: Config, seams: &Seams, group: Group<NamesMachine>, metrics: M
             seams.random.clone(),
         ),
         logins: LoginLimits::new(clock.clone()),
+        link_logins: LoginLimits::new(clock.clone()),
         key_logins: KeyLimits::default(),
         audit: AuditQueue::default(),
         backups: BackupState::default(),

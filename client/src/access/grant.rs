@@ -44,7 +44,7 @@ impl fmt::Display for Grantee {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[non_exhaustive]
 pub struct Grant {
-    /// A bucket, or a directory that need not exist.
+    /// A bucket, a file, or a directory that need not exist.
     #[serde(serialize_with = "json::text")]
     pub path: RemotePath,
     /// The holder of the rights.

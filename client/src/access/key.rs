@@ -38,6 +38,10 @@ pub struct AccessKey {
     /// The remaining lifetime: zero if the key has expired, `None` if it never expires.
     #[serde(rename = "expires_in_millis", serialize_with = "json::millis")]
     pub expires_in: Option<Duration>,
+    /// When the key last logged in; `None` if it has not done so since feature level 17. A gateway logs in again after
+    /// 5 minutes, and other clients when their token expires.
+    #[serde(rename = "last_used_millis")]
+    pub last_used: Option<WallTime>,
 }
 
 /// The properties of an access key to create.
@@ -153,6 +157,7 @@ impl TryFrom<wire::AccessKey> for AccessKey {
             rights: Rights::from_known_bits(wire.rights),
             created: WallTime::from_millis(wire.created_wall_millis),
             expires_in: wire.expires_in_millis.map(Duration::from_millis),
+            last_used: wire.last_used_wall_millis.map(WallTime::from_millis),
         })
     }
 }

@@ -17,7 +17,7 @@ pub use grant::{Explanation, Grant, Grantee};
 pub use group::Group;
 pub use key::{AccessKey, CreatedKey, NewKey};
 pub use proto::rights::Rights;
-pub use share::{CreatedShare, NewShare, OpenedShare, Share};
+pub use share::{CreatedShare, NewShare, OpenedShare, Share, ShareProof};
 pub use status::AccessStatus;
 
 use common::path::RemotePath;
@@ -34,6 +34,14 @@ impl Client {
     /// `E_FEATURE_LEVEL` if they do not.
     pub async fn require_public_read(&self) -> Result<(), Error> {
         self.0.require_level(levels::PUBLIC_READ, "public access, and named or chosen keys,").await
+    }
+
+    /// Checks that the supernodes support share links with a password, and grants on files.
+    ///
+    /// # Errors
+    /// `E_FEATURE_LEVEL` if they do not.
+    pub async fn require_file_sharing(&self) -> Result<(), Error> {
+        self.0.require_level(levels::BROWSING, "links with a password, and grants on files,").await
     }
 }
 

@@ -6,9 +6,11 @@
 use std::fmt;
 use std::time::Duration;
 
+use common::error::Kind;
 use common::path::RemotePath;
 use common::time::WallTime;
 use proto::access::v1 as wire;
+use proto::error::{ErrorCode, RpcError};
 use serde::Serialize;
 
 use crate::client::Client;
@@ -40,6 +42,8 @@ pub struct Share {
     pub created: WallTime,
     /// The remaining lifetime.
     pub expires_in_millis: u64,
+    /// Whether recipients must enter a password.
+    pub has_password: bool,
 }
 
 /// The properties of a share link to create.
@@ -56,17 +60,43 @@ pub struct NewShare {
     /// See [`Share::upload`].
     pub upload: bool,
     has_explicit_lifetime: bool,
+    password: Option<Password>,
+}
+
+#[derive(Clone)]
+struct Password(String);
+
+/// The evidence that the recipient of a share link knows its password. A link without a password ignores it.
+#[derive(Clone, Copy)]
+#[non_exhaustive]
+pub enum ShareProof<'a> {
+    /// The password. Checking it is slow, and wrong guesses are limited.
+    Password(&'a str),
+    /// [`OpenedShare::unlock`] of an earlier call; may be empty.
+    Unlock(&'a str),
 }
 
 impl NewShare {
     /// A link for any number of downloads within 7 days.
     pub const fn new(path: RemotePath) -> Self {
-        Self { path, lifetime: LIFETIME_DEFAULT, max_downloads: None, upload: false, has_explicit_lifetime: false }
+        Self {
+            path,
+            lifetime: LIFETIME_DEFAULT,
+            max_downloads: None,
+            upload: false,
+            has_explicit_lifetime: false,
+            password: None,
+        }
     }
 
     /// Sets [`NewShare::lifetime`]. A lifetime above the bucket's limit is refused, even if it equals the default.
     pub const fn set_lifetime(&mut self, lifetime: Duration) {
         (self.lifetime, self.has_explicit_lifetime) = (lifetime, true);
+    }
+
+    /// Makes recipients enter `password`. It must follow the rules for the passwords of users. Needs feature level 17.
+    pub fn set_password(&mut self, password: impl Into<String>) {
+        self.password = Some(Password(password.into()));
     }
 }
 
@@ -89,6 +119,8 @@ pub struct OpenedShare {
     /// A token that is limited to the link's path and rights. The gateway must not reveal the token, because downloads
     /// that use it are not counted.
     pub token: String,
+    /// Replaces the password in later calls, for as long as the link lasts. Empty for a link without a password.
+    pub unlock: String,
 }
 
 impl Client {
@@ -98,6 +130,15 @@ impl Client {
     /// # Errors
     /// `Denied`, `NotFound`, `Invalid`, `Conflict` for an upload link to a file, `Full` if the user has too many links.
     pub async fn create_share(&self, share: NewShare) -> Result<CreatedShare, Error> {
+        let call = "create share link";
+        if let Some(Password(password)) = &share.password {
+            // The supernodes would take an empty password as none, and older ones would ignore any password.
+            proto::account::check_password(password).map_err(|reason| Error::Call {
+                call,
+                source: Box::new(RpcError::new(Kind::Invalid, ErrorCode::Password, reason)),
+            })?;
+            self.require_file_sharing().await?;
+        }
         let random = format!("{:032x}", u128::from_be_bytes(self.0.settings.seams.random.bytes()));
         let request = wire::CreateShareRequest {
             path: share.path.to_string(),
@@ -106,9 +147,12 @@ impl Client {
             upload: share.upload,
             explicit_lifetime: share.has_explicit_lifetime || share.lifetime != LIFETIME_DEFAULT,
             secret_digest: blake3::hash(random.as_bytes()).as_bytes().to_vec().into(),
-            ..Default::default()
+            password: share.password.map(|password| password.0).unwrap_or_default(),
         };
-        let share = Share::from(self.change("create share link", request).await?);
+        let share = Share::from(match request.password.is_empty() {
+            true => self.change(call, request).await?,
+            false => self.change_with(self.password_call_spec(call), request).await?,
+        });
         Ok(CreatedShare { secret: format!("{}-{random}", share.id), share })
     }
 
@@ -149,22 +193,38 @@ impl Client {
     ///
     /// # Errors
     /// `Denied` without a gateway's certificate. `NotFound` with `E_SHARE_ENDED` if the link has expired or is used up,
-    /// and with `E_SHARE_NOT_FOUND` if it is unusable for another reason.
+    /// and with `E_SHARE_NOT_FOUND` if it is unusable for another reason. `Denied` with `E_SHARE_PASSWORD` if it has
+    /// a password.
     pub async fn open_share(&self, secret: &str, count_download: bool) -> Result<OpenedShare, Error> {
+        self.open_share_with(secret, ShareProof::Unlock(""), count_download).await
+    }
+
+    /// Like [`Client::open_share`], for a link that may have a password.
+    ///
+    /// # Errors
+    /// Also `Denied` with `E_SHARE_PASSWORD` if `proof` is wrong, and `Busy` with `E_LOGIN_DELAYED` after too many
+    /// wrong passwords.
+    pub async fn open_share_with(
+        &self,
+        secret: &str,
+        proof: ShareProof<'_>,
+        count_download: bool,
+    ) -> Result<OpenedShare, Error> {
         let (id, secret) = secret.split_once('-').unwrap_or_default();
-        let request = wire::OpenShareRequest {
-            id: id.to_owned(),
-            secret: secret.to_owned(),
-            count_download,
-            ..Default::default()
+        let (password, unlock) = match proof {
+            ShareProof::Password(password) => (password.to_owned(), String::new()),
+            ShareProof::Unlock(unlock) => (String::new(), unlock.to_owned()),
         };
+        let request =
+            wire::OpenShareRequest { id: id.to_owned(), secret: secret.to_owned(), count_download, password, unlock };
         let call = "open share link";
         let reply = match count_download {
+            _ if !request.password.is_empty() => self.change_with(self.password_call_spec(call), request).await?,
             true => self.change(call, request).await?,
             false => self.read(call, request).await?,
         };
         let share = reply.share.ok_or_else(|| Error::protocol("a token without its share link"))?;
-        Ok(OpenedShare { share: share.into(), token: reply.token })
+        Ok(OpenedShare { share: share.into(), token: reply.token, unlock: reply.unlock })
     }
 }
 
@@ -180,7 +240,14 @@ impl From<wire::Share> for Share {
             downloads: wire.downloads,
             created: WallTime::from_millis(wire.created_wall_millis),
             expires_in_millis: wire.expires_in_millis,
+            has_password: wire.has_password,
         }
+    }
+}
+
+impl fmt::Debug for Password {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Password")
     }
 }
 

@@ -148,7 +148,7 @@ impl Client {
     }
 
     /// The [`CallSpec`] for calls that make the leader hash a password. Hashing is slow on a busy machine.
-    fn password_call_spec(&self, call: &'static str) -> CallSpec<'_> {
+    pub(crate) fn password_call_spec(&self, call: &'static str) -> CallSpec<'_> {
         CallSpec::leader(call, self.0.supernodes()).within(PASSWORD_CHECK_MAX)
     }
 

@@ -70,7 +70,7 @@ pub(super) async fn list_grants(caller: Caller, Query(query): Query<GrantQuery>)
 #[serde(deny_unknown_fields)]
 #[schema(examples(json!({"path": "/team/docs", "user": "alice", "add": ["list", "read"]})))]
 pub(super) struct GrantChange {
-    /// A bucket, or a directory that need not exist.
+    /// A bucket, a directory that need not exist, or (except for everyone) a file.
     path: String,
     user: Option<String>,
     group: Option<String>,

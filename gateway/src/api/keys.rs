@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use client::access::{self, KeyCredentials, Rights};
+use common::time::WallTime;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -29,6 +30,8 @@ pub(super) struct AccessKey {
     /// 0 if the key has expired, and null if it never expires.
     #[schema(required)]
     expires_in_millis: Option<u64>,
+    /// When the key last logged in. Null if no use is recorded.
+    last_used_millis: Option<u64>,
 }
 
 impl From<access::AccessKey> for AccessKey {
@@ -41,6 +44,7 @@ impl From<access::AccessKey> for AccessKey {
             rights: Right::split(key.rights),
             created_millis: key.created.as_millis(),
             expires_in_millis: key.expires_in.map(millis),
+            last_used_millis: key.last_used.map(WallTime::as_millis),
         }
     }
 }

@@ -30,6 +30,7 @@ pub(super) struct Share {
     downloads: u64,
     created_millis: u64,
     expires_in_millis: u64,
+    has_password: bool,
 }
 
 impl From<access::Share> for Share {
@@ -44,6 +45,7 @@ impl From<access::Share> for Share {
             downloads: share.downloads,
             created_millis: share.created.as_millis(),
             expires_in_millis: share.expires_in_millis,
+            has_password: share.has_password,
         }
     }
 }
@@ -88,6 +90,9 @@ pub(super) struct NewShare {
     /// Accepts uploads into the directory, and allows no downloads.
     #[serde(default)]
     upload: bool,
+    /// Recipients must enter it.
+    #[schema(format = Password, min_length = 8)]
+    password: Option<String>,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -111,6 +116,9 @@ pub(super) async fn create_share(
     let mut share = access::NewShare::new(parse_path(&new.path)?);
     if let Some(millis) = new.expires_in_millis {
         share.set_lifetime(Duration::from_millis(millis));
+    }
+    if let Some(password) = new.password {
+        share.set_password(password);
     }
     (share.max_downloads, share.upload) = (new.max_downloads, new.upload);
     let created = caller.create_share(share).await?;

@@ -9,6 +9,7 @@ pub(crate) mod group;
 pub(crate) mod key;
 pub(crate) mod key_details;
 pub(crate) mod key_limits;
+pub(crate) mod key_use;
 pub(crate) mod keyring;
 pub(crate) mod login_limits;
 pub(crate) mod passwords;

@@ -37,6 +37,8 @@ service::row! {
 pub(crate) struct Share {
     pub(crate) key: AccessKey,
     pub(crate) row: ShareRow,
+    /// A PHC string; `None` for a link without a password.
+    pub(crate) password_hash: Option<String>,
 }
 
 impl Share {
@@ -118,5 +120,12 @@ pub(crate) fn count(tables: &Connection) -> rusqlite::Result<u64> {
 }
 
 fn of_key(tables: &Connection, key: AccessKey) -> rusqlite::Result<Option<Share>> {
-    Ok(row::first(tables, "SELECT * FROM shares WHERE key_id = ?1", [sql(key.id)])?.map(|row| Share { key, row }))
+    let Some(row) = row::first(tables, "SELECT * FROM shares WHERE key_id = ?1", [sql(key.id)])? else {
+        return Ok(None);
+    };
+    let password_hash = match level_of_tables(tables)? >= levels::LINK_PASSWORDS {
+        true => row::first(tables, "SELECT password_hash FROM share_passwords WHERE key_id = ?1", [sql(key.id)])?,
+        false => None,
+    };
+    Ok(Some(Share { key, row, password_hash }))
 }

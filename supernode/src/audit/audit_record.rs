@@ -227,7 +227,8 @@ fn describe_change(change: &Change) -> Record {
         }
         Change::CreateShare(it) => {
             let terms = if it.upload { "upload".to_owned() } else { limit("max_downloads", it.max_downloads) };
-            let detail = format!("{terms} lifetime={}s", it.lifetime_millis / 1000);
+            let password = if it.password_hash.is_empty() { "" } else { " password" };
+            let detail = format!("{terms} lifetime={}s{password}", it.lifetime_millis / 1000);
             event("share.create", &it.path, &format!("share:{}", key_id(it.key_id)), &detail)
         }
         Change::RevokeShare(id) => event("share.revoke", "", &format!("share:{}", key_id(*id)), ""),

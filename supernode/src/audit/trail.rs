@@ -93,6 +93,11 @@ impl Trail {
         self.context.metrics.denials.inc();
     }
 
+    /// Keeps the request's error out of the audit log and the metrics.
+    pub(crate) fn omit_denial(&self) {
+        self.state.lock().has_denial = true;
+    }
+
     /// Converts `refusal` for the caller, and records it if it is a denial.
     pub(crate) fn refuse(&self, refusal: Refusal) -> RpcError {
         if let Some(path) = refusal.denied_path() {

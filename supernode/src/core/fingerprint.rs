@@ -85,7 +85,11 @@ pub(crate) fn of_request(body: &Command) -> Bytes {
             command.wall_millis = 0;
             match &mut command.change {
                 Some(Change::CreateKey(key)) => (key.key_id, key.secret) = (0, Bytes::new()),
-                Some(Change::CreateShare(share)) => (share.key_id, share.key_secret) = (0, Bytes::new()),
+                Some(Change::CreateShare(share)) => {
+                    (share.key_id, share.key_secret) = (0, Bytes::new());
+                    // The hash is salted, so only its constant first character tells that there is a password.
+                    share.password_hash.truncate(1);
+                }
                 Some(Change::CreateStore(store) | Change::ReplaceStore(store)) => {
                     (store.store_id, store.cluster_id) = (0, Bytes::new())
                 }

@@ -140,7 +140,10 @@ fn dispatch(at: ApplyContext<'_>, body: Command) -> Result<Reply, ApplyError> {
         Command::ChangeAccess(command) => Reply::AccessChanged(change_access::apply(at, &command)?),
         Command::ForgetStores(command) => Reply::Done(stores::apply::forget(at, &command)?),
         Command::AppendAudit(command) => {
-            command.records.into_iter().try_for_each(|record| audit_log::append(at.tables, record))?;
+            for record in command.records {
+                crate::access::key_use::record(at.tables, &record)?;
+                audit_log::append(at.tables, record)?;
+            }
             Reply::Done(log::Done {})
         }
         Command::TrimAudit(command) => {

@@ -98,6 +98,8 @@ pub(crate) const SINGLE_SIGN_ON: FeatureLevel = BROWSING;
 pub(crate) const PATH_LOCKS: FeatureLevel = BROWSING;
 /// Share links with a password.
 pub(crate) const LINK_PASSWORDS: FeatureLevel = BROWSING;
+/// Users and groups can get a grant on a file.
+pub(crate) const FILE_GRANTS: FeatureLevel = BROWSING;
 /// Access keys record their last use.
 pub(crate) const KEY_USE: FeatureLevel = BROWSING;
 
@@ -145,6 +147,11 @@ pub(super) fn level_of(command: &Command) -> FeatureLevel {
             change: Some(Change::CreateStore(_) | Change::UpdateStore(_) | Change::DropStore(_)),
             ..
         }) => KV_STORES,
+        Command::ChangeAccess(log::ChangeAccess { change: Some(Change::CreateShare(share)), .. })
+            if !share.password_hash.is_empty() =>
+        {
+            LINK_PASSWORDS
+        }
         Command::ChangeAccess(log::ChangeAccess { change: Some(Change::CreateShare(share)), .. })
             if share.explicit_lifetime =>
         {

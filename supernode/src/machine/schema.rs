@@ -306,6 +306,7 @@ pub(crate) fn migrate(connection: &Connection, to: FeatureLevel) -> rusqlite::Re
         }
         levels::MOUNTS => connection.execute_batch(include_str!("../mounts/tables.sql")),
         levels::PUBLIC_READ => connection.execute_batch(include_str!("../access/public.sql")),
+        levels::BROWSING => connection.execute_batch(include_str!("../access/credentials.sql")),
         _ => Ok(()),
     }
 }

@@ -1,5 +1,8 @@
 //! Share links, as their recipients use them.
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
 use dbfs_tests::until;
+use serde_json::json;
 
 use super::Site;
 use crate::tenant::Tenant;
@@ -47,6 +50,57 @@ fn links_are_limited_by_scope_downloads_and_expiry() {
 
     let (_, brief) = share(&site, "/sharer/private/note.txt --expires 2s");
     until("the link to expire", || matches!(web.get(&brief).status, 404 | 410));
+}
+
+#[test]
+fn directory_link_is_browsed_with_its_password_and_reveals_nothing_else() {
+    let site = Site::shared("locksmith");
+    for path in ["top%22/a.txt", "top%22/b.txt", "top%22/sub/c.txt", "outside"] {
+        site.web.send("PUT", &format!("/api/v1/files/locksmith/{path}"), "hello").expect(201);
+    }
+    let create = |terms: serde_json::Value| site.web.send("POST", "/api/v1/shares", terms.to_string());
+    create(json!({"path": "/locksmith", "password": ""})).expect(400);
+    let [link, inbox] = [(Some(3), false), (None, true)].map(|(max, upload)| {
+        let terms =
+            json!({"path": "/locksmith/top\"", "password": "sés:ame 1", "max_downloads": max, "upload": upload});
+        format!("/s/{}", create(terms).expect(201).json()["secret"].as_str().unwrap())
+    });
+    assert_eq!(site.run("share list").ok().out.matches("with a password").count(), 2);
+
+    let web = site.anonymous(0);
+    let with =
+        |password: &str| web.with("authorization", format!("Basic {}", BASE64_STANDARD.encode(format!(":{password}"))));
+    for (method, rest) in [("GET", ""), ("HEAD", ""), ("GET", "?info=true"), ("GET", "/a.txt"), ("GET", "/missing")] {
+        assert!(!web.send(method, &format!("{link}{rest}"), "").expect(401).text().contains("top"));
+    }
+    with("wrong").get(&link).expect(401);
+    let opened = with("sés:ame 1").get(&format!("{link}?info=true&limit=2")).expect(200);
+    let (cookie, attributes) = opened.header("set-cookie").split_once("; ").unwrap();
+    assert!(attributes.starts_with(&format!("Path={link}; HttpOnly")), "{attributes}");
+    let unlocked = site.anonymous(1).with("cookie", cookie);
+    let get = |rest: &str, status| {
+        let reply = unlocked.get(&format!("{link}{rest}")).expect(status);
+        assert!(!String::from_utf8_lossy(&reply.body).contains("locksmith"), "{rest}");
+        reply
+    };
+    let first = opened.json()["entries"].clone();
+    let second = get(&format!("?info=true&page_token={}", first["next_page_token"].as_str().unwrap()), 200).json();
+    let pages = [&first, &second["entries"]].map(|page| page["items"].as_array().unwrap().len());
+    assert_eq!((pages, &second["downloads_left"]), ([2, 1], &json!(3)));
+    assert_eq!(get("/sub/?info=true", 200).json()["entries"]["items"][0]["size"], 5);
+    for (rest, status) in [("/..%2Foutside", 400), ("/missing", 404), ("/a.txt/below", 404)] {
+        get(rest, status);
+    }
+    unlocked.send("PUT", &format!("{inbox}/new"), "").expect(401);
+    with("sés:ame 1").send("PUT", &format!("{inbox}/new"), "").expect(201);
+
+    until("guesses to be delayed", || with("wrong").get(&link).status == 429);
+    assert_eq!(get("/sub/c.txt", 200).text(), "hello");
+    assert!(get("/sub", 200).body.starts_with(b"PK"));
+    get("/a.txt", 200);
+    get("?info=true", 410);
+    let page = web.with("accept", "text/html").get(&format!("{link}?download=true")).expect(410);
+    assert!(page.text().contains("<h1>This link no longer works"));
 }
 
 #[test]

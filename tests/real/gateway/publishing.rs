@@ -96,6 +96,10 @@ fn choose_keys(site: &Site) {
     assert!(site.accepts_key("ci-key", "ci/secret+1"));
     let keys = site.run("key list").ok().out;
     assert!(keys.lines().any(|line| line.starts_with("ci-key") && line.ends_with("CI")), "{keys}");
+    dbfs_tests::until("the key's use to be recorded", || {
+        let keys = site.run("key list --json").ok().out;
+        keys.lines().any(|line| line.contains("ci-key") && !line.contains("\"last_used_millis\":null"))
+    });
 }
 
 fn apply_a_file(site: &Site) {

@@ -92,7 +92,7 @@ enum Verb {
 #[derive(Clone, Debug, clap::Args)]
 #[command(group = clap::ArgGroup::new("grantee").required(true))]
 struct GrantArgs {
-    /// A bucket or a directory
+    /// A bucket, a directory or a file
     path: String,
     /// The user who holds the grant
     #[arg(long, group = "grantee", value_parser = parse_name)]
@@ -148,12 +148,26 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
 /// Refuses a path that can never have a grant.
 pub(crate) fn check_path(path: &RemotePath) -> Result<(), String> {
     if path.is_root() {
-        return Err("a grant needs a bucket or a directory, not /".to_owned());
+        return Err("a grant needs a bucket, a directory or a file, not /".to_owned());
     }
     if path.as_str().len() > GRANT_PATH_BYTES_MAX {
         return Err(format!("the path of a grant has at most {GRANT_PATH_BYTES_MAX} bytes"));
     }
     Ok(())
+}
+
+/// Whether a grant at `path`, which is `file` or lies below it, is a grant on that file. Everyone cannot get one.
+pub(crate) async fn is_file_grant(
+    client: &Client,
+    file: &RemotePath,
+    path: &RemotePath,
+    grantee: &Grantee,
+) -> Result<bool, Failure> {
+    if file != path || *grantee == Grantee::Everyone {
+        return Ok(false);
+    }
+    client.require_file_sharing().await?;
+    Ok(true)
 }
 
 /// Refuses rights that `grantee` can never have.
@@ -175,8 +189,10 @@ async fn add(
     let mut is_missing = false;
     if rights::fetch(client, path).await?.is_some_and(rights::allow_stat) {
         let nearest = destination::find_nearest(client, path).await?;
-        if let Some(file) = nearest.as_ref().filter(|entry| entry.is_file()) {
-            let message = format!("{} is a file, but a grant needs a bucket or a directory", file.path);
+        if let Some(file) = nearest.as_ref().filter(|entry| entry.is_file())
+            && !is_file_grant(client, &file.path, path, &grantee).await?
+        {
+            let message = format!("{} is a file, but this grant needs a bucket or a directory", file.path);
             return Err(Failure::of(ErrorCode::Path, message).hint("share the directory that contains the file"));
         }
         is_missing = nearest.is_none_or(|entry| entry.path != *path);

@@ -113,9 +113,10 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
             let row = |key: &AccessKey| {
                 let (path, created) = (console.name_out(key.path.as_str()), human::date(key.created));
                 let (expiry, name) = (expiry(key.expires_in), console.name_out(&key.name));
-                vec![key.id.clone(), key.user.clone(), path, key.rights.to_string(), created, expiry, name]
+                let used = key.last_used.map_or_else(|| "-".to_owned(), human::date);
+                vec![key.id.clone(), key.user.clone(), path, key.rights.to_string(), created, used, expiry, name]
             };
-            let header = ["ID", "USER", "PATH", "RIGHTS", "CREATED (UTC)", "EXPIRY", "NAME"];
+            let header = ["ID", "USER", "PATH", "RIGHTS", "CREATED (UTC)", "LAST USED", "EXPIRY", "NAME"];
             console.table_with_header(&header, &keys.iter().map(row).collect::<Vec<_>>(), &[])
         }
         Verb::Revoke { id, dry_run } => {

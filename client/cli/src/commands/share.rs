@@ -19,6 +19,7 @@ use crate::context::Context;
 use crate::output::failure::Failure;
 use crate::output::human;
 use crate::output::json::WithExtra;
+use crate::secret;
 use crate::transfer::remote::Remote;
 
 /// Creates, lists and revokes links for people without an account.
@@ -72,6 +73,12 @@ struct CreateArgs {
     /// Accept uploads into the directory, and allow no downloads
     #[arg(long)]
     upload: bool,
+    /// Ask for a password that recipients must enter; DBFS_NEW_PASSWORD replaces the prompt
+    #[arg(long)]
+    password: bool,
+    /// Like --password, but read the password from the first line of stdin
+    #[arg(long)]
+    password_stdin: bool,
     /// The gateway's address in the link (default: that of a running gateway)
     #[arg(long, value_name = "URL", value_parser = parse_gateway)]
     gateway: Option<String>,
@@ -119,7 +126,14 @@ async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
             client.gateway_url().await?.ok_or_else(|| Failure::of(ErrorCode::NoGateway, "no gateway is running"))?
         }
     };
-    let purpose = format!("{} {}", if new.upload { "uploads to" } else { "downloads of" }, new.path);
+    let mut purpose = format!("{} {}", if new.upload { "uploads to" } else { "downloads of" }, new.path);
+    if args.password || args.password_stdin {
+        client.require_file_sharing().await?;
+        let password = secret::new_password(context, "the link", args.password_stdin).await?;
+        proto::account::check_password(&password).map_err(|reason| Failure::of(ErrorCode::Password, reason))?;
+        new.set_password(password);
+        purpose.push_str(" with a password");
+    }
     if args.dry_run {
         check_new(&client, &new).await?;
         check_bucket(&client, &new.path, args.expires).await?;
@@ -194,6 +208,7 @@ async fn list(context: &Context, path: Option<&str>, user: Option<&str>) -> Resu
             Some(max) => format!("downloads ({} of {max} used)", share.downloads),
             None => "downloads".to_owned(),
         };
+        let allows = if share.has_password { allows + " with a password" } else { allows };
         vec![share.id.clone(), share.user.clone(), console.name_out(&share.path), allows, time_left(share)]
     };
     let header = ["ID", "USER", "PATH", "ALLOWS", "EXPIRES IN"];

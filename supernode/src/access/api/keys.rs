@@ -17,6 +17,7 @@ use crate::access::access_key::{self, AccessKey};
 use crate::access::core::key_id::AccessKeyId;
 use crate::access::key::SEED_BYTES;
 use crate::access::key_details::{self, KeyDetails, SecretText};
+use crate::access::key_use;
 use crate::access::user::{self, User};
 use crate::api::serve::Call;
 use crate::core::refusal::Refusal;
@@ -164,6 +165,6 @@ pub(super) fn to_wire(
         created_wall_millis: key.created_wall_millis,
         expires_in_millis: key.millis_left(now),
         name: details.name,
-        ..Default::default()
+        last_used_wall_millis: key_use::last_wall_millis(tables, key.id)?,
     })
 }

@@ -16,6 +16,7 @@ pub(crate) mod set_password;
 pub(crate) mod set_quota;
 pub(crate) mod set_role;
 pub(crate) mod set_user_enabled;
+mod share_password;
 pub(crate) mod shares;
 pub(crate) mod sso;
 pub(crate) mod who_am_i;

@@ -13,6 +13,7 @@ use rusqlite::Connection;
 
 use super::change::commit;
 use super::session::{self, LoginSession};
+use super::share_password;
 use crate::access::core::key_id::AccessKeyId;
 use crate::access::key::SEED_BYTES;
 use crate::access::read;
@@ -33,7 +34,13 @@ pub(crate) async fn create(call: Call, request: wire::CreateShareRequest) -> Res
     let session = LoginSession::authenticate_at_level(&call, levels::SHARE_LINKS, FEATURES).await?;
     let context = &call.context;
     let wire::CreateShareRequest {
-        path, lifetime_millis, max_downloads, upload, secret_digest, explicit_lifetime, ..
+        path,
+        lifetime_millis,
+        max_downloads,
+        upload,
+        secret_digest,
+        explicit_lifetime,
+        password,
     } = request;
     // Below this level, no bucket limits the lifetime.
     let explicit_lifetime = explicit_lifetime && context.group.level() >= levels::SHARE_TARGETS;
@@ -48,11 +55,15 @@ pub(crate) async fn create(call: Call, request: wire::CreateShareRequest) -> Res
         key_id,
         key_secret,
         explicit_lifetime,
-        ..Default::default()
+        password_hash: share_password::hash(&call, session, password).await?,
     };
     // For a retry, the reply names the link that the first attempt created.
     let created = commit(&call, session, Change::CreateShare(change)).await?;
-    read_share(&call, created.key_id.ok_or_else(unexpected_reply)?).await
+    let share = read_share(&call, created.key_id.ok_or_else(unexpected_reply)?).await?;
+    if share.has_password {
+        share_password::trust_creator(&call, &share.id);
+    }
+    Ok(share)
 }
 
 pub(crate) async fn list(call: Call, request: wire::ListSharesRequest) -> Result<wire::ListSharesReply, RpcError> {
@@ -94,7 +105,7 @@ pub(crate) async fn revoke(call: Call, request: wire::RevokeShareRequest) -> Res
     })
 }
 
-/// Failed attempts cause no commit. They are not limited, because the secret cannot be guessed.
+/// A wrong secret causes no commit. Such attempts are not limited, because the secret cannot be guessed.
 pub(crate) async fn open(call: Call, request: wire::OpenShareRequest) -> Result<wire::OpenShareReply, RpcError> {
     call.require_gateway()?;
     call.context.confirm_level(levels::SHARE_LINKS, FEATURES).await?;
@@ -102,23 +113,28 @@ pub(crate) async fn open(call: Call, request: wire::OpenShareRequest) -> Result<
     if request.count_download {
         context.require_leader()?;
     }
+    let (id, secret) = (parse_share_id(&request.id), request.secret.clone());
     let query = move |tables: &Connection| {
-        let share = share::by_secret(tables, parse_share_id(&request.id), &request.secret)?;
+        let share = share::by_secret(tables, id, &secret)?;
         let user = share.creator(tables)?;
         Ok((split_refusal(share.check_usable(tables, &user, now))?, share, user))
     };
     let (usable, share, user) = context.read(query).await?;
     call.trail.identify(&user.name, Some(share.key.id));
+    if !request.count_download {
+        // Nobody is asked for the password of a link that has ended.
+        usable.clone().map_err(|refusal| call.trail.refuse(refusal))?;
+    }
+    let unlock = share_password::verify(&call, &share, &request).await?;
     let token = session::issue(context, &user, Some(&share.key))?.token;
     let shown = if request.count_download {
         let principal = Principal { user: user.id, generation: user.token_generation, login: share.key.id.login() };
         count_download(&call, LoginSession { principal, expires: now, public: false }, usable).await?
     } else {
-        usable.map_err(|refusal| call.trail.refuse(refusal))?;
         call.trail.record(Record { path: share.key.path.clone(), ..Record::default() });
         to_wire(&share, &user, now)
     };
-    Ok(wire::OpenShareReply { share: Some(shown), token, ..Default::default() })
+    Ok(wire::OpenShareReply { share: Some(shown), token, unlock })
 }
 
 async fn count_download(call: &Call, link: LoginSession, usable: Result<(), Refusal>) -> Result<wire::Share, RpcError> {
@@ -157,7 +173,7 @@ fn parse_share_id(id: &str) -> u64 {
     AccessKeyId::parse(id).map_or(0, AccessKeyId::login)
 }
 
-fn to_wire(Share { key, row }: &Share, user: &User, now: ClusterTime) -> wire::Share {
+fn to_wire(Share { key, row, password_hash }: &Share, user: &User, now: ClusterTime) -> wire::Share {
     wire::Share {
         id: key.id.to_string(),
         user: user.name.clone(),
@@ -168,6 +184,6 @@ fn to_wire(Share { key, row }: &Share, user: &User, now: ClusterTime) -> wire::S
         downloads: row.downloads,
         expires_in_millis: key.millis_left(now).unwrap_or(u64::MAX),
         created_wall_millis: key.created_wall_millis,
-        ..Default::default()
+        has_password: password_hash.is_some(),
     }
 }

@@ -1,6 +1,7 @@
 //! Adds and removes the rights of one grantee at one path.
 
 use common::path::RemotePath;
+use consensus::level_of_tables;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use proto::rights::{GRANT_PATH_BYTES_MAX, GRANTS_PER_BUCKET_MAX, Rights};
@@ -14,7 +15,7 @@ use crate::core::refusal::Refusal;
 use crate::files::tree::{self, PathLookup};
 use crate::machine::context::ApplyContext;
 use crate::machine::error::ApplyError;
-use crate::machine::fields;
+use crate::machine::{fields, levels};
 use crate::stores::kv_store;
 
 /// Returns whether the grant has changed.
@@ -30,16 +31,22 @@ pub(crate) fn change(at: ApplyContext<'_>, caller: Caller, command: &log::Change
     let before = grant::find(at.tables, &prefix, grantee)?.map_or(Rights::NONE, |grant| grant.rights);
     let rights = before.without(affected).union(added);
     if before.is_empty() && !rights.is_empty() {
-        check_new(at, &bucket, &path)?;
+        check_new(at, &bucket, &path, level_of_tables(at.tables)? >= levels::FILE_GRANTS)?;
     }
     grant::set(at.tables, &Grant { prefix, grantee, bucket: bucket.id, rights })?;
     Ok(rights != before)
 }
 
 /// Checks that `bucket` may get another grant, at `path`.
-pub(super) fn check_new(at: ApplyContext<'_>, bucket: &Bucket, path: &RemotePath) -> Result<(), ApplyError> {
+pub(super) fn check_new(
+    at: ApplyContext<'_>,
+    bucket: &Bucket,
+    path: &RemotePath,
+    allows_file: bool,
+) -> Result<(), ApplyError> {
     check_scope(at, bucket, path)?;
-    if matches!(tree::lookup(at.tables, bucket, path)?, PathLookup::File { .. } | PathLookup::BelowFile(_)) {
+    let found = tree::lookup(at.tables, bucket, path)?;
+    if matches!(found, PathLookup::BelowFile(_)) || (matches!(found, PathLookup::File { .. }) && !allows_file) {
         let refusal = Refusal::invalid(ErrorCode::Path, format!("{path} is not a directory"));
         return Err(refusal.hint("grant the rights on a bucket or directory").into());
     }

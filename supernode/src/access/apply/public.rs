@@ -45,7 +45,7 @@ pub(crate) fn change(at: ApplyContext<'_>, caller: Caller, command: &log::Change
     let kept = if ends_acl && !block.ignore_acls { of_acl } else { Rights::NONE };
     let rights = before.union(kept).without(removed).union(added);
     if before.is_empty() && !rights.is_empty() && !ends_acl {
-        check_new(at, &bucket, &path)?;
+        check_new(at, &bucket, &path, false)?;
     }
     if rights != before {
         set_policy_text(at, &bucket, "")?;

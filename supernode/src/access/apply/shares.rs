@@ -53,6 +53,10 @@ pub(crate) fn create(
     let id = access_keys::insert(at, caller.id, &key, wall_millis)?;
     ShareRow { id, secret_digest, parent: caller.key, max_downloads: command.max_downloads, downloads: 0 }
         .insert(at.tables)?;
+    if !command.password_hash.is_empty() {
+        let statement = "INSERT INTO share_passwords (key_id, password_hash) VALUES (?1, ?2)";
+        row::execute(at.tables, statement, (sql(id), &command.password_hash))?;
+    }
     if level_of_tables(at.tables)? >= levels::SHARE_TARGETS {
         Location::of(at.tables, &path)?.bind(at.tables, id, Some(at.now))?;
     }

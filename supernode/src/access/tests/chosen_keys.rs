@@ -1,11 +1,12 @@
 //! Access keys with a name, or with an id and a secret that an administrator chose.
 
+use proto::audit::v1::{Record, Source};
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
 use proto::rights::Rights;
 
 use crate::access::core::key_id::AccessKeyId;
-use crate::access::key_details;
+use crate::access::{key_details, key_use};
 use crate::audit::audit_log;
 use crate::machine::fixture::TestGroup;
 use crate::machine::levels;
@@ -62,4 +63,32 @@ fn chosen_id_is_audited_and_is_free_after_its_revocation() {
     assert!(!format!("{records:?} {details}").contains("sesame"));
     assert_eq!(group.change("root", Change::CreateKey(log::CreateKey { user: "bob".into(), ..chosen(2) })), "ok");
     assert_eq!(group.make_directory(&format!("ada:{login}"), "/ada/e"), "E_TOKEN_REVOKED");
+}
+
+/// The command that commits a login with the key `chosen(1)`.
+pub(crate) fn login(wall_millis: u64, denied: bool) -> log::command::Body {
+    let record = Record {
+        source: Some(Source { wall_millis, ..Source::default() }),
+        access_key_id: AccessKeyId::of_login(chosen(1).key_id).unwrap().to_string(),
+        action: "login".into(),
+        denied,
+        ..Record::default()
+    };
+    log::command::Body::AppendAudit(log::AppendAudit { records: vec![record] })
+}
+
+#[test]
+fn last_use_is_the_latest_successful_login() {
+    let (mut group, id) = (TestGroup::at_level(levels::CHOSEN_KEYS), AccessKeyId::of_login(chosen(1).key_id).unwrap());
+    group.change("root", Change::CreateKey(chosen(1)));
+    group.run(login(50, false)).unwrap();
+    group.migrate(levels::KEY_USE);
+    let times = [(40, true), (20, false), (10, false), (30, false)].map(|(millis, denied)| {
+        group.run(login(millis, denied)).unwrap();
+        key_use::last_wall_millis(&group.tables, id).unwrap()
+    });
+    assert_eq!(times, [None, Some(20), Some(20), Some(30)]);
+    group.change("root", Change::RevokeKey(id.login()));
+    group.run(login(60, false)).unwrap();
+    assert_eq!(group.count("key_uses"), 0);
 }

@@ -135,3 +135,21 @@ fn links_have_their_own_limit_and_revoking_all_ends_no_login() {
     group.change("ada", Change::RevokeKey(group.caller(&key).login_id));
     assert_eq!((group.count("shares"), group.caller("ada")), (0, login));
 }
+
+#[test]
+fn password_needs_its_level_and_is_deleted_with_the_link() {
+    let protected = |hash: &str| log::CreateShare { password_hash: hash.into(), ..link(1, "/ada") };
+    let mut group = TestGroup::at_level(levels::PUBLIC_READ);
+    assert_eq!(create(&mut group, "ada", protected("$a")), "E_FEATURE_LEVEL");
+    group.migrate(levels::LINK_PASSWORDS);
+    assert_eq!(create(&mut group, "ada", protected("$a")), "ok");
+    assert_eq!(share::by_login(&group.tables, id(1)).unwrap().unwrap().password_hash.unwrap(), "$a");
+    group.change("ada", Change::RevokeShare(id(1)));
+    assert_eq!(group.count("share_passwords"), 0);
+
+    let [first, retry, without] = ["$a", "$b", ""].map(|hash| {
+        let change = log::ChangeAccess { change: Some(Change::CreateShare(protected(hash))), ..Default::default() };
+        crate::core::fingerprint::of_request(&log::command::Body::ChangeAccess(change))
+    });
+    assert!(first == retry && first != without);
+}

@@ -125,11 +125,22 @@ fn grant_listings_show_managed_and_held_grants_once() {
 }
 
 #[test]
+fn grant_on_a_file_covers_only_that_file() {
+    let mut group = TestGroup::at_level(crate::machine::levels::PUBLIC_READ);
+    group.put("ada", "/ada/d/file");
+    assert_eq!(group.grant("ada", "/ada/d/file", "bob", Rights::WRITE), "E_PATH");
+    group.migrate(crate::machine::levels::FILE_GRANTS);
+    assert_eq!(group.grant("ada", "/ada/d/file", "bob", Rights::WRITE), "ok");
+    let codes = ["/ada/d/file", "/ada/d/file2", "/ada/d/file/x"].map(|path| group.try_put("bob", path, 1));
+    assert_eq!(codes, ["ok", "E_NOT_FOUND", "E_NOT_A_DIRECTORY"]);
+}
+
+#[test]
 fn bad_input_changes_nothing() {
     let mut group = TestGroup::new();
     group.put("ada", "/ada/file");
     group.change("root", Change::CreateGroup("team".into()));
-    for path in ["/", "ada", "/ada/../bob", "/ada/file", "/ada/file/x", &format!("/ada{}", "/abcdefgh".repeat(120))] {
+    for path in ["/", "ada", "/ada/../bob", "/ada/file/x", &format!("/ada{}", "/abcdefgh".repeat(120))] {
         assert_eq!(group.grant("root", path, "bob", Rights::READ), "E_PATH", "{path}");
     }
     assert_eq!(group.grant("root", "/missing", "bob", Rights::READ), "E_NOT_FOUND");

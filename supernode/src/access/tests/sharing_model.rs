@@ -126,7 +126,7 @@ impl Run {
                 let is_new =
                     !rights.is_empty() && model.grants.get(&(top.clone(), grantee)).is_none_or(|old| old.is_empty());
                 let allowed = model.may(actor, &top, Rights::MANAGE)
-                    && !(is_new && (model.is_file(&top) || model.is_below_file(&top)));
+                    && !(is_new && ((grantee == "*" && model.is_file(&top)) || model.is_below_file(&top)));
                 model.grants.extend(allowed.then(|| ((top.clone(), grantee), rights)));
                 (group.grant(&actor.login, &top, grantee, rights), allowed)
             }

@@ -75,6 +75,7 @@ fn populated_group() -> TestGroup {
     bench.create_key("ada", "/", Rights::READ).unwrap();
     let chosen = log::CreateKey { lifetime_millis: Some(1000), ..crate::access::tests::chosen_keys::chosen(1) };
     bench.change("root", log::change_access::Change::CreateKey(chosen));
+    bench.run(crate::access::tests::chosen_keys::login(1, false)).unwrap();
     bench.change("root", log::change_access::Change::CreateStore(crate::stores::tests::store("db", 7)));
     bench.put("ada", "/ada/d/y");
     bench.put_small("ada", "/ada/d/small", b"small");
@@ -209,6 +210,7 @@ fn read_everything(tables: &Connection) -> Result<(), ApplyError> {
         }
         for key in access_key::of_user(tables, one.id)? {
             key_details::of_key(tables, key.id)?;
+            crate::access::key_use::last_wall_millis(tables, key.id)?;
         }
         grant::held_below(tables, one.id, "/", Rights::ALL, 10)?;
         requests::find(tables, one.id, IdempotencyKey::new([9; 16]))?;

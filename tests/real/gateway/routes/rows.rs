@@ -90,6 +90,8 @@ const LINKS: &[Row] = &[
     ("GET /s/{secret}", ALL, |all, name| read(link(all, &file(all, name), false).1, CONTENT)),
     ("GET /s/{secret}", "NNNNNNNN", |all, name| read(link(all, &file(all, name), false).1 + "0", CONTENT)),
     ("GET /s/{secret}", "DDDDDDDD", |all, _| read(link(all, "/team/docs", true).1, CONTENT)),
+    ("GET /s/{secret}/{name}", ALL, |all, _| read(link(all, "/team/docs", false).1 + "/report.pdf", CONTENT)),
+    ("GET /s/{secret}/{name}", "DDDDDDDD", |all, _| read(link(all, "/team/docs", true).1 + "/report.pdf", CONTENT)),
     ("PUT /s/{secret}/{name}", ALL, |all, name| {
         change(format!("{}/{name}", link(all, "/team/docs", true).1)).body(json!(1)).with_file_probe(name)
     }),

@@ -9,6 +9,7 @@ use client::names::User;
 use common::path::RemotePath;
 
 use super::desired::DesiredState;
+use crate::commands::grant::is_file_grant;
 use crate::output::failure::Failure;
 use crate::transfer::destination;
 
@@ -20,7 +21,7 @@ pub(super) struct CurrentState {
     pub(super) groups: BTreeMap<String, BTreeSet<String>>,
     /// All existing grants in the buckets for which the input file lists a grant.
     pub(super) grants: BTreeMap<(RemotePath, Grantee), Rights>,
-    /// The grant paths that name a file or lie below a file. Only grants that would add rights are checked.
+    /// The grant paths that lie below a file, or name one for everyone. Only grants that would add rights are checked.
     pub(super) files: BTreeSet<RemotePath>,
     /// The access keys of the users for whom the input file lists a key, by id in lower case.
     pub(super) keys: BTreeMap<String, AccessKey>,
@@ -68,8 +69,9 @@ impl CurrentState {
                 }
             }
             if !current.grants.get(&key).copied().unwrap_or_default().contains(grant.rights)
-                && checked.insert(path.clone())
-                && destination::find_nearest(client, path).await?.is_some_and(|entry| entry.is_file())
+                && checked.insert((path.clone(), key.1 == Grantee::Everyone))
+                && let Some(file) = destination::find_nearest(client, path).await?.filter(|entry| entry.is_file())
+                && !is_file_grant(client, &file.path, path, &key.1).await?
             {
                 current.files.insert(path.clone());
             }

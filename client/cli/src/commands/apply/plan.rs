@@ -204,7 +204,7 @@ impl<'a> Planner<'a> {
             return refuse("there is no such bucket");
         };
         if !from.contains(to) && self.current.files.contains(&path) {
-            return refuse("a grant needs a bucket or a directory, not a file");
+            return refuse("this grant needs a bucket or a directory, not a file");
         }
         let is_private = path.bucket().is_some_and(|bucket| self.private_buckets.contains(bucket));
         if grantee == Grantee::Everyone && !from.contains(to) && is_private {
