@@ -99,7 +99,7 @@ function nodeTile(node, cluster, showLoad) {
     { name: nodeButton(cluster.name, node), state, leads: name === cluster.leader, address: control, age },
     showLoad && toneOf(state) !== "bad" && gauges({ CPU: load.cpu_permille, RAM: load.memory_permille, Disk: disk }),
     node.needed_because && h("small", {}, capitalize(node.needed_because)),
-    showLoad && h("small", {}, `${count(copies, "replica")} · ${bytes(load.free_bytes)} free`),
+    showLoad && state !== "no_report" && h("small", {}, `${count(copies, "replica")} · ${bytes(load.free_bytes)} free`),
     ...disks.map(({ path, failing }) => failing && h("p", "notice bad", `Disk ${path} is failing`)),
   );
 }

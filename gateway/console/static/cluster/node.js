@@ -91,14 +91,14 @@ function describeDisk(disk) {
     : disk.draining
       ? "The disk is draining."
       : disk.refuses_because;
-  const verified =
-    typeof disk.unverified_millis === "number" && ` · verified within ${duration(disk.unverified_millis)}`;
+  const verified = typeof disk.unverified_millis === "number" && `Verified within ${duration(disk.unverified_millis)}`;
   return h(
     "div",
     "server stack tight",
     h("h3", {}, disk.path),
     gauge(`${bytes(disk.used_bytes)} used, ${bytes(disk.free_bytes)} free`, 1 - disk.free_bytes / disk.capacity_bytes),
-    h("small", {}, latencies.map(([name, micros]) => `${name} ${(micros / 1000).toFixed(1)} ms`).join(" · "), verified),
+    h("small", {}, latencies.map(([name, micros]) => `${name} ${(micros / 1000).toFixed(1)} ms`).join(" · ")),
+    verified && h("small", {}, verified),
     trouble && h("p", `notice ${disk.failing ? "bad" : "warn"}`, capitalize(trouble)),
   );
 }

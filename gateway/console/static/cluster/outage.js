@@ -9,8 +9,8 @@ import { clusterPage } from "./page.js";
 export async function showOutage() {
   const status = await fetchStatus().catch(() => undefined);
   if (!status || status.names.leader) return false;
-  // Only administrators receive the capacity of a cluster.
-  const isAdmin = status.clusters.some(({ load }) => load.capacity_bytes > 0);
+  // Only administrators receive the state of replication.
+  const isAdmin = Boolean(status.replication);
   const page = clusterPage({ isAdmin, signal: new AbortController().signal }, ({ names }) => {
     if (names.leader) location.reload();
   });

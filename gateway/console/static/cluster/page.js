@@ -10,7 +10,7 @@ import { serverMap } from "./map.js";
 import { fetchStatus, healthBadge, TONES } from "./monitor.js";
 import { openNode } from "./node.js";
 import { replicationProgress } from "./progress.js";
-import { expireStatus } from "./staleness.js";
+import { expireStatus, hasRecentReport } from "./staleness.js";
 import { Throughput } from "./throughput.js";
 import { tierTable } from "./tiers.js";
 
@@ -98,7 +98,7 @@ function figures(status, isAdmin) {
     "figures",
     figure(isAdmin ? "Files" : "Your files", status.files.toLocaleString()),
     figure("Stored", bytes(status.logical_bytes)),
-    isAdmin && figure("Free on disks", bytes(free)),
+    isAdmin && figure("Free on disks", status.clusters.every(hasRecentReport) ? bytes(free) : "Unknown"),
     figure("Live nodes", `${nodes.filter((node) => node.state === "live").length} of ${nodes.length}`),
   );
 }
