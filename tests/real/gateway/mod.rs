@@ -8,6 +8,7 @@ mod home;
 mod limits;
 mod links;
 mod local;
+mod outage;
 mod publishing;
 mod resumable;
 mod role;
