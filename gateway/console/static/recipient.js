@@ -1,13 +1,14 @@
 // The page that the recipient of a share link sees. It needs no account.
 
-import { hasStatus, request, sendBlob } from "./api/http.js";
+import { hasStatus, Problem, queryString, request, sendBlob } from "./api/http.js";
 import { encodePath } from "./api/paths.js";
-import { fileIcon, kindOf } from "./files/kinds.js";
+import { fileIcon, kindOf, pathLabel } from "./files/kinds.js";
 import { preview } from "./files/preview.js";
 import { button } from "./ui/buttons.js";
 import { fill, h } from "./ui/dom.js";
 import { emptyState, errorState, loading, toasts } from "./ui/feedback.js";
-import { bytes, count, describe, duration } from "./ui/format.js";
+import { bytes, count, date, describe, duration } from "./ui/format.js";
+import { field, form, input } from "./ui/forms.js";
 import { heading } from "./ui/heading.js";
 import { brand, icon } from "./ui/icons.js";
 import { acceptDrops, choose } from "./uploads/sources.js";
@@ -15,35 +16,114 @@ import { acceptDrops, choose } from "./uploads/sources.js";
 /** @import { LinkInfo } from "./api/documents.js" */
 /** @import { LocalFiles } from "./uploads/sources.js" */
 
-const link = location.pathname.replace(/\/$/, "");
+const ENTRIES_PER_PAGE = 200;
+
+/** The link, or an entry in its folder. */
+const link = location.pathname.replace(/\/+$/, "");
+const [, , secret, ...below] = link.split("/");
 const card = h("div", "card stack", loading());
 fill(document.body, h("main", "centred stack", brand(), card), toasts);
 show();
 
-async function show() {
-  try {
-    /** @type {LinkInfo} */
-    const info = await (await request(`${link}?info=true`)).json();
-    fill(card, ...(info.kind === "upload" ? uploadView(info) : downloadView(info)));
-  } catch (error) {
-    const advice = "It has expired, reached its download limit or been revoked. Ask the sender for a new link.";
-    const ended = hasStatus(error, 401, 403, 404, 410) && emptyState("link", "This link no longer works", advice);
-    fill(card, h("h1", "visually-hidden", "Shared link"), ended || errorState(error, show));
-  }
+/** @param {string | null} [page_token] @param {Record<string, string>} [headers] @returns {Promise<LinkInfo>} */
+async function describeLink(page_token, headers) {
+  return (await request(link + queryString({ info: true, limit: ENTRIES_PER_PAGE, page_token }), { headers })).json();
 }
 
 /** @param {LinkInfo} info */
-function downloadView({ name, kind, size, expires_in_millis, downloads_left }) {
+function render(info) {
+  fill(card, ...(info.kind === "upload" ? uploadView(info) : downloadView(info)));
+}
+
+async function show() {
+  try {
+    render(await describeLink());
+  } catch (error) {
+    const code = error instanceof Problem && error.code;
+    if (code === "E_SHARE_PASSWORD") return askForPassword();
+    const advice = "It has expired, reached its download limit or been revoked. Ask the sender for a new link.";
+    let state = hasStatus(error, 401, 403, 404, 410) && emptyState("link", "This link no longer works", advice);
+    if (below.length > 0 && code && ["E_NOT_FOUND", "E_DENIED", "E_PATH"].includes(code)) {
+      const back = h("a", { class: "button", href: `/s/${secret}` }, "Open the link");
+      state = emptyState("folder", "Not found", "The link has no such file or folder.", back);
+    }
+    fill(card, h("h1", "visually-hidden", "Shared link"), state || errorState(error, show));
+  }
+}
+
+/** The gateway answers the right password with a cookie, which covers all later requests. */
+function askForPassword() {
+  const password = input({ type: "password", required: true });
+  async function submit() {
+    const credentials = btoa(String.fromCharCode(...new TextEncoder().encode(`:${password.value}`)));
+    try {
+      render(await describeLink(null, { Authorization: `Basic ${credentials}` }));
+    } catch (error) {
+      password.select();
+      throw error;
+    }
+  }
+  const title = heading("This link needs a password", "Ask the sender if you do not have it.");
+  fill(card, title, form([field("Password", password)], h("button", "button primary", "Open"), submit));
+  password.focus();
+}
+
+/** @param {LinkInfo} info */
+function downloadView({ name, link_name, kind, size, expires_in_millis, downloads_left, entries }) {
   const isLimited = typeof downloads_left === "number";
   const facts = [kind === "file" ? bytes(size ?? 0) : "Folder", `Expires in ${duration(expires_in_millis)}`];
   if (isLimited) facts.push(`${count(downloads_left, "download")} left`);
   const label = kind === "file" ? "Download" : "Download as zip";
   const download = h("a", { class: "button primary", href: `${link}?download=true` }, icon("download"), label);
+  const crumbs = below.length > 0 && breadcrumbs(link_name);
+  if (entries) return [crumbs, heading(name, facts.join(" · "), download), folderView(entries)];
   // A preview would use up a download, and a frame for a PDF would receive this page instead of the file.
-  if (isLimited || kind !== "file" || ["file", "pdf"].includes(kindOf(name))) {
-    return [fileIcon(name, kind), heading(name, facts.join(" · ")), download];
+  if (isLimited || ["file", "pdf"].includes(kindOf(name))) {
+    return [crumbs, fileIcon(name, kind), heading(name, facts.join(" · ")), download];
   }
-  return [heading(name, facts.join(" · "), download), preview(name, size ?? 0, link)];
+  return [crumbs, heading(name, facts.join(" · "), download), preview(name, size ?? 0, link)];
+}
+
+/** @param {string} top The name of the shared folder. */
+function breadcrumbs(top) {
+  const crumbs = [top, ...below.map(decodeURIComponent)].flatMap((name, depth) => [
+    depth > 0 && icon("right"),
+    h("a", { class: "clip", href: ["/s", secret, ...below.slice(0, depth)].join("/") }, name),
+  ]);
+  return h("nav", { class: "crumbs row wrap", "aria-label": "Path" }, ...crumbs);
+}
+
+/** @param {NonNullable<LinkInfo["entries"]>} page */
+function folderView(page) {
+  if (page.items.length === 0 && !page.next_page_token)
+    return emptyState("folder", "This folder is empty", "It has no files yet.");
+  const body = h("tbody");
+  const more = button("Show more", async () => {
+    const shown = page;
+    const next = (await describeLink(shown.next_page_token)).entries;
+    if (!next || page !== shown) return;
+    const first = body.rows.length;
+    append((page = next));
+    body.rows[first]?.querySelector("a")?.focus();
+  });
+  /** @param {typeof page} loaded */
+  function append({ items, next_page_token }) {
+    for (const { name, kind, size, modified_millis } of items) {
+      const href = `${link}/${encodeURIComponent(name)}`;
+      const save = { class: "button quiet", href: `${href}?download=true`, "aria-label": `Download ${name}` };
+      const cells = [
+        h("td", {}, h("a", { href }, pathLabel(name, kind))),
+        h("td", { "data-label": "Size" }, typeof size === "number" && bytes(size)),
+        h("td", { "data-label": "Modified" }, date(modified_millis)),
+        h("td", "actions", h("div", "row end grow", h("a", save, icon("download")))),
+      ];
+      body.append(h("tr", {}, ...cells));
+    }
+    more.hidden = !next_page_token;
+  }
+  append(page);
+  const labels = ["Name", "Size", "Modified", h("span", "visually-hidden", "Actions")].map((text) => h("th", {}, text));
+  return h("div", "stack", h("div", "card table", h("table", {}, h("thead", {}, h("tr", {}, ...labels)), body)), more);
 }
 
 /** @param {LinkInfo} info */

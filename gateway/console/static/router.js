@@ -11,6 +11,7 @@ import { clusterPage } from "./cluster/page.js";
 import { storesPage } from "./cluster/stores.js";
 import { folderPage, uploadTo } from "./files/folder.js";
 import { searchPage } from "./files/search.js";
+import { sharedWithMePage } from "./files/shared-with-me.js";
 import { sharesPage } from "./files/shares.js";
 import { trashPage } from "./files/trash.js";
 import { fill, h } from "./ui/dom.js";
@@ -35,6 +36,7 @@ import { acceptDrops } from "./uploads/sources.js";
 export const SECTIONS = {
   Storage: [
     { id: "files", label: "Files", symbol: "folder", render: folderPage },
+    { id: "shared", label: "Shared with me", symbol: "group", render: sharedWithMePage },
     { id: "search", label: "Search", symbol: "search", render: searchPage },
     { id: "shares", label: "Share links", symbol: "link", render: sharesPage },
     { id: "trash", label: "Trash", symbol: "trash", render: trashPage },

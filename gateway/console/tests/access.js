@@ -39,17 +39,24 @@ scenario("a new user reads a folder through a group's grant and with an access k
   await see(ann, "You do not have access");
   assert.equal(await ann.getByRole("link", { name: "Audit log" }).count(), 0);
   await chooseFromMenu(ann, "Account of ann", "Change password");
-  await submit(ann, "Save", { "New password": `new ${password}`, "Repeat the password": `new ${password}` });
+  await checkAccessibility(ann);
+  const changed = `new ${password}`;
+  await submit(ann, "Save", { "Current password": password, "New password": changed, "Repeat the password": changed });
   await visit(ann, "keys");
   await button(ann, "New key").click();
   await submit(ann, "Create", { Name: "nightly", Path: folder });
   const key = `${await ann.getByLabel("Key ID").inputValue()}:${await ann.getByLabel("Secret").inputValue()}`;
-  await see(ann, "nightly");
+  await see(ann, "Not recorded");
+  assert.match(await ann.getByLabel("WebDAV address").inputValue(), /\/dav\/$/);
+  await checkAccessibility(ann);
   await ann.context().clearCookies();
   const response = await ann.request.get(`/api/v1/files${folder}/plan.txt`, {
     headers: { Authorization: `Basic ${btoa(key)}` },
   });
   assert.equal(await response.text(), "Ship on Friday");
+  await visit(page, "keys?user=ann");
+  while (await page.getByText("Not recorded").count()) await visit(page, "keys?user=ann");
+  await see(page, "nightly");
 });
 
 scenario("a grant to everyone marks the files and gives them a public URL", async (page, folder) => {

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { fileURLToPath } from "node:url";
 import {
+  api,
   button,
   checkAccessibility,
   chooseFromMenu,
@@ -10,6 +11,7 @@ import {
   newPage,
   scenario,
   see,
+  store,
   stored,
   submit,
   visit,
@@ -26,9 +28,10 @@ async function seekAndPlay(page) {
   assert.ok((await video.evaluate((element) => element.played.start(element.played.length - 1))) > 19);
 }
 
-/** Submits the share dialog, and opens the link without a session. */
-async function openLink(page, fields) {
-  await submit(page, "Create link", fields);
+/** Creates a link in the share dialog, and opens it without a session. */
+async function openLink(page, fields = {}) {
+  for (const [label, value] of Object.entries(fields)) await page.getByLabel(label, { exact: true }).fill(value);
+  await button(page, "Create link").click();
   const recipient = await newPage();
   await recipient.goto(await page.getByLabel("Link", { exact: true }).inputValue());
   return recipient;
@@ -79,4 +82,80 @@ scenario("an upload link accepts a file and never replaces it", async (page, fol
   await see(recipient, "This name is taken");
   await checkAccessibility(recipient);
   assert.equal(`${await stored(page, `${folder}/reply.txt`)}`, "first");
+});
+
+scenario("a folder link is browsed after its password, and errors are pages", async (page, folder) => {
+  await store(page, `${folder}/a b#?/notes.txt`, "Ship on Friday");
+  await visit(page, `files${folder}`);
+  await chooseFromMenu(page, "Folder actions", "Share");
+  const recipient = await openLink(page, { Password: "sésame 🔑 1" });
+  await see(page, "0 downloads");
+  await checkAccessibility(page);
+  const link = recipient.url();
+
+  await recipient.goto(`${link}?download=true`);
+  await checkAccessibility(recipient);
+  await recipient.getByRole("link", { name: "Enter the password" }).click();
+  await recipient.getByLabel("Password").fill("wrong");
+  await recipient.keyboard.press("Enter");
+  await see(recipient.getByRole("alert"), "is wrong");
+  await checkAccessibility(recipient);
+  await recipient.getByLabel("Password").fill("sésame 🔑 1");
+  await recipient.keyboard.press("Enter");
+  await recipient.getByRole("link", { name: "a b#?", exact: true }).click();
+  await see(recipient, "notes.txt");
+  await checkAccessibility(recipient);
+  await recipient.getByRole("link", { name: "notes.txt", exact: true }).click();
+  await see(recipient, "Ship on Friday");
+  assert.equal(await recipient.evaluate(() => document.cookie), "");
+  await recipient.getByRole("navigation").getByRole("link").first().click();
+  await see(recipient, "Download as zip");
+  await recipient.goto(`${link}/missing`);
+  await see(recipient, "The link has no such file");
+  await checkAccessibility(recipient);
+
+  assert.equal((await recipient.goto(`/api/v1/files${folder}/missing`)).status(), 401);
+  await recipient.getByRole("link", { name: "Log in" }).click();
+  await see(recipient, "Use your DBFS account.");
+});
+
+scenario("a shared file appears under Shared with me, and its editor replaces it", async (page, folder) => {
+  const [path, password] = [`${folder}/plan.txt`, crypto.randomUUID()];
+  await store(page, path, "first");
+  await store(page, `${folder}/private.txt`, "hidden");
+  await api(page, "POST", "users", { name: "eli", password });
+  await api(page, "PATCH", "grants", { path: folder, user: "admin", add: ["read"] });
+  await visit(page, `files${folder}`);
+  await chooseFromMenu(page, "Actions for plan.txt", "Share");
+  await see(page, `read · From ${folder}`);
+  await page.getByLabel("Name", { exact: true }).fill("eli");
+  await button(page, "Add").click();
+  await page.getByLabel("Access of eli").waitFor();
+  await Promise.all([
+    page.waitForResponse((response) => response.request().method() === "PATCH"),
+    page.getByLabel("Access of eli").selectOption("Editor"),
+  ]);
+  await checkAccessibility(page);
+
+  const eli = await newPage();
+  await api(eli, "POST", "session", { user: "eli", password });
+  await visit(eli, "shared");
+  await see(eli, "Editor");
+  const [chooser] = await Promise.all([eli.waitForEvent("filechooser"), button(eli, "Replace plan.txt").click()]);
+  await chooser.setFiles(await localFile("other.txt", "second"));
+  await submit(eli, "Replace");
+  await see(eli, "Uploaded");
+  await checkAccessibility(eli);
+  await eli.getByRole("link", { name: "plan.txt" }).click();
+  await see(eli, "second");
+  assert.equal(await eli.getByText("private.txt").count(), 0);
+  await button(eli.getByRole("dialog"), "Share").click();
+  await see(eli, "You see only your own access.");
+  assert.equal(await button(eli, "Add").count(), 0);
+  await checkAccessibility(eli);
+
+  await button(page, "Remove eli").click();
+  await page.getByLabel("Access of eli").waitFor({ state: "detached" });
+  await visit(eli, "shared");
+  await see(eli, "Nothing is shared with you");
 });

@@ -31,6 +31,7 @@ pub(super) struct AccessKey {
     #[schema(required)]
     expires_in_millis: Option<u64>,
     /// When the key last logged in. Null if no use is recorded.
+    #[schema(required)]
     last_used_millis: Option<u64>,
 }
 

@@ -1,7 +1,7 @@
 //! The routes for the recipients of share links.
 //!
-//! Invariants (P9): the link's token never leaves the gateway, and no response names the shared path or a user. Every response
-//! with content counts against the link's limit before its first byte is sent.
+//! Invariants (P9): the link's token never leaves the gateway, and no response names the shared path or a user. Every
+//! response with content counts against the link's limit before its first byte is sent.
 
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, Method, StatusCode, header};

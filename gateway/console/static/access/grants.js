@@ -60,7 +60,7 @@ export function grantsPage({ user, signal }) {
       thenReload(() => create(user)),
     ),
   );
-  return [heading("Grants", "The rights of users, groups and everyone on buckets and folders.", actions), element];
+  return [heading("Grants", "The rights of users, groups and everyone at a path.", actions), element];
 }
 
 /** @param {string} user */

@@ -1,17 +1,17 @@
 // Access keys for programs.
 
-import { send } from "../api/http.js";
+import { get, send } from "../api/http.js";
 import { createButton } from "../ui/buttons.js";
 import { ask, confirmAction, openDialog } from "../ui/dialogs.js";
 import { h } from "../ui/dom.js";
 import { badge, emptyState } from "../ui/feedback.js";
-import { DAY_MILLIS, duration } from "../ui/format.js";
+import { date, DAY_MILLIS, duration } from "../ui/format.js";
 import { copyField, field, input } from "../ui/forms.js";
 import { heading } from "../ui/heading.js";
 import { table } from "../ui/table.js";
 import { rightBadges, rightsField } from "./rights.js";
 
-/** @import { AccessKey } from "../api/documents.js" */
+/** @import { AccessKey, Session } from "../api/documents.js" */
 
 /** @param {import("../router.js").Context} context */
 export function keysPage({ user: caller, query, signal }) {
@@ -20,12 +20,13 @@ export function keysPage({ user: caller, query, signal }) {
     route: "keys",
     query: { user },
     signal,
-    empty: emptyState("key", "No access keys", "Create a key to use DBFS from curl or a script without a password."),
+    empty: emptyState("key", "No access keys", "Create a key to use DBFS from S3 tools, WebDAV or a script."),
     cells: (/** @type {AccessKey} */ key) => ({
-      "Key ID": h("code", {}, key.access_key_id),
-      Name: key.name,
+      Key: h("div", {}, key.name && h("div", {}, h("strong", {}, key.name)), h("code", {}, key.access_key_id)),
       Path: h("span", "path", key.path),
       Rights: rightBadges(key.rights),
+      Created: date(key.created_millis),
+      "Last used": key.last_used_millis ? date(key.last_used_millis) : h("span", "muted", "Not recorded"),
       Expires: expiry(key.expires_in_millis),
     }),
     actions: ({ access_key_id: id }) => [[`Revoke ${id}`, "trash", () => revoke(id)]],
@@ -45,6 +46,8 @@ function expiry(millis) {
 
 /** @param {string | null} user Null for the caller. @param {string} home */
 async function create(user, home) {
+  /** @type {Session} */
+  const { s3_url, webdav_url } = await get("session");
   const name = input({ placeholder: "Optional" });
   const path = input({ value: home, required: true });
   const days = input({ type: "number", min: 1, value: 90, placeholder: "Unlimited" });
@@ -73,6 +76,9 @@ async function create(user, home) {
     note,
     copyField("Key ID", key.access_key_id),
     copyField("Secret", key.secret_access_key),
+    s3_url && copyField("S3 endpoint", s3_url),
+    copyField("WebDAV address", webdav_url),
+    h("small", {}, "For WebDAV and the REST API, the key ID is the user name, and the secret is the password."),
   );
 }
 

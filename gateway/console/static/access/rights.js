@@ -13,6 +13,12 @@ const RIGHTS = {
   manage: "change grants",
 };
 
+/** @type {Record<string, string[]>} */
+export const PRESETS = { Viewer: ["list", "read"], Editor: ["list", "read", "write", "delete"] };
+
+/** @param {string[]} rights In the order of the API. */
+export const presetOf = (rights) => Object.keys(PRESETS).find((name) => `${PRESETS[name]}` === `${rights}`) ?? "Custom";
+
 /** @param {string[]} rights */
 export const rightBadges = (rights) => h("div", "row wrap tight", ...rights.map((right) => badge(right, "accent")));
 

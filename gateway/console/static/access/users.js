@@ -80,12 +80,17 @@ function remove({ name }) {
 
 /** Changes the caller's own password. @param {string} user */
 export function changePassword(user) {
+  const current = input({ type: "password", autocomplete: "current-password", required: true });
   const [password, repeated] = [newPassword(), newPassword()];
   async function submit() {
     if (password.value !== repeated.value) throw new Error("The passwords differ.");
-    await send("PATCH", `users/${user}`, { password: password.value });
+    await send("PATCH", `users/${user}`, { current_password: current.value, password: password.value });
     await send("POST", "session", { user, password: password.value });
   }
-  const fields = [field("New password", password, "Your other logins end."), field("Repeat the password", repeated)];
+  const fields = [
+    field("Current password", current),
+    field("New password", password, "Your other logins end."),
+    field("Repeat the password", repeated),
+  ];
   return ask({ title: "Change password", action: "Save", fields, submit });
 }

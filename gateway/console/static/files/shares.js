@@ -1,49 +1,64 @@
-// Creates, lists and revokes share links.
+// The dialog that shares a file, folder or bucket, and the page of all share links.
 
-import { send } from "../api/http.js";
-import { nameOf } from "../api/paths.js";
-import { ask, confirmAction, openDialog } from "../ui/dialogs.js";
-import { h } from "../ui/dom.js";
-import { badge, emptyState } from "../ui/feedback.js";
+import { get } from "../api/http.js";
+import { Pages } from "../api/pages.js";
+import { contains, nameOf } from "../api/paths.js";
+import { openDialog } from "../ui/dialogs.js";
+import { fill, h } from "../ui/dom.js";
+import { emptyState, errorState, loading } from "../ui/feedback.js";
 import { filters } from "../ui/filters.js";
-import { DAY_MILLIS, duration, HOUR_MILLIS } from "../ui/format.js";
-import { copyField, field, input, select } from "../ui/forms.js";
+import { duration } from "../ui/format.js";
+import { input } from "../ui/forms.js";
 import { heading } from "../ui/heading.js";
 import { table } from "../ui/table.js";
 import { pathLabel } from "./kinds.js";
+import { linkBadges, linksSection, revoke } from "./share-links.js";
+import { peopleSection } from "./share-people.js";
 
-/** @import { Share } from "../api/documents.js" */
+/** @import { Bucket, Explanation, Share } from "../api/documents.js" */
+/**
+ * @typedef {object} Sharing What the sections of the dialog know about the shared entry.
+ * @property {string} path
+ * @property {boolean} isFile
+ * @property {string} user The caller.
+ * @property {string[]} rights The caller's rights, without those that everyone has.
+ * @property {Bucket | undefined} bucket
+ * @property {<T extends {path: string}>(route: string, query?: import("../api/http.js").Query) => Promise<T[]>} covering
+ *   Lists the grants or links at the path and its ancestors.
+ * @property {() => unknown} onChange
+ */
 
-const LIFETIMES = [HOUR_MILLIS, DAY_MILLIS, 7 * DAY_MILLIS, 30 * DAY_MILLIS];
+/** @param {{path: string, kind: string}} entry @param {() => unknown} onChange Runs after each change. */
+export async function openShareDialog({ path, kind }, onChange = () => {}) {
+  const content = h("div", "stack", loading());
+  const dialog = openDialog(`Share ${nameOf(path)}`, content);
+  dialog.classList.add("sharing");
+  const closing = new AbortController();
+  dialog.addEventListener("close", () => closing.abort());
+  const bucketName = path.split("/")[1];
 
-/** @param {{path: string, kind: string}} entry */
-export async function share({ path, kind }) {
-  const mode = select([
-    ["download", "Download the folder"],
-    ["upload", "Upload files into the folder"],
-  ]);
-  /** @type {[number, string][]} */
-  const lifetimes = LIFETIMES.map((millis) => [millis, duration(millis)]);
-  const lifetime = select([[0, "Default (7 days, or the bucket's limit)"], ...lifetimes], 0);
-  const limit = input({ type: "number", min: 1, placeholder: "Unlimited" });
-  const limitField = field("Download limit", limit, "A link with a limit shows no preview.");
-  mode.addEventListener("change", () => (limitField.hidden = limit.disabled = mode.value === "upload"));
-  let secret = "";
-  async function submit() {
-    const upload = mode.value === "upload";
-    const max_downloads = upload || !limit.value ? undefined : Number(limit.value);
-    ({ secret } = await send("POST", "shares", {
-      path,
-      upload,
-      max_downloads,
-      expires_in_millis: Number(lifetime.value) || undefined,
-    }));
+  /** @type {Sharing["covering"]} */
+  async function covering(route, query) {
+    const pages = new Pages(route, { path: `/${bucketName}`, ...query }, closing.signal);
+    await pages.load(Infinity);
+    return pages.items.filter((item) => contains(item.path, path));
   }
-  const fields = [kind !== "file" && field("Recipients can", mode), field("Expires after", lifetime), limitField];
-  if (!(await ask({ title: `Share ${nameOf(path)}`, action: "Create link", fields, submit }))) return;
-  const note = h("p", "muted", "Anyone with this link can use it without an account. It is shown only once.");
-  // This origin is known to be reachable, unlike the gateway's own URL behind a proxy or a forwarded port.
-  openDialog("Your link is ready", note, copyField("Link", `${location.origin}/s/${secret}`));
+
+  async function show() {
+    try {
+      /** @type {[Explanation, {items: Bucket[]}]} */
+      const [own, buckets] = await Promise.all([get("grants/explain", { path }), get("buckets")]);
+      const granted = own.grants.flatMap((grant) => (grant.everyone ? [] : grant.rights));
+      const rights = own.admin || own.owner ? own.rights : granted;
+      const bucket = buckets.items.find(({ name }) => name === bucketName);
+      const sharing = { path, isFile: kind === "file", user: own.user, rights, bucket, covering, onChange };
+      fill(content, ...(await Promise.all([peopleSection(sharing), linksSection(sharing)])));
+      content.querySelector("input")?.focus();
+    } catch (error) {
+      fill(content, errorState(error, show));
+    }
+  }
+  await show();
 }
 
 /** @param {import("../router.js").Context} context */
@@ -57,7 +72,7 @@ export function sharesPage({ query, signal }) {
     cells: (/** @type {Share} */ link) => ({
       Path: pathLabel(link.path, link.directory ? "directory" : "file"),
       "Created by": link.user,
-      Type: link.upload ? badge("Upload", "good") : badge("Download", "accent"),
+      Type: h("div", "row wrap tight", ...linkBadges(link)),
       Downloads: !link.upload && `${link.downloads}${link.max_downloads ? ` of ${link.max_downloads}` : ""}`,
       Expires: `in ${duration(link.expires_in_millis)}`,
     }),
@@ -71,9 +86,4 @@ export function sharesPage({ query, signal }) {
   ];
 }
 
-/** @param {Share} link */
-function revoke({ id, path }) {
-  return confirmAction("Revoke", `the link to ${nameOf(path)}`, "The link stops working.", () =>
-    send("DELETE", `shares/${id}`),
-  );
-}
+export { openShareDialog as share };
