@@ -11,6 +11,7 @@ use super::grant::{self, Grant};
 use super::rules::{self, LISTING_GRANTS_MAX};
 use super::share::{self, Share};
 use super::{public, share_target};
+use crate::buckets::bucket;
 use crate::machine::error::ApplyError;
 
 /// Up to `limit` grants at or below `path`, ordered by prefix and grantee, starting after the pair `after`.
@@ -32,14 +33,41 @@ pub(crate) fn list(
         let after = found.last().map_or(after, |last| (&last.prefix, last.grantee));
         found.extend(grant::below(tables, &format!("{base}{subtree}"), after, limit - found.len())?);
     }
-    let held = grant::held_below(tables, caller.id, &base, Rights::ALL, LISTING_GRANTS_MAX + 1)?;
-    rules::check_listing_size(path, held.len())?;
-    let scope = grant::prefix_of(&rules::key_scope(tables, caller)?.0);
-    found.extend(held.into_iter().filter(|grant| grant.prefix.starts_with(&scope) && grant.position() > after));
+    found.extend(held(tables, caller, path, after)?);
     found.sort_by(|one, other| one.position().cmp(&other.position()));
     found.dedup_by(|one, other| one.position() == other.position());
     found.truncate(limit);
     Ok(found)
+}
+
+/// Like [`list`], for the grants to `caller` and their groups in the buckets of other users.
+pub(crate) fn list_held(
+    tables: &Connection,
+    caller: Caller,
+    path: &RemotePath,
+    after: (&str, UserId),
+    limit: usize,
+) -> Result<Vec<Grant>, ApplyError> {
+    let own: Vec<_> = bucket::of_owner(tables, caller.id)?.iter().map(|bucket| bucket.id).collect();
+    let mut found = held(tables, caller, path, after)?;
+    found.retain(|grant| !own.contains(&grant.bucket));
+    found.sort_by(|one, other| one.position().cmp(&other.position()));
+    found.truncate(limit);
+    Ok(found)
+}
+
+/// The grants to `caller` and their groups at or below `path` that follow `after`, in no order.
+fn held(
+    tables: &Connection,
+    caller: Caller,
+    path: &RemotePath,
+    after: (&str, UserId),
+) -> Result<Vec<Grant>, ApplyError> {
+    let mut held = grant::held_below(tables, caller.id, &grant::prefix_of(path), Rights::ALL, LISTING_GRANTS_MAX + 1)?;
+    rules::check_listing_size(path, held.len())?;
+    let scope = grant::prefix_of(&rules::key_scope(tables, caller)?.0);
+    held.retain(|grant| grant.prefix.starts_with(&scope) && grant.position() > after);
+    Ok(held)
 }
 
 /// The grants to everyone at `path` and its ancestors. A caller without a right of their own at or below `path` sees

@@ -84,6 +84,7 @@ pub(crate) fn entry(entry: Entry) -> wire::Entry {
         modified_wall_millis: entry.modified_wall_millis,
         owner: entry.owner,
         metadata: entry.metadata.into_iter().map(|one| (one.key, one.value)).collect(),
+        details: entry.details.map(|details| *details),
         ..wire::Entry::default()
     };
     if let Some(file) = entry.file {

@@ -3,6 +3,7 @@
 
 pub(crate) mod dedupe;
 pub(crate) mod fingerprint;
+pub(crate) mod folding;
 pub(crate) mod limits;
 pub(crate) mod page;
 pub(crate) mod refusal;

@@ -1,9 +1,9 @@
 //! Totals of everything below a directory, stored in its row: the number of files, their bytes, and upper bounds on the
 //! length and depth of their paths.
 //!
-//! Invariants: `files` and `bytes` equal the totals that a walk would count, even for directories in the trash. Every
-//! change to a file or directory updates both in all ancestors, so the cost of counting, deleting or moving a tree
-//! depends on its depth, not its size.
+//! Invariants: `files` and `bytes` count the current files, even for directories in the trash. `files` includes the
+//! directory [`markers`], which listings hide. Every change to a file or directory updates both in all ancestors, so
+//! the cost of counting, deleting or moving a tree depends on its depth, not its size.
 //!
 //! `longest` and `deepest` are upper bounds: they grow with additions but do not shrink with removals. [`check_move`]
 //! recomputes them if they would cause a move to be refused. No move therefore creates a path that is too long for a
@@ -78,6 +78,12 @@ impl SubtreeTotals {
 
 pub(crate) fn of(connection: &Connection, directory: DirectoryId) -> rusqlite::Result<SubtreeTotals> {
     row::one(connection, "SELECT * FROM directories WHERE directory_id = ?1", [sql(directory)])
+}
+
+/// The number of directory markers at and below `directory`. Needs feature level `BROWSING`.
+pub(crate) fn markers(connection: &Connection, directory: DirectoryId) -> rusqlite::Result<u64> {
+    let query = "SELECT markers FROM marker_totals WHERE directory_id = ?1";
+    Ok(row::first(connection, query, [sql(directory)])?.unwrap_or(0))
 }
 
 /// Checks that every path below `directory` stays within the limits if the directory is at `path`.

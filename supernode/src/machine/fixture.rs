@@ -386,6 +386,14 @@ impl TestGroup {
         if level_of_tables(&self.tables).unwrap() >= levels::MOUNTS {
             crate::mounts::tests::check_tables(self);
         }
+        if level_of_tables(&self.tables).unwrap() >= levels::BROWSING {
+            let wrong = "directories d LEFT JOIN marker_totals USING (directory_id) WHERE coalesce(markers, 0) !=
+                (SELECT coalesce(sum(markers), 0) FROM directories JOIN marker_totals USING (directory_id)
+                 WHERE parent_id = d.directory_id)
+                + (SELECT count(*) FROM aliases JOIN files USING (directory_id, name) JOIN versions USING (version_id)
+                   WHERE directory_id = d.directory_id AND rest = '' AND size_bytes = 0)";
+            assert_eq!(self.count(wrong), 0, "the totals of markers are inconsistent");
+        }
     }
 
     /// Creates views of the tables of level `OBJECTS`. Below that level, the views are empty.

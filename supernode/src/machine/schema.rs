@@ -237,14 +237,35 @@ fn create_name_changes(connection: &Connection) -> rusqlite::Result<()> {
          ) STRICT;
          INSERT INTO name_changes (directory_id, name) VALUES (0, '');",
     )?;
-    [("file_added", "INSERT", "new"), ("file_removed", "DELETE", "old")].iter().try_for_each(|(name, event, file)| {
-        connection.execute_batch(&format!(
-            "CREATE TRIGGER {name} AFTER {event} ON files BEGIN
-                 INSERT INTO name_changes (directory_id, name) VALUES ({file}.directory_id, {file}.name);
+    log_name_changes(connection, "file_added AFTER INSERT ON files", "new.directory_id, new.name")?;
+    log_name_changes(connection, "file_removed AFTER DELETE ON files", "old.directory_id, old.name")
+}
+
+/// Added by [`levels::BROWSING`]: the log also records the names of directories, except in `/` and in the trash. It
+/// starts anew, so that search indexes that lack earlier changes to directories are rebuilt.
+fn log_directory_names(connection: &Connection) -> rusqlite::Result<()> {
+    connection.execute("INSERT INTO name_changes (directory_id, name) VALUES (0, '')", [])?;
+    connection.execute("DELETE FROM name_changes WHERE sequence < (SELECT max(sequence) FROM name_changes)", [])?;
+    [
+        ("directory_name_added AFTER INSERT", "new"),
+        ("directory_name_removed AFTER DELETE", "old"),
+        ("directory_moved_from AFTER UPDATE OF parent_id, name", "old"),
+        ("directory_moved_to AFTER UPDATE OF parent_id, name", "new"),
+    ]
+    .iter()
+    .try_for_each(|(event, row)| {
+        let trigger = format!("{event} ON directories WHEN {row}.parent_id > {TRASH}");
+        log_name_changes(connection, &trigger, &format!("{row}.parent_id, {row}.name || '/'"))
+    })
+}
+
+fn log_name_changes(connection: &Connection, trigger: &str, values: &str) -> rusqlite::Result<()> {
+    connection.execute_batch(&format!(
+        "CREATE TRIGGER {trigger} BEGIN
+                 INSERT INTO name_changes (directory_id, name) VALUES ({values});
                  DELETE FROM name_changes WHERE sequence = (SELECT max(sequence) FROM name_changes) - {NAME_CHANGES_KEPT};
              END"
-        ))
-    })
+    ))
 }
 
 /// Added by [`levels::INLINE_MOVES`]: the uploads that move content from `contents` to clusters.
@@ -306,7 +327,11 @@ pub(crate) fn migrate(connection: &Connection, to: FeatureLevel) -> rusqlite::Re
         }
         levels::MOUNTS => connection.execute_batch(include_str!("../mounts/tables.sql")),
         levels::PUBLIC_READ => connection.execute_batch(include_str!("../access/public.sql")),
-        levels::BROWSING => connection.execute_batch(include_str!("../access/credentials.sql")),
+        levels::BROWSING => {
+            connection.execute_batch(include_str!("../access/credentials.sql"))?;
+            connection.execute_batch(include_str!("../files/marker_totals.sql"))?;
+            log_directory_names(connection)
+        }
         _ => Ok(()),
     }
 }

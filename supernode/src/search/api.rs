@@ -1,11 +1,11 @@
-//! Finds files whose name or path matches a pattern, and returns them in pages.
+//! Finds entries whose name or path matches a pattern, and returns them in pages.
 
 use std::sync::Arc;
 
-use common::glob::Pattern;
 use proto::error::{ErrorCode, RpcError};
 use proto::names::v1 as wire;
 
+use super::query::{Matching, Query};
 use super::read::{Filter, search};
 use crate::access::api::session::LoginSession;
 use crate::api::convert;
@@ -13,19 +13,26 @@ use crate::api::serve::Call;
 use crate::core::page;
 use crate::core::refusal::Refusal;
 use crate::files::api::list::page_limit;
+use crate::files::read::details::{FEATURES, add_details};
 use crate::files::read::entry::add_clusters;
 use crate::files::read::list::Listing;
 use crate::files::read::walk::Budget;
+use crate::machine::levels;
 
 pub(crate) async fn handle(call: Call, request: wire::SearchRequest) -> Result<wire::SearchReply, RpcError> {
     let context = &call.context;
     let session = LoginSession::authenticate(&call).await?;
     let path = convert::parse_path(&request.path)?;
-    let pattern = Pattern::parse(&request.pattern).map_err(|error| Refusal::invalid(ErrorCode::Pattern, error))?;
+    if request.ignore_case || request.words || request.directories || request.details {
+        context.confirm_level(levels::BROWSING, FEATURES).await?;
+    }
+    let matching = Matching { ignore_case: request.ignore_case, words: request.words };
+    let pattern =
+        Query::parse(&request.pattern, matching).map_err(|error| Refusal::invalid(ErrorCode::Pattern, error))?;
     let position = page::position(&request.page_token)?;
     let limit = page_limit(context, request.limit)?;
     let (rows_max, clock) = (context.config.limits.page_rows_max, context.clock.clone());
-    let index = Arc::clone(&context.search_index);
+    let (index, now) = (Arc::clone(&context.search_index), context.now());
     let page = call
         .scan(move |tables| {
             let asked = Listing {
@@ -34,7 +41,7 @@ pub(crate) async fn handle(call: Call, request: wire::SearchRequest) -> Result<w
                 position: position.as_deref(),
                 limit,
                 budget: Budget::from_now(rows_max, &clock),
-                directories: false,
+                directories: request.directories && request.size_min.is_none() && request.size_max.is_none(),
                 markers: false,
             };
             let filter = Filter {
@@ -43,10 +50,13 @@ pub(crate) async fn handle(call: Call, request: wire::SearchRequest) -> Result<w
                 size_max: request.size_max,
                 newer_wall_millis: request.newer_wall_millis,
             };
-            let mut page = search(tables, session.caller(tables)?, &asked, &filter, |buckets, texts| {
-                index.ranges(tables, buckets, texts)
-            })?;
+            let caller = session.caller(tables)?;
+            let mut page =
+                search(tables, caller, &asked, &filter, |buckets, query| index.ranges(tables, buckets, query))?;
             add_clusters(tables, &mut page.entries)?;
+            if request.details {
+                add_details(tables, caller, now, &mut page.entries)?;
+            }
             Ok(page)
         })
         .await?;

@@ -26,6 +26,10 @@ pub(crate) async fn update(context: Arc<Context>) -> Result<Step, RpcError> {
     match outcome {
         Ok(Progress::Building | Progress::Behind) => Ok(Step::More),
         Ok(Progress::Current) => Ok(Step::Idle),
+        Err(error @ Error::Outdated) => {
+            tracing::info!(%error, "rebuilding the search index");
+            Ok(Step::More)
+        }
         Err(error) => Err(RpcError::new(Kind::Retry, ErrorCode::Internal, format!("{error}; rebuilding it"))),
     }
 }

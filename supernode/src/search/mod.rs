@@ -4,6 +4,7 @@
 
 pub(crate) mod index;
 mod name_change;
+pub(crate) mod query;
 mod ranges;
 
 pub(crate) mod api;

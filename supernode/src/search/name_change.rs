@@ -1,12 +1,11 @@
-//! Recent changes to file names, which the search index reads to catch up. Triggers in `machine/schema.rs` write these
-//! rows.
+//! Recent changes to names, which the search index reads to catch up. Triggers in `machine/schema.rs` write these rows.
 
 use common::ids::DirectoryId;
 use rusqlite::Connection;
 use service::row::{self, sql};
 
 service::row! {
-    /// A file of this name was added to the directory, or removed from it.
+    /// An entry of this name was added to the directory, or removed from it. A subdirectory's name ends in a slash.
     #[derive(Clone, Debug, PartialEq, Eq)]
     pub(crate) struct NameChange in name_changes {
         /// Sequence numbers are consecutive, and the same on all members.
@@ -31,9 +30,4 @@ pub(crate) fn is_kept(connection: &Connection, change: &NameChange) -> rusqlite:
 pub(crate) fn after(connection: &Connection, sequence: u64, limit: u32) -> rusqlite::Result<Vec<NameChange>> {
     let query = "SELECT * FROM name_changes WHERE sequence > ?1 ORDER BY sequence LIMIT ?2";
     row::all(connection, query, (sql(sequence), limit))
-}
-
-/// Returns the changes after `sequence` whose file name contains `text`.
-pub(crate) fn containing(connection: &Connection, sequence: u64, text: &str) -> rusqlite::Result<Vec<NameChange>> {
-    row::all(connection, "SELECT * FROM name_changes WHERE sequence > ?1 AND instr(name, ?2)", (sql(sequence), text))
 }

@@ -1,8 +1,8 @@
-//! Walks the files in a set of name ranges, in order of their full paths. A search uses this when the search index has
-//! narrowed its results down to these ranges.
+//! Walks the entries in a set of name ranges, in order of their full paths. A search uses this when the search index
+//! has narrowed its results down to these ranges.
 //!
 //! Invariant: this walk uses the same order and positions as `walk.rs`, so each page of a search may come from either
-//! walk. Ranges may overlap, be empty, or lie outside the search. Only the tables determine which files exist and who
+//! walk. Ranges may overlap, be empty, or lie outside the search. Only the tables determine which entries exist and who
 //! may see them (P9).
 
 use std::cmp::Reverse;
@@ -11,9 +11,11 @@ use std::rc::Rc;
 
 use common::ids::{BucketId, DirectoryId, VersionId};
 use rusqlite::Connection;
-use service::row::{self, sql};
+use service::row::{self, FromRow, sql};
 
+use super::query::Query;
 use crate::files::read::walk::{Bound, Budget, Start};
+use crate::machine::schema::ROOT;
 use crate::objects::slot;
 
 /// Memory limit for the paths of the ranges and their ancestor directories.
@@ -21,7 +23,7 @@ const PATHS_BYTES_MAX: usize = 8 << 20;
 /// Memory overhead per path.
 const PATH_OVERHEAD_BYTES: usize = 128;
 
-/// The names from `first` to `last`, both included, in one directory.
+/// The names from `first` to `last`, both included, in one directory. A subdirectory's name ends in a slash.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct NameRange {
     pub(crate) directory: DirectoryId,
@@ -29,17 +31,25 @@ pub(crate) struct NameRange {
     pub(crate) last: String,
 }
 
-/// The files that a search covers: the visible files in `buckets` below `start`.
+/// The entries that a search covers: the visible ones in `buckets` below `start`.
 pub(super) struct Scope<'a> {
     pub(super) start: &'a Start,
     pub(super) buckets: Vec<BucketId>,
+    /// Whether the search finds directories as well as files.
+    pub(super) directories: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Found {
+    File(VersionId),
+    Directory(DirectoryId),
 }
 
 /// Merges the ranges, reading each one lazily.
 pub(super) struct RangeWalk<'a> {
     connection: &'a Connection,
-    /// Files without this text in their names are skipped.
-    text: &'a str,
+    /// Names that cannot match this query are skipped.
+    query: &'a Query,
     cursors: BinaryHeap<Reverse<Cursor>>,
     budget: Budget,
     position: String,
@@ -47,13 +57,16 @@ pub(super) struct RangeWalk<'a> {
     moved: bool,
 }
 
-/// The unread part of a range. Cursors are ordered by their paths.
+/// The unread files of a range, or its unread directories. Cursors are ordered by their paths.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Cursor {
     /// Relative to the directory of the search.
     path: String,
-    /// The version of the file at `path`, or `None` if `path` is the start of a range that has not been read yet.
-    version: Option<VersionId>,
+    /// The entry at `path`, or `None` if `path` is the start of a range that has not been read yet.
+    found: Option<Found>,
+    /// Where the name begins in `path`.
+    base_bytes: usize,
+    reads_directories: bool,
     directory: DirectoryId,
     last: String,
 }
@@ -63,7 +76,7 @@ impl<'a> RangeWalk<'a> {
     pub(super) fn new(
         connection: &'a Connection,
         scope: &Scope<'_>,
-        (ranges, text): (Vec<NameRange>, &'a str),
+        (mut ranges, query): (Vec<NameRange>, &'a Query),
         position: &str,
         budget: Budget,
     ) -> rusqlite::Result<Option<Self>> {
@@ -71,26 +84,32 @@ impl<'a> RangeWalk<'a> {
         let mut paths = DirectoryPaths { connection, scope, known, bytes: 0 };
         let mut cursors = BinaryHeap::new();
         let mut partly_visible = HashSet::new();
+        if scope.directories {
+            // The index does not hold the names of buckets.
+            ranges.push(NameRange { directory: DirectoryId::new(ROOT), first: String::new(), last: char::MAX.into() });
+        }
         for NameRange { directory, first, last } in ranges {
             if !partly_visible.contains(&directory)
                 && let Some(base) = paths.path_of(directory)?
             {
-                // In a partly visible directory, read only the visible names instead of the directory's ranges.
-                let names = scope.start.visible.file_names_in(&base);
-                partly_visible.extend(names.is_some().then_some(directory));
-                let bounds = match names {
-                    Some(names) => names.into_iter().map(|name| (name.to_owned(), name.to_owned())).collect(),
-                    None => vec![(first, last)],
-                };
-                for (first, last) in bounds {
-                    if base.bytes().chain(last.bytes()).gt(position.bytes()) {
-                        paths.bytes += PATH_OVERHEAD_BYTES + base.len() + first.len();
-                        cursors.push(Reverse(Cursor {
-                            path: format!("{base}{first}"),
-                            version: None,
-                            directory,
-                            last,
-                        }));
+                for reads_directories in [false, true].into_iter().filter(|it| scope.directories || !it) {
+                    // In a partly visible directory, read only the visible names instead of the directory's ranges.
+                    let (names, end) = match reads_directories {
+                        true => (scope.start.visible.names_in(&base), "/"),
+                        false => (scope.start.visible.file_names_in(&base), ""),
+                    };
+                    partly_visible.extend(names.is_some().then_some(directory));
+                    let bounds = match names {
+                        Some(names) => names.iter().map(|it| (format!("{it}{end}"), format!("{it}{end}"))).collect(),
+                        None => vec![(first.clone(), last.clone())],
+                    };
+                    for (first, last) in bounds {
+                        if base.bytes().chain(last.bytes()).gt(position.bytes()) {
+                            let (path, base_bytes) = (format!("{base}{first}"), base.len());
+                            paths.bytes += PATH_OVERHEAD_BYTES + path.len();
+                            let cursor = Cursor { path, found: None, base_bytes, reads_directories, directory, last };
+                            cursors.push(Reverse(cursor));
+                        }
                     }
                 }
             }
@@ -98,7 +117,7 @@ impl<'a> RangeWalk<'a> {
                 return Ok(None);
             }
         }
-        Ok(Some(Self { connection, text, cursors, budget, position: position.to_owned(), moved: false }))
+        Ok(Some(Self { connection, query, cursors, budget, position: position.to_owned(), moved: false }))
     }
 
     /// The last path that this walk has processed; `None` if nothing is left.
@@ -106,41 +125,57 @@ impl<'a> RangeWalk<'a> {
         (!self.cursors.is_empty()).then_some(&self.position)
     }
 
-    /// The next file with its relative path; `None` at the end, or when the budget is used up.
-    pub(super) fn next_file(&mut self) -> rusqlite::Result<Option<(String, VersionId)>> {
+    /// The next entry with its relative path; `None` at the end, or when the budget is used up.
+    pub(super) fn next_entry(&mut self) -> rusqlite::Result<Option<(String, Found)>> {
         while (self.budget.take_row() || !self.moved)
             && let Some(Reverse(cursor)) = self.cursors.pop()
         {
-            let (path, version) = (cursor.path.clone(), cursor.version);
+            let (path, found) = (cursor.path.clone(), cursor.found);
             self.advance(cursor)?;
-            // If several cursors are at the same path, only the last is used. This loses no file, because cursors with
-            // a version sort last.
+            // If several cursors are at the same path, only the last is used. This loses nothing, because cursors with
+            // an entry sort last.
             let comes_again = self.cursors.peek().is_some_and(|Reverse(next)| next.path == path);
             if comes_again || path <= self.position {
                 continue;
             }
             (self.position, self.moved) = (path, true);
-            if let Some(version) = version {
-                return Ok(Some((self.position.clone(), version)));
+            if let Some(found) = found {
+                return Ok(Some((self.position.trim_end_matches('/').to_owned(), found)));
             }
         }
         Ok(None)
     }
 
-    /// Queues `cursor` again at the next file of its range, if there is one.
+    /// Queues `cursor` again at the next entry of its range, if there is one.
     fn advance(&mut self, mut cursor: Cursor) -> rusqlite::Result<()> {
-        let name = cursor.path.split_off(cursor.path.rfind('/').map_or(0, |slash| slash + 1));
-        let bound = if cursor.version.is_some() { Bound::After(name) } else { Bound::From(name) };
+        let name = cursor.path.split_off(cursor.base_bytes);
+        let bound = if cursor.found.is_some() { Bound::After(name) } else { Bound::From(name) };
         let operator = bound.operator();
-        let query = format!(
-            "SELECT name, version_id FROM files WHERE directory_id = ?1 AND name {operator} ?2 AND name <= ?3
-             AND instr(name, ?4) AND name != ?5 ORDER BY name LIMIT 1"
-        );
-        let marker = slot::marker_name(self.connection, cursor.directory)?.unwrap_or_default();
-        let parameters = (sql(cursor.directory), bound.text(), &cursor.last, self.text, marker);
-        if let Some((name, version)) = row::first::<(String, VersionId)>(self.connection, &query, parameters)? {
+        let query = match cursor.reads_directories {
+            true => format!(
+                "SELECT name || '/', directory_id FROM directories
+                 WHERE parent_id = ?1 AND name || '/' {operator} ?2 AND name || '/' <= ?3 ORDER BY name || '/'"
+            ),
+            false => format!(
+                "SELECT name, version_id FROM files WHERE directory_id = ?1 AND name {operator} ?2 AND name <= ?3
+                 ORDER BY name"
+            ),
+        };
+        let mut statement = self.connection.prepare_cached(&query)?;
+        let mut rows = statement.query((sql(cursor.directory), bound.text(), &cursor.last))?;
+        while let Some(row) = rows.next()? {
+            if !self.query.may_match(row.get_ref(0)?.as_str()?) {
+                continue;
+            }
+            let (name, id) = <(String, u64)>::from_row(row)?;
+            let found = match cursor.reads_directories {
+                true => Found::Directory(DirectoryId::new(id)),
+                false if slot::marker_name(self.connection, cursor.directory)?.as_ref() == Some(&name) => continue,
+                false => Found::File(VersionId::new(id)),
+            };
             cursor.path.push_str(&name);
-            self.cursors.push(Reverse(Cursor { version: Some(version), ..cursor }));
+            self.cursors.push(Reverse(Cursor { found: Some(found), ..cursor }));
+            break;
         }
         Ok(())
     }

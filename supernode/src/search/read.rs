@@ -1,19 +1,19 @@
-//! Finds files whose name or path matches a pattern. A page reads a bounded number of rows. So it may be short, or
+//! Finds entries whose name or path matches a pattern. A page reads a bounded number of rows. So it may be short, or
 //! even empty, and still have a next page.
 //!
 //! Each page begins with a short walk of the tree, which is enough for a small tree or a common pattern. The search
 //! then reads the name ranges that the search index returns. If the index cannot be used, the search continues walking
 //! the tree.
 
-use common::glob::Pattern;
 use common::ids::{BucketId, DirectoryId};
 use rusqlite::Connection;
 
-use super::ranges::{NameRange, RangeWalk, Scope};
+use super::query::Query;
+use super::ranges::{Found, NameRange, RangeWalk, Scope};
 use crate::access::core::permission::Caller;
 use crate::access::rules;
 use crate::buckets::bucket;
-use crate::files::read::entry::{Entry, of_version};
+use crate::files::read::entry::{self, Entry};
 use crate::files::read::list::{Listing, Page, join, start, walk_into};
 use crate::files::read::walk::Start;
 use crate::files::tree;
@@ -28,7 +28,7 @@ const INDEXED_BUCKETS_MAX: u32 = 1000;
 #[derive(Clone, Debug)]
 pub(crate) struct Filter<'a> {
     /// Pattern for the name or path.
-    pub(crate) pattern: &'a Pattern,
+    pub(crate) pattern: &'a Query,
     /// Smallest size, in bytes.
     pub(crate) size_min: Option<u64>,
     /// Largest size, in bytes.
@@ -47,14 +47,14 @@ impl Filter<'_> {
     }
 }
 
-/// Returns the files of a recursive listing that `filter` matches. `index` takes buckets and substrings, and returns
-/// name ranges that cover all names with those substrings. It returns `None` if the search index cannot answer.
+/// Returns the entries of a recursive listing that `filter` matches. `index` returns name ranges that cover all matches
+/// in some buckets, or `None` if the search index cannot answer.
 pub(crate) fn search(
     connection: &Connection,
     caller: Caller,
     asked: &Listing<'_>,
     filter: &Filter<'_>,
-    index: impl FnOnce(&[BucketId], &[String]) -> rusqlite::Result<Option<Vec<NameRange>>>,
+    index: impl FnOnce(&[BucketId], &Query) -> rusqlite::Result<Option<Vec<NameRange>>>,
 ) -> Result<Page, ApplyError> {
     let (start, mut page) = (&start(connection, caller, asked)?, Page::default());
     let first = Listing { budget: asked.budget.at_most(FIRST_WALK_ROWS), ..*asked };
@@ -62,16 +62,23 @@ pub(crate) fn search(
         Some(position) if page.has_room(asked.limit) => position,
         position => return Ok(page.with_next_position(position.as_deref())),
     };
-    let texts = filter.pattern.texts_in_name();
-    if let Some(text) = texts.first()
-        && let Some(scope) = scope(connection, start)?
-        && let Some(ranges) = index(&scope.buckets, &texts)?
-        && let Some(mut walk) = RangeWalk::new(connection, &scope, (ranges, text), &position, asked.budget.clone())?
+    if let Some(scope) = scope(connection, start, asked.directories)?
+        && let Some(ranges) = index(&scope.buckets, filter.pattern)?
+        && let Some(mut walk) =
+            RangeWalk::new(connection, &scope, (ranges, filter.pattern), &position, asked.budget.clone())?
     {
         while page.has_room(asked.limit)
-            && let Some((path, version)) = walk.next_file()?
+            && let Some((path, found)) = walk.next_entry()?
         {
-            if let Some(entry) = of_version(connection, path, version)?.filter(|entry| filter.matches(entry)) {
+            let entry = match found {
+                _ if !filter.pattern.matches(&path) => None,
+                Found::File(version) => entry::of_version(connection, path, version)?,
+                Found::Directory(id) => {
+                    let is_covered = start.visible.covers(&format!("{path}/"));
+                    entry::directory(connection, path, id, is_covered)?
+                }
+            };
+            if let Some(entry) = entry.filter(|entry| filter.matches(entry)) {
                 page.push(Entry { path: join(asked.path, &entry.path), ..entry });
             }
         }
@@ -83,7 +90,7 @@ pub(crate) fn search(
 }
 
 /// Returns the scope of a walk from `start`, or `None` if the scope has too many buckets for an indexed search.
-fn scope<'a>(connection: &Connection, start: &'a Start) -> rusqlite::Result<Option<Scope<'a>>> {
+fn scope<'a>(connection: &Connection, start: &'a Start, directories: bool) -> rusqlite::Result<Option<Scope<'a>>> {
     let limit = INDEXED_BUCKETS_MAX + 1;
     let buckets = if start.directory == DirectoryId::new(ROOT) {
         let visible = rules::buckets_in(connection, &start.visible)?;
@@ -91,5 +98,5 @@ fn scope<'a>(connection: &Connection, start: &'a Start) -> rusqlite::Result<Opti
     } else {
         vec![tree::bucket_and_weight(connection, start.directory)?.0]
     };
-    Ok((buckets.len() < limit as usize).then_some(Scope { start, buckets }))
+    Ok((buckets.len() < limit as usize).then_some(Scope { start, buckets, directories }))
 }

@@ -449,7 +449,8 @@ codes! {
     TooMany, Usage, "The request contains too many items. The sender runs an incompatible version.", "";
     TooManyChunks, Usage, "The file is too large: a file has at most 65,536 chunks, which is 4 TiB with \
         chunks of 64 MiB.", "split the file";
-    TooManyEntries, Full, "The owner of the bucket has reached the limit of files and directories per user. Items in the trash count towards the limit.", "delete files and run `dbfs trash empty`, or raise \
+    TooManyEntries, Full, "The owner of the bucket has reached the limit of files and directories per user. Items in the trash count towards the limit. \
+        For a sorted listing: the directory is too large to sort.", "delete files and run `dbfs trash empty`, or raise \
         supernode.limits.entries_per_user_max";
     TooManyUploads, Unavailable, "You have reached the limit of open uploads per user. Abandoned uploads end \
         within a day.", "wait until some of them end";

@@ -2,7 +2,7 @@
 
 use common::ids::UserId;
 use proto::access::v1 as wire;
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
 use proto::rights::Rights;
@@ -40,12 +40,17 @@ pub(crate) async fn list(call: Call, request: wire::ListGrantsRequest) -> Result
     let session = authenticate(&call).await?;
     let path = convert::parse_path(&request.path)?;
     let position = page::position(&request.page_token)?;
+    if request.held {
+        call.context.confirm_level(levels::BROWSING, "lists of held grants").await?;
+    }
     let query = move |tables: &Connection| {
         let after = position.as_deref().map_or(Ok(("", UserId::new(0))), parse_position)?;
         let caller = session.caller(tables)?;
-        let found = match request.everyone {
-            true => access::read::list_public(tables, caller, &path, after, PAGE_GRANTS)?,
-            false => access::read::list(tables, caller.with_public(false), &path, after, PAGE_GRANTS)?,
+        let found = match (request.everyone, request.held) {
+            (true, true) => return Err(Refusal::invalid(ErrorCode::Invalid, "choose `everyone` or `held`").into()),
+            (true, false) => access::read::list_public(tables, caller, &path, after, PAGE_GRANTS)?,
+            (false, true) => access::read::list_held(tables, caller, &path, after, PAGE_GRANTS)?,
+            (false, false) => access::read::list(tables, caller.with_public(false), &path, after, PAGE_GRANTS)?,
         };
         let token = |last: &Grant| page::token(&format!("{} {}", last.grantee.get(), last.prefix));
         let next_page_token = found.get(PAGE_GRANTS - 1).map(token).unwrap_or_default();

@@ -188,3 +188,29 @@ fn limits_on_keys_groups_and_grants_are_enforced() {
     assert_eq!(group.grant("ada", "/ada/0", "bob", Rights::WRITE), "ok");
     assert_eq!(group.try_put("bob", "/ada/0/file", 1), "ok");
 }
+
+#[test]
+fn held_grants_are_those_in_the_buckets_of_others() {
+    let mut group = TestGroup::new();
+    group.change("root", Change::CreateGroup("team".into()));
+    group.set_member("team", "bob", true);
+    for (path, grantee) in [("/ada/y", "bob"), ("/ada/x", "@team"), ("/ada", "root"), ("/bob", "@team")] {
+        assert_eq!(group.grant("root", path, grantee, Rights::ALL), "ok");
+    }
+    let key = group.create_key("bob", "/ada/y", Rights::LIST).unwrap();
+    let held = |user: &str, after| {
+        let found = read::list_held(
+            &group.tables,
+            group.as_caller(user),
+            &"/".parse().unwrap(),
+            (after, common::ids::UserId::new(99)),
+            9,
+        );
+        found.unwrap().iter().map(|grant| grant.path().to_owned()).collect::<Vec<_>>()
+    };
+    assert_eq!(held("bob", ""), ["/ada/x", "/ada/y"]);
+    assert_eq!(held("bob", "/ada/x/"), ["/ada/y"]);
+    assert_eq!(held(&key, ""), ["/ada/y"]);
+    assert_eq!(held("root", ""), ["/ada"]);
+    assert!(held("ada", "").is_empty());
+}

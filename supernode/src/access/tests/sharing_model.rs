@@ -4,19 +4,22 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::encryption::Cipher;
-use common::glob::Pattern;
 use common::random::Random;
 use common::time::ClusterTime;
+use proto::names::v1::ListOrder;
 use proto::names_log::v1::change_access::Change;
 use proto::rights::Rights;
 
 use crate::core::page;
+use crate::files::read::details::add_details;
 use crate::files::read::list::{Listing, Page, flat, recursive};
+use crate::files::read::sorted::{Order, sorted};
 use crate::files::read::walk::Budget;
 use crate::files::read::{entry, resolve};
 use crate::machine::error::ApplyError;
 use crate::machine::fixture::TestGroup;
 use crate::search::index::SearchIndex;
+use crate::search::query::{Matching, Query};
 use crate::search::read::{Filter, search};
 use crate::trash;
 
@@ -214,7 +217,7 @@ impl Run {
         let files = expected(&|path| model.is_file(path));
         assert_eq!(self.pages(actor, at, |asked| recursive(tables, caller, asked)), files, "list -r: {case}");
         let filter = Filter {
-            pattern: &Pattern::parse("docs").unwrap(),
+            pattern: &Query::parse("docs", Matching::default()).unwrap(),
             size_min: None,
             size_max: None,
             newer_wall_millis: None,
@@ -223,6 +226,31 @@ impl Run {
             search(tables, caller, asked, &filter, |buckets, texts| self.index.ranges(tables, buckets, texts))
         });
         assert_eq!(found, expected(&|path| model.is_file(path) && path.ends_with("docs")), "search: {case}");
+        let filter =
+            Filter { pattern: &Query::parse("S doC", Matching { ignore_case: true, words: true }).unwrap(), ..filter };
+        let found = self.pages(actor, at, |asked| {
+            let asked = Listing { directories: true, ..asked.clone() };
+            search(tables, caller, &asked, &filter, |buckets, query| self.index.ranges(tables, buckets, query))
+        });
+        let by_name = |mut paths: Vec<String>| {
+            paths.sort();
+            paths
+        };
+        assert_eq!(found.map(by_name), expected(&|path| path != at && path.ends_with("docs")), "search -iwd: {case}");
+
+        let (prefix, budget, order) = ("", Budget::rows(1), Order { by: ListOrder::Size, descending: true });
+        let asked =
+            Listing { path: &path, prefix, position: None, limit: 9, budget, directories: false, markers: false };
+        let mut listed = sorted(tables, caller, &asked, order).ok().map(|page| page.entries);
+        for entry in listed.iter_mut().flatten() {
+            let caller = caller.with_public(actor.public);
+            add_details(tables, caller, ClusterTime::default(), std::slice::from_mut(entry)).unwrap();
+            let files = model.entries.iter().filter(|(path, is_file)| **is_file && within(path, &entry.path)).count();
+            let has_totals = entry.file.is_none() && model.may(actor, &entry.path, Rights::LIST);
+            assert_eq!(entry.details.take().unwrap().files, has_totals.then_some(files as u64), "totals: {case}");
+        }
+        let listed = listed.map(|entries| by_name(entries.into_iter().map(|entry| entry.path).collect()));
+        assert_eq!(listed, children, "sorted: {case}");
 
         let (mut items, mut next) = (Vec::new(), Some(service::row::NUMBER_MAX));
         while let Some(before) = next {

@@ -3,17 +3,21 @@
 use proto::error::RpcError;
 use proto::names::v1 as wire;
 
+use super::stat;
 use crate::access::api::session::LoginSession;
+use crate::api::batch;
 use crate::api::serve::Call;
-use crate::api::{batch, convert};
-use crate::files::read::entry;
+use crate::files::read::details::FEATURES;
+use crate::machine::levels;
 
 pub(crate) async fn handle(call: Call, request: wire::BatchStatRequest) -> Result<wire::BatchStatReply, RpcError> {
     let session = LoginSession::authenticate(&call).await?;
     batch::check_count(&request.items)?;
-    let query = session.query_each(request.items, |tables, caller, item| {
-        entry::stat(tables, caller, &convert::parse_path(&item.path)?)
-    });
+    if request.items.iter().any(|item| item.details) {
+        call.context.confirm_level(levels::BROWSING, FEATURES).await?;
+    }
+    let now = call.context.now();
+    let query = session.query_each(request.items.into_iter().map(|item| (item, now)).collect(), stat::find);
     let mut outcomes = Vec::new();
     for (_, found) in call.context.read(query).await? {
         let (reply, refusal) =

@@ -9,9 +9,12 @@ use crate::api::serve::Call;
 use crate::context::Context;
 use crate::core::page;
 use crate::core::refusal::Refusal;
+use crate::files::read::details::{FEATURES, add_details};
 use crate::files::read::entry::add_clusters;
 use crate::files::read::list::{Listing, flat, recursive};
+use crate::files::read::sorted::{Order, sorted};
 use crate::files::read::walk::Budget;
+use crate::machine::levels;
 
 pub(crate) async fn handle(call: Call, request: wire::ListRequest) -> Result<wire::ListReply, RpcError> {
     let context = &call.context;
@@ -19,7 +22,11 @@ pub(crate) async fn handle(call: Call, request: wire::ListRequest) -> Result<wir
     let path = convert::parse_path(&request.path)?;
     let position = page::position(&request.page_token)?;
     let limit = page_limit(context, request.limit)?;
-    let (rows_max, clock) = (context.config.limits.page_rows_max, context.clock.clone());
+    let order = parse_order(&request)?;
+    if order.is_some() || request.details {
+        context.confirm_level(levels::BROWSING, FEATURES).await?;
+    }
+    let (rows_max, clock, now) = (context.config.limits.page_rows_max, context.clock.clone(), context.now());
     let page = call
         .scan(move |tables| {
             let caller = session.caller(tables)?;
@@ -32,14 +39,33 @@ pub(crate) async fn handle(call: Call, request: wire::ListRequest) -> Result<wir
                 directories: request.directories,
                 markers: request.markers,
             };
-            let mut page =
-                if request.recursive { recursive(tables, caller, &asked)? } else { flat(tables, caller, &asked)? };
+            let mut page = match order {
+                Some(order) => sorted(tables, caller, &asked, order)?,
+                None if request.recursive => recursive(tables, caller, &asked)?,
+                None => flat(tables, caller, &asked)?,
+            };
             add_clusters(tables, &mut page.entries)?;
+            if request.details {
+                // Grants to everyone do not count in `/`.
+                add_details(tables, caller.with_public(caller.public && !path.is_root()), now, &mut page.entries)?;
+            }
             Ok(page)
         })
         .await?;
     let entries = page.entries.into_iter().map(|entry| session.show(entry)).collect();
-    Ok(wire::ListReply { entries, next_page_token: page.token, ..Default::default() })
+    Ok(wire::ListReply { entries, next_page_token: page.token, total_entries: page.total })
+}
+
+/// Returns `None` for the default order.
+fn parse_order(request: &wire::ListRequest) -> Result<Option<Order>, Refusal> {
+    let invalid = |message| Err(Refusal::invalid(ErrorCode::Invalid, message));
+    match wire::ListOrder::try_from(request.order) {
+        Ok(wire::ListOrder::Unspecified) if request.descending => invalid("a descending listing needs a sort order"),
+        Ok(wire::ListOrder::Unspecified) => Ok(None),
+        Ok(_) if request.recursive => invalid("a recursive listing cannot be sorted"),
+        Ok(by) => Ok(Some(Order { by, descending: request.descending })),
+        Err(_) => invalid("this supernode does not know the sort order"),
+    }
 }
 
 /// Returns the page size: the requested one, capped at the configured limit.

@@ -1,16 +1,37 @@
 //! Returns the entry at a path.
 
+use common::time::ClusterTime;
 use proto::error::RpcError;
 use proto::names::v1 as wire;
+use rusqlite::Connection;
 
 use crate::access::api::session::LoginSession;
+use crate::access::core::permission::Caller;
 use crate::api::convert;
 use crate::api::serve::Call;
-use crate::files::read::entry;
+use crate::files::read::details::{FEATURES, add_details};
+use crate::files::read::entry::{self, Entry};
+use crate::machine::error::ApplyError;
+use crate::machine::levels;
 
 pub(crate) async fn handle(call: Call, request: wire::StatRequest) -> Result<wire::Entry, RpcError> {
     let session = LoginSession::authenticate(&call).await?;
-    let path = convert::parse_path(&request.path)?;
-    let found = call.read(move |tables| entry::stat(tables, session.caller(tables)?, &path)).await?;
+    if request.details {
+        call.context.confirm_level(levels::BROWSING, FEATURES).await?;
+    }
+    let asked = (request, call.context.now());
+    let found = call.read(move |tables| find(tables, session.caller(tables)?, &asked)).await?;
     Ok(session.show(found))
+}
+
+pub(super) fn find(
+    tables: &Connection,
+    caller: Caller,
+    (request, now): &(wire::StatRequest, ClusterTime),
+) -> Result<Entry, ApplyError> {
+    let mut found = entry::stat(tables, caller, &convert::parse_path(&request.path)?)?;
+    if request.details {
+        add_details(tables, caller, *now, std::slice::from_mut(&mut found))?;
+    }
+    Ok(found)
 }

@@ -5,6 +5,7 @@ use common::path::RemotePath;
 use consensus::level_of_tables;
 use proto::metadata::{LOST, MODIFIED_NANOS, PARTS, S3_MODIFIED, parse_seconds};
 use proto::mounts::v1::Inode;
+use proto::names::v1::EntryDetails;
 use proto::names_log::v1 as log;
 use proto::objects::v1::Attributes;
 use proto::rights::Rights;
@@ -39,6 +40,8 @@ pub(crate) struct Entry {
     /// The stored entries in order of key, and then the derived ones.
     pub(crate) metadata: Vec<log::Metadata>,
     pub(crate) file: Option<File>,
+    /// Set by `details.rs`, on request.
+    pub(crate) details: Option<Box<EntryDetails>>,
 }
 
 /// The current version of a file.
@@ -89,6 +92,7 @@ impl FromRow for Entry {
             modified_wall_millis: next(row, &mut at)?,
             metadata: next::<Encoded<log::MetadataList>>(row, &mut at)?.0.entries,
             file: None,
+            details: None,
         })
     }
 }
@@ -120,7 +124,7 @@ impl Entry {
         if file.extent_count() > 1 {
             metadata.push(log::Metadata { key: PARTS.to_owned(), value: file.extent_count().to_string() });
         }
-        Ok(Self { kind: Kind::File, path, owner, modified_wall_millis, metadata, file: Some(file) })
+        Ok(Self { kind: Kind::File, path, owner, modified_wall_millis, metadata, file: Some(file), details: None })
     }
 
     /// Approximate size of the entry on the wire, in bytes.
@@ -138,6 +142,7 @@ impl Entry {
             modified_wall_millis: 0,
             metadata: Vec::new(),
             file: None,
+            details: None,
         }
     }
 }

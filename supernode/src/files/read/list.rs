@@ -45,6 +45,8 @@ const PAGE_BYTES_MAX: usize = 2 << 20;
 pub(crate) struct Page {
     pub(crate) entries: Vec<Entry>,
     pub(crate) token: String,
+    /// The number of entries on all pages of a sorted listing.
+    pub(crate) total: Option<u64>,
     weight_bytes: usize,
 }
 
@@ -105,7 +107,7 @@ pub(crate) fn recursive(connection: &Connection, caller: Caller, asked: &Listing
     Ok(page.with_next_position(position.as_deref()))
 }
 
-/// Walks from `start` and adds the files that `matches` accepts to `page`. `matches` sees paths relative to `start`.
+/// Walks from `start` and adds the entries that `matches` accepts to `page`. `matches` sees paths relative to `start`.
 /// Returns the position of the walk, or `None` if the walk has ended.
 pub(crate) fn walk_into(
     page: &mut Page,
@@ -126,8 +128,9 @@ pub(crate) fn walk_into(
             Step::File(_) => {}
             Step::Directory(below, id) => {
                 let is_covered = start.visible.covers(&format!("{below}/"));
-                let entry = entry::directory(connection, join(asked.path, &below), id, is_covered)?;
-                entry.into_iter().for_each(|entry| page.push(entry));
+                if let Some(entry) = entry::directory(connection, below, id, is_covered)?.filter(&matches) {
+                    page.push(Entry { path: join(asked.path, &entry.path), ..entry });
+                }
             }
             Step::Unnameable(below) => {
                 return Err(Refusal::path_too_long_below(&join(asked.path, &below)).into());

@@ -1,6 +1,5 @@
 //! Tests of the read queries: results, permissions, order and paging.
 
-use common::glob::Pattern;
 use common::ids::{DirectoryId, UploadId, VersionId};
 use common::path::RemotePath;
 use common::time::ClusterTime;
@@ -20,6 +19,7 @@ use crate::core::refusal::Refusal;
 use crate::machine::error::ApplyError;
 use crate::machine::fixture::{KEEP_MILLIS, TestGroup, WINDOW_MILLIS};
 use crate::machine::schema::ROOT;
+use crate::search::query::{Matching, Query};
 use crate::search::read::{Filter, search};
 use crate::trash;
 use crate::uploads::read::{get, prunable};
@@ -241,7 +241,7 @@ fn hidden_buckets_cannot_be_listed_searched_or_inferred() {
         assert_eq!(hidden, refusal(below(&bench.tables, ada, &path(text))));
         let at = path(text);
         let asked = Listing { path: &at, ..forged.clone() };
-        let everything = Pattern::parse("*").unwrap();
+        let everything = Query::parse("*", Matching::default()).unwrap();
         let filter = Filter { pattern: &everything, size_min: None, size_max: None, newer_wall_millis: None };
         assert_eq!(hidden, refusal(flat(&bench.tables, ada, &asked)));
         assert_eq!(hidden, refusal(recursive(&bench.tables, ada, &asked)));
@@ -256,7 +256,7 @@ fn hidden_buckets_cannot_be_listed_searched_or_inferred() {
 }
 
 fn search_all(bench: &TestGroup, user: &str, at: &str, pattern: &str, rows_max: u32) -> Vec<String> {
-    let (at, pattern) = (path(at), Pattern::parse(pattern).unwrap());
+    let (at, pattern) = (path(at), Query::parse(pattern, Matching::default()).unwrap());
     let mut position: Option<String> = None;
     let mut all = Vec::new();
     for _ in 0..10_000 {
@@ -316,7 +316,7 @@ fn search_filters_by_size_and_time() {
         bench.publish(id, size);
         bench.now += 1_000;
     }
-    let (at, pattern) = (path("/ada"), Pattern::parse("*").unwrap());
+    let (at, pattern) = (path("/ada"), Query::parse("*", Matching::default()).unwrap());
     let found = |size_min, size_max, newer_wall_millis| {
         let asked = Listing {
             path: &at,

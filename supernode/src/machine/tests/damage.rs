@@ -151,6 +151,7 @@ fn fill_object_tables(bench: &mut TestGroup) {
     bench.configure(Action::SetVersioning(VersioningState::Enabled.into()));
     bench.put_key("ada", "twice//written", b"first").unwrap();
     bench.put_key("ada", "twice//written", b"second").unwrap();
+    bench.put_key("ada", "marked/", b"").unwrap();
     let upload = bench.change_object("ada", change("big", None, Action::CreateMultipart(Default::default()))).unwrap();
     bench.put_part(upload.version, 1, 5);
     let unfinished = "INSERT INTO trash_purges VALUES (1, 1, 1); INSERT INTO trash_reschedules VALUES (1, 1, 1)";
@@ -258,6 +259,7 @@ fn read_everything(tables: &Connection) -> Result<(), ApplyError> {
     }
     for id in ids(tables, "SELECT directory_id FROM directories") {
         subtree_totals::of(tables, DirectoryId::new(id))?;
+        subtree_totals::markers(tables, DirectoryId::new(id))?;
     }
     let root = user::by_id(tables, UserId::new(1))?.map(|root| root.unrestricted_caller());
     if let Some(root) = root {

@@ -50,7 +50,7 @@ impl Object {
         }
         let owner = user::by_id(tables, row.user)?.map(|user| user.name).unwrap_or_default();
         let modified_wall_millis = row.wall_millis;
-        let entry = Entry { kind: Kind::File, path, owner, modified_wall_millis, metadata: Vec::new(), file: None };
+        let entry = Entry { kind: Kind::File, path, owner, modified_wall_millis, ..Entry::of_root() };
         let attributes = Attributes { versioned: row.versioned, ..Attributes::default() };
         Ok(Self { key: row.key, version: row.version, entry, attributes, latest: is_newest, since })
     }

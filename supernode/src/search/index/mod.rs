@@ -1,11 +1,13 @@
-//! The search index: finds the ranges of file names that may contain a text.
+//! The search index: finds the ranges of names that may contain a text.
 //!
 //! Each supernode derives its index from its tables, asynchronously and in a separate database. The index only speeds
 //! up searches. While it is missing, damaged or being built, searches walk the directory tree.
 //!
-//! A block is a range of consecutive file names in one directory. Invariant: every file is in a block that has all
-//! n-grams of the file's name. The only exceptions are name changes that the index has not processed yet. Blocks may
-//! yield false positives.
+//! A block is a range of consecutive names in one directory. The name of a subdirectory ends in a slash, so that names
+//! sort like paths. Invariant: every entry is in a block that has all n-grams of the base letters of its name
+//! (`core/folding.rs`), so one index serves searches with and without regard to case. The only exceptions are buckets,
+//! name changes that the index has not processed yet, and directories below feature level `BROWSING`. Blocks may yield
+//! false positives.
 //!
 //! Search must be paginated in path order and linearizable, and renaming a directory must stay a one-row change. The
 //! index therefore stores no paths. An SQLite full-text index (FTS5) maps each n-gram to blocks of up to 64 names, and
@@ -42,6 +44,7 @@ pub(crate) use schema::Error;
 pub(crate) use schema::TABLES;
 pub(crate) use update::Progress;
 
+use super::query::Query;
 use super::ranges::NameRange;
 
 pub(crate) struct SearchIndex {
@@ -96,21 +99,21 @@ impl SearchIndex {
         Ok(progress)
     }
 
-    /// Returns ranges that cover every file of `buckets` whose name contains all of `texts`. Returns `None` if the
+    /// Returns ranges that cover every entry in `buckets` that `query` matches. Returns `None` if the
     /// index is not usable for this search, or if there are too many ranges. This call blocks.
     /// Errors: `tables` cannot be read.
     pub(crate) fn ranges(
         &self,
         tables: &Connection,
         buckets: &[BucketId],
-        texts: &[String],
+        query: &Query,
     ) -> rusqlite::Result<Option<Vec<NameRange>>> {
         let mut reader = self.reader.lock();
         let Some(index) = reader.as_mut() else {
             return Ok(None);
         };
         let snapshot = index.transaction().map_err(Error::from);
-        match snapshot.and_then(|index| lookup::ranges(&index, tables, buckets, texts)) {
+        match snapshot.and_then(|index| lookup::ranges(&index, tables, buckets, query)) {
             Ok(ranges) => Ok(ranges),
             Err(Error::Tables(error)) => Err(error),
             Err(error) => {

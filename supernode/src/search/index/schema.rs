@@ -6,7 +6,7 @@ use service::row::{self, TableRow, sql};
 
 use crate::search::name_change::{self, NameChange};
 
-const VERSION: u32 = 1;
+const VERSION: u32 = 2;
 
 /// Maximum number of names in a block when the block is written.
 pub(super) const BLOCK_NAMES_MAX: usize = if cfg!(test) { 6 } else { 64 };
@@ -78,7 +78,7 @@ service::row! {
         /// The sequence number of the newest change in the tables when blocks were last written. Blocks are built from
         /// the current tables, so they may already reflect removals up to this change, even if `sequence` is lower.
         pub(super) sequence_read: u64,
-        /// The last file that the initial build has reached. The directory is `None` once the build is complete.
+        /// The last name that the initial build has reached. The directory is `None` once the build is complete.
         pub(super) built_directory: Option<DirectoryId> = built_directory_id,
         pub(super) built_name: String,
     }
@@ -94,7 +94,7 @@ impl Position {
         self.insert(index)
     }
 
-    /// Whether the part of the index built so far, together with the change log in `tables`, accounts for all files.
+    /// Whether the part of the index built so far, together with the change log in `tables`, accounts for all names.
     pub(super) fn can_catch_up(&self, tables: &Connection) -> rusqlite::Result<bool> {
         let change = NameChange { sequence: self.sequence, directory: self.directory, name: self.name.clone() };
         Ok(name_change::is_kept(tables, &change)? && self.sequence_read <= name_change::last(tables)?.sequence)

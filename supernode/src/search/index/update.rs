@@ -1,11 +1,11 @@
 //! Builds the search index and applies name changes to it, in bounded steps of one transaction each.
 //!
-//! The first few changes to a block (a range of file names) are indexed as small, additional FTS5 documents. Once the
+//! The first few changes to a block (a range of names) are indexed as small, additional FTS5 documents. Once the
 //! changes amount to a third of the block's names, the block's range is read again and the block is rewritten. A change
 //! therefore costs about as much as indexing four names, wherever it occurs, and removed names eventually leave the
 //! index.
 //!
-//! The initial build reads all files in table order. It skips changes to files that it has not reached yet.
+//! The initial build reads all names in table order. It skips changes to names that it has not reached yet.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +17,7 @@ use super::schema::{BLOCK_NAMES_MAX, Block, DOCUMENTS_PER_BLOCK_MAX, Error, Posi
 use super::terms;
 use crate::search::name_change::{self, NameChange};
 
-/// Maximum number of changes per step, and of files per step of the initial build.
+/// Maximum number of changes per step, and of names per step of the initial build.
 const NAMES_PER_STEP_MAX: u32 = if cfg!(test) { 20 } else { 8192 };
 /// A block is rewritten once `changes * NAMES_PER_CHANGE` exceeds its number of names.
 const NAMES_PER_CHANGE: u64 = 3;
@@ -98,25 +98,39 @@ impl Batch<'_> {
             }
             self.removed.insert(block.id);
         }
-        let query = "SELECT name FROM files WHERE directory_id = ?1 AND name BETWEEN ?2 AND ?3 ORDER BY name";
-        let names: Vec<String> = row::all(self.tables, query, (sql(directory), first, last)).map_err(Error::Tables)?;
+        let mut names: Vec<String> = Vec::new();
+        for query in [
+            "SELECT name FROM files WHERE directory_id = ?1 AND name BETWEEN ?2 AND ?3",
+            "SELECT name || '/' FROM directories WHERE parent_id = ?1 AND name || '/' BETWEEN ?2 AND ?3",
+        ] {
+            names.append(&mut row::all(self.tables, query, (sql(directory), &first, &last)).map_err(Error::Tables)?);
+        }
+        names.sort();
         self.add_names(directory, &names)
     }
 
-    /// Indexes the next files, unless the initial build is complete.
+    /// Indexes the next names, unless the initial build is complete.
     fn continue_build(&mut self, position: &mut Position) -> Result<(), Error> {
         let Some(built) = position.built_directory.take() else {
             return Ok(());
         };
-        let query = "SELECT directory_id, name FROM files WHERE (directory_id, name) > (?1, ?2)
-                     ORDER BY directory_id, name LIMIT ?3";
-        let parameters = (sql(built), &position.built_name, NAMES_PER_STEP_MAX);
-        let files: Vec<(DirectoryId, String)> = row::all(self.tables, query, parameters).map_err(Error::Tables)?;
-        if let Some((directory, name)) = files.get(NAMES_PER_STEP_MAX as usize - 1) {
+        let mut names: Vec<(DirectoryId, String)> = Vec::new();
+        for query in [
+            "SELECT directory_id, name FROM files WHERE (directory_id, name) > (?1, ?2)
+             ORDER BY directory_id, name LIMIT ?3",
+            "SELECT parent_id, name || '/' FROM directories WHERE (parent_id, name || '/') > (?1, ?2)
+             ORDER BY parent_id, name || '/' LIMIT ?3",
+        ] {
+            let parameters = (sql(built), &position.built_name, NAMES_PER_STEP_MAX);
+            names.append(&mut row::all(self.tables, query, parameters).map_err(Error::Tables)?);
+        }
+        names.sort();
+        names.truncate(NAMES_PER_STEP_MAX as usize);
+        if let Some((directory, name)) = names.get(NAMES_PER_STEP_MAX as usize - 1) {
             (position.built_directory, position.built_name) = (Some(*directory), name.clone());
         }
         let mut by_directory: BTreeMap<DirectoryId, Vec<String>> = BTreeMap::new();
-        for (directory, name) in files {
+        for (directory, name) in names {
             by_directory.entry(directory).or_default().push(name);
         }
         by_directory.into_iter().try_for_each(|(directory, names)| self.add_names(directory, &names))

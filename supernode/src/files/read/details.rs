@@ -1,0 +1,75 @@
+//! The totals, rights and sharing state that a file manager shows with an entry. Needs feature level `BROWSING`.
+
+use common::path::RemotePath;
+use common::time::ClusterTime;
+use proto::names::v1::EntryDetails;
+use proto::rights::Rights;
+use rusqlite::Connection;
+use service::row::{self, sql, unreadable};
+
+use super::entry::Entry;
+use crate::access::core::permission::Caller;
+use crate::access::{grant, public, rules, share};
+use crate::files::subtree_totals;
+use crate::files::tree::{self, PathLookup};
+
+/// Names the features of level `BROWSING` in errors.
+pub(crate) const FEATURES: &str = "sorted listings, details and the options of searches";
+
+/// Sets the details of `entries`, which `caller` may see.
+pub(crate) fn add_details(
+    tables: &Connection,
+    caller: Caller,
+    now: ClusterTime,
+    entries: &mut [Entry],
+) -> rusqlite::Result<()> {
+    for entry in entries {
+        let path: RemotePath = entry.path.parse().map_err(unreadable)?;
+        let (bucket, rules) = rules::rules(tables, caller, &path)?;
+        let (rights, prefix) = (rules.rights(caller), grant::prefix_of(&path));
+        let manages = rights.contains(Rights::MANAGE);
+        let mut details = EntryDetails {
+            rights: rights.bits(),
+            granted: manages && is_granted(tables, &prefix)?,
+            linked: is_linked(tables, caller, manages, &prefix, now)?,
+            ..EntryDetails::default()
+        };
+        // A right at a directory covers everything below it, so the totals reveal no hidden file (P9).
+        if let Some(bucket) = bucket.filter(|_| entry.file.is_none() && rights.contains(Rights::LIST))
+            && let PathLookup::Directory(id) = tree::lookup(tables, &bucket, &path)?
+        {
+            let totals = subtree_totals::of(tables, id)?;
+            details.files = Some(totals.files.saturating_sub(subtree_totals::markers(tables, id)?));
+            details.bytes = Some(totals.bytes);
+        }
+        entry.details = Some(Box::new(details));
+    }
+    Ok(())
+}
+
+fn is_granted(tables: &Connection, prefix: &str) -> rusqlite::Result<bool> {
+    // The grantees that stand for everyone have the highest ids.
+    let query = "SELECT grantee FROM grants WHERE prefix = ?1 ORDER BY grantee LIMIT 1";
+    Ok(row::first(tables, query, [prefix])?.is_some_and(|grantee| !public::is_everyone(grantee)))
+}
+
+/// Whether an unexpired link that `caller` may revoke leads to `prefix`. `manages`: the caller may revoke any link.
+fn is_linked(
+    tables: &Connection,
+    caller: Caller,
+    manages: bool,
+    prefix: &str,
+    now: ClusterTime,
+) -> rusqlite::Result<bool> {
+    let query = "SELECT key_id FROM share_targets CROSS JOIN access_keys USING (key_id)
+                 WHERE prefix = ?1 AND expires_millis > ?2 AND (?3 OR user_id = ?4)";
+    let mut statement = tables.prepare_cached(query)?;
+    for login in statement.query_map((prefix, sql(now), manages, sql(caller.id)), |row| row::next(row, &mut 0))? {
+        if manages
+            || share::by_login(tables, login?)?.is_some_and(|it| caller.manages_share(it.key.user, it.row.parent))
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
