@@ -11,6 +11,7 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::json;
 use crate::names::Pages;
+use crate::routing::levels;
 
 /// The holder of a grant. Displayed as `user NAME`, `group NAME` or `everyone`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
@@ -112,23 +113,30 @@ impl Client {
 
     /// Lists the grants that the caller manages or holds at or below `path`.
     pub fn list_grants(&self, path: &RemotePath) -> Pages<Grant> {
-        self.grant_pages(path, false)
+        self.grant_pages(path, wire::ListGrantsRequest::default())
+    }
+
+    /// Lists the grants to the caller and their groups at or below `path`, in the buckets of other users. Fails with
+    /// `E_FEATURE_LEVEL` below feature level 17.
+    pub fn list_held_grants(&self, path: &RemotePath) -> Pages<Grant> {
+        self.grant_pages(path, wire::ListGrantsRequest { held: true, ..wire::ListGrantsRequest::default() })
     }
 
     /// Lists the grants to everyone at `path` and its ancestors, and those below it where the caller has a right of
     /// their own. Includes suspended grants.
     pub fn list_public_grants(&self, path: &RemotePath) -> Pages<Grant> {
-        self.grant_pages(path, true)
+        self.grant_pages(path, wire::ListGrantsRequest { everyone: true, ..wire::ListGrantsRequest::default() })
     }
 
-    fn grant_pages(&self, path: &RemotePath, everyone: bool) -> Pages<Grant> {
-        let (client, path) = (self.clone(), path.to_string());
+    fn grant_pages(&self, path: &RemotePath, filter: wire::ListGrantsRequest) -> Pages<Grant> {
+        let (client, path, wire::ListGrantsRequest { everyone, held, .. }) = (self.clone(), path.to_string(), filter);
         Pages::new(move |page_token| {
-            let (client, request) = (
-                client.clone(),
-                wire::ListGrantsRequest { path: path.clone(), page_token, everyone, ..Default::default() },
-            );
+            let (client, request) =
+                (client.clone(), wire::ListGrantsRequest { path: path.clone(), page_token, everyone, held });
             async move {
+                if held {
+                    client.0.require_level(levels::BROWSING, "lists of held grants").await?;
+                }
                 let reply = client.read("list grants", request).await?;
                 let grants = parse_grants(reply.grants)?;
                 // An older supernode ignores the filter, and has no grants to everyone.

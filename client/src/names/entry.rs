@@ -188,6 +188,14 @@ pub struct ListOptions {
     pub page_entries_max: Option<NonZeroU32>,
 }
 
+impl ListOptions {
+    pub(super) fn into_request(self, path: &RemotePath) -> wire::ListRequest {
+        let Self { recursive, directories, prefix, page_entries_max } = self;
+        let (path, limit) = (path.to_string(), page_entries_max.map(NonZeroU32::get));
+        wire::ListRequest { path, recursive, limit, prefix, directories, ..wire::ListRequest::default() }
+    }
+}
+
 /// The criteria of [`crate::Client::search`].
 #[derive(Clone, Debug, Default)]
 pub struct SearchQuery {
@@ -202,6 +210,20 @@ pub struct SearchQuery {
     pub newer: Option<WallTime>,
     /// The maximum number of entries per page; `None` for the server's limit.
     pub page_entries_max: Option<NonZeroU32>,
+}
+
+impl SearchQuery {
+    pub(super) fn into_request(self, path: &RemotePath) -> wire::SearchRequest {
+        wire::SearchRequest {
+            path: path.to_string(),
+            pattern: self.pattern,
+            limit: self.page_entries_max.map(NonZeroU32::get),
+            size_min: self.size_min.map(ByteCount::get),
+            size_max: self.size_max.map(ByteCount::get),
+            newer_wall_millis: self.newer.map(WallTime::as_millis),
+            ..wire::SearchRequest::default()
+        }
+    }
 }
 
 /// The options of [`crate::Client::delete`].

@@ -4,6 +4,7 @@
 //! Invariant (P4): every change carries its own idempotency key, so that a retry after a lost answer is not applied
 //! twice and does not affect later changes.
 
+mod browse;
 mod bucket;
 mod damage;
 mod delete;
@@ -21,6 +22,7 @@ mod user;
 
 #[allow(deprecated, reason = "kept for existing callers")]
 pub use crate::deprecated::NodeCondition;
+pub use browse::{BrowseOptions, DetailedEntry, EntryDetails, ListOrder, SearchOptions};
 pub use bucket::Bucket;
 pub use damage::{DamageReport, DamageState, DamagedCopy};
 pub use entry::{DeleteOptions, Deleted, Entry, EntryKind, ListOptions, SearchQuery};

@@ -1,5 +1,7 @@
 //! Listings that are fetched page by page.
 
+use std::sync::{Arc, OnceLock};
+
 use futures::future::BoxFuture;
 use tokio::task::JoinHandle;
 use tokio_util::task::AbortOnDropHandle;
@@ -24,6 +26,8 @@ pub struct Pages<T = Entry> {
     prefetch: Option<AbortOnDropHandle<Page<T>>>,
     /// Spawns the prefetch task. Stored as a field, so that the public methods need no `T: Send + 'static` bound.
     spawn: fn(BoxFuture<'static, Page<T>>) -> JoinHandle<Page<T>>,
+    /// Set by the first fetch.
+    total: Arc<OnceLock<Option<u64>>>,
 }
 
 impl<T> Pages<T> {
@@ -40,7 +44,17 @@ impl<T> Pages<T> {
             has_returned_page: false,
             prefetch: None,
             spawn: |page| tokio::spawn(page.in_current_span()),
+            total: Arc::default(),
         }
+    }
+
+    pub(super) fn with_total(self, total: Arc<OnceLock<Option<u64>>>) -> Self {
+        Self { total, ..self }
+    }
+
+    /// For a sorted listing: the number of entries on all pages, at the time of the first fetched page.
+    pub fn total(&self) -> Option<u64> {
+        *self.total.get()?
     }
 
     /// Resumes at `token`, which must come from [`Pages::next_page_token`] of a listing with the same arguments.

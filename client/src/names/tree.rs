@@ -1,13 +1,10 @@
 //! Files and directories by path, and the status of the installation.
 
 use std::collections::BTreeMap;
-use std::num::NonZeroU32;
 use std::time::Duration;
 
 use common::ids::NodeId;
 use common::path::RemotePath;
-use common::time::WallTime;
-use common::units::ByteCount;
 use proto::names::v1 as wire;
 
 use super::{Entry, Installation, ListOptions, NodeOrder, Pages, SearchQuery};
@@ -21,7 +18,7 @@ impl Client {
     /// # Errors
     /// `NotFound` if nothing is there, or if the caller is not allowed to see it.
     pub async fn stat(&self, path: &RemotePath) -> Result<Entry, Error> {
-        let request = wire::StatRequest { path: path.to_string(), ..Default::default() };
+        let request = wire::StatRequest { path: path.to_string(), details: false };
         self.0.stat(request).await?.try_into()
     }
 
@@ -37,46 +34,12 @@ impl Client {
     }
 
     pub(super) fn list_entries(&self, path: &RemotePath, options: ListOptions, markers: bool) -> Pages {
-        let (client, path) = (self.clone(), path.to_string());
-        Pages::new(move |page_token| {
-            let request = wire::ListRequest {
-                path: path.clone(),
-                recursive: options.recursive,
-                page_token,
-                limit: options.page_entries_max.map(NonZeroU32::get),
-                prefix: options.prefix.clone(),
-                directories: options.directories,
-                markers,
-                ..Default::default()
-            };
-            let client = client.clone();
-            async move {
-                let reply: wire::ListReply = client.read("list", request).await?;
-                Ok((parse_entries(reply.entries)?, reply.next_page_token))
-            }
-        })
+        self.list_pages(wire::ListRequest { markers, ..options.into_request(path) })
     }
 
     /// Finds the files below `path` that match `query`, page by page.
     pub fn search(&self, path: &RemotePath, query: SearchQuery) -> Pages {
-        let (client, path) = (self.clone(), path.to_string());
-        Pages::new(move |page_token| {
-            let request = wire::SearchRequest {
-                path: path.clone(),
-                pattern: query.pattern.clone(),
-                page_token,
-                limit: query.page_entries_max.map(NonZeroU32::get),
-                size_min: query.size_min.map(ByteCount::get),
-                size_max: query.size_max.map(ByteCount::get),
-                newer_wall_millis: query.newer.map(WallTime::as_millis),
-                ..Default::default()
-            };
-            let client = client.clone();
-            async move {
-                let reply: wire::SearchReply = client.read("search", request).await?;
-                Ok((parse_entries(reply.entries)?, reply.next_page_token))
-            }
-        })
+        self.search_pages(query.into_request(path))
     }
 
     /// Creates a directory and its missing parents. An existing directory is not an error. If `metadata` is not empty,
@@ -249,8 +212,4 @@ impl Client {
         let reply: wire::OrderNodeReply = self.change_with(spec, request).await?;
         Ok(reply.plan)
     }
-}
-
-fn parse_entries(wire: Vec<wire::Entry>) -> Result<Vec<Entry>, Error> {
-    wire.into_iter().map(Entry::try_from).collect()
 }

@@ -2,15 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use client::names::{self, ListOptions};
+use client::names::{self, BrowseOptions, ListOptions, ListOrder, SearchOptions};
 use common::ids::VersionId;
 use common::time::WallTime;
 use common::units::ByteCount;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::input::{PathQuery, parse_path, parse_path_or_root};
+use super::input::{parse_path, parse_path_or_root};
 use super::page::{Page, parse_limit};
+use super::rights::Right;
 use crate::auth::Caller;
 use crate::extract::{Json, Query};
 use crate::problem::Problem;
@@ -41,6 +42,28 @@ pub(super) struct Entry {
     /// Present if the content is lost.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     lost: bool,
+    /// Present if the request has `details=true`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    details: Option<EntryDetails>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct EntryDetails {
+    /// The number of files at any depth below a directory or bucket. Absent unless the caller may list all of it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    files: Option<u64>,
+    /// The total size of those files.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    bytes: Option<u64>,
+    /// The caller's rights at the path.
+    rights: Vec<Right>,
+    /// Whether a user or a group has a grant at exactly this path. False without the `manage` right.
+    granted: bool,
+    /// Whether an unexpired share link that the caller may revoke leads to exactly this path.
+    linked: bool,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -70,8 +93,26 @@ impl From<names::Entry> for Entry {
             metadata: entry.metadata,
             clusters,
             lost,
+            details: None,
         }
     }
+}
+
+impl From<names::DetailedEntry> for Entry {
+    fn from(found: names::DetailedEntry) -> Self {
+        let details = found.details.map(|names::EntryDetails { files, size, rights, granted, linked, .. }| {
+            EntryDetails { files, bytes: size.map(ByteCount::get), rights: Right::split(rights), granted, linked }
+        });
+        Self { details, ..found.entry.into() }
+    }
+}
+
+#[derive(Clone, Copy, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+enum Sort {
+    Name,
+    Size,
+    Modified,
 }
 
 #[derive(Deserialize, IntoParams)]
@@ -84,6 +125,14 @@ pub(super) struct ListQuery {
     recursive: Option<bool>,
     /// Selects the entries whose path relative to the directory begins with this text.
     prefix: Option<String>,
+    /// Lists the directories and then the files in this order. `name` ignores case and compares digits as numbers.
+    /// Cannot be combined with `recursive`. A directory that is too large to sort gets `E_TOO_MANY_ENTRIES`.
+    #[param(inline)]
+    sort: Option<Sort>,
+    /// With `sort`: reverses the directories, and the files.
+    descending: Option<bool>,
+    /// Adds `details` to each entry.
+    details: Option<bool>,
     /// The `next_page_token` of the previous page.
     page_token: Option<String>,
     /// Items per page. A page never has more than 1000.
@@ -91,7 +140,7 @@ pub(super) struct ListQuery {
     limit: Option<u32>,
 }
 
-/// Lists a directory in order of name.
+/// Lists a directory, by default in byte order of the names.
 #[utoipa::path(get, path = "/api/v1/list", tag = "files", params(ListQuery),
     responses((status = OK, description = "One page of entries", body = Page<Entry>)))]
 pub(super) async fn list_directory(
@@ -104,7 +153,15 @@ pub(super) async fn list_directory(
         prefix: query.prefix.unwrap_or_default(),
         page_entries_max: Some(parse_limit(query.limit)?),
     };
-    let pages = caller.list(&parse_path_or_root(query.path.as_deref())?, options);
+    let mut further = BrowseOptions::default();
+    further.order = query.sort.map(|sort| match sort {
+        Sort::Name => ListOrder::Name,
+        Sort::Size => ListOrder::Size,
+        Sort::Modified => ListOrder::Modified,
+    });
+    further.descending = query.descending.unwrap_or_default();
+    further.details = query.details.unwrap_or_default();
+    let pages = caller.browse(&parse_path_or_root(query.path.as_deref())?, options, further);
     Page::fetch(pages, query.page_token).await.map(Json)
 }
 
@@ -124,6 +181,14 @@ pub(super) struct SearchQuery {
     /// The earliest modification time, in milliseconds since the Unix epoch.
     #[param(format = "uint64")]
     newer_millis: Option<u64>,
+    /// Ignores letter case and Unicode form.
+    ignore_case: Option<bool>,
+    /// Splits `pattern` at white space. Every word must match, in any order.
+    words: Option<bool>,
+    /// Also finds directories and buckets, unless a size is given.
+    directories: Option<bool>,
+    /// Adds `details` to each entry.
+    details: Option<bool>,
     /// The `next_page_token` of the previous page.
     page_token: Option<String>,
     /// Items per page. A page never has more than 1000.
@@ -131,9 +196,9 @@ pub(super) struct SearchQuery {
     limit: Option<u32>,
 }
 
-/// Finds files by name, size and age.
+/// Finds files and directories by name, size and age.
 #[utoipa::path(get, path = "/api/v1/search", tag = "files", params(SearchQuery),
-    responses((status = OK, description = "One page of files", body = Page<Entry>)))]
+    responses((status = OK, description = "One page of entries", body = Page<Entry>)))]
 pub(super) async fn search_files(
     caller: Caller,
     Query(query): Query<SearchQuery>,
@@ -145,15 +210,33 @@ pub(super) async fn search_files(
         newer: query.newer_millis.map(WallTime::from_millis),
         page_entries_max: Some(parse_limit(query.limit)?),
     };
-    let pages = caller.search(&parse_path_or_root(query.path.as_deref())?, criteria);
+    let mut further = SearchOptions::default();
+    further.ignore_case = query.ignore_case.unwrap_or_default();
+    further.words = query.words.unwrap_or_default();
+    further.directories = query.directories.unwrap_or_default();
+    further.details = query.details.unwrap_or_default();
+    let pages = caller.search_with(&parse_path_or_root(query.path.as_deref())?, criteria, further);
     Page::fetch(pages, query.page_token).await.map(Json)
 }
 
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+pub(super) struct StatQuery {
+    #[param(example = "/team/docs")]
+    path: String,
+    /// Adds `details` to the entry.
+    details: Option<bool>,
+}
+
 /// Describes a file, directory or bucket.
-#[utoipa::path(get, path = "/api/v1/stat", tag = "files", params(PathQuery),
+#[utoipa::path(get, path = "/api/v1/stat", tag = "files", params(StatQuery),
     responses((status = OK, description = "The entry", body = Entry)))]
-pub(super) async fn stat_entry(caller: Caller, Query(query): Query<PathQuery>) -> Result<Json<Entry>, Problem> {
-    Ok(Json(caller.stat(&parse_path(&query.path)?).await?.into()))
+pub(super) async fn stat_entry(caller: Caller, Query(query): Query<StatQuery>) -> Result<Json<Entry>, Problem> {
+    let path = parse_path(&query.path)?;
+    Ok(Json(match query.details {
+        Some(true) => caller.stat_with_details(&path).await?.into(),
+        _ => caller.stat(&path).await?.into(),
+    }))
 }
 
 #[derive(Deserialize, ToSchema)]

@@ -52,6 +52,8 @@ pub(super) struct GrantQuery {
     path: Option<String>,
     /// Lists only the grants to everyone, including those above the path. Needs no `manage` right.
     everyone: Option<bool>,
+    /// Lists only the grants to the caller and their groups, in the buckets of other users.
+    held: Option<bool>,
     /// The `next_page_token` of the previous page.
     page_token: Option<String>,
 }
@@ -61,7 +63,12 @@ pub(super) struct GrantQuery {
     responses((status = OK, description = "One page of grants", body = Page<Grant>)))]
 pub(super) async fn list_grants(caller: Caller, Query(query): Query<GrantQuery>) -> Result<Json<Page<Grant>>, Problem> {
     let path = parse_path_or_root(query.path.as_deref())?;
-    let pages = if query.everyone == Some(true) { caller.list_public_grants(&path) } else { caller.list_grants(&path) };
+    let pages = match (query.everyone.unwrap_or_default(), query.held.unwrap_or_default()) {
+        (false, false) => caller.list_grants(&path),
+        (true, false) => caller.list_public_grants(&path),
+        (false, true) => caller.list_held_grants(&path),
+        (true, true) => return Err(Problem::invalid("choose either `everyone` or `held`")),
+    };
     Page::fetch(pages, query.page_token).await.map(Json)
 }
 

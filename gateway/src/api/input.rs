@@ -8,13 +8,6 @@ use crate::problem::Problem;
 
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
-pub(super) struct PathQuery {
-    #[param(example = "/team/docs")]
-    pub(super) path: String,
-}
-
-#[derive(Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
 pub(super) struct SubtreeQuery {
     /// Selects the items at or below this path. Default: `/`.
     #[param(example = "/team")]

@@ -17,17 +17,21 @@ pub(crate) struct Page<T> {
     /// The `page_token` of the next request, whose other parameters must be the same. Null on the last page.
     #[schema(required)]
     pub(super) next_page_token: Option<String>,
+    /// The number of items on all pages. Only a sorted listing has it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    total: Option<u64>,
 }
 
 impl<T> Page<T> {
     pub(super) fn new(items: Vec<impl Into<T>>, next_page_token: Option<String>) -> Self {
-        Self { items: items.into_iter().map(Into::into).collect(), next_page_token }
+        Self { items: items.into_iter().map(Into::into).collect(), next_page_token, total: None }
     }
 
     pub(crate) async fn fetch(pages: Pages<impl Into<T>>, token: Option<String>) -> Result<Self, Problem> {
         let mut pages = pages.starting_at(token.unwrap_or_default());
         let items = pages.next_page().await?.unwrap_or_default();
-        Ok(Self::new(items, pages.next_page_token().map(str::to_owned)))
+        Ok(Self { total: pages.total(), ..Self::new(items, pages.next_page_token().map(str::to_owned)) })
     }
 }
 

@@ -4,7 +4,7 @@ use std::num::NonZeroU32;
 use std::time::Duration;
 
 use client::Client;
-use client::names::{ListOptions, SearchQuery};
+use client::names::{BrowseOptions, ListOptions, ListOrder, SearchOptions, SearchQuery};
 use common::path::RemotePath;
 use common::time::Clock;
 use dbfs_tests::{Installation, Shape, is_ready, until, within};
@@ -49,7 +49,7 @@ pub(crate) async fn measure_million_chunks() {
 }
 
 /// Creates `NAMES` files, 1000 per directory, by copying the rows of the only existing file. This takes 1 % of the time
-/// of real uploads, but the files have no content and serve only metadata reads.
+/// of real uploads, but the files have no content and serve only metadata reads. `/admin/large` gets 100,000 more.
 const GENERATE: &str = "
 BEGIN;
 CREATE TEMP VIEW numbers AS WITH RECURSIVE all_(n) AS (SELECT 0 UNION ALL SELECT n + 1 FROM all_ LIMIT NAMES) SELECT n FROM all_;
@@ -59,6 +59,8 @@ INSERT INTO directories SELECT 1000 + n / 1000, bucket_id, directory_id, format(
 INSERT INTO versions SELECT 1000000 + n, state, bucket_id, user_id, cluster, size_bytes, digest, modified_wall_millis, metadata, 0
     FROM first, numbers;
 INSERT INTO files SELECT 1000 + n / 1000, format('IMG_%08d.jpg', n), 1000000 + n FROM numbers;
+INSERT INTO directories SELECT 999, bucket_id, directory_id, 'large', 0, x'', 100000, 0, 20, 1 FROM buckets;
+INSERT INTO files SELECT 999, format('Scan %d.pdf', n), 1000000 + n * 7919 % NAMES FROM numbers LIMIT 100000;
 COMMIT;
 ";
 
@@ -87,6 +89,7 @@ pub(crate) async fn measure_ten_million_names() {
         let sizes = [state.with_file_name("search.db"), state].map(|file| file.metadata().unwrap().len() >> 20);
         println!("index built in {:.1?}; MiB of index and tables: {sizes:?}", clock.now().since(begun));
         measure_reads(&connect(&installation).await).await;
+        measure_browsing(&connect(&installation).await).await;
         print_memory(&mut installation, name);
         restart(&mut installation, name, || ());
     }
@@ -119,6 +122,34 @@ async fn measure_reads(client: &Client) {
             for _ in 0..count {
                 pages.next_page().await.unwrap();
             }
+        })
+        .await;
+    }
+}
+
+/// Measures the requests of the console.
+async fn measure_browsing(client: &Client) {
+    let (page_entries_max, mut loose) = (NonZeroU32::new(100), SearchOptions::default());
+    (loose.ignore_case, loose.words, loose.directories, loose.details) = (true, true, true, true);
+    for pattern in ["ZEBRA", "no such name", "JPG 0765432", "img 4711", "img 471", "*.JPG"] {
+        let query = SearchQuery { pattern: pattern.to_owned(), page_entries_max, ..SearchQuery::default() };
+        print_median(&format!("first 100 entries with -iwd {pattern}"), async || {
+            let (mut pages, mut found) = (client.search_with(&RemotePath::root(), query.clone(), loose), 0);
+            while found < 100
+                && let Some(page) = pages.next_page().await.unwrap()
+            {
+                found += page.len();
+            }
+        })
+        .await;
+    }
+    for order in [ListOrder::Name, ListOrder::Size, ListOrder::Modified] {
+        let mut sorted = BrowseOptions::default();
+        (sorted.order, sorted.descending, sorted.details) = (Some(order), true, true);
+        print_median(&format!("first 1000 of 100,000 files by {order:?}"), async || {
+            let mut pages = client.browse(&"/admin/large".parse().unwrap(), ListOptions::default(), sorted);
+            pages.next_page().await.unwrap();
+            assert_eq!(pages.total(), Some(100_000));
         })
         .await;
     }

@@ -62,12 +62,21 @@ fn documents_and_pages_equal_the_output_of_the_cli() {
     for (target, expected) in [
         ("list?path=/team/docs/", cli_items(&team, "list /team/docs")),
         ("search?path=/team&pattern=a*", cli_items(&team, "search /team a*")),
+        ("list?path=/team/docs&sort=name", cli_items(&team, "list /team/docs --sort natural")),
+        ("search?pattern=CS%20DO&ignore_case=true&words=true&directories=true", cli_items(&team, "search -d docs")),
         ("audit?path=/team", records),
     ] {
         for limit in [1, 3, 1000] {
             assert_eq!(all_items(&team, target, limit), expected, "{target}, {limit} per page");
         }
     }
+
+    let page = team.get("list?path=/team/docs&sort=size&descending=true&details=true&limit=1");
+    assert_eq!(page["total"], cli_items(&team, "list /team/docs").len());
+    assert_eq!(page["items"][0]["details"]["rights"], json!(["list", "read", "write", "delete", "manage"]));
+    let (details, usage) = (&team.get("stat?path=/team&details=true")["details"], &cli_items(&team, "du -d 9 /team"));
+    assert_eq!([&details["files"], &details["bytes"]], ["files", "bytes"].map(|field| &usage.last().unwrap()[field]));
+    assert_eq!(team.get("grants?held=true")["items"], json!([]));
 
     // These records exceed the 1 MiB that a supernode returns in one call.
     let deep = format!("/team{}", format!("/{}", "d".repeat(250)).repeat(16));
