@@ -1,4 +1,4 @@
-//! Tests `dbfs search` and `dbfs du` on listings that span several pages.
+//! Tests `dbfs search`, `list --sort` and `du` on listings that span several pages.
 
 use dbfs_tests::{Installation, Shape, until};
 use serde_json::json;
@@ -25,6 +25,7 @@ fn files_are_filtered_and_summed_across_pages() {
     }
     admin.ok("mkdir /admin/empty");
     filters_combine(&admin);
+    listings_are_sorted(&admin);
     directories_are_summed(&admin);
     sums_cover_only_listable_files(&admin, &admin.add_user(&installation, "bob"));
 }
@@ -39,6 +40,8 @@ fn filters_combine(admin: &Actor) {
         ("-i ärger --size +1K", vec![lower]),
         ("-i /admin A/*/*.txt", vec![upper]),
         ("-i --no-glob *.txt", vec![]),
+        ("-i A\u{308}RGER", vec![upper, lower]),
+        ("-id DEE", vec!["/admin/a/deep/"]),
         ("--regex ^ä.*txt$", vec![lower]),
         ("--regex -i --no-glob ^ä.*txt$", vec![upper, lower]),
         ("--regex /admin ^ab/", vec![lower]),
@@ -52,15 +55,27 @@ fn filters_combine(admin: &Actor) {
     ] {
         assert_eq!(admin.ok(&format!("search {arguments}")).lines().collect::<Vec<_>>(), expected, "{arguments}");
     }
+    let by_words = admin.command("search -w").arg("txt rger").output().unwrap();
+    assert_eq!(String::from_utf8(by_words.stdout).unwrap().trim_end(), lower);
+    assert!(admin.exits(0, "search DEEP").err.contains("try -i"));
     for arguments in ["--regex (", "-i [a", "* --meta =a", "* --older soon", "* --newer 1d --older 7d"] {
         admin.exits(2, &format!("search {arguments}"));
     }
+}
+
+fn listings_are_sorted(admin: &Actor) {
+    assert_eq!(admin.ok("list /admin --sort natural"), "a/\na-b/\nab/\nempty/\na.txt\n");
+    assert_eq!(admin.ok("list /admin --reverse"), "empty/\nab/\na.txt\na-b/\na/\n");
+    assert_eq!(admin.ok("list -r /admin/a --sort size --reverse"), "/admin/a/deep/Ärger.TXT\n/admin/a/two.txt\n");
+    assert_eq!(admin.ok("list -r /admin/a --sort modified"), "/admin/a/two.txt\n/admin/a/deep/Ärger.TXT\n");
+    admin.exits(2, "list -r /admin --sort natural");
 }
 
 fn directories_are_summed(admin: &Actor) {
     let children = "1\t1\t/admin/a-b\n4300\t2\t/admin/a\n5000\t1\t/admin/ab\n0\t0\t/admin/empty\n9321\t5\t/admin\n";
     assert_eq!(admin.ok("du /admin"), children);
     assert_eq!(admin.ok("du"), children);
+    assert_eq!(admin.ok("du -a /admin"), children.replace("4300\t", "20\t1\t/admin/a.txt\n4300\t"));
     assert_eq!(admin.ok("du /"), "9321\t5\t/admin\n9321\t5\t/\n");
     assert!(admin.ok("du -d 2 /admin").contains("300\t1\t/admin/a/deep\n4300\t2\t/admin/a\n"));
     assert_eq!(admin.ok("du -a /admin/a"), "300\t1\t/admin/a/deep\n4000\t1\t/admin/a/two.txt\n4300\t2\t/admin/a\n");
@@ -74,5 +89,6 @@ fn sums_cover_only_listable_files(admin: &Actor, bob: &Actor) {
     assert_eq!(bob.ok("du /"), "0\t0\t/bob\n0\t0\t/\n");
     admin.ok("grant add /admin/a/deep --user bob --rights list");
     assert_eq!(bob.ok("du /admin"), "300\t1\t/admin/a\n300\t1\t/admin\n");
+    assert_eq!(bob.ok("du -d 2 /"), "300\t1\t/admin/a\n300\t1\t/admin\n0\t0\t/bob\n300\t1\t/\n");
     bob.exits(3, "du /admin/ab");
 }

@@ -1,10 +1,13 @@
 //! `dbfs du`: sums the sizes of the files in directories.
 //!
-//! The sums come from a recursive listing, so they cover exactly the files that the caller may list. A listing returns
-//! the content of each directory contiguously, so only the sums of the current entry's ancestors are in memory (P10).
+//! The sums cover exactly the files that the caller may list. They come from the totals that the supernodes store, or
+//! else from a recursive listing. A listing returns the content of each directory contiguously, so only the sums of the
+//! current entry's ancestors are in memory (P10).
 
+use common::error::Kind;
 use common::path::RemotePath;
 use common::units::ByteCount;
+use proto::error::ErrorCode;
 use serde::Serialize;
 
 use crate::commands::list;
@@ -15,7 +18,10 @@ use crate::transfer::remote::{parse_remotes, profile_of};
 use crate::transfer::resolve::{self, NestedSources};
 use crate::transfer::spool::SpoolStorage;
 use client::Client;
-use client::names::{Entry, ListOptions};
+use client::names::{BrowseOptions, DetailedEntry, Entry, ListOptions};
+
+/// A tree with fewer files takes fewer requests to list recursively than directory by directory.
+const SMALL_TREE_FILES: u64 = 10_000;
 
 /// Shows the total size and the number of files in directories.
 #[derive(Clone, Debug, clap::Args)]
@@ -60,9 +66,15 @@ impl Usage {
         Self { path: file.path.to_string(), bytes: file.size().get(), files: 1 }
     }
 
-    fn add(&mut self, file: &Entry) {
-        self.bytes = self.bytes.saturating_add(file.size().get());
-        self.files += 1;
+    /// The stored totals of a directory, if the caller may see them.
+    fn stored(found: &DetailedEntry) -> Option<Self> {
+        let details = found.details?;
+        Some(Self { path: found.entry.path.to_string(), bytes: details.size?.get(), files: details.files? })
+    }
+
+    fn add(&mut self, bytes: u64, files: u64) {
+        self.bytes = self.bytes.saturating_add(bytes);
+        self.files += files;
     }
 }
 
@@ -71,13 +83,14 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let connection = context.connection(profile_of(&remotes)?).await?;
     let mut report = Report {
         console: &context.console,
+        client: &connection.client,
         depth_max: if args.summarize { 0 } else { args.depth },
         shows_files: args.all,
         needs_header: true,
     };
     if remotes.is_empty() {
         for bucket in list::default_paths(context, &connection).await? {
-            report.sum_directory(&connection.client, &bucket).await?;
+            report.print_tree(&bucket).await?;
         }
         return Ok(());
     }
@@ -88,7 +101,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         if entry.is_file() {
             report.print(&Usage::of_file(&entry))?;
         } else {
-            report.sum_directory(&connection.client, &entry.path).await?;
+            report.print_tree(&entry.path).await?;
         }
     }
     Ok(())
@@ -96,6 +109,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
 
 struct Report<'a> {
     console: &'a Console,
+    client: &'a Client,
     depth_max: usize,
     shows_files: bool,
     needs_header: bool,
@@ -103,19 +117,96 @@ struct Report<'a> {
 
 impl Report<'_> {
     /// Prints each directory after its content, and `root` last.
-    async fn sum_directory(&mut self, client: &Client, root: &RemotePath) -> Result<(), Failure> {
-        let options = ListOptions { recursive: true, directories: self.depth_max > 0, ..ListOptions::default() };
-        let mut pages = client.list(root, options);
-        let mut ancestors = vec![(root.clone(), Usage::empty(root))];
-        let root_depth = root.components().count();
+    async fn print_tree(&mut self, root: &RemotePath) -> Result<(), Failure> {
+        let usage = match self.client.stat_with_details(root).await {
+            Ok(_) if root.is_root() => self.sum_entries(root, root, self.depth_max).await?,
+            Ok(found) => self.sum(root, root, Usage::stored(&found), self.depth_max).await?,
+            Err(error) if error.error_code() == ErrorCode::FeatureLevel => {
+                self.walk(root, root, self.depth_max).await?
+            }
+            Err(error) => return Err(Failure::from(error).at(root.as_str())),
+        };
+        self.print(&usage)
+    }
+
+    /// Prints `depth` levels below `directory`, which is at or below `root`, and returns its sum.
+    async fn sum(
+        &mut self,
+        root: &RemotePath,
+        directory: &RemotePath,
+        stored: Option<Usage>,
+        depth: usize,
+    ) -> Result<Usage, Failure> {
+        match stored {
+            Some(stored) if depth == 0 => Ok(stored),
+            Some(stored) if depth == 1 || stored.files >= SMALL_TREE_FILES => {
+                Box::pin(self.sum_entries(root, directory, depth)).await
+            }
+            Some(_) | None => self.walk(root, directory, depth).await,
+        }
+    }
+
+    /// Like [`Report::sum`], from the entries of `directory` itself.
+    async fn sum_entries(&mut self, root: &RemotePath, directory: &RemotePath, depth: usize) -> Result<Usage, Failure> {
+        let mut further = BrowseOptions::default();
+        further.details = true;
+        let mut pages = self.client.browse(directory, ListOptions::default(), further);
+        // The listing is in order of name, but the output is in order of path, in which `a-b` precedes `a/`.
+        let (mut usage, mut delayed) = (Usage::empty(directory), Vec::<DetailedEntry>::new());
+        let mut page = Vec::new().into_iter();
+        loop {
+            let next = page.next();
+            if next.is_none() {
+                self.console.flush()?;
+                let fetched = match pages.next_page().await {
+                    // The directory was deleted after its parent was listed.
+                    Err(error) if error.kind() == Kind::NotFound && directory != root => None,
+                    fetched => fetched.map_err(|error| Failure::from(error).at(root.as_str()))?,
+                };
+                if let Some(fetched) = fetched {
+                    page = fetched.into_iter();
+                    continue;
+                }
+            }
+            let is_due = |earlier: &mut DetailedEntry| {
+                next.as_ref().is_none_or(|next| format!("{}/", earlier.entry.path).as_str() < next.entry.path.as_str())
+            };
+            while let Some(child) = delayed.pop_if(is_due) {
+                let below = self.sum(root, &child.entry.path, Usage::stored(&child), depth.saturating_sub(1)).await?;
+                usage.add(below.bytes, below.files);
+                if depth > 0 {
+                    self.print(&below)?;
+                }
+            }
+            match next {
+                None => return Ok(usage),
+                Some(found) if !found.entry.is_file() => delayed.push(found),
+                Some(DetailedEntry { entry, .. }) => {
+                    usage.add(entry.size().get(), 1);
+                    if self.shows_files {
+                        self.print(&Usage::of_file(&entry))?;
+                    }
+                }
+            }
+        }
+    }
+
+    /// Like [`Report::sum`], from a part of the recursive listing of `root`.
+    async fn walk(&mut self, root: &RemotePath, directory: &RemotePath, depth: usize) -> Result<Usage, Failure> {
+        let prefix = directory.components().skip(root.components().count()).flat_map(|name| [name, "/"]).collect();
+        let options = ListOptions { recursive: true, directories: depth > 0, prefix, page_entries_max: None };
+        let mut pages = self.client.list(root, options);
+        let (mut total, mut ancestors) = (Usage::empty(directory), Vec::<(RemotePath, Usage)>::new());
+        let components_max = directory.components().count().saturating_add(depth);
         while let Some(page) = pages.next_page().await.map_err(|error| Failure::from(error).at(root.as_str()))? {
             for entry in page {
                 while let Some((_, usage)) = ancestors.pop_if(|(directory, _)| !directory.contains(&entry.path)) {
                     self.print(&usage)?;
                 }
-                let is_shown = entry.path.components().count().saturating_sub(root_depth) <= self.depth_max;
+                let is_shown = entry.path.components().count() <= components_max;
                 if entry.is_file() {
-                    ancestors.iter_mut().for_each(|(_, usage)| usage.add(&entry));
+                    total.add(entry.size().get(), 1);
+                    ancestors.iter_mut().for_each(|(_, usage)| usage.add(entry.size().get(), 1));
                     if is_shown && self.shows_files {
                         self.print(&Usage::of_file(&entry))?;
                     }
@@ -126,7 +217,7 @@ impl Report<'_> {
             }
             self.console.flush()?;
         }
-        ancestors.iter().rev().try_for_each(|(_, usage)| self.print(usage))
+        ancestors.iter().rev().try_for_each(|(_, usage)| self.print(usage)).map(|()| total)
     }
 
     fn print(&mut self, usage: &Usage) -> Result<(), Failure> {

@@ -13,7 +13,7 @@ use crate::transfer::remote::Remote;
 use crate::transfer::resolve::{self, NestedSources};
 use crate::transfer::sorter::Sorter;
 use crate::transfer::spool::SpoolStorage;
-use client::names::{Entry, EntryKind, ListOptions, Pages};
+use client::names::{BrowseOptions, Entry, EntryKind, ListOptions, ListOrder};
 
 /// The number of entries that are printed together, with aligned columns.
 const SHOWN_TOGETHER: usize = 1000;
@@ -24,9 +24,12 @@ pub(crate) enum Sort {
     /// By name.
     #[default]
     Name,
+    /// Directories first, then by name in any letter case, with IMG_2 before IMG_10. For one directory.
+    Natural,
     /// Largest first.
     Size,
     /// Newest first.
+    #[value(alias = "modified")]
     Time,
 }
 
@@ -50,12 +53,18 @@ pub struct Args {
     /// Order of the listing
     #[arg(long, value_name = "ORDER", default_value = "name")]
     sort: Sort,
+    /// Reverse the order
+    #[arg(long)]
+    reverse: bool,
 }
 
 pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let remote = args.path.as_deref().map(str::parse::<Remote>).transpose()?;
-    let connection = context.connection(remote.as_ref().and_then(|remote| remote.profile.as_deref())).await?;
     let recursive = args.recursive || remote.is_none();
+    if recursive && args.sort == Sort::Natural {
+        return Err(Failure::usage("--sort natural lists one directory").hint("name a directory, without -r"));
+    }
+    let connection = context.connection(remote.as_ref().and_then(|remote| remote.profile.as_deref())).await?;
     let place = SpoolStorage::from_context(context);
     let mut listing = Listing {
         context,
@@ -64,7 +73,9 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         long: args.long,
         whole_paths: recursive,
         sort: args.sort,
-        sorter: (args.sort != Sort::Name).then(|| Sorter::new(&place)),
+        reverse: args.reverse,
+        sorter: (args.reverse || matches!(args.sort, Sort::Size | Sort::Time)).then(|| Sorter::new(&place)),
+        added: 0,
         together: Vec::new(),
         is_first: true,
     };
@@ -72,9 +83,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         walk(context, &connection, &place, &mut listing, remote, recursive).await?;
     } else {
         for bucket in default_paths(context, &connection).await? {
-            listing
-                .add_pages(connection.client.list(&bucket, ListOptions { recursive, ..ListOptions::default() }))
-                .await?;
+            listing.add_directory(&connection, &bucket, recursive).await?;
         }
     }
     listing.finish()
@@ -100,13 +109,15 @@ async fn walk(
 ) -> Result<(), Failure> {
     let path = &remote.path;
     let client = &connection.client;
-    let options = || ListOptions { recursive, ..ListOptions::default() };
     if path.is_root() {
-        return listing.add_pages(client.list(path, options())).await;
+        return listing.add_directory(connection, path, recursive).await;
     }
     let below = if recursive { NestedSources::LeaveOut } else { NestedSources::Keep };
     let resolved = resolve::expand(context, client, place, std::slice::from_ref(remote), below).await?;
     let several = resolved.by_pattern;
+    if several && listing.sort == Sort::Natural {
+        return Err(Failure::usage("--sort natural lists one directory").hint("name a directory instead of a pattern"));
+    }
     listing.whole_paths |= several;
     listing.public.wait(context).await;
     for entry in resolved.entries() {
@@ -114,13 +125,13 @@ async fn walk(
         if entry.is_file() || (several && !recursive) {
             listing.add(entry)?;
         } else {
-            listing.add_pages(client.list(&entry.path, options())).await?;
+            listing.add_directory(connection, &entry.path, recursive).await?;
         }
     }
     Ok(())
 }
 
-/// Prints the entries of a listing in batches. Sorts them first if the order is not by name.
+/// Prints the entries of a listing in batches. Sorts them first unless the supernodes do.
 struct Listing<'a> {
     context: &'a Context,
     public: PublicPaths,
@@ -129,8 +140,10 @@ struct Listing<'a> {
     long: bool,
     whole_paths: bool,
     sort: Sort,
-    /// Used if the order is not by name.
+    reverse: bool,
     sorter: Option<Sorter<wire::Entry>>,
+    /// The number of entries in `sorter`.
+    added: u64,
     /// The next batch to print.
     together: Vec<Entry>,
     /// Whether no entry has been printed yet.
@@ -138,10 +151,18 @@ struct Listing<'a> {
 }
 
 impl Listing<'_> {
-    async fn add_pages(&mut self, mut pages: Pages) -> Result<(), Failure> {
+    async fn add_directory(
+        &mut self,
+        connection: &Connection,
+        path: &RemotePath,
+        recursive: bool,
+    ) -> Result<(), Failure> {
+        let mut further = BrowseOptions::default();
+        further.order = (self.sort == Sort::Natural).then_some(ListOrder::Name);
+        let mut pages = connection.client.browse(path, ListOptions { recursive, ..ListOptions::default() }, further);
         while let Some(page) = pages.next_page().await? {
             self.public.wait(self.context).await;
-            page.into_iter().try_for_each(|entry| self.add(entry))?;
+            page.into_iter().try_for_each(|found| self.add(found.entry))?;
             // Prints the batch now, so that the output is not delayed until the next page arrives.
             self.print_batch()?;
         }
@@ -153,11 +174,13 @@ impl Listing<'_> {
             return self.add_in_order(entry);
         };
         let first = match self.sort {
-            Sort::Name => 0,
+            Sort::Name | Sort::Natural => 0,
             Sort::Size => entry.size().get(),
             Sort::Time => entry.modified.as_millis(),
         };
-        sorter.push((u64::MAX - first).to_be_bytes(), &entry.into())
+        self.added += 1;
+        let key = u128::from(u64::MAX - first) << 64 | u128::from(self.added);
+        sorter.push(if self.reverse { !key } else { key }.to_be_bytes(), &entry.into())
     }
 
     fn add_in_order(&mut self, entry: Entry) -> Result<(), Failure> {

@@ -39,7 +39,7 @@ impl Filter {
 
 #[derive(Debug)]
 pub(super) enum NameFilter {
-    /// A pattern whose letters were mapped with [`fold_case`].
+    /// A pattern whose letters were mapped with [`fold_case`], for supernodes that cannot ignore case.
     Folded(Pattern),
     NameRegex(Regex),
     PathRegex(Regex),

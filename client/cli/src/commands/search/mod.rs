@@ -3,6 +3,7 @@
 mod filter;
 
 use common::path::RemotePath;
+use proto::error::ErrorCode;
 
 use crate::commands::list;
 use crate::commands::public::PublicPaths;
@@ -10,7 +11,7 @@ use crate::context::Context;
 use crate::output::failure::Failure;
 use crate::output::human;
 use crate::transfer::remote::Remote;
-use client::names::{Entry, SearchQuery};
+use client::names::{Entry, SearchOptions, SearchQuery};
 use filter::{Filter, MetadataFilter, NameFilter};
 
 /// Finds files by name, size, age and metadata.
@@ -24,6 +25,7 @@ Examples:
   dbfs search /me '*.mov' --size +1G      large videos below /me
   dbfs search /me '**/raw/*' --newer 7d   with a slash: matches the path
   dbfs search /me 'target/'               files in directories of this name
+  dbfs search -iwd 'report 2026'          files and directories with both words, in any case
   dbfs search -i --regex '[.]jpe?g$'      .jpg, .JPG, .jpeg and so on
   dbfs search '*' --meta state=draft --older 90d
   dbfs search '*.tmp' -0 | xargs -0 dbfs delete --no-glob"
@@ -32,9 +34,15 @@ pub struct Args {
     /// A word or a quoted pattern. An optional PATH before it limits the search to that directory
     #[arg(required = true, num_args = 1..=2, value_name = "PATTERN")]
     arguments: Vec<String>,
-    /// Ignore letter case in PATTERN
+    /// Ignore letter case and, except with --regex, Unicode form
     #[arg(short, long)]
     ignore_case: bool,
+    /// Split PATTERN at spaces. Every word must match, in any order
+    #[arg(short, long, conflicts_with = "regex")]
+    words: bool,
+    /// Find directories as well as files
+    #[arg(short, long, conflicts_with = "size")]
+    directories: bool,
     /// Treat PATTERN as a regular expression for the name or, if it contains a slash, for the path below PATH
     #[arg(long)]
     regex: bool,
@@ -68,22 +76,38 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         [place, pattern] => (Some(place.parse::<Remote>()?), pattern),
         _ => return Err(Failure::usage("expected a pattern, or a path and a pattern")),
     };
-    let (query, filter) = parse_criteria(context, &args, pattern)?;
+    let (mut query, mut filter) = parse_criteria(context, &args, pattern)?;
     let connection = context.connection(place.as_ref().and_then(|place| place.profile.as_deref())).await?;
     let path = place.map_or_else(RemotePath::root, |place| place.path);
     let mut left = args.limit.unwrap_or(usize::MAX);
     let mut is_first = true;
     let mut public = PublicPaths::look_up(&connection.client, [&path]);
-    let mut pages = connection.client.search(&path, query);
+    let mut options = SearchOptions::default();
+    (options.words, options.directories) = (args.words, args.directories);
+    if args.ignore_case && !args.regex {
+        match connection.client.require_browsing().await {
+            Ok(()) => options.ignore_case = true,
+            Err(error) if error.error_code() == ErrorCode::FeatureLevel => {
+                filter.name = Some(NameFilter::ignoring_case(&std::mem::replace(&mut query.pattern, "*".to_owned()))?);
+            }
+            Err(error) => return Err(error.into()),
+        }
+    }
+    let mut pages = connection.client.search_with(&path, query, options);
     while left > 0
-        && let Some(mut page) = pages.next_page().await?
+        && let Some(page) = pages.next_page().await?
     {
+        let mut page: Vec<Entry> = page.into_iter().map(|found| found.entry).collect();
         page.retain(|file| filter.matches(&path, file));
         page.truncate(left);
         left -= page.len();
         public.wait(context).await;
         show(context, &args, &page, &public, is_first)?;
         is_first &= page.is_empty();
+    }
+    let is_plain = !(args.ignore_case || args.words || args.directories || args.regex);
+    if is_first && left > 0 && is_plain && pattern != "*" && !context.console.is_json() {
+        context.console.note("no file matches; try -i (any letter case), -w (words in any order) or -d (directories)");
     }
     Ok(())
 }
@@ -99,11 +123,7 @@ fn parse_criteria(context: &Context, args: &Args, text: &str) -> Result<(SearchQ
     }
     let (size_min, size_max) = args.size.as_deref().map(human::size_range).transpose()?.unwrap_or_default();
     let pattern = if context.is_glob_disabled() { common::glob::escape(text) } else { text.to_owned() };
-    let name = match (args.regex, args.ignore_case) {
-        (true, ignore_case) => Some(NameFilter::regex(text, ignore_case)?),
-        (false, true) => Some(NameFilter::ignoring_case(&pattern)?),
-        (false, false) => None,
-    };
+    let name = args.regex.then(|| NameFilter::regex(text, args.ignore_case)).transpose()?;
     let pattern = if name.is_some() { "*".to_owned() } else { pattern };
     let query = SearchQuery { pattern, size_min, size_max, newer, page_entries_max: None };
     Ok((query, Filter { name, older, metadata: args.meta.clone() }))
