@@ -152,9 +152,12 @@ mod tests {
 
     #[test]
     fn fuzzed_queries_find_nothing_that_the_index_hides() {
-        run(&[Target::parser("search query", ["Straße *.J?G", "[É-ß]\\* a/"], |bytes| {
+        run(&[Target::parser("search query", ["Straße *.J?G", "[É-ß]\\* a/", "İ e\u{301}"], |bytes| {
             let Ok(text) = std::str::from_utf8(bytes) else { return false };
-            Query::parse(text, LOOSE).is_ok_and(|query| finds(&query, &text.to_uppercase()) | finds(&query, text))
+            let Ok(query) = Query::parse(text, LOOSE) else { return false };
+            let matches = [text, &text.to_uppercase()].map(|name| finds(&query, name));
+            assert!(matches[0] || text.contains(['*', '?', '[', '\\', '/']), "{text:?} does not find itself");
+            true
         })
         .slow()]);
     }

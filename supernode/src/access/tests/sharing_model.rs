@@ -57,7 +57,7 @@ fn ancestors(path: &str) -> impl Iterator<Item = &str> {
 impl Model {
     fn may(&self, actor: &Actor, path: &str, right: Rights) -> bool {
         let holds = |grantee: &str| grantee == actor.user || (grantee == "@team" && self.team.contains(actor.user));
-        let is_public = |top: &str| actor.public && !(top == path && self.is_file(path));
+        let is_public = |top: &str| actor.public && !self.is_file(top);
         let applies = |top: &str, to: &str| within(path, top) && (holds(to) || (to == "*" && is_public(top)));
         let granted = self.grants.iter().any(|((top, to), rights)| applies(top, to) && rights.contains(right));
         let owns = actor.user == "root" || within(path, &format!("/{}", actor.user));

@@ -122,7 +122,7 @@ fn the_index_changes_no_result() {
             match below(50) {
                 0 => drop(group.rename("root", &directory(), &directory(), false)),
                 1 => drop(group.delete("root", &directory(), true)),
-                24 => drop(group.make_directory("root", &new)),
+                24 => drop(group.make_directory("root", &format!("{new}d"))),
                 25 | 26 => {
                     let (caller, query) = (Some(group.caller("root")), "SELECT coalesce(max(trash_id), 0) FROM trash");
                     let trash_id = service::row::one(&group.tables, query, []).unwrap();
