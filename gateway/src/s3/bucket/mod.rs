@@ -92,13 +92,16 @@ pub(super) async fn create(call: &Call, body: &[u8]) -> Result<Response> {
         if is_public && !existing.public_acl {
             return Err(Error::new(Code::BucketAlreadyOwnedByYou, "the bucket exists with another ACL"));
         }
-    } else if is_public && let Err(error) = call.apply_change(Action::SetPublicAcl(true)).await {
-        // A refused request leaves no bucket behind.
-        call.caller.objects().delete_bucket(name).await?;
-        return Err(error);
-    }
-    if let Some(tags) = tags {
-        call.apply_change(Action::SetBucketTags(tags)).await?;
+    } else {
+        for setting in [is_public.then_some(Action::SetPublicAcl(true)), tags.map(Action::SetBucketTags)] {
+            if let Some(setting) = setting
+                && let Err(error) = call.apply_change(setting).await
+            {
+                // A refused request leaves no bucket behind.
+                call.caller.objects().delete_bucket(name).await?;
+                return Err(error);
+            }
+        }
     }
     Ok([("location", format!("/{name}"))].into_response())
 }
