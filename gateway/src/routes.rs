@@ -25,7 +25,8 @@ pub fn openapi_document() -> serde_json::Value {
 }
 
 pub(crate) fn router(gateway: &Gateway) -> Router {
-    let document = ([(header::CONTENT_TYPE, "application/json")], Bytes::from(openapi_document().to_string()));
+    let text = serde_json::to_vec(&openapi::BytesFirst(&openapi_document())).unwrap_or_default();
+    let document = ([(header::CONTENT_TYPE, "application/json")], Bytes::from(text));
     Router::from(documented_routes())
         .route("/openapi.json", get(document))
         .route("/", get(console::index))
