@@ -1,12 +1,15 @@
-//! Reads a request body with limits on its size and on its sender's pauses.
+//! Reads a request body with limits on its size and on its sender's pauses, and checks its `Content-MD5`.
 
 use std::time::Duration;
 
 use axum::body::{Body, HttpBody};
 use axum::extract::{FromRequest, Request};
 use axum::http::{StatusCode, header};
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use http_body_util::BodyExt;
+use md5::{Digest, Md5};
 use proto::error::ErrorCode;
 
 use crate::exchange::Exchange;
@@ -26,6 +29,8 @@ pub(crate) struct RequestBody {
     received: u64,
     bytes_max: u64,
     waited: Duration,
+    /// The announced digest, and the digest of the received bytes.
+    md5: Option<([u8; 16], Md5)>,
 }
 
 impl FromRequest<Gateway> for RequestBody {
@@ -36,15 +41,26 @@ impl FromRequest<Gateway> for RequestBody {
             let detail = "request bodies with a Content-Encoding are not supported";
             return Err(Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, ErrorCode::MediaType, detail));
         }
+        let md5 = request.headers().get("content-md5").map(|value| {
+            let digest = BASE64_STANDARD.decode(value).ok().and_then(|bytes| bytes.try_into().ok());
+            digest.ok_or_else(|| Problem::invalid("Content-MD5 must be the 16 bytes of the digest in Base64"))
+        });
+        let md5 = md5.transpose()?.map(|announced| (announced, Md5::new()));
         let (exchange, body) = (Exchange::from_extensions(request.extensions()), request.into_body());
         let length = body.size_hint().exact();
-        Ok(Self::new(exchange, body, length))
+        Ok(Self { md5, ..Self::new(exchange, body, length) })
     }
 }
 
 impl RequestBody {
     pub(crate) fn new(exchange: Exchange, body: Body, length: Option<u64>) -> Self {
-        Self { length, body, exchange, unread: Bytes::new(), received: 0, bytes_max: u64::MAX, waited: Duration::ZERO }
+        let (unread, waited) = (Bytes::new(), Duration::ZERO);
+        Self { length, body, exchange, unread, received: 0, bytes_max: u64::MAX, waited, md5: None }
+    }
+
+    /// Whether the end of the body can show that its earlier bytes are wrong.
+    pub(crate) const fn has_digest(&self) -> bool {
+        self.md5.is_some()
     }
 
     /// Fails at once if the announced length exceeds `bytes_max`. Later reads fail if the body exceeds that limit.
@@ -70,9 +86,16 @@ impl RequestBody {
             let cut =
                 |_| Problem::new(StatusCode::BAD_REQUEST, ErrorCode::BodyIncomplete, "the request body ended early");
             let Some(frame) = frame.transpose().map_err(cut)? else {
+                if self.md5.take().is_some_and(|(announced, md5)| announced != <[u8; 16]>::from(md5.finalize())) {
+                    let detail = "the request body does not match its Content-MD5";
+                    return Err(Problem::new(StatusCode::BAD_REQUEST, ErrorCode::DigestMismatch, detail));
+                }
                 return Ok(false);
             };
             self.unread = frame.into_data().unwrap_or_default();
+            if let Some((_, md5)) = &mut self.md5 {
+                md5.update(&self.unread);
+            }
             let length = self.unread.len() as u64;
             if self.received % PROGRESS_BYTES_MIN + length >= PROGRESS_BYTES_MIN {
                 self.waited = Duration::ZERO;

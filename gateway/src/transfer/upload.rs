@@ -104,11 +104,16 @@ pub(crate) fn options(
     if size > Some(FILE_BYTES_MAX) {
         return Err(Problem::too_large(format!("a file can have at most {FILE_BYTES_MAX} bytes")));
     }
-    let affordable = CHUNK_BYTES_MAX.min(1 << caller.exchange.gateway.memory.share_bytes().ilog2());
-    let chunk_bytes = size.unwrap_or(0).div_ceil(CHUNKS_WANTED_MAX).next_power_of_two();
-    let mut options = ChunkedOptions::new(size, chunk_bytes.clamp(CHUNK_BYTES_MIN, affordable));
+    let affordable = caller.exchange.gateway.memory.share_bytes();
+    let mut options = ChunkedOptions::new(size, chunk_bytes(size.unwrap_or(0), affordable));
     (options.condition, options.metadata) = (condition, metadata);
     Ok(options)
+}
+
+/// The chunk size for a file of `size` bytes, if a chunk may use `affordable_bytes` of memory.
+pub(super) fn chunk_bytes(size: u64, affordable_bytes: u64) -> u64 {
+    let wanted = size.div_ceil(CHUNKS_WANTED_MAX).next_power_of_two();
+    wanted.min(CHUNK_BYTES_MAX).min(1 << affordable_bytes.ilog2()).max(CHUNK_BYTES_MIN)
 }
 
 /// Aborts an upload whose request has failed or was cancelled.
@@ -134,19 +139,23 @@ impl Drop for AbortGuard {
 }
 
 /// Stores `body` at the upload's offset. If the body is truncated or stalls, a resumable upload keeps the received
-/// bytes.
+/// bytes, unless the body has a digest.
 pub(crate) async fn append(caller: &Caller, upload: &mut ChunkedUpload, mut body: RequestBody) -> Result<(), Problem> {
     body.limit(upload.size_max() - upload.offset())?;
-    let (writer, keeps_prefix) = (upload.writer(body.length), upload.is_resumable());
+    let (writer, keeps_prefix) = (upload.writer(body.length), upload.is_resumable() && !body.has_digest());
     let mut splitter = Splitter { writer, body, keeps_prefix, interruption: None };
     let tasks = stream::try_unfold(&mut splitter, |splitter| async move {
         Ok(splitter.start_chunk(caller).await?.map(|task| (task, splitter)))
     });
     let mut stored = tasks.map_ok(|task| task.map_err(Problem::internal)).try_buffered(CHUNKS_IN_FLIGHT_MAX).boxed();
+    let mut unconfirmed = Vec::new();
     while let Some(chunk) = stored.try_next().await? {
-        upload.add(chunk?).await?;
+        if keeps_prefix { upload.add(chunk?).await? } else { unconfirmed.push(chunk?) }
     }
     drop(stored);
+    for chunk in unconfirmed {
+        upload.add(chunk).await?;
+    }
     splitter.interruption.map_or(Ok(()), Err)
 }
 

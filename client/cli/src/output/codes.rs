@@ -134,7 +134,7 @@ codes! {
     Different, Other, "`dbfs check` found differences between the local and the remote files.",
         "`dbfs sync` with --checksum makes one side equal to the other";
     Digest, Usage, "A request contains an invalid digest. The sender runs an incompatible version.", "";
-    DigestMismatch, Integrity, "The digest of the file does not match the digests of its chunks. Nothing was \
+    DigestMismatch, Integrity, "The content does not match its Content-MD5, or the digests of its chunks. Nothing was \
         stored.", "if it happens again, check the memory of this machine";
     DiskBusy, Unavailable, "A disk has too many pending operations. The client tries another node.", "";
     DiskFailed, Unavailable, "A disk failed to read or write, and its node stores no new data on it. Other \
