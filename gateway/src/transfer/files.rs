@@ -140,9 +140,16 @@ async fn delete_file(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Downloads a directory as a zip archive.
-#[utoipa::path(get, path = "/api/v1/zip/{*path}", tag = "files", params(Location),
+/// Downloads a directory, or some of its entries, as a zip archive.
+#[utoipa::path(get, path = "/api/v1/zip/{*path}", tag = "files", params(Location,
+        ("name" = Option<Vec<String>>, Query, description = "Selects this entry of the directory; up to 1000 times")),
     responses((status = 200, description = "The archive", content(("application/zip")))))]
-async fn get_zip(caller: Caller, Path(location): Path<Location>, method: Method) -> Result<Response, Problem> {
-    zip::respond(&caller, caller.stat(&location.parse()?).await?, &method).await
+async fn get_zip(
+    caller: Caller,
+    Path(location): Path<Location>,
+    Query(query): Query<Vec<(String, String)>>,
+    method: Method,
+) -> Result<Response, Problem> {
+    let names = query.into_iter().filter(|(key, _)| key == "name").map(|(_, name)| name).collect();
+    zip::respond_with_selection(&caller, caller.stat(&location.parse()?).await?, names, &method).await
 }

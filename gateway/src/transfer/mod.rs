@@ -1,6 +1,6 @@
 //! The routes that carry file content.
 //!
-//! `files`, `tus`, `zip`, `links` and `public` are the routes. `upload` and `download` move the bytes.
+//! `files`, `tus`, `zip`, `thumbnail`, `links` and `public` are the routes. `upload`, `download` and `copy` move the bytes.
 
 mod files;
 mod links;
@@ -12,6 +12,7 @@ pub(crate) mod conditions;
 pub(crate) mod download;
 pub(crate) mod media_type;
 pub(crate) mod response_body;
+mod tree;
 pub(crate) mod upload;
 
 use utoipa_axum::router::OpenApiRouter;

@@ -1,0 +1,88 @@
+//! Streams a directory, or some of its entries, as a zip archive. If a file cannot be read, the download fails.
+
+mod writer;
+
+use std::collections::BTreeSet;
+
+use axum::body::Body;
+use axum::http::{Method, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use client::names::Entry;
+use common::path::RemotePath;
+use futures::{StreamExt, TryStreamExt};
+use proto::error::ErrorCode;
+
+use super::response_body::{self, BUFFERED_BYTES_MAX, Pipe};
+use super::tree::Tree;
+use super::{download, media_type};
+use crate::auth::Caller;
+use crate::problem::Problem;
+use writer::{Member, Writer};
+
+const NAMES_MAX: usize = 1000;
+const LOOKUPS_AT_ONCE: usize = 16;
+
+pub(super) async fn respond(caller: &Caller, directory: Entry, method: &Method) -> Result<Response, Problem> {
+    respond_with_selection(caller, directory, BTreeSet::new(), method).await
+}
+
+/// Archives the entries of `directory` that have these `names`, or all entries if there are no names.
+pub(super) async fn respond_with_selection(
+    caller: &Caller,
+    directory: Entry,
+    names: BTreeSet<String>,
+    method: &Method,
+) -> Result<Response, Problem> {
+    if directory.is_file() {
+        return Err(Problem::new(StatusCode::CONFLICT, ErrorCode::NotADirectory, "only a directory can be archived"));
+    }
+    if names.len() > NAMES_MAX || names.iter().any(|name| name.is_empty() || name.contains('/')) {
+        return Err(Problem::invalid(format!("select at most {NAMES_MAX} names, each of an entry of the directory")));
+    }
+    let base = directory.path.clone();
+    let mut roots = vec![directory];
+    if !names.is_empty() {
+        let base = &base;
+        let look_up = |name: String| async move { Ok::<_, Problem>(caller.stat(&base.join(&name)?).await?) };
+        roots = futures::stream::iter(names).map(look_up).buffered(LOOKUPS_AT_ONCE).try_collect().await?;
+    }
+    let disposition = media_type::disposition("attachment", &format!("{}.zip", base.name().unwrap_or("files")));
+    let headers = [(header::CONTENT_TYPE, "application/zip".to_owned()), (header::CONTENT_DISPOSITION, disposition)];
+    if method == Method::HEAD {
+        // Use an empty stream, so that HEAD omits Content-Length just as GET does.
+        return Ok((headers, Body::from_stream(futures::stream::empty::<std::io::Result<Vec<u8>>>())).into_response());
+    }
+    let tree = Tree { caller: caller.clone(), roots, with_markers: false };
+    // The archive's index is written last, so it stays in memory until the end.
+    let (index_bytes, window) = (tree.measure().await?.list_bytes, download::window_bytes(caller));
+    let memory = caller.reserve(index_bytes + window + BUFFERED_BYTES_MAX).await?;
+    let produce = |pipe| write_archive(tree, base, index_bytes, window, pipe);
+    Ok((headers, response_body::stream(&caller.exchange, memory, produce).await?).into_response())
+}
+
+async fn write_archive(tree: Tree, base: RemotePath, index_bytes: u64, window: u64, to: Pipe) -> Result<(), Problem> {
+    let (mut archive, mut walk) = (Writer::new(to), tree.walk(index_bytes));
+    while let Some(entry) = walk.next().await? {
+        if entry.is_file() {
+            let (pipe, pieces) = response_body::pipe();
+            let adding = async { archive.add_file(member(&base, &entry), pieces).await.map_err(Problem::internal) };
+            tokio::try_join!(download::read(&tree.caller, &entry, None, window, pipe), adding)?;
+        } else if entry.path != base {
+            archive.add_directory(member(&base, &entry)).await.map_err(Problem::internal)?;
+        }
+    }
+    archive.finish().await.map_err(Problem::internal)
+}
+
+fn member(base: &RemotePath, entry: &Entry) -> Member {
+    let below: Vec<&str> = entry.path.components().skip(base.components().count()).collect();
+    let stored = entry.metadata.get(proto::metadata::MODIFIED_NANOS).and_then(|nanos| nanos.parse::<i128>().ok());
+    let seconds = stored.map_or(i128::from(entry.modified.as_millis() / 1000), |nanos| nanos / 1_000_000_000);
+    Member {
+        // Escape backslashes. Windows reads them as separators, so a name could point outside the target directory.
+        name: below.join("/").replace('\\', "%5C"),
+        size: entry.size().get(),
+        modified_seconds: seconds.clamp(0, u32::MAX.into()) as u32,
+        is_executable: entry.metadata.contains_key(proto::metadata::EXECUTABLE),
+    }
+}
