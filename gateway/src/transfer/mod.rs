@@ -5,6 +5,7 @@
 mod files;
 mod links;
 mod public;
+pub(crate) mod thumbnail;
 pub(crate) mod tus;
 mod zip;
 
@@ -20,5 +21,5 @@ use utoipa_axum::router::OpenApiRouter;
 use crate::state::Gateway;
 
 pub(crate) fn routes() -> OpenApiRouter<Gateway> {
-    files::routes().merge(tus::routes()).merge(links::routes()).merge(public::routes())
+    files::routes().merge(tus::routes()).merge(thumbnail::routes()).merge(links::routes()).merge(public::routes())
 }

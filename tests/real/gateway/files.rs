@@ -6,7 +6,7 @@ use std::process::Command;
 use dbfs_tests::{Ran, skip, until};
 
 use super::web::{Reply, Web};
-use super::{MIB, Site, content};
+use super::{GIF, MIB, Site, content};
 
 const FILE: &str = "/api/v1/files/uploader/file.bin";
 
@@ -48,6 +48,46 @@ fn files_of_every_size_are_stored_and_served() {
     assert_eq!(ranged(&format!("{size}-")).expect(416).header("content-range"), format!("bytes */{size}"));
     ranged("nonsense").expect(200);
     check_conditions(&site.web);
+    check_md5(&site.web);
+    check_thumbnails(&site.web);
+}
+
+fn check_md5(web: &Web) {
+    let (web, zeros) = (web.with("content-md5", "lplbWNTL9qqpBBtPAMf2rg=="), vec![0; 8 * MIB]);
+    for reply in [web.send("PUT", FILE, ""), web.send("PUT", FILE, "x"), put_chunked(&web, &zeros[1..], true)] {
+        assert_eq!(reply.expect(400).json()["code"], "E_DIGEST_MISMATCH");
+    }
+    web.with("content-md5", "96995e58d4cbf6aaa9041b4f00c7f6ae").send("PUT", FILE, &zeros).expect(400);
+    web.get(FILE).expect(404);
+    web.send("PUT", FILE, &zeros).expect(201);
+    put_chunked(&web, &zeros, true).expect(201);
+
+    // A resumable upload keeps none of the chunks of a wrong body.
+    let creating = web.with("upload-length", zeros.len()).with("upload-metadata", "path L3VwbG9hZGVyL3R1cw==");
+    let upload = creating.send("POST", "/api/v1/uploads", "").expect(201).header("location").to_owned();
+    let appending = web.with("content-type", "application/offset+octet-stream").with("upload-offset", 0);
+    appending.send("PATCH", &upload, content(7 * MIB + 1)).expect(400);
+    appending.send("PATCH", &upload, &zeros).expect(204);
+    assert!(web.get("/api/v1/files/uploader/tus").expect(200).body == zeros);
+}
+
+fn check_thumbnails(web: &Web) {
+    let url = FILE.replace("files", "thumbnails");
+    web.get(&url).expect(415);
+    let version = web.send("PUT", FILE, GIF).expect(201).json()["version"].take();
+    let thumbnail = web.get(&format!("{url}?version={version}")).expect(200);
+    assert_eq!(
+        ["content-type", "cache-control"].map(|it| thumbnail.header(it)),
+        ["image/jpeg", "private, max-age=3600"]
+    );
+    web.with("if-none-match", thumbnail.header("etag")).get(&url).expect(304);
+    // A canvas of 1537 x 1537 pixels needs a second, larger reservation. One of 12,289 x 12,289 is too large.
+    for (high_byte, status) in [(6, 200), (48, 413)] {
+        let mut file = GIF.to_vec();
+        (file[7], file[9]) = (high_byte, high_byte);
+        web.send("PUT", FILE, file).expect(201);
+        web.get(&url).expect(status);
+    }
 }
 
 fn check_conditions(web: &Web) {
@@ -108,4 +148,13 @@ fn another_zip_reader_extracts_the_archive() {
         assert!(std::fs::read(tree.join(name)).unwrap() == content(length), "{name}");
     }
     assert!(tree.join("empty").is_dir());
+
+    let select = |query: &str| site.web.get(&format!("/api/v1/zip/archiver/tree?{query}"));
+    std::fs::write(&archive, select("name=a&name=%C3%A4+b&name=a").expect(200).body).unwrap();
+    let script = "import sys, zipfile; print(ascii(zipfile.ZipFile(sys.argv[1]).namelist()))";
+    let names = Command::new("python3").args(["-c", script]).arg(&archive).output().unwrap().stdout;
+    assert_eq!(String::from_utf8_lossy(&names).trim(), r"['a/', 'a/large', '\xe4 b']");
+    for (query, status) in [("name=missing", 404), ("name=a/large", 400), ("name=..", 400), ("name=", 400)] {
+        select(query).expect(status);
+    }
 }
