@@ -3,14 +3,14 @@
 use std::ffi::OsString;
 use std::time::Duration;
 
-use clap::error::ErrorKind;
+use clap::error::{ContextKind, ErrorKind};
 use clap::{CommandFactory, FromArgMatches, Parser};
 use cli::options::{Options, is_dry_run};
 use cli::output::failure::{Exit, Failure};
 
 use crate::{
-    backup, bench, cert, cluster, completion, debug, demo, doctor, encryption, help, k8s, local, man, monitoring,
-    mount, node, role, salvage,
+    backup, bench, cert, cluster, completion, debug, demo, doctor, encryption, guesses, help, k8s, local, man,
+    monitoring, mount, node, role, salvage,
 };
 
 /// A replicated, self-healing distributed file system in one binary.
@@ -28,7 +28,7 @@ Getting started:
   dbfs upload FILE /admin/   store a file
   dbfs demo                  watch DBFS survive node failures
 
-`dbfs COMMAND --help` describes a command, and `dbfs explain CODE` explains an error code.
+`dbfs help COMMAND` describes a command, and `dbfs explain CODE` explains an error code.
 
 Exit codes: 0 ok, 1 other, 2 usage, 3 not found, 4 not allowed, 5 unavailable (try again), 6 conflict, \
 7 quota or no space, 8 integrity, 9 partial, 130 interrupted."
@@ -117,17 +117,27 @@ impl Command {
 /// `Err`.
 pub(crate) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<CommandLine, Exit> {
     let arguments: Vec<OsString> = arguments.into_iter().collect();
+    let parsed = find_matches(arguments.clone()).and_then(|matches| {
+        let mut line = CommandLine::from_arg_matches(&matches)?;
+        line.options.dry_run = is_dry_run(&matches);
+        Ok(line)
+    });
+    parsed.map_err(|error| report(error, &Vec::from_iter(arguments.iter().skip(1).filter_map(|it| it.to_str()))))
+}
+
+fn find_matches(mut arguments: Vec<OsString>) -> Result<clap::ArgMatches, clap::Error> {
     let try_parse = |command: clap::Command| without_empty_variables(command).try_get_matches_from(&arguments);
     // Rendering the command groups for the help text takes time, so parse without them first. Clap reports `--help` as
     // an error, so after any error, parse again with the groups.
     let matches = try_parse(CommandLine::command()).or_else(|_| try_parse(help::with_groups(CommandLine::command())));
+    // `help COMMAND` means `COMMAND --help`. Clap's own `help` would repeat all commands in completions and manual pages.
+    let unknown = matches.as_ref().err().and_then(|error| error.get(ContextKind::InvalidSubcommand));
+    if unknown.is_some_and(|word| word.to_string() == "help") && arguments.iter().any(|argument| argument == "help") {
+        arguments.retain(|argument| argument != "help");
+        arguments.push("--help".into());
+        return find_matches(arguments);
+    }
     matches
-        .and_then(|matches| {
-            let mut line = CommandLine::from_arg_matches(&matches)?;
-            line.options.dry_run = is_dry_run(&matches);
-            Ok(line)
-        })
-        .map_err(|error| report(&error, arguments.iter().any(|argument| argument == "--json")))
 }
 
 /// Makes `command` treat empty environment variables as unset. An empty flag remains an error, because the script that
@@ -140,7 +150,8 @@ fn without_empty_variables(command: clap::Command) -> clap::Command {
     checked.mut_subcommands(without_empty_variables)
 }
 
-fn report(error: &clap::Error, json: bool) -> Exit {
+fn report(mut error: clap::Error, words: &[&str]) -> Exit {
+    let json = words.contains(&"--json");
     match error.kind() {
         ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => {
             // There is nowhere to report a closed stdout.
@@ -153,6 +164,10 @@ fn report(error: &clap::Error, json: bool) -> Exit {
         }
         _ => {}
     }
+    let hint = guesses::hint(&CommandLine::command(), words, &error);
+    if hint.is_some() {
+        error.remove(ContextKind::SuggestedSubcommand);
+    }
     let text = error.render().to_string();
     let text = text.trim().strip_prefix("error: ").unwrap_or(text.trim());
     if json {
@@ -160,9 +175,10 @@ fn report(error: &clap::Error, json: bool) -> Exit {
             ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => Failure::usage("a command is missing"),
             _ => Failure::usage(to_single_line(text)),
         };
-        let failure = failure.hint("`--help` lists commands and options");
+        let failure = failure.hint(hint.as_deref().unwrap_or("`--help` lists commands and options"));
         eprintln!("{}", serde_json::to_string(&failure).unwrap_or_default());
     } else {
+        let text = hint.map_or_else(|| text.to_owned(), |hint| format!("{}\nhint: {hint}", to_single_line(text)));
         eprintln!("error[{}]: {text}", proto::error::ErrorCode::Usage);
     }
     Exit::Usage
@@ -246,6 +262,24 @@ The output of `--help` for every command. This page is generated from the code.
         let command = CommandLine::command();
         assert!(check(&mut command.clone().ignore_errors(true), &command, &["dbfs"]) > 40);
         assert!(parse(["dbfs", "cp", "-rn", "/a/b", "/a/c"].map(OsString::from)).unwrap().options.dry_run);
+    }
+
+    #[test]
+    fn help_describes_every_command_and_alias() {
+        let help = |words: &[&str]| {
+            let error = find_matches(["dbfs"].iter().chain(words).map(OsString::from).collect()).unwrap_err();
+            (error.kind() == ErrorKind::DisplayHelp).then(|| error.render().to_string())
+        };
+        for command in CommandLine::command().get_subcommands() {
+            for name in command.get_all_aliases().chain([command.get_name()]) {
+                assert!(help(&["help", name]).unwrap().contains(&format!("dbfs {}", command.get_name())), "{name}");
+            }
+        }
+        for words in [["help", "user", "ls"], ["user", "help", "list"]] {
+            assert!(help(&words).unwrap().contains("Usage: dbfs user list"));
+        }
+        assert!(help(&["help"]).unwrap().contains("Getting started"));
+        assert_eq!(help(&["help", "nothing"]), None);
     }
 
     #[test]

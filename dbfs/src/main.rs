@@ -4,6 +4,7 @@
 //! contains no storage logic. Read `command_line.rs` first, then `role.rs`, then `local/mod.rs`.
 
 mod command_line;
+mod guesses;
 mod help;
 
 mod config;

@@ -18,7 +18,7 @@ use crate::output::failure::Failure;
 use crate::transfer::batch::BatchResult;
 use crate::transfer::copy_plan::{CopyPlan, Item, OverwritePolicy};
 use crate::transfer::destination::{self, Pair, Targets};
-use crate::transfer::remote::{Remote, parse_remotes, profile_of, sources_and_destination};
+use crate::transfer::remote::{Remote, hint_at_local_paths, parse_remotes, profile_of, sources_and_destination};
 use crate::transfer::resolve::{self, NestedSources};
 use crate::transfer::spool::SpoolStorage;
 use client::Client;
@@ -66,7 +66,8 @@ pub struct Args {
 pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let console = &context.console;
     let planning = context.shutdown.guard(Box::pin(plan(context, &args))).await;
-    let (client, plan) = planning.unwrap_or_else(|| Err(Failure::interrupted()))?;
+    let planned = planning.unwrap_or_else(|| Err(Failure::interrupted()));
+    let (client, plan) = planned.map_err(|failure| hint_at_local_paths(failure, &args.paths))?;
     if args.dry_run {
         return plan
             .transfers()

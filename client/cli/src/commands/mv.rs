@@ -18,7 +18,7 @@ use crate::output::failure::Failure;
 use crate::output::json::WithExtra;
 use crate::transfer::batch::{BatchResult, RetryCommand, changes_at_once};
 use crate::transfer::destination::{self, DestinationKind, Pair, Targets};
-use crate::transfer::remote::{Remote, parse_remotes, profile_of, sources_and_destination};
+use crate::transfer::remote::{Remote, hint_at_local_paths, parse_remotes, profile_of, sources_and_destination};
 use crate::transfer::resolve::{self, NestedSources, ResolvedSources};
 use crate::transfer::rights;
 use crate::transfer::spool::SpoolStorage;
@@ -84,7 +84,8 @@ impl Moves {
 
 pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let (sources, to) = sources_and_destination(&args.paths)?;
-    let (sources, to): (_, Remote) = (parse_remotes(sources)?, to.parse()?);
+    let explain = |failure| hint_at_local_paths(failure, &args.paths);
+    let (sources, to): (_, Remote) = (parse_remotes(sources).map_err(explain)?, to.parse().map_err(explain)?);
     let profile = profile_of(sources.iter().chain([&to]))?;
     let planning = Box::pin(async {
         let client = context.connection(profile).await?.client;
@@ -101,7 +102,8 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         public.note_targets(&context.console, moves.all().flatten().map(|(_, target)| target));
         Ok((moves, copies))
     });
-    let (moves, copies) = context.shutdown.guard(planning).await.unwrap_or_else(|| Err(Failure::interrupted()))?;
+    let (moves, copies) =
+        context.shutdown.guard(planning).await.unwrap_or_else(|| Err(Failure::interrupted())).map_err(explain)?;
     let console = &context.console;
     let line = |from: &RemotePath, to: &RemotePath| {
         format!("{} -> {}", console.name_out(from.as_str()), console.name_out(to.as_str()))

@@ -1,9 +1,11 @@
 //! Parses remote paths on the command line (`/bucket/dir/name` and `profile:/bucket/...`), and splits the arguments
 //! into sources and a destination.
 
+use std::path::Path;
+
 use common::path::RemotePath;
 
-use crate::output::failure::Failure;
+use crate::output::failure::{Exit, Failure};
 use client::profile::is_profile_name;
 
 /// A remote path from the command line.
@@ -87,6 +89,26 @@ pub(crate) fn sources_and_destination(paths: &[String]) -> Result<(&[String], &s
     }
 }
 
+/// Points to `upload` or `download` if `cp` or `mv` has failed because one of its `paths` is local.
+pub(crate) fn hint_at_local_paths(failure: Failure, paths: &[String]) -> Failure {
+    let Some((destination, sources)) = paths.split_last() else { return failure };
+    // An absolute local path is also a valid remote one.
+    let is_local = |text: &str, probe: &Path| match failure.exit {
+        Exit::Usage => !text.is_empty() && !text.starts_with('/') && !text.contains(":/"),
+        Exit::NotFound => failure.path == text.trim_end_matches('/') && probe.exists(),
+        _ => false,
+    };
+    let top: std::path::PathBuf = Path::new(destination).components().take(2).collect();
+    match (sources.iter().any(|source| is_local(source, source.as_ref())), is_local(destination, &top)) {
+        (true, false) => failure.hint("both paths must be remote; to store a local file, use `dbfs upload`"),
+        (false, true) => failure.hint("both paths must be remote; to save a file locally, use `dbfs download`"),
+        (true, true) => {
+            failure.hint("both paths must be remote; for local files, use `dbfs upload` or `dbfs download`")
+        }
+        (false, false) => failure,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -104,6 +126,18 @@ mod tests {
         for bad in ["", "me/x", "lab:me", "/me/../x", "/me//x"] {
             assert!(bad.parse::<Remote>().is_err(), "{bad}");
         }
+    }
+
+    #[test]
+    fn local_path_in_a_copy_points_to_upload_or_download() {
+        let hint = |failure, paths: [&str; 2]| hint_at_local_paths(failure, &paths.map(str::to_owned)).hint;
+        let invalid = || "local.txt".parse::<Remote>().unwrap_err();
+        let missing = |path| Failure::of(proto::error::ErrorCode::NotFound, "missing").at(path);
+        assert!(hint(invalid(), ["local.txt", "/admin/"]).ends_with("`dbfs upload`"));
+        assert!(hint(invalid(), ["lab:/admin/a", "."]).ends_with("`dbfs download`"));
+        assert!(hint(missing("/dev/null"), ["/dev/null", "/admin/"]).ends_with("`dbfs upload`"));
+        assert!(hint(missing("/dev/new"), ["/admin/a", "/dev/new/"]).ends_with("`dbfs download`"));
+        assert!(!hint(missing("/admin/a"), ["/admin/a", "/dev/"]).contains("remote"));
     }
 
     #[test]
