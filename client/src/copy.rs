@@ -7,6 +7,7 @@
 use std::io;
 
 use bytes::Bytes;
+use common::error::Kind;
 use common::ids::{Digest, VersionId};
 use common::path::RemotePath;
 use common::shutdown::Shutdown;
@@ -16,7 +17,7 @@ use futures::{FutureExt, TryFutureExt};
 use proto::metadata::for_copy;
 use proto::names::v1 as names;
 use proto::objects::v1::{self as wire, change::Action};
-use proto::objects::{key_of_copy, path_of_key};
+use proto::objects::{alias, is_name, key_of_copy, path_of_key, remainder_of_alias};
 use serde::Serialize;
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio_util::io::StreamReader;
@@ -28,7 +29,7 @@ use crate::error::Error;
 use crate::json;
 use crate::names::Entry;
 use crate::progress::Progress;
-use crate::upload::{Condition, Source, UploadOptions, UploadReceipt};
+use crate::upload::{Condition, SendScope, Source, UploadOptions, UploadReceipt};
 
 /// The buffer between the download and the upload. A file up to this size is uploaded from memory, so that the
 /// supernodes can store it inline.
@@ -48,6 +49,9 @@ pub struct CopyOptions {
     pub progress: Progress,
     /// Aborts a copy between buckets when it fires.
     pub shutdown: Shutdown,
+    /// The chunk size of a copy between buckets, a power of two of at least 1 MiB. The copy then holds at most three
+    /// chunks and 1 MiB in memory. `None` for the largest size.
+    pub chunk_size_max: Option<ByteCount>,
 }
 
 /// The version that a copy has created.
@@ -62,6 +66,21 @@ pub struct Copied {
     /// The length of the content.
     #[serde(serialize_with = "json::bytes")]
     pub size: ByteCount,
+}
+
+impl Entry {
+    /// Whether this file stands for its directory in S3. Only [`Client::list_with_markers`] lists such files.
+    pub fn is_marker(&self) -> bool {
+        self.is_file() && self.size().get() == 0 && self.path.name() == Some(&alias("", 0))
+    }
+
+    /// Whether the name may be the alias of an S3 key that collides with a directory. Copy such a file last, or it
+    /// takes the directory's name.
+    pub fn may_collide(&self) -> bool {
+        let name = self.path.name().unwrap_or_default();
+        // The alias of a long name is truncated, and does not reveal its key.
+        remainder_of_alias(name).map_or(name.len() > 200 && name.contains('~'), |rest| is_name(&rest))
+    }
 }
 
 impl Client {
@@ -121,6 +140,28 @@ impl Client {
                 return Ok(false);
             }
             Ok(one.digest() == other.digest() || self.content_digest(one).await? == self.content_digest(other).await?)
+        })
+    }
+
+    /// Whether `target` has the content and the attributes that a copy of `source` would have. Reads content only if
+    /// the digests differ, and a file [has parts](Entry::has_parts).
+    ///
+    /// # Errors
+    /// The errors of [`Client::download`].
+    pub fn is_copy_of<'a>(&'a self, target: &'a Entry, source: &'a Entry) -> BoxFuture<'a, Result<bool, Error>> {
+        Box::pin(async move {
+            // Within a bucket, copying again is cheaper than reading a multipart object to compare it.
+            let may_read = (source.has_parts() || target.has_parts()) && source.path.bucket() != target.path.bucket();
+            let is_lost = source.is_lost() || target.is_lost();
+            if is_lost || source.size() != target.size() || (source.digest() != target.digest() && !may_read) {
+                return Ok(false);
+            }
+            let has_attributes = match self.has_attributes_of(target, source).await {
+                // A caller who may only list the target sees nothing but its metadata.
+                Err(error) if matches!(error.kind(), Kind::NotFound | Kind::Denied) => true,
+                compared => compared?,
+            };
+            Ok(has_attributes && self.have_same_content(source, target).await?)
         })
     }
 
@@ -192,7 +233,7 @@ impl Client {
     }
 
     async fn stream_copy(&self, from: &RemotePath, to: &RemotePath, options: CopyOptions) -> Result<Copied, Error> {
-        let CopyOptions { version, condition, progress, shutdown } = options;
+        let CopyOptions { version, condition, progress, shutdown, chunk_size_max } = options;
         let resolving = async {
             let (source, content) = self.resolve_source(from, version).await?;
             source.require_content()?;
@@ -209,14 +250,16 @@ impl Client {
         metadata.extend(write.map(|write| write.to_metadata()));
         let options = UploadOptions { condition, metadata, progress, shutdown, ..UploadOptions::default() };
         let (writer, mut reader) = tokio::io::duplex(PIPE_BYTES);
-        let download = self.objects().read(content, None, Sink::writer_with_window(writer, DOWNLOAD_WINDOW));
+        let window = chunk_size_max.map_or(DOWNLOAD_WINDOW, |chunk_size| chunk_size.min(DOWNLOAD_WINDOW));
+        let download = self.objects().read(content, None, Sink::writer_with_window(writer, window));
         let receipt = if source.size().get() <= PIPE_BYTES as u64 {
             options.shutdown.guard(download).await.unwrap_or(Err(Error::Interrupted))?;
             let mut bytes = Vec::new();
             reader.read_to_end(&mut bytes).await.map_err(|error| Error::local("read", "the source", error))?;
             self.upload(Source::bytes(bytes), to, options).await?
         } else {
-            self.upload_from_pipe(download, reader, to, options).await?
+            let scope = chunk_size_max.map_or(SendScope::WholeFile, |size| SendScope::InChunksOf(size.get()));
+            self.upload_from_pipe(download, reader, to, options, scope).await?
         };
         if receipt.size != source.size() || (!source.has_parts() && Some(receipt.digest) != source.digest()) {
             return Err(Error::WrongDigest { path: to.clone() });
@@ -237,10 +280,11 @@ impl Client {
         pipe: impl AsyncRead + Send + 'static,
         to: &RemotePath,
         options: UploadOptions,
+        scope: SendScope,
     ) -> Result<UploadReceipt, Error> {
         let (verified, verdict) = tokio::sync::oneshot::channel::<Bytes>();
         let end = StreamReader::new(verdict.map_err(io::Error::other).into_stream());
-        let upload = Box::pin(self.upload(Source::stream(pipe.chain(end)), to, options));
+        let upload = self.run_upload(Source::stream(pipe.chain(end)), to, options, scope, None).map_ok(|it| it.receipt);
         match futures::future::select(upload, download).await {
             Either::Left((uploaded, _)) => uploaded,
             Either::Right((Ok(()), upload)) => {

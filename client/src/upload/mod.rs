@@ -86,6 +86,8 @@ pub(crate) fn new_key(router: &Router) -> BoxFuture<'_, Result<UploadKey, Error>
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum SendScope {
     WholeFile,
+    /// The whole file, in chunks of at most this many bytes.
+    InChunksOf(u64),
     /// The whole file in one chunk, which is sent again if the supernodes lose the session.
     OneChunk,
     /// Only the chunks that differ from the file's current version.
@@ -143,6 +145,9 @@ fn describe_input(
     if let (SendScope::OneChunk, Some(size)) = (scope, expected.size) {
         let chunk_bytes_max = Some(size.next_power_of_two().max(ASKED_CHUNK_BYTES_MIN));
         return UploadHints { repeatable: true, chunk_bytes_max, ..expected };
+    }
+    if let SendScope::InChunksOf(bytes) = scope {
+        return UploadHints { chunk_bytes_max: Some(bytes.max(ASKED_CHUNK_BYTES_MIN)), ..expected };
     }
     let chunk_bytes = resumed.map(|resumed| resumed.chunk_bytes).or_else(|| {
         let size = expected.size?;

@@ -1,4 +1,4 @@
-//! Lists, finds and moves files and directories. File content has its own routes.
+//! Lists and finds files and directories. File content has its own routes.
 
 use std::collections::BTreeMap;
 
@@ -237,30 +237,6 @@ pub(super) async fn stat_entry(caller: Caller, Query(query): Query<StatQuery>) -
         Some(true) => caller.stat_with_details(&path).await?.into(),
         _ => caller.stat(&path).await?.into(),
     }))
-}
-
-#[derive(Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub(super) struct Move {
-    #[schema(example = "/team/draft.txt")]
-    from: String,
-    /// The new path. A trailing slash means "into this directory".
-    #[schema(example = "/team/docs/")]
-    to: String,
-    /// Replaces an existing file at the new path.
-    #[serde(default)]
-    replace: bool,
-}
-
-/// Moves or renames a file or directory within its bucket, in one atomic step.
-#[utoipa::path(post, path = "/api/v1/move", tag = "files", request_body = Move,
-    responses((status = OK, description = "The entry at its new path", body = Entry)))]
-pub(super) async fn move_entry(caller: Caller, Json(request): Json<Move>) -> Result<Json<Entry>, Problem> {
-    let (from, mut to) = (parse_path(&request.from)?, parse_path(&request.to)?);
-    if let Some(name) = from.name().filter(|_| request.to.ends_with('/')) {
-        to = to.join(name)?;
-    }
-    Ok(Json(caller.rename(&from, &to, request.replace).await?.into()))
 }
 
 #[derive(Deserialize, ToSchema)]

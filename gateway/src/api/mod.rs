@@ -11,6 +11,7 @@ mod rights;
 
 mod audit;
 mod buckets;
+mod copies;
 mod entries;
 mod grants;
 mod groups;
@@ -35,7 +36,8 @@ pub(crate) fn routes() -> OpenApiRouter<Gateway> {
         .routes(routes!(entries::list_directory))
         .routes(routes!(entries::search_files))
         .routes(routes!(entries::stat_entry))
-        .routes(routes!(entries::move_entry))
+        .routes(routes!(copies::copy_entry))
+        .routes(routes!(copies::move_entry))
         .routes(routes!(entries::create_directory))
         .routes(routes!(placement::get_placement))
         .routes(routes!(trash::list_trash, trash::empty_trash))

@@ -10,6 +10,7 @@ pub(crate) mod tus;
 mod zip;
 
 pub(crate) mod conditions;
+pub(crate) mod copy;
 pub(crate) mod download;
 pub(crate) mod media_type;
 pub(crate) mod response_body;

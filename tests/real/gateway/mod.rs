@@ -2,6 +2,7 @@
 
 mod api;
 mod browser;
+mod copies;
 mod document;
 mod files;
 mod home;
@@ -29,6 +30,8 @@ use crate::tenant::Tenant;
 use web::Web;
 
 const MIB: usize = 1 << 20;
+/// One opaque pixel.
+const GIF: &[u8] = b"GIF89a\x01\0\x01\0\x80\0\0\xff\xff\xff\0\0\0,\0\0\0\0\x01\0\x01\0\0\x02\x02D\x01\0;";
 
 /// Gateways and one user: the administrator of the smallest installation, or a [`Tenant`] of the shared one.
 struct Site<I = Installation> {

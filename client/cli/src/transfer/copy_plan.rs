@@ -7,14 +7,12 @@
 use std::pin::pin;
 use std::sync::Arc;
 
-use common::error::Kind;
 use common::ids::VersionId;
 use common::path::RemotePath;
 use futures::{StreamExt, TryStreamExt};
 use prost::Message;
 use proto::error::ErrorCode;
 use proto::names::v1 as wire;
-use proto::objects::{alias, is_name, remainder_of_alias};
 use tokio::sync::Semaphore;
 
 use crate::context::Context;
@@ -56,18 +54,8 @@ pub(crate) struct Item {
 impl Item {
     /// Whether the source stands for its directory in S3. Commands copy such a file, but do not print it.
     pub(crate) fn is_marker(&self) -> bool {
-        is_marker(&self.source)
+        self.source.is_marker()
     }
-}
-
-fn is_marker(entry: &Entry) -> bool {
-    entry.is_file() && entry.size().get() == 0 && entry.path.name() == Some(&alias("", 0))
-}
-
-/// Whether `name` may be the alias of a key that collides with a directory.
-fn may_collide(name: &str) -> bool {
-    // The alias of a long name is truncated, and does not reveal its key.
-    remainder_of_alias(name).map_or(name.len() > 200 && name.contains('~'), |rest| is_name(&rest))
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -145,7 +133,7 @@ impl CopyPlan {
         let Item { source, to, .. } = record.item()?;
         if !source.is_file() {
             self.directories.push(&source.path.to_string())?;
-        } else if source.path.name().is_some_and(may_collide) {
+        } else if source.may_collide() {
             return self.colliding.push(record);
         } else if source.path.bucket() == to.bucket() {
             return self.shared.push(record);
@@ -254,7 +242,7 @@ async fn expand(
             return Err(Failure::of(ErrorCode::IntoItself, message).at(from.as_str()));
         }
         // A bucket has no marker.
-        if !is_file && is_marker(&entry) && target.components().count() == 2 {
+        if !is_file && entry.is_marker() && target.components().count() == 2 {
             return Ok(());
         }
         let has_content = next.is_some_and(|next| entry.path.contains(&next.path));
@@ -286,10 +274,13 @@ async fn compare(
     let Item { source, to, .. } = record.item()?;
     let there = if record.may_exist { destination::find(client, &to).await? } else { None };
     let Some(there) = there else { return Ok(record) };
+    let at = |error| Failure::from(error).at(source.path.as_str());
     match (source.is_file(), there.is_file()) {
         (true, false) => Err(destination::is_a_directory(to.as_str())),
         (false, true) => Err(destination::not_a_directory(to.as_str())),
-        (true, true) if existing != OverwritePolicy::Ignore && is_same(client, &source, &there).await? => {
+        (true, true)
+            if existing != OverwritePolicy::Ignore && client.is_copy_of(&there, &source).await.map_err(at)? =>
+        {
             Ok(Record { same: there.version().map(VersionId::get), ..record })
         }
         (true, true) if existing == OverwritePolicy::Refuse => {
@@ -298,20 +289,4 @@ async fn compare(
         }
         _ => Ok(record),
     }
-}
-
-async fn is_same(client: &Client, source: &Entry, target: &Entry) -> Result<bool, Failure> {
-    // Within a bucket, copying again is cheaper than reading a multipart object to compare it.
-    let may_read = (source.has_parts() || target.has_parts()) && source.path.bucket() != target.path.bucket();
-    let is_lost = source.is_lost() || target.is_lost();
-    if is_lost || source.size() != target.size() || (source.digest() != target.digest() && !may_read) {
-        return Ok(false);
-    }
-    let at = |error| Failure::from(error).at(source.path.as_str());
-    let has_attributes = match client.has_attributes_of(target, source).await {
-        // A caller who may only list the target sees nothing but its metadata.
-        Err(error) if matches!(error.kind(), Kind::NotFound | Kind::Denied) => true,
-        compared => compared.map_err(at)?,
-    };
-    Ok(has_attributes && client.have_same_content(source, target).await.map_err(at)?)
 }

@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use super::callers::Callers;
 use super::case::Observer::{Caller, Owner};
 use super::case::{Case, change, read};
+use crate::gateway::GIF;
 use crate::gateway::team::{CONTENT, PASSWORD, call};
 
 /// The route, the outcomes, and a function that prepares a request for a new object with the given name.
@@ -46,6 +47,15 @@ const FILES: &[Row] = &[
     }),
     ("POST move", DELETE, |all, name| {
         change("move").body(json!({"from": file(all, name), "to": path(name) + ".moved"})).with_file_probe(name)
+    }),
+    ("POST copy", "NDDNN+++", |_, name| {
+        change("copy").body(json!({"from": "/team/docs/report.pdf", "to": path(name)})).with_file_probe(name)
+    }),
+    ("GET thumbnails/{path}", READ, |all, name| {
+        all.owner().send("PUT", &format!("/api/v1/files{}", path(name)), GIF).expect(201);
+        // This leaves the thumbnail in the gateway's cache.
+        all.owner().get(&format!("/api/v1/thumbnails{}", path(name))).expect(200);
+        read(format!("thumbnails{}", path(name)), "JFIF")
     }),
     ("GET trash", LIST, |all, name| {
         trash(all, name);

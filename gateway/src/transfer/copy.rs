@@ -1,0 +1,335 @@
+//! Copies and moves files and trees. Within a bucket no data moves. Between buckets it streams through the gateway.
+//!
+//! Invariants: the plan is complete before the first change, so a conflict or a missing right changes nothing. A move
+//! between buckets deletes only the versions that it copied, and only after all copies have succeeded (P1). The work
+//! outlives its request, because a proxy's timeout must not interrupt it.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use axum::http::StatusCode;
+use client::access::Rights;
+use client::copy::{Copied, CopyOptions};
+use client::names::{DeleteOptions, Entry, EntryKind};
+use client::upload::Condition;
+use common::error::Kind;
+use common::ids::VersionId;
+use common::path::RemotePath;
+use common::units::ByteCount;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use parking_lot::Mutex;
+use proto::ITEMS_PER_REQUEST_MAX;
+use proto::error::ErrorCode;
+use tokio::sync::Semaphore;
+
+use super::tree::{Tree, Walk};
+use super::upload;
+use crate::auth::Caller;
+use crate::memory::Reservation;
+use crate::problem::Problem;
+
+const STEPS_AT_ONCE: usize = 16;
+/// The memory that the concurrent streams of one request share, unless its largest file needs more.
+const STREAMS_MIB: u64 = 16;
+
+/// The result of a copy. The counts include the files that already had a copy.
+#[derive(Clone, Default)]
+pub(crate) struct Summary {
+    pub(crate) files: u64,
+    pub(crate) bytes: u64,
+    /// The new version, if the source is a file. Its path can differ from the requested one if the name is an alias.
+    pub(crate) file: Option<Copied>,
+    deleted_files: u64,
+}
+
+/// Copies the file or directory `from` as `to`. With `replace`, a file replaces a file, and a directory is merged into
+/// a directory. Otherwise `to` must not exist.
+pub(crate) async fn copy(
+    caller: &Caller,
+    from: &RemotePath,
+    to: &RemotePath,
+    replace: bool,
+) -> Result<Summary, Problem> {
+    let job = Box::pin(Job::plan(caller, caller.stat(from).await?, to, replace)).await?;
+    tokio::spawn(Box::pin(job.run(false))).await.map_err(Problem::internal)?
+}
+
+/// Renames `from` to `to`. Between buckets, copies it as [`copy`] does, and then deletes it.
+pub(crate) async fn move_to(
+    caller: &Caller,
+    from: &RemotePath,
+    to: &RemotePath,
+    replace: bool,
+) -> Result<Entry, Problem> {
+    if from.bucket() == to.bucket() {
+        return Ok(caller.rename(from, to, replace).await?);
+    }
+    if from.components().count() < 2 {
+        return Err(Problem::new(StatusCode::BAD_REQUEST, ErrorCode::Bucket, "buckets cannot be moved"));
+    }
+    let mut moved = caller.stat(from).await?;
+    require(caller, from, Rights::DELETE, "delete").await?;
+    let job = Box::pin(Job::plan(caller, moved.clone(), to, replace)).await?;
+    let summary = tokio::spawn(Box::pin(job.run(true))).await.map_err(Problem::internal)??;
+    moved.path = to.clone();
+    if let (Some(copy), EntryKind::File { version, clusters, .. }) = (summary.file, &mut moved.kind) {
+        (moved.path, *version, *clusters) = (copy.path, copy.version, Vec::new());
+    }
+    // The caller may lack the right to stat the target.
+    Ok(caller.stat(&moved.path).await.unwrap_or(moved))
+}
+
+/// Fails as the supernodes would, and returns whether the caller may stat `path`.
+async fn require(caller: &Caller, path: &RemotePath, right: Rights, verb: &str) -> Result<bool, Problem> {
+    let own = caller.explain_rights(path, None).await?.rights;
+    match (own.contains(right), own.contains(Rights::LIST) || own.contains(Rights::READ)) {
+        (true, may_stat) => Ok(may_stat),
+        (_, true) => Err(Problem::new(StatusCode::FORBIDDEN, ErrorCode::Denied, format!("you may not {verb} {path}"))),
+        (_, false) => Err(Problem::not_found(format!("{path} does not exist, or you may not {verb} it"))),
+    }
+}
+
+async fn find(caller: &Caller, path: &RemotePath) -> Result<Option<Entry>, Problem> {
+    match caller.stat(path).await {
+        Err(error) if error.kind() == Kind::NotFound => Ok(None),
+        found => Ok(Some(found?)),
+    }
+}
+
+fn into_itself(from: &RemotePath) -> Problem {
+    Problem::new(StatusCode::BAD_REQUEST, ErrorCode::IntoItself, format!("{from} cannot be copied into itself"))
+}
+
+/// How an entry reaches its target, in order of execution.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Step {
+    /// The target is up to date, or is a directory that the copy of its content creates.
+    Skip,
+    MakeDirectory,
+    /// The supernodes copy the file.
+    Share,
+    Stream,
+    /// The file would take the name of a directory if it were copied earlier.
+    CopyLast,
+}
+
+struct Item {
+    from: RemotePath,
+    step: Step,
+    /// `None` for a directory.
+    version: Option<VersionId>,
+    size: u64,
+    /// False for directories and their markers.
+    is_counted: bool,
+    /// Empty for a file.
+    metadata: BTreeMap<String, String>,
+}
+
+struct Job {
+    caller: Caller,
+    from: RemotePath,
+    to: RemotePath,
+    items: Vec<Item>,
+    options: CopyOptions,
+    /// One permit per MiB.
+    streams: Semaphore,
+    done: Mutex<Summary>,
+    _memory: Reservation,
+}
+
+impl Job {
+    async fn plan(caller: &Caller, source: Entry, to: &RemotePath, replace: bool) -> Result<Self, Problem> {
+        let (from, to) = (source.path.clone(), to.clone());
+        if from.contains(&to) {
+            return Err(into_itself(&from));
+        }
+        require(caller, &from, Rights::READ, "read").await?;
+        let exists = require(caller, &to, Rights::WRITE, "write").await? && find(caller, &to).await?.is_some();
+        if exists && !replace {
+            return Err(Problem::new(StatusCode::CONFLICT, ErrorCode::Exists, format!("{to} already exists")));
+        }
+        let tree = Tree { caller: caller.clone(), roots: vec![source], with_markers: true };
+        let extent = tree.measure().await?;
+        let mut options = CopyOptions::default();
+        options.condition = if replace { Condition::Any } else { Condition::Absent };
+        let mut streams_mib = 0;
+        if from.bucket() != to.bucket() {
+            let largest = stream_mib(caller, &mut options, extent.largest_file_bytes);
+            streams_mib = largest.max(STREAMS_MIB).min(largest * extent.files);
+        }
+        let _memory = caller.reserve(extent.list_bytes + (streams_mib << 20)).await?;
+        let (streams, done) = (Semaphore::new(streams_mib as usize), Mutex::default());
+        let mut job = Self { caller: caller.clone(), from, to, items: Vec::new(), options, streams, done, _memory };
+        job.items = job.list(tree.walk(extent.list_bytes), exists, extent.largest_file_bytes).await?;
+        job.items.sort_by_key(|item| item.step);
+        Ok(job)
+    }
+
+    async fn list(&self, mut walk: Walk<'_>, may_exist: bool, file_bytes_max: u64) -> Result<Vec<Item>, Problem> {
+        let (mut items, mut checks, mut next) = (Vec::new(), FuturesUnordered::new(), walk.next().await?);
+        loop {
+            while checks.len() < STEPS_AT_ONCE
+                && let Some(entry) = next.take()
+            {
+                if entry.size().get() > file_bytes_max {
+                    return Err(Problem::busy("the directory grew too much during the request"));
+                }
+                next = walk.next().await?;
+                let has_content = next.as_ref().is_some_and(|next| entry.path.contains(&next.path));
+                checks.push(self.check(entry, has_content, may_exist));
+            }
+            let Some(item) = checks.next().await else { return Ok(items) };
+            items.push(item?);
+        }
+    }
+
+    /// Compares `source` with its target.
+    async fn check(&self, source: Entry, has_content: bool, may_exist: bool) -> Result<Item, Problem> {
+        let (to, is_file) = (self.target_of(&source.path)?, source.is_file());
+        if self.from.contains(&to) {
+            return Err(into_itself(&self.from));
+        }
+        source.require_content()?;
+        let there = if may_exist { find(&self.caller, &to).await? } else { None };
+        let conflict = |code, kind| Err(Problem::new(StatusCode::CONFLICT, code, format!("{to} is a {kind}")));
+        let depth = to.components().count();
+        let step = match there {
+            Some(there) if is_file && !there.is_file() => return conflict(ErrorCode::IsADirectory, "directory"),
+            Some(there) if !is_file && there.is_file() => return conflict(ErrorCode::NotADirectory, "file"),
+            None if depth < 2 => return Err(Problem::not_found(format!("there is no bucket {to}"))),
+            _ if !is_file && (depth < 2 || (has_content && source.metadata.is_empty())) => Step::Skip,
+            _ if !is_file => Step::MakeDirectory,
+            // A bucket has no marker.
+            _ if source.is_marker() && depth == 2 => Step::Skip,
+            // With equal digests, the comparison reads no content.
+            Some(there) if there.digest() == source.digest() && self.caller.is_copy_of(&there, &source).await? => {
+                Step::Skip
+            }
+            _ if source.may_collide() => Step::CopyLast,
+            _ if source.path.bucket() == to.bucket() => Step::Share,
+            _ => Step::Stream,
+        };
+        let (version, size, is_counted) = (source.version(), source.size().get(), is_file && !source.is_marker());
+        let metadata = if is_file { BTreeMap::new() } else { source.metadata };
+        Ok(Item { from: source.path, step, version, size, is_counted, metadata })
+    }
+
+    fn target_of(&self, source: &RemotePath) -> Result<RemotePath, Problem> {
+        Ok(format!("{}{}", self.to, source.as_str().strip_prefix(self.from.as_str()).unwrap_or_default()).parse()?)
+    }
+
+    async fn run(mut self, deletes_source: bool) -> Result<Summary, Problem> {
+        let total = self.items.iter().filter(|item| item.is_counted).count();
+        for items in self.items.chunk_by(|one, other| one.step == other.step) {
+            let (batch, at_once) = match items.first().map(|item| item.step) {
+                Some(Step::Share) => (ITEMS_PER_REQUEST_MAX, 4),
+                Some(Step::CopyLast) => (1, 1),
+                _ => (1, STEPS_AT_ONCE),
+            };
+            if let Err(mut problem) = self.run_batches(items.chunks(batch), at_once, false).await {
+                if let files @ 1.. = self.done.lock().files {
+                    problem.detail = format!("copied {files} of {total} files and deleted none: {}", problem.detail);
+                    problem.hint = "to copy the rest, repeat the request with `replace`".to_owned();
+                }
+                return Err(problem);
+            }
+        }
+        if deletes_source {
+            // Files come first, and then the directories, from the deepest.
+            let rank = |item: &Item| item.version.is_none().then(|| Reverse(item.from.components().count()));
+            self.items.sort_by_key(rank);
+            for items in self.items.chunk_by(|one, other| rank(one) == rank(other)) {
+                if let Err(mut problem) = self.run_batches(items.chunks(1), ITEMS_PER_REQUEST_MAX, true).await {
+                    let (deleted, cause) = (self.done.lock().deleted_files, problem.detail);
+                    problem.detail = format!("copied all {total} files and deleted {deleted} of them: {cause}");
+                    return Err(problem.hint("to move the rest, repeat the request with `replace`"));
+                }
+            }
+        }
+        Ok(self.done.into_inner())
+    }
+
+    /// After a failure, finishes the batches in progress, so that the counts are exact.
+    async fn run_batches(
+        &self,
+        mut batches: std::slice::Chunks<'_, Item>,
+        at_once: usize,
+        deletes: bool,
+    ) -> Result<(), Problem> {
+        let (mut running, mut outcome) = (FuturesUnordered::new(), Ok(()));
+        loop {
+            while outcome.is_ok()
+                && running.len() < at_once
+                && let Some(batch) = batches.next()
+            {
+                running.push(self.run_batch(batch, deletes));
+            }
+            let Some(result) = running.next().await else { return outcome };
+            outcome = outcome.and(result);
+        }
+    }
+
+    async fn run_batch(&self, batch: &[Item], deletes: bool) -> Result<(), Problem> {
+        match batch {
+            [item] if deletes => self.delete(item).await,
+            [item] if item.step != Step::Share => self.copy_one(item).await,
+            _ => self.share(batch).await,
+        }
+    }
+
+    async fn share(&self, batch: &[Item]) -> Result<(), Problem> {
+        let mut pairs = Vec::new();
+        for item in batch {
+            pairs.push((item.from.clone(), self.target_of(&item.from)?));
+        }
+        let results = self.caller.copy_within_bucket(&pairs, &self.options).await?;
+        let mut outcome = Ok(());
+        for (item, result) in batch.iter().zip(results) {
+            outcome = outcome.and(result.map(|copied| self.count(item, Some(copied))));
+        }
+        Ok(outcome?)
+    }
+
+    async fn copy_one(&self, item: &Item) -> Result<(), Problem> {
+        let (to, mut options) = (self.target_of(&item.from)?, self.options.clone());
+        match item.step {
+            Step::Skip => self.count(item, None),
+            Step::MakeDirectory => drop(self.caller.make_directory(&to, item.metadata.clone()).await?),
+            Step::Share | Step::Stream | Step::CopyLast => {
+                let streams = item.from.bucket() != to.bucket();
+                let mib = if streams { stream_mib(&self.caller, &mut options, item.size) } else { 0 };
+                let _permit = self.streams.acquire_many(mib as u32).await.map_err(Problem::internal)?;
+                options.version = item.version;
+                self.count(item, Some(self.caller.copy(&item.from, &to, options).await?));
+            }
+        }
+        Ok(())
+    }
+
+    fn count(&self, item: &Item, copied: Option<Copied>) {
+        let mut done = self.done.lock();
+        done.files += u64::from(item.is_counted);
+        done.bytes += copied.as_ref().map_or(item.size, |copied| copied.size.get());
+        if item.from == self.from {
+            done.file = copied;
+        }
+    }
+
+    /// A directory that has received new content stays.
+    async fn delete(&self, item: &Item) -> Result<(), Problem> {
+        let options = DeleteOptions { if_version: item.version, ..DeleteOptions::default() };
+        match self.caller.delete(&item.from, options).await {
+            Err(error) if error.kind() != Kind::NotFound => return Err(error.into()),
+            _ => self.done.lock().deleted_files += u64::from(item.is_counted),
+        }
+        Ok(())
+    }
+}
+
+/// Chooses the chunk size for a stream of `size` bytes, and returns the memory that the stream needs.
+fn stream_mib(caller: &Caller, options: &mut CopyOptions, size: u64) -> u64 {
+    let chunk_bytes = upload::chunk_bytes(size, caller.exchange.memory().share_bytes() / 4);
+    options.chunk_size_max = Some(ByteCount::new(chunk_bytes));
+    (3 * size.min(chunk_bytes) + size.min(1 << 20)).div_ceil(1 << 20).max(1)
+}
