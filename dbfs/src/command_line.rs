@@ -130,7 +130,7 @@ fn find_matches(mut arguments: Vec<OsString>) -> Result<clap::ArgMatches, clap::
     // Rendering the command groups for the help text takes time, so parse without them first. Clap reports `--help` as
     // an error, so after any error, parse again with the groups.
     let matches = try_parse(CommandLine::command()).or_else(|_| try_parse(help::with_groups(CommandLine::command())));
-    // `help COMMAND` means `COMMAND --help`. Clap's own `help` would repeat all commands in completions and manual pages.
+    // `help COMMAND` means `COMMAND --help`. Clap's own `help` would repeat all commands in the completions.
     let unknown = matches.as_ref().err().and_then(|error| error.get(ContextKind::InvalidSubcommand));
     if unknown.is_some_and(|word| word.to_string() == "help") && arguments.iter().any(|argument| argument == "help") {
         arguments.retain(|argument| argument != "help");

@@ -33,7 +33,7 @@ pub(crate) struct Shared {
     /// Replaced when the gateway's certificate or the CA changes.
     pub(crate) link: RwLock<GatewayLink>,
     pub(crate) memory: Budget,
-    pub(crate) thumbnails: crate::transfer::thumbnail::Thumbnails,
+    pub(crate) thumbnails: crate::transfer::thumbnail::shared::Thumbnails,
     pub(crate) anonymous: Anonymous,
     pub(crate) metrics: Metrics,
     /// Caches the token of each access key with its time of issue, keyed by a digest of the key's id and secret.

@@ -1,6 +1,7 @@
 //! The routes that carry file content.
 //!
-//! `files`, `tus`, `zip`, `thumbnail`, `links` and `public` are the routes. `upload`, `download` and `copy` move the bytes.
+//! `files`, `tus`, `zip`, `thumbnail`, `links` and `public` are the routes.
+//! `upload`, `download` and `copy` move the bytes.
 
 mod files;
 mod links;

@@ -4,19 +4,17 @@
 //! reservation for the memory that the image's header implies (P10).
 
 mod render;
+pub(crate) mod shared;
 
 use std::sync::Arc;
 
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use client::names::Entry;
-use common::ids::{Digest, VersionId};
+use common::ids::VersionId;
 use headers::HeaderMapExt;
 use proto::error::ErrorCode;
-use quick_cache::Weighter;
-use quick_cache::sync::Cache;
 use serde::Deserialize;
-use tokio::sync::Semaphore;
 use utoipa::IntoParams;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
@@ -37,31 +35,6 @@ const SPARE_BYTES: u64 = 4 << 20;
 const WINDOW_BYTES: u64 = 3 << 20;
 /// The decoder memory of the first attempt. It is enough for a JPEG of 50 megapixels.
 const USUAL_DECODER_BYTES: u64 = 16 << 20;
-const DECODERS_MAX: usize = 2;
-const CACHE_BYTES_MAX: u64 = 16 << 20;
-
-type Key = (Option<VersionId>, Option<Digest>);
-
-pub(crate) struct Thumbnails {
-    decoders: Arc<Semaphore>,
-    cache: Cache<Key, Thumbnail, BySize>,
-}
-
-impl Default for Thumbnails {
-    fn default() -> Self {
-        let cache = Cache::with_weighter(1024, CACHE_BYTES_MAX, BySize);
-        Self { decoders: Arc::new(Semaphore::new(DECODERS_MAX)), cache }
-    }
-}
-
-#[derive(Clone)]
-struct BySize;
-
-impl Weighter<Key, Thumbnail> for BySize {
-    fn weight(&self, _: &Key, thumbnail: &Thumbnail) -> u64 {
-        256 + thumbnail.bytes.len() as u64
-    }
-}
 
 pub(super) fn routes() -> OpenApiRouter<Gateway> {
     OpenApiRouter::new().routes(routes!(get_thumbnail))
