@@ -5,14 +5,17 @@
 
 use common::path::RemotePath;
 use futures::future::BoxFuture;
+use proto::error::ErrorCode;
 use proto::mounts::v1 as wire;
 use proto::names::v1::ResolveReply;
 
 use crate::client::Client;
 use crate::download::Reader;
 use crate::error::Error;
-use crate::routing::{Call, CallSpec, ChangeKey, decode};
+use crate::routing::{Call, CallSpec, ChangeKey, decode, levels};
 use crate::upload::UploadKey;
+
+const PATH_LOCKS: &str = "WebDAV locks";
 
 /// Operations on files by directory and name, leases and locks. See `mounts.proto` for their meaning and errors.
 #[derive(Clone, Copy, Debug)]
@@ -46,11 +49,31 @@ impl<'a> Mounts<'a> {
     /// Registers, renews or removes a mount.
     pub fn register(self, request: wire::RegisterRequest) -> Reply<'a, wire::RegisterReply> {
         let spec = CallSpec::leader("register mount", self.0.0.supernodes());
-        match request.step() {
-            // A renewal is idempotent. With a key, the supernodes would store a reply for each one.
-            wire::Step::Renew => Box::pin(self.0.0.ask(spec, request)),
-            wire::Step::Begin | wire::Step::End => Box::pin(self.0.change_with(spec, request)),
-        }
+        Box::pin(async move {
+            // An older supernode would register a mount instead of the lock.
+            if request.mount.as_ref().is_some_and(|mount| mount.lock.is_some()) {
+                self.0.0.require_level(levels::BROWSING, PATH_LOCKS).await?;
+            }
+            match request.step() {
+                // A renewal is idempotent. With a key, the supernodes would store a reply for each one.
+                wire::Step::Renew => self.0.0.ask(spec, request).await,
+                wire::Step::Begin | wire::Step::End => self.0.change_with(spec, request).await,
+            }
+        })
+    }
+
+    /// Returns the WebDAV locks of all users that cover `path`, and with `below` those below it.
+    pub fn path_locks(self, path: &RemotePath, below: bool) -> Reply<'a, Vec<wire::MountStatus>> {
+        let request = wire::ListMountsRequest { locks_at: path.to_string(), below };
+        Box::pin(async move {
+            match self.0.0.require_level(levels::BROWSING, PATH_LOCKS).await {
+                // No such lock can exist yet.
+                Err(error) if error.error_code() == ErrorCode::FeatureLevel => return Ok(Vec::new()),
+                outcome => outcome?,
+            }
+            let reply: wire::ListMountsReply = self.0.read("list locks", request).await?;
+            Ok(reply.mounts)
+        })
     }
 
     /// Returns all mounts to an administrator. Any other caller gets their own.

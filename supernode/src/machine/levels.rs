@@ -113,6 +113,11 @@ pub(super) fn level_of(command: &Command) -> FeatureLevel {
         _ if uploads(command).flat_map(|upload| &upload.write).any(|write| write.assumes_versioning.is_some()) => {
             OBJECT_BATCHES
         }
+        Command::ChangeMounts(log::ChangeMounts { change: Some(log::change_mounts::Change::Register(it)), .. })
+            if it.mount.as_ref().is_some_and(|mount| mount.lock.is_some()) =>
+        {
+            PATH_LOCKS
+        }
         Command::ChangeFiles(_) | Command::ChangeMounts(_) => MOUNTS,
         _ if uploads(command).flat_map(|upload| &upload.write).any(|write| write.mount.is_some()) => MOUNTS,
         Command::RecordLosses(_) | Command::WriteOff(_) => LOST_CONTENT,

@@ -330,6 +330,7 @@ pub(crate) fn migrate(connection: &Connection, to: FeatureLevel) -> rusqlite::Re
         levels::BROWSING => {
             connection.execute_batch(include_str!("../access/credentials.sql"))?;
             connection.execute_batch(include_str!("../files/marker_totals.sql"))?;
+            connection.execute_batch(include_str!("../mounts/path_locks.sql"))?;
             log_directory_names(connection)
         }
         _ => Ok(()),

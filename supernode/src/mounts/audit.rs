@@ -17,7 +17,8 @@ pub(crate) fn describe(at: ApplyContext<'_>, command: &log::ChangeMounts) -> rus
         Some(Change::BreakLease(id)) => ("lease.break", *id, stored(*id)?),
         _ => return Ok(None),
     };
-    let MountDescription { path, exclusive, host, directory, .. } = description.unwrap_or_default();
-    let detail = format!("{} at={host}:{directory}", if exclusive { "exclusive" } else { "shared" });
+    let MountDescription { path, exclusive, host, directory, lock, .. } = description.unwrap_or_default();
+    let mode = lock.map_or(if exclusive { "exclusive" } else { "shared" }, |_| "webdav");
+    let detail = format!("{mode} at={host}:{directory}");
     Ok(Some(Record { action: action.into(), path, target: format!("mount:{id:016x}"), detail, ..Record::default() }))
 }

@@ -1,4 +1,5 @@
-//! The supernodes' part of mounts: inode numbers and times, changes by directory and name, leases and locks.
+//! The supernodes' part of mounts: inode numbers and times, changes by directory and name, leases and locks,
+//! including those of WebDAV.
 //!
 //! Read `proto/proto/mounts.proto` first, then `place.rs`, `lease.rs` and `apply/change_files.rs`.
 
@@ -6,6 +7,7 @@ pub(crate) mod audit;
 pub(crate) mod inode;
 pub(crate) mod lease;
 pub(crate) mod lock;
+mod path_lock;
 mod place;
 pub(crate) mod registration;
 

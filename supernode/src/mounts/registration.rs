@@ -38,21 +38,27 @@ impl Mount {
         now < self.expires
     }
 
+    /// Whether the row is a WebDAV lock instead of a mount.
+    pub(super) const fn is_path_lock(&self) -> bool {
+        self.description.0.lock.is_some()
+    }
+
     pub(super) fn user_name(&self, tables: &Connection) -> rusqlite::Result<String> {
         Ok(user::by_id(tables, self.user)?.map(|user| user.name).unwrap_or_default())
     }
 
     /// Whether `caller` may act as this mount. An access key must cover a part of it, or be able to write all of its
-    /// lease.
+    /// lease or path lock.
     pub(super) fn belongs_to(&self, tables: &Connection, caller: Caller) -> rusqlite::Result<bool> {
         if self.user != caller.id || caller.key.is_none() {
             return Ok(self.user == caller.id);
         }
         let path: RemotePath = self.description.0.path.parse().map_err(unreadable)?;
         let (scope, rights) = rules::key_scope(tables, caller)?;
-        let covers = match self.lease {
-            Some(_) => scope.contains(&path) && rights.contains(Rights::WRITE),
-            None => scope.contains(&path) || path.contains(&scope),
+        let covers = if self.lease.is_some() || self.is_path_lock() {
+            scope.contains(&path) && rights.contains(Rights::WRITE)
+        } else {
+            scope.contains(&path) || path.contains(&scope)
         };
         Ok(covers && !is_share_link(tables, caller)?)
     }
@@ -61,6 +67,11 @@ impl Mount {
     pub(super) fn refuse(&self, tables: &Connection, subject: &str, verb: &str) -> rusqlite::Result<Refusal> {
         let (MountDescription { host, directory, .. }, id) = (&self.description.0, self.id);
         let user = self.user_name(tables)?;
+        if self.is_path_lock() {
+            let message = format!("{subject} is {verb} by {user}, whose WebDAV client is at {host}");
+            let hint = format!("close the file there, or run `dbfs lease break {id:016x}`");
+            return Ok(Refusal::new(Kind::Conflict, ErrorCode::Leased, message).hint(hint));
+        }
         let message = format!("{subject} is {verb} by {user}, whose mount {id:016x} is at {host}:{directory}");
         let hint = format!("`dbfs lease list` shows the mount; unmount it, or run `dbfs lease break {id:016x}`");
         Ok(Refusal::new(Kind::Conflict, ErrorCode::Leased, message).hint(hint))
@@ -86,7 +97,7 @@ pub(super) fn enter<'a>(
     id: u64,
     exclusive: bool,
 ) -> Result<ApplyContext<'a>, ApplyError> {
-    let id = match by_id(at.tables, id)? {
+    let id = match by_id(at.tables, id)?.filter(|mount| !mount.is_path_lock()) {
         Some(mount) if (!exclusive || mount.lease.is_some()) && mount.belongs_to(at.tables, caller)? => Some(id),
         _ if exclusive => return Err(lost(id).into()),
         _ => None,
@@ -124,5 +135,9 @@ pub(crate) fn count_live(tables: &Connection, now: ClusterTime) -> rusqlite::Res
     if level_of_tables(tables)? < levels::MOUNTS {
         return Ok((0, 0));
     }
-    row::one(tables, "SELECT count(*), count(lease) FROM mounts WHERE expires_millis > ?1", [sql(now)])
+    let mut query = "SELECT count(*), count(lease) FROM mounts WHERE expires_millis > ?1".to_owned();
+    if level_of_tables(tables)? >= levels::PATH_LOCKS {
+        query.push_str(" AND mount_id NOT IN (SELECT mount_id FROM path_locks)");
+    }
+    row::one(tables, &query, [sql(now)])
 }

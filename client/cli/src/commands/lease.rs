@@ -26,7 +26,7 @@ pub struct Args {
 
 #[derive(Clone, Debug, clap::Subcommand)]
 enum Verb {
-    /// Lists your mounts, or all mounts for an administrator
+    /// Lists your mounts and WebDAV locks, or those of all users for an administrator
     #[command(visible_alias = "ls")]
     List,
     /// Ends the lease and the locks of a mount, so that others can write again
@@ -45,6 +45,9 @@ impl Args {
         matches!(self.verb, Verb::Break { .. })
     }
 }
+
+/// The mode of a registration that is a WebDAV lock.
+const WEBDAV: &str = "webdav";
 
 /// The name of a mount's mode.
 pub const fn mode(exclusive: bool, read_only: bool) -> &'static str {
@@ -83,7 +86,7 @@ impl From<MountStatus> for Row {
             host: mount.host,
             directory: mount.directory,
             path: mount.path,
-            mode: mode(mount.exclusive, mount.read_only),
+            mode: if mount.lock.is_some() { WEBDAV } else { mode(mount.exclusive, mount.read_only) },
             lock_count: status.lock_count,
             locked_paths: status.locked_paths,
             staged_bytes: mount.staged_bytes,
@@ -94,6 +97,10 @@ impl From<MountStatus> for Row {
 }
 
 impl Row {
+    pub(crate) fn is_mount(&self) -> bool {
+        self.mode != WEBDAV
+    }
+
     fn has_lease(&self) -> bool {
         self.mode == mode(true, false)
     }
@@ -107,6 +114,9 @@ impl Row {
     /// What breaking the mount's lease ends.
     fn describe_hold(&self) -> String {
         let Self { id, user, host, directory, path, .. } = self;
+        if !self.is_mount() {
+            return format!("the WebDAV lock {id} on {path} ({user} at {host}, {})", self.last_seen());
+        }
         let locks = human::count(self.lock_count, "lock");
         let held = if self.has_lease() { format!("the lease on {path}") } else { format!("{locks} below {path}") };
         format!("{held} of mount {id} ({user} at {host}:{directory}, {})", self.last_seen())
@@ -181,13 +191,17 @@ async fn break_leases(context: &Context, target: &str, dry_run: bool) -> Result<
     if !dry_run {
         for row in &rows {
             let (hold, staged) = (row.describe_hold(), ByteCount::new(row.staged_bytes));
-            console.message(&console.name(&format!("this ends {hold}, which has {staged} of unsent changes")));
+            let unsent = if row.is_mount() { format!(", which has {staged} of unsent changes") } else { String::new() };
+            console.message(&console.name(&format!("this ends {hold}{unsent}")));
         }
-        console.message(
-            "an exclusive mount then fails, and its unsent changes go to the recovery directory on its machine; \
-             `dbfs unmount` on that machine would store them",
-        );
-        context.confirm(format!("Break the leases and locks of {}?", human::count(rows.len() as u64, "mount"))).await?;
+        let holder = if rows.iter().all(Row::is_mount) { "mount" } else { "client" };
+        if rows.iter().any(Row::is_mount) {
+            console.message(
+                "an exclusive mount then fails, and its unsent changes go to the recovery directory on its machine; \
+                 `dbfs unmount` on that machine would store them",
+            );
+        }
+        context.confirm(format!("Break the leases and locks of {}?", human::count(rows.len() as u64, holder))).await?;
     }
     for row in rows {
         let hold = console.name_out(&row.describe_hold());

@@ -339,6 +339,8 @@ fn damaged_rows_fail_their_readers() {
             ("requests", "latest_millis"),
             ("kv_stores", "earlier"),
             ("loss_totals", "cause"),
+            ("path_locks", "is_deep"),
+            ("path_locks", "is_shared"),
             ("tier_owners", "tier_id"),
         ]
         .contains(&(&table, &column));

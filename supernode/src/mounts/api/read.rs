@@ -5,6 +5,7 @@ use proto::mounts::v1 as wire;
 
 use super::FEATURES;
 use crate::access::api::session::LoginSession;
+use crate::api::convert;
 use crate::api::serve::Call;
 use crate::files::api::resolve;
 use crate::files::read::walk::Budget;
@@ -50,8 +51,13 @@ pub(crate) async fn space(call: Call, request: wire::GetSpaceRequest) -> Result<
     Ok(if total_bytes == 0 { space } else { wire::Space { total_bytes, free_bytes, ..space } })
 }
 
-pub(crate) async fn mounts(call: Call, _: wire::ListMountsRequest) -> Result<wire::ListMountsReply, RpcError> {
+pub(crate) async fn mounts(call: Call, request: wire::ListMountsRequest) -> Result<wire::ListMountsReply, RpcError> {
     let (session, now) = (authenticate(&call).await?, call.context.now());
-    let mounts = call.scan(move |tables| Ok(list::mounts(tables, session.caller(tables)?, now)?)).await?;
+    let mounts = if request.locks_at.is_empty() {
+        call.scan(move |tables| Ok(list::mounts(tables, session.caller(tables)?, now)?)).await?
+    } else {
+        let (path, below) = (convert::parse_path(&request.locks_at)?, request.below);
+        call.read(move |tables| Ok(list::path_locks(tables, session.caller(tables)?, &path, below, now)?)).await?
+    };
     Ok(wire::ListMountsReply { mounts })
 }

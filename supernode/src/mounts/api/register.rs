@@ -18,6 +18,10 @@ pub(crate) async fn handle(mut call: Call, request: wire::RegisterRequest) -> Re
     let (step, path) = (request.step(), request.mount.as_ref().map(|mount| mount.path.clone()).unwrap_or_default());
     // A renewal can be repeated, so its reply is not stored.
     call.key.take_if(|_| step == wire::Step::Renew);
+    if request.mount.as_ref().is_some_and(|mount| mount.lock.is_some()) {
+        call.context.require_level(levels::PATH_LOCKS, "WebDAV locks")?;
+        return commit(&call, Change::Register(request)).await.map(|_| wire::RegisterReply::default());
+    }
     // The state machine counts grants to everyone, because it does not know that the installation forbids them.
     if step == wire::Step::Begin && !call.context.config.public_read {
         let (session, path) = (LoginSession::authenticate(&call).await?, convert::parse_path(&path)?);

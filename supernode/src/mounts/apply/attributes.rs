@@ -19,6 +19,7 @@ use crate::files::version::{self, Version};
 use crate::machine::error::ApplyError;
 use crate::machine::fields::check_entries;
 use crate::mounts::lock::{self, Lock};
+use crate::mounts::path_lock::{self, Claim};
 use crate::mounts::place::{self, Directory};
 use crate::mounts::{inode, lease, registration};
 use crate::stores::kv_store;
@@ -96,6 +97,7 @@ pub(super) fn set_lock(request: Request<'_>, asked: &SetLock) -> Result<Applied,
         return Err(Refusal::access_limit(format!("the mount already holds {LOCKS_PER_MOUNT_MAX} locks")).into());
     }
     let expired = lease::check(at, path.as_str())?;
+    path_lock::check(at, Claim { path: &path, is_deep: false, is_shared: !is_exclusive })?;
     locks.retain(|lock| is_exclusive || lock.is_exclusive);
     lock::take_over(at, path.as_str(), &locks)?;
     expired.end(at.tables)?;

@@ -9,6 +9,7 @@ use proto::names_log::v1::change_mounts::Change;
 use proto::rights::Rights;
 use service::row::{self, Encoded, NUMBER_MAX, TableRow, sql};
 
+use super::lock_path;
 use crate::access::core::permission::Caller;
 use crate::access::rules;
 use crate::core::refusal::Refusal;
@@ -16,6 +17,7 @@ use crate::files::read::entry;
 use crate::machine::context::{ApplyContext, MountContext};
 use crate::machine::error::ApplyError;
 use crate::machine::fields::{caller, parse_path};
+use crate::mounts::path_lock::{self, Claim};
 use crate::mounts::registration::{self, Mount};
 use crate::mounts::{lease, lock};
 use crate::stores::kv_store;
@@ -89,6 +91,9 @@ fn register(
         expires,
         lock_count: 0,
     };
+    if mount.is_path_lock() || known.as_ref().is_some_and(Mount::is_path_lock) {
+        return lock_path::register(at, caller, step, (known, mount));
+    }
     match known {
         Some(known) if known.lease == mount.lease => renew(at, caller, mount).map(|()| false),
         _ if step == Step::Renew && mount.lease.is_some() => Err(registration::lost(id).into()),
@@ -131,7 +136,8 @@ fn insert(at: ApplyContext<'_>, caller: Caller, mount: &Mount, step: Step) -> Re
     let at = ApplyContext { mount: MountContext { id: Some(mount.id), time_nanos: None }, ..at };
     let (tables, path) = (at.tables, parse_path(&mount.description.0.path)?);
     // At the limit, the longest silent mount makes room if it has expired.
-    let evicted = registration::of_user(tables, caller.id)?.into_iter().skip(MOUNTS_PER_USER_MAX - 1).next_back();
+    let own = registration::of_user(tables, caller.id)?.into_iter().filter(|mount| !mount.is_path_lock());
+    let evicted = own.skip(MOUNTS_PER_USER_MAX - 1).last();
     if evicted.as_ref().is_some_and(|oldest| oldest.is_live(at.now)) {
         return Err(Refusal::access_limit(format!("you already have {MOUNTS_PER_USER_MAX} mounts")).into());
     }
@@ -146,6 +152,7 @@ fn insert(at: ApplyContext<'_>, caller: Caller, mount: &Mount, step: Step) -> Re
         kv_store::require_file_bucket(tables, &bucket)?;
         if mount.lease.is_some() {
             let expired = lease::check_tree(at, path.as_str())?;
+            path_lock::check(at, Claim { path: &path, is_deep: true, is_shared: false })?;
             lock::take_over(at, &format!("a file in {path}"), &lock::below(tables, bucket.id, &path)?)?;
             expired.end(tables)?;
         }

@@ -3,6 +3,7 @@
 mod attributes;
 pub(crate) mod change_files;
 pub(crate) mod change_mounts;
+mod lock_path;
 mod names;
 mod request;
 pub(crate) mod target;

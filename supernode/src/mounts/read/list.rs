@@ -1,17 +1,21 @@
-//! Lists the registered mounts.
+//! Lists the registered mounts and WebDAV locks.
 
+use common::path::RemotePath;
 use common::time::ClusterTime;
 use prost::Message;
 use proto::mounts::v1::MountStatus;
 use rusqlite::Connection;
-use service::row;
+use service::row::{self, unreadable};
 
 use crate::access::core::permission::Caller;
 use crate::access::rules;
 use crate::mounts::lock;
+use crate::mounts::path_lock::{self, Claim};
 use crate::mounts::registration::{self, Mount};
 
 const MOUNTS_MAX: u32 = 10_000;
+/// More than one user may hold, so a writer always learns of a lock of another user.
+const PATH_LOCKS_MAX: usize = 2000;
 const LOCKED_PATHS_MAX: u32 = 100;
 /// Beyond this size, a reply omits the locked paths. At four times this size, it ends.
 const DETAILED_BYTES_MAX: usize = 4 << 20;
@@ -24,24 +28,46 @@ pub(crate) fn mounts(tables: &Connection, caller: Caller, now: ClusterTime) -> r
         registration::of_user(tables, caller.id)?
     };
     let (scope, mut listed, mut bytes) = (rules::key_scope(tables, caller)?.0, Vec::new(), 0);
-    for mount in all {
+    for mount in all.into_iter().filter(|mount| mount.is_live(now) || !mount.is_path_lock()) {
         if bytes > 4 * DETAILED_BYTES_MAX || !(caller.controls(mount.user) || mount.belongs_to(tables, caller)?) {
             continue;
         }
         let locks = lock::of_mount(tables, mount.id, if bytes > DETAILED_BYTES_MAX { 0 } else { LOCKED_PATHS_MAX })?;
-        let paths = locks.into_iter().map(|lock| lock.path);
-        let status = MountStatus {
-            mount_id: mount.id,
-            user: mount.user_name(tables)?,
-            silent_millis: now.as_millis().saturating_sub(mount.renewed.as_millis()),
-            live: mount.is_live(now),
-            lock_count: mount.lock_count,
-            locked_paths: paths.filter(|path| path.parse().is_ok_and(|path| scope.contains(&path))).collect(),
-            mount: Some(mount.description.0),
-        };
+        let (paths, mut status) = (locks.into_iter().map(|lock| lock.path), describe(tables, mount, now)?);
+        status.locked_paths.extend(paths.filter(|path| path.parse().is_ok_and(|path| scope.contains(&path))));
         bytes += status.encoded_len();
         listed.push(status);
     }
     listed.sort_by_cached_key(|status| (status.mount.as_ref().map(|mount| mount.path.clone()), status.mount_id));
     Ok(listed)
+}
+
+/// The path locks that cover `path`, and with `below` those below it, where `caller` has a right (P9).
+pub(crate) fn path_locks(
+    tables: &Connection,
+    caller: Caller,
+    path: &RemotePath,
+    below: bool,
+    now: ClusterTime,
+) -> rusqlite::Result<Vec<MountStatus>> {
+    let (claim, mut listed) = (Claim { path, is_deep: below, is_shared: false }, Vec::new());
+    for mount in path_lock::conflicting(tables, claim, now, PATH_LOCKS_MAX)? {
+        let locked: RemotePath = mount.description.0.path.parse().map_err(unreadable)?;
+        if !rules::rights(tables, caller, if path.contains(&locked) { &locked } else { path })?.is_empty() {
+            listed.push(describe(tables, mount, now)?);
+        }
+    }
+    Ok(listed)
+}
+
+fn describe(tables: &Connection, mount: Mount, now: ClusterTime) -> rusqlite::Result<MountStatus> {
+    Ok(MountStatus {
+        mount_id: mount.id,
+        user: mount.user_name(tables)?,
+        silent_millis: now.as_millis().saturating_sub(mount.renewed.as_millis()),
+        live: mount.is_live(now),
+        lock_count: mount.lock_count + u64::from(mount.is_path_lock()),
+        locked_paths: mount.is_path_lock().then(|| mount.description.0.path.clone()).into_iter().collect(),
+        mount: Some(mount.description.0),
+    })
 }

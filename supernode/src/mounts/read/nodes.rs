@@ -21,6 +21,7 @@ use crate::files::read::walk::Budget;
 use crate::files::tree::{self, PathLookup};
 use crate::machine::error::ApplyError;
 use crate::machine::schema::ROOT;
+use crate::mounts::path_lock::{self, Claim};
 use crate::mounts::place::{self, Directory};
 use crate::mounts::{inode, lease, lock};
 
@@ -80,6 +81,11 @@ fn strongest_lock(
 ) -> rusqlite::Result<LockMode> {
     if lease::above(tables, path.as_str())?.is_some_and(|mount| mount.id != own && mount.is_live(now)) {
         return Ok(LockMode::Exclusive);
+    }
+    for (is_shared, mode) in [(true, LockMode::Exclusive), (false, LockMode::Shared)] {
+        if !path_lock::conflicting(tables, Claim { path, is_deep: false, is_shared }, now, 1)?.is_empty() {
+            return Ok(mode);
+        }
     }
     if let Some(bucket) = bucket::by_name(tables, path.bucket().unwrap_or_default())? {
         // An exclusive lock is the only lock on its file.

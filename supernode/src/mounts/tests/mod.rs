@@ -3,6 +3,7 @@
 mod changes;
 mod inodes;
 mod leases;
+mod path_locks;
 mod uploads;
 
 use common::ids::DirectoryId;
@@ -178,6 +179,7 @@ pub(crate) fn fill_tables(group: &mut TestGroup) {
     ];
     group.run(Command::ChangeFiles(group.files_command(HOLDER, actions))).unwrap();
     assert_eq!(group.count("locks"), 1);
+    assert_eq!(group.lock_path(("ada", 9), Step::Begin, "/ada/locked", "deep"), "ok");
 }
 
 pub(crate) fn read_tables(tables: &Connection) -> rusqlite::Result<()> {
@@ -185,6 +187,7 @@ pub(crate) fn read_tables(tables: &Connection) -> rusqlite::Result<()> {
         inode::of_directory(tables, id)?;
     }
     registration::by_id(tables, HOLDER.1)?;
+    registration::by_id(tables, 9)?;
     lock::of_mount(tables, HOLDER.1, 10).map(drop)
 }
 
@@ -193,6 +196,7 @@ pub(crate) fn check_tables(group: &TestGroup) {
     for wrong in [
         "directory_inodes WHERE directory_id != 0 AND directory_id NOT IN (SELECT directory_id FROM directories)",
         "locks WHERE mount_id NOT IN (SELECT mount_id FROM mounts)",
+        "path_locks WHERE mount_id NOT IN (SELECT mount_id FROM mounts)",
         "mounts m WHERE lock_count != (SELECT count(*) FROM locks l WHERE l.mount_id = m.mount_id)",
         "mounts a JOIN mounts b ON a.mount_id != b.mount_id AND instr(b.lease, a.lease) = 1",
     ] {

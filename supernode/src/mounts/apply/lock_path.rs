@@ -1,0 +1,90 @@
+//! Takes and renews WebDAV locks.
+
+use common::error::Kind;
+use common::ids::BucketId;
+use common::path::RemotePath;
+use common::time::ClusterTime;
+use proto::error::ErrorCode;
+use proto::mounts::v1::{PathLock, Step};
+use proto::rights::Rights;
+use service::row::{self, NUMBER_MAX, TableRow, sql};
+
+use crate::access::core::permission::Caller;
+use crate::access::rules;
+use crate::core::refusal::Refusal;
+use crate::files::tree::{self, PathLookup};
+use crate::files::version;
+use crate::machine::context::ApplyContext;
+use crate::machine::error::ApplyError;
+use crate::machine::fields::parse_path;
+use crate::mounts::lock::{self, Lock};
+use crate::mounts::path_lock::{self, Claim};
+use crate::mounts::registration::{self, Mount};
+use crate::mounts::{inode, lease};
+use crate::stores::kv_store;
+
+const LOCKS_PER_USER_MAX: usize = if cfg!(test) { 4 } else { 1000 };
+const LIFETIME_MILLIS_MAX: u64 = 3600 * 1000;
+const OWNER_BYTES_MAX: usize = 4096;
+
+/// Stores the registration `new`, whose id `known` has so far. Returns whether a lock began.
+pub(super) fn register(
+    at: ApplyContext<'_>,
+    caller: Caller,
+    step: Step,
+    (known, new): (Option<Mount>, Mount),
+) -> Result<bool, ApplyError> {
+    let (tables, description) = (at.tables, &new.description.0);
+    let is_valid = |lock: &&PathLock| lock.owner.len() <= OWNER_BYTES_MAX && !description.exclusive;
+    let lock = description.lock.as_ref().filter(is_valid).ok_or_else(|| {
+        let message = format!("a WebDAV lock has no lease, and an owner of at most {OWNER_BYTES_MAX} bytes");
+        Refusal::invalid(ErrorCode::Invalid, message)
+    })?;
+    let lifetime = lock.lifetime_millis.min(LIFETIME_MILLIS_MAX);
+    let expires = ClusterTime::from_millis(at.now.as_millis().saturating_add(lifetime).min(NUMBER_MAX));
+    let path = parse_path(&description.path)?;
+    let bucket = rules::authorize(tables, caller, &path, Rights::WRITE)?.bucket;
+    if step == Step::Renew || known.is_some() {
+        if !known.is_some_and(|it| it.is_path_lock() && it.is_live(at.now) && it.description.0.path == path.as_str()) {
+            let message = format!("the lock on {path} has expired or was broken");
+            return Err(Refusal::new(Kind::Conflict, ErrorCode::LeaseLost, message).into());
+        }
+        let statement = "UPDATE mounts SET renewed_millis = ?2, expires_millis = ?3 WHERE mount_id = ?1";
+        row::execute(tables, statement, (sql(new.id), sql(at.now), sql(expires)))?;
+        return Ok(false);
+    }
+    kv_store::require_file_bucket(tables, &bucket)?;
+    let own = registration::of_user(tables, caller.id)?.into_iter().filter(Mount::is_path_lock);
+    let (live, ended): (Vec<_>, Vec<_>) = own.partition(|it| it.is_live(at.now));
+    if live.len() >= LOCKS_PER_USER_MAX {
+        return Err(Refusal::access_limit(format!("you already hold {LOCKS_PER_USER_MAX} WebDAV locks")).into());
+    }
+    let claim = Claim { path: &path, is_deep: lock.deep, is_shared: lock.shared };
+    path_lock::check(at, claim)?;
+    let expired = if lock.deep { lease::check_tree(at, path.as_str())? } else { lease::check(at, path.as_str())? };
+    let mut locks = locks_of_mounts(at, bucket.id, tree::lookup(tables, &bucket, &path)?, &path, lock.deep)?;
+    locks.retain(|other| other.is_exclusive || !lock.shared);
+    lock::take_over(at, path.as_str(), &locks)?;
+    expired.end(tables)?;
+    ended.iter().try_for_each(|it| registration::remove(tables, it.id))?;
+    let statement = "INSERT INTO path_locks (mount_id, path, is_deep, is_shared) VALUES (?1, ?2, ?3, ?4)";
+    row::execute(tables, statement, (sql(new.id), path.as_str(), lock.deep, lock.shared))?;
+    Mount { expires, ..new }.insert(tables)?;
+    Ok(true)
+}
+
+fn locks_of_mounts(
+    at: ApplyContext<'_>,
+    bucket: BucketId,
+    found: PathLookup,
+    path: &RemotePath,
+    is_deep: bool,
+) -> rusqlite::Result<Vec<Lock>> {
+    let inode = match found {
+        PathLookup::File { version, .. } => inode::of_version(&version::referenced(at.tables, version)?),
+        PathLookup::Directory(_) if is_deep => return lock::below(at.tables, bucket, path),
+        PathLookup::Directory(id) => inode::of_directory(at.tables, id)?,
+        PathLookup::Nothing { .. } | PathLookup::BelowFile(_) => return Ok(Vec::new()),
+    };
+    lock::of_file(at.tables, bucket, inode.number)
+}
