@@ -1,11 +1,11 @@
-//! The web gateway: a REST API, a console and the S3 API in front of the client library.
+//! The web gateway: a REST API, a console, WebDAV and the S3 API in front of the client library.
 //!
 //! **Owns**: HTTP, credentials in headers and cookies, the browser's security policies, and the memory of transfers.
 //!
 //! **Never knows**: permissions or any durable state. Every request runs with its caller's token, and the supernodes
 //! check the permissions. Any gateway can therefore serve any request.
 //!
-//! Read `routes.rs` first, then `transfer/`, then `s3/`.
+//! Read `routes.rs` first, then `transfer/`, then `s3/` or `dav/`.
 
 mod config;
 mod error;
@@ -33,6 +33,7 @@ mod state;
 
 mod api;
 mod console;
+mod dav;
 mod s3;
 mod session;
 mod transfer;

@@ -27,6 +27,7 @@ pub(crate) struct RequestBody {
     exchange: Exchange,
     unread: Bytes,
     received: u64,
+    bytes_min: u64,
     bytes_max: u64,
     waited: Duration,
     /// The announced digest, and the digest of the received bytes.
@@ -55,7 +56,7 @@ impl FromRequest<Gateway> for RequestBody {
 impl RequestBody {
     pub(crate) fn new(exchange: Exchange, body: Body, length: Option<u64>) -> Self {
         let (unread, waited) = (Bytes::new(), Duration::ZERO);
-        Self { length, body, exchange, unread, received: 0, bytes_max: u64::MAX, waited, md5: None }
+        Self { length, body, exchange, unread, received: 0, bytes_min: 0, bytes_max: u64::MAX, waited, md5: None }
     }
 
     /// Whether the end of the body can show that its earlier bytes are wrong.
@@ -67,6 +68,12 @@ impl RequestBody {
     pub(crate) fn limit(&mut self, bytes_max: u64) -> Result<(), Problem> {
         self.bytes_max = self.bytes_max.min(bytes_max);
         self.check_length(self.length.unwrap_or(0))
+    }
+
+    /// Announces the length of a chunked body. Later reads fail if the body has another length.
+    pub(crate) fn expect_length(&mut self, length: u64) -> Result<(), Problem> {
+        (self.length, self.bytes_min) = (Some(length), length);
+        self.limit(length)
     }
 
     fn check_length(&self, length: u64) -> Result<(), Problem> {
@@ -84,8 +91,11 @@ impl RequestBody {
                 return Err(Problem::new(StatusCode::REQUEST_TIMEOUT, ErrorCode::RequestTimeout, detail));
             };
             let cut =
-                |_| Problem::new(StatusCode::BAD_REQUEST, ErrorCode::BodyIncomplete, "the request body ended early");
-            let Some(frame) = frame.transpose().map_err(cut)? else {
+                || Problem::new(StatusCode::BAD_REQUEST, ErrorCode::BodyIncomplete, "the request body ended early");
+            let Some(frame) = frame.transpose().map_err(|_| cut())? else {
+                if self.received < self.bytes_min {
+                    return Err(cut());
+                }
                 if self.md5.take().is_some_and(|(announced, md5)| announced != <[u8; 16]>::from(md5.finalize())) {
                     let detail = "the request body does not match its Content-MD5";
                     return Err(Problem::new(StatusCode::BAD_REQUEST, ErrorCode::DigestMismatch, detail));

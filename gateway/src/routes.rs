@@ -13,7 +13,7 @@ use utoipa_axum::router::OpenApiRouter;
 
 use crate::problem::Problem;
 use crate::state::Gateway;
-use crate::{api, console, guard, openapi, session, transfer};
+use crate::{api, console, dav, guard, openapi, session, transfer};
 
 fn documented_routes() -> OpenApiRouter<Gateway> {
     session::routes().merge(transfer::routes()).merge(api::routes())
@@ -29,7 +29,8 @@ pub(crate) fn router(gateway: &Gateway) -> Router {
     let document = ([(header::CONTENT_TYPE, "application/json")], Bytes::from(text));
     Router::from(documented_routes())
         .route("/openapi.json", get(document))
-        .route("/", get(console::index))
+        .merge(dav::routes())
+        .route("/", get(console::index).options(dav::options))
         .route("/assets/{*name}", get(console::asset))
         .fallback(Problem::not_found("there is no such route").hint("/openapi.json lists the routes"))
         .method_not_allowed_fallback(wrong_method)

@@ -11,7 +11,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use proto::metadata::{
     BYTES_MAX, DEVICE, ENTRIES_MAX, EXECUTABLE, KEY_BYTES_MAX, MODE, MODIFIED_NANOS, OF_CONTENT, POSIX_PREFIX, PREFIX,
-    S3_MODIFIED, SYMLINK, TRUE, TYPE,
+    S3_MODIFIED, SYMLINK, TRUE, TYPE, WEBDAV_PREFIX,
 };
 use proto::mounts::v1::Pair;
 
@@ -280,7 +280,7 @@ fn mode_entries(kind: Kind, mode: u32) -> [(String, Option<String>); 2] {
 }
 
 fn is_user_key(key: &str) -> bool {
-    !key.starts_with(PREFIX) && !key.starts_with(POSIX_PREFIX) && !OF_CONTENT.contains(&key)
+    ![PREFIX, POSIX_PREFIX, WEBDAV_PREFIX].iter().any(|prefix| key.starts_with(prefix)) && !OF_CONTENT.contains(&key)
 }
 
 /// `value` as text, if it can be an ordinary metadata entry.

@@ -95,6 +95,7 @@ pub(super) fn report_already_running(context: &Context, home: &InstallationDir, 
     context.console.line(&format!("DBFS is already running in {directory}"))?;
     for url in urls {
         context.console.line(&format!("  web console    {url}"))?;
+        context.console.line(&format!("  WebDAV         {url}/dav/"))?;
     }
     for url in plan.s3_urls() {
         context.console.line(&format!("  S3 endpoint    {url}"))?;

@@ -349,6 +349,7 @@ fn print_banner(
     }
     for gateway in plan.gateways().iter().filter(|one| up.missing.iter().all(|ended| ended.name != one.name)) {
         console.line(&format!("  web         {} (log in as {ADMIN} with that password)", gateway.web))?;
+        console.line(&format!("  webdav      {}/dav/ (log in with an access key)", gateway.web))?;
         if !gateway.s3.is_empty() {
             console.line(&format!("  s3          {} (`dbfs key create` makes an access key)", gateway.s3))?;
         }

@@ -17,8 +17,12 @@ use crate::auth::Caller;
 use crate::problem::Problem;
 
 /// The tag includes the digest, to tell apart files that different installations have served at the same URL.
+pub(crate) fn etag_text(version: VersionId, digest: Digest) -> String {
+    format!("\"{}-{:.16}\"", version.get(), digest.to_string())
+}
+
 pub(super) fn etag(version: VersionId, digest: Digest) -> ETag {
-    format!("\"{}-{:.16}\"", version.get(), digest.to_string()).parse().expect("digits and letters form a valid tag")
+    etag_text(version, digest).parse().expect("digits and letters form a valid tag")
 }
 
 pub(crate) struct Validators {
@@ -69,7 +73,7 @@ impl Validators {
 }
 
 /// Translates the HTTP preconditions of a write into a condition that the supernodes check atomically.
-pub(super) async fn for_write(caller: &Caller, path: &RemotePath, headers: &HeaderMap) -> Result<Condition, Problem> {
+pub(crate) async fn for_write(caller: &Caller, path: &RemotePath, headers: &HeaderMap) -> Result<Condition, Problem> {
     let (must_match, excluded) = (headers.contains_key(header::IF_MATCH), headers.get(header::IF_NONE_MATCH));
     match excluded {
         None if !must_match && !headers.contains_key(header::IF_UNMODIFIED_SINCE) => return Ok(Condition::Any),
@@ -92,7 +96,7 @@ pub(super) async fn for_write(caller: &Caller, path: &RemotePath, headers: &Head
 }
 
 /// Sets status 412 if a failed precondition caused the refusal.
-pub(super) fn map_precondition_error(problem: Problem) -> Problem {
+pub(crate) fn map_precondition_error(problem: Problem) -> Problem {
     match problem.code {
         ErrorCode::Exists | ErrorCode::Absent | ErrorCode::Version => {
             Problem { status: StatusCode::PRECONDITION_FAILED, ..problem }
@@ -101,7 +105,7 @@ pub(super) fn map_precondition_error(problem: Problem) -> Problem {
     }
 }
 
-pub(super) fn precondition_failed() -> Problem {
+pub(crate) fn precondition_failed() -> Problem {
     Problem::new(
         StatusCode::PRECONDITION_FAILED,
         ErrorCode::Precondition,

@@ -21,7 +21,7 @@ use crate::problem::Problem;
 /// Limit on how many times a download restarts because the file was replaced after its lookup.
 pub(super) const RESTARTS_MAX: u32 = 5;
 
-pub(super) async fn respond(
+pub(crate) async fn respond(
     caller: &Caller,
     mut entry: Entry,
     request: &Parts,

@@ -65,12 +65,23 @@ pub(super) async fn put(
     path: &RemotePath,
     condition: Condition,
     headers: &HeaderMap,
+    body: RequestBody,
+) -> Result<UploadReceipt, Problem> {
+    put_with_metadata(caller, path, condition, headers, BTreeMap::new(), body).await
+}
+
+pub(crate) async fn put_with_metadata(
+    caller: &Caller,
+    path: &RemotePath,
+    condition: Condition,
+    headers: &HeaderMap,
+    mut metadata: BTreeMap<String, String>,
     mut body: RequestBody,
 ) -> Result<UploadReceipt, Problem> {
     if headers.contains_key(header::CONTENT_RANGE) {
         return Err(Problem::invalid("PUT cannot store a part of a file").hint("resume uploads with /api/v1/uploads"));
     }
-    let metadata = media_type::metadata(headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok()));
+    metadata.extend(media_type::metadata(headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok())));
     if let Some(length) = whole_length(caller, body.length) {
         let _memory = caller.reserve(length).await?;
         let options = UploadOptions { condition, metadata, ..UploadOptions::default() };

@@ -3,6 +3,7 @@
 mod api;
 mod browser;
 mod copies;
+mod dav;
 mod document;
 mod files;
 mod home;

@@ -194,7 +194,11 @@ impl Bucket {
             return self.mount.rename(from, to).unwrap();
         }
         let (from, to) = (self.path(from), self.path(to));
+        let dav = |path: &common::path::RemotePath| format!("/dav{}", path.as_str().replace('%', "%25"));
         assert!(match interface {
+            // S3 cannot move, so WebDAV takes its turn.
+            Interface::S3 if has_parent =>
+                accepted(&self.rest.with("destination", dav(&to)).send("MOVE", &dav(&from), "")),
             Interface::Rest => self.post("move", &json!({"from": from.as_str(), "to": to.as_str(), "replace": true})),
             _ => self.library(self.client.rename(&from, &to, true)),
         });

@@ -58,7 +58,9 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         let mut mounts = None;
         if status.as_ref().is_ok_and(|report| report.installation.names.leader.is_some()) {
             let listed = context.seams.clock.timeout(MOUNTS_WAIT, lease::fetch(&connection.client)).await;
-            mounts = listed.and_then(Result::ok);
+            mounts = listed
+                .and_then(Result::ok)
+                .map(|rows| rows.into_iter().filter(lease::Row::is_mount).collect::<Vec<_>>());
         }
         match status {
             Ok(report) if console.is_json() => {
@@ -219,7 +221,10 @@ fn gateway_lines(console: &Console, gateways: &[GatewayStatus], sees_load: bool)
     let load: &[&str] = if sees_load { &["ACTIVE", "RECEIVED", "SENT", "CPU"] } else { &[] };
     let urls: &[&str] = if shows_s3 { &["URL", "S3 ENDPOINT"] } else { &["URL"] };
     let header = [["  GATEWAY", "STATE"].as_slice(), load, urls].concat();
-    console.format_table(&header, &gateways.iter().map(row).collect::<Vec<_>>(), &[])
+    let mut lines = console.format_table(&header, &gateways.iter().map(row).collect::<Vec<_>>(), &[]);
+    let live = gateways.iter().find(|gateway| gateway.state == GatewayState::Live);
+    lines.extend(live.map(|gateway| format!("  WebDAV {}/dav/", gateway.url)));
+    lines
 }
 
 fn backup_line(console: &Console, backup: &client::backup::BackupStatus) -> String {

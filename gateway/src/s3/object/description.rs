@@ -2,7 +2,9 @@
 //! response headers of a read.
 
 use axum::http::HeaderMap;
-use proto::metadata::{CONTENT_TYPE, MODIFIED_NANOS, S3_MODIFIED, format_seconds, parse_seconds};
+use proto::metadata::{
+    CONTENT_TYPE, MODIFIED_NANOS, PREFIX, S3_MODIFIED, WEBDAV_PREFIX, format_seconds, parse_seconds,
+};
 use proto::objects::v1::{Attributes, BucketSettings, Description, Pair};
 
 use super::metadata_text::{self, LATIN_1, RAW_CHARSET, UTF_8};
@@ -93,7 +95,7 @@ pub(in crate::s3) fn add_headers(call: &Call, found: &ObjectInfo, headers: &mut 
     }
     let declared = media_type::metadata(headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok()));
     let of_user = |(key, value): &(&String, &String)| {
-        !key.starts_with(proto::metadata::PREFIX) && declared.get(*key) != Some(*value)
+        !key.starts_with(PREFIX) && !key.starts_with(WEBDAV_PREFIX) && declared.get(*key) != Some(*value)
     };
     let charset = match attributes.headers.iter().find(|pair| pair.name == RAW_CHARSET).map(|it| it.value.as_str()) {
         // botocore writes headers in UTF-8, but reads them as Latin-1.
