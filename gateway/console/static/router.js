@@ -6,7 +6,7 @@ import { grantsPage } from "./access/grants.js";
 import { groupsPage } from "./access/groups.js";
 import { keysPage } from "./access/keys.js";
 import { usersPage } from "./access/users.js";
-import { folderUrl } from "./api/paths.js";
+import { folderUrl, withoutOpenFile } from "./api/paths.js";
 import { clusterPage } from "./cluster/page.js";
 import { storesPage } from "./cluster/stores.js";
 import { folderPage, uploadTo } from "./files/folder.js";
@@ -83,7 +83,9 @@ export function startRouter(account, main) {
     fill(main, h("div", "page stack", ...content));
     main.scrollTop = 0;
   }
-  addEventListener("hashchange", () => {
+  addEventListener("hashchange", ({ oldURL, newURL }) => {
+    // The viewer opens and closes over a page that stays.
+    if (oldURL !== newURL && withoutOpenFile(oldURL) === withoutOpenFile(newURL)) return;
     document.querySelectorAll("dialog").forEach((dialog) => dialog.close());
     show();
     main.focus();

@@ -29,8 +29,8 @@ after(() => browser.close());
 const faults = [];
 
 /** Opens a page without a session. */
-export async function newPage() {
-  const context = await browser.newContext({ baseURL: site.url, locale: "en-US" });
+export async function newPage(options = {}) {
+  const context = await browser.newContext({ baseURL: site.url, locale: "en-US", ...options });
   context.setDefaultTimeout(WAIT_MILLIS);
   const page = await context.newPage();
   page.on("pageerror", (error) => faults.push(error.stack));
@@ -85,8 +85,9 @@ export const see = (scope, text) => scope.getByText(text).filter({ visible: true
 /** Opens a page of the console and waits for its content. */
 export async function visit(page, route) {
   await page.evaluate(() => document.querySelector(".page")?.remove());
-  if (page.url() === `${site.url}/#/${route}`) await page.reload();
-  else await page.goto(`/#/${route}`);
+  const isSamePage = page.url().replace(/[?&]open=.*/, "") === `${site.url}/#/${route}`;
+  if (isSamePage) await page.evaluate((hash) => history.replaceState(null, "", hash), `#/${route}`);
+  await (isSamePage ? page.reload() : page.goto(`/#/${route}`));
   await page.locator(".page").waitFor();
   await page.locator("[aria-busy]").waitFor({ state: "detached" });
 }
@@ -102,6 +103,12 @@ export async function submit(page, action, fields = {}) {
 export async function chooseFromMenu(page, menu, item) {
   await button(page, menu).click();
   await page.getByRole("menuitem", { name: item, exact: true }).click();
+}
+
+/** Walks through the folder picker, and presses its button `action`. */
+export async function pick(page, action, ...folders) {
+  for (const name of folders) await button(page.getByRole("dialog"), name).click();
+  await submit(page, action);
 }
 
 export async function localFile(name, content) {

@@ -4,6 +4,7 @@ import {
   button,
   checkAccessibility,
   chooseFromMenu,
+  pick,
   scenario,
   see,
   store,
@@ -16,17 +17,22 @@ scenario("a file is renamed, moved, found, previewed, deleted and restored", asy
   await store(page, `${folder}/draft.txt`, "Ship on Friday");
   await visit(page, `files${folder}`);
   await chooseFromMenu(page, "Actions for draft.txt", "Rename");
+  await page.getByLabel("New name").fill("plans/roadmap.txt");
+  await page.keyboard.press("Enter");
+  await see(page, "A name cannot contain a slash.");
   await submit(page, "Rename", { "New name": "roadmap.txt" });
   await button(page, "New folder").click();
   await submit(page, "Create", { Name: "plans" });
   await page.getByRole("link", { name: "plans" }).waitFor();
   await page.getByLabel("Select roadmap.txt").check();
   await button(page, "Move").click();
-  await submit(page, "Move", { "Destination folder": `${folder}/plans` });
+  await pick(page, "Move here", "plans");
+  await see(page, "Moved roadmap.txt to plans.");
 
-  await page.getByRole("searchbox").fill("roadm");
+  await page.getByRole("searchbox").fill("MAP road");
   await page.keyboard.press("Enter");
   await button(page, `roadmap.txt ${folder}/plans`).click();
+  await page.reload();
   await see(page, "Ship on Friday");
   await page.keyboard.press("Escape");
   await chooseFromMenu(page, "Actions for roadmap.txt", "Delete");
@@ -58,6 +64,9 @@ scenario("one row of the trash is purged alone, and no restore is promised once 
   await visit(page, "files/purged");
   await chooseFromMenu(page, "Actions for a.txt", "Delete");
   await see(page, "This cannot be undone.");
+  await submit(page, "Delete");
+  await see(page, "Deleted a.txt.");
+  assert.equal(await button(page, "Undo").count(), 0);
 });
 
 scenario("markup in names stays text, and images are shown", async (page, folder) => {
@@ -68,7 +77,8 @@ scenario("markup in names stays text, and images are shown", async (page, folder
   await button(page, "photo\ufffdgnp.exe").waitFor();
   await page.getByRole("link", { name }).click();
   await button(page, `${name}.png`).click();
-  await page.waitForFunction(() => document.querySelector(".preview img").naturalWidth === 1280);
+  await page.reload();
+  await page.getByAltText(`Preview of ${name}.png`).waitFor();
   assert.equal(await page.locator("h1").textContent(), name);
   assert.equal(await page.locator("[onerror]").count(), 0);
   await visit(page, "audit");
@@ -100,17 +110,21 @@ scenario("a folder of 100,000 files loads on demand and keeps few rows in the do
     const entry = (_, index) => ({ kind: "file", path: `${folder}/${first + index}`, size: 1, modified_millis: 0 });
     const next_page_token = first < 95_000 ? `${first + 5000}` : null;
     requests += 1;
-    return route.fulfill({ json: { items: Array.from({ length: 5000 }, entry), next_page_token } });
+    return route.fulfill({ json: { items: Array.from({ length: 5000 }, entry), next_page_token, total: 100_000 } });
   });
   await visit(page, `files${folder}`);
   await button(page, "0").focus();
   assert.equal(requests, 1);
-  for (let loaded = 5000; loaded <= 100_000; loaded += 5000) {
-    await see(page, `${loaded.toLocaleString("en-US")} items`);
-    await page.keyboard.press("End");
-  }
+  await see(page, "100,000 items");
+  await page.keyboard.press("End");
+  await button(page, "99999").waitFor();
   await page.keyboard.press("ArrowUp");
   assert.equal(await page.locator(":focus").textContent(), "99998");
   assert.ok((await page.getByRole("row").count()) < 50);
+  await page.keyboard.press("Control+a");
+  await see(page, "100,000 selected");
+  await page.keyboard.press("Space");
+  await button(page, "Download").click();
+  await see(page, "This selection is too large for one download.");
   await checkAccessibility(page);
 });

@@ -42,6 +42,7 @@ scenario("a dropped video plays, seeks and is shared until the link ends", async
   await drop(page, CLIP);
   await button(page, "clip.webm").click();
   await seekAndPlay(page);
+  await page.getByText("Technical details").click();
   await see(page, "1 chunk in cluster");
   await checkAccessibility(page);
 

@@ -4,6 +4,8 @@ import "./types.js";
 import "./session.js";
 import "./uploads.js";
 import "./files.js";
+import "./handling.js";
+import "./viewing.js";
 import "./versions.js";
 import "./links.js";
 import "./access.js";

@@ -59,6 +59,7 @@ scenario("the digest of a file with several parts is not labelled BLAKE3", async
   });
   await visit(page, `files${folder}`);
   await button(page, "joined.txt").click();
+  await page.getByText("Technical details").click();
   await see(page, "Digest of parts");
   assert.equal(await page.getByText("BLAKE3").count(), 0);
 });

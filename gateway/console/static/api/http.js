@@ -30,6 +30,9 @@ export class Problem extends Error {
 /** @param {unknown} error @param {number[]} statuses */
 export const hasStatus = (error, ...statuses) => error instanceof Problem && statuses.includes(error.status);
 
+/** @param {unknown} error @param {string} code */
+export const hasCode = (error, code) => error instanceof Problem && error.code === code;
+
 /** @param {number} status @param {string} body */
 function refusal(status, body) {
   if (status === 401) sessionEvents.dispatchEvent(new Event("expired"));

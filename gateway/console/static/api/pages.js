@@ -6,6 +6,8 @@ import { get } from "./http.js";
 export class Pages {
   /** @type {T[]} */
   items = [];
+  /** The number of items on all pages, if the server reports it. @type {number | undefined} */
+  total;
   /** Null after the last page. @type {string | null} */
   #token = "";
 
@@ -23,9 +25,10 @@ export class Pages {
   /** Loads pages until there are `length` items or the list ends. Pages may be empty. Calls must not overlap. */
   async load(length = this.items.length + 1) {
     while (!this.isComplete && this.items.length < length) {
-      /** @type {{items: T[], next_page_token: string | null}} */
+      /** @type {{items: T[], next_page_token: string | null, total?: number | null}} */
       const page = await get(this.route, { ...this.query, page_token: this.#token }, this.signal);
       this.items.push(...page.items);
+      this.total = page.total ?? undefined;
       this.#token = page.next_page_token;
     }
   }

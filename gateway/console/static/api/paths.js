@@ -9,6 +9,12 @@ export const nameOf = (path) => path.slice(path.lastIndexOf("/") + 1);
 /** @param {string} path */
 export const parentOf = (path) => path.slice(0, path.lastIndexOf("/")) || "/";
 
+/** @param {string} path */
+export const bucketOf = (path) => path.split("/")[1];
+
+/** The name without its extension. @param {string} name @param {string} kind */
+export const stemOf = (name, kind) => (kind === "file" ? name.replace(/(.)(\.tar)?\.[^.]*$/, "$1") : name);
+
 /** @param {string} ancestor @param {string} path */
 export const contains = (ancestor, path) => ancestor === "/" || `${path}/`.startsWith(`${ancestor}/`);
 
@@ -20,3 +26,9 @@ export const contentUrl = (path) => `/api/v1/files${encodePath(path)}`;
 
 /** The console's page for a directory. @param {string} path */
 export const folderUrl = (path) => `#/files${encodePath(path)}`;
+
+/** The console's page for a file: its folder, with the file open. @param {string} path */
+export const fileUrl = (path) => `${folderUrl(parentOf(path))}?${new URLSearchParams({ open: nameOf(path) })}`;
+
+/** The URL of the page behind an open file. `open` is always the last parameter. @param {string} url */
+export const withoutOpenFile = (url) => url.replace(/[?&]open=[^&]*$/, "");

@@ -1,85 +1,95 @@
-// Downloads, creates, renames, moves and deletes entries. A move never replaces a file.
+// Downloads, creates, renames and deletes entries.
 
 import { queryString, request, send } from "../api/http.js";
-import { contentUrl, encodePath, join, nameOf, parentOf } from "../api/paths.js";
-import { ask } from "../ui/dialogs.js";
+import { bucketOf, contentUrl, encodePath, join, nameOf, parentOf, stemOf } from "../api/paths.js";
+import { ask, confirmAction } from "../ui/dialogs.js";
 import { h } from "../ui/dom.js";
-import { toast } from "../ui/feedback.js";
-import { count } from "../ui/format.js";
 import { field, input } from "../ui/forms.js";
+import { finish, runBatch } from "./batch.js";
+import { announceChange, can, statIfPresent, subject } from "./entries.js";
 import { moveWarning } from "./move-warning.js";
-import { recoveryPlace } from "./versioning.js";
+import { prepareUndelete } from "./undelete.js";
+import { bucketsOf, recoveryPlace } from "./versioning.js";
 
 /** @import { Entry } from "../api/documents.js" */
 
-const nameInput = (value = "") => input({ value, required: true, pattern: "[^\\/]+", title: "A name without slashes" });
+const ZIP_NAMES_MAX = 1000;
+/** Below the request line limit of the gateway, and of the proxy in packaging/nginx.conf. */
+const URL_BYTES_MAX = 30_000;
+const DOWNLOADS_MAX = 10;
 
-/** @param {Entry[]} entries */
-const subject = (entries) => (entries[0] && !entries[1] ? nameOf(entries[0].path) : count(entries.length, "item"));
+/** @param {string} href */
+const save = (href) => h("a", { href, download: true }).click();
 
 /** @param {{path: string, kind: string}} entry @param {number} [version] */
-export function download({ kind, path }, version) {
+function downloadUrl({ kind, path }, version) {
   const query = queryString({ download: true, version });
-  const href = kind === "file" ? contentUrl(path) + query : `/api/v1/zip${encodePath(path)}`;
-  h("a", { href, download: true }).click();
+  return kind === "file" ? contentUrl(path) + query : `/api/v1/zip${encodePath(path)}`;
 }
 
-/** @param {string} parent */
-export function createFolder(parent) {
-  const name = nameInput();
-  const submit = () => send("POST", "directories", { path: join(parent, name.value) });
-  return ask({ title: "New folder", action: "Create", fields: [field("Name", name)], submit });
+/** @param {{path: string, kind: string}} entry @param {number} [version] */
+export const download = (entry, version) => save(downloadUrl(entry, version));
+
+/** Downloads one archive for each folder that the entries are in. @param {Entry[]} entries */
+export function downloadAll(entries) {
+  const tooMany = new Error("This selection is too large for one download. Select fewer items, or download a folder.");
+  if (entries.length > ZIP_NAMES_MAX) throw tooMany;
+  const urls = [...new Set(entries.map(({ path }) => parentOf(path)))].map((folder) => {
+    const group = entries.filter(({ path }) => parentOf(path) === folder);
+    if (group[0] && !group[1]) return downloadUrl(group[0]);
+    return `/api/v1/zip${encodePath(folder)}?${new URLSearchParams(group.map(({ path }) => ["name", nameOf(path)]))}`;
+  });
+  if (urls.length > DOWNLOADS_MAX || urls.some((url) => url.length > URL_BYTES_MAX)) throw tooMany;
+  urls.forEach(save);
+}
+
+/** The path for a name that the user typed. @param {string} folder @param {string} typed */
+async function vacantPath(folder, typed) {
+  const name = typed.trim();
+  if (name.includes("/")) throw new Error("A name cannot contain a slash.");
+  if (/^\.{0,2}$/.test(name)) throw new Error(`“${name}” cannot be used as a name.`);
+  if (await statIfPresent(join(folder, name))) throw new Error(`${nameOf(folder)} already contains “${name}”.`);
+  return join(folder, name);
+}
+
+/** Returns the new path, or false if the user cancels. @param {string} parent */
+export async function createFolder(parent) {
+  const name = input({ required: true });
+  let path = "";
+  async function submit() {
+    path = await vacantPath(parent, name.value);
+    await send("POST", "directories", { path });
+    announceChange([path]);
+  }
+  return (await ask({ title: "New folder", action: "Create", fields: [field("Name", name)], submit })) && path;
 }
 
 /** @param {Entry} entry */
 export async function rename(entry) {
-  const { path } = entry;
-  const name = nameInput(nameOf(path));
-  name.setSelectionRange(0, name.value.replace(/(.)\.[^.]*$/, "$1").length);
-  const submit = () => moveTo(path, join(parentOf(path), name.value));
+  const { path, kind } = entry;
+  const name = input({ value: nameOf(path), required: true });
+  name.setSelectionRange(0, stemOf(name.value, kind).length);
+  async function submit() {
+    if (name.value === nameOf(path)) return;
+    const to = await vacantPath(parentOf(path), name.value);
+    await send("POST", "move", { from: path, to });
+    const undo = () => send("POST", "move", { from: to, to: path });
+    finish(`Renamed ${nameOf(path)} to ${nameOf(to)}.`, [{ path, created: to, undo }]);
+  }
   const fields = [field("New name", name), await moveWarning([entry])];
-  return ask({ title: `Rename ${nameOf(path)}`, action: "Rename", fields, submit });
-}
-
-/** @param {Entry[]} entries */
-export async function move(entries) {
-  const folder = input({ value: parentOf(entries[0]?.path ?? "/"), required: true });
-  const { bar, submit } = batch(entries, ({ path }) => moveTo(path, join(folder.value, nameOf(path))));
-  const fields = [field("Destination folder", folder, "A path in the same bucket."), await moveWarning(entries), bar];
-  if (await ask({ title: `Move ${subject(entries)}`, action: "Move", fields, submit }))
-    toast(`Moved ${subject(entries)} to ${folder.value}.`);
+  await ask({ title: `Rename ${nameOf(path)}`, action: "Rename", fields, submit });
 }
 
 /** @param {Entry[]} entries */
 export async function remove(entries) {
-  const { bar, submit } = batch(entries, ({ path, kind }) =>
-    request(`${contentUrl(path)}?recursive=${kind !== "file"}`, { method: "DELETE" }),
-  );
-  const place = await recoveryPlace(entries.map(({ path }) => path));
+  const buckets = await bucketsOf(entries.map(({ path }) => path));
+  const place = recoveryPlace(buckets);
   const text = place ? `You can restore deleted files from ${place} until they expire.` : "This cannot be undone.";
-  const fields = [h("p", {}, text), bar];
-  if (await ask({ title: `Delete ${subject(entries)}?`, action: "Delete", style: "danger", fields, submit }))
-    toast(`Deleted ${subject(entries)}.`);
-}
-
-/** @param {string} from @param {string} to */
-async function moveTo(from, to) {
-  if (from !== to) await send("POST", "move", { from, to });
-}
-
-/**
- * Changes entries one by one while `bar` is in an open dialog. After a failure, `submit` continues with the failed one.
- * @param {Entry[]} entries @param {(entry: Entry) => Promise<unknown>} change
- */
-function batch(entries, change) {
-  const bar = h("progress", { class: "accent", value: 0, max: entries.length, hidden: true, "aria-label": "Progress" });
-  async function submit() {
-    bar.hidden = entries.length === 1;
-    for (const entry of entries.slice(bar.value)) {
-      if (!bar.isConnected) return;
-      await change(entry);
-      bar.value += 1;
-    }
-  }
-  return { bar, submit };
+  if (!(await confirmAction("Delete", subject(entries), text, () => {}))) return;
+  await runBatch(entries, ["Deleting", "Deleted"], async (entry) => {
+    const bucket = buckets.find(({ name }) => name === bucketOf(entry.path));
+    const undo = can(entry, "list", "write") && (await prepareUndelete(entry, bucket));
+    await request(`${contentUrl(entry.path)}?recursive=${entry.kind !== "file"}`, { method: "DELETE" });
+    return { undo };
+  });
 }

@@ -1,47 +1,90 @@
 // The page of a folder, or of all buckets.
 
 import { queryString, send } from "../api/http.js";
-import { folderUrl, join, nameOf } from "../api/paths.js";
+import { fileUrl, folderUrl, join, nameOf } from "../api/paths.js";
 import { button, menuButton } from "../ui/buttons.js";
-import { h } from "../ui/dom.js";
+import { fill, h } from "../ui/dom.js";
 import { emptyState } from "../ui/feedback.js";
 import { heading } from "../ui/heading.js";
-import { icon } from "../ui/icons.js";
 import { choose } from "../uploads/sources.js";
 import { createFolder, download } from "./actions.js";
+import { menuOf, share } from "./commands.js";
+import { acceptEntries } from "./drag.js";
+import { can, canRead, canShare, statFolder, subject } from "./entries.js";
+import { breadcrumbs } from "./kinds.js";
 import { Listing } from "./listing.js";
 import { loadExposure, publicBadge } from "./public.js";
-import { share } from "./shares.js";
+import { clipboard, paste } from "./transfer.js";
 import { showDeletedFiles } from "./versions.js";
 
 /** @import { Context } from "../router.js" */
+/** @import { Item } from "./entries.js" */
 
 const RELOAD_MILLIS_MIN = 300;
 const RELOAD_MILLIS_MAX = 3000;
 
+/** After a step up, the cursor is on the folder that the user came from. */
+let previousPath = "";
+
 /** @param {Context} context */
 export function folderPage(context) {
   const { path, queue, signal } = context;
-  const empty =
-    path === "/"
-      ? emptyState("bucket", "No buckets", "Create one on the Buckets page to store files.")
-      : emptyState("upload", "This folder is empty", "Drop files or folders anywhere on this page, or choose Upload.");
-  const listing = new Listing({ route: "list", query: { path }, signal, empty });
-  if (path === "/")
-    return [heading("All buckets", "Your buckets, and those that others share with you."), listing.element];
+  const isRoot = path === "/";
+  /** @type {Promise<Item>} */
+  const folder = isRoot ? Promise.resolve({ path, kind: "directory" }) : statFolder(path);
+  function empty() {
+    if (isRoot) return emptyState("bucket", "No buckets", "Create one on the Buckets page to store files.");
+    return listing.folder && can(listing.folder, "write")
+      ? emptyState("upload", "This folder is empty", "Drop files or folders anywhere on this page, or choose Upload.")
+      : emptyState("folder", "This folder is empty", "You cannot add files to it.");
+  }
+  const folderMenu = () => (listing.folder && !isRoot ? menuItems(listing.folder, queue, listing.reload, true) : []);
+  /** @type {Listing} */
+  const listing = new Listing({ route: "list", query: { path }, signal, empty, folder, folderMenu });
+  const cameFrom = previousPath;
+  previousPath = path;
+  listing.loaded.then(() => document.activeElement?.localName === "main" && listing.reveal(cameFrom));
+  if (isRoot) return [heading("All buckets", "Your buckets, and those that others share with you."), listing.element];
   reloadAfterUploads(context, listing);
-  const upload = button("Upload", () => uploadTo(queue, path, choose("files")), { symbol: "upload", style: "primary" });
-  const create = button("New folder", () => createFolder(path).then(listing.reload), { symbol: "plus" });
-  const more = menuButton("Folder actions", () => [
-    ["Upload a folder", "upload", () => uploadTo(queue, path, choose("folder"))],
-    ["Search in this folder", "search", () => location.assign(`#/search${queryString({ path })}`)],
-    ["Share", "link", () => share({ path, kind: "directory" })],
-    ["Download as zip", "download", () => download({ path, kind: "directory" })],
-    ["Deleted files", "restore", () => showDeletedFiles(path).then(listing.reload)],
-  ]);
-  const crumbs = breadcrumbs(path);
+  const actions = h("div", "folder-actions row");
+  folder.then((item) => {
+    if (item.kind === "file") return signal.aborted || location.replace(fileUrl(path));
+    const upload = button("Upload", () => uploadTo(queue, path, choose("files")), {
+      symbol: "upload",
+      style: "primary",
+    });
+    const create = button("New folder", () => createFolder(path), { symbol: "plus" });
+    const more = menuButton("Folder actions", () => menuItems(item, queue, listing.reload, false));
+    return fill(actions, ...(can(item, "write") ? [upload, create] : []), more);
+  });
+  const crumbs = breadcrumbs("Path", path, crumb);
   loadExposure(path, signal).then((of) => crumbs.append(publicBadge({ ...of(path), below: false }) || ""));
-  return [heading(nameOf(path), crumbs, h("div", "row", upload, create, more)), listing.element];
+  return [heading(nameOf(path), crumbs, actions), listing.element];
+}
+
+/** @param {Item} folder @param {Context["queue"]} queue @param {() => unknown} reload @param {boolean} isContextMenu */
+function menuItems(folder, queue, reload, isContextMenu) {
+  const { path } = folder;
+  const isWritable = can(folder, "write");
+  return menuOf({
+    create: isContextMenu && isWritable && ["New folder", "plus", () => createFolder(path)],
+    paste: isWritable && clipboard && [`Paste ${subject(clipboard.entries)}`, "copy", () => paste(folder)],
+    upload: isWritable && ["Upload a folder", "upload", () => uploadTo(queue, path, choose("folder"))],
+    search: ["Search in this folder", "search", () => location.assign(`#/search${queryString({ path })}`)],
+    share: canShare(folder) && ["Share", "link", () => share(folder)],
+    download: canRead(folder) && ["Download as zip", "download", () => download(folder)],
+    deleted: can(folder, "list") && ["Deleted files", "restore", () => showDeletedFiles(path).then(reload)],
+  });
+}
+
+/** A link to an ancestor. Its rights are fetched when a drag first reaches it. @param {string} path */
+function crumb(path) {
+  const link = h("a", { href: folderUrl(path) });
+  /** @type {Item} */
+  let folder = { path, kind: "directory" };
+  link.addEventListener("dragenter", async () => (folder = await statFolder(path)), { once: true });
+  acceptEntries(link, () => folder);
+  return link;
 }
 
 /**
@@ -49,7 +92,8 @@ export function folderPage(context) {
  * @param {Promise<import("../uploads/sources.js").LocalFiles>} chosen
  */
 export async function uploadTo(queue, folder, chosen) {
-  const { files, emptyFolders } = await chosen;
+  const [{ files, emptyFolders }, target] = await Promise.all([chosen, statFolder(folder)]);
+  if (!can(target, "write")) throw new Error(`You cannot add files to ${nameOf(folder)}.`);
   queue.add(files.map(({ path, file }) => ({ path: join(folder, path), file })));
   for (const path of emptyFolders.map((relative) => join(folder, relative))) {
     await send("POST", "directories", { path });
@@ -74,15 +118,4 @@ function reloadAfterUploads({ path, queue, signal }, listing) {
       setTimeout(check, Math.min(RELOAD_MILLIS_MIN + 10 * (performance.now() - start), RELOAD_MILLIS_MAX));
   }
   check();
-}
-
-/** @param {string} path */
-function breadcrumbs(path) {
-  const links = path
-    .split("/")
-    .flatMap((name, index, names) => [
-      index > 0 && icon("right"),
-      h("a", { class: "clip", href: folderUrl(names.slice(0, index + 1).join("/")) }, name || "All buckets"),
-    ]);
-  return h("nav", { class: "crumbs row wrap", "aria-label": "Path" }, ...links);
 }

@@ -1,6 +1,6 @@
-// Classifies files for icons and previews.
+// Classifies files for icons and previews, and labels paths.
 
-import { h } from "../ui/dom.js";
+import { fill, h } from "../ui/dom.js";
 import { icon } from "../ui/icons.js";
 
 const EXTENSIONS = /** @type {const} */ ([
@@ -23,3 +23,15 @@ export function fileIcon(name, entryKind = "file") {
 
 /** @param {string} path @param {string} entryKind */
 export const pathLabel = (path, entryKind) => h("span", "row", fileIcon(path, entryKind), h("span", "path", path));
+
+/** @param {string} label @param {string} path @param {(path: string) => HTMLElement} link Creates an empty control. */
+export function breadcrumbs(label, path, link) {
+  const names = path === "/" ? [""] : path.split("/");
+  const links = names.flatMap((name, index) => {
+    const crumb = link(names.slice(0, index + 1).join("/") || "/");
+    crumb.className = "clip";
+    fill(crumb, name || "All buckets");
+    return [index > 0 && icon("right"), crumb];
+  });
+  return h("nav", { class: "crumbs row wrap", "aria-label": label }, ...links);
+}

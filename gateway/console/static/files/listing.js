@@ -1,134 +1,212 @@
-// A list of files and folders with a selection. It loads further pages as the user scrolls.
+// A list or grid of files and folders, which loads further pages on demand.
+//
+// It owns the loaded entries and their order. gestures.js turns clicks and keys into calls of it.
 
-import { Pages } from "../api/pages.js";
+import { folderUrl, nameOf } from "../api/paths.js";
 import { button, iconButton } from "../ui/buttons.js";
 import { fill, h } from "../ui/dom.js";
 import { errorState, loading } from "../ui/feedback.js";
 import { count, describe } from "../ui/format.js";
 import { VirtualRows } from "../ui/virtual-rows.js";
-import { move, remove } from "./actions.js";
+import { commandsFor, menuOf } from "./commands.js";
+import { changes, loadEntries } from "./entries.js";
+import { listenToKeys, listenToPointer } from "./gestures.js";
 import { loadExposure } from "./public.js";
-import { entryRow, headRow } from "./row.js";
+import { entryRow, headRow, paintRow } from "./row.js";
+import { Selection } from "./selection.js";
+import { connectViewer } from "./viewer.js";
 
 /** @import { Entry } from "../api/documents.js" */
 /** @import { Query } from "../api/http.js" */
+/** @import { Item } from "./entries.js" */
+/** @import { MenuItem } from "../ui/buttons.js" */
+/** @typedef {{sort: string, descending: boolean, grid: boolean}} View */
+
+const VIEW_KEY = "dbfs.view";
+/** The End key and "Select all" load at most this many more entries. */
+const LOAD_ALL_MAX = 100_000;
+/** The server does not sort search results, so the browser does if there are fewer than this. */
+const RESULTS_SORTED_MAX = 1000;
+const NATURAL = new Intl.Collator(undefined, { numeric: true, sensitivity: "accent" });
 
 export class Listing {
-  #viewport = h("div", { class: "viewport", role: "table", "aria-label": "Files", hidden: true });
-  #message = h("div", "stack grow", loading());
-  #footer = h("div", "listing-footer row muted");
-  #selectAll = h("input", { type: "checkbox", "aria-label": "Select all loaded items" });
-  /** @type {Entry[]} */
-  #entries = [];
-  /** @type {Set<string>} */
-  #selected = new Set();
-  /** Missing while a request is in progress or has failed. @type {Pages<Entry> | undefined} */
-  #idlePages;
+  /** @type {View} */
+  view = savedView();
+  /** Missing for search results. @type {Item | undefined} */
+  folder;
   /** @type {(path: string) => import("./public.js").Exposure} */
-  #exposureOf = () => ({ read: false, list: false, below: false });
-  #isComplete = false;
+  exposureOf = () => ({ read: false, list: false, below: false });
+  selection = new Selection(() => this.#paint());
+  /** @type {import("../api/pages.js").Pages<Entry> | undefined} */
+  #pages;
+  /** @type {Promise<boolean> | undefined} */
+  #nextPage;
+  #failure = "";
+  #isSorted = true;
   #generation = 0;
-  #rows = new VirtualRows(
+  /** The paths to select once they are listed. @type {Set<string>} */
+  #wanted = new Set();
+  #viewport = h("div", {
+    class: "viewport",
+    role: "grid",
+    "aria-label": "Files",
+    "aria-multiselectable": "true",
+    hidden: true,
+  });
+  #message = h("div", "stack grow", loading());
+  #status = h("span", { class: "grow", "aria-live": "polite" });
+  #actions = h("div", "row");
+  #footer = h("div", { class: "listing-footer row muted", hidden: true }, this.#status, this.#actions);
+  #head = headRow(this);
+  /** @type {VirtualRows} */
+  rows = new VirtualRows(
     this.#viewport,
-    (index) => this.#row(index),
-    () => this.#loadMore(),
+    (index) => entryRow(this, index),
+    () => this.loadMore(),
   );
   element = h("div", "listing card", this.#viewport, this.#message, this.#footer);
 
-  /** @param {{route: "list" | "search", query: Query, signal: AbortSignal, empty: Node}} source */
+  /**
+   * @param {{route: "list" | "search", query: Query, signal: AbortSignal, empty: () => Node,
+   *   folder?: Promise<Item>, folderMenu?: () => MenuItem[]}} source
+   */
   constructor(source) {
     this.source = source;
-    this.#viewport.append(headRow(this.#selectAll), this.#rows.element);
-    this.#selectAll.addEventListener("change", () => this.#select(this.#selectAll.checked ? this.#entries : []));
-    this.reload();
+    this.#viewport.append(this.#head.element, this.rows.element);
+    /** @param {Event} event */
+    const onChange = (event) => {
+      this.#wanted = new Set(/** @type {CustomEvent} */ (event).detail);
+      this.reload();
+    };
+    changes.addEventListener("change", onChange, { signal: source.signal });
+    listenToPointer(this);
+    listenToKeys(this);
+    this.loaded = this.reload();
+    this.openFile = connectViewer(this);
   }
 
-  /** Loads as many entries as before, so that the scroll position stays. */
+  get isComplete() {
+    return this.#pages?.isComplete ?? true;
+  }
+
+  /** Loads enough entries to keep the scroll position and the selection. */
   reload = async () => {
     const { route, query, signal, empty } = this.source;
+    const { sort, descending, grid } = this.view;
     const generation = ++this.#generation;
-    /** @type {Pages<Entry>} */
-    const pages = new Pages(route, query, signal);
-    this.#idlePages = undefined;
-    const [failure, exposureOf] = await Promise.all([
-      pages.load(this.#entries.length || 1).catch((error) => errorState(error, this.reload)),
+    const isSearch = route === "search";
+    const options = isSearch ? { ignore_case: true, words: true, directories: true } : { sort, descending };
+    const kept = this.selection.entries.findLastIndex(({ path }) => this.selection.paths.has(path)) + 1;
+    const length = Math.max(kept, this.rows.end, isSearch ? RESULTS_SORTED_MAX : 1);
+    const [loaded, exposureOf, folder] = await Promise.all([
+      loadEntries(this.source, options, length).catch((error) => errorState(error, this.reload)),
       loadExposure(String(query.path || "/"), signal),
+      this.source.folder,
     ]);
-    // Replacing the rows would lose a click in progress, or close a menu.
-    while (this.#rows.element.querySelector(":active, :popover-open")) await new Promise(requestAnimationFrame);
-    if (generation !== this.#generation) return;
-    this.#exposureOf = exposureOf;
-    this.#entries = failure ? [] : pages.items;
-    this.#idlePages = failure ? undefined : pages;
-    this.#isComplete = pages.isComplete;
-    // The server sorts by name, so folders can come first only in a complete list.
-    if (pages.isComplete) this.#entries.sort((a, b) => Number(a.kind === "file") - Number(b.kind === "file"));
-    this.#viewport.hidden = this.#footer.hidden = this.#entries.length === 0;
-    this.#message.hidden = this.#entries.length > 0;
-    fill(this.#message, failure || empty);
-    this.#select(this.#selection());
+    await this.rows.whenIdle();
+    if (generation !== this.#generation || signal.aborted) return;
+    const pages = loaded instanceof Node ? undefined : loaded;
+    const entries = pages?.items ?? [];
+    [this.#pages, this.exposureOf, this.folder, this.#failure] = [pages, exposureOf, folder, ""];
+    this.#isSorted = this.isComplete || !!pages?.query.sort;
+    if (this.isComplete && !pages?.query.sort) entries.sort((a, b) => compare(a, b, this.view));
+    this.#viewport.hidden = this.#footer.hidden = entries.length === 0;
+    this.#message.hidden = entries.length > 0;
+    fill(this.#message, loaded instanceof Node ? loaded : empty());
+    const hadFocus = this.rows.element.contains(document.activeElement);
+    const isNew = this.selection.reset(entries, this.#wanted);
+    this.#wanted = new Set();
+    this.element.classList.toggle("tiles", grid);
+    this.rows.reset(entries.length, grid);
+    if (isNew || hadFocus) this.rows.focus(this.selection.cursor, isNew);
   };
 
-  async #loadMore() {
-    const pages = this.#idlePages;
-    if (!pages || pages.isComplete) return;
-    const generation = this.#generation;
-    this.#idlePages = undefined;
-    try {
-      await pages.load();
-    } catch (error) {
-      return fill(this.#footer, h("span", "grow", describe(error)), button("Try again", this.reload));
+  /** Returns whether a page was added. @returns {Promise<boolean>} */
+  async loadMore() {
+    const pages = this.#pages;
+    if (!pages || pages.isComplete || this.#failure || this.source.signal.aborted) return false;
+    return (this.#nextPage ??= pages
+      .load()
+      .catch((error) => (this.#failure = describe(error)))
+      .then(() => {
+        this.#nextPage = undefined;
+        this.rows.grow(this.selection.entries.length);
+        this.#paint();
+        return !this.#failure;
+      }));
+  }
+
+  /** Loads the remaining pages. Returns false if that failed, or if the user has selected something else meanwhile. */
+  async loadAll() {
+    const { paths, entries } = this.selection;
+    const end = entries.length + LOAD_ALL_MAX;
+    while (!this.isComplete && entries.length < end) {
+      fill(this.#status, `Loading… ${count(entries.length, "item")}`);
+      if (!(await this.loadMore()) || paths !== this.selection.paths) return false;
     }
-    if (generation !== this.#generation) return;
-    this.#idlePages = pages;
-    this.#isComplete = pages.isComplete;
-    this.#rows.grow(this.#entries.length);
-    this.#showTotals();
+    return true;
   }
 
-  /** @param {number} index @returns {HTMLElement} */
-  #row(index) {
-    const entry = /** @type {Entry} */ (this.#entries[index]);
-    const onToggle = () => {
-      if (!this.#selected.delete(entry.path)) this.#selected.add(entry.path);
-      this.#showTotals();
-    };
-    const showFolder = this.source.route === "search";
-    const row = entryRow(entry, {
-      selected: this.#selected.has(entry.path),
-      showFolder,
-      exposure: this.#exposureOf(entry.path),
-      onToggle,
-      onChange: this.reload,
-    });
-    row.ariaRowIndex = String(index + 2);
-    return row;
+  async selectAll() {
+    if (await this.loadAll()) this.selection.set(this.selection.entries);
+    else this.#paint();
   }
 
-  #selection() {
-    return this.#entries.filter((entry) => this.#selected.has(entry.path));
+  /** @param {Entry} entry */
+  open(entry) {
+    if (entry.kind === "file") this.openFile(entry);
+    else location.assign(folderUrl(entry.path));
   }
 
-  /** @param {Entry[]} entries */
-  #select(entries) {
-    this.#selected = new Set(entries.filter((entry) => entry.kind !== "bucket").map((entry) => entry.path));
-    this.#rows.reset(this.#entries.length);
-    this.#showTotals();
+  /** Moves the cursor to an entry, if it is loaded. @param {string} path */
+  reveal(path) {
+    const index = this.selection.entries.findIndex((entry) => entry.path === path);
+    if (index < 0) return;
+    this.selection.moveTo(index, false);
+    this.rows.focus(index);
   }
 
-  #showTotals() {
-    const [total, selected] = [this.#entries.length, this.#selected.size];
-    this.#viewport.ariaRowCount = String(this.#isComplete ? total + 1 : -1);
-    this.#selectAll.checked = selected === total;
-    this.#selectAll.indeterminate = selected > 0 && selected < total;
-    if (selected === 0)
-      return fill(this.#footer, count(total, "item"), !this.#isComplete && " loaded. Scroll for more.");
+  /** @param {Partial<View>} change */
+  setView(change) {
+    this.view = { ...this.view, ...change };
+    localStorage.setItem(VIEW_KEY, `${new URLSearchParams(Object.entries(this.view).map((pair) => pair.map(String)))}`);
+    this.#viewport.scrollTop = 0;
+    this.rows.grow(this.selection.entries.length);
+    return this.reload();
+  }
+
+  #paint() {
+    const { entries, paths, chosen } = this.selection;
+    const total = this.isComplete ? entries.length : this.#pages?.total;
+    this.#viewport.ariaRowCount = String(total === undefined ? -1 : total + 1);
+    this.#head.paint(this.#isSorted, paths.size, total);
+    for (const [index, row] of this.rows.shown) paintRow(row, this.selection, index);
+    const amount = total === undefined ? `More than ${count(entries.length, "item")}` : count(total, "item");
+    const summary = paths.size > 0 ? `${paths.size.toLocaleString()} selected` : amount;
+    fill(this.#status, this.#failure || summary, !this.#isSorted && paths.size === 0 && ", too many to sort");
+    if (this.#failure) return fill(this.#actions, button("Try again", this.reload));
+    const { download, copy, move, remove } = commandsFor(chosen, this);
     fill(
-      this.#footer,
-      iconButton("Clear selection", "close", () => this.#select([])),
-      `${selected.toLocaleString()} selected`,
-      button("Move", () => move(this.#selection()).then(this.reload), { symbol: "move" }),
-      button("Delete", () => remove(this.#selection()).then(this.reload), { symbol: "trash" }),
+      this.#actions,
+      ...menuOf({ download, copy, move, remove }).map(([label, symbol, action]) =>
+        button(h("span", "label", label), action, { symbol }),
+      ),
+      paths.size > 0 && iconButton("Clear selection", "close", () => this.selection.set([])),
     );
   }
+}
+
+/** @returns {View} */
+function savedView() {
+  const saved = new URLSearchParams(localStorage.getItem(VIEW_KEY) ?? "");
+  const sort = ["size", "modified"].find((column) => column === saved.get("sort")) ?? "name";
+  return { sort, descending: saved.get("descending") === "true", grid: saved.get("grid") === "true" };
+}
+
+/** The server's order. @param {Entry} a @param {Entry} b @param {View} view */
+function compare(a, b, { sort, descending }) {
+  /** @param {Entry} entry */
+  const key = (entry) => ({ size: entry.size ?? entry.details?.bytes, modified: entry.modified_millis })[sort] ?? 0;
+  const order = key(a) - key(b) || NATURAL.compare(nameOf(a.path), nameOf(b.path));
+  return Number(a.kind === "file") - Number(b.kind === "file") || (descending ? -order : order);
 }

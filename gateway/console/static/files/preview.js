@@ -7,21 +7,44 @@ import { bytes } from "../ui/format.js";
 import { kindOf } from "./kinds.js";
 
 const TEXT_BYTES_MAX = 256 * 1024;
+const IMAGE_BYTES_MAX = 32 * 2 ** 20;
+/** A decoded pixel takes 4 bytes. */
+const IMAGE_PIXELS_MAX = 64_000_000;
 
 const unavailable = () => emptyState("file", "No preview", "This browser cannot show the file. Download it instead.");
 
-/** @param {string} name @param {number} size @param {string} src */
-export function preview(name, size, src) {
+/** @param {string} name @param {number} size @param {string} src @param {string} [thumbnail] Its URL. */
+export function preview(name, size, src, thumbnail) {
   const frame = h("div", "preview");
   const onerror = () => fill(frame, unavailable());
   const kind = kindOf(name);
   if (size === 0) fill(frame, emptyState("file", "Empty file", "This file has no content."));
   else if (kind === "text" || kind === "file") showText(frame, size, src);
-  else if (kind === "image") fill(frame, h("img", { src, alt: `Preview of ${name}`, draggable: "false", onerror }));
+  else if (kind === "image") showImage(frame, name, size, src, thumbnail);
   else if (kind === "pdf")
     fill(frame, navigator.pdfViewerEnabled ? h("iframe", { src: `${src}#navpanes=0`, title: name }) : unavailable());
   else fill(frame, h(kind, { src, controls: true, preload: "metadata", "aria-label": name, onerror }));
   return frame;
+}
+
+/** @param {HTMLElement} frame @param {string} name @param {number} size @param {string} src @param {string} [thumbnail] */
+function showImage(frame, name, size, src, thumbnail) {
+  function refuse() {
+    const notice = emptyState("image", "This image is too large to show", "Download it to see it in full.");
+    const small = h("img", { src: thumbnail, alt: `Thumbnail of ${name}` });
+    small.onload = () => notice.firstChild?.replaceWith(small);
+    fill(frame, notice);
+  }
+  if (size > IMAGE_BYTES_MAX) return refuse();
+  // Until an image is displayed, the browser reads only its header, and decodes no pixels.
+  const image = h("img", { src, alt: `Preview of ${name}`, draggable: "false", hidden: true });
+  image.onerror = () => fill(frame, unavailable());
+  image.onload = () => {
+    if (image.naturalWidth * image.naturalHeight > IMAGE_PIXELS_MAX) return refuse();
+    image.hidden = false;
+    fill(frame, image);
+  };
+  fill(frame, loading(), image);
 }
 
 /** @param {HTMLElement} frame @param {number} size @param {string} url */

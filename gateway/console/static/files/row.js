@@ -1,82 +1,116 @@
-// The rows of a listing.
+// The rows of a listing. In the grid view, the style sheet shows the same rows as tiles.
 
 import { folderUrl, nameOf, parentOf } from "../api/paths.js";
 import { iconButton, menuButton } from "../ui/buttons.js";
-import { h } from "../ui/dom.js";
+import { fill, h } from "../ui/dom.js";
 import { badge } from "../ui/feedback.js";
-import { bytes, date } from "../ui/format.js";
-import { download, move, remove, rename } from "./actions.js";
+import { bytes, count, date } from "../ui/format.js";
+import { icon } from "../ui/icons.js";
+import { commandsFor, menuOf, share } from "./commands.js";
+import { acceptEntries } from "./drag.js";
+import { canShare } from "./entries.js";
 import { fileIcon } from "./kinds.js";
-import { publicBadge, showPublicUrl } from "./public.js";
-import { share } from "./shares.js";
-import { showVersions } from "./versions.js";
-import { openViewer } from "./viewer.js";
+import { publicBadge } from "./public.js";
+import { showThumbnail } from "./thumbnails.js";
 
 /** @import { Entry } from "../api/documents.js" */
-/** @import { MenuItem } from "../ui/buttons.js" */
+/** @import { Listing } from "./listing.js" */
 
-const COLUMN_CLASSES = ["", "", "size", "optional clip", "optional clip", ""];
+const COLUMN_CLASSES = ["box", "title row", "size", "modified clip", "optional clip", "tools row end"];
 
-/** @param {string} style @param {string} role @param {import("../ui/dom.js").Child[]} contents */
+/** @param {string} style @param {string} role @param {import("../ui/dom.js").Child[][]} contents */
 function row(style, role, contents) {
-  const cells = contents.map((content, index) => h("div", { role, class: COLUMN_CLASSES[index] }, content));
+  const cells = contents.map((content, index) => h("div", { role, class: COLUMN_CLASSES[index] }, ...content));
   return h("div", { class: style, role: "row" }, ...cells);
 }
 
-/** @param {HTMLElement} selectAll */
-export function headRow(selectAll) {
-  const selection = h("div", {}, selectAll, h("span", "visually-hidden", "Selection"));
-  const actions = h("span", "visually-hidden", "Actions");
-  return row("entry head", "columnheader", [selection, "Name", "Size", "Modified", "Owner", actions]);
+/** @param {Listing} listing */
+export function headRow(listing) {
+  const all = h("input", { type: "checkbox", "aria-label": "Select all" });
+  all.onchange = () => (all.checked ? listing.selectAll() : listing.selection.set([]));
+  const sorters = ["Name", "Size", "Modified"].map((label) => {
+    const sort = label.toLowerCase();
+    // The largest and the newest files are usually the wanted ones.
+    const onclick = () =>
+      listing.setView({ sort, descending: listing.view.sort === sort ? !listing.view.descending : sort !== "name" });
+    return h("button", { class: "sorter", value: sort, onclick }, label, icon("down"));
+  });
+  const switcher = iconButton("Grid view", "grid", () => listing.setView({ grid: !listing.view.grid }));
+  const element = row("entry head", "columnheader", [
+    [all, h("span", "visually-hidden", "Selection")],
+    ...sorters.map((sorter) => [sorter]),
+    ["Owner"],
+    [h("span", "visually-hidden", "Actions"), switcher],
+  ]);
+  /** @param {boolean} isSorted @param {number} selected @param {number} [total] */
+  function paint(isSorted, selected, total) {
+    const { sort, descending, grid } = listing.view;
+    all.checked = selected === total;
+    all.indeterminate = selected > 0 && !all.checked;
+    all.disabled = listing.folder?.path === "/";
+    switcher.title = switcher.ariaLabel = grid ? "List view" : "Grid view";
+    if (switcher.value !== `${grid}`) fill(switcher, icon(grid ? "menu" : "grid"));
+    switcher.value = `${grid}`;
+    for (const { parentElement: header, value } of sorters)
+      if (header) header.ariaSort = isSorted && value === sort ? (descending ? "descending" : "ascending") : null;
+  }
+  return { element, paint };
 }
 
-/**
- * @param {Entry} entry
- * @param {{selected: boolean, showFolder: boolean, exposure: import("./public.js").Exposure,
- *   onToggle: () => void, onChange: () => unknown}} options
- */
-export function entryRow(entry, { selected, showFolder, exposure, onToggle, onChange }) {
-  const { path, kind } = entry;
+/** @param {Listing} listing @param {number} index */
+export function entryRow(listing, index) {
+  const { selection, folder, view } = listing;
+  const entry = /** @type {Entry} */ (selection.entries[index]);
+  const { path, kind, details } = entry;
   const name = nameOf(path);
-  const box = h("input", { type: "checkbox", checked: selected, "aria-label": `Select ${name}`, onchange: onToggle });
-  box.disabled = kind === "bucket";
-  const opener =
-    kind === "file"
-      ? h("button", { onclick: () => openViewer(entry, exposure.read) })
-      : h("a", { href: folderUrl(path) });
-  const folder = showFolder && h("small", "clip", parentOf(path));
-  opener.className = "name row";
-  opener.append(fileIcon(name, kind), h("span", { class: "grow", title: path }, h("span", "clip", name), folder));
-  if (entry.lost) opener.append(badge("Lost", "bad"));
-  opener.append(publicBadge(exposure) || "");
-  const actions = h(
-    "div",
-    "row end",
-    iconButton(`Share ${name}`, "link", () => share(entry), "optional"),
-    menuButton(`Actions for ${name}`, () => menuItems(entry, showFolder, exposure.read, onChange)),
+  const symbol = fileIcon(name, kind);
+  const opener = h(
+    kind === "file" ? "button" : "a",
+    { class: "name row", title: path, ...(kind !== "file" && { href: folderUrl(path), draggable: "false" }) },
+    symbol,
+    h("span", "grow", h("span", "clip", name), !folder && h("small", "clip", parentOf(path))),
   );
-  const size = entry.size === undefined ? "" : bytes(entry.size);
-  return row("entry", "cell", [box, opener, size, date(entry.modified_millis), entry.owner, actions]);
+  const marks = h(
+    "span",
+    "marks row",
+    entry.lost && badge("Lost", "bad"),
+    sharedBadge(entry),
+    publicBadge(listing.exposureOf(path)),
+  );
+  const size = entry.size ?? details?.bytes;
+  const files = typeof details?.files === "number" && count(details.files, "file");
+  const menu = () => menuOf(commandsFor(selection.around(entry), listing));
+  const element = row("entry", "gridcell", [
+    [h("input", { type: "checkbox", "aria-label": `Select ${name}`, disabled: kind === "bucket" })],
+    [opener, marks],
+    [typeof size === "number" && h("span", { title: files }, bytes(size))],
+    [date(entry.modified_millis)],
+    [entry.owner],
+    [
+      canShare(entry) && iconButton(`Share ${name}`, "link", () => share(entry), "optional"),
+      menuButton(`Actions for ${name}`, menu),
+    ],
+  ]);
+  element.ariaRowIndex = String(index + 2);
+  element.draggable = kind !== "bucket";
+  if (kind !== "file") acceptEntries(element, () => entry);
+  else if (view.grid) showThumbnail(symbol, entry);
+  paintRow(element, selection, index);
+  return element;
 }
 
-/**
- * @param {Entry} entry @param {boolean} showFolder @param {boolean} isPublic @param {() => unknown} onChange
- * @returns {MenuItem[]}
- */
-function menuItems(entry, showFolder, isPublic, onChange) {
-  /** @type {MenuItem[]} */
-  const items = [
-    [entry.kind === "file" ? "Download" : "Download as zip", "download", () => download(entry)],
-    ["Share", "link", () => share(entry)],
-  ];
-  if (isPublic) items.push(["Public URL", "globe", () => showPublicUrl(entry)]);
-  if (entry.kind === "file") items.push(["Versions", "clock", () => showVersions(entry.path).then(onChange)]);
-  if (showFolder) items.push(["Open folder", "folder", () => location.assign(folderUrl(parentOf(entry.path)))]);
-  if (entry.kind === "bucket") return items;
-  return [
-    ...items,
-    ["Rename", "edit", () => rename(entry).then(onChange)],
-    ["Move", "move", () => move([entry]).then(onChange)],
-    ["Delete", "trash", () => remove([entry]).then(onChange)],
-  ];
+/** Only the cursor's row is in the tab order. @param {HTMLElement} row @param {Listing["selection"]} selection @param {number} index */
+export function paintRow(row, { entries, paths, cursor }, index) {
+  const isSelected = paths.has(entries[index]?.path ?? "");
+  row.ariaSelected = String(isSelected);
+  for (const control of row.querySelectorAll("input, .name, .button")) {
+    control.setAttribute("tabindex", index === Math.max(cursor, 0) ? "0" : "-1");
+    if (control instanceof HTMLInputElement) control.checked = isSelected;
+  }
+}
+
+/** @param {Entry} entry */
+function sharedBadge({ details }) {
+  const ways = [details?.granted && "with people", details?.linked && "by a link"].filter(Boolean);
+  return ways.length > 0 && Object.assign(badge("Shared", "accent"), { title: `Shared ${ways.join(" and ")}` });
 }

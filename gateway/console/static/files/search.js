@@ -1,4 +1,4 @@
-// Finds files by name, size and age.
+// Finds files and folders by name, size and age.
 
 import { h } from "../ui/dom.js";
 import { emptyState } from "../ui/feedback.js";
@@ -8,7 +8,7 @@ import { input, select } from "../ui/forms.js";
 import { heading } from "../ui/heading.js";
 import { Listing } from "./listing.js";
 
-const ADVICE = "Type a part of a name, or a pattern such as *.pdf.";
+const ADVICE = "Type parts of a name in any order, or a pattern such as *.pdf. Letter case does not matter.";
 
 /** @param {import("../router.js").Context} context */
 export function searchPage({ query, signal }) {
@@ -38,7 +38,7 @@ export function searchPage({ query, signal }) {
     },
     "Search",
   );
-  const top = [heading("Search", "Find files by name, size and age."), form];
+  const top = [heading("Search", "Find files and folders by name, size and age."), form];
   const { pattern, path, size_min, days } = Object.fromEntries(query);
   if (!pattern && !size_min && !days) return [...top, h("div", "card", emptyState("search", "Find a file", ADVICE))];
   const criteria = {
@@ -47,6 +47,6 @@ export function searchPage({ query, signal }) {
     size_min,
     newer_millis: days && Date.now() - Number(days) * DAY_MILLIS,
   };
-  const empty = emptyState("search", "No files match", ADVICE);
+  const empty = () => emptyState("search", "No files match", ADVICE);
   return [...top, new Listing({ route: "search", query: criteria, signal, empty }).element];
 }

@@ -85,5 +85,3 @@ export function sharesPage({ query, signal }) {
     element,
   ];
 }
-
-export { openShareDialog as share };

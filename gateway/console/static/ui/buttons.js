@@ -1,13 +1,13 @@
 // Buttons and pop-up menus. A failed action is shown as a toast.
 
 import { h } from "./dom.js";
-import { attempt } from "./feedback.js";
+import { attempt, toast } from "./feedback.js";
 import { icon } from "./icons.js";
 
 /** @import { IconName } from "./icons.js" */
 /** @typedef {[label: string, symbol: IconName, action: () => unknown]} MenuItem */
 
-/** @param {string} label @param {() => unknown} action @param {{symbol?: IconName, style?: string}} options */
+/** @param {string | Node} label @param {() => unknown} action @param {{symbol?: IconName, style?: string}} options */
 export function button(label, action, { symbol, style = "" } = {}) {
   const attributes = { type: "button", class: `button ${style}`, onclick: () => attempt(action) };
   return h("button", attributes, symbol && icon(symbol), label);
@@ -30,8 +30,9 @@ export function menuButton(label, items) {
   return element;
 }
 
-/** @param {HTMLElement} anchor @param {MenuItem[]} items @returns {void} */
-export function openMenu(anchor, items) {
+/** @param {Element} anchor @param {MenuItem[]} items @param {MouseEvent} [point] For a context menu. @returns {void} */
+export function openMenu(anchor, items, point) {
+  if (items.length === 0) return toast("Your rights allow no action here.", "accent");
   const choices = items.map(([label, symbol, action]) => {
     const onclick = () => {
       menu.hidePopover();
@@ -55,5 +56,10 @@ export function openMenu(anchor, items) {
   const fitsBelow = bottom + menu.offsetHeight + 8 < innerHeight;
   menu.style.left = `${Math.max(8, right - menu.offsetWidth)}px`;
   menu.style.top = `${fitsBelow ? bottom + 4 : Math.max(8, top - menu.offsetHeight - 4)}px`;
+  if (point) {
+    // Releasing the mouse button outside the menu would close it, so it opens under the pointer.
+    menu.style.left = `${Math.max(0, Math.min(point.clientX - 6, innerWidth - menu.offsetWidth))}px`;
+    menu.style.top = `${Math.max(0, Math.min(point.clientY - 6, innerHeight - menu.offsetHeight))}px`;
+  }
   choices[0]?.focus();
 }

@@ -11,11 +11,12 @@ import { icon } from "./icons.js";
 
 export const toasts = h("div", { class: "toasts", role: "status" });
 
-/** @param {string} text @param {Tone} tone */
-export function toast(text, tone = "good") {
-  const element = h("p", `notice ${tone}`, text);
-  toasts.replaceChildren(element);
-  setTimeout(() => element.remove(), tone === "good" ? 4000 : 10_000);
+/** Replaces the previous toast. @param {string} text @param {Tone} tone @param {Child} [action] A button. */
+export function toast(text, tone = "good", action) {
+  const element = h("p", `toast notice row ${tone}`, h("span", "grow", text), action);
+  toasts.querySelector(".toast")?.remove();
+  toasts.append(element);
+  setTimeout(() => element.remove(), action ? 20_000 : ["good", "accent"].includes(tone) ? 4000 : 10_000);
 }
 
 /** Runs an action and shows its failure. @param {() => unknown} action */

@@ -1,7 +1,7 @@
 // Asks whether an upload may replace an existing file.
 
 import { nameOf, parentOf } from "../api/paths.js";
-import { recoveryPlace } from "../files/versioning.js";
+import { bucketsOf, recoveryPlace } from "../files/versioning.js";
 import { ask } from "../ui/dialogs.js";
 import { h } from "../ui/dom.js";
 import { checkbox, checkField } from "../ui/forms.js";
@@ -16,7 +16,7 @@ export function replacePrompt(batchSize) {
   /** @param {string} path */
   async function prompt(path) {
     const forAll = checkbox();
-    const place = await recoveryPlace([path]);
+    const place = recoveryPlace(await bucketsOf([path]));
     const fate = place ? `moves to ${place}` : "cannot be restored";
     const answer = await ask({
       title: `Replace ${nameOf(path)}?`,

@@ -1,0 +1,65 @@
+// Fetches entries with their details, and tells which actions the user's rights allow on them.
+
+import { get, hasCode, hasStatus } from "../api/http.js";
+import { Pages } from "../api/pages.js";
+import { nameOf } from "../api/paths.js";
+import { count } from "../ui/format.js";
+
+/** @import { Entry } from "../api/documents.js" */
+/** @import { Query } from "../api/http.js" */
+/** @typedef {Pick<Entry, "path" | "kind" | "details">} Item */
+
+/** Dispatches `change` after an action. Its detail lists the paths that the action created. */
+export const changes = new EventTarget();
+
+/** @param {string[]} paths */
+export const announceChange = (paths = []) => changes.dispatchEvent(new CustomEvent("change", { detail: paths }));
+
+/** Without details every action is offered, and the server decides. @param {Item} item @param {string[]} rights */
+export const can = ({ details }, ...rights) =>
+  !details || rights.every((right) => details.rights.some((held) => held === right));
+
+/** @param {Item} item */
+export const canRead = (item) => can(item, "read") && (item.kind === "file" || can(item, "list"));
+
+/** @param {Item} item */
+export const canMove = (item) => item.kind !== "bucket" && can(item, "read", "delete");
+
+/** Whether a grant, a download link or an upload link is possible. @param {Item} item */
+export const canShare = (item) => can(item, "manage") || canRead(item) || (item.kind !== "file" && can(item, "write"));
+
+/** @param {{path: string}[]} items */
+export const subject = (items) => (items[0] && !items[1] ? nameOf(items[0].path) : count(items.length, "item"));
+
+/** @param {string} path @returns {Promise<Entry>} */
+export function stat(path) {
+  return get("stat", { path, details: true }).catch((error) =>
+    hasCode(error, "E_FEATURE_LEVEL") ? get("stat", { path }) : Promise.reject(error),
+  );
+}
+
+/** @param {string} path */
+export const statIfPresent = (path) =>
+  stat(path).catch((error) => (hasStatus(error, 404) ? undefined : Promise.reject(error)));
+
+/** The entry, or an item without details if the user cannot see it. @param {string} path @returns {Promise<Item>} */
+export const statFolder = (path) => stat(path).catch(() => ({ path, kind: "directory" }));
+
+/**
+ * Loads `length` entries with their details. Older supernodes refuse `options` and details, and all supernodes refuse
+ * to sort a huge folder. The request is then repeated without them.
+ * @param {{route: string, query: Query, signal: AbortSignal}} source @param {Query} options @param {number} length
+ * @returns {Promise<Pages<Entry>>}
+ */
+export async function loadEntries({ route, query, signal }, options, length, details = true) {
+  /** @type {Pages<Entry>} */
+  const pages = new Pages(route, { ...query, ...options, details }, signal);
+  try {
+    await pages.load(length);
+    return pages;
+  } catch (error) {
+    const isOld = details && hasCode(error, "E_FEATURE_LEVEL");
+    if (!isOld && !(options.sort && hasCode(error, "E_TOO_MANY_ENTRIES"))) throw error;
+    return loadEntries({ route, query, signal }, {}, length, !isOld);
+  }
+}
