@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
-use axum::http::{StatusCode, header};
+use axum::http::{HeaderMap, StatusCode, header};
 use client::Client;
 use client::access::KeyCredentials;
 use client::names::{Login, User};
 use common::ids::UserId;
 use headers::authorization::{Basic, Bearer};
-use headers::{Authorization, Cookie, HeaderMapExt};
+use headers::{Authorization, HeaderMapExt};
 use proto::error::ErrorCode;
 
 use crate::exchange::Exchange;
@@ -79,8 +79,8 @@ fn token(parts: &Parts) -> Result<String, Problem> {
     if let Some(Authorization(bearer)) = headers.typed_get::<Authorization<Bearer>>() {
         return Ok(bearer.token().to_owned());
     }
-    let cookies = headers.typed_get::<Cookie>().filter(|_| !headers.contains_key(header::AUTHORIZATION));
-    let token = cookies.as_ref().and_then(|cookies| cookies.get(COOKIE)).ok_or_else(unauthenticated)?;
+    let token = cookie(headers, COOKIE).filter(|_| !headers.contains_key(header::AUTHORIZATION));
+    let token = token.ok_or_else(unauthenticated)?;
     if !parts.method.is_safe() && !headers.contains_key(CSRF_HEADER) {
         let detail = "a change with the session cookie needs the header X-DBFS-CSRF";
         return Err(Problem::new(StatusCode::FORBIDDEN, ErrorCode::Csrf, detail));
@@ -156,6 +156,16 @@ impl Caller {
     }
 }
 
+/// The first non-empty value of the cookie `name`. Other programs on the same host set cookies with any bytes, so each
+/// cookie is read on its own.
+pub(crate) fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+    let pairs = headers.get_all(header::COOKIE).into_iter().flat_map(|line| line.as_bytes().split(|it| *it == b';'));
+    pairs
+        .filter_map(|pair| str::from_utf8(pair).ok()?.split_once('='))
+        .map(|(key, value)| (key.trim_ascii(), value.trim_ascii().trim_matches('"')))
+        .find_map(|(key, value)| (key == name && !value.is_empty()).then_some(value))
+}
+
 /// The name under which logins with the access key `id` are cached. The supernodes limit the guesses of a chosen secret
 /// per address, so the login of one address must not confirm a guess from another.
 pub(crate) fn key_cache_id(exchange: &Exchange, id: &str) -> String {
@@ -165,4 +175,26 @@ pub(crate) fn key_cache_id(exchange: &Exchange, id: &str) -> String {
 fn unauthenticated() -> Problem {
     Problem::new(StatusCode::UNAUTHORIZED, ErrorCode::Unauthenticated, "the request has no valid credentials")
         .hint("log in, or send an access key from `dbfs key create` as in `curl -u KEY_ID:SECRET`")
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::http::HeaderValue;
+
+    use super::*;
+
+    #[test]
+    fn other_cookies_do_not_hide_a_cookie() {
+        let read = |lines: &[&[u8]]| {
+            let lines = lines.iter().map(|line| (header::COOKIE, HeaderValue::from_bytes(line).unwrap()));
+            cookie(&lines.collect(), "id").map(str::to_owned)
+        };
+        for other in ["city=Zürich".as_bytes(), b"city=Z\xfcrich", b"a=\"b", b"\"", b"", b"id=", b"ID=2", b"a=id=2;a=3"]
+        {
+            assert_eq!(read(&[other]), None);
+            assert_eq!(read(&[other, b"id=1", other]).as_deref(), Some("1"));
+            assert_eq!(read(&[&[other, b"id=1", other].join(&b';')]).as_deref(), Some("1"));
+        }
+        assert_eq!(read(&[b"a=b; id=\"1\" ; id=2"]).as_deref(), Some("1"));
+    }
 }

@@ -21,7 +21,7 @@ use utoipa_axum::routes;
 use super::upload::{Content, Receipt};
 use super::{download, media_type, upload, zip};
 use crate::api::page::{Page, parse_limit};
-use crate::auth::Caller;
+use crate::auth::{Caller, cookie};
 use crate::console;
 use crate::exchange::Exchange;
 use crate::extract::{Json, Path, Query};
@@ -170,9 +170,7 @@ async fn upload_to_link(
 
 impl Link {
     async fn open(exchange: Exchange, secret: String, headers: &HeaderMap) -> Result<Self, Problem> {
-        let cookies = headers.typed_get::<headers::Cookie>();
-        let (client, unlock) =
-            (exchange.client(None), cookies.as_ref().and_then(|it| it.get(COOKIE)).unwrap_or_default());
+        let (client, unlock) = (exchange.client(None), cookie(headers, COOKIE).unwrap_or_default());
         let outcome = client.open_share_with(&secret, ShareProof::Unlock(unlock), false).await;
         // The password is sent only if the link asks for one, because the header may hold unrelated credentials.
         let opened = match (outcome, headers.typed_get::<Authorization<Basic>>()) {
