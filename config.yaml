@@ -69,6 +69,34 @@ supernode:
     access_key_id: ""
     # Secret of that key. If it is set here, only the owner may be able to read this file.
     secret_access_key: ""
+  # Single sign-on through an OpenID Connect provider. Use the same values on all supernodes.
+  sso:
+    # URL of the provider: https, or http on loopback. Empty: no single sign-on.
+    issuer: ""
+    # The login page shows "Log in with" and this name.
+    name: single sign-on
+    # Id of DBFS at the provider.
+    client_id: ""
+    # Empty for a public client. If it is set here, only the owner may be able to read this file.
+    client_secret: ""
+    # File whose first line replaces client_secret.
+    client_secret_file: ""
+    # CA certificates of the provider. Empty: those of the system.
+    ca_file: ""
+    # Scopes to request, separated by spaces. Some providers send groups only with the scope `groups`.
+    scopes: openid profile email
+    # Claim from which a new user's name is made. Without it, `email` or `name` is used.
+    name_claim: preferred_username
+    # Claim that lists the user's groups. Dots select a nested claim. Empty: the provider sets no groups.
+    groups_claim: groups
+    # The provider's group whose members are administrators. Empty: logins do not change roles.
+    admin_group: ""
+    # The provider's groups that may log in, in addition to admin_group. Empty: everyone at the provider may.
+    allowed_groups: []
+    # Quota of new users. 0: no limit.
+    quota_bytes: 0 B
+    # Longest lifetime of these users' new access keys.
+    key_lifetime_max: 30d
   # Lifetimes and periods.
   timings:
     # Lifetime of a user's token.

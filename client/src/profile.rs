@@ -67,6 +67,9 @@ pub struct Profile {
     /// The data directory of the local installation that `dbfs up` created.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub data_dir: Option<PathBuf>,
+    /// Whether the user logs in through the identity provider.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub single_sign_on: bool,
 }
 
 impl Profile {

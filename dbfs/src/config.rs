@@ -98,7 +98,9 @@ pub(crate) fn host() -> String {
 pub(crate) fn load(file: &Path, environment: &Environment, set: &[String]) -> Result<Config, Failure> {
     let refuse = |error: common::config::Error| Failure::of(ErrorCode::Config, common::error::chain(&error));
     let config: Config = common::config::load(file).map_err(refuse)?;
-    if !config.metrics.token.is_empty() || !config.supernode.admin.secret_access_key.is_empty() {
+    let secrets =
+        [&config.metrics.token, &config.supernode.admin.secret_access_key, &config.supernode.sso.client_secret];
+    if secrets.iter().any(|secret| !secret.is_empty()) {
         common::private::check_private(file)?;
     }
     let mut overrides = common::config::overrides_in(environment.pairs());

@@ -38,6 +38,15 @@ fn rest_headers_are_refused_or_round_trip() {
         Some(client_address(proxy, &header("x-forwarded-for", bytes)?, &["10.0.0.0/8".parse().unwrap()]))
     };
     let read_type = |bytes: &[u8]| media_type::metadata(from_utf8(bytes).ok()).into_values().next();
+    let read_cookie = |bytes: &[u8]| {
+        let value = crate::auth::cookie(&header("cookie", bytes)?, "id")?.to_owned();
+        (value.trim() == value).then_some(value)
+    };
+    let read_fragment = |bytes: &[u8]| {
+        let fragment = crate::sso::fragment(from_utf8(bytes).ok()?);
+        assert!(fragment.bytes().all(|byte| byte.is_ascii_graphic() && byte != b';'));
+        Some(fragment)
+    };
     run(&[
         Target::new("tus metadata", [metadata], write_metadata, read_metadata),
         Target::new(
@@ -54,6 +63,8 @@ fn rest_headers_are_refused_or_round_trip() {
             read_address,
         )
         .with(b"[2001:db8::1]:80, ::ffff:10.0.0.2,10.0.0.3:80"),
+        Target::new("cookie", ["token".to_owned()], |it| format!("a=\u{e9}; id={it}").into_bytes(), read_cookie),
+        Target::new("fragment", ["/files/a%20b?c".to_owned()], |it| it.clone().into_bytes(), read_fragment),
         Target::new("media type", ["text/plain; charset=utf-8".to_owned()], |it| it.clone().into_bytes(), read_type),
     ]);
 }

@@ -36,6 +36,7 @@ mod console;
 mod dav;
 mod s3;
 mod session;
+mod sso;
 mod transfer;
 
 #[cfg(test)]

@@ -13,10 +13,10 @@ use utoipa_axum::router::OpenApiRouter;
 
 use crate::problem::Problem;
 use crate::state::Gateway;
-use crate::{api, console, dav, guard, openapi, session, transfer};
+use crate::{api, console, dav, guard, openapi, session, sso, transfer};
 
 fn documented_routes() -> OpenApiRouter<Gateway> {
-    session::routes().merge(transfer::routes()).merge(api::routes())
+    session::routes().merge(sso::routes()).merge(transfer::routes()).merge(api::routes())
 }
 
 /// The OpenAPI document that a gateway serves at `/openapi.json`.

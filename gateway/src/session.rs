@@ -1,6 +1,6 @@
 //! Logging in with a password. The cookie holds the supernodes' token, so every gateway accepts it.
 
-use axum::http::{HeaderMap, HeaderName, StatusCode, header};
+use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::IntoResponse;
 use client::names::{Role, User};
 use serde::{Deserialize, Serialize};
@@ -29,6 +29,8 @@ struct Session {
     user: String,
     /// `admin` or `user`.
     role: &'static str,
+    /// Whether the user logs in through the identity provider, and has no password.
+    single_sign_on: bool,
     /// A bearer token. Only a login without the header `X-DBFS-CSRF` returns it, so the console's scripts never see it.
     #[serde(skip_serializing_if = "Option::is_none")]
     token: Option<String>,
@@ -45,7 +47,7 @@ impl Session {
     fn new(gateway: &Gateway, user: User) -> Self {
         let (s3_url, webdav_url) = (gateway.s3_url.clone(), format!("{}/dav/", gateway.url));
         let role = if user.role == Role::Admin { "admin" } else { "user" };
-        Self { user: user.name, role, token: None, expires_in_millis: None, s3_url, webdav_url }
+        Self { user: user.name, role, single_sign_on: false, token: None, expires_in_millis: None, s3_url, webdav_url }
     }
 }
 
@@ -58,7 +60,7 @@ async fn log_in(
     Json(given): Json<Credentials>,
 ) -> Result<impl IntoResponse, Problem> {
     let login = exchange.client(None).login(given.user.trim(), &given.password).await?;
-    let cookie = set_cookie(&exchange.gateway, &login.token, login.expires_in.as_secs());
+    let cookie = [(header::SET_COOKIE, session_cookie(&exchange.gateway, &login.token, login.expires_in.as_secs()))];
     let token = Some(login.token).filter(|_| !headers.contains_key(CSRF_HEADER));
     let expires_in_millis = Some(login.expires_in.as_millis() as u64);
     Ok((cookie, Json(Session { token, expires_in_millis, ..Session::new(&exchange.gateway, login.user) })))
@@ -67,18 +69,24 @@ async fn log_in(
 /// Returns the caller's name and role.
 #[utoipa::path(get, path = "/api/v1/session", tag = "session",
     responses((status = 200, description = "The caller", body = Session)))]
-async fn get_session(caller: Caller) -> Json<Session> {
-    Json(Session::new(&caller.exchange.gateway, caller.user))
+async fn get_session(caller: Caller) -> Result<Json<Session>, Problem> {
+    let single_sign_on = caller.account().await?.single_sign_on;
+    Ok(Json(Session { single_sign_on, ..Session::new(&caller.exchange.gateway, caller.user) }))
 }
 
 /// Ends the login and revokes its token.
 #[utoipa::path(delete, path = "/api/v1/session", tag = "session", responses((status = 204, description = "Logged out")))]
 async fn log_out(caller: Caller) -> Result<impl IntoResponse, Problem> {
     caller.logout(None).await?;
-    Ok((StatusCode::NO_CONTENT, set_cookie(&caller.exchange.gateway, "", 0)))
+    Ok((StatusCode::NO_CONTENT, [(header::SET_COOKIE, session_cookie(&caller.exchange.gateway, "", 0))]))
 }
 
-fn set_cookie(gateway: &Gateway, token: &str, seconds: u64) -> [(HeaderName, String); 1] {
+pub(crate) fn session_cookie(gateway: &Gateway, token: &str, seconds: u64) -> String {
+    set_cookie(gateway, COOKIE, token, seconds, "Path=/; HttpOnly; SameSite=Strict")
+}
+
+/// The value of a Set-Cookie header.
+pub(crate) fn set_cookie(gateway: &Gateway, name: &str, value: &str, seconds: u64, attributes: &str) -> String {
     let secure = if gateway.config.tls.enabled || gateway.url.starts_with("https:") { "; Secure" } else { "" };
-    [(header::SET_COOKIE, format!("{COOKIE}={token}; Path=/; Max-Age={seconds}; HttpOnly; SameSite=Strict{secure}"))]
+    format!("{name}={value}; Max-Age={seconds}; {attributes}{secure}")
 }

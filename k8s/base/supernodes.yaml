@@ -80,6 +80,8 @@ spec:
           image: dbfs
           imagePullPolicy: IfNotPresent
           args: [supernode, --config=/etc/dbfs/config.yaml, --found=supernode-0, --rejoin-if-retired]
+          envFrom:
+            - secretRef: {name: dbfs-sso, optional: true}
           env:
             - name: POD
               valueFrom: {fieldRef: {fieldPath: metadata.name}}

@@ -42,6 +42,7 @@ common::settings! {
         /// the same on all supernodes.
         pub public_read: bool = true,
         pub admin: Admin = Admin::default(),
+        pub sso: Sso = Sso::default(),
         pub backup: Backup = Backup::default(),
         pub timings: Timings = Timings::default(),
         pub placement: Placement = Placement::default(),
@@ -82,6 +83,44 @@ pub struct Admin {
     pub access_key_id: String,
     /// Secret of that key.
     pub secret_access_key: String,
+}
+
+common::settings! {
+    /// Single sign-on. `sso/provider.rs` checks these settings, because a wrong one must not prevent a start.
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(default, deny_unknown_fields)]
+    pub struct Sso {
+        /// URL of the OpenID Connect provider. Empty: no single sign-on.
+        pub issuer: String = String::new(),
+        /// The provider's name on the login page.
+        pub name: String = "single sign-on".to_owned(),
+        pub client_id: String = String::new(),
+        /// Empty for a public client.
+        pub client_secret: String = String::new(),
+        /// File whose first line replaces `client_secret`.
+        pub client_secret_file: PathBuf = PathBuf::new(),
+        /// Empty: the system's CA certificates.
+        pub ca_file: PathBuf = PathBuf::new(),
+        /// Separated by spaces.
+        pub scopes: String = "openid profile email".to_owned(),
+        pub name_claim: String = "preferred_username".to_owned(),
+        pub groups_claim: String = "groups".to_owned(),
+        /// The provider's group of administrators. Empty: logins do not change roles.
+        pub admin_group: String = String::new(),
+        /// The provider's groups that may log in. Empty: everyone may.
+        pub allowed_groups: Vec<String> = Vec::new(),
+        /// Quota of new users. 0: no limit.
+        pub quota_bytes: ByteCount = ByteCount::new(0),
+        /// Longest lifetime of these users' access keys, which outlive an account at the provider.
+        pub key_lifetime_max: Span = Span::seconds(30 * 24 * 3600),
+    }
+}
+
+impl Sso {
+    /// The issuer as it identifies users. Providers differ in the trailing slash.
+    pub(crate) fn issuer(&self) -> &str {
+        self.issuer.trim().trim_end_matches('/')
+    }
 }
 
 common::settings! {

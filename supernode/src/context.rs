@@ -36,6 +36,7 @@ use crate::metrics::Metrics;
 use crate::names_group::NamesGroup;
 use crate::replication::copy_progress::CopyProgress;
 use crate::search::index::SearchIndex;
+use crate::sso::provider::Provider;
 use crate::status::encryption_reports::EncryptionReports;
 use crate::status::gateway_registry::GatewayRegistry;
 use crate::uploads::open_sessions::OpenSessions;
@@ -64,6 +65,9 @@ pub(crate) struct Context {
     /// Separate from `logins`, so that guessing the password of a share link delays no user's login.
     pub(crate) link_logins: LoginLimits,
     pub(crate) key_logins: KeyLimits,
+    pub(crate) provider: Provider,
+    /// Limits concurrent calls that wait for the identity provider, so that it cannot delay other calls.
+    pub(crate) sso_logins: Admission,
     pub(crate) audit: AuditQueue,
     pub(crate) backups: BackupState,
     pub(crate) losses: WatchState,

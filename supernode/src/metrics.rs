@@ -22,7 +22,8 @@ server::metrics! {
     pub(crate) struct Metrics {
         requests: RequestMetrics;
         loops: LoopMetrics;
-        /// Logins, by outcome: `ok`, `wrong`, or `delayed` after too many wrong passwords or secrets.
+        /// Logins, by outcome: `ok`, `wrong`, `delayed` after too many attempts, or `provider_failed` if the identity
+        /// provider is unreachable or misconfigured.
         logins: IntCounterVec = "dbfs_logins_total" ["outcome"],
         /// Look-ups in the shared cache that clients have reported, by outcome: `hit`, `miss`, `wrong` or
         /// `unavailable`.

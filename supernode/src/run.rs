@@ -54,6 +54,7 @@ use crate::metrics::Metrics;
 use crate::names_group::NamesGroup;
 use crate::replication::copy_progress::CopyProgress;
 use crate::search::index::SearchIndex;
+use crate::sso::provider::Provider;
 use crate::status::encryption_reports::EncryptionReports;
 use crate::status::gateway_registry::GatewayRegistry;
 use crate::uploads::open_sessions::OpenSessions;
@@ -63,6 +64,8 @@ use crate::{background, metric_sources};
 const LOOKUPS_PER_PROCESSOR: u32 = 4;
 /// Concurrent requests that commit a command: enough to fill batches.
 const CHANGES_MAX: u32 = 64;
+/// Concurrent calls that wait for the identity provider.
+const SSO_LOGINS_MAX: u32 = 16;
 /// Concurrent requests that read many rows. The state machine allows one more scan, for a background loop.
 const SCANS_MAX: u32 = 2;
 /// How long a request waits for its turn to read many rows.
@@ -163,6 +166,8 @@ fn context(config: Config, seams: &Seams, group: Group<NamesMachine>, metrics: M
         logins: LoginLimits::new(clock.clone()),
         link_logins: LoginLimits::new(clock.clone()),
         key_logins: KeyLimits::default(),
+        provider: Provider::new(config.sso.clone(), clock.clone()),
+        sso_logins: Admission::shared(SSO_LOGINS_MAX, limits.password_checks_queued_max, wait_max, clock.clone()),
         audit: AuditQueue::default(),
         backups: BackupState::default(),
         losses: WatchState::default(),

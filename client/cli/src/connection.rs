@@ -231,7 +231,7 @@ impl Context {
     /// Logs in again if the profile's token is no longer valid and its password is known.
     async fn renew_login(&self, client: &Client, name: &str, profile: &Profile) -> Result<(), Failure> {
         let password = profile.password.as_deref().map(Secret::of);
-        let password = password.or_else(|| self.environment.password());
+        let password = password.or_else(|| self.environment.password()).filter(|_| !profile.single_sign_on);
         if let Some(password) = password {
             if self.needs_login(client, profile).await? {
                 let login = self.log_in(client, &profile.user, &password).await?;
@@ -332,5 +332,6 @@ pub fn expiry(now: WallTime, login: &Login) -> WallTime {
 /// The hint for logging in again.
 pub(crate) fn login_hint(profile: &Profile) -> String {
     let address = profile.supernodes.first().map_or("HOST:PORT", String::as_str);
-    format!("run `dbfs login {address} --user {}`", profile.user)
+    let how = if profile.single_sign_on { "--sso".to_owned() } else { format!("--user {}", profile.user) };
+    format!("run `dbfs login {address} {how}`")
 }

@@ -84,7 +84,10 @@ impl Client {
         let request = wire::LoginRequest { user: user.to_owned(), password: password.to_owned() };
         // A retry is safe, because it only creates a second token. Any supernode can check a password, but only the
         // leader is certain to know the newest password.
-        let reply: wire::LoginReply = self.0.ask(self.password_call_spec("login"), request).await?;
+        self.adopt_login(self.0.ask(self.password_call_spec("login"), request).await?)
+    }
+
+    pub(super) fn adopt_login(&self, reply: wire::LoginReply) -> Result<Login, Error> {
         let login = Login::try_from(reply)?;
         self.0.set_token(Some(login.token.clone()));
         Ok(login)

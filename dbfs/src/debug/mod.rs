@@ -170,8 +170,10 @@ fn collect_secrets<'a>(context: &Context, redactor: &mut Redactor, configs: impl
     redactor.secrets.extend(profiles.chain(variables).flatten());
     for Config { metrics, supernode, chunkserver, gateway, .. } in configs {
         redactor.secrets.extend([metrics.token.clone(), supernode.admin.secret_access_key.clone()]);
-        let password = read(&supernode.admin.password_file).unwrap_or_default();
-        redactor.secrets.extend(password.lines().next().map(str::to_owned));
+        redactor.secrets.extend([supernode.sso.client_secret.clone()]);
+        for file in [&supernode.admin.password_file, &supernode.sso.client_secret_file] {
+            redactor.secrets.extend(read(file).unwrap_or_default().lines().next().map(str::to_owned));
+        }
         let disks = chunkserver.store.directories.iter().map(|disk| &disk.path);
         let directories = [
             &supernode.data_dir,

@@ -36,7 +36,8 @@ The first `dbfs up` creates an installation; later runs restart it with all its 
 start-up.
 
 To give the administrator an access key for S3 clients, set DBFS__SUPERNODE__ADMIN__ACCESS_KEY_ID and \
-DBFS__SUPERNODE__ADMIN__SECRET_ACCESS_KEY.")]
+DBFS__SUPERNODE__ADMIN__SECRET_ACCESS_KEY. For single sign-on, set DBFS__SUPERNODE__SSO__ISSUER, \
+DBFS__SUPERNODE__SSO__CLIENT_ID and DBFS__SUPERNODE__SSO__CLIENT_SECRET at each start.")]
 pub(crate) struct Args {
     /// Number of clusters (default 2)
     #[arg(long, value_name = "N")]

@@ -193,10 +193,14 @@ impl<'a> Accounts<'a> {
         for group in self.rows::<String>("user_groups", "SELECT name FROM user_groups ORDER BY group_id")? {
             self.apply_change(&format!("group {group}"), client.create_group(&group))?;
         }
-        let query =
+        // The next single sign-on restores the provider's memberships. If they were added here, they would never end.
+        let claimed = "WHERE (user_id, group_id) NOT IN (SELECT user_id, group_id FROM claimed_members)";
+        let filter = if self.names.has_table("claimed_members") { claimed } else { "" };
+        let query = format!(
             "SELECT g.name, u.name FROM group_members JOIN user_groups g USING (group_id) JOIN users u USING (user_id)
-            ORDER BY user_id";
-        for (group, user) in self.rows::<(String, String)>("group_members", query)? {
+            {filter} ORDER BY user_id"
+        );
+        for (group, user) in self.rows::<(String, String)>("group_members", &query)? {
             self.apply_change(&format!("group {group}"), client.change_members(&group, &[user], &[]))?;
         }
         // A grant to everyone may have been suspended, so restoring it could publish private files.

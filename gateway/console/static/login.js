@@ -1,15 +1,37 @@
-// Asks for the password, at the start and when the session ends.
+// Asks for the password or leads to the identity provider, at the start and when the session ends.
 
-import { send, sessionEvents } from "./api/http.js";
+import { get, queryString, send, sessionEvents } from "./api/http.js";
+import { button } from "./ui/buttons.js";
 import { ask } from "./ui/dialogs.js";
 import { fill, h } from "./ui/dom.js";
+import { capitalize } from "./ui/format.js";
 import { field, form, input } from "./ui/forms.js";
 import { heading } from "./ui/heading.js";
 import { brand } from "./ui/icons.js";
 
+/** @import { Session } from "./api/documents.js" */
+
 const passwordInput = () => input({ type: "password", autocomplete: "current-password", required: true });
 
-/** @param {(session: import("./api/documents.js").Session) => void} onLogin */
+const goToProvider = () => location.assign(`/sso/login${queryString({ next: location.hash.slice(1) })}`);
+
+/** The gateway leaves the reason for a failed single sign-on in a cookie. It is shown only once. */
+function takeFailure() {
+  const reason = new URLSearchParams(document.cookie.match(/(?:^|; )(dbfs_sso_failure=[^;]*)/)?.[1]).get(
+    "dbfs_sso_failure",
+  );
+  document.cookie = "dbfs_sso_failure=; Path=/; Max-Age=0";
+  return reason && `Single sign-on failed. ${capitalize(reason)}.`;
+}
+const failure = takeFailure();
+
+/** Passwords must work even if this request fails. @param {HTMLElement} passwordForm */
+async function offerProvider(passwordForm) {
+  const { provider } = await get("sso").catch(() => ({}));
+  if (provider) passwordForm.after(button(`Log in with ${provider}`, goToProvider, { symbol: "shield" }));
+}
+
+/** @param {(session: Session) => void} onLogin */
 export function loginPage(onLogin) {
   const user = input({ autocomplete: "username", required: true });
   const password = passwordInput();
@@ -20,15 +42,27 @@ export function loginPage(onLogin) {
     h("button", "button primary", "Log in"),
     submit,
   );
-  const card = h("div", "card stack", heading("Log in", "Use your DBFS account."), login);
+  const notice = failure && h("p", { class: "notice bad", role: "alert" }, failure);
+  const card = h("div", "card stack", heading("Log in", "Use your DBFS account."), notice, login);
   const help = h("small", {}, "New installation? ", h("code", {}, "dbfs up"), " prints how to log in.");
   fill(document.body, h("main", "centred stack", brand(), card, help));
   user.focus();
+  offerProvider(login);
 }
 
-/** Logs in again without a page load, which keeps the upload queue. @param {string} user @param {() => void} onLogin */
-export function renewExpiredSessions(user, onLogin) {
+/**
+ * Logs in again. A password needs no page load, which keeps the upload queue.
+ * @param {Session} session @param {() => void} onLogin
+ */
+export function renewExpiredSessions(session, onLogin) {
+  const { user, single_sign_on } = session;
   async function renew() {
+    if (single_sign_on) {
+      const fields = [h("p", {}, "Log in again through single sign-on. You then return to this page.")];
+      return (await ask({ title: "Your session has ended", action: "Log in", fields }))
+        ? goToProvider()
+        : location.reload();
+    }
     const password = passwordInput();
     const renewed = await ask({
       title: "Your session has ended",
@@ -38,7 +72,7 @@ export function renewExpiredSessions(user, onLogin) {
     });
     if (renewed) onLogin();
     else location.reload();
-    renewExpiredSessions(user, onLogin);
+    renewExpiredSessions(session, onLogin);
   }
   sessionEvents.addEventListener("expired", renew, { once: true });
 }

@@ -11,12 +11,13 @@ import { UploadQueue } from "./uploads/queue.js";
 import { uploadTray } from "./uploads/tray.js";
 
 /** @param {import("./api/documents.js").Session} session */
-function start({ user, role }) {
-  const account = { user, isAdmin: role === "admin", queue: new UploadQueue(user) };
+function start(session) {
+  const { user, role, single_sign_on } = session;
+  const account = { user, isAdmin: role === "admin", hasPassword: !single_sign_on, queue: new UploadQueue(user) };
   const main = h("main", { tabindex: 0 });
   fill(document.body, shell(account, main), uploadTray(account.queue), toasts);
   const showPage = startRouter(account, main);
-  renewExpiredSessions(user, () => {
+  renewExpiredSessions(session, () => {
     showPage();
     account.queue.retryFailed();
   });

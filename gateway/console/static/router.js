@@ -21,7 +21,8 @@ import { acceptDrops } from "./uploads/sources.js";
 
 /** @import { Child } from "./ui/dom.js" */
 /** @import { IconName } from "./ui/icons.js" */
-/** @typedef {{user: string, isAdmin: boolean, queue: import("./uploads/queue.js").UploadQueue}} Account */
+/** @import { UploadQueue } from "./uploads/queue.js" */
+/** @typedef {{user: string, isAdmin: boolean, hasPassword: boolean, queue: UploadQueue}} Account */
 /** @typedef {Account & {path: string, query: URLSearchParams, signal: AbortSignal}} Context */
 /**
  * @typedef {object} Page

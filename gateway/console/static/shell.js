@@ -71,7 +71,7 @@ function searchBox() {
 }
 
 /** @param {Account} account */
-function accountMenu({ user, queue }) {
+function accountMenu({ user, hasPassword, queue }) {
   async function logOut() {
     await queue.clear();
     await send("DELETE", "session");
@@ -83,11 +83,8 @@ function accountMenu({ user, queue }) {
   }
   const attributes = { class: "button account", "aria-label": `Account of ${user}`, "aria-haspopup": "menu" };
   const opener = h("button", attributes, icon("user"), h("span", "clip", user));
-  opener.addEventListener("click", () =>
-    openMenu(opener, [
-      ["Change password", "key", () => changePassword(user)],
-      ["Log out", "logout", confirmLogOut],
-    ]),
-  );
+  /** @type {import("./ui/buttons.js").MenuItem[]} */
+  const items = hasPassword ? [["Change password", "key", () => changePassword(user)]] : [];
+  opener.addEventListener("click", () => openMenu(opener, [...items, ["Log out", "logout", confirmLogOut]]));
   return opener;
 }

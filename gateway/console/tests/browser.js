@@ -7,7 +7,10 @@ import { after, test } from "node:test";
 import axe from "axe-core";
 import { chromium } from "playwright-core";
 
-/** `chromium`, `url`, the administrator's `password`, a `scratch` directory, and a `victim` node to kill. */
+/**
+ * `chromium`, `url`, the administrator's `password`, a `scratch` directory, a `victim` node to kill, the `issuer` that
+ * provider.js serves, and the `dbfs` command with the `supernode` and the `ca` file that it needs.
+ */
 export const site = JSON.parse(process.env.CONSOLE_TEST_SITE);
 
 const WAIT_MILLIS = 120_000;
@@ -19,7 +22,7 @@ const args = [
   "--disable-quic",
   "--disable-gpu",
   "--no-proxy-server",
-  `--explicitly-allowed-ports=${new URL(site.url).port}`,
+  `--explicitly-allowed-ports=${new URL(site.url).port},${new URL(site.issuer).port}`,
   "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE localhost",
 ];
 const browser = await chromium.launch({ executablePath: site.chromium, args });
@@ -37,7 +40,7 @@ export async function newPage(options = {}) {
   page.on("console", (line) => line.text().includes("Content Security Policy") && faults.push(line.text()));
   page.on("request", (request) => {
     const { protocol, origin } = new URL(request.url());
-    if (protocol.startsWith("http") && origin !== site.url) faults.push(request.url());
+    if (protocol.startsWith("http") && origin !== site.url && origin !== site.issuer) faults.push(request.url());
   });
   return page;
 }

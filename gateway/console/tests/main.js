@@ -2,6 +2,7 @@
 
 import "./types.js";
 import "./session.js";
+import "./sso.js";
 import "./uploads.js";
 import "./files.js";
 import "./handling.js";

@@ -1,9 +1,10 @@
 //! Creates, lists, changes and removes users. Requests that contain a password do not implement `Debug`.
 
-use axum::http::StatusCode;
+use axum::http::{HeaderMap, StatusCode, header};
 use client::names;
 use common::units::ByteCount;
 use proto::account::check_password;
+use proto::error::ErrorCode;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -27,6 +28,9 @@ pub(super) struct User {
     /// The number of files and directories, including the trash. Each KiB of metadata counts as an extra entry.
     entries: u64,
     created_millis: u64,
+    /// Whether the user logs in through the identity provider, and has no password. Only lists have this field.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    single_sign_on: Option<bool>,
 }
 
 #[derive(Serialize, Deserialize, ToSchema)]
@@ -50,7 +54,14 @@ impl From<names::User> for User {
             used_bytes: user.used.get(),
             entries: user.entries,
             created_millis: user.created.as_millis(),
+            single_sign_on: None,
         }
+    }
+}
+
+impl From<names::Account> for User {
+    fn from(account: names::Account) -> Self {
+        Self { single_sign_on: Some(account.single_sign_on), ..account.user.into() }
     }
 }
 
@@ -67,7 +78,7 @@ impl From<UserRole> for names::Role {
 #[utoipa::path(get, path = "/api/v1/users", tag = "users",
     responses((status = OK, description = "The users", body = Page<User>)))]
 pub(super) async fn list_users(caller: Caller) -> Result<Json<Page<User>>, Problem> {
-    Ok(Json(Page::new(caller.list_users().await?, None)))
+    Ok(Json(Page::new(caller.list_accounts().await?, None)))
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -109,6 +120,9 @@ pub(super) struct UserChange {
     /// A new password revokes all logins of the user.
     #[schema(format = Password, min_length = 8)]
     password: Option<String>,
+    /// The user's present password. A session cookie needs it to change its own password.
+    #[schema(format = Password)]
+    current_password: Option<String>,
 }
 
 /// Changes a user (admin), or the caller's password.
@@ -120,9 +134,20 @@ pub(super) struct UserChange {
 pub(super) async fn change_user(
     caller: Caller,
     Path(name): Path<String>,
+    headers: HeaderMap,
     Json(change): Json<UserChange>,
 ) -> Result<Json<User>, Problem> {
     change.password.as_deref().map(check_password).transpose().map_err(Problem::invalid)?;
+    // Not 401, which would tell the console that its session has ended.
+    let refuse = |detail| Err(Problem::new(StatusCode::FORBIDDEN, ErrorCode::Login, detail));
+    if let Some(current) = &change.current_password {
+        match caller.exchange.client(None).login(&name, current).await {
+            Err(error) if error.error_code() == ErrorCode::Login => return refuse("the current password is wrong"),
+            login => drop(login?),
+        }
+    } else if change.password.is_some() && name == caller.user.name && !headers.contains_key(header::AUTHORIZATION) {
+        return refuse("changing your password needs current_password");
+    }
     let mut changed = None;
     if let Some(quota) = change.quota_bytes {
         changed = Some(caller.set_quota(&name, quota.map(ByteCount::new)).await?);

@@ -1,7 +1,7 @@
 //! Access to the S3 buckets of a tier.
 //!
 //! **Owns**: the S3 client with its timeouts, the format of the objects that hold chunks, and the copies of metadata
-//! backups.
+//! backups. The supernodes call their identity provider over the same connections ([`web`]).
 //!
 //! **Never knows**: which chunks belong in a tier, and when an object may be deleted. The cluster's log decides that.
 //!
@@ -19,6 +19,7 @@ pub mod body;
 pub mod bucket;
 pub mod deletion;
 pub mod listing;
+pub mod web;
 
 pub mod backups;
 pub mod object;

@@ -12,6 +12,7 @@ use service::row::{self, sql};
 use super::core::key_id::AccessKeyId;
 use super::core::permission::{Action, Caller, check};
 use super::core::quota::Quota;
+use super::core::user_name::is_identity;
 use super::{access_key, revocation};
 use crate::core::refusal::Refusal;
 #[cfg(doc)]
@@ -25,7 +26,7 @@ service::row! {
         pub(crate) id: UserId = user_id,
 
         pub(crate) name: String,
-        /// The password hash, in PHC string format.
+        /// The password hash, in PHC string format, or an [identity](super::core::user_name::identity).
         pub(crate) password_hash: String,
         /// Whether the user administers the installation.
         pub(crate) admin: bool,
@@ -55,6 +56,11 @@ service::row! {
 }
 
 impl User {
+    /// Whether the user logs in through the identity provider, and has no password.
+    pub(crate) fn uses_sso(&self) -> bool {
+        is_identity(&self.password_hash)
+    }
+
     /// The user's quota and usage. The usage excludes `own_reservation`, the bytes that the requesting upload reserved.
     pub(crate) const fn quota(&self, own_reservation: u64) -> Quota {
         Quota::new(self.quota_bytes, self.used_bytes, self.reserved_bytes.saturating_sub(own_reservation))
@@ -83,6 +89,10 @@ pub(crate) fn by_id(connection: &Connection, id: UserId) -> rusqlite::Result<Opt
 
 pub(crate) fn by_name(connection: &Connection, name: &str) -> rusqlite::Result<Option<User>> {
     row::first(connection, "SELECT * FROM users WHERE name = ?1", [name])
+}
+
+pub(crate) fn by_identity(connection: &Connection, identity: &str) -> rusqlite::Result<Option<User>> {
+    row::first(connection, "SELECT * FROM users WHERE password_hash = ?1 AND password_hash GLOB 'sso:*'", [identity])
 }
 
 /// All users in order of name, at most `limit`.

@@ -53,7 +53,7 @@ pub(crate) fn user(user: &User) -> wire::User {
         used_bytes: user.used_bytes,
         created_wall_millis: user.created_wall_millis,
         entries: user.entries,
-        ..Default::default()
+        single_sign_on: user.uses_sso(),
     }
 }
 

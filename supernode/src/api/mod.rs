@@ -55,7 +55,9 @@ use crate::replication::api::poll_copies;
 use crate::status::api::gateways;
 use crate::trash::api::{empty_trash, list_trash, restore_trash};
 use crate::uploads::api::{abort_upload, batch_open_upload, begin_moves, get_upload, open_upload, publish, put_files};
-use crate::{access, audit, backups, buckets, mounts, objects, replication, search, status, stores, tiers, uploads};
+use crate::{
+    access, audit, backups, buckets, mounts, objects, replication, search, sso, status, stores, tiers, uploads,
+};
 use serve::serve;
 
 #[derive(Clone, Debug)]
@@ -226,11 +228,11 @@ calls! {
         login_anonymously(sharing::LoginAnonymouslyRequest) -> wire::LoginReply
             = "LoginAnonymously" access::api::public::login in lookups;
         describe_sso(sharing::DescribeSsoRequest) -> sharing::DescribeSsoReply
-            = "DescribeSso" access::api::sso::describe in lookups;
+            = "DescribeSso" sso::api::describe in lookups;
         begin_sso(sharing::BeginSsoRequest) -> sharing::BeginSsoReply
-            = "BeginSso" access::api::sso::begin in lookups;
+            = "BeginSso" sso::api::begin in sso_logins;
         finish_sso(sharing::FinishSsoRequest) -> sharing::FinishSsoReply
-            = "FinishSso" access::api::sso::finish in lookups;
+            = "FinishSso" sso::api::finish in sso_logins;
         create_share(sharing::CreateShareRequest) -> sharing::Share
             = "CreateShare" access::api::shares::create in changes;
         list_shares(sharing::ListSharesRequest) -> sharing::ListSharesReply

@@ -78,6 +78,8 @@ pub(crate) fn describe(
         },
         // One record per version: see `losses/apply/write_off.rs`.
         Command::WriteOff(_) => return Ok(None),
+        // One record per change: see `sso/apply.rs`.
+        Command::SsoLogin(_) => return Ok(None),
         // One record per group of settings: see `buckets/apply/configure.rs`.
         Command::ConfigureBucket(_) => return Ok(None),
         Command::PutFile(_)
@@ -88,7 +90,6 @@ pub(crate) fn describe(
         | Command::Forget(_)
         | Command::ForgetStores(_)
         | Command::ForgetTier(_)
-        | Command::SsoLogin(_)
         | Command::RequireEncryption(_)
         | Command::CloseUploads(_)
         | Command::ReserveUploads(_)

@@ -125,7 +125,7 @@ impl Trail {
 /// Returns the audit action name for an RPC, spelled as in `audit_record.rs`.
 fn action(call: &str) -> String {
     let action = match call {
-        "LoginWithKey" | "Authenticate" => "login",
+        "LoginWithKey" | "Authenticate" | "FinishSso" => "login",
         "Resolve" | "BatchResolve" | "GetObject" | "BatchGetObject" | "Lookup" => "download",
         "OpenUpload" | "BatchOpenUpload" | "PutFiles" | "GetUpload" | "AbortUpload" => "upload",
         "BatchStat" | "GetSpace" => "stat",

@@ -42,7 +42,7 @@ use crate::uploads::apply::{
     abandoned_uploads, abort_upload, begin_moves, expire_sessions, forget, open_upload, opening, publish, put_file,
     save_progress,
 };
-use crate::{backups, losses, mounts, objects, stores, tiers};
+use crate::{backups, losses, mounts, objects, sso, stores, tiers};
 
 /// Applies `command`.
 /// Errors: SQLite failed, or a newer build has written the command: the member must stop.
@@ -102,11 +102,7 @@ fn dispatch(at: ApplyContext<'_>, body: Command) -> Result<Reply, ApplyError> {
         Command::ChangeReplication(command) => Reply::Done(change_replication::apply(at, &command)?),
         Command::ChangeTiers(command) => Reply::Done(tiers::apply::apply(at, &command)?),
         Command::ForgetTier(command) => Reply::Done(tiers::apply::forget(at, &command)?),
-        Command::SsoLogin(_) => {
-            return Err(
-                crate::core::refusal::Refusal::invalid(proto::error::ErrorCode::Sso, "no identity provider").into()
-            );
-        }
+        Command::SsoLogin(command) => Reply::UserMade(sso::apply::apply(at, &command)?),
         Command::RequireEncryption(command) => {
             counter::ENCRYPTION_REQUIRED.set(at.tables, command.required.into())?;
             Reply::Done(log::Done {})

@@ -13,6 +13,8 @@ use proto::objects::v1::Change as ObjectChange;
 use proto::objects::v1::change::Action;
 use proto::tier::v1 as tier;
 
+use crate::access::core::user_name::is_identity;
+
 /// Small files are stored inline.
 pub(crate) const INLINE_FILES: FeatureLevel = FeatureLevel::new(2);
 /// Recent changes to file names are logged for the search index.
@@ -137,6 +139,7 @@ pub(super) fn level_of(command: &Command) -> FeatureLevel {
         ) => TIER_TAKEOVER,
         Command::ChangeTiers(_) | Command::ForgetTier(_) => TIERS,
         Command::SsoLogin(_) => SINGLE_SIGN_ON,
+        Command::CreateUser(it) if is_identity(&it.password_hash) => SINGLE_SIGN_ON,
         Command::RequireEncryption(_) => ENCRYPTION_RULE,
         Command::ChangeReplication(log::ChangeReplication { change: Some(ReplicationChange::Link(_)), .. }) => {
             CLUSTER_LINKS

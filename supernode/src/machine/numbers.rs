@@ -167,7 +167,7 @@ impl LargestNumber {
             }
             Command::ExpireObjects(command) => self.observe(None, &[command.bucket_id, command.wall_millis]),
             Command::ForgetTier(log::ForgetTier { tier_id, policy_revision: _ }) => self.observe(None, &[*tier_id]),
-            Command::SsoLogin(_) => self.observe(None, &[]),
+            Command::SsoLogin(it) => self.observe(None, &[it.quota_bytes.unwrap_or(0), it.wall_millis]),
             Command::RequireEncryption(log::RequireEncryption { required: _ }) => self.observe(None, &[]),
             Command::ForgetStores(log::ForgetStores { cluster_id: _, store_ids }) => self.observe(None, store_ids),
             // `change_replication.rs` checks the limit, and `location.rs` checks the ids of damaged files.

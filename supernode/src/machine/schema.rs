@@ -331,6 +331,7 @@ pub(crate) fn migrate(connection: &Connection, to: FeatureLevel) -> rusqlite::Re
             connection.execute_batch(include_str!("../access/credentials.sql"))?;
             connection.execute_batch(include_str!("../files/marker_totals.sql"))?;
             connection.execute_batch(include_str!("../mounts/path_locks.sql"))?;
+            connection.execute_batch(include_str!("../sso/tables.sql"))?;
             log_directory_names(connection)
         }
         _ => Ok(()),

@@ -19,7 +19,15 @@ fn console_works_in_a_browser() {
     }
     let _browser_load = dbfs_tests::reserve(10);
     let shape = Shape { supernodes: 1, clusters: 1, nodes: 3 };
-    let mut installation = Installation::start_with_gateways(shape, 1, SMALL_SEGMENTS);
+    // tests/provider.js serves the issuer. For a browser, `localhost` is another site than the gateway's 127.0.0.1.
+    let issuer = format!("http://localhost:{}", dbfs_tests::own_ports(1));
+    let sso = [
+        ("DBFS__SUPERNODE__SSO__ISSUER", issuer.as_str()),
+        ("DBFS__SUPERNODE__SSO__CLIENT_ID", "dbfs"),
+        ("DBFS__SUPERNODE__SSO__CLIENT_SECRET", "a secret: 100%+"),
+        ("DBFS__SUPERNODE__SSO__ADMIN_GROUP", "Operators"),
+    ];
+    let mut installation = Installation::start_with_gateways(shape, 1, &[SMALL_SEGMENTS, &sso[..]].concat());
     installation.run(["kv", "create", "cache", "--shards", "1", "--quota", "1MiB"]).ok();
     installation.run(["kv", "put", "cache", "key", "value"]).ok();
     let status = installation.run(["status", "--json"]).ok().json();
@@ -29,6 +37,10 @@ fn console_works_in_a_browser() {
         "url": installation.gateway_url(0),
         "password": std::fs::read_to_string(installation.data().join("admin.password")).unwrap().trim(),
         "scratch": installation.scratch().join("browser"),
+        "issuer": issuer,
+        "dbfs": dbfs_tests::dbfs_binary(),
+        "supernode": installation.processes[0].control.clone(),
+        "ca": installation.data().join("ca/ca.pem"),
         "victim": {"name": victim, "pid": installation.process(victim).pid.unwrap()},
     });
 

@@ -166,6 +166,9 @@ impl Sharing {
                 Ok(())
             }
             "LoginAnonymously" => ask!(login_anonymously(access::LoginAnonymouslyRequest {})),
+            "DescribeSso" => ask!(describe_sso(access::DescribeSsoRequest {})),
+            "BeginSso" => ask!(begin_sso(access::BeginSsoRequest::default())),
+            "FinishSso" => ask!(finish_sso(access::FinishSsoRequest::default())),
             "LoginWithKey" => ask!(login_with_key(key)),
             "CreateShare" => ask!(create_share(new_share("/owner/file", false))),
             "CreateShare for a directory" => ask!(create_share(new_share("/owner", false))),

@@ -156,7 +156,13 @@ async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
         check_new(&client, &new).await?;
         return print_planned(console, new.path.as_str(), &format!("create an access key that allows {scope}"));
     }
+    let asked = new.lifetime;
     let CreatedKey { key, credentials, existed, .. } = client.create_key(new).await?;
+    // The supernodes shorten the lifetime for users of single sign-on. A minute allows for the time since the creation.
+    let is_shortened =
+        key.expires_in.is_some_and(|left| asked.is_none_or(|asked| left + Duration::from_secs(60) < asked));
+    let scope =
+        if is_shortened { format!("{} on {}, and {}", key.rights, key.path, expiry(key.expires_in)) } else { scope };
     if console.is_json() {
         let extra = json!({ "secret_access_key": credentials.secret(), "changed": !existed });
         return console.document(&WithExtra { extra, object: &key });

@@ -13,6 +13,7 @@ use crate::output::console::Console;
 use crate::output::failure::{Exit, Failure};
 use crate::secret;
 use client::Client;
+use client::names::Login;
 use client::profile::{Profile, is_profile_name};
 
 const PORT_DEFAULT: u16 = 7001;
@@ -26,7 +27,8 @@ The first login shows the fingerprint of the installation's CA certificate and p
 output of `dbfs cert fingerprint` on a server, or pass it with --ca-fingerprint. --yes does not confirm the \
 fingerprint.
 
-The password is read from a prompt, from DBFS_PASSWORD, or from stdin with --password-stdin.")]
+The password is read from a prompt, from DBFS_PASSWORD, or from stdin with --password-stdin. With --sso, you confirm \
+the login in a browser on any machine.")]
 pub struct Args {
     /// The address of a supernode, or of a chunkserver whose cluster becomes the profile's home: host:port or
     /// https://host:port (default: from the profile)
@@ -38,6 +40,9 @@ pub struct Args {
     /// Read the password from the first line of stdin
     #[arg(long)]
     password_stdin: bool,
+    /// Log in through the installation's identity provider (default: as the profile did)
+    #[arg(long, conflicts_with = "password_stdin")]
+    sso: bool,
     /// The expected CA fingerprint. The login continues without a prompt if it matches, and fails otherwise
     #[arg(long, alias = "fingerprint", value_name = "HEX")]
     ca_fingerprint: Option<String>,
@@ -62,9 +67,11 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     // Reuses the CA certificate of an existing profile for this installation, instead of trusting a new one.
     let same = profiles.profiles.iter().find(|(_, profile)| profile.supernodes.contains(&address));
     let user = args.user.as_deref().map(|user| common::text::trim_value(user).to_owned());
+    let repeats_sso = user.is_none() && !args.password_stdin && same.is_some_and(|(_, profile)| profile.single_sign_on);
     let user = match user.or_else(|| same.map(|(_, profile)| profile.user.clone())) {
-        Some(user) => user,
-        None => prompt_user_name(context).await?,
+        _ if args.sso || repeats_sso => None,
+        Some(user) => Some(user),
+        None => Some(prompt_user_name(context).await?),
     };
     let name = args
         .name
@@ -78,13 +85,19 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let ca_pem = trusted_ca(context, &args, &address, same.map(|(_, profile)| profile)).await?;
     let target = Target { supernodes: vec![address.clone()], ca_pem: ca_pem.clone(), profile: None };
     // Sends the token of an earlier login, as evidence that this client is not guessing passwords.
-    let earlier = same.filter(|(_, profile)| profile.user == user && profile.ca_pem == ca_pem);
+    let earlier = same.filter(|(_, profile)| Some(&profile.user) == user.as_ref() && profile.ca_pem == ca_pem);
     let client = context.connect(&target, earlier.and_then(|(_, profile)| profile.token.clone())).await?;
-    let password = secret::password(context, &user, args.password_stdin).await?;
-    let login = context.log_in(&client, &user, &password).await?;
+    let login = match &user {
+        Some(user) => {
+            context.log_in(&client, user, &secret::password(context, user, args.password_stdin).await?).await?
+        }
+        None => Box::pin(log_in_with_provider(context, &client)).await.map_err(provider_failure)?,
+    };
+    let (single_sign_on, user) = (user.is_none(), user.unwrap_or_else(|| login.user.name.clone()));
     let supernodes = endpoints(&client, address);
     let expires = expiry(context.seams.clock.wall(), &login);
-    let profile = Profile::new(supernodes, ca_pem, user.clone()).with_token(login.token.clone(), expires);
+    let mut profile = Profile::new(supernodes, ca_pem, user.clone()).with_token(login.token.clone(), expires);
+    profile.single_sign_on = single_sign_on;
     store.update(|all| {
         all.profiles.insert(name.clone(), profile);
         all.default = Some(name.clone());
@@ -99,6 +112,22 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     }
     let home = client.home().map(|home| format!(" with home cluster {home}")).unwrap_or_default();
     context.console.line(&format!("logged in as {user}{home}; profile '{name}' is the default now"))
+}
+
+async fn log_in_with_provider(context: &Context, client: &Client) -> Result<Login, client::Error> {
+    let (attempt, console) = (client.begin_sso(None).await?, &context.console);
+    let (url, code) = (console.name(&attempt.url), console.name(&attempt.user_code));
+    console.message(&format!("to log in, open {url} and enter or confirm the code {code}"));
+    client.wait_for_sso(attempt).await
+}
+
+/// The supernodes report a failure of the provider as permanent, so that no call repeats a spent code.
+fn provider_failure(error: client::Error) -> Failure {
+    let mut failure = Failure::from(error);
+    if failure.code == ErrorCode::SsoProvider {
+        failure.exit = Exit::Unavailable;
+    }
+    failure
 }
 
 /// The addresses to save in the profile after a login at `address`. The nodes of the home cluster come first, so that a

@@ -15,7 +15,7 @@ use crate::output::json::WithExtra;
 use crate::secret;
 use client::Client;
 use client::buckets::UsageBreakdown;
-use client::names::{NewUser, Role, User};
+use client::names::{Account, NewUser, Role, User};
 
 /// Creates, lists, changes and removes users.
 #[derive(Clone, Debug, clap::Args)]
@@ -98,12 +98,13 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
             client.create_user(NewUser { name, password, role, quota }).await?
         }
         Verb::List => {
-            let users = client.list_users().await?;
+            let users = client.list_accounts().await?;
             if context.console.is_json() {
                 return users.iter().try_for_each(|user| context.console.object(user));
             }
             let rows: Vec<Vec<String>> = users.iter().map(|user| row(context, user)).collect();
-            return context.console.table_with_header(&["USER", "ROLE", "STATE", "USED", "CREATED (UTC)"], &rows, &[]);
+            let header = ["USER", "ROLE", "STATE", "USED", "CREATED (UTC)", "LOGIN"];
+            return context.console.table_with_header(&header, &rows, &[]);
         }
         Verb::Set { name, quota, role } => {
             let mut changed = None;
@@ -194,7 +195,7 @@ fn describe(context: &Context, user: &User) -> String {
     format!("{name}  {role}, {used} stored, {quota}, {entries} files and directories{disabled}")
 }
 
-fn row(context: &Context, user: &User) -> Vec<String> {
+fn row(context: &Context, Account { user, single_sign_on, .. }: &Account) -> Vec<String> {
     let state = if user.enabled { "enabled" } else { "disabled" };
     let quota = user.quota.map_or_else(|| "no quota".to_owned(), |quota| format!("of {quota}"));
     vec![
@@ -203,5 +204,6 @@ fn row(context: &Context, user: &User) -> Vec<String> {
         state.to_owned(),
         format!("{} {quota}", user.used),
         human::date(user.created),
+        (if *single_sign_on { "sso" } else { "password" }).to_owned(),
     ]
 }

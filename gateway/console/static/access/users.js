@@ -17,7 +17,7 @@ import { limitInput, usage } from "./quota.js";
 const newPassword = (required = true) => input({ type: "password", autocomplete: "new-password", required });
 
 /** @param {import("../router.js").Context} context */
-export function usersPage({ signal }) {
+export function usersPage({ signal, user: caller }) {
   const { element, thenReload } = table({
     route: "users",
     signal,
@@ -25,6 +25,7 @@ export function usersPage({ signal }) {
     cells: (/** @type {User} */ user) => ({
       Name: h("strong", {}, user.name),
       Role: user.role === "admin" ? "Administrator" : "User",
+      Login: user.single_sign_on ? badge("Single sign-on", "accent") : "Password",
       State: user.enabled ? badge("Enabled", "good") : badge("Disabled"),
       Storage: usage(user.used_bytes, user.quota_bytes),
       Created: date(user.created_millis),
@@ -32,7 +33,7 @@ export function usersPage({ signal }) {
     actions: (user) => [
       [`Access keys of ${user.name}`, "key", () => location.assign(`#/keys${queryString({ user: user.name })}`)],
       [`Share links of ${user.name}`, "link", () => location.assign(`#/shares${queryString({ user: user.name })}`)],
-      [`Edit ${user.name}`, "edit", () => edit(user)],
+      [`Edit ${user.name}`, "edit", () => edit(user, caller)],
       [`Remove ${user.name}`, "trash", () => remove(user)],
     ],
   });
@@ -59,15 +60,21 @@ function create() {
   });
 }
 
-/** @param {User} user */
-function edit(user) {
+/** @param {User} user @param {string} caller */
+function edit(user, caller) {
   const [enabled, password] = [checkbox(user.enabled), newPassword(false)];
   const { fields, values } = settings(user);
   const changes = () => ({ ...values(), enabled: enabled.checked, password: password.value || undefined });
+  // Callers change their own password in the account menu, which asks for the current one.
+  const mayReset = !user.single_sign_on && user.name !== caller;
   return ask({
     title: `Edit ${user.name}`,
     action: "Save",
-    fields: [...fields, checkField(enabled, "May log in"), field("New password", password, "Leave empty to keep it.")],
+    fields: [
+      ...fields,
+      checkField(enabled, "May log in"),
+      mayReset && field("New password", password, "Leave empty to keep it."),
+    ],
     submit: () => patchChanged(`users/${user.name}`, user, changes()),
   });
 }

@@ -7,11 +7,12 @@ use proto::names_log::v1::command::Body as Command;
 use zeroize::Zeroizing;
 
 use super::session::LoginSession;
-use crate::access::core::user_name::{check_name, check_password};
+use crate::access::core::user_name::{check_name, check_password, is_identity};
 use crate::access::passwords::check_imported_hash;
 use crate::access::user;
 use crate::api::convert;
 use crate::api::serve::Call;
+use crate::machine::levels;
 
 pub(crate) async fn handle(call: Call, request: wire::CreateUserRequest) -> Result<wire::User, RpcError> {
     let context = &call.context;
@@ -22,7 +23,11 @@ pub(crate) async fn handle(call: Call, request: wire::CreateUserRequest) -> Resu
     let password = Zeroizing::new(request.password);
     check_name(&request.name)?;
     let password_hash = if password.is_empty() && !request.password_hash.is_empty() {
-        check_imported_hash(&request.password_hash)?;
+        if is_identity(&request.password_hash) {
+            context.require_level(levels::SINGLE_SIGN_ON, "users of single sign-on")?;
+        } else {
+            check_imported_hash(&request.password_hash)?;
+        }
         request.password_hash
     } else {
         check_password(&password)?;

@@ -40,8 +40,19 @@ pub(crate) async fn create(call: Call, request: wire::CreateKeyRequest) -> Resul
         chosen_secret: secret_access_key,
     };
     context.require_level(levels::level_of_key(&change), "names and chosen ids of access keys")?;
+    let owner = user.clone();
+    let uses_sso = move |tables: &Connection| match owner.as_str() {
+        "" => Ok(user::by_id(tables, session.user_id())?.is_some_and(|user| user.uses_sso())),
+        name => Ok(user::by_name(tables, name)?.is_some_and(|user| user.uses_sso())),
+    };
+    let mut capped = change.clone();
+    if context.read(uses_sso).await? {
+        // Nothing revokes the key when the identity provider disables its user.
+        let max = context.config.sso.key_lifetime_max.as_millis();
+        capped.lifetime_millis = Some(lifetime_millis.unwrap_or(max).min(max));
+    }
     // For a retry, the reply names the key that the first attempt created.
-    let created = commit(&call, session, Change::CreateKey(change)).await?;
+    let created = commit_as(&call, session, Change::CreateKey(capped), Change::CreateKey(change)).await?;
     let (id, now) = (created.key_id.and_then(AccessKeyId::of_login).ok_or_else(unexpected_reply)?, context.now());
     let query = move |tables: &Connection| {
         let user = user::account(tables, session.caller(tables)?, &user)?;

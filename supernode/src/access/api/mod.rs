@@ -18,5 +18,4 @@ pub(crate) mod set_role;
 pub(crate) mod set_user_enabled;
 mod share_password;
 pub(crate) mod shares;
-pub(crate) mod sso;
 pub(crate) mod who_am_i;

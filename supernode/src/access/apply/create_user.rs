@@ -5,10 +5,11 @@ use common::ids::UserId;
 use common::time::ClusterTime;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
+use rusqlite::Connection;
 use service::row::TableRow;
 
 use crate::access::core::permission::{Action, check};
-use crate::access::core::user_name::check_name;
+use crate::access::core::user_name::{check_name, is_identity};
 use crate::access::user::{self, User};
 use crate::buckets::bucket;
 use crate::core::refusal::Refusal;
@@ -27,7 +28,7 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::CreateUser) -> Result<l
     }
     check_name(&command.name)?;
     let name = command.name.as_str();
-    if user::by_name(at.tables, name)?.is_some() || bucket::by_name(at.tables, name)?.is_some() {
+    if is_taken(at.tables, name)? {
         return Err(Refusal::new(
             Kind::Conflict,
             ErrorCode::UserExists,
@@ -35,6 +36,20 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::CreateUser) -> Result<l
         )
         .into());
     }
+    if is_identity(&command.password_hash) && user::by_identity(at.tables, &command.password_hash)?.is_some() {
+        let message = format!("the single sign-on of '{name}' already belongs to another user");
+        return Err(Refusal::new(Kind::Conflict, ErrorCode::UserExists, message).into());
+    }
+    Ok(log::UserMade { user_id: Some(insert(at, command)?.id.get()) })
+}
+
+pub(crate) fn is_taken(tables: &Connection, name: &str) -> rusqlite::Result<bool> {
+    Ok(user::by_name(tables, name)?.is_some() || bucket::by_name(tables, name)?.is_some())
+}
+
+/// Inserts the user and their bucket. The caller has checked the command.
+pub(crate) fn insert(at: ApplyContext<'_>, command: &log::CreateUser) -> rusqlite::Result<User> {
+    let name = command.name.as_str();
     let user = User {
         id: UserId::new(counter::USER.next(at.tables)?),
         name: name.to_owned(),
@@ -54,5 +69,5 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::CreateUser) -> Result<l
     };
     user.insert(at.tables)?;
     crate::buckets::apply::create_delete::insert(at, name, user.id, command.wall_millis)?;
-    Ok(log::UserMade { user_id: Some(user.id.get()) })
+    Ok(user)
 }

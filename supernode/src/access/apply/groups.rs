@@ -8,6 +8,7 @@ use proto::account::check_name_of;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use proto::rights::{GROUPS_MAX, GROUPS_PER_USER_MAX};
+use rusqlite::Connection;
 use service::row::{self, TableRow, sql};
 
 use crate::access::core::permission::{Action, Caller, check};
@@ -31,7 +32,12 @@ pub(crate) fn create(at: ApplyContext<'_>, caller: Caller, name: &str) -> Result
     if group::count(at.tables)? >= GROUPS_MAX {
         return Err(Refusal::access_limit(format!("the installation already has {GROUPS_MAX} groups")).into());
     }
-    Ok(Group { id: UserId::new(counter::USER.next(at.tables)?), name: name.to_owned() }.insert(at.tables)?)
+    Ok(insert(at.tables, name).map(drop)?)
+}
+
+pub(crate) fn insert(tables: &Connection, name: &str) -> rusqlite::Result<UserId> {
+    let id = UserId::new(counter::USER.next(tables)?);
+    Group { id, name: name.to_owned() }.insert(tables).map(|()| id)
 }
 
 pub(crate) fn delete(at: ApplyContext<'_>, caller: Caller, name: &str) -> Result<(), ApplyError> {
@@ -52,10 +58,11 @@ pub(crate) fn change_members(
     let group = id_of(at, &command.group)?;
     let mut wanted: BTreeMap<&String, bool> = command.remove.iter().map(|name| (name, false)).collect();
     wanted.extend(command.add.iter().map(|name| (name, true)));
-    let mut changes = Vec::new();
+    let (mut changes, mut confirmed) = (Vec::new(), Vec::new());
     for (name, joins) in wanted {
-        let user = user::require_by_name(at.tables, name)?.id;
+        let (uses_sso, user) = user::require_by_name(at.tables, name).map(|user| (user.uses_sso(), user.id))?;
         if group::has_member(at.tables, group, user)? == joins {
+            confirmed.extend((joins && uses_sso).then_some(user));
             continue;
         }
         if joins && group::of_user(at.tables, user)?.len() as u64 >= GROUPS_PER_USER_MAX {
@@ -72,7 +79,13 @@ pub(crate) fn change_members(
         };
         row::execute(at.tables, statement, [sql(*user), sql(group)])?;
     }
-    Ok(!changes.is_empty())
+    // A membership that an administrator has confirmed no longer depends on the identity provider.
+    let mut changed = !changes.is_empty();
+    for user in confirmed {
+        let statement = "DELETE FROM claimed_members WHERE user_id = ?1 AND group_id = ?2 RETURNING 1";
+        changed |= row::first::<bool>(at.tables, statement, [sql(user), sql(group)])?.is_some();
+    }
+    Ok(changed)
 }
 
 pub(super) fn id_of(at: ApplyContext<'_>, name: &str) -> Result<UserId, ApplyError> {

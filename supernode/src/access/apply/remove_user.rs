@@ -5,6 +5,7 @@ use common::error::Kind;
 use proto::error::ErrorCode;
 use service::row::{self, sql};
 
+use super::set_user_enabled::check_not_last_admin;
 use crate::access::core::permission::{Action, Caller, check};
 use crate::access::{grant, revocation, user};
 use crate::buckets::bucket;
@@ -14,12 +15,13 @@ use crate::machine::error::ApplyError;
 
 pub(crate) fn apply(at: ApplyContext<'_>, caller: Caller, name: &str) -> Result<(), ApplyError> {
     check(caller, Action::Administer("remove users"))?;
-    let user = user::require_by_name(at.tables, name)?.id;
-    // Callers cannot remove themselves, which also ensures that an enabled administrator remains.
+    let target = user::require_by_name(at.tables, name)?;
+    let user = target.id;
     if user == caller.id {
         let refusal = Refusal::invalid(ErrorCode::Invalid, "you cannot remove your own account");
         return Err(refusal.hint("ask another administrator").into());
     }
+    check_not_last_admin(at, &target)?;
     let owned: Vec<String> = bucket::of_owner(at.tables, user)?.into_iter().map(|bucket| bucket.name).collect();
     if !owned.is_empty() {
         let message = format!("user '{name}' still owns these buckets: {}", owned.join(", "));

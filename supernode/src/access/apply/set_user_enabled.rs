@@ -2,6 +2,7 @@
 
 use common::error::Kind;
 use common::ids::UserId;
+use consensus::level_of_tables;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use service::row::{self, sql};
@@ -13,6 +14,7 @@ use crate::core::refusal::Refusal;
 use crate::machine::context::ApplyContext;
 use crate::machine::error::ApplyError;
 use crate::machine::fields::caller;
+use crate::machine::levels;
 
 pub(crate) fn apply(at: ApplyContext<'_>, command: &log::SetUserEnabled) -> Result<log::Done, ApplyError> {
     check(caller(at, command.caller)?, Action::Administer("enable or disable users"))?;
@@ -30,18 +32,20 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::SetUserEnabled) -> Resu
     Ok(log::Done {})
 }
 
-/// Refuses to disable or demote the last enabled administrator.
+/// Refuses to disable, demote or remove the last enabled administrator who does not depend on the identity provider.
 pub(super) fn check_not_last_admin(at: ApplyContext<'_>, target: &User) -> Result<(), ApplyError> {
-    if !target.admin || !target.enabled || enabled_administrators(at)? > 1 {
+    if !target.admin || !target.enabled || target.uses_sso() || enabled_administrators(at)? > 1 {
         return Ok(());
     }
-    let message = format!("'{}' is the last enabled administrator", target.name);
+    let local = if level_of_tables(at.tables)? >= levels::SINGLE_SIGN_ON { " with a password" } else { "" };
+    let message = format!("'{}' is the last enabled administrator{local}", target.name);
     let refusal = Refusal::new(Kind::Conflict, ErrorCode::LastAdmin, message);
     Err(refusal.hint("create or enable another administrator first").into())
 }
 
-/// Counts enabled administrators, up to 2.
+/// Counts enabled administrators with a password, up to 2.
 fn enabled_administrators(at: ApplyContext<'_>) -> rusqlite::Result<u64> {
-    let query = "SELECT count(*) FROM (SELECT 1 FROM users WHERE admin = 1 AND enabled = 1 LIMIT 2)";
+    let query = "SELECT count(*) FROM
+        (SELECT 1 FROM users WHERE admin = 1 AND enabled = 1 AND password_hash NOT GLOB 'sso:*' LIMIT 2)";
     row::one(at.tables, query, [])
 }

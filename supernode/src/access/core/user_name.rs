@@ -16,6 +16,15 @@ pub(crate) fn check_password(password: &str) -> Result<(), Refusal> {
     account::check_password(password).map_err(|message| Refusal::invalid(ErrorCode::Password, message))
 }
 
+/// What a user of single sign-on has in place of a password hash. An issuer contains no space.
+pub(crate) fn identity(issuer: &str, subject: &str) -> String {
+    format!("sso:{issuer} {subject}")
+}
+
+pub(crate) fn is_identity(password_hash: &str) -> bool {
+    password_hash.starts_with("sso:")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -338,6 +338,7 @@ fn damaged_rows_fail_their_readers() {
         let unread = [
             ("requests", "latest_millis"),
             ("kv_stores", "earlier"),
+            ("used_tokens", "expires_millis"),
             ("loss_totals", "cause"),
             ("path_locks", "is_deep"),
             ("path_locks", "is_shared"),

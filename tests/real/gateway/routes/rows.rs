@@ -123,6 +123,7 @@ const PUBLIC: &[Row] = &[
 
 const ACCOUNTS: &[Row] = &[
     ("POST session", ALL, |_, _| read("session", "reader").body(json!({"user": "reader", "password": PASSWORD}))),
+    ("GET sso", ALL, |_, _| read("sso", "{}")),
     ("GET session", "fffffff+", |_, _| read("session", "admin")),
     ("DELETE session", LOGIN, |_, _| change("session").logs_out(Caller)),
     ("GET users", "fffff+++", |_, _| read("users", "alice")),
@@ -136,7 +137,9 @@ const ACCOUNTS: &[Row] = &[
         all.team.add_user(name);
         change(format!("users/{name}")).body(json!({"role": "admin"})).with_list_probe("users", "admin")
     }),
-    ("PATCH users/{name}", ACCOUNT, |_, _| change("users/alice").body(json!({"password": PASSWORD})).logs_out(Owner)),
+    ("PATCH users/{name}", ACCOUNT, |_, _| {
+        change("users/alice").body(json!({"password": PASSWORD, "current_password": PASSWORD})).logs_out(Owner)
+    }),
     ("DELETE users/{name}/logins", ACCOUNT, |_, _| change("users/alice/logins").logs_out(Owner)),
     ("DELETE users/{name}", ADMIN, |all, name| {
         all.team.add_user(name);

@@ -1,0 +1,122 @@
+//! Single sign-on. The supernodes talk to the identity provider, so a client never sees an ID token.
+
+use std::time::Duration;
+
+use proto::access::v1 as wire;
+use proto::names::v1 as names;
+use serde::Serialize;
+
+use super::user::{Login, User};
+use crate::client::Client;
+use crate::error::Error;
+use crate::routing::CallSpec;
+
+/// How long the supernodes may wait for the provider before a call is tried again.
+const PROVIDER_WAIT_MAX: Duration = Duration::from_secs(25);
+/// RFC 8628 adds this to the interval when the provider asks for fewer requests.
+const SLOW_DOWN: Duration = Duration::from_secs(5);
+
+/// A user, and how they log in.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[non_exhaustive]
+pub struct Account {
+    /// The user.
+    #[serde(flatten)]
+    pub user: User,
+    /// Whether the user logs in through the identity provider, and has no password.
+    pub single_sign_on: bool,
+}
+
+/// A login that waits for the user to visit the identity provider.
+#[derive(Clone)]
+#[non_exhaustive]
+pub struct SsoAttempt {
+    /// Identifies the attempt. Keep it secret.
+    pub secret: String,
+    /// Where the user logs in.
+    pub url: String,
+    /// In the device flow, the code that the user enters or compares.
+    pub user_code: String,
+    /// How long the user has.
+    pub expires_in: Duration,
+    interval: Duration,
+}
+
+impl Client {
+    /// Like [`Client::whoami`], and tells how the user logs in.
+    ///
+    /// # Errors
+    /// `Denied` without a valid token.
+    pub async fn account(&self) -> Result<Account, Error> {
+        self.read("whoami", names::WhoAmIRequest {}).await?.try_into()
+    }
+
+    /// Like [`Client::list_users`], and tells how each user logs in.
+    ///
+    /// # Errors
+    /// `Denied` without a valid token.
+    pub async fn list_accounts(&self) -> Result<Vec<Account>, Error> {
+        let reply: names::ListUsersReply = self.read("list users", names::ListUsersRequest {}).await?;
+        reply.users.into_iter().map(Account::try_from).collect()
+    }
+
+    /// The display name of the identity provider; `None` if single sign-on is not set up. Needs no login.
+    ///
+    /// # Errors
+    /// `E_FEATURE_LEVEL` from older supernodes.
+    pub async fn sso_provider(&self) -> Result<Option<String>, Error> {
+        let spec = CallSpec::member("describe single sign-on", self.0.supernodes());
+        Ok(self.0.ask(spec, wire::DescribeSsoRequest {}).await?.provider)
+    }
+
+    /// Begins the code flow if there is a `redirect_url`, and otherwise the device flow.
+    ///
+    /// # Errors
+    /// `E_SSO` if single sign-on is not set up, `E_SSO_PROVIDER`, `E_FEATURE_LEVEL`.
+    pub async fn begin_sso(&self, redirect_url: Option<&str>) -> Result<SsoAttempt, Error> {
+        let request = wire::BeginSsoRequest { redirect_url: redirect_url.unwrap_or_default().to_owned() };
+        let reply: wire::BeginSsoReply = self.0.ask(self.sso_call_spec(), request).await?;
+        let [expires_in, interval] = [reply.expires_in_millis, reply.interval_millis].map(Duration::from_millis);
+        Ok(SsoAttempt { secret: reply.attempt, url: reply.url, user_code: reply.user_code, expires_in, interval })
+    }
+
+    /// Waits until the user has completed the device flow. This client and its clones then use the new token.
+    ///
+    /// # Errors
+    /// `E_SSO` if the login is refused or expires, `E_SSO_PROVIDER`.
+    pub async fn wait_for_sso(&self, attempt: SsoAttempt) -> Result<Login, Error> {
+        let request = wire::FinishSsoRequest { attempt: attempt.secret, ..Default::default() };
+        let mut interval = attempt.interval;
+        loop {
+            self.0.settings.seams.clock.sleep(interval).await;
+            let reply: wire::FinishSsoReply = self.0.ask(self.sso_call_spec(), request.clone()).await?;
+            match reply.login {
+                Some(login) => return self.adopt_login(login),
+                None if reply.slow_down => interval += SLOW_DOWN,
+                None => {}
+            }
+        }
+    }
+
+    /// Finishes the code flow with [`SsoAttempt::secret`] and the parameters of the provider's redirect.
+    ///
+    /// # Errors
+    /// The same as for [`Client::wait_for_sso`].
+    pub async fn finish_sso(&self, secret: &str, code: &str, state: &str, issuer: &str) -> Result<Login, Error> {
+        let [attempt, code, state, issuer] = [secret, code, state, issuer].map(str::to_owned);
+        let request = wire::FinishSsoRequest { attempt, code, state, issuer };
+        let reply: wire::FinishSsoReply = self.0.ask(self.sso_call_spec(), request).await?;
+        self.adopt_login(reply.login.ok_or_else(|| Error::protocol("an unfinished login"))?)
+    }
+
+    fn sso_call_spec(&self) -> CallSpec<'_> {
+        CallSpec::leader("single sign-on", self.0.supernodes()).within(PROVIDER_WAIT_MAX)
+    }
+}
+
+impl TryFrom<names::User> for Account {
+    type Error = Error;
+    fn try_from(wire: names::User) -> Result<Self, Error> {
+        Ok(Self { single_sign_on: wire.single_sign_on, user: wire.try_into()? })
+    }
+}

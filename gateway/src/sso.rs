@@ -1,0 +1,126 @@
+//! Leads a browser through single sign-on. The supernodes verify the login; a cookie carries it between the requests.
+//!
+//! Invariant: the browser is sent only to the provider, or to a fragment of this gateway's console.
+
+use axum::http::{HeaderMap, header};
+use axum::response::{AppendHeaders, IntoResponse, Redirect, Response};
+use axum::routing::get;
+use percent_encoding::{AsciiSet, CONTROLS, NON_ALPHANUMERIC, utf8_percent_encode};
+use proto::error::ErrorCode;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use crate::auth::cookie;
+use crate::exchange::Exchange;
+use crate::extract::{Json, Query};
+use crate::problem::Problem;
+use crate::session::{session_cookie, set_cookie};
+use crate::state::Gateway;
+
+/// Holds `ATTEMPT~FRAGMENT`. It must be `Lax`, because the provider's redirect comes from another site.
+const ATTEMPT_COOKIE: &str = "dbfs_sso";
+const ATTEMPT_ATTRIBUTES: &str = "Path=/sso/; HttpOnly; SameSite=Lax";
+/// The login page shows this cookie's text. In the URL, anyone could make it show a text of theirs.
+const FAILURE_COOKIE: &str = "dbfs_sso_failure";
+/// Browsers drop a cookie above 4 KiB.
+const FRAGMENT_BYTES_MAX: usize = 3000;
+const NOT_IN_COOKIES: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b',').add(b';').add(b'\\');
+
+/// The two redirects are not part of the REST API.
+pub(crate) fn routes() -> OpenApiRouter<Gateway> {
+    OpenApiRouter::new().routes(routes!(get_sso)).route("/sso/login", get(begin)).route("/sso/callback", get(finish))
+}
+
+#[derive(Serialize, ToSchema)]
+struct Sso {
+    /// The display name of the identity provider. Absent if single sign-on is not set up.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    provider: Option<String>,
+}
+
+/// Tells whether browsers can log in at `/sso/login`.
+#[utoipa::path(get, path = "/api/v1/sso", tag = "session", security(()),
+    responses((status = 200, description = "The identity provider", body = Sso)))]
+async fn get_sso(exchange: Exchange) -> Result<Json<Sso>, Problem> {
+    match exchange.client(None).sso_provider().await {
+        Err(error) if error.error_code() == ErrorCode::FeatureLevel => Ok(Json(Sso { provider: None })),
+        provider => Ok(Json(Sso { provider: provider? })),
+    }
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Start {
+    next: String,
+    /// The browser was already sent to the gateway's URL. A proxy may still change the Host header.
+    moved: bool,
+}
+
+async fn begin(exchange: Exchange, headers: HeaderMap, query: Result<Query<Start>, Problem>) -> Response {
+    let (gateway, start) = (&exchange.gateway, query.map(|query| query.0).unwrap_or_default());
+    let (url, next) = (&gateway.url, fragment(&start.next));
+    // The cookie must belong to the host to which the provider sends the browser.
+    let host = headers.get(header::HOST).and_then(|host| host.to_str().ok());
+    if !start.moved && host != url.split_once("://").map(|(_, own)| own) {
+        let next = utf8_percent_encode(&next, NON_ALPHANUMERIC);
+        return Redirect::to(&format!("{url}/sso/login?moved=true&next={next}")).into_response();
+    }
+    match exchange.client(None).begin_sso(Some(&format!("{url}/sso/callback"))).await {
+        Ok(attempt) => {
+            let (value, seconds) = (format!("{}~{next}", attempt.secret), attempt.expires_in.as_secs());
+            redirect(&attempt.url, [set_cookie(gateway, ATTEMPT_COOKIE, &value, seconds, ATTEMPT_ATTRIBUTES)])
+        }
+        Err(error) => fail(gateway, &next, &Problem::from(error).detail),
+    }
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Callback {
+    code: String,
+    state: String,
+    iss: String,
+    error: String,
+}
+
+async fn finish(exchange: Exchange, headers: HeaderMap, query: Result<Query<Callback>, Problem>) -> Response {
+    let (gateway, answer) = (&exchange.gateway, query.map(|query| query.0).unwrap_or_default());
+    let Some((attempt, next)) = cookie(&headers, ATTEMPT_COOKIE).and_then(|value| value.split_once('~')) else {
+        return fail(gateway, "", "the login has expired, or began in another browser; start it again");
+    };
+    let next = fragment(next);
+    if answer.code.is_empty() {
+        // Anyone can write this parameter, so only an error code is repeated.
+        let is_code =
+            |it: &&str| (1..=40).contains(&it.len()) && it.bytes().all(|it| it.is_ascii_lowercase() || it == b'_');
+        let code = Some(answer.error.as_str()).filter(is_code).unwrap_or("no reason given");
+        return fail(gateway, &next, &format!("the identity provider refused the login ({code})"));
+    }
+    match exchange.client(None).finish_sso(attempt, &answer.code, &answer.state, &answer.iss).await {
+        // The browser withholds the strict session cookie from the page load that follows, but sends it with the
+        // page's own requests.
+        Ok(login) => {
+            let session = session_cookie(gateway, &login.token, login.expires_in.as_secs());
+            redirect(&format!("/#{next}"), [session, set_cookie(gateway, ATTEMPT_COOKIE, "", 0, ATTEMPT_ATTRIBUTES)])
+        }
+        Err(error) => fail(gateway, &next, &Problem::from(error).detail),
+    }
+}
+
+/// Returns to the login page, which shows `reason`.
+fn fail(gateway: &Gateway, next: &str, reason: &str) -> Response {
+    let reason = utf8_percent_encode(&format!("{reason:.300}"), NON_ALPHANUMERIC).to_string();
+    redirect(&format!("/#{next}"), [set_cookie(gateway, FAILURE_COOKIE, &reason, 60, "Path=/; SameSite=Lax")])
+}
+
+fn redirect<const N: usize>(to: &str, cookies: [String; N]) -> Response {
+    (AppendHeaders(cookies.map(|cookie| (header::SET_COOKIE, cookie))), Redirect::to(to)).into_response()
+}
+
+/// Makes `next` safe for a cookie and a header. A second call changes nothing.
+pub(crate) fn fragment(next: &str) -> String {
+    let encoded = utf8_percent_encode(next.trim_start_matches('#'), NOT_IN_COOKIES).to_string();
+    if encoded.len() <= FRAGMENT_BYTES_MAX { encoded } else { String::new() }
+}

@@ -1,0 +1,165 @@
+//! Records a login whose ID token the leader has verified: creates the user, and sets their role and groups.
+//!
+//! Invariant (P9): only the identity selects an account, never a name. A group stands for at most one of the provider's
+//! groups.
+
+use std::collections::BTreeSet;
+
+use common::error::Kind;
+use common::ids::UserId;
+use proto::audit::v1::Record;
+use proto::error::ErrorCode;
+use proto::names_log::v1 as log;
+use proto::rights::{GROUPS_MAX, GROUPS_PER_USER_MAX};
+use rusqlite::Connection;
+use service::row::{self, NUMBER_MAX, sql, unreadable};
+
+use super::core::names;
+use crate::access::apply::{create_user, groups};
+use crate::access::core::user_name;
+use crate::access::group::{self, Group};
+use crate::access::revocation;
+use crate::access::user::{self, User};
+use crate::audit::audit_log;
+use crate::audit::audit_record::event;
+use crate::core::refusal::Refusal;
+use crate::machine::context::ApplyContext;
+use crate::machine::error::ApplyError;
+
+const EXPIRED_PER_COMMAND_MAX: u32 = 100;
+
+pub(crate) fn apply(at: ApplyContext<'_>, command: &log::SsoLogin) -> Result<log::UserMade, ApplyError> {
+    let refuse = |message: &str| Err(Refusal::new(Kind::Denied, ErrorCode::Sso, message).into());
+    // An administrator from the provider would prevent the creation of the local one.
+    if !user::an_administrator_exists(at.tables)? {
+        return refuse("the first administrator has not been created yet");
+    }
+    let (digest, identity) =
+        (hex::encode(&command.token_digest), user_name::identity(&command.issuer, &command.subject));
+    if row::one(at.tables, "SELECT EXISTS (SELECT 1 FROM used_tokens WHERE digest = ?1)", [&digest])? {
+        return refuse("the ID token was already used");
+    }
+    let user = match user::by_identity(at.tables, &identity)? {
+        Some(user) if !user.enabled => return refuse("your account is disabled; ask an administrator"),
+        Some(user) => user,
+        None => create(at, command, identity)?,
+    };
+    let forget = "DELETE FROM used_tokens WHERE digest IN
+        (SELECT digest FROM used_tokens WHERE expires_millis < ?1 ORDER BY expires_millis, digest LIMIT ?2)";
+    row::execute(at.tables, forget, (sql(at.now), EXPIRED_PER_COMMAND_MAX))?;
+    let expires = at.now.as_millis().saturating_add(command.replay_millis).min(NUMBER_MAX);
+    row::execute(
+        at.tables,
+        "INSERT INTO used_tokens (digest, expires_millis) VALUES (?1, ?2)",
+        (digest, sql(expires)),
+    )?;
+
+    let login = Login { tables: at.tables, command, user: &user };
+    if let Some(admin) = command.admin.filter(|admin| *admin != user.admin) {
+        if !admin {
+            revocation::end_all(at.tables, user.id)?;
+        }
+        row::execute(at.tables, "UPDATE users SET admin = ?2 WHERE user_id = ?1", (sql(user.id), admin))?;
+        login.audit("user.role", &format!("user:{}", user.name), if admin { "admin" } else { "user" })?;
+    }
+    login.set_groups()?;
+    Ok(log::UserMade { user_id: Some(user.id.get()) })
+}
+
+fn create(at: ApplyContext<'_>, command: &log::SsoLogin, identity: String) -> Result<User, ApplyError> {
+    for name in names::of_user(&command.name, &identity) {
+        if !create_user::is_taken(at.tables, &name)? {
+            let (quota_bytes, wall_millis) = (command.quota_bytes, command.wall_millis);
+            let new = log::CreateUser { name, password_hash: identity, quota_bytes, wall_millis, ..Default::default() };
+            let user = create_user::insert(at, &new)?;
+            let detail = format!("user issuer={} subject=\"{}\"", command.issuer, command.subject.escape_default());
+            Login { tables: at.tables, command, user: &user }.audit(
+                "user.add",
+                &format!("user:{}", user.name),
+                &detail,
+            )?;
+            return Ok(user);
+        }
+    }
+    Err(Refusal::new(Kind::Denied, ErrorCode::Sso, "every user name that is similar to yours is taken").into())
+}
+
+struct Login<'a> {
+    tables: &'a Connection,
+    command: &'a log::SsoLogin,
+    user: &'a User,
+}
+
+impl Login<'_> {
+    /// Groups beyond a limit are left out, and named in the audit log.
+    fn set_groups(&self) -> rusqlite::Result<()> {
+        let (tables, user) = (self.tables, self.user.id);
+        let mut claimed = Vec::new();
+        for claim in &self.command.groups {
+            let query = "SELECT group_id FROM group_claims WHERE claim = ?1";
+            claimed.push((row::first::<UserId>(tables, query, [claim])?, claim));
+        }
+        let query = "SELECT group_id FROM claimed_members WHERE user_id = ?1 ORDER BY group_id";
+        for group in row::all::<UserId>(tables, query, [sql(user)])? {
+            if claimed.iter().all(|(id, _)| *id != Some(group)) {
+                let leave = "DELETE FROM group_members WHERE user_id = ?1 AND group_id = ?2";
+                row::execute(tables, leave, [sql(user), sql(group)])?;
+                self.audit_membership(group, "remove")?;
+            }
+        }
+        // Known groups come first, because they may have grants.
+        claimed.sort_by_key(|(id, _)| id.is_none());
+        let (mut own, mut ignored) = (BTreeSet::from_iter(group::of_user(tables, user)?), Vec::new());
+        for (known, claim) in claimed {
+            let has_room = (own.len() as u64) < GROUPS_PER_USER_MAX;
+            match if known.is_none() && has_room { self.bind_group(claim)? } else { known } {
+                Some(group) if own.contains(&group) => {}
+                Some(group) if has_room => {
+                    own.insert(group);
+                    let ids = || [sql(user), sql(group)];
+                    row::execute(tables, "INSERT INTO group_members (user_id, group_id) VALUES (?1, ?2)", ids())?;
+                    row::execute(tables, "INSERT INTO claimed_members (user_id, group_id) VALUES (?1, ?2)", ids())?;
+                    self.audit_membership(group, "add")?;
+                }
+                _ => ignored.push(claim),
+            }
+        }
+        let Some(first) = ignored.first() else { return Ok(()) };
+        let detail = format!("ignored={} first=\"{}\"", ignored.len(), first.escape_default());
+        self.audit("group.limit", &format!("user:{}", self.user.name), &detail)
+    }
+
+    /// Chooses or creates the group that stands for `claim` from now on. Returns `None` at the limit on groups.
+    fn bind_group(&self, claim: &str) -> rusqlite::Result<Option<UserId>> {
+        let plain = names::simplify(claim, "group");
+        // A name that has lost characters must not gain the grants of an existing group.
+        let is_faithful = claim.is_ascii() && claim.len() == plain.len();
+        let distinct = names::with_digest(&plain, claim);
+        for (name, may_exist) in [(plain, is_faithful), (distinct, true)] {
+            let is_bound = "SELECT EXISTS (SELECT 1 FROM group_claims WHERE group_id = ?1)";
+            let (action, id) = match group::by_name(self.tables, &name)? {
+                Some(Group { id, .. }) if may_exist && !row::one::<bool>(self.tables, is_bound, [sql(id)])? => {
+                    ("group.claim", id)
+                }
+                None if group::count(self.tables)? < GROUPS_MAX => {
+                    ("group.create", groups::insert(self.tables, &name)?)
+                }
+                _ => continue,
+            };
+            row::execute(self.tables, "INSERT INTO group_claims (group_id, claim) VALUES (?1, ?2)", (sql(id), claim))?;
+            self.audit(action, &format!("group:{name}"), &format!("claim=\"{}\"", claim.escape_default()))?;
+            return Ok(Some(id));
+        }
+        Ok(None)
+    }
+
+    fn audit_membership(&self, group: UserId, change: &str) -> rusqlite::Result<()> {
+        let group = group::by_id(self.tables, group)?.ok_or_else(|| unreadable("a membership has no group"))?;
+        self.audit("group.members", &format!("group:{}", group.name), &format!("{change}={}", self.user.name))
+    }
+
+    fn audit(&self, action: &str, target: &str, detail: &str) -> rusqlite::Result<()> {
+        let (source, user) = (self.command.source.clone(), self.user.name.clone());
+        audit_log::append(self.tables, Record { source, user, ..event(action, "", target, detail) })
+    }
+}

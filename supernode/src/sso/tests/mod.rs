@@ -1,0 +1,4 @@
+//! Tests of single sign-on without a provider. `gateway/console/tests/sso.js` tests it with one.
+
+mod accounts;
+mod tokens;
