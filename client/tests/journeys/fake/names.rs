@@ -323,7 +323,7 @@ impl Names for Supernode {
 
     async fn search(&self, request: Request<SearchRequest>) -> Answer<SearchReply> {
         let search = |state: &mut State, asked: SearchRequest| {
-            let found = state.files.iter().filter(|(path, _)| path.contains(&asked.pattern));
+            let found = state.files.iter().filter(|(path, _)| asked.pattern == "*" || path.contains(&asked.pattern));
             Ok(SearchReply {
                 entries: found.map(|(path, version)| version.entry(path)).collect(),
                 next_page_token: String::new(),

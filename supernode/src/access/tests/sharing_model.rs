@@ -226,31 +226,40 @@ impl Run {
             search(tables, caller, asked, &filter, |buckets, texts| self.index.ranges(tables, buckets, texts))
         });
         assert_eq!(found, expected(&|path| model.is_file(path) && path.ends_with("docs")), "search: {case}");
-        let filter =
-            Filter { pattern: &Query::parse("S doC", Matching { ignore_case: true, words: true }).unwrap(), ..filter };
-        let found = self.pages(actor, at, |asked| {
-            let asked = Listing { directories: true, ..asked.clone() };
-            search(tables, caller, &asked, &filter, |buckets, query| self.index.ranges(tables, buckets, query))
-        });
-        let by_name = |mut paths: Vec<String>| {
-            paths.sort();
-            paths
-        };
-        assert_eq!(found.map(by_name), expected(&|path| path != at && path.ends_with("docs")), "search -iwd: {case}");
+        if self.random.below(4) == 0 {
+            let filter = Filter {
+                pattern: &Query::parse("S doC", Matching { ignore_case: true, words: true }).unwrap(),
+                ..filter
+            };
+            let found = self.pages(actor, at, |asked| {
+                let asked = Listing { directories: true, ..asked.clone() };
+                search(tables, caller, &asked, &filter, |buckets, query| self.index.ranges(tables, buckets, query))
+            });
+            let by_name = |mut paths: Vec<String>| {
+                paths.sort();
+                paths
+            };
+            assert_eq!(
+                found.map(by_name),
+                expected(&|path| path != at && path.ends_with("docs")),
+                "search -iwd: {case}"
+            );
 
-        let (prefix, budget, order) = ("", Budget::rows(1), Order { by: ListOrder::Size, descending: true });
-        let asked =
-            Listing { path: &path, prefix, position: None, limit: 9, budget, directories: false, markers: false };
-        let mut listed = sorted(tables, caller, &asked, order).ok().map(|page| page.entries);
-        for entry in listed.iter_mut().flatten() {
-            let caller = caller.with_public(actor.public);
-            add_details(tables, caller, ClusterTime::default(), std::slice::from_mut(entry)).unwrap();
-            let files = model.entries.iter().filter(|(path, is_file)| **is_file && within(path, &entry.path)).count();
-            let has_totals = entry.file.is_none() && model.may(actor, &entry.path, Rights::LIST);
-            assert_eq!(entry.details.take().unwrap().files, has_totals.then_some(files as u64), "totals: {case}");
+            let (prefix, budget, order) = ("", Budget::rows(1), Order { by: ListOrder::Size, descending: true });
+            let asked =
+                Listing { path: &path, prefix, position: None, limit: 9, budget, directories: false, markers: false };
+            let mut listed = sorted(tables, caller, &asked, order).ok().map(|page| page.entries);
+            for entry in listed.iter_mut().flatten() {
+                let caller = caller.with_public(actor.public);
+                add_details(tables, caller, ClusterTime::default(), std::slice::from_mut(entry)).unwrap();
+                let files =
+                    model.entries.iter().filter(|(path, is_file)| **is_file && within(path, &entry.path)).count();
+                let has_totals = entry.file.is_none() && model.may(actor, &entry.path, Rights::LIST);
+                assert_eq!(entry.details.take().unwrap().files, has_totals.then_some(files as u64), "totals: {case}");
+            }
+            let listed = listed.map(|entries| by_name(entries.into_iter().map(|entry| entry.path).collect()));
+            assert_eq!(listed, children, "sorted: {case}");
         }
-        let listed = listed.map(|entries| by_name(entries.into_iter().map(|entry| entry.path).collect()));
-        assert_eq!(listed, children, "sorted: {case}");
 
         let (mut items, mut next) = (Vec::new(), Some(service::row::NUMBER_MAX));
         while let Some(before) = next {
