@@ -36,6 +36,8 @@ pub(crate) fn render(problem: &Problem, path: &str, request_id: &str) -> String 
     // The recipients of links and the readers of public files have no account.
     let is_for_users = !is_link && !path.starts_with("/public/") && problem.code != ErrorCode::Host;
     let console = is_for_users.then_some(("/", "Open the console"));
+    let file = ["/api/v1/files/", "/api/v1/zip/"].into_iter().find_map(|route| path.strip_prefix(route));
+    let in_console = file.map_or_else(|| "/".to_owned(), |file| format!("/#/files/{file}"));
     let (title, action) = match problem.status {
         _ if problem.code == ErrorCode::SharePassword => {
             ("This link needs a password", Some((path, "Enter the password")))
@@ -43,7 +45,7 @@ pub(crate) fn render(problem: &Problem, path: &str, request_id: &str) -> String 
         _ if matches!(problem.code, ErrorCode::ShareEnded | ErrorCode::ShareNotFound) => {
             ("This link no longer works", None)
         }
-        StatusCode::UNAUTHORIZED if is_for_users => ("You are not logged in", Some(("/", "Log in"))),
+        StatusCode::UNAUTHORIZED if is_for_users => ("You are not logged in", Some((&*in_console, "Log in"))),
         StatusCode::FORBIDDEN => ("You do not have access", console),
         StatusCode::NOT_FOUND => ("Not found", console),
         StatusCode::SERVICE_UNAVAILABLE => ("DBFS is unavailable", console),

@@ -6,8 +6,9 @@
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use axum::routing::get;
 use client::access::{Share, ShareProof};
-use client::names::{Entry, ListOptions};
+use client::names::{BrowseOptions, DetailedEntry, Entry, ListOptions, ListOrder};
 use client::upload::Condition;
 use common::path::RemotePath;
 use headers::authorization::Basic;
@@ -32,7 +33,10 @@ use crate::state::Gateway;
 const COOKIE: &str = "dbfs_link";
 
 pub(super) fn routes() -> OpenApiRouter<Gateway> {
-    OpenApiRouter::new().routes(routes!(open_link)).routes(routes!(browse_link, upload_to_link))
+    OpenApiRouter::new()
+        .routes(routes!(open_link))
+        .routes(routes!(browse_link, upload_to_link))
+        .route("/s/{secret}/", get(open_link))
 }
 
 #[derive(Deserialize, IntoParams)]
@@ -73,6 +77,7 @@ struct LinkInfo {
     downloads_left: Option<u64>,
     /// One page of a directory.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     entries: Option<Page<LinkEntry>>,
 }
 
@@ -81,16 +86,19 @@ struct LinkEntry {
     name: String,
     /// `file` or `directory`.
     kind: &'static str,
+    /// For a directory, the size of all files below it. Null if unknown.
+    #[schema(required)]
     size: Option<u64>,
     modified_millis: u64,
 }
 
-impl From<Entry> for LinkEntry {
-    fn from(entry: Entry) -> Self {
+impl From<DetailedEntry> for LinkEntry {
+    fn from(DetailedEntry { entry, details, .. }: DetailedEntry) -> Self {
+        let size = if entry.is_file() { Some(entry.size()) } else { details.and_then(|details| details.size) };
         Self {
             name: entry.path.name().unwrap_or_default().to_owned(),
             kind: if entry.is_file() { "file" } else { "directory" },
-            size: entry.is_file().then(|| entry.size().get()),
+            size: size.map(|size| size.get()),
             modified_millis: entry.modified.as_millis(),
         }
     }
@@ -231,8 +239,7 @@ impl Link {
     async fn describe(&self, entry: Option<&Entry>, query: LinkQuery) -> Result<LinkInfo, Problem> {
         let (file, mut entries) = (entry.filter(|entry| entry.is_file()), None);
         if let Some(directory) = entry.filter(|entry| !entry.is_file()) {
-            let options = ListOptions { page_entries_max: Some(parse_limit(query.limit)?), ..ListOptions::default() };
-            entries = Some(Page::fetch(self.caller.list(&directory.path, options), query.page_token).await?);
+            entries = Some(self.list(&directory.path, query).await?);
         }
         Ok(LinkInfo {
             name: entry.map_or(&self.path, |entry| &entry.path).name().unwrap_or_default().to_owned(),
@@ -244,6 +251,22 @@ impl Link {
             downloads_left: self.share.max_downloads.map(|most| most.saturating_sub(self.share.downloads)),
             entries,
         })
+    }
+
+    /// Lists in natural order, or by the bytes of the names if the supernodes cannot sort the directory.
+    async fn list(&self, directory: &RemotePath, query: LinkQuery) -> Result<Page<LinkEntry>, Problem> {
+        let options = ListOptions { page_entries_max: Some(parse_limit(query.limit)?), ..ListOptions::default() };
+        let fetch =
+            |order| Page::fetch(self.caller.browse(directory, options.clone(), order), query.page_token.clone());
+        let mut sorted = BrowseOptions::default();
+        (sorted.order, sorted.details) = (Some(ListOrder::Name), true);
+        match fetch(sorted).await {
+            // A sorted listing also refuses the page token of an unsorted one.
+            Err(Problem {
+                code: ErrorCode::FeatureLevel | ErrorCode::TooManyEntries | ErrorCode::PageToken, ..
+            }) => fetch(BrowseOptions::default()).await,
+            outcome => outcome,
+        }
     }
 
     /// Removes the details that are meant for users of the installation.

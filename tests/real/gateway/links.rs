@@ -87,6 +87,8 @@ fn directory_link_is_browsed_with_its_password_and_reveals_nothing_else() {
     let second = get(&format!("?info=true&page_token={}", first["next_page_token"].as_str().unwrap()), 200).json();
     let pages = [&first, &second["entries"]].map(|page| page["items"].as_array().unwrap().len());
     assert_eq!((pages, &second["downloads_left"]), ([2, 1], &json!(3)));
+    assert_eq!([&first["items"][0]["name"], &first["items"][0]["size"]], [&json!("sub"), &json!(5)]);
+    get("/?info=true", 200);
     assert_eq!(get("/sub/?info=true", 200).json()["entries"]["items"][0]["size"], 5);
     for (rest, status) in [("/..%2Foutside", 400), ("/missing", 404), ("/a.txt/below", 404)] {
         get(rest, status);
@@ -117,6 +119,9 @@ fn owner_controls_the_links_of_a_reader_and_moves_warn_about_them() {
     let manager = web.with_key(&owner.run("key create --json --rights manage").ok().json());
     assert_eq!(manager.get("/api/v1/shares?path=/linkowner/d/f").expect(200).json()["items"][0]["id"], id);
 
+    owner.run("grant add /linkowner/d/f --user linkreader --rights read").ok();
+    assert!(owner.run("mv -n /linkowner/d/f /linkowner/f").ok().err.contains("breaks 1 grant"));
+    owner.run("grant remove /linkowner/d/f --user linkreader").ok();
     owner.run("bucket create linkother").ok();
     for line in ["mv -n /linkowner/d /linkowner/e", "mv -n --json /linkowner/d /linkother/d"] {
         let warnings = owner.run(line).ok().err;

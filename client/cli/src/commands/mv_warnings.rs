@@ -49,10 +49,9 @@ pub(super) async fn print<I: Iterator<Item = Result<(Entry, RemotePath), Failure
     moves: impl Fn() -> I,
 ) -> Result<(), Failure> {
     let sources = || moves().filter(|pair| !matches!(pair, Ok((entry, to)) if entry.path == *to));
-    let (mut ancestor, mut has_directory) = (None::<RemotePath>, false);
+    let mut ancestor = None::<RemotePath>;
     for pair in sources() {
         let (entry, _) = pair?;
-        has_directory |= !entry.is_file();
         let common = ancestor.get_or_insert_with(|| entry.path.clone());
         while !common.contains(&entry.path) {
             *common = common.parent().unwrap_or_else(RemotePath::root);
@@ -70,10 +69,8 @@ pub(super) async fn print<I: Iterator<Item = Result<(Entry, RemotePath), Failure
     for share in items_of(shares, &mut is_complete) {
         links.add(&share.path, format!("{} of {} to {}", share.id, share.user, share.path));
     }
-    if has_directory {
-        for grant in items_of(client.list_grants(&ancestor).all().await, &mut is_complete) {
-            grants.add(grant.path.as_str(), format!("{} on {}", grant.grantee, grant.path));
-        }
+    for grant in items_of(client.list_grants(&ancestor).all().await, &mut is_complete) {
+        grants.add(grant.path.as_str(), format!("{} on {}", grant.grantee, grant.path));
     }
     for pair in sources() {
         let (Entry { path, .. }, _) = pair?;
