@@ -292,6 +292,8 @@ The output of `--help` for every command. This page is generated from the code.
         fn check(command: &clap::Command, path: &str) {
             let path = format!("{path} {}", command.get_name());
             assert!(command.get_about().is_some(), "{path} has no help text");
+            let examples = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+            assert!(!examples.contains("/me/"), "{path} must use /admin, the bucket of a new installation");
             for argument in command.get_arguments() {
                 assert!(argument.get_help().is_some(), "{path} {} has no help text", argument.get_id());
             }

@@ -17,8 +17,8 @@ use crate::transfer::sync::scan::ScanOptions;
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
-  dbfs check photos /me/photos            compare by content
-  dbfs check photos /me/ --quick          compare with /me/photos by size and time
+  dbfs check photos /admin/photos    compare by content
+  dbfs check photos /admin/ --quick  compare with /admin/photos by size and time
 
 Local files are read and compared with the digests of the remote files. Only S3 multipart objects are read from the \
 servers.

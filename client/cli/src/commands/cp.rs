@@ -34,10 +34,10 @@ const REQUESTS_AT_ONCE: usize = 4;
 #[command(override_usage = "dbfs cp [OPTIONS] <SRC>... <DST>")]
 #[command(after_help = "\
 Examples:
-  dbfs cp /me/a /me/b                  /me/b is a copy of /me/a
-  dbfs cp -r /me/photos /team/         /team/photos/...
-  dbfs cp '/me/*.log' /me/logs/        copies all matches into /me/logs
-  dbfs cp --version 17 /me/a /me/old   copies an earlier version
+  dbfs cp /admin/a /admin/b                 /admin/b is a copy of /admin/a
+  dbfs cp -r /admin/photos /admin/old/      /admin/old/photos/...
+  dbfs cp '/admin/*.log' /admin/logs/       copies all matches into /admin/logs
+  dbfs cp --version 17 /admin/a /admin/old  copies an earlier version
 
 If DST ends in /, it is a directory, and each source keeps its name in it. Otherwise DST is the name of the \
 copy, even if a directory exists there. An existing file is replaced, unless it already has the same content and \

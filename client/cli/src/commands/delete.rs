@@ -35,10 +35,10 @@ const LINES_MAX: usize = 20;
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
-  dbfs delete /me/report.pdf         to the trash, or to the history
-  dbfs delete -r /me/old             a directory with all its content
-  dbfs delete '/me/logs/**/*.tmp'    lists the matches, then asks
-  dbfs delete --permanent /me/x      also removes /me/x from the trash
+  dbfs delete /admin/report.pdf       to the trash, or to the history
+  dbfs delete -r /admin/old           a directory with all its content
+  dbfs delete '/admin/logs/**/*.tmp'  lists the matches, then asks
+  dbfs delete --permanent /admin/x    also removes /admin/x from the trash
 
 A path that exists is never treated as a pattern. In scripts, use --no-glob, so that a missing path is not \
 treated as one either. `dbfs trash` lists and restores deleted files, unless the bucket's trash is off. In a \

@@ -36,11 +36,11 @@ use client::{Client, Progress};
 #[command(override_usage = "dbfs download [OPTIONS] <SRC>... <DST>")]
 #[command(after_help = "\
 Examples:
-  dbfs download /me/report.pdf .               ./report.pdf
-  dbfs download -r /me/photos backup/          backup/photos/...
-  dbfs download -r /me/photos backup           backup/...
-  dbfs download '/me/logs/**/*.gz' logs/       quote patterns
-  dbfs download --range 0-1023 /me/disk.img -  the first KiB to stdout
+  dbfs download /admin/report.pdf .               ./report.pdf
+  dbfs download -r /admin/photos backup/          backup/photos/...
+  dbfs download -r /admin/photos backup           backup/...
+  dbfs download '/admin/logs/**/*.gz' logs/       quote patterns
+  dbfs download --range 0-1023 /admin/disk.img -  the first KiB to stdout
 
 If DST ends in / or is . or .., it is a directory, and each source keeps its name in it. Otherwise DST is the \
 name of the copy, even if a directory exists there. With several sources or a pattern, DST must be a \

@@ -30,10 +30,10 @@ Sizes count the current version of each file that you may list, without replicas
 In a pipe, each line has the exact bytes, the number of files and the path, separated by tabs.
 
 Examples:
-  dbfs du /me                   each directory in /me, then the total
-  dbfs du -s /me/photos         only the total
-  dbfs du /                     each bucket that you can access
-  dbfs du -d 3 /me | sort -n    the largest directories last")]
+  dbfs du /admin                 each directory in /admin, then the total
+  dbfs du -s /admin/photos       only the total
+  dbfs du /                      each bucket that you can access
+  dbfs du -d 3 /admin | sort -n  the largest directories last")]
 pub struct Args {
     /// Remote paths, or patterns in quotes; by default, the buckets that you own
     #[arg(value_name = "PATH")]

@@ -31,11 +31,11 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
-  dbfs grant add /me/plans --group team --rights list,read
-  dbfs grant add /me/inbox --user bob --rights write
-  dbfs grant add /me/site --everyone --rights read
-  dbfs grant explain /me/plans/2027.pdf --user bob
-  dbfs grant remove /me/plans --group team
+  dbfs grant add /admin/plans --group team --rights list,read
+  dbfs grant add /admin/inbox --user bob --rights write
+  dbfs grant add /admin/site --everyone --rights read
+  dbfs grant explain /admin/plans/2027.pdf --user bob
+  dbfs grant remove /admin/plans --group team
 
 Rights (no right implies another):
   list      list and search names, also in the trash

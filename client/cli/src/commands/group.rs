@@ -18,7 +18,7 @@ use crate::output::human;
 Examples:
   dbfs group create team
   dbfs group add team ada bob
-  dbfs grant add /me/plans --group team --rights list,read")]
+  dbfs grant add /admin/plans --group team --rights list,read")]
 pub struct Args {
     #[command(subcommand)]
     verb: Verb,

@@ -29,7 +29,7 @@ const ENDPOINT_WAIT_MAX: Duration = Duration::from_secs(2);
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
-  dbfs key create --path /me/backups --rights write --expires 90d
+  dbfs key create --path /admin/backups --rights write --expires 90d
   dbfs key create --name app --id app-key --secret-stdin < app.secret
   dbfs key revoke DBFS0123456789ABCDEF
 

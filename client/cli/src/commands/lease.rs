@@ -178,7 +178,7 @@ async fn break_leases(context: &Context, target: &str, dry_run: bool) -> Result<
     let number = u64::from_str_radix(target, 16).ok();
     if remote.is_none() && number.is_none() {
         return Err(Failure::usage(format!("'{target}' is neither the id of a mount nor a path"))
-            .hint("`dbfs lease list` shows the ids; a path begins with its bucket, as in /me/project"));
+            .hint("`dbfs lease list` shows the ids; a path begins with its bucket, as in /admin/project"));
     }
     let client = context.connection(remote.as_ref().and_then(|remote| remote.profile.as_deref())).await?.client;
     let mut rows = fetch(&client).await?;

@@ -37,9 +37,9 @@ pub(crate) enum Sort {
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
-  dbfs list                 all files in the buckets that you own
-  dbfs list -l /me/photos   with size, date and owner
-  dbfs list /               the buckets that you can access")]
+  dbfs list                   all files in the buckets that you own
+  dbfs list -l /admin/photos  with size, date and owner
+  dbfs list /                 the buckets that you can access")]
 pub struct Args {
     /// A directory, a file, or a pattern in quotes
     #[arg(value_name = "PATH")]

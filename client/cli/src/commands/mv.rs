@@ -34,9 +34,9 @@ const CHECKED_ONE_BY_ONE_MAX: u64 = 64;
 #[command(override_usage = "dbfs mv [OPTIONS] <SRC>... <DST>")]
 #[command(after_help = "\
 Examples:
-  dbfs mv /me/a /me/b              /me/a becomes /me/b
-  dbfs mv /me/a /me/old/           /me/a becomes /me/old/a
-  dbfs mv '/me/*.log' /me/logs/    moves all matches into /me/logs
+  dbfs mv /admin/a /admin/b            /admin/a becomes /admin/b
+  dbfs mv /admin/a /admin/old/         /admin/a becomes /admin/old/a
+  dbfs mv '/admin/*.log' /admin/logs/  moves all matches into /admin/logs
 
 If DST ends in /, it is a directory, and each source keeps its name in it. Otherwise DST is the new name of \
 the source, even if a directory exists there. All moves are checked before the first one starts.

@@ -28,10 +28,10 @@ use crate::transfer::remote::Remote;
     subcommand_negates_reqs = true,
     after_help = "\
 Examples:
-  dbfs share /me/report.pdf --expires 1d --max-downloads 3
-  dbfs share /me/inbox --upload
-  dbfs share list /me
-  dbfs share revoke /me/report.pdf
+  dbfs share /admin/report.pdf --expires 1d --max-downloads 3
+  dbfs share /admin/inbox --upload
+  dbfs share list /admin
+  dbfs share revoke /admin/report.pdf
 
 A gateway serves the link. It ends permanently when its file or directory is deleted or moved, or when you lose the \
 rights that it gives."

@@ -36,7 +36,7 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
             revoke_path(context, args.id.parse()?, &args).await
         }
         None => Err(Failure::of(ErrorCode::ShareNotFound, "nothing was revoked: expected a link's id, URL or path")
-            .hint("a path begins with its bucket, as in /me/report.pdf; `dbfs share list /` shows the ids")),
+            .hint("a path begins with its bucket, as in /admin/report.pdf; `dbfs share list /` shows the ids")),
     }
 }
 

@@ -32,9 +32,9 @@ use crate::transfer::sync::scan::ScanOptions;
 #[command(group = clap::ArgGroup::new("direction").required(true))]
 #[command(after_help = "\
 Examples:
-  dbfs sync photos /me/photos --up               upload new and changed files
-  dbfs sync /me/photos photos --down --delete    also delete local files that /me/photos lacks
-  dbfs sync photos /me/ --up -n                  print the changes to /me/photos
+  dbfs sync photos /admin/photos --up             upload new and changed files
+  dbfs sync /admin/photos photos --down --delete  also delete local files that /admin/photos lacks
+  dbfs sync photos /admin/ --up -n                print the changes to /admin/photos
 
 If DST ends in / or is . or .., the source keeps its name in it. Otherwise DST is the mirror itself.
 

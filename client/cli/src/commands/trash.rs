@@ -34,13 +34,13 @@ const SHOWN_MAX: usize = 20;
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
-  dbfs trash list                       your own trash, newest first
-  dbfs trash list -r /me/old            the content of a deleted directory
-  dbfs trash restore /me/report.pdf     the newest item of this path
-  dbfs trash restore '/me/logs/**'      a pattern in quotes
-  dbfs trash restore 42 --to /me/old    by the ID that the list shows
-  dbfs trash empty /me/logs             frees the space permanently
-  dbfs trash empty 42                   only this item
+  dbfs trash list                        your own trash, newest first
+  dbfs trash list -r /admin/old          the content of a deleted directory
+  dbfs trash restore /admin/report.pdf   the newest item of this path
+  dbfs trash restore '/admin/logs/**'    a pattern in quotes
+  dbfs trash restore 42 --to /admin/old  by the ID that the list shows
+  dbfs trash empty /admin/logs           frees the space permanently
+  dbfs trash empty 42                    only this item
 
 A path or pattern can also name something inside a deleted directory. An ID always means the whole item.
 

@@ -42,10 +42,10 @@ use client::{Client, Progress};
 #[command(override_usage = "dbfs upload [OPTIONS] <SRC>... <DST>")]
 #[command(after_help = "\
 Examples:
-  dbfs upload report.pdf /me/reports/          /me/reports/report.pdf
-  dbfs upload -r photos /me/                   /me/photos/...
-  dbfs upload -r photos /me/pictures           /me/pictures/...
-  tar c src | dbfs upload - /me/src.tar        from stdin
+  dbfs upload report.pdf /admin/reports/    /admin/reports/report.pdf
+  dbfs upload -r photos /admin/             /admin/photos/...
+  dbfs upload -r photos /admin/pictures     /admin/pictures/...
+  tar c src | dbfs upload - /admin/src.tar  from stdin
 
 If DST ends in /, it is a directory, and each source keeps its name in it. Otherwise DST is the name of the \
 copy, even if a directory exists there, so repeating the command gives the same result. With several sources, \

@@ -21,10 +21,10 @@ use client::versions::{FileVersion, Versioning};
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
-  dbfs bucket set me --versioning on           keep the history of every file in /me
-  dbfs versions list /me/report.pdf
-  dbfs versions restore /me/report.pdf         undoes the last update or deletion
-  dbfs versions restore /me/report.pdf 17      makes a copy of version 17 the current version
+  dbfs bucket set admin --versioning on       keep the history of every file in /admin
+  dbfs versions list /admin/report.pdf
+  dbfs versions restore /admin/report.pdf     undoes the last update or deletion
+  dbfs versions restore /admin/report.pdf 17  makes a copy of version 17 the current version
 
 `dbfs download --version` and `dbfs cp --version` read an earlier version. In a bucket without versioning, replaced \
 and deleted files are in `dbfs trash`.")]

@@ -20,13 +20,13 @@ use filter::{Filter, MetadataFilter, NameFilter};
     override_usage = "dbfs search [OPTIONS] [PATH] <PATTERN>",
     after_help = "\
 Examples:
-  dbfs search /me '*' --size 0            empty files
-  dbfs search invoice                     names that contain the word
-  dbfs search /me '*.mov' --size +1G      large videos below /me
-  dbfs search /me '**/raw/*' --newer 7d   with a slash: matches the path
-  dbfs search /me 'target/'               files in directories of this name
-  dbfs search -iwd 'report 2026'          files and directories with both words, in any case
-  dbfs search -i --regex '[.]jpe?g$'      .jpg, .JPG, .jpeg and so on
+  dbfs search /admin '*' --size 0           empty files
+  dbfs search invoice                       names that contain the word
+  dbfs search /admin '*.mov' --size +1G     large videos below /admin
+  dbfs search /admin '**/raw/*' --newer 7d  with a slash: matches the path
+  dbfs search /admin 'target/'              files in directories of this name
+  dbfs search -iwd 'report 2026'            files and directories with both words, in any case
+  dbfs search -i --regex '[.]jpe?g$'        .jpg, .JPG, .jpeg and so on
   dbfs search '*' --meta state=draft --older 90d
   dbfs search '*.tmp' -0 | xargs -0 dbfs delete --no-glob"
 )]
