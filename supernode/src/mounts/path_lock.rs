@@ -34,10 +34,10 @@ pub(super) fn conflicting(
     if level_of_tables(tables)? < levels::PATH_LOCKS {
         return Ok(found);
     }
-    let mut add = |condition: &str, path: &str| {
+    let mut add = |reach: &str, path: &str| {
         let query = format!(
             "SELECT mounts.* FROM path_locks CROSS JOIN mounts USING (mount_id)
-             WHERE {condition} AND expires_millis > ?2 AND NOT (is_shared AND ?3) ORDER BY path, mount_id LIMIT ?4"
+             WHERE {reach} AND expires_millis > ?2 AND NOT (is_shared AND ?3) ORDER BY path, mount_id LIMIT ?4"
         );
         let room = sql((limit - found.len()) as u64);
         row::all::<Mount>(tables, &query, (path, sql(now), claim.is_shared, room)).map(|more| found.extend(more))

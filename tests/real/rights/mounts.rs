@@ -84,6 +84,13 @@ impl Mounts {
                 client.register(caller.request(register(OWN, Step::End, "/"))).await.unwrap();
                 Ok(())
             }
+            "Register for a WebDAV lock" => {
+                let mut request = register(OWN, Step::Begin, "/owner/file");
+                request.mount.as_mut().unwrap().lock = Some(mounts::PathLock::default());
+                client.register(caller.request(request)).await?;
+                client.register(caller.request(register(OWN, Step::End, "/"))).await.unwrap();
+                Ok(())
+            }
             "BreakLease" => {
                 client.register(caller.request(register(OWN, Step::Begin, "/"))).await?;
                 client.break_lease(break_lease(OWN)).await.map(drop)

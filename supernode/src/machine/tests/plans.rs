@@ -55,7 +55,8 @@ fn no_statement_scans_an_unbounded_table() {
     schema::create_at(&tables, levels::LATEST).unwrap();
     tables.execute_batch(crate::backups::recovery::DIGEST_INDEX).unwrap();
     tables.execute_batch(crate::search::index::TABLES).unwrap();
-    let variants: [(&str, &[&str]); 1] = [("operator", &[">", ">="])];
+    let variants: [(&str, &[&str]); 2] =
+        [("operator", &[">", ">="]), ("reach", &["path = ?1 AND is_deep", "path > ?1 || '/' AND path < ?1 || '0'"])];
     let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     let all = statements(&sources, &variants);
     assert!(all.len() > 70, "only {} statements were found", all.len());

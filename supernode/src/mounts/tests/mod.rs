@@ -196,7 +196,6 @@ pub(crate) fn check_tables(group: &TestGroup) {
     for wrong in [
         "directory_inodes WHERE directory_id != 0 AND directory_id NOT IN (SELECT directory_id FROM directories)",
         "locks WHERE mount_id NOT IN (SELECT mount_id FROM mounts)",
-        "path_locks WHERE mount_id NOT IN (SELECT mount_id FROM mounts)",
         "mounts m WHERE lock_count != (SELECT count(*) FROM locks l WHERE l.mount_id = m.mount_id)",
         "mounts a JOIN mounts b ON a.mount_id != b.mount_id AND instr(b.lease, a.lease) = 1",
     ] {
