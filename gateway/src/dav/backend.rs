@@ -25,7 +25,7 @@ use parking_lot::Mutex;
 use proto::error::ErrorCode;
 use proto::mounts::v1::Space;
 
-use super::dead_properties::{self, Edit};
+use super::dead_properties::{self, Edit, WINDOWS};
 use super::locks::Lock;
 use super::metadata::Metadata;
 use super::target::Target;
@@ -48,16 +48,18 @@ pub(super) struct Shared {
 pub(super) struct Known {
     pub(super) locks: Vec<Lock>,
     pub(super) space: Option<Space>,
-    /// The request names the properties that it wants.
-    pub(super) is_selective: bool,
+    /// The properties that the request names; `None` if it wants all.
+    pub(super) selection: Option<Vec<DavProp>>,
+    /// The request wants no values.
+    pub(super) wants_names: bool,
 }
 
 #[derive(Default)]
 pub(super) struct State {
     /// The dead properties of the entry that the library has read last.
     properties: BTreeMap<String, String>,
-    /// The requested dead properties that this entry lacks. The library omits them.
-    pub(super) missing: Vec<DavProp>,
+    /// Whether that entry is a file.
+    is_file: bool,
     /// The changes of a PROPPATCH, which are not stored yet.
     pub(super) edit: Edit,
     /// The lock that a LOCK has taken.
@@ -108,9 +110,25 @@ impl Backend {
 
     /// A missing target appears as an empty file, which LOCK creates afterwards.
     fn describe(&self, entry: Option<&Entry>) -> FsFuture<'static, Box<dyn DavMetaData>> {
-        self.0.state.lock().properties = entry.map(dead_properties::stored).unwrap_or_default();
+        let mut state = self.0.state.lock();
+        state.properties = entry.map(dead_properties::stored).unwrap_or_default();
+        state.is_file = entry.is_some_and(Entry::is_file);
         let metadata = entry.map(|entry| Metadata::new(entry, self.used_bytes().unwrap_or_default().0));
         ready(Ok(Box::new(metadata.unwrap_or_default()) as Box<dyn DavMetaData>)).boxed()
+    }
+
+    /// The requested properties that the entry which the library has read last lacks. The library omits them.
+    pub(super) fn missing(&self) -> Vec<&DavProp> {
+        let state = self.0.state.lock();
+        let exists = |property: &DavProp| match (property.namespace.as_deref().unwrap_or_default(), &*property.name) {
+            ("DAV:", "creationdate" | "getlastmodified" | "getcontenttype" | "resourcetype") => true,
+            ("DAV:", "lockdiscovery" | "supportedlock") => true,
+            ("DAV:", "getcontentlength" | "getetag") => state.is_file,
+            ("DAV:", "quota-used-bytes" | "quota-available-bytes") => self.0.known.space.is_some(),
+            (WINDOWS, "Win32CreationTime" | "Win32LastModifiedTime" | "Win32FileAttributes") => true,
+            _ => state.properties.contains_key(&dead_properties::key(property)),
+        };
+        self.0.known.selection.iter().flatten().filter(|property| !exists(property)).collect()
     }
 
     async fn next_page(self, mut pages: Pages) -> Option<(Vec<Entry>, (Self, Pages))> {
@@ -162,15 +180,15 @@ impl DavFileSystem for Backend {
 
     fn get_props<'a>(&'a self, _: &'a DavPath, _: bool) -> FsFuture<'a, Vec<DavProp>> {
         let state = self.0.state.lock();
-        let values = state.properties.values().filter(|_| !self.0.known.is_selective);
-        ready(Ok(values.filter_map(|value| dead_properties::parse(value)).collect())).boxed()
+        let Known { selection, wants_names, .. } = &self.0.known;
+        let all = state.properties.values().filter(|_| selection.is_none()).filter_map(|it| dead_properties::parse(it));
+        ready(Ok(all.map(|it| if *wants_names { DavProp { xml: None, ..it } } else { it }).collect())).boxed()
     }
 
     fn get_prop<'a>(&'a self, _: &'a DavPath, property: DavProp) -> FsFuture<'a, Vec<u8>> {
-        let mut state = self.0.state.lock();
+        let state = self.0.state.lock();
         let stored = state.properties.get(&dead_properties::key(&property));
         let found = stored.and_then(|value| dead_properties::parse(value)?.xml);
-        state.missing.extend(found.is_none().then_some(property));
         ready(found.ok_or(FsError::NotFound)).boxed()
     }
 

@@ -21,6 +21,9 @@ use super::xml;
 use crate::auth::Caller;
 use crate::problem::Problem;
 
+/// The namespace of the properties of Windows.
+pub(super) const WINDOWS: &str = "urn:schemas-microsoft-com:";
+
 /// New values by metadata key. `None` removes the key.
 pub(super) type Edit = BTreeMap<String, Option<String>>;
 
@@ -35,15 +38,18 @@ pub(super) fn stored(entry: &Entry) -> BTreeMap<String, String> {
     properties.map(|(key, value)| (key.clone(), value.clone())).collect()
 }
 
+pub(super) fn name_of(Element { name, prefix, namespace, .. }: &Element) -> DavProp {
+    DavProp { name: name.clone(), prefix: prefix.clone(), namespace: namespace.clone(), xml: None }
+}
+
 pub(super) fn parse(value: &str) -> Option<DavProp> {
-    let Element { name, prefix, namespace, .. } = xml::parse(value.as_bytes()).ok()?;
-    Some(DavProp { name, prefix, namespace, xml: Some(value.into()) })
+    Some(DavProp { xml: Some(value.into()), ..name_of(&xml::parse(value.as_bytes()).ok()?) })
 }
 
 /// The modification time that Windows sets in the body of a PROPPATCH, in nanoseconds since 1970.
 pub(super) fn windows_time(update: &Element) -> Option<i64> {
     let sets = xml::children(update).filter(|instruction| instruction.name == "set");
-    let name = ("Win32LastModifiedTime", "urn:schemas-microsoft-com:");
+    let name = ("Win32LastModifiedTime", WINDOWS);
     let text = sets.flat_map(xml::children).find_map(|properties| properties.get_child(name))?.get_text()?;
     let date = Date::decode(&mut [HeaderValue::from_str(text.trim()).ok()?].iter()).ok()?;
     SystemTime::from(date).duration_since(SystemTime::UNIX_EPOCH).ok()?.as_nanos().try_into().ok()

@@ -60,7 +60,11 @@ pub(super) async fn find_properties(target: Target, body: RequestBody) -> Result
     let Document { bytes, root, memory } = Document::read(&target, body).await?;
     let selection = root.as_ref().and_then(|root| root.get_child("prop"));
     let names = |start| selection.is_some_and(|it| xml::children(it).any(|wanted| wanted.name.starts_with(start)));
-    let mut known = Known { is_selective: selection.is_some(), ..Known::default() };
+    let mut known = Known {
+        selection: selection.map(|it| xml::children(it).map(dead_properties::name_of).collect()),
+        wants_names: root.as_ref().is_some_and(|root| root.get_child("propname").is_some()),
+        ..Known::default()
+    };
     if selection.is_none() || names("lockdiscovery") {
         known.locks = locks::find(&target.caller, &target.path, depth == "1").await?;
     }
@@ -90,7 +94,7 @@ async fn relay(backend: Backend, mut listing: dav_server::body::Body, mut pipe: 
     let mut buffer = Vec::new();
     while let Some(piece) = listing.try_next().await.map_err(Problem::internal)? {
         backend.check()?;
-        let missing = take(&mut backend.0.state.lock().missing);
+        let missing = backend.missing();
         match piece.strip_suffix(RESPONSE_END).filter(|_| !missing.is_empty()) {
             Some(start) => buffer.extend([start, not_found(&missing).as_bytes(), RESPONSE_END].concat()),
             None => buffer.extend_from_slice(&piece),
@@ -102,8 +106,8 @@ async fn relay(backend: Backend, mut listing: dav_server::body::Body, mut pipe: 
     pipe.write_all(&buffer).await.map_err(Problem::internal)
 }
 
-fn not_found(properties: &[DavProp]) -> String {
-    let element = |it: &DavProp| match it.namespace.as_deref() {
+fn not_found(properties: &[&DavProp]) -> String {
+    let element = |it: &&DavProp| match it.namespace.as_deref() {
         Some(namespace) => format!("<N:{} xmlns:N=\"{}\"/>", it.name, escape(namespace)),
         None => format!("<{}/>", it.name),
     };

@@ -147,6 +147,11 @@ fn locks_and_properties_hold_across_gateways() {
     for expected in [">blue<", "14 Jul 2017", "mailto:ann", tag.as_str()] {
         assert!(properties.contains(expected), "{expected}: {properties}");
     }
+    let wanted = r#"<propfind xmlns="DAV:"><prop><getetag/><unknown/></prop></propfind>"#;
+    let selected = web.send("PROPFIND", file, wanted).expect(207).text();
+    let (found, missing) = selected.split_once("200 OK").unwrap();
+    assert!(found.contains(&tag) && missing.contains("unknown") && !missing.contains("getetag"), "{selected}");
+    assert!(!selected.contains("blue"), "{selected}");
     holder.send("PUT", file, "second").expect(204);
     assert!(web.send("PROPFIND", file, "").text().contains(">blue<"));
     web.send("PUT", "/dav/dav-office/temporary", "third").expect(201);
