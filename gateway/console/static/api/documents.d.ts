@@ -8,6 +8,7 @@ export interface components {
             access_key_id: string;
             created_millis: number;
             expires_in_millis: number | null;
+            last_used_millis: number | null;
             name: string;
             path: string;
             rights: components["schemas"]["Right"][];
@@ -114,6 +115,11 @@ export interface components {
             second: string;
         };
         Content: string;
+        Copied: {
+            bytes: number;
+            files: number;
+            path: string;
+        };
         CreatedKey: components["schemas"]["AccessKey"] & {
             secret_access_key: string;
         };
@@ -144,6 +150,7 @@ export interface components {
         };
         Entry: {
             clusters?: string[];
+            details?: components["schemas"]["EntryDetails"];
             digest?: string;
             kind: components["schemas"]["EntryKind"];
             lost?: boolean;
@@ -155,6 +162,13 @@ export interface components {
             path: string;
             size?: number;
             version?: number;
+        };
+        EntryDetails: {
+            bytes?: number;
+            files?: number;
+            granted: boolean;
+            linked: boolean;
+            rights: components["schemas"]["Right"][];
         };
         EntryKind: "file" | "directory" | "bucket";
         Explanation: {
@@ -219,8 +233,10 @@ export interface components {
         LinkInfo: {
             content_type?: string | null;
             downloads_left?: number | null;
+            entries?: components["schemas"]["Page_LinkEntry"];
             expires_in_millis: number;
             kind: string;
+            link_name: string;
             name: string;
             size?: number | null;
         };
@@ -236,6 +252,7 @@ export interface components {
             remove?: string[];
         };
         Move: {
+            between_buckets?: boolean;
             from: string;
             replace?: boolean;
             to: string;
@@ -267,6 +284,11 @@ export interface components {
             trash_strict?: boolean | null;
             versioning?: components["schemas"]["Versioning"] | null;
         };
+        NewCopy: {
+            from: string;
+            replace?: boolean;
+            to: string;
+        };
         NewDirectory: {
             path: string;
         };
@@ -285,6 +307,7 @@ export interface components {
         NewShare: {
             expires_in_millis?: number | null;
             max_downloads?: number | null;
+            password?: string | null;
             path: string;
             upload?: boolean;
         };
@@ -310,12 +333,14 @@ export interface components {
                 access_key_id: string;
                 created_millis: number;
                 expires_in_millis: number | null;
+                last_used_millis: number | null;
                 name: string;
                 path: string;
                 rights: components["schemas"]["Right"][];
                 user: string;
             }[];
             next_page_token: string | null;
+            total?: number;
         };
         Page_AuditRecord: {
             items: {
@@ -332,6 +357,7 @@ export interface components {
                 user: string;
             }[];
             next_page_token: string | null;
+            total?: number;
         };
         Page_Bucket: {
             items: {
@@ -361,10 +387,12 @@ export interface components {
                 versioning: components["schemas"]["Versioning"];
             }[];
             next_page_token: string | null;
+            total?: number;
         };
         Page_Entry: {
             items: {
                 clusters?: string[];
+                details?: components["schemas"]["EntryDetails"];
                 digest?: string;
                 kind: components["schemas"]["EntryKind"];
                 lost?: boolean;
@@ -378,6 +406,7 @@ export interface components {
                 version?: number;
             }[];
             next_page_token: string | null;
+            total?: number;
         };
         Page_Grant: {
             items: {
@@ -389,6 +418,7 @@ export interface components {
                 user?: string;
             }[];
             next_page_token: string | null;
+            total?: number;
         };
         Page_Group: {
             items: {
@@ -396,6 +426,17 @@ export interface components {
                 name: string;
             }[];
             next_page_token: string | null;
+            total?: number;
+        };
+        Page_LinkEntry: {
+            items: {
+                kind: string;
+                modified_millis: number;
+                name: string;
+                size: number | null;
+            }[];
+            next_page_token: string | null;
+            total?: number;
         };
         Page_PublicEntry: {
             items: {
@@ -405,6 +446,7 @@ export interface components {
                 size?: number | null;
             }[];
             next_page_token: string | null;
+            total?: number;
         };
         Page_Share: {
             items: {
@@ -412,6 +454,7 @@ export interface components {
                 directory: boolean;
                 downloads: number;
                 expires_in_millis: number;
+                has_password: boolean;
                 id: string;
                 max_downloads: number | null;
                 path: string;
@@ -419,6 +462,7 @@ export interface components {
                 user: string;
             }[];
             next_page_token: string | null;
+            total?: number;
         };
         Page_Store: {
             items: {
@@ -435,6 +479,7 @@ export interface components {
                 state: components["schemas"]["StoreState"];
             }[];
             next_page_token: string | null;
+            total?: number;
         };
         Page_TrashItem: {
             items: {
@@ -449,6 +494,7 @@ export interface components {
                 version?: number;
             }[];
             next_page_token: string | null;
+            total?: number;
         };
         Page_User: {
             items: {
@@ -459,9 +505,11 @@ export interface components {
                 name: string;
                 quota_bytes: number | null;
                 role: components["schemas"]["UserRole"];
+                single_sign_on?: boolean | null;
                 used_bytes: number;
             }[];
             next_page_token: string | null;
+            total?: number;
         };
         Page_Version: {
             items: {
@@ -478,6 +526,7 @@ export interface components {
                 version: number;
             }[];
             next_page_token: string | null;
+            total?: number;
         };
         Placement: components["schemas"]["Entry"] & {
             chunk_bytes: number;
@@ -561,8 +610,11 @@ export interface components {
         Session: {
             expires_in_millis?: number | null;
             role: string;
+            s3_url?: string | null;
+            single_sign_on: boolean;
             token?: string | null;
             user: string;
+            webdav_url: string;
         };
         Shard: {
             bytes: number;
@@ -584,11 +636,15 @@ export interface components {
             directory: boolean;
             downloads: number;
             expires_in_millis: number;
+            has_password: boolean;
             id: string;
             max_downloads: number | null;
             path: string;
             upload: boolean;
             user: string;
+        };
+        Sso: {
+            provider?: string | null;
         };
         Status: {
             buckets_with_one_copy: number;
@@ -668,9 +724,11 @@ export interface components {
             name: string;
             quota_bytes: number | null;
             role: components["schemas"]["UserRole"];
+            single_sign_on?: boolean | null;
             used_bytes: number;
         };
         UserChange: {
+            current_password?: string | null;
             enabled?: boolean | null;
             password?: string | null;
             quota_bytes?: number | null;
@@ -713,12 +771,14 @@ export type Chunk = components['schemas']['Chunk'];
 export type Cluster = components['schemas']['Cluster'];
 export type ClusterLink = components['schemas']['ClusterLink'];
 export type Content = components['schemas']['Content'];
+export type Copied = components['schemas']['Copied'];
 export type CreatedKey = components['schemas']['CreatedKey'];
 export type CreatedShare = components['schemas']['CreatedShare'];
 export type Credentials = components['schemas']['Credentials'];
 export type Disk = components['schemas']['Disk'];
 export type Emptied = components['schemas']['Emptied'];
 export type Entry = components['schemas']['Entry'];
+export type EntryDetails = components['schemas']['EntryDetails'];
 export type EntryKind = components['schemas']['EntryKind'];
 export type Explanation = components['schemas']['Explanation'];
 export type Finding = components['schemas']['Finding'];
@@ -735,6 +795,7 @@ export type MembersChange = components['schemas']['MembersChange'];
 export type Move = components['schemas']['Move'];
 export type NamesGroup = components['schemas']['NamesGroup'];
 export type NewBucket = components['schemas']['NewBucket'];
+export type NewCopy = components['schemas']['NewCopy'];
 export type NewDirectory = components['schemas']['NewDirectory'];
 export type NewGroup = components['schemas']['NewGroup'];
 export type NewKey = components['schemas']['NewKey'];
@@ -749,6 +810,7 @@ export type PageBucket = components['schemas']['Page_Bucket'];
 export type PageEntry = components['schemas']['Page_Entry'];
 export type PageGrant = components['schemas']['Page_Grant'];
 export type PageGroup = components['schemas']['Page_Group'];
+export type PageLinkEntry = components['schemas']['Page_LinkEntry'];
 export type PagePublicEntry = components['schemas']['Page_PublicEntry'];
 export type PageShare = components['schemas']['Page_Share'];
 export type PageStore = components['schemas']['Page_Store'];
@@ -773,6 +835,7 @@ export type Shard = components['schemas']['Shard'];
 export type ShardReplica = components['schemas']['ShardReplica'];
 export type ShardReplicaState = components['schemas']['ShardReplicaState'];
 export type Share = components['schemas']['Share'];
+export type Sso = components['schemas']['Sso'];
 export type Status = components['schemas']['Status'];
 export type StorageNode = components['schemas']['StorageNode'];
 export type Store = components['schemas']['Store'];
