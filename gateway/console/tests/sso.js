@@ -51,7 +51,7 @@ scenario("the provider creates a user and sets their groups and role, also after
   await expectRefusal(page, account, /account is disabled/);
   await checkAccessibility(page);
   const { items } = await get(admin, "audit?user=admin-2&action=login");
-  assert.deepEqual(new Set(items.map(({ denied }) => denied)), new Set([true, false]));
+  assert.deepEqual(new Set(items.map(({ outcome }) => outcome)), new Set(["ok", "denied"]));
 });
 
 scenario("expired, unsigned, replayed and foreign tokens are refused, and passwords always work", async (admin) => {

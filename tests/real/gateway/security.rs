@@ -25,6 +25,10 @@ fn other_sites_and_uploaded_pages_cannot_act_as_the_user() {
     let (victim, file) = (console.with("cookie", cookie), "/api/v1/files/victim/%22%3B%C3%A4.html");
     site.anonymous(0).with("cookie", cookie).send("PUT", file, "").expect(403);
     victim.with("origin", "null").send("PUT", file, "").expect(403);
+    for change in [json!({"password": "taken over"}), json!({"password": "taken over", "current_password": "guess"})] {
+        let refused = victim.send("PATCH", "/api/v1/users/victim", change.to_string()).expect(403);
+        assert_eq!(refused.json()["code"], "E_LOGIN");
+    }
 
     for declared in
         ["", "TEXT/HTML", "image/svg+xml", "text/xml", "application/pdf;a=\"b\",text/html", "text/javascript"]
