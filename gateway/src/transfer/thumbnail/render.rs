@@ -23,6 +23,8 @@ const PIXELS_MAX: u64 = 200_000_000;
 const ROW_BYTES: u64 = 256;
 /// The memory for the compressed metadata of a PNG.
 const METADATA_BYTES_MAX: u64 = 8 << 20;
+/// The memory for the Huffman tables that one byte of a lossless WebP can define, whatever the image's size.
+const TABLE_BYTES: u64 = 512;
 const JPEG_QUALITY: u8 = 82;
 
 #[derive(Clone)]
@@ -133,7 +135,7 @@ fn decode(file: &[u8], format: ImageFormat, memory_bytes: u64) -> Result<(Dynami
 /// The memory that the WebP decoder needs besides its output. The decoder has no limit of its own, and trusts the
 /// lengths of chunks and the dimensions of a lossy frame. Returns `None` if those are wrong.
 fn webp_buffer_bytes(file: &[u8], pixels: u64) -> Option<u64> {
-    let (mut rest, mut frame, mut alpha, mut canvas) = (file.get(12..)?, 0, 0, 0);
+    let (mut rest, mut frame, mut alpha, mut canvas, mut lossless) = (file.get(12..)?, 0, 0, 0, 0);
     while let Some((&[a, b, c, d, length @ ..], after)) = rest.split_first_chunk::<8>() {
         let mut length = u32::from_le_bytes(length) as usize;
         let chunk = after.get(..length)?;
@@ -143,15 +145,15 @@ fn webp_buffer_bytes(file: &[u8], pixels: u64) -> Option<u64> {
                 let [width, height] = [[w0, w1], [h0, h1]].map(|side| u64::from(u16::from_le_bytes(side) & 0x3fff));
                 frame = (width * height <= pixels).then_some(frame.max(2))?;
             }
-            b"VP8L" => frame = 5,
-            b"ALPH" => alpha = 5,
+            b"VP8L" => (frame, lossless) = (5, lossless.max(length)),
+            b"ALPH" => (alpha, lossless) = (5, lossless.max(length)),
             // The chunks of a frame follow its header.
             b"ANMF" => (canvas, length) = (8, 16),
             _ => {}
         }
         rest = after.get(length + length % 2..).unwrap_or_default();
     }
-    Some(pixels.saturating_mul(frame + alpha + canvas))
+    Some(pixels.saturating_mul(frame + alpha + canvas).saturating_add(TABLE_BYTES * lossless as u64))
 }
 
 #[cfg(test)]
@@ -224,12 +226,13 @@ mod tests {
         let lossy =
             |side: u8| [b"RIFF\0\0\0\0WEBPVP8 \x0a\0\0\0\0\0\0\x9d\x01\x2a".as_slice(), &[side, 0, side, 0]].concat();
         assert_eq!([10, 11].map(|side| webp_buffer_bytes(&lossy(side), 100)), [Some(200), None]);
+        assert_eq!(webp_buffer_bytes(b"RIFF\0\0\0\0WEBPVP8L\x02\0\0\0..", 1), Some(5 + 2 * TABLE_BYTES));
         assert_eq!(render(b"<svg/>", 1 << 20).err(), Some(Refusal::NotAnImage));
     }
 
     #[test]
     fn fuzz_images() {
         let examples = FORMATS.map(|format| encode(format, (12, 9), 0));
-        run(&[Target::parser("image", examples, |file| render(file, 100_000).is_ok())]);
+        run(&[Target::parser("image", examples, |file| render(file, 200_000).is_ok())]);
     }
 }
