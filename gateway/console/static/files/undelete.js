@@ -24,10 +24,10 @@ export async function prepareUndelete({ path, kind, details }, bucket, version) 
   const start = Date.now();
   /** @param {string} path */
   async function restoreFile(path) {
-    if (versioning !== "on" && (await restoreFromTrash(path, start))) return;
+    if (versioning !== "on" && (await restoreFromTrash(path, start, version))) return;
     if (versioning === "off") throw new Error("It is no longer in the trash.");
     await send("POST", "versions/restore", { path, version }).catch(async (error) => {
-      if (!hasStatus(error, 404) || !(await restoreFromTrash(path, start))) throw error;
+      if (!hasStatus(error, 404) || !(await restoreFromTrash(path, start, version))) throw error;
     });
   }
   if (kind === "file") return () => restoreFile(path);
@@ -52,14 +52,18 @@ export async function prepareUndelete({ path, kind, details }, bucket, version) 
   };
 }
 
-/** Returns false if nothing has left exactly this path since `start`. @param {string} path @param {number} start */
-async function restoreFromTrash(path, start) {
+/**
+ * Returns false if nothing has left exactly this path since `start`.
+ * @param {string} path @param {number} start @param {number} [version] Default: the item that left last.
+ */
+async function restoreFromTrash(path, start, version) {
   /** @type {Pages<TrashItem>} */
   const pages = pagesOf("trash", { path });
   /** @param {TrashItem} item */
   const isRecent = (item) => item.trashed_ago_millis <= Date.now() - start + CLOCK_SLACK_MILLIS;
   while (!pages.isComplete && pages.items.every(isRecent)) await pages.load();
-  const item = pages.items.find((item) => item.path === path && !item.inside && isRecent(item));
+  const items = pages.items.filter((item) => item.path === path && !item.inside && isRecent(item));
+  const item = items.find((item) => version === undefined || item.version === version);
   if (item) await send("POST", "trash/restore", { id: item.id });
   return item !== undefined;
 }
