@@ -27,6 +27,8 @@ export function listenToPointer(listing) {
       const entry = selection.entries[index];
       if (entry && !isIn(event, ".menu")) handle(event, index, entry);
     });
+  /** A double click on a folder's name ends in the next listing, which must ignore it. */
+  let clicked = -1;
   onRow("focusin", (_, index) => (selection.cursor = index));
   onRow("click", (event, index, entry) => {
     if (isIn(event, ".button")) return;
@@ -36,14 +38,11 @@ export function listenToPointer(listing) {
     if (!isIn(event, "input")) rows.focus(index, false);
     if (event.shiftKey) selection.extend(index, isBox || isToggle);
     else if (isBox || isToggle || (isTap && selection.paths.size > 0)) selection.toggle(index);
-    else if (isTap || isIn(event, ".name")) listing.open(entry);
+    else if (event.detail > 1 && clicked !== index) return;
+    else if (event.detail > 1 || isTap || isIn(event, ".name")) listing.open(entry);
     else selection.only(index);
+    clicked = isIn(event, ".name") ? -1 : index;
   });
-  onRow(
-    "dblclick",
-    (event, _, entry) =>
-      isIn(event, ".button, .box, .name") || event.ctrlKey || event.metaKey || event.shiftKey || listing.open(entry),
-  );
   onRow("dragstart", (event, _, entry) => startDrag(event, selection.around(entry)));
   element.addEventListener("click", (event) => event.target === rows.viewport && selection.set([]));
   element.addEventListener("contextmenu", (event) => {
