@@ -10,4 +10,5 @@ import "./viewing.js";
 import "./versions.js";
 import "./links.js";
 import "./access.js";
+import "./team.js";
 import "./pages.js";
