@@ -37,7 +37,8 @@ pub(super) fn conflicting(
     let mut add = |reach: &str, path: &str| {
         let query = format!(
             "SELECT mounts.* FROM path_locks CROSS JOIN mounts USING (mount_id)
-             WHERE {reach} AND expires_millis > ?2 AND NOT (is_shared AND ?3) ORDER BY path, mount_id LIMIT ?4"
+             WHERE {reach} AND expires_millis > ?2 AND NOT (is_shared AND ?3)
+             ORDER BY path, path_locks.mount_id LIMIT ?4"
         );
         let room = sql((limit - found.len()) as u64);
         row::all::<Mount>(tables, &query, (path, sql(now), claim.is_shared, room)).map(|more| found.extend(more))
