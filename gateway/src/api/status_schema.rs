@@ -5,7 +5,7 @@
 
 use utoipa::ToSchema;
 
-/// The document of `dbfs status --json`, with `findings` and `supernodes`. The manual's JSON reference lists all fields.
+/// The document of `dbfs status --json`, with `findings` and `supernodes`. The JSON reference lists all fields.
 #[derive(ToSchema)]
 pub(super) struct Status {
     health: Health,
