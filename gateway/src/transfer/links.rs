@@ -218,6 +218,7 @@ impl Link {
     }
 
     async fn read(&self, name: &str, query: LinkQuery, request: &Parts) -> Result<Response, Problem> {
+        parse_limit(query.limit)?;
         let response = match self.find(name).await? {
             entry if query.info => return Ok(Json(self.describe(entry.as_ref(), query).await?).into_response()),
             Some(entry) if entry.is_file() => download::respond(&self.caller, entry, request, query.download).await?,
