@@ -5,8 +5,11 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
 use dbfs_tests::{Caller, Installation, Ran, Shape, dbfs_binary, digest_of, signal, until, write_generated};
 
+use crate::gateway::web::Web;
 use crate::history_fixture;
 use crate::replication::wait_for_copies;
 use crate::restart::move_to_own_ports;
@@ -44,6 +47,8 @@ const PUBLIC_FILE: &str = "has-public-path";
 /// The bucket of [`CACHED`], which everyone may read.
 const PUBLIC: &str = "/far";
 const CHOSEN_ID: &str = "chosen-id";
+/// A file in the fixtures from feature level 17 on. It holds the URL of a link to [`CACHED`] that needs [`PASSWORD`].
+const PROTECTED_LINK_FILE: &str = "protected-link.txt";
 /// A file in the fixtures from cluster feature level 7 on. It holds the digest of [`UPDATED`].
 pub(crate) const UPDATED_DIGEST_FILE: &str = "updated.b3";
 /// A file whose first chunk was written for an earlier version.
@@ -177,6 +182,14 @@ fn write_the_data_of_this_release() {
         Ran::from(create.stdin(std::fs::File::open(&password).unwrap()).output().unwrap()).ok();
         std::fs::write(data.join(PUBLIC_FILE), "").unwrap();
     }
+    // Earlier releases have no link passwords or grants on files.
+    let mut share = caller.command();
+    share.args(["share", CACHED, "--expires", "36500d", "--gateway", "http://localhost", "--password-stdin"]);
+    let link = Ran::from(share.stdin(std::fs::File::open(&password).unwrap()).output().unwrap());
+    if link.code == 0 {
+        caller.run(["grant", "add", UPDATED, "--user", "ann", "--rights", "write"]).ok();
+        std::fs::write(data.join(PROTECTED_LINK_FILE), link.out).unwrap();
+    }
     let place = data.to_str().unwrap();
     installation.run(["down", "--data", place]).ok();
     until("all processes to exit", || installation.processes.iter().all(|process| !process.is_running()).then_some(()));
@@ -217,6 +230,14 @@ fn check_updated(installation: &Installation) {
         installation.run(["download", UPDATED, copy.to_str().unwrap()]).ok();
         assert_eq!(digest_of(&copy), digest);
     }
+}
+
+fn check_protected_link(installation: &Installation, target: &str) {
+    let web = Web::new(&installation.gateway_url(0));
+    until("the link to ask for its password", || (web.get(target).status == 401).then_some(()));
+    let recipient = web.with("authorization", format!("Basic {}", BASE64_STANDARD.encode(format!(":{PASSWORD}"))));
+    assert_eq!(recipient.get(&format!("{target}?info=true")).expect(200).json()["size"], CACHED_BYTES);
+    assert!(installation.run(["grant", "list", UPDATED]).ok().out.contains("ann"));
 }
 
 fn check_cache(installation: &Installation) {
@@ -324,6 +345,9 @@ fn read_fixture(archive: &Path) {
         assert!(
             installation.run(["grant", "add", "/reader", "--everyone", "--rights", "read"]).err.contains("E_DENIED")
         );
+    }
+    if let Ok(url) = std::fs::read_to_string(data.join(PROTECTED_LINK_FILE)) {
+        check_protected_link(&installation, url.trim().trim_start_matches("http://localhost"));
     }
     if has_cache {
         check_cache(&installation);
