@@ -19,7 +19,7 @@ pub struct RemotePath(String);
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// It does not begin with a slash.
-    #[error("'{0}' is not a remote path: it must begin with '/' and a bucket, for example /me/file")]
+    #[error("'{0}' is not a remote path: it must begin with '/' and a bucket, for example /admin/file")]
     NotAbsolute(String),
     /// A component is empty (`//`, or a slash at the end).
     #[error("'{0}' has an empty component: write single slashes, and none at the end")]

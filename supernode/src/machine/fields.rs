@@ -56,7 +56,10 @@ pub(crate) fn check_more_entries(at: ApplyContext<'_>, entries: u64, more: usize
 }
 
 pub(crate) fn parse_path(text: &str) -> Result<RemotePath, Refusal> {
-    let path: RemotePath = text.parse().map_err(|error| Refusal::invalid(ErrorCode::Path, error))?;
+    // A refusal may be stored as a reply, so its text must be the same in every release (P12).
+    let stable =
+        |error: common::path::Error| error.to_string().replace("for example /admin/file", "for example /me/file");
+    let path: RemotePath = text.parse().map_err(|error| Refusal::invalid(ErrorCode::Path, stable(error)))?;
     let depth = path.components().count();
     if depth > PATH_DEPTH_MAX {
         return Err(Refusal::invalid(
