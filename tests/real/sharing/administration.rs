@@ -85,7 +85,7 @@ fn refuse_bad_input(admin: &Actor) {
         (2, "grant add /project --user bob --group team --rights read"),
         (2, "grant add / --user bob --rights read"),
         (2, "grant add /project/../ann --user bob --rights read"),
-        (2, "grant add /project/in/one --user bob --rights read"),
+        (2, "grant add /project/in/one --everyone --rights read"),
         (3, "grant remove /project --user zoe"),
         (3, "grant explain /project --user zoe"),
         (2, "group create Team!"),
