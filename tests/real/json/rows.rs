@@ -290,7 +290,7 @@ pub(super) const FAILURES: &[(&[&str], &str)] = &[
     (&["group", "list", "nobody"], ""),
     (&["group", "add", "nobody", "bob"], ""),
     (&["group", "remove", "nobody", "bob"], ""),
-    (&["grant", "add", "/admin/f", "--everyone", "--rights", "read"], "/admin/f/below"),
+    (&["grant", "add", "/admin/f/below", "--user", "bob", "--rights", "read"], "/admin/f/below"),
     (&["grant", "remove", "/", "--user", "bob"], "/"),
     (&["grant", "list", "me"], "me"),
     (&["grant", "explain", "/admin", "--user", "nobody"], "/admin"),
