@@ -12,8 +12,7 @@ const TIMEOUT_MILLIS = 20_000;
 const INDICATOR_POLL_MILLIS = 15_000;
 export const TONES = /** @type {const} */ ({ healthy: "good", degraded: "warn", unavailable: "bad" });
 
-/** Screen readers announce every change of this element. */
-const indicator = h("span", { role: "status" });
+const indicator = h("span");
 
 /** @param {Status["health"]} health */
 export const healthBadge = (health) => badge(capitalize(health), TONES[health]);
@@ -28,6 +27,7 @@ export async function fetchStatus() {
     health = status.health;
     return { ...status, clusters: status.clusters.map(expireReport) };
   } finally {
+    // Screen readers announce every change.
     if (indicator.textContent !== capitalize(health)) fill(indicator, healthBadge(health));
   }
 }
@@ -39,5 +39,6 @@ export function healthIndicator() {
     setTimeout(poll, INDICATOR_POLL_MILLIS);
   }
   poll();
-  return h("a", { class: "health", href: "#/cluster" }, h("span", "visually-hidden", "Cluster health:"), indicator);
+  const link = h("a", { href: "#/cluster" }, h("span", "visually-hidden", "Cluster health: "), indicator);
+  return h("span", { class: "health", role: "status" }, link);
 }
