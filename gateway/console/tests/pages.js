@@ -1,6 +1,8 @@
 // These tests run last: the earlier ones fill the tables, and need all nodes.
 
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { setTimeout } from "node:timers/promises";
 import { api, button, checkAccessibility, scenario, see, site, submit, visit } from "./browser.js";
 
 scenario("every page is accessible in both themes and fits a phone", async (page) => {
@@ -90,6 +92,21 @@ scenario("an administrator inspects a supernode and a node, and drains the node"
   const details = page.getByRole("dialog", { name: site.victim.name, exact: true });
   await see(details, /used, .* free/);
   await checkAccessibility(page);
+  await button(details, "Drain").click();
+  await see(details, "store 'cache' needs 3 replicas");
+  const env = {
+    HOME: site.scratch,
+    DBFS_ENDPOINTS: site.supernode,
+    DBFS_CA: site.ca,
+    DBFS_USER: "admin",
+    DBFS_PASSWORD: site.password,
+  };
+  execFileSync(site.dbfs, ["kv", "drop", "cache", "--yes"], { env });
+  // The cluster learns of the drop a moment later.
+  const order = { drain: true, dry_run: true };
+  const route = `clusters/alpha/nodes/${await button(page, site.victim.name).getAttribute("data-node")}`;
+  for (let tries = 600; tries > 0 && !(await api(page, "PATCH", route, order).catch(() => false)); tries--)
+    await setTimeout(200);
   await button(details, "Drain").click();
   await submit(page, "Start drain");
   await see(details, /^Drain(ing|ed)/);

@@ -1,11 +1,11 @@
 // The details of one node or supernode, with the actions that drain it.
 
 import { send } from "../api/http.js";
-import { button } from "../ui/buttons.js";
 import { ask, openDialog } from "../ui/dialogs.js";
 import { h, patch } from "../ui/dom.js";
-import { gauge, toast } from "../ui/feedback.js";
+import { gauge } from "../ui/feedback.js";
 import { bytes, capitalize, count, duration } from "../ui/format.js";
+import { form } from "../ui/forms.js";
 import { nodeGroups } from "./map.js";
 
 /** @import { Status, StorageNode } from "../api/documents.js" */
@@ -26,21 +26,23 @@ export function openNode(group, number, first, isAdmin) {
   let { node } = initial;
   const route = `clusters/${encodeURIComponent(group)}/nodes/${number}`;
   const facts = h("div", "stack");
-  const drain = button("Drain", () => confirmDrain(route, node));
-  const undrain = button("Return to service", async () => {
-    await send("PATCH", route, { drain: false });
-    toast(`${node.name} is in use again.`);
-  });
+  const isDraining = () => ["draining", "drained"].includes(node.state);
+  const action = h("button", "button");
+  const submit = () => (isDraining() ? send("PATCH", route, { drain: false }) : confirmDrain(route, node));
   /** @param {Status} status */
   function update(status) {
     const found = find(status);
     if (!found) return dialog.close();
     node = found.node;
     patch(facts, describeNode(node, found.leads));
-    undrain.hidden = !["draining", "drained"].includes(node.state);
-    drain.hidden = !undrain.hidden || node.state === "gone";
+    patch(action, h("span", {}, isDraining() ? "Return to service" : "Drain"));
+    action.hidden = node.state === "gone";
   }
-  const dialog = openDialog(node.name || `Node ${number}`, facts, isAdmin && h("div", "row end", drain, undrain));
+  const dialog = openDialog(
+    node.name || `Node ${number}`,
+    facts,
+    isAdmin && form([], h("div", "row end", action), submit),
+  );
   update(first);
   return update;
 }
