@@ -125,10 +125,7 @@ pub(super) fn level_of(command: &Command) -> FeatureLevel {
         Command::RecordLosses(_) | Command::WriteOff(_) => LOST_CONTENT,
         Command::ConfigureBucket(command) => command.config.as_ref().map_or(BUCKET_CONFIG, level_of_config),
         Command::ChangeObjects(command) => level_of_changes(&command.changes),
-        Command::ChangeAccess(log::ChangeAccess { change: Some(Change::Grant(it)), .. }) if it.to_everyone => {
-            PUBLIC_READ
-        }
-        Command::ChangeAccess(log::ChangeAccess { change: Some(Change::CreateKey(key)), .. }) => level_of_key(key),
+        Command::ChangeAccess(command) => command.change.as_ref().map_or(SHARING, level_of_access),
         Command::ExpireObjects(_) => OBJECTS,
         Command::Delete(command) if command.wall_millis != 0 || command.permanent => OBJECTS,
         _ if uploads(command).flat_map(|upload| &upload.write).any(|write| write.by_path.is_some()) => STABLE_KEYS,
@@ -144,39 +141,14 @@ pub(super) fn level_of(command: &Command) -> FeatureLevel {
         Command::ChangeReplication(log::ChangeReplication { change: Some(ReplicationChange::Link(_)), .. }) => {
             CLUSTER_LINKS
         }
-        Command::ChangeAccess(log::ChangeAccess { change: Some(Change::ReplaceStore(_)), .. }) => STORE_RECOVERY,
         Command::Recovery(log::Recovery { step: Some(Step::RecordBackup(it) | Step::ForgetBackup(it)), .. })
             if it.key_id.is_some() || it.lacks_stores =>
         {
             BACKUP_KEYS
         }
-        Command::ForgetStores(_)
-        | Command::ChangeAccess(log::ChangeAccess {
-            change: Some(Change::CreateStore(_) | Change::UpdateStore(_) | Change::DropStore(_)),
-            ..
-        }) => KV_STORES,
-        Command::ChangeAccess(log::ChangeAccess { change: Some(Change::CreateShare(share)), .. })
-            if !share.password_hash.is_empty() =>
-        {
-            LINK_PASSWORDS
-        }
-        Command::ChangeAccess(log::ChangeAccess { change: Some(Change::CreateShare(share)), .. })
-            if share.explicit_lifetime =>
-        {
-            SHARE_TARGETS
-        }
+        Command::ForgetStores(_) => KV_STORES,
         Command::SaveProgress(_) => UPLOAD_PROGRESS,
-        Command::ChangeAccess(log::ChangeAccess { change: Some(Change::UpdateBucket(bucket)), .. })
-            if bucket.max_file_size.is_some() || bucket.allowed_extensions.is_some() =>
-        {
-            BUCKET_RESTRICTIONS
-        }
-        Command::ChangeAccess(log::ChangeAccess {
-            change: Some(Change::CreateShare(_) | Change::RevokeShare(_) | Change::CountDownload(_)),
-            ..
-        }) => SHARE_LINKS,
         Command::ChangeReplication(_) | Command::PlanCopies(_) | Command::LeaseCopies(_) => REPLICATION,
-        Command::ChangeAccess(_) => SHARING,
         Command::AppendAudit(_) | Command::TrimAudit(_) => AUDIT_LOG,
         _ if uploads(command).any(|upload| upload.source.is_some()) => AUDIT_LOG,
         Command::RestoreTrash(command) if !command.part.is_empty() => TRASH_PARTS,
@@ -212,6 +184,30 @@ pub(super) fn level_of(command: &Command) -> FeatureLevel {
         | Command::RetireCluster(_)
         | Command::SettleRetired(_)
         | Command::RotateSigningKey(_) => FeatureLevel::FIRST,
+    }
+}
+
+fn level_of_access(change: &Change) -> FeatureLevel {
+    match change {
+        Change::Grant(grant) if grant.to_everyone => PUBLIC_READ,
+        Change::CreateKey(key) => level_of_key(key),
+        Change::ReplaceStore(_) => STORE_RECOVERY,
+        Change::CreateStore(_) | Change::UpdateStore(_) | Change::DropStore(_) => KV_STORES,
+        Change::CreateShare(share) if !share.password_hash.is_empty() => LINK_PASSWORDS,
+        Change::CreateShare(share) if share.explicit_lifetime => SHARE_TARGETS,
+        Change::CreateShare(_) | Change::RevokeShare(_) | Change::CountDownload(_) => SHARE_LINKS,
+        Change::UpdateBucket(bucket) if bucket.max_file_size.is_some() || bucket.allowed_extensions.is_some() => {
+            BUCKET_RESTRICTIONS
+        }
+        Change::CreateBucket(_)
+        | Change::UpdateBucket(_)
+        | Change::DeleteBucket(_)
+        | Change::RemoveUser(_)
+        | Change::CreateGroup(_)
+        | Change::DeleteGroup(_)
+        | Change::Members(_)
+        | Change::Grant(_)
+        | Change::RevokeKey(_) => SHARING,
     }
 }
 
