@@ -305,7 +305,11 @@ fn read_fixture(archive: &Path) {
     let has_cache = (1..=3).any(|number| data.join(format!("alpha-{number}/data/cache")).exists());
     move_to_own_ports(&data);
     let mut up = installation.command();
-    Ran::from(up.args(["up", "--detach", "--data", place]).envs(KEEP_CACHE).output().unwrap()).ok();
+    up.args(["up", "--detach", "--data", place]).envs(KEEP_CACHE);
+    if data.join(PROTECTED_LINK_FILE).exists() {
+        up.args(["--gateways", "1"]);
+    }
+    Ran::from(up.output().unwrap()).ok();
     installation.adopt();
     let (source, copy) = (installation.scratch().join("source"), installation.scratch().join("copy"));
     let check = |path: &str, length, seed| {
