@@ -87,6 +87,10 @@ pub(crate) fn session_cookie(gateway: &Gateway, token: &str, seconds: u64) -> St
 
 /// The value of a Set-Cookie header.
 pub(crate) fn set_cookie(gateway: &Gateway, name: &str, value: &str, seconds: u64, attributes: &str) -> String {
-    let secure = if gateway.config.tls.enabled || gateway.url.starts_with("https:") { "; Secure" } else { "" };
-    format!("{name}={value}; Max-Age={seconds}; {attributes}{secure}")
+    format!("{name}={value}; Max-Age={seconds}; {attributes}{}", secure_attribute(gateway))
+}
+
+/// Keeps a cookie off plain HTTP if users reach the gateway over HTTPS.
+pub(crate) fn secure_attribute(gateway: &Gateway) -> &'static str {
+    if gateway.config.tls.enabled || gateway.url.starts_with("https:") { "; Secure" } else { "" }
 }

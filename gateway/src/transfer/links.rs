@@ -28,6 +28,7 @@ use crate::exchange::Exchange;
 use crate::extract::{Json, Path, Query};
 use crate::problem::Problem;
 use crate::request_body::RequestBody;
+use crate::session::secure_attribute;
 use crate::state::Gateway;
 
 const COOKIE: &str = "dbfs_link";
@@ -193,8 +194,7 @@ impl Link {
 
     /// The cookie that replaces the password on the routes of this link, until the browser is closed.
     fn cookie(&self) -> Option<[(HeaderName, String); 1]> {
-        let (Self { secret, unlock, .. }, gateway) = (self, &self.caller.exchange.gateway);
-        let secure = if gateway.config.tls.enabled || gateway.url.starts_with("https:") { "; Secure" } else { "" };
+        let (Self { secret, unlock, .. }, secure) = (self, secure_attribute(&self.caller.exchange.gateway));
         let value = format!("{COOKIE}={unlock}; Path=/s/{secret}; HttpOnly; SameSite=Strict{secure}");
         self.share.has_password.then_some([(header::SET_COOKIE, value)])
     }
