@@ -124,7 +124,7 @@ pub struct Grant {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ChangeGrantRequest {
-    /// A bucket, or a directory that need not exist yet.
+    /// A bucket, or a directory that need not exist yet. From feature level 17, also a file, except for `everyone`.
     #[prost(string, tag = "1")]
     pub path: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "2")]
