@@ -177,6 +177,15 @@ impl<M: Machine> Group<M> {
         Ok(group)
     }
 
+    /// If the member has failed, makes its next start check all data.
+    fn record_failure(&self) {
+        if self.inner.proposer.member_view.health.reason().is_some()
+            && let Some(directory) = &*self.inner.directory.lock()
+        {
+            directory.write_failure_marker();
+        }
+    }
+
     /// Shuts the member down when the process shuts down or the member has failed.
     fn shut_down_on_signal(&self) {
         let group = self.clone();
@@ -186,9 +195,7 @@ impl<M: Machine> Group<M> {
                 () = group.inner.settings.shutdown.triggered() => group.shutdown().await,
                 () = group.inner.ended.triggered() => {}
                 () = failed.failed() => {
-                    if let Some(directory) = &*group.inner.directory.lock() {
-                        directory.write_failure_marker();
-                    }
+                    group.record_failure();
                     group.shutdown().await;
                 }
             }
@@ -497,6 +504,8 @@ impl<M: Machine> Group<M> {
             // Runs in its own task, so that a caller that drops the future does not leave the shutdown half done.
             self.inner.runtime.spawn(async move {
                 let inner = &group.inner;
+                // The shutdown may overtake the task that watches for a failure.
+                group.record_failure();
                 order_execution::hand_over(&inner.proposer, group.watch(), None).await;
                 inner.loops.trigger();
                 close(&inner.proposer, &inner.log, &inner.state).await;
