@@ -9,8 +9,10 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode, header};
 use client::Client;
 use client::access::KeyCredentials;
-use client::names::{Login, User};
+use client::names::{Entry, Login, User};
+use common::error::Kind;
 use common::ids::UserId;
+use common::path::RemotePath;
 use headers::authorization::{Basic, Bearer};
 use headers::{Authorization, HeaderMapExt};
 use proto::error::ErrorCode;
@@ -149,6 +151,14 @@ impl Caller {
             return Ok(self);
         }
         Err(Problem::busy("this user has too many connections to the gateway"))
+    }
+
+    /// The entry at `path`; `None` if there is none, or if the caller may not see it.
+    pub(crate) async fn find(&self, path: &RemotePath) -> Result<Option<Entry>, Problem> {
+        match Box::pin(self.stat(path)).await {
+            Err(error) if error.kind() == Kind::NotFound => Ok(None),
+            found => Ok(Some(found?)),
+        }
     }
 
     pub(crate) async fn reserve(&self, bytes: u64) -> Result<Reservation, Problem> {

@@ -130,7 +130,7 @@ pub(super) async fn copy_or_move(target: Target) -> Result<Response, Problem> {
         target::refuse_bucket(&source.path)?;
         locks = target.check_locks(&source.path, Change::Remove).await?;
     }
-    let old = target::stat(&target.caller, &to).await?;
+    let old = target.caller.find(&to).await?;
     match old {
         None => target.check_creation(&to).await?,
         // The lock of the destination itself stays, and protects the new content.

@@ -7,7 +7,6 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 use client::names::Entry;
 use client::upload::Condition;
-use common::error::Kind;
 use common::path::RemotePath;
 use proto::error::ErrorCode;
 
@@ -51,7 +50,7 @@ impl Target {
     /// Fails with 412 if the If header is false.
     pub(super) async fn find(caller: Caller, request: Parts) -> Result<Self, Problem> {
         let path = url::parse(request.uri.path())?.ok_or_else(|| Problem::not_found("there is no such route"))?;
-        let mut target = Self { entry: stat(&caller, &path).await?, caller, request, path, lists: Vec::new() };
+        let mut target = Self { entry: caller.find(&path).await?, caller, request, path, lists: Vec::new() };
         if let Some(text) = target.header("if")? {
             let malformed = format!("the If header is malformed, or has more than {} lists", if_header::LISTS_MAX);
             target.lists = if_header::parse(text).ok_or_else(|| Problem::invalid(malformed))?;
@@ -65,7 +64,7 @@ impl Target {
             let path = list.resource.as_deref().map_or_else(|| Ok(Some(self.path.clone())), url::parse)?;
             let (mut tag, mut locks) = (None, Vec::new());
             if let Some(path) = &path {
-                let entry = if *path == self.path { self.entry.clone() } else { stat(&self.caller, path).await? };
+                let entry = if *path == self.path { self.entry.clone() } else { self.caller.find(path).await? };
                 tag = entry.as_ref().and_then(metadata::etag);
                 locks = locks::find(&self.caller, path, false).await?;
             }
@@ -148,23 +147,16 @@ impl Target {
     pub(super) async fn check_creation(&self, path: &RemotePath) -> Result<(), Problem> {
         refuse_bucket(path)?;
         let parent = path.parent().unwrap_or_else(RemotePath::root);
-        let has_parent = match stat(&self.caller, &parent).await? {
+        let has_parent = match self.caller.find(&parent).await? {
             Some(entry) => !entry.is_file(),
             // A caller who may only write sees nothing of the bucket. The supernodes then decide.
-            None => stat(&self.caller, &RemotePath::root().join(path.bucket().unwrap_or_default())?).await?.is_none(),
+            None => self.caller.find(&RemotePath::root().join(path.bucket().unwrap_or_default())?).await?.is_none(),
         };
         if !has_parent {
             let detail = format!("there is no directory {parent}");
             return Err(Problem::new(StatusCode::CONFLICT, ErrorCode::NotFound, detail).hint("create it with MKCOL"));
         }
         self.check_locks(path, Change::Create).await.map(drop)
-    }
-}
-
-pub(super) async fn stat(caller: &Caller, path: &RemotePath) -> Result<Option<Entry>, Problem> {
-    match Box::pin(caller.stat(path)).await {
-        Err(error) if error.kind() == Kind::NotFound => Ok(None),
-        outcome => Ok(Some(outcome?)),
     }
 }
 

@@ -90,13 +90,6 @@ async fn require(caller: &Caller, path: &RemotePath, right: Rights, verb: &str) 
     }
 }
 
-async fn find(caller: &Caller, path: &RemotePath) -> Result<Option<Entry>, Problem> {
-    match caller.stat(path).await {
-        Err(error) if error.kind() == Kind::NotFound => Ok(None),
-        found => Ok(Some(found?)),
-    }
-}
-
 fn into_itself(from: &RemotePath) -> Problem {
     Problem::new(StatusCode::BAD_REQUEST, ErrorCode::IntoItself, format!("{from} cannot be copied into itself"))
 }
@@ -145,7 +138,7 @@ impl Job {
             return Err(into_itself(&from));
         }
         require(caller, &from, Rights::READ, "read").await?;
-        let exists = require(caller, &to, Rights::WRITE, "write").await? && find(caller, &to).await?.is_some();
+        let exists = require(caller, &to, Rights::WRITE, "write").await? && caller.find(&to).await?.is_some();
         if exists && !replace {
             return Err(Problem::new(StatusCode::CONFLICT, ErrorCode::Exists, format!("{to} already exists")));
         }
@@ -191,7 +184,7 @@ impl Job {
             return Err(into_itself(&self.from));
         }
         source.require_content()?;
-        let there = if may_exist { find(&self.caller, &to).await? } else { None };
+        let there = if may_exist { self.caller.find(&to).await? } else { None };
         let conflict = |code, kind| Err(Problem::new(StatusCode::CONFLICT, code, format!("{to} is a {kind}")));
         let depth = to.components().count();
         let step = match there {
