@@ -3,6 +3,7 @@
 import { send } from "../api/http.js";
 import { ask, openDialog } from "../ui/dialogs.js";
 import { h, patch } from "../ui/dom.js";
+import { facts } from "../ui/facts.js";
 import { gauge } from "../ui/feedback.js";
 import { bytes, capitalize, count, duration } from "../ui/format.js";
 import { form } from "../ui/forms.js";
@@ -25,7 +26,7 @@ export function openNode(group, number, first, isAdmin) {
   if (!initial) return () => {};
   let { node } = initial;
   const route = `clusters/${encodeURIComponent(group)}/nodes/${number}`;
-  const facts = h("div", "stack");
+  const body = h("div", "stack");
   const isDraining = () => ["draining", "drained"].includes(node.state);
   const action = h("button", "button");
   const submit = () => (isDraining() ? send("PATCH", route, { drain: false }) : confirmDrain(route, node));
@@ -34,13 +35,13 @@ export function openNode(group, number, first, isAdmin) {
     const found = find(status);
     if (!found) return dialog.close();
     node = found.node;
-    patch(facts, describeNode(node, found.leads));
+    patch(body, describeNode(node, found.leads));
     patch(action, h("span", {}, isDraining() ? "Return to service" : "Drain"));
     action.hidden = node.state === "gone";
   }
   const dialog = openDialog(
     node.name || `Node ${number}`,
-    facts,
+    body,
     isAdmin && form([], h("div", "row end", action), submit),
   );
   update(first);
@@ -66,7 +67,7 @@ async function confirmDrain(route, { name, copies, load }) {
 /** @param {StorageNode} node @param {boolean} leads */
 function describeNode(node, leads) {
   const { state, heartbeat_age_millis: age, lag_entries: lag } = node;
-  const facts = {
+  const values = {
     State: state === "drained" ? "Drained: its machine may be switched off" : capitalize(state.replaceAll("_", " ")),
     "Still needed": capitalize(node.needed_because),
     Role: leads ? "Leader" : node.voter ? "Voter" : "Learner",
@@ -79,10 +80,7 @@ function describeNode(node, leads) {
     "Log entries behind": lag ? lag.toLocaleString() : "",
     Replicas: node.disks.length > 0 && node.copies.toLocaleString(),
   };
-  const pairs = Object.entries(facts).flatMap(([name, value]) =>
-    value ? [h("dt", {}, name), h("dd", {}, value)] : [],
-  );
-  return h("div", "stack", h("dl", "facts", ...pairs), ...node.disks.map(describeDisk));
+  return h("div", "stack", facts(Object.entries(values).filter(([, value]) => value)), ...node.disks.map(describeDisk));
 }
 
 /** @param {StorageNode["disks"][number]} disk */

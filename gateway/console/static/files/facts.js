@@ -4,6 +4,7 @@ import { get } from "../api/http.js";
 import { parentOf } from "../api/paths.js";
 import { toneOf } from "../cluster/map.js";
 import { fill, h } from "../ui/dom.js";
+import { facts } from "../ui/facts.js";
 import { badge } from "../ui/feedback.js";
 import { bytes, count, date, describe } from "../ui/format.js";
 
@@ -15,9 +16,6 @@ const LABELS = new Map([
   ["content-type", "Type"],
   ["dbfs.lost", "Cause of the loss"],
 ]);
-
-/** @param {import("../ui/dom.js").Child[][]} rows */
-const facts = (rows) => h("dl", "facts", ...rows.flatMap(([name, value]) => [h("dt", {}, name), h("dd", {}, value)]));
 
 /** @param {string} key */
 const isTechnical = (key) => key.startsWith("dbfs.") && !LABELS.has(key);

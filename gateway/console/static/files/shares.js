@@ -2,7 +2,7 @@
 
 import { get } from "../api/http.js";
 import { Pages } from "../api/pages.js";
-import { contains, nameOf } from "../api/paths.js";
+import { bucketOf, contains, nameOf } from "../api/paths.js";
 import { openDialog } from "../ui/dialogs.js";
 import { fill, h } from "../ui/dom.js";
 import { emptyState, errorState, loading } from "../ui/feedback.js";
@@ -35,7 +35,7 @@ export async function openShareDialog({ path, kind }, onChange = () => {}) {
   dialog.classList.add("sharing");
   const closing = new AbortController();
   dialog.addEventListener("close", () => closing.abort());
-  const bucketName = path.split("/")[1];
+  const bucketName = bucketOf(path);
 
   /** @type {Sharing["covering"]} */
   async function covering(route, query) {

@@ -5,6 +5,7 @@ import { bucketOf, contains, join, nameOf, parentOf, stemOf } from "../api/paths
 import { button } from "../ui/buttons.js";
 import { ask, openDialog } from "../ui/dialogs.js";
 import { h } from "../ui/dom.js";
+import { facts } from "../ui/facts.js";
 import { toast } from "../ui/feedback.js";
 import { bytes, capitalize, date } from "../ui/format.js";
 import { checkbox, checkField } from "../ui/forms.js";
@@ -107,8 +108,8 @@ function conflictPrompt(verb, batchSize, buckets) {
   let answerForAll = "";
   /** @param {string} label @param {Entry} entry */
   const fact = (label, { size, details, modified_millis }) => [
-    h("dt", {}, label),
-    h("dd", {}, `${bytes(size ?? details?.bytes ?? 0)} · ${date(modified_millis)}`),
+    label,
+    `${bytes(size ?? details?.bytes ?? 0)} · ${date(modified_millis)}`,
   ];
   /** @param {Entry} entry @param {Entry} [replaceable] */
   return async (entry, replaceable) => {
@@ -123,7 +124,7 @@ function conflictPrompt(verb, batchSize, buckets) {
     const dialog = openDialog(
       `${capitalize(verb)} ${nameOf(entry.path)}?`,
       h("p", {}, "The folder already contains an item with this name. ", effect),
-      replaceable && h("dl", "facts", ...fact("Existing", replaceable), ...fact("New", entry)),
+      replaceable && facts([fact("Existing", replaceable), fact("New", entry)]),
       batchSize > 1 && checkField(forAll, "Do the same for the other items"),
       h("div", "row end", ...buttons),
     );
