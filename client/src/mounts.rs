@@ -79,7 +79,7 @@ impl<'a> Mounts<'a> {
     /// Returns all mounts to an administrator. Any other caller gets their own.
     pub fn list(self) -> Reply<'a, Vec<wire::MountStatus>> {
         let spec = CallSpec::leader("list mounts", self.0.0.supernodes());
-        Box::pin(async move { Ok(self.0.0.ask(spec, wire::ListMountsRequest { ..Default::default() }).await?.mounts) })
+        Box::pin(async move { Ok(self.0.0.ask(spec, wire::ListMountsRequest::default()).await?.mounts) })
     }
 
     /// Ends the lease and the locks of a mount.

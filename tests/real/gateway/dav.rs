@@ -128,9 +128,9 @@ fn locks_and_properties_hold_across_gateways() {
     other.send("PUT", file, "theirs").expect(423);
     other.send("LOCK", file, EXCLUSIVE).expect(423);
     let admin_key = site.installation.installation().run("key create --json --path /dav-office".split(' ')).ok().json();
-    let stranger = site.anonymous(1).with_key(&admin_key);
-    stranger.with("if", format!("({token})")).send("PUT", file, "theirs").expect(423);
-    stranger.with("lock-token", &token).send("UNLOCK", file, "").expect(403);
+    let other_user = site.anonymous(1).with_key(&admin_key);
+    other_user.with("if", format!("({token})")).send("PUT", file, "theirs").expect(423);
+    other_user.with("lock-token", &token).send("UNLOCK", file, "").expect(403);
 
     let holder = other.with("if", format!("<{file}> ({token})"));
     let finder = holder.with("transfer-encoding", "chunked").with("x-expected-entity-length", 5);
