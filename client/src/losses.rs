@@ -104,7 +104,7 @@ impl From<wire::Reference> for Reference {
     fn from(wire: wire::Reference) -> Self {
         let kind = match wire.kind() {
             wire::Kind::Current => ReferenceKind::Current,
-            wire::Kind::Earlier => ReferenceKind::Earlier,
+            wire::Kind::Earlier | wire::Kind::Snapshot => ReferenceKind::Earlier,
             wire::Kind::Trash => ReferenceKind::Trash,
             wire::Kind::Upload => ReferenceKind::Upload,
         };

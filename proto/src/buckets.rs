@@ -1,4 +1,4 @@
-//! Client -> supernode: the configuration of buckets.
+//! Client -> supernode: the configuration and the snapshots of buckets.
 
 use crate::names::v1 as names;
 
@@ -12,7 +12,7 @@ impl From<Option<u64>> for v1::Limit {
 
 /// The older form of a bucket, which lacks the history settings.
 impl From<v1::Bucket> for names::Bucket {
-    fn from(v1::Bucket { name, config, usage }: v1::Bucket) -> Self {
+    fn from(v1::Bucket { name, config, usage, .. }: v1::Bucket) -> Self {
         let (config, shown) = (config.unwrap_or_default(), usage.unwrap_or_default());
         let (sync, moves, after_millis) = (config.cluster_sync(), config.tier_moves(), config.tier_after_millis());
         let tier = config.tier.filter(|tier| !tier.is_empty());

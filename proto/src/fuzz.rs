@@ -22,6 +22,7 @@ use crate::bulk::transport::{Frame, FrameReader};
 use crate::control::{decoded_bytes, example, fuzz_targets};
 use crate::error::{ErrorCode, RpcError};
 use crate::metadata::{format_seconds, parse_seconds};
+use crate::objects::v1::SnapshotSchedule;
 use crate::objects::{alias, remainder_of_alias};
 use crate::ticket::{self, SigningKey, TicketVerifier};
 use crate::trace::TraceParent;
@@ -219,6 +220,12 @@ fn modification_times_and_aliases_are_refused_or_round_trip() {
             [0, -1, 1_700_000_000_250_000_000],
             |nanos| format_seconds(*nanos).into_bytes(),
             move |bytes| parse_seconds(&text(bytes)?),
+        ),
+        Target::new(
+            "snapshot schedule",
+            [SnapshotSchedule::default(), SnapshotSchedule { hourly: 24, daily: 30, weekly: 0, monthly: 12 }],
+            |schedule| schedule.to_string().into_bytes(),
+            move |bytes| text(bytes)?.parse().ok(),
         ),
         Target::new(
             "alias",

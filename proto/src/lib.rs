@@ -120,6 +120,8 @@ pub mod gateway {
 
 pub mod buckets;
 
+pub mod snapshots;
+
 pub mod kv;
 
 pub mod objects;

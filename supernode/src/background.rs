@@ -12,7 +12,7 @@ use crate::access::background::{admin_bootstrap, admin_key, signing_keys};
 use crate::context::Context;
 use crate::status::background::{census, peer_encryption};
 use crate::uploads::background::{persist_sessions, session_expiry};
-use crate::{audit, backups, clusters, losses, mounts, objects, replication, search, tiers, trash};
+use crate::{audit, backups, clusters, losses, mounts, objects, replication, search, snapshots, tiers, trash};
 
 /// Starts every loop with its name, period, additional trigger and step function.
 pub(crate) fn start(context: &Arc<Context>) -> Loops<Arc<Context>> {
@@ -45,6 +45,8 @@ pub(crate) fn start(context: &Arc<Context>) -> Loops<Arc<Context>> {
     loops.start(every(tidy, "backup_status"), |it| run_as_leader(it, backups::background::refresh_metrics));
     let lifecycle = every(context.config.timings.lifecycle_period.get(), "lifecycle").or_on_notify(&context.expiry_due);
     loops.start(lifecycle, |it| run_as_leader(it, objects::background::expire));
+    let snapshots_due = every(second * 5, "snapshots").or_on_notify(&context.snapshots_due);
+    loops.start(snapshots_due, |it| run_as_leader(it, snapshots::background::maintain));
     let trash_expiry = every(tidy, "trash_expiry").or_on_notify(&context.trash_due);
     loops.start(trash_expiry, |it| run_as_leader(it, trash::background::expire));
     loops

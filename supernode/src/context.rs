@@ -97,6 +97,8 @@ pub(crate) struct Context {
     pub(crate) trash_due: Arc<tokio::sync::Notify>,
     /// Wakes the loop that applies history limits and lifecycle rules.
     pub(crate) expiry_due: Arc<tokio::sync::Notify>,
+    /// Wakes the loop that maintains snapshots.
+    pub(crate) snapshots_due: Arc<tokio::sync::Notify>,
 }
 
 impl std::fmt::Debug for Context {

@@ -33,6 +33,7 @@ mod mounts;
 mod objects;
 mod replication;
 mod search;
+mod snapshots;
 mod sso;
 mod status;
 mod stores;

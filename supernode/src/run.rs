@@ -191,6 +191,7 @@ fn context(config: Config, seams: &Seams, group: Group<NamesMachine>, metrics: M
         scans: Admission::halved(SCANS_MAX, limits.requests_in_flight_max, SCAN_WAIT_MAX, clock.clone()),
         trash_due: Arc::default(),
         expiry_due: Arc::default(),
+        snapshots_due: Arc::default(),
         copies: CopyProgress::default(),
         clock: clock.clone(),
         random: seams.random.clone(),

@@ -143,6 +143,7 @@ impl From<BucketConfig> for wire::BucketConfig {
             links: config.links,
             link_millis_max: config.link_max_age.map(|limit| limit.map(millis).into()),
             public: config.public,
+            ..Default::default()
         }
     }
 }

@@ -88,7 +88,9 @@ impl std::iter::Sum for UsageBreakdown {
 }
 
 impl From<wire::UsageBreakdown> for UsageBreakdown {
-    fn from(wire::UsageBreakdown { file_bytes, history_bytes, trash_bytes, part_bytes }: wire::UsageBreakdown) -> Self {
+    fn from(
+        wire::UsageBreakdown { file_bytes, history_bytes, trash_bytes, part_bytes, .. }: wire::UsageBreakdown,
+    ) -> Self {
         Self { file_bytes, history_bytes, trash_bytes, part_bytes }
     }
 }

@@ -69,6 +69,9 @@ pub struct BucketConfig {
     /// `PublicAccessBlock`, and true removes it. Needs `manage` and feature level 16; replies omit it below that.
     #[prost(bool, optional, tag = "20")]
     pub public: ::core::option::Option<bool>,
+    /// Needs feature level 18, and replies omit it below that. Needs `manage`, also in an access key.
+    #[prost(message, optional, tag = "21")]
+    pub snapshots: ::core::option::Option<super::super::objects::v1::SnapshotSchedule>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Limit {
@@ -92,8 +95,11 @@ pub struct Bucket {
     /// Withheld if the caller uses the bucket through a grant or an access key.
     #[prost(message, optional, tag = "3")]
     pub usage: ::core::option::Option<Usage>,
+    /// The number of snapshots; 0 unless the caller may list the whole bucket.
+    #[prost(uint32, tag = "4")]
+    pub snapshot_count: u32,
 }
-/// Logical bytes, regardless of the number of copies. The history and the trash are included.
+/// Logical bytes, regardless of the number of copies. The history, the trash and the snapshots are included.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Usage {
     #[prost(uint64, tag = "1")]
@@ -122,6 +128,9 @@ pub struct UsageBreakdown {
     /// The parts of unfinished multipart uploads.
     #[prost(uint64, tag = "4")]
     pub part_bytes: u64,
+    /// Versions that only snapshots hold.
+    #[prost(uint64, tag = "5")]
+    pub snapshot_bytes: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListBucketConfigsRequest {
@@ -164,8 +173,232 @@ pub struct ConfigureBucketReply {
     #[prost(message, optional, tag = "1")]
     pub bucket: ::core::option::Option<Bucket>,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Snapshot {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub created_wall_millis: u64,
+    /// Empty if the schedule took it.
+    #[prost(string, tag = "3")]
+    pub user: ::prost::alloc::string::String,
+    /// `hourly`, `daily`, `weekly` or `monthly`; empty if a user took it.
+    #[prost(string, tag = "4")]
+    pub period: ::prost::alloc::string::String,
+    /// Its files, and their total size.
+    #[prost(uint64, tag = "5")]
+    pub files: u64,
+    #[prost(uint64, tag = "6")]
+    pub bytes: u64,
+    /// The bytes that only this snapshot holds, and that its deletion would free.
+    #[prost(uint64, tag = "7")]
+    pub exclusive_bytes: u64,
+    /// Set while nobody can delete it.
+    #[prost(uint64, optional, tag = "8")]
+    pub locked_until_wall_millis: ::core::option::Option<u64>,
+}
+/// The supernodes finish a restore on their own, also after a change of leader. A bucket has one restore at a time.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Restore {
+    /// The path in the snapshot, as `/BUCKET@NAME/PATH`, and the path that it is restored to.
+    #[prost(string, tag = "1")]
+    pub from: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub to: ::prost::alloc::string::String,
+    /// The snapshot that was taken first. It identifies the restore.
+    #[prost(string, tag = "3")]
+    pub undo_snapshot: ::prost::alloc::string::String,
+    #[prost(bool, tag = "4")]
+    pub finished: bool,
+    /// The files that were brought back, their size, and the files that were deleted because the snapshot lacks them.
+    #[prost(uint64, tag = "5")]
+    pub restored_files: u64,
+    #[prost(uint64, tag = "6")]
+    pub restored_bytes: u64,
+    #[prost(uint64, tag = "7")]
+    pub deleted_files: u64,
+    /// The files that were not brought back because their content is lost.
+    #[prost(uint64, tag = "8")]
+    pub lost_files: u64,
+    /// Why an unfinished restore cannot continue now; may be empty.
+    #[prost(string, tag = "9")]
+    pub waits_for: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListSnapshotsRequest {
+    #[prost(string, tag = "1")]
+    pub bucket: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListSnapshotsReply {
+    /// Oldest first.
+    #[prost(message, repeated, tag = "1")]
+    pub snapshots: ::prost::alloc::vec::Vec<Snapshot>,
+    /// The bytes that only snapshots hold, including those that several of them share.
+    #[prost(uint64, tag = "2")]
+    pub held_bytes: u64,
+    /// The latest restore, if there was one.
+    #[prost(message, optional, tag = "3")]
+    pub restore: ::core::option::Option<Restore>,
+    #[prost(message, optional, tag = "4")]
+    pub schedule: ::core::option::Option<super::super::objects::v1::SnapshotSchedule>,
+    /// Whether the schedule should have taken a snapshot ten minutes ago.
+    #[prost(bool, tag = "5")]
+    pub overdue: bool,
+}
+/// Part of a persistent format: a new field needs a new feature level.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ChangeSnapshotRequest {
+    #[prost(string, tag = "1")]
+    pub bucket: ::prost::alloc::string::String,
+    /// For `create`, an empty name stands for the current time.
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(oneof = "change_snapshot_request::Action", tags = "3, 4, 5, 6")]
+    pub action: ::core::option::Option<change_snapshot_request::Action>,
+}
+/// Nested message and enum types in `ChangeSnapshotRequest`.
+pub mod change_snapshot_request {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Action {
+        /// Needs the right `write`, and `manage` for a lock. E_EXISTS if the name is taken, and E_ACCESS_LIMIT if users have
+        /// taken 500 snapshots of the bucket.
+        #[prost(message, tag = "3")]
+        Create(super::SnapshotLock),
+        /// Needs `manage`. A lock can only be extended (E_LOCKED).
+        #[prost(message, tag = "4")]
+        Lock(super::SnapshotLock),
+        /// Needs `manage`. E_LOCKED for a locked snapshot, and E_BUCKET_STATE while a restore uses it.
+        #[prost(message, tag = "5")]
+        Delete(super::super::super::objects::v1::Unit),
+        /// Needs `list` and `read` at the bucket, and `write` and `delete` at the target. If the same restore is in
+        /// progress, returns it. Another one in progress is a conflict (E_BUCKET_STATE).
+        #[prost(message, tag = "6")]
+        Restore(super::RestoreSnapshot),
+    }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SnapshotLock {
+    /// In the future, by at most 100 years. Absent for `create`: no lock.
+    #[prost(uint64, optional, tag = "1")]
+    pub until_wall_millis: ::core::option::Option<u64>,
+}
+/// Makes the target equal to a file or directory of the snapshot. Files that it replaces or deletes go to the history or
+/// the trash, as with any other write.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestoreSnapshot {
+    /// Relative to the bucket; empty for the whole bucket.
+    #[prost(string, tag = "1")]
+    pub path: ::prost::alloc::string::String,
+    /// An absolute path in the same bucket, which must not exist. Empty: the original path, where no quota applies.
+    #[prost(string, tag = "2")]
+    pub to: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ChangeSnapshotReply {
+    /// The created or locked snapshot, without `exclusive_bytes`.
+    #[prost(message, optional, tag = "1")]
+    pub snapshot: ::core::option::Option<Snapshot>,
+    /// A small restore is already finished. `ListSnapshots` shows the progress of the others.
+    #[prost(message, optional, tag = "2")]
+    pub restore: ::core::option::Option<Restore>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DiffSnapshotsRequest {
+    #[prost(string, tag = "1")]
+    pub bucket: ::prost::alloc::string::String,
+    /// The names of two snapshots, in either order. An empty name stands for the current state.
+    #[prost(string, tag = "2")]
+    pub from: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub to: ::prost::alloc::string::String,
+    /// Empty for the first page.
+    #[prost(string, tag = "4")]
+    pub page_token: ::prost::alloc::string::String,
+    /// Compares only this file or directory. Relative to the bucket; empty for the whole bucket.
+    #[prost(string, tag = "5")]
+    pub path: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DiffSnapshotsReply {
+    /// A directory precedes its content. An added or deleted directory is followed by all of its content, and a moved one
+    /// only by the changes in it. A page may be empty and still have a next one.
+    #[prost(message, repeated, tag = "1")]
+    pub differences: ::prost::alloc::vec::Vec<Difference>,
+    /// Empty after the last page.
+    #[prost(string, tag = "2")]
+    pub next_page_token: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Difference {
+    #[prost(enumeration = "difference::Kind", tag = "1")]
+    pub kind: i32,
+    /// An absolute path in the bucket, without the name of a snapshot.
+    #[prost(string, tag = "2")]
+    pub path: ::prost::alloc::string::String,
+    /// The earlier path of a moved entry.
+    #[prost(string, tag = "3")]
+    pub from_path: ::prost::alloc::string::String,
+    #[prost(bool, tag = "4")]
+    pub directory: bool,
+    /// The size of a file; the last size for a deleted one.
+    #[prost(uint64, tag = "5")]
+    pub size: u64,
+}
+/// Nested message and enum types in `Difference`.
+pub mod difference {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Kind {
+        Unspecified = 0,
+        Added = 1,
+        /// The content or the metadata differs.
+        Changed = 2,
+        Moved = 3,
+        Deleted = 4,
+    }
+    impl Kind {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "KIND_UNSPECIFIED",
+                Self::Added => "KIND_ADDED",
+                Self::Changed => "KIND_CHANGED",
+                Self::Moved => "KIND_MOVED",
+                Self::Deleted => "KIND_DELETED",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "KIND_UNSPECIFIED" => Some(Self::Unspecified),
+                "KIND_ADDED" => Some(Self::Added),
+                "KIND_CHANGED" => Some(Self::Changed),
+                "KIND_MOVED" => Some(Self::Moved),
+                "KIND_DELETED" => Some(Self::Deleted),
+                _ => None,
+            }
+        }
+    }
+}
 crate::control::unary_service! {
     "dbfs.buckets.v1.Buckets", buckets_client::BucketsClient, buckets_server::{Buckets, BucketsServer};
     list_bucket_configs "/dbfs.buckets.v1.Buckets/ListBucketConfigs" (crate::buckets::v1::ListBucketConfigsRequest) -> crate::buckets::v1::ListBucketConfigsReply, is_idempotent: true;
     configure_bucket "/dbfs.buckets.v1.Buckets/ConfigureBucket" (crate::buckets::v1::ConfigureBucketRequest) -> crate::buckets::v1::ConfigureBucketReply, is_idempotent: false;
+    list_snapshots "/dbfs.buckets.v1.Buckets/ListSnapshots" (crate::buckets::v1::ListSnapshotsRequest) -> crate::buckets::v1::ListSnapshotsReply, is_idempotent: true;
+    change_snapshot "/dbfs.buckets.v1.Buckets/ChangeSnapshot" (crate::buckets::v1::ChangeSnapshotRequest) -> crate::buckets::v1::ChangeSnapshotReply, is_idempotent: false;
+    diff_snapshots "/dbfs.buckets.v1.Buckets/DiffSnapshots" (crate::buckets::v1::DiffSnapshotsRequest) -> crate::buckets::v1::DiffSnapshotsReply, is_idempotent: true;
 }

@@ -53,6 +53,9 @@ pub struct Holder {
     pub directory_id: u64,
     #[prost(string, tag = "3")]
     pub name: ::prost::alloc::string::String,
+    /// The version as a snapshot has it. Since feature level 18.
+    #[prost(bool, tag = "4")]
+    pub in_snapshot: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Reference {
@@ -164,6 +167,8 @@ pub enum Kind {
     Trash = 2,
     /// An unfinished multipart upload.
     Upload = 3,
+    /// A file that a snapshot has, and that was changed, moved or deleted since.
+    Snapshot = 4,
 }
 impl Kind {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -176,6 +181,7 @@ impl Kind {
             Self::Earlier => "KIND_EARLIER",
             Self::Trash => "KIND_TRASH",
             Self::Upload => "KIND_UPLOAD",
+            Self::Snapshot => "KIND_SNAPSHOT",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -185,6 +191,7 @@ impl Kind {
             "KIND_EARLIER" => Some(Self::Earlier),
             "KIND_TRASH" => Some(Self::Trash),
             "KIND_UPLOAD" => Some(Self::Upload),
+            "KIND_SNAPSHOT" => Some(Self::Snapshot),
             _ => None,
         }
     }

@@ -730,12 +730,16 @@ pub struct DeleteRequest {
     #[prost(uint64, optional, tag = "4")]
     pub if_version: ::core::option::Option<u64>,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteReply {
     #[prost(uint64, tag = "1")]
     pub files: u64,
     #[prost(uint64, tag = "2")]
     pub bytes: u64,
+    /// After a permanent deletion: the newest snapshot that still has the file or directory. Empty if none does, or if the
+    /// caller may not list snapshots.
+    #[prost(string, tag = "3")]
+    pub snapshot: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StatusRequest {}
@@ -790,6 +794,22 @@ pub struct StatusReply {
     /// Only for administrators, from feature level 14.
     #[prost(message, optional, tag = "100")]
     pub losses: ::core::option::Option<super::super::loss::v1::LossStatus>,
+    /// Only for administrators, from feature level 18.
+    #[prost(message, optional, tag = "180")]
+    pub snapshots: ::core::option::Option<SnapshotStatus>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SnapshotStatus {
+    #[prost(uint64, tag = "1")]
+    pub snapshots: u64,
+    /// The bytes that only snapshots hold.
+    #[prost(uint64, tag = "2")]
+    pub held_bytes: u64,
+    /// The buckets whose schedule is overdue, and those with an unfinished restore.
+    #[prost(string, repeated, tag = "3")]
+    pub overdue_buckets: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "4")]
+    pub restoring_buckets: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// An undirected link between two clusters that are not retired. `first` sorts before `second`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

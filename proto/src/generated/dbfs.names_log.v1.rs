@@ -16,7 +16,7 @@ pub struct Command {
     pub buckets_per_user_max: ::core::option::Option<u64>,
     #[prost(
         oneof = "command::Body",
-        tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 44, 30, 31, 32, 33, 34, 35, 40, 41, 42, 43, 50, 60, 61, 62, 70, 63, 64, 65, 66, 90, 67, 68, 71, 72, 73, 140, 100, 101, 150, 151, 170"
+        tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 44, 30, 31, 32, 33, 34, 35, 40, 41, 42, 43, 50, 60, 61, 62, 70, 63, 64, 65, 66, 90, 67, 68, 71, 72, 73, 140, 100, 101, 150, 151, 170, 180, 181"
     )]
     pub body: ::core::option::Option<command::Body>,
 }
@@ -133,6 +133,11 @@ pub mod command {
         /// Since feature level 17.
         #[prost(message, tag = "170")]
         SsoLogin(super::SsoLogin),
+        /// Since feature level 18.
+        #[prost(message, tag = "180")]
+        ChangeSnapshot(super::ChangeSnapshot),
+        #[prost(message, tag = "181")]
+        MaintainSnapshots(super::MaintainSnapshots),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -146,7 +151,7 @@ pub struct Reply {
     pub denied: bool,
     #[prost(
         oneof = "reply::Body",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 110, 150"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 110, 150, 180"
     )]
     pub body: ::core::option::Option<reply::Body>,
 }
@@ -184,6 +189,8 @@ pub mod reply {
         Adopted(super::super::super::backup::v1::ConfirmRecoveryReply),
         #[prost(message, tag = "150")]
         FilesChanged(super::super::super::mounts::v1::ChangeFilesReply),
+        #[prost(message, tag = "180")]
+        SnapshotChanged(super::super::super::buckets::v1::ChangeSnapshotReply),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -900,6 +907,50 @@ pub struct ConfigureBucket {
     pub create: bool,
     #[prost(message, optional, tag = "6")]
     pub source: ::core::option::Option<super::super::audit::v1::Source>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ChangeSnapshot {
+    #[prost(message, optional, tag = "1")]
+    pub caller: ::core::option::Option<Caller>,
+    #[prost(uint64, tag = "2")]
+    pub wall_millis: u64,
+    #[prost(uint64, tag = "3")]
+    pub trash_keep_millis: u64,
+    #[prost(message, optional, tag = "4")]
+    pub request: ::core::option::Option<
+        super::super::buckets::v1::ChangeSnapshotRequest,
+    >,
+}
+/// Applies a bucket's schedule, and does a bounded step of its restore and of the removal of its deleted snapshots.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MaintainSnapshots {
+    #[prost(uint64, tag = "1")]
+    pub bucket_id: u64,
+    #[prost(uint64, tag = "2")]
+    pub wall_millis: u64,
+    #[prost(uint64, tag = "3")]
+    pub trash_keep_millis: u64,
+}
+/// The attributes of a file or directory before its first change after a snapshot.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SavedAttributes {
+    #[prost(message, optional, tag = "1")]
+    pub metadata: ::core::option::Option<MetadataList>,
+    /// The other fields are set only for directories. The inode has only its times.
+    #[prost(uint64, tag = "2")]
+    pub created_wall_millis: u64,
+    #[prost(message, optional, tag = "3")]
+    pub inode: ::core::option::Option<super::super::mounts::v1::Inode>,
+    #[prost(uint64, tag = "4")]
+    pub files_below: u64,
+    #[prost(uint64, tag = "5")]
+    pub bytes_below: u64,
+    #[prost(uint64, tag = "6")]
+    pub longest_below: u64,
+    #[prost(uint64, tag = "7")]
+    pub deepest_below: u64,
+    #[prost(uint64, tag = "8")]
+    pub markers_below: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateBucket {

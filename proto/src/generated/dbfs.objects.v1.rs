@@ -156,6 +156,22 @@ pub struct BucketSettings {
     /// Since feature level 16.
     #[prost(message, optional, tag = "9")]
     pub public_access_block: ::core::option::Option<PublicAccessBlock>,
+    /// Since feature level 18.
+    #[prost(message, optional, tag = "10")]
+    pub snapshots: ::core::option::Option<SnapshotSchedule>,
+}
+/// How many snapshots of each period are kept; at most 500 in all. With 0, none is taken and the earlier ones stay.
+/// Periods begin in UTC, and weeks on Monday.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SnapshotSchedule {
+    #[prost(uint32, tag = "1")]
+    pub hourly: u32,
+    #[prost(uint32, tag = "2")]
+    pub daily: u32,
+    #[prost(uint32, tag = "3")]
+    pub weekly: u32,
+    #[prost(uint32, tag = "4")]
+    pub monthly: u32,
 }
 /// Guards a bucket against grants to everyone. A grant that does not come from the bucket's ACL counts as a policy.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -24,6 +24,9 @@ use crate::machine::levels;
 /// The most grants that one filtered listing may depend on (P10).
 pub(crate) const LISTING_GRANTS_MAX: usize = 50_000;
 
+/// The rights that anyone can have in a snapshot.
+const SNAPSHOT_RIGHTS: Rights = Rights::LIST.union(Rights::READ);
+
 /// The result of a successful permission check at a path.
 #[derive(Clone, Debug)]
 pub(crate) struct Permit {
@@ -37,6 +40,11 @@ pub(crate) struct Permit {
 }
 
 impl Permit {
+    /// Refuses a snapshot, for changes that need only the right to read.
+    pub(crate) fn require_live(self, path: &RemotePath) -> Result<Self, Refusal> {
+        if self.bucket.view.is_live() { Ok(self) } else { Err(Refusal::read_only(path)) }
+    }
+
     /// The quota that limits an upload into a bucket of `owner`. The usage excludes `own_reservation`, the bytes that
     /// this upload has reserved.
     pub(crate) fn quota(&self, tables: &Connection, owner: &User, own_reservation: u64) -> rusqlite::Result<Quota> {
@@ -62,6 +70,12 @@ pub(crate) fn authorize(
     needs: Rights,
 ) -> Result<Permit, ApplyError> {
     let (bucket, rules) = rules(tables, caller, path)?;
+    if bucket.as_ref().is_some_and(|it| !it.view.is_live())
+        && !SNAPSHOT_RIGHTS.contains(needs)
+        && rules.may_see_entry(caller)
+    {
+        return Err(Refusal::read_only(path).into());
+    }
     if let Err(refusal) = check(caller, Action::Path { path, rules, needs }) {
         // A refused change must not claim that a public path does not exist.
         if refusal.denied_path().is_some()
@@ -86,13 +100,20 @@ pub(crate) fn rights(tables: &Connection, caller: Caller, path: &RemotePath) -> 
     Ok(rules(tables, caller, path)?.1.rights(caller))
 }
 
-/// The bucket of `path`, and the rules for `caller` at the path.
+/// The bucket of `path`, and the rules for `caller` at the path. A snapshot has the rules of its whole bucket (P9).
 pub(crate) fn rules(
     tables: &Connection,
     caller: Caller,
     path: &RemotePath,
 ) -> rusqlite::Result<(Option<Bucket>, Rules)> {
-    let bucket = bucket::by_name(tables, path.bucket().unwrap_or_default())?;
+    let bucket = bucket::resolve(tables, path)?;
+    if let Some(snapshot) = bucket.as_ref().filter(|bucket| !bucket.view.is_live()) {
+        let live = RemotePath::root()
+            .join(bucket::split_snapshot(&snapshot.name).unwrap_or_default().0)
+            .map_err(unreadable)?;
+        let of_live = rules(tables, caller.with_public(false), &live)?.1;
+        return Ok((bucket, Rules { key_allows: of_live.key_allows.intersection(SNAPSHOT_RIGHTS), ..of_live }));
+    }
     let owner = bucket.as_ref().map(|bucket| bucket.owner);
     let (mut granted, mut of_everyone) = (Rights::NONE, Rights::NONE);
     if !caller.admin && owner != Some(caller.id) && level_of_tables(tables)? >= levels::SHARING {
@@ -168,6 +189,13 @@ fn subtrees(
     wanted: Rights,
     limit: usize,
 ) -> rusqlite::Result<Vec<String>> {
+    if path.bucket().and_then(bucket::split_snapshot).is_some()
+        && let (Some(bucket), rules) = rules(tables, caller, path)?
+        && !bucket.view.is_live()
+    {
+        let is_granted = !rules.rights(caller).intersection(wanted).is_empty();
+        return Ok(Vec::from_iter(is_granted.then(|| grant::prefix_of(path))));
+    }
     let (scope, key_rights) = key_scope(tables, caller)?;
     let wanted = wanted.intersection(key_rights);
     // The public buckets of others do not appear in `/`.

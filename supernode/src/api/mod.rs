@@ -56,7 +56,8 @@ use crate::status::api::gateways;
 use crate::trash::api::{empty_trash, list_trash, restore_trash};
 use crate::uploads::api::{abort_upload, batch_open_upload, begin_moves, get_upload, open_upload, publish, put_files};
 use crate::{
-    access, audit, backups, buckets, mounts, objects, replication, search, sso, status, stores, tiers, uploads,
+    access, audit, backups, buckets, mounts, objects, replication, search, snapshots, sso, status, stores, tiers,
+    uploads,
 };
 use serve::serve;
 
@@ -94,7 +95,7 @@ pub(crate) struct ObjectsService(pub(crate) Arc<Context>);
 #[derive(Clone, Debug)]
 pub(crate) struct MountsService(pub(crate) Arc<Context>);
 
-/// Client requests about the configuration of buckets.
+/// Client requests about the configuration and the snapshots of buckets.
 #[derive(Clone, Debug)]
 pub(crate) struct BucketsService(pub(crate) Arc<Context>);
 
@@ -329,6 +330,12 @@ calls! {
             = "ListBucketConfigs" buckets::api::list::handle in clients;
         configure_bucket(bucket::ConfigureBucketRequest) -> bucket::ConfigureBucketReply
             = "ConfigureBucket" buckets::api::configure::handle in changes;
+        list_snapshots(bucket::ListSnapshotsRequest) -> bucket::ListSnapshotsReply
+            = "ListSnapshots" snapshots::api::list in clients;
+        change_snapshot(bucket::ChangeSnapshotRequest) -> bucket::ChangeSnapshotReply
+            = "ChangeSnapshot" snapshots::api::change in changes;
+        diff_snapshots(bucket::DiffSnapshotsRequest) -> bucket::DiffSnapshotsReply
+            = "DiffSnapshots" snapshots::api::diff in clients;
     }
 }
 

@@ -25,9 +25,9 @@ use crate::buckets::compat::config as compat;
 use crate::machine::context::ApplyContext;
 use crate::machine::error::ApplyError;
 use crate::machine::levels;
-use crate::mounts;
 use crate::trash::trash_item;
 use crate::uploads::session::UploadSession;
+use crate::{mounts, snapshots};
 
 /// Builds the record of `command` before it is applied. Returns `None` if the command is not audited.
 pub(crate) fn describe(
@@ -57,6 +57,9 @@ pub(crate) fn describe(
         Command::OpenUpload(it) => (it.caller, event("upload", &it.path, "", "")),
         Command::PutFile(log::PutFile { upload: Some(it), content, .. }) => {
             (it.caller, upload_event(&it.path, content.len() as u64))
+        }
+        Command::ChangeSnapshot(it) => {
+            (it.caller, it.request.as_ref().map(snapshots::apply::audit_record).unwrap_or_default())
         }
         Command::MakeDirectory(it) => (it.caller, event("mkdir", &it.path, "", "")),
         Command::Rename(it) => (it.caller, event("move", &it.from, &it.to, "")),
@@ -90,6 +93,7 @@ pub(crate) fn describe(
         | Command::Forget(_)
         | Command::ForgetStores(_)
         | Command::ForgetTier(_)
+        | Command::MaintainSnapshots(_)
         | Command::RequireEncryption(_)
         | Command::CloseUploads(_)
         | Command::ReserveUploads(_)

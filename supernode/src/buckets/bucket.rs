@@ -1,25 +1,70 @@
 //! Rows of buckets.
 
 use common::ids::{BucketId, DirectoryId, UserId, VersionId};
+use common::path::RemotePath;
 use consensus::level_of_tables;
-use rusqlite::Connection;
-use service::row::{self, sql};
+use rusqlite::{Connection, Row};
+use service::row::{self, FromRow, next, sql};
 
 use crate::access::user::{self, UsageDelta};
 use crate::machine::levels;
+use crate::snapshots::snapshot;
+use crate::snapshots::view::View;
 
-service::row! {
-    #[derive(Clone, Debug)]
-    pub(crate) struct Bucket in buckets {
-        pub(crate) id: BucketId = bucket_id,
-        /// First component of every path in the bucket.
-        pub(crate) name: String,
-        /// The bucket's content counts against the quota of this user.
-        pub(crate) owner: UserId,
-        pub(crate) directory: DirectoryId = directory_id,
-        /// The replication factor for new uploads.
-        pub(crate) copies: u32,
+#[derive(Clone, Debug)]
+pub(crate) struct Bucket {
+    pub(crate) id: BucketId,
+    /// First component of every path in the bucket.
+    pub(crate) name: String,
+    /// The bucket's content counts against the quota of this user.
+    pub(crate) owner: UserId,
+    pub(crate) directory: DirectoryId,
+    /// The replication factor for new uploads.
+    pub(crate) copies: u32,
+    /// Only [`resolve`] returns a snapshot.
+    pub(crate) view: View,
+}
+
+impl FromRow for Bucket {
+    const COLUMNS: &'static str = "bucket_id, name, owner, directory_id, copies";
+
+    fn from_row(row: &Row<'_>) -> rusqlite::Result<Self> {
+        let (at, view) = (&mut 0, View::LIVE);
+        Ok(Self {
+            id: next(row, at)?,
+            name: next(row, at)?,
+            owner: next(row, at)?,
+            directory: next(row, at)?,
+            copies: next(row, at)?,
+            view,
+        })
     }
+}
+
+pub(super) fn insert(connection: &Connection, bucket: &Bucket) -> rusqlite::Result<()> {
+    let statement = "INSERT INTO buckets (bucket_id, name, owner, directory_id, copies) VALUES (?1, ?2, ?3, ?4, ?5)";
+    let Bucket { id, ref name, owner, directory, copies, view: _ } = *bucket;
+    row::execute(connection, statement, (sql(id), name, sql(owner), sql(directory), copies))
+}
+
+/// The bucket or the snapshot that the first component of `path` names.
+pub(crate) fn resolve(connection: &Connection, path: &RemotePath) -> rusqlite::Result<Option<Bucket>> {
+    let name = path.bucket().unwrap_or_default();
+    let found = by_name(connection, name)?;
+    if found.is_none()
+        && let Some((live, snapshot)) = split_snapshot(name)
+        && level_of_tables(connection)? >= levels::SNAPSHOTS
+        && let Some(live) = by_name(connection, live)?
+        && let Some(snapshot) = snapshot::by_name(connection, live.id, snapshot)?
+    {
+        return Ok(Some(Bucket { name: name.to_owned(), view: View::of(&snapshot), ..live }));
+    }
+    Ok(found)
+}
+
+/// Splits a name that has the form of a snapshot's.
+pub(crate) fn split_snapshot(name: &str) -> Option<(&str, &str)> {
+    proto::snapshots::split(name).or_else(|| proto::snapshots::split_s3(name))
 }
 
 pub(crate) fn by_name(connection: &Connection, name: &str) -> rusqlite::Result<Option<Bucket>> {

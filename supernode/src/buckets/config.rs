@@ -56,6 +56,7 @@ pub(super) fn read(tables: &Connection, caller: Caller, bucket: &Bucket) -> Resu
             history_bytes: it.history,
             trash_bytes: it.trash,
             part_bytes: it.parts,
+            snapshot_bytes: it.snapshots,
         }),
     });
     let details = details.unwrap_or_default();
@@ -68,6 +69,7 @@ pub(super) fn read(tables: &Connection, caller: Caller, bucket: &Bucket) -> Resu
     let config = wire::BucketConfig {
         public: (level_of_tables(tables)? >= levels::PUBLIC_READ)
             .then_some(settings.public_access_block != Some(public::FULL_BLOCK)),
+        snapshots: (level_of_tables(tables)? >= levels::SNAPSHOTS).then(|| settings.snapshots.unwrap_or_default()),
         owner: Some(owner.name),
         quota_bytes: usage.map(|_| details.quota_bytes.into()),
         audit_reads: Some(details.audit_reads),
@@ -88,5 +90,6 @@ pub(super) fn read(tables: &Connection, caller: Caller, bucket: &Bucket) -> Resu
         links: has_trash_rules.then_some(!settings.forbids_links),
         link_millis_max: has_trash_rules.then(|| settings.link_millis_max.into()),
     };
-    Ok(wire::Bucket { name: bucket.name.clone(), config: Some(config), usage })
+    let snapshot_count = crate::snapshots::read::visible(tables, caller, bucket)?.len() as u32;
+    Ok(wire::Bucket { name: bucket.name.clone(), config: Some(config), usage, snapshot_count })
 }

@@ -6,6 +6,7 @@ use proto::objects::v1::{BucketRules, BucketSettings};
 use rusqlite::Connection;
 use service::row::{self, Encoded, TableRow, sql};
 
+use super::bucket::Bucket;
 use crate::machine::levels;
 
 service::row! {
@@ -50,6 +51,20 @@ pub(crate) fn configuration(tables: &Connection, bucket: BucketId) -> rusqlite::
 /// The configuration of the first bucket after `bucket` that has one.
 pub(crate) fn next_after(tables: &Connection, bucket: BucketId) -> rusqlite::Result<Option<Configuration>> {
     row::first(tables, "SELECT * FROM bucket_settings WHERE bucket_id > ?1 ORDER BY bucket_id LIMIT 1", [sql(bucket)])
+}
+
+/// Like [`next_after`], but reads only the settings.
+pub(crate) fn settings_after(
+    tables: &Connection,
+    bucket: BucketId,
+) -> rusqlite::Result<Option<(BucketId, BucketSettings)>> {
+    let query = "SELECT bucket_id, settings FROM bucket_settings WHERE bucket_id > ?1 ORDER BY bucket_id LIMIT 1";
+    Ok(row::first(tables, query, [sql(bucket)])?.map(|(bucket, Encoded(settings))| (bucket, settings)))
+}
+
+/// The settings that readers of `bucket` see. A snapshot has no history, locks or rules.
+pub(crate) fn shown(tables: &Connection, bucket: &Bucket) -> rusqlite::Result<BucketSettings> {
+    if bucket.view.is_live() { of_bucket(tables, bucket.id) } else { Ok(BucketSettings::default()) }
 }
 
 pub(super) fn store(tables: &Connection, changed: Configuration) -> rusqlite::Result<()> {

@@ -27,13 +27,15 @@ use crate::machine::error::ApplyError;
 use crate::machine::fields::check_more_entries;
 use crate::replication::core::next_step::ClusterPolicy;
 use crate::replication::{condition, policy, scan};
+use crate::snapshots::view::View;
 use crate::stores::kv_store;
 use crate::tiers::tier_table::{self, Policy};
+use proto::objects::v1::SnapshotSchedule;
 
 /// The provisional id of a bucket that has no row yet.
 const NEW_BUCKET: BucketId = BucketId::new(0);
 /// The longest delay, period or lifetime: 100 years.
-const SPAN_MILLIS_MAX: u64 = 36_500 * 86_400_000;
+pub(crate) const SPAN_MILLIS_MAX: u64 = 36_500 * 86_400_000;
 /// The size limit of a bucket's lifecycle rules, CORS rules, tags and policy together.
 const RULES_BYTES_MAX: usize = 64 << 10;
 
@@ -69,7 +71,7 @@ impl Update {
     /// For a bucket that [`Update::create`] will insert. No row has its provisional id, so all lookups return defaults.
     pub(super) fn of_new(name: &str, owner: UserId) -> Self {
         let (id, directory) = (NEW_BUCKET, DirectoryId::new(0));
-        Self::of(Bucket { id, name: name.to_owned(), owner, directory, copies: COPIES_DEFAULT })
+        Self::of(Bucket { id, name: name.to_owned(), owner, directory, copies: COPIES_DEFAULT, view: View::LIVE })
     }
 
     pub(super) fn current_settings(&self, tables: &Connection) -> rusqlite::Result<BucketSettings> {
@@ -190,8 +192,10 @@ impl Update {
         if link_millis_max.flatten().is_some_and(|millis| !(1..=SPAN_MILLIS_MAX).contains(&millis)) {
             return Err(invalid("the maximum age of links must be above 0 and at most 100 years"));
         }
+        config.snapshots.map(SnapshotSchedule::check).transpose().map_err(invalid)?;
         self.edit_settings(tables, |it| {
             let new = &mut it.settings.0;
+            new.snapshots = config.snapshots.or(new.snapshots).filter(|schedule| schedule.periods().next().is_some());
             new.trash_millis = config.trash_millis.or(new.trash_millis);
             new.purges_trash = config.trash_strict.map_or(new.purges_trash, |strict| !strict);
             new.forbids_links = config.links.map_or(new.forbids_links, |allowed| !allowed);

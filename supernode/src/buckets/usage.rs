@@ -1,9 +1,9 @@
-//! Breaks the usage of buckets down into files, earlier versions, parts and trash. Needs level `TRASH_RULES`.
+//! Breaks the usage of buckets down into files, earlier versions, parts, snapshots and trash. Needs level `TRASH_RULES`.
 //!
-//! Invariant: every byte that counts against a quota is in exactly one of the four. The trash is therefore computed as
+//! Invariant: every byte that counts against a quota is in exactly one of the five. The trash is therefore computed as
 //! the remainder, and includes expired items that are not yet released.
 
-use common::ids::UserId;
+use common::ids::{BucketId, UserId};
 use proto::objects::v1::BucketSettings;
 use rusqlite::Connection;
 use service::recovery::is_reclaim_paused;
@@ -13,15 +13,17 @@ use super::bucket::{self, Bucket};
 use super::settings;
 use crate::access::core::quota::Usage;
 use crate::files::subtree_totals;
+use crate::snapshots::{held, snapshot};
 
 pub(crate) fn of_bucket(tables: &Connection, bucket: &Bucket) -> rusqlite::Result<Usage> {
     let query = "SELECT history_bytes, part_bytes FROM bucket_usage WHERE bucket_id = ?1";
     let (history, parts): (u64, u64) = row::one(tables, query, [sql(bucket.id)])?;
     let files = subtree_totals::of(tables, bucket.directory)?.bytes;
     let used = bucket::details(tables, bucket.id)?.unwrap_or_default().used_bytes;
-    let trash = used.saturating_sub(files).saturating_sub(history).saturating_sub(parts);
-    let is_purgeable = trash > 0 && may_purge(tables, &settings::of_bucket(tables, bucket.id)?)?;
-    Ok(Usage { files, history, parts, trash, purgeable: if is_purgeable { trash } else { 0 } })
+    let snapshots = held::bytes(tables, bucket.id)?;
+    let trash = [files, history, parts, snapshots].into_iter().fold(used, u64::saturating_sub);
+    let is_purgeable = trash > 0 && may_purge(tables, bucket.id, &settings::of_bucket(tables, bucket.id)?)?;
+    Ok(Usage { files, history, parts, snapshots, trash, purgeable: if is_purgeable { trash } else { 0 } })
 }
 
 pub(crate) fn of_owner(tables: &Connection, owner: UserId) -> rusqlite::Result<Usage> {
@@ -30,7 +32,9 @@ pub(crate) fn of_owner(tables: &Connection, owner: UserId) -> rusqlite::Result<U
 }
 
 /// Whether a write may purge the trash of a bucket with `settings`. If the trash is off, it holds only expired items.
-/// Nothing is released while a recovery awaits confirmation (P6). Works at every feature level.
-pub(crate) fn may_purge(tables: &Connection, settings: &BucketSettings) -> rusqlite::Result<bool> {
-    Ok((settings.purges_trash || settings.trash_millis == Some(0)) && !is_reclaim_paused(tables)?)
+/// Nothing is released while a recovery awaits confirmation (P6). With snapshots, a purge may free no space. Works at every feature level.
+pub(crate) fn may_purge(tables: &Connection, bucket: BucketId, settings: &BucketSettings) -> rusqlite::Result<bool> {
+    Ok((settings.purges_trash || settings.trash_millis == Some(0))
+        && !is_reclaim_paused(tables)?
+        && !snapshot::exists_in(tables, bucket)?)
 }

@@ -37,6 +37,10 @@ pub(crate) fn of_request(body: &Command) -> Bytes {
             clear_login(&mut command.caller);
             (command.wall_millis, command.source) = (0, None);
         }
+        Command::ChangeSnapshot(command) => {
+            clear_login(&mut command.caller);
+            (command.wall_millis, command.trash_keep_millis) = (0, 0);
+        }
         Command::ChangeReplication(command) => clear_login(&mut command.caller),
         Command::ChangeTiers(command) => {
             clear_login(&mut command.caller);

@@ -117,6 +117,10 @@ impl Refusal {
             .mark_denied(path)
     }
 
+    pub(crate) fn read_only(path: &RemotePath) -> Self {
+        Self::new(Kind::Denied, ErrorCode::ReadOnly, format!("{path} is in a snapshot, which is read-only"))
+    }
+
     /// A limit of [`proto::rights`] is reached.
     pub(crate) fn access_limit(message: String) -> Self {
         Self::new(Kind::Full, ErrorCode::AccessLimit, message)

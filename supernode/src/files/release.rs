@@ -14,6 +14,7 @@ use crate::clusters::cluster::ClusterNumber;
 use crate::machine::levels;
 use crate::objects::extents;
 use crate::replication::{backlog, location};
+use crate::snapshots::held;
 use crate::uploads::moves;
 
 /// Releases a version from the trash and deletes its row. Inline content is deleted too. Otherwise, each cluster that
@@ -21,12 +22,15 @@ use crate::uploads::moves;
 /// undone (P6: the deletion was committed earlier, and the version has waited in the trash). Returns the version's size
 /// in bytes.
 ///
-/// If other versions share this version's content, the version is retained instead.
+/// If other versions share this version's content, or a snapshot has it, the version is kept instead.
 pub(crate) fn release(connection: &Connection, id: VersionId) -> rusqlite::Result<u64> {
     let version = referenced(connection, id)?;
     version.state.next(VersionEvent::Release).map_err(unreadable)?;
     if level_of_tables(connection)? >= levels::OBJECTS && extents::is_shared(connection, id)? {
         return extents::retain(connection, &version).map(|()| version.size_bytes);
+    }
+    if held::hold(connection, &version)? {
+        return Ok(version.size_bytes);
     }
     row::execute(connection, "DELETE FROM versions WHERE version_id = ?1", [sql(id)])?;
     if version.extent_count() > 0 {

@@ -59,7 +59,7 @@ impl SubtreeTotals {
 
     /// Checks that every path below stays within the limits if the directory is at `path`.
     /// Errors: `Invalid`: a path may exceed them.
-    fn check_fits_at(&self, path: &RemotePath) -> Result<(), Refusal> {
+    pub(crate) fn check_fits_at(&self, path: &RemotePath) -> Result<(), Refusal> {
         let bytes = path.as_str().len() as u64 + self.longest;
         let depth = path.components().count() as u64 + self.deepest;
         if bytes <= PATH_BYTES_MAX as u64 && depth <= PATH_DEPTH_MAX as u64 {

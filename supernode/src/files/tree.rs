@@ -2,7 +2,7 @@
 //!
 //! Invariant: a directory is one row (parent, name), so moving it moves everything below it. A name in a directory is a
 //! file or a directory, never both. Callers must resolve a path with [`lookup`] before they use this module to change
-//! it.
+//! it. Every change first saves what the snapshots still need.
 
 use common::ids::{BucketId, DirectoryId, VersionId};
 use common::path::RemotePath;
@@ -16,6 +16,7 @@ use super::subtree_totals::{self, SubtreeTotals};
 use crate::access::user::{self, UsageDelta};
 use crate::buckets::bucket::{self, Bucket};
 use crate::machine::counter;
+use crate::snapshots::saved;
 use crate::uploads::core::publication::Target;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,12 +62,12 @@ pub(crate) fn lookup(connection: &Connection, bucket: &Bucket, path: &RemotePath
     let below: Vec<&str> = path.components().skip(1).collect();
     let mut current = bucket.directory;
     for (at, name) in below.iter().enumerate() {
-        if let Some(child) = child(connection, current, name)? {
+        if let Some(child) = bucket.view.child(connection, current, name)? {
             current = child;
             continue;
         }
         let rest = below.get(at..).unwrap_or_default();
-        let Some(version) = file(connection, current, name)? else {
+        let Some(version) = bucket.view.file(connection, current, name)? else {
             return Ok(PathLookup::Nothing {
                 above: current,
                 missing: rest.iter().map(|name| (*name).to_owned()).collect(),
@@ -146,6 +147,7 @@ pub(crate) fn insert(
     wall_millis: u64,
     inside: SubtreeTotals,
 ) -> rusqlite::Result<()> {
+    saved::name(connection, parent, name)?;
     row::execute(
         connection,
         "INSERT INTO directories (directory_id, bucket_id, parent_id, name, created_wall_millis, metadata,
@@ -164,6 +166,7 @@ pub(crate) fn set_metadata(
     directory: DirectoryId,
     metadata: log::MetadataList,
 ) -> rusqlite::Result<()> {
+    saved::directory(connection, directory)?;
     let (bucket, before) = bucket_and_weight(connection, directory)?;
     let weight = amount(entry_weight(metadata.encoded_len() as u64))?;
     adjust_entry_count(connection, bucket, weight - amount(before)?)?;
@@ -177,6 +180,7 @@ pub(crate) fn is_explicit(connection: &Connection, directory: DirectoryId) -> ru
 }
 
 pub(crate) fn make_explicit(connection: &Connection, directory: DirectoryId) -> rusqlite::Result<()> {
+    saved::directory(connection, directory)?;
     let statement = "UPDATE directories SET metadata = ?2 WHERE directory_id = ?1 AND metadata = x''";
     let metadata = log::MetadataList { explicit: true, ..log::MetadataList::default() };
     row::execute(connection, statement, (sql(directory), sql(Encoded(metadata))))
@@ -193,6 +197,11 @@ pub(crate) fn parent_of(connection: &Connection, directory: DirectoryId) -> rusq
     row::one(connection, "SELECT parent_id FROM directories WHERE directory_id = ?1", [sql(directory)])
 }
 
+/// The parent and the name of a directory, if it has a row.
+pub(crate) fn place_of(connection: &Connection, id: DirectoryId) -> rusqlite::Result<Option<(DirectoryId, String)>> {
+    row::first(connection, "SELECT parent_id, name FROM directories WHERE directory_id = ?1", [sql(id)])
+}
+
 /// Moves a directory with everything in it: changes one row, and the totals of the directories above.
 pub(crate) fn move_directory(
     connection: &Connection,
@@ -200,6 +209,7 @@ pub(crate) fn move_directory(
     parent: DirectoryId,
     name: &str,
 ) -> rusqlite::Result<()> {
+    saved::before_move(connection, directory, Some((parent, name)))?;
     let inside = subtree_totals::of(connection, directory)?;
     subtree_totals::subtract(connection, parent_of(connection, directory)?, inside)?;
     row::execute(
@@ -211,6 +221,7 @@ pub(crate) fn move_directory(
 }
 
 pub(crate) fn remove(connection: &Connection, directory: DirectoryId) -> rusqlite::Result<()> {
+    saved::before_move(connection, directory, None)?;
     let statement = "DELETE FROM directories WHERE directory_id = ?1 RETURNING bucket_id, length(metadata)";
     let (bucket, metadata_bytes) = row::one(connection, statement, [sql(directory)])?;
     adjust_entry_count(connection, bucket, -amount(entry_weight(metadata_bytes))?)
@@ -223,6 +234,7 @@ pub(crate) fn link(
     name: &str,
     version: VersionId,
 ) -> rusqlite::Result<()> {
+    saved::before_link(connection, directory, name, version)?;
     row::execute(
         connection,
         "INSERT INTO files (directory_id, name, version_id) VALUES (?1, ?2, ?3)",
@@ -233,6 +245,7 @@ pub(crate) fn link(
 
 /// Removes the file `name` from `directory`. Its version must still have a row.
 pub(crate) fn unlink(connection: &Connection, directory: DirectoryId, name: &str) -> rusqlite::Result<()> {
+    saved::before_unlink(connection, directory, name)?;
     let version = row::one(
         connection,
         "DELETE FROM files WHERE directory_id = ?1 AND name = ?2 RETURNING version_id",

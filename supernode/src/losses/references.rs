@@ -65,6 +65,7 @@ pub(super) fn page(tables: &Connection, after: &Position) -> rusqlite::Result<(V
             let rows: rusqlite::Result<_> = row::all(tables, query, range)?.into_iter().map(version).collect();
             (by_number(rows?), Some(Kind::Upload))
         }
+        Kind::Snapshot => (Vec::new(), None),
         Kind::Upload => {
             let query = "SELECT multipart_id, multipart_id FROM multiparts WHERE multipart_id > ?1 ORDER BY multipart_id LIMIT ?2";
             (by_number(row::all(tables, query, range)?), None)
@@ -76,7 +77,7 @@ pub(super) fn page(tables: &Connection, after: &Position) -> rusqlite::Result<(V
         if let Some(version) = version {
             let (blobs, directory_id) = (blobs_of(tables, version)?, if kind == Kind::Current { number } else { 0 });
             count += blobs.len();
-            let id = wire::Holder { version: version.get(), directory_id, name };
+            let id = wire::Holder { version: version.get(), directory_id, name, ..Default::default() };
             holders.push(Holder { id, position: position.clone(), blobs });
         }
         if count >= PAGE_BLOBS_MAX {

@@ -12,7 +12,7 @@
 //! | AbortUpload, AbandonedUploads, ExpireSessions | session.aborted |
 //! | Publish | session.published, session.refused, version.published, version.trashed |
 //! | Rename, Delete, WriteOff | version.trashed |
-//! | ChangeObjects, ExpireObjects | version.published, version.trashed |
+//! | ChangeObjects, ExpireObjects, ChangeSnapshot, MaintainSnapshots | version.published, version.trashed |
 //! | ChangeFiles | version.published, version.trashed, version.released |
 //! | ExpireTrash | version.released |
 //! | RestoreTrash | version.restored |
@@ -42,7 +42,7 @@ use crate::uploads::apply::{
     abandoned_uploads, abort_upload, begin_moves, expire_sessions, forget, open_upload, opening, publish, put_file,
     save_progress,
 };
-use crate::{backups, losses, mounts, objects, sso, stores, tiers};
+use crate::{backups, losses, mounts, objects, snapshots, sso, stores, tiers};
 
 /// Applies `command`.
 /// Errors: SQLite failed, or a newer build has written the command: the member must stop.
@@ -123,6 +123,8 @@ fn dispatch(at: ApplyContext<'_>, body: Command) -> Result<Reply, ApplyError> {
         Command::ChangeFiles(command) => Reply::FilesChanged(mounts::apply::change_files::apply(at, &command)?),
         Command::ChangeMounts(command) => Reply::Worked(mounts::apply::change_mounts::apply(at, &command)?),
         Command::ExpireObjects(command) => Reply::Worked(objects::apply::expire::apply(at, &command)?),
+        Command::ChangeSnapshot(command) => Reply::SnapshotChanged(snapshots::apply::change(at, command)?),
+        Command::MaintainSnapshots(command) => Reply::Worked(snapshots::apply::maintain(at, &command)?),
         Command::ExpireTrash(command) => Reply::Worked(expire_trash::apply(at, &command)?),
         Command::RestoreTrash(command) => Reply::Restored(restore_trash::apply(at, &command)?),
         Command::EmptyTrash(command) => Reply::Worked(empty_trash::apply(at, &command)?),

@@ -386,6 +386,9 @@ impl TestGroup {
         if level_of_tables(&self.tables).unwrap() >= levels::MOUNTS {
             crate::mounts::tests::check_tables(self);
         }
+        if level_of_tables(&self.tables).unwrap() >= levels::SNAPSHOTS {
+            crate::snapshots::tests::check_tables(self);
+        }
         if level_of_tables(&self.tables).unwrap() >= levels::BROWSING {
             let wrong = "directories d LEFT JOIN marker_totals USING (directory_id) WHERE coalesce(markers, 0) !=
                 (SELECT coalesce(sum(markers), 0) FROM directories JOIN marker_totals USING (directory_id)
@@ -415,7 +418,10 @@ impl TestGroup {
                 "SELECT bucket_id FROM history WHERE marker UNION ALL SELECT bucket_id FROM multiparts",
             ),
         ] {
-            let query = if has_tables { query } else { "SELECT 0 WHERE false" };
+            let mut query = if has_tables { query } else { "SELECT 0 WHERE false" }.to_owned();
+            if view == "unnamed" && level_of_tables(&self.tables).unwrap() >= levels::SNAPSHOTS {
+                query += " UNION ALL SELECT version_id FROM held_versions";
+            }
             let statement = format!("DROP VIEW IF EXISTS {view}; CREATE TEMP VIEW {view} ({column}) AS {query}");
             self.tables.execute_batch(&statement).unwrap();
         }

@@ -2,6 +2,7 @@
 //! accepts commands that free space. Commands that complete uploads may use up to half of the disk reserve.
 
 use consensus::SpaceUse;
+use proto::buckets::v1::change_snapshot_request::Action as SnapshotAction;
 use proto::mounts::v1::ChangeFilesRequest;
 use proto::mounts::v1::change::Action as FileAction;
 use proto::names_log::v1 as log;
@@ -30,7 +31,11 @@ pub(crate) fn space_use(command: &log::Command) -> SpaceUse {
         Command::Publish(log::Publish { items, .. }) if items.is_empty() => SpaceUse::Frees,
         // Moving an inline file to a cluster adds a few rows, and then frees the rows that hold its content.
         Command::Publish(_) | Command::BeginMoves(_) => SpaceUse::Concludes,
-        Command::RecordLosses(_) => SpaceUse::Concludes,
+        Command::RecordLosses(_) | Command::MaintainSnapshots(_) => SpaceUse::Concludes,
+        Command::ChangeSnapshot(command) => match command.request.as_ref().and_then(|it| it.action.as_ref()) {
+            Some(SnapshotAction::Delete(_) | SnapshotAction::Lock(_)) => SpaceUse::Frees,
+            Some(SnapshotAction::Create(_) | SnapshotAction::Restore(_)) | None => SpaceUse::Adds,
+        },
         Command::AppendAudit(_) | Command::PlanCopies(_) | Command::LeaseCopies(_) => SpaceUse::Concludes,
         Command::ChangeAccess(command) => command.change.as_ref().map_or(SpaceUse::Adds, access_space_use),
         Command::ConfigureBucket(command) if command.create => SpaceUse::Adds,

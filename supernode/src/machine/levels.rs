@@ -105,8 +105,10 @@ pub(crate) const FILE_GRANTS: FeatureLevel = BROWSING;
 /// Access keys record their last use.
 pub(crate) const KEY_USE: FeatureLevel = BROWSING;
 
+pub(crate) const SNAPSHOTS: FeatureLevel = FeatureLevel::new(18);
+
 /// The highest feature level that this build knows.
-pub(crate) const LATEST: FeatureLevel = BROWSING;
+pub(crate) const LATEST: FeatureLevel = SNAPSHOTS;
 
 /// The lowest level at which `command` may be proposed. The match has no wildcard, so that every new command must be
 /// assigned a level. A new field needs an arm with a guard, because older members exit when they meet an unknown field.
@@ -122,6 +124,8 @@ pub(super) fn level_of(command: &Command) -> FeatureLevel {
         }
         Command::ChangeFiles(_) | Command::ChangeMounts(_) => MOUNTS,
         _ if uploads(command).flat_map(|upload| &upload.write).any(|write| write.mount.is_some()) => MOUNTS,
+        Command::ChangeSnapshot(_) | Command::MaintainSnapshots(_) => SNAPSHOTS,
+        Command::WriteOff(command) if command.holders.iter().any(|holder| holder.in_snapshot) => SNAPSHOTS,
         Command::RecordLosses(_) | Command::WriteOff(_) => LOST_CONTENT,
         Command::ConfigureBucket(command) => command.config.as_ref().map_or(BUCKET_CONFIG, level_of_config),
         Command::ChangeObjects(command) => level_of_changes(&command.changes),
@@ -213,6 +217,9 @@ fn level_of_access(change: &Change) -> FeatureLevel {
 
 /// The lowest level that knows every setting of `config`.
 pub(crate) const fn level_of_config(config: &BucketConfig) -> FeatureLevel {
+    if config.snapshots.is_some() {
+        return SNAPSHOTS;
+    }
     if config.public.is_some() {
         return PUBLIC_READ;
     }

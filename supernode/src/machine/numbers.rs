@@ -4,6 +4,7 @@
 //! every member, and would fail again at every restart. Every command is destructured in full, so a new field does not
 //! compile until this file decides how to check it.
 
+use proto::buckets::v1::change_snapshot_request::Action as SnapshotAction;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
 use proto::names_log::v1::command::Body as Command;
@@ -100,9 +101,18 @@ impl LargestNumber {
         }
     }
 
+    fn visit_snapshot(&mut self, command: &log::ChangeSnapshot) {
+        let log::ChangeSnapshot { caller, wall_millis, trash_keep_millis: _, request } = command;
+        let until = match request.as_ref().and_then(|request| request.action.as_ref()) {
+            Some(SnapshotAction::Create(lock) | SnapshotAction::Lock(lock)) => lock.until_wall_millis(),
+            Some(SnapshotAction::Delete(_) | SnapshotAction::Restore(_)) | None => 0,
+        };
+        self.observe(*caller, &[*wall_millis, until]);
+    }
+
     fn visit_write_off(&mut self, log::WriteOff { caller, source, holders }: &log::WriteOff) {
         self.observe(*caller, &[source.as_ref().map_or(0, |source| source.wall_millis)]);
-        for proto::loss::v1::Holder { version, directory_id, name: _ } in holders {
+        for proto::loss::v1::Holder { version, directory_id, name: _, in_snapshot: _ } in holders {
             self.observe(None, &[*version, *directory_id]);
         }
     }
@@ -154,6 +164,8 @@ impl LargestNumber {
             }
             // `buckets/update.rs` checks the numbers in the configuration.
             Command::ConfigureBucket(command) => self.observe(command.caller, &[command.wall_millis]),
+            Command::ChangeSnapshot(command) => self.visit_snapshot(command),
+            Command::MaintainSnapshots(command) => self.observe(None, &[command.bucket_id, command.wall_millis]),
             Command::ChangeAccess(command) => self.visit_access(command),
             Command::ChangeTiers(log::ChangeTiers { caller, change: _, tier_id, secret: _, is_empty: _ }) => {
                 self.observe(*caller, &[*tier_id])

@@ -334,6 +334,7 @@ pub(crate) fn migrate(connection: &Connection, to: FeatureLevel) -> rusqlite::Re
             connection.execute_batch(include_str!("../sso/tables.sql"))?;
             log_directory_names(connection)
         }
+        levels::SNAPSHOTS => connection.execute_batch(include_str!("../snapshots/tables.sql")),
         _ => Ok(()),
     }
 }

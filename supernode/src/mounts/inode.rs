@@ -1,7 +1,8 @@
 //! The inode numbers and times of files and directories. Functions that write do nothing below [`levels::MOUNTS`].
 //!
 //! A number is stored only if it cannot be derived: a version's is twice its id, and a directory's is twice its id plus
-//! one. `/` has the directory id 0, and so the number 1.
+//! one. `/` has the directory id 0, and so the number 1. In a snapshot all numbers are derived, and have its slot in
+//! their high bits.
 //!
 //! Invariants: the supernodes never give one number to two current files. Every change of the names in a directory
 //! changes its times, so that a mount can validate a cached listing.
@@ -18,12 +19,44 @@ use service::row::{self, Encoded, NUMBER_MAX, sql};
 use crate::files::version::{self, Version};
 use crate::machine::context::ApplyContext;
 use crate::machine::{counter, levels};
+use crate::snapshots::saved;
+use crate::snapshots::view::View;
 
 /// A directory's time goes backwards only if it is this far ahead of a change. The clocks of writers differ.
 const SKEW_NANOS_MAX: i64 = 60_000_000_000;
 
 const fn derive(id: u64) -> u64 {
     (id << 1) % CHOSEN_NUMBER_MIN
+}
+
+/// The lowest bit of a snapshot's slot in a number. Ids count microseconds at most, so they stay below it until 2091.
+const SLOT_SHIFT: u32 = 52;
+
+/// The number in the snapshot `view` of the entry whose derived number is `derived`.
+const fn in_snapshot(view: View, derived: u64) -> u64 {
+    (view.slot as u64) << SLOT_SHIFT | derived
+}
+
+/// Like [`of_file`], for a file in `view`.
+pub(super) fn of_file_in(view: View, id: VersionId, wall_millis: u64, stored: Option<Inode>) -> Inode {
+    let inode = of_file(id, wall_millis, stored);
+    if view.is_live() { inode } else { Inode { number: in_snapshot(view, derive(id.get())), ..inode } }
+}
+
+/// Like [`of_directory`], for a directory in `view`.
+pub(super) fn of_directory_in(tables: &Connection, view: View, id: DirectoryId) -> rusqlite::Result<Inode> {
+    if view.is_live() {
+        return of_directory(tables, id);
+    }
+    Ok(Inode {
+        number: in_snapshot(view, derive(id.get()) + 1),
+        ..view.directory(tables, id)?.inode.unwrap_or_default()
+    })
+}
+
+/// Splits a number into the slot of its snapshot, which is 0 for the live tree, and the rest.
+pub(super) fn split(number: u64) -> (u32, u64) {
+    if number < CHOSEN_NUMBER_MIN { ((number >> SLOT_SHIFT) as u32, number % (1 << SLOT_SHIFT)) } else { (0, number) }
 }
 
 pub(super) fn is_chosen(number: u64) -> bool {
@@ -102,6 +135,7 @@ pub(crate) fn of_directory(tables: &Connection, id: DirectoryId) -> rusqlite::Re
 }
 
 pub(super) fn store_directory(tables: &Connection, id: DirectoryId, inode: Inode) -> rusqlite::Result<()> {
+    saved::directory(tables, id)?;
     let statement = "INSERT INTO directory_inodes (directory_id, number, modified_nanos, changed_nanos)
                      VALUES (?1, ?2, ?3, ?4) ON CONFLICT (directory_id) DO UPDATE SET number = excluded.number,
                      modified_nanos = excluded.modified_nanos, changed_nanos = excluded.changed_nanos";

@@ -14,7 +14,7 @@ pub(crate) mod registration;
 pub(crate) mod api;
 pub(crate) mod apply;
 pub(crate) mod background;
-mod read;
+pub(crate) mod read;
 
 #[cfg(test)]
 pub(crate) mod tests;

@@ -11,33 +11,33 @@ use proto::mounts::v1::Place;
 use proto::objects::is_name;
 use proto::rights::Rights;
 use rusqlite::Connection;
-use service::row::{self, sql};
 
 use super::inode;
 use crate::access::core::permission::Caller;
 use crate::access::rules::{self, Permit};
 use crate::core::refusal::Refusal;
-use crate::files::subtree_totals::PATH_DEPTH_MAX;
 use crate::machine::error::ApplyError;
 use crate::machine::fields::parse_path;
-use crate::machine::schema::ROOT;
+use crate::snapshots::snapshot;
+use crate::snapshots::view::View;
 
 /// The current path of a directory; `None` if it is deleted or in the trash.
-pub(super) fn path_of(tables: &Connection, mut id: DirectoryId) -> rusqlite::Result<Option<RemotePath>> {
-    let (query, mut names) = ("SELECT parent_id, name FROM directories WHERE directory_id = ?1", Vec::new());
-    while id.get() != ROOT {
-        let found: Option<(DirectoryId, String)> = row::first(tables, query, [sql(id)])?;
-        let Some((parent, name)) = found.filter(|_| names.len() < PATH_DEPTH_MAX) else { return Ok(None) };
-        names.push(name);
-        id = parent;
-    }
-    names.reverse();
-    Ok(format!("/{}", names.join("/")).parse().ok())
+pub(super) fn path_of(tables: &Connection, id: DirectoryId) -> rusqlite::Result<Option<RemotePath>> {
+    Ok(View::LIVE.path_of(tables, id)?.and_then(|path| if path.is_empty() { "/" } else { &path }.parse().ok()))
+}
+
+/// The snapshot that has `slot` in the bucket of a directory, and the directory's path there.
+fn find_in_snapshot(tables: &Connection, id: DirectoryId, slot: u32) -> rusqlite::Result<Option<(View, RemotePath)>> {
+    let Some(snapshot) = snapshot::by_slot(tables, id, slot)? else { return Ok(None) };
+    let Some(path) = View::of(&snapshot).path_of(tables, id)? else { return Ok(None) };
+    let (bucket, below) = path.split_at(path.match_indices('/').nth(1).map_or(path.len(), |(at, _)| at));
+    Ok(format!("{bucket}@{}{below}", snapshot.name).parse().ok().map(|path| (View::of(&snapshot), path)))
 }
 
 /// A directory that a request names by its number.
 pub(super) struct Directory {
     pub(super) id: DirectoryId,
+    pub(super) view: View,
     pub(super) path: RemotePath,
 }
 
@@ -45,12 +45,17 @@ impl Directory {
     /// Errors: the directory does not exist, or is hidden from `caller`.
     pub(super) fn find(tables: &Connection, caller: Caller, number: u64) -> Result<Self, ApplyError> {
         let missing = || Refusal::new(Kind::NotFound, ErrorCode::NotFound, format!("there is no directory {number}"));
+        let (slot, number) = inode::split(number);
         let id = inode::directory_id(tables, number)?.ok_or_else(missing)?;
-        let path = path_of(tables, id)?.ok_or_else(missing)?;
+        let found = match slot {
+            0 => path_of(tables, id)?.map(|path| (View::LIVE, path)),
+            slot => find_in_snapshot(tables, id, slot)?,
+        };
+        let (view, path) = found.ok_or_else(missing)?;
         if !path.is_root() && !rules::has_any_below(tables, caller, &path, Rights::ALL)? {
             return Err(missing().mark_denied(path.as_str()).into());
         }
-        Ok(Self { id, path })
+        Ok(Self { id, view, path })
     }
 
     /// The path of `name`, or of the directory itself if the name is empty.
@@ -75,6 +80,9 @@ impl Directory {
             return Err(refusal.hint("use `dbfs bucket`").into());
         }
         let path = self.join(name)?;
+        if !self.view.is_live() {
+            return Err(Refusal::read_only(&path).into());
+        }
         match rules::authorize(tables, caller, &path, needs) {
             Err(ApplyError::Refused(_)) => {
                 let missing = needs.without(rules::rights(tables, caller, &path)?);

@@ -6,7 +6,7 @@
 use common::error::Kind;
 use common::path::RemotePath;
 use proto::error::ErrorCode;
-use proto::objects::{KEY_BYTES_MAX, path_of_key};
+use proto::objects::{KEY_BYTES_MAX, NULL_VERSION, path_of_key};
 use proto::rights::Rights;
 use rusqlite::Connection;
 
@@ -43,7 +43,9 @@ pub(crate) fn authorize(
     needs: Rights,
 ) -> Result<Permit, ApplyError> {
     match rules::authorize(tables, caller, path, needs) {
-        Err(ApplyError::Refused(_)) => Err(refusal(tables, caller, path)?.into()),
+        Err(ApplyError::Refused(why)) if why.error_code() != ErrorCode::ReadOnly => {
+            Err(refusal(tables, caller, path)?.into())
+        }
         outcome => outcome,
     }
 }
@@ -57,6 +59,10 @@ pub(crate) fn select_version(
     slot: &Slot,
     wanted: Option<u64>,
 ) -> Result<Option<SelectedVersion>, ApplyError> {
+    if !permit.bucket.view.is_live() {
+        let current = slot.current.filter(|id| wanted.is_none_or(|wanted| [id.get(), NULL_VERSION].contains(&wanted)));
+        return Ok(current.map(|id| permit.bucket.view.version(tables, id)).transpose()?.map(SelectedVersion::Current));
+    }
     let selected = history::select(tables, permit.bucket.id, slot, wanted)?;
     if !permit.is_public {
         return Ok(selected);
@@ -135,6 +141,6 @@ pub(crate) fn denied(path: &RemotePath) -> Refusal {
 
 fn refusal(tables: &Connection, caller: Caller, path: &RemotePath) -> rusqlite::Result<Refusal> {
     let name = path.bucket().unwrap_or_default();
-    let is_missing = bucket::by_name(tables, name)?.is_none() && may_create_buckets(tables, caller)?;
+    let is_missing = bucket::resolve(tables, path)?.is_none() && may_create_buckets(tables, caller)?;
     Ok(if is_missing { Refusal::no_bucket(name) } else { denied(path) })
 }

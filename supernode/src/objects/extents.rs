@@ -14,6 +14,7 @@ use service::row::{self, TableRow, amount, sql};
 use crate::buckets::bucket;
 use crate::clusters::cluster::ClusterNumber;
 use crate::files::version::{self, Version};
+use crate::snapshots::held;
 use crate::trash::trash_item;
 
 service::row! {
@@ -66,6 +67,9 @@ pub(crate) fn share(tables: &Connection, source: &Version, mut copy: Version) ->
         0 => vec![Extent { version: copy.id, number: 1, blob: source.id, start_bytes: 0 }],
         _ => all(tables, source.id)?,
     };
+    if source.extent_count() == 0 {
+        held::review(tables, source.id)?;
+    }
     shared.into_iter().try_for_each(|extent| Extent { version: copy.id, ..extent }.insert(tables))?;
     let attributes = copy.metadata.0.attributes.get_or_insert_default();
     (attributes.parts, attributes.extents) = (source.attributes().parts, source.extent_count().max(1));

@@ -21,13 +21,15 @@ pub(crate) fn of_version(
     path: &RemotePath,
     row: &Version,
 ) -> rusqlite::Result<String> {
-    if row.trash_id != 0 {
+    if bucket.view.is_live() && row.trash_id != 0 {
         return Ok(with_rest(path, trashed_keys::rest(tables, row.trash_id)?));
     }
-    if let Some(record) = history::by_version(tables, row.id)? {
+    if bucket.view.is_live()
+        && let Some(record) = history::by_version(tables, row.id)?
+    {
         return Ok(record.key);
     }
-    let slot = Slot::of_path(tables, path, tree::lookup(tables, bucket, path)?)?;
+    let slot = Slot::of_path_in(tables, bucket.view, path, tree::lookup(tables, bucket, path)?)?;
     Ok(slot.map_or_else(|| key_of_path(path), |slot| slot.key))
 }
 

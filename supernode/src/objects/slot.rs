@@ -23,6 +23,7 @@ use service::row::{self, sql};
 use crate::buckets::bucket::Bucket;
 use crate::files::tree::{self, PathLookup};
 use crate::machine::levels;
+use crate::snapshots::view::View;
 use crate::uploads::core::publication::Target;
 
 #[derive(Clone, Debug)]
@@ -48,6 +49,15 @@ pub(crate) struct Slot {
 impl Slot {
     /// Returns `None` if `path` is a directory, or lies below a file. Works at every feature level.
     pub(crate) fn of_path(tables: &Connection, path: &RemotePath, found: PathLookup) -> rusqlite::Result<Option<Self>> {
+        Self::of_path_in(tables, View::LIVE, path, found)
+    }
+
+    pub(crate) fn of_path_in(
+        tables: &Connection,
+        view: View,
+        path: &RemotePath,
+        found: PathLookup,
+    ) -> rusqlite::Result<Option<Self>> {
         let (above, parents, mut current) = match found {
             PathLookup::File { directory, version } => (directory, Vec::new(), Some(version)),
             PathLookup::Nothing { above, mut missing } => {
@@ -59,9 +69,9 @@ impl Slot {
         let (directory_path, name) = path.as_str().rsplit_once('/').unwrap_or_default();
         let (level, mut rest, mut old_alias) = (level_of_tables(tables)?, None, None);
         if current.is_some() && level >= levels::OBJECTS {
-            rest = key_of_alias(tables, above, name)?;
+            rest = view.key_of_alias(tables, above, name)?;
         } else if parents.is_empty() && level >= levels::STABLE_KEYS {
-            (old_alias, current) = find_alias(tables, above, name)?.unzip();
+            (old_alias, current) = view.find_alias(tables, above, name)?.unzip();
         }
         let mut key: Vec<&str> = directory_path.split('/').skip(2).collect();
         key.push(rest.as_deref().unwrap_or(name));
@@ -71,16 +81,16 @@ impl Slot {
 
     pub(crate) fn of_key(tables: &Connection, bucket: &Bucket, key: &str) -> rusqlite::Result<Self> {
         let (directories, rest) = split_key(key);
-        let (mut above, mut missing) = (bucket.directory, directories.as_slice());
+        let (view, mut above, mut missing) = (bucket.view, bucket.directory, directories.as_slice());
         while let Some((name, below)) = missing.split_first()
-            && let Some(child) = tree::child(tables, above, name)?
+            && let Some(child) = view.child(tables, above, name)?
         {
             (above, missing) = (child, below);
         }
         let (name, current, blocker) = match missing.first() {
             Some(first) if is_name(rest) => (rest.to_owned(), None, tree::file(tables, above, first)?),
             Some(first) => (alias(rest, 0), None, tree::file(tables, above, first)?),
-            None => match find(tables, above, rest)? {
+            None => match find_in(tables, view, above, rest)? {
                 Some((name, version)) => (name, Some(version), None),
                 None => (free_name(tables, above, rest)?, None, None),
             },
@@ -200,22 +210,21 @@ pub(crate) fn find(
     directory: DirectoryId,
     rest: &str,
 ) -> rusqlite::Result<Option<(String, VersionId)>> {
-    if let Some(version) = tree::file(tables, directory, rest)?
-        && key_of_alias(tables, directory, rest)?.is_none()
-    {
-        return Ok(Some((rest.to_owned(), version)));
-    }
-    find_alias(tables, directory, rest)
+    find_in(tables, View::LIVE, directory, rest)
 }
 
-fn find_alias(
+fn find_in(
     tables: &Connection,
+    view: View,
     directory: DirectoryId,
     rest: &str,
 ) -> rusqlite::Result<Option<(String, VersionId)>> {
-    let query = "SELECT name, version_id FROM aliases CROSS JOIN files USING (directory_id, name)
-                 WHERE directory_id = ?1 AND rest = ?2";
-    row::first(tables, query, (sql(directory), rest))
+    if let Some(version) = view.file(tables, directory, rest)?
+        && view.key_of_alias(tables, directory, rest)?.is_none()
+    {
+        return Ok(Some((rest.to_owned(), version)));
+    }
+    view.find_alias(tables, directory, rest)
 }
 
 pub(crate) fn key_of_alias(

@@ -72,10 +72,10 @@ pub(crate) fn search(
         {
             let entry = match found {
                 _ if !filter.pattern.matches(&path) => None,
-                Found::File(version) => entry::of_version(connection, path, version)?,
+                Found::File(version) => entry::of_version(connection, start.view, path, version)?,
                 Found::Directory(id) => {
                     let is_covered = start.visible.covers(&format!("{path}/"));
-                    entry::directory(connection, path, id, is_covered)?
+                    entry::directory(connection, start.view, path, id, is_covered)?
                 }
             };
             if let Some(entry) = entry.filter(|entry| filter.matches(entry)) {
@@ -89,8 +89,12 @@ pub(crate) fn search(
     Ok(page.with_next_position(position.as_deref()))
 }
 
-/// Returns the scope of a walk from `start`, or `None` if the scope has too many buckets for an indexed search.
+/// Returns the scope of a walk from `start`, or `None` if the index cannot answer: the walk is in a snapshot, or the
+/// scope has too many buckets.
 fn scope<'a>(connection: &Connection, start: &'a Start, directories: bool) -> rusqlite::Result<Option<Scope<'a>>> {
+    if !start.view.is_live() {
+        return Ok(None);
+    }
     let limit = INDEXED_BUCKETS_MAX + 1;
     let buckets = if start.directory == DirectoryId::new(ROOT) {
         let visible = rules::buckets_in(connection, &start.visible)?;

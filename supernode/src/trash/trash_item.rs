@@ -42,6 +42,16 @@ pub(crate) enum Content {
     Directory(DirectoryId),
 }
 
+impl Content {
+    pub(crate) const fn version(self) -> Option<VersionId> {
+        if let Self::Version(id) = self { Some(id) } else { None }
+    }
+
+    pub(crate) const fn directory(self) -> Option<DirectoryId> {
+        if let Self::Directory(id) = self { Some(id) } else { None }
+    }
+}
+
 const KIND_VERSION: u32 = 1;
 const KIND_DIRECTORY: u32 = 2;
 

@@ -17,6 +17,7 @@ use crate::files::read::entry::{Entry, of_version};
 use crate::machine::error::ApplyError;
 use crate::machine::levels;
 use crate::replication::{backlog, held};
+use crate::snapshots::view::View;
 
 /// How long the upload of a copy or a move may be idle. This limit is longer than the lease of a move.
 const INTERNAL_IDLE_MILLIS_MAX: u64 = 20_000;
@@ -40,7 +41,7 @@ pub(crate) fn get(connection: &Connection, holder: impl Into<TokenHolder>, id: U
     holder.into().check_upload(id, found.as_ref().map(UploadSession::opener))?;
     let session = found.ok_or_else(|| Refusal::no_upload(id))?;
     let entry = match session.state {
-        State::Published => of_version(connection, session.path.clone(), id.version())?,
+        State::Published => of_version(connection, View::LIVE, session.path.clone(), id.version())?,
         State::Open | State::Refused | State::Aborted => None,
     };
     Ok(Upload { session, entry, held: held::find(connection, id)?.is_some() })

@@ -35,8 +35,8 @@ codes! {
         meantime.", "check the path with `dbfs stat`; `dbfs upload` creates a file";
     AccessKeyNotFound, NotFound, "No access key has this id, or the key belongs to another user.",
         "`dbfs key list` shows your keys";
-    AccessLimit, Full, "A limit on buckets, groups, grants, access keys or share links is reached. A listing also \
-        fails if you hold too many grants below its path. The message names the limit.",
+    AccessLimit, Full, "A limit on buckets, snapshots, groups, grants, access keys or share links is reached. A listing \
+        also fails if you hold too many grants below its path. The message names the limit.",
         "remove the items that are no longer needed; one grant to a group can replace many grants to users";
     Address, Unavailable, "A configured address cannot be used: another process listens on it, or it does not \
         belong to this machine.", "find the process with `ss -ltnp`, or configure another address";
@@ -368,6 +368,8 @@ codes! {
         "see `dbfs bucket list`; delete files and run `dbfs trash empty /BUCKET`, or ask an administrator for a larger quota";
     Range, Usage, "The requested byte range is outside the file.",
         "check the size of the file with a HEAD request";
+    ReadOnly, Denied, "The path is in a snapshot, which cannot be changed or shared. Nothing was changed.",
+        "use the path without @NAME; `dbfs snapshot restore` brings files back";
     ReadsBusy, Unavailable, "The node has too many concurrent reads. The client uses another copy, or \
         retries.", "";
     ReceiptForeign, Denied, "The request to finish an upload contains chunks of another upload.", "";
@@ -407,6 +409,8 @@ codes! {
         "check the secret access key and the client's clock";
     SizeMismatch, Integrity, "The size of the file does not match its chunks. Nothing was stored.", "upload \
         the file again";
+    SnapshotName, Usage, "The name of a snapshot has 1 to 63 lower-case letters, digits, '-', '_' or '.'. It begins \
+        with a letter or digit, and does not contain '--'.", "";
     Source, Unavailable, "The local source failed during the upload. Nothing was stored.", "";
     SourceChanged, Conflict, "The local file changed while it was read, so the upload would mix old and new \
         content. Nothing was stored. A file that only grows does not cause this.", "upload a copy or a snapshot \

@@ -19,7 +19,12 @@ impl Buckets {
 
 fn bucket(name: &str) -> wire::Bucket {
     let config = wire::BucketConfig { owner: Some("me".to_owned()), copies: Some(2), ..Default::default() };
-    wire::Bucket { name: name.to_owned(), config: Some(config), usage: Some(wire::Usage::default()) }
+    wire::Bucket {
+        name: name.to_owned(),
+        config: Some(config),
+        usage: Some(wire::Usage::default()),
+        ..Default::default()
+    }
 }
 
 #[tonic::async_trait]
@@ -33,6 +38,18 @@ impl wire::buckets_server::Buckets for Buckets {
         let (name, next) = if request.get_ref().page_token.is_empty() { ("me", "next") } else { ("second", "") };
         let page = wire::ListBucketConfigsReply { buckets: vec![bucket(name)], next_page_token: next.to_owned() };
         self.0.answer("list bucket configs", |_| Ok(page)).await
+    }
+
+    async fn list_snapshots(&self, _: Request<wire::ListSnapshotsRequest>) -> Answer<wire::ListSnapshotsReply> {
+        Err(Status::unimplemented("as at an older supernode"))
+    }
+
+    async fn change_snapshot(&self, _: Request<wire::ChangeSnapshotRequest>) -> Answer<wire::ChangeSnapshotReply> {
+        Err(Status::unimplemented("as at an older supernode"))
+    }
+
+    async fn diff_snapshots(&self, _: Request<wire::DiffSnapshotsRequest>) -> Answer<wire::DiffSnapshotsReply> {
+        Err(Status::unimplemented("as at an older supernode"))
     }
 
     async fn configure_bucket(

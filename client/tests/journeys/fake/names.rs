@@ -367,7 +367,7 @@ impl Names for Supernode {
                 let before = state.files.len();
                 state.files.retain(|path, _| !path.starts_with(&below));
                 let files = (before - state.files.len()) as u64;
-                return Ok(DeleteReply { files, bytes: 0 });
+                return Ok(DeleteReply { files, bytes: 0, ..Default::default() });
             }
             let file = state.files.get(&asked.path).ok_or_else(|| not_found(&asked.path))?;
             if asked.if_version.is_some_and(|wanted| wanted != file.version) {
@@ -378,7 +378,7 @@ impl Names for Supernode {
             let version = state.files.remove(&asked.path);
             let kept = version.filter(|_| !asked.permanent);
             state.trash.extend(kept.map(|version| (number, asked.path.clone(), version)));
-            Ok(DeleteReply { files: 1, bytes })
+            Ok(DeleteReply { files: 1, bytes, ..Default::default() })
         };
         self.answer_as_leader("delete", request, delete).await
     }

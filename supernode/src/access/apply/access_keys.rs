@@ -55,7 +55,7 @@ pub(crate) fn create(
         // A key that could not be used anywhere is probably a mistake.
         let holder = user.unrestricted_caller().with_public(true);
         let needs = if rules::has_any_below(at.tables, holder, &path, Rights::ALL)? { Rights::NONE } else { rights };
-        check_scope(at, &rules::authorize(at.tables, holder, &path, needs)?.bucket, &path)?;
+        check_scope(at, &rules::authorize(at.tables, holder, &path, needs)?.require_live(&path)?.bucket, &path)?;
     }
     if access_key::of_user(at.tables, user.id)?.len() as u64 >= KEYS_PER_USER_MAX {
         let message = format!("user '{}' already has {KEYS_PER_USER_MAX} access keys", user.name);

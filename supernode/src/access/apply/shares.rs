@@ -90,7 +90,8 @@ fn authorize(
         return Err(Refusal::invalid(ErrorCode::Path, "/ cannot be shared: name a bucket, directory or file").into());
     }
     let rights = if command.upload { Rights::WRITE } else { Rights::READ };
-    let rules::Permit { bucket, is_public, .. } = rules::authorize(at.tables, caller.with_public(true), path, rights)?;
+    let rules::Permit { bucket, is_public, .. } =
+        rules::authorize(at.tables, caller.with_public(true), path, rights)?.require_live(path)?;
     if is_public {
         let refusal = Refusal::needs_rights(path.as_str(), rights);
         return Err(refusal

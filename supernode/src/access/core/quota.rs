@@ -16,6 +16,8 @@ pub(crate) struct Usage {
     pub(crate) history: u64,
     /// The parts of unfinished multipart uploads.
     pub(crate) parts: u64,
+    /// The versions that only snapshots hold.
+    pub(crate) snapshots: u64,
     pub(crate) trash: u64,
     /// The part of `trash` that a write may purge.
     pub(crate) purgeable: u64,
@@ -27,6 +29,7 @@ impl Usage {
             files: self.files.saturating_add(other.files),
             history: self.history.saturating_add(other.history),
             parts: self.parts.saturating_add(other.parts),
+            snapshots: self.snapshots.saturating_add(other.snapshots),
             trash: self.trash.saturating_add(other.trash),
             purgeable: self.purgeable.saturating_add(other.purgeable),
         }
@@ -161,6 +164,7 @@ impl Quota {
             (usage.trash.saturating_sub(usage.purgeable), "trash that writes cannot purge", "run `dbfs trash empty`"),
             (usage.purgeable, "trash that is too small to make room", ""),
             (usage.parts, "parts of unfinished uploads", "abort multipart uploads"),
+            (usage.snapshots, "files that only snapshots have", "delete snapshots"),
         ];
         let holders = holders.into_iter().filter(|(bytes, ..)| *bytes > 0);
         let held: Vec<_> =

@@ -23,7 +23,8 @@ pub(crate) async fn handle(
     let wire::ConfigureBucketRequest { name, config, create, dry_run, config_bytes } = request;
     let mut config = config.unwrap_or_default();
     context.require_level(levels::BUCKET_CONFIG, "atomic changes to buckets")?;
-    context.require_level(levels::level_of_config(&config), "the trash, link and public settings of buckets")?;
+    context
+        .require_level(levels::level_of_config(&config), "the trash, link, public and snapshot settings of buckets")?;
     if config_bytes > config.encoded_len() as u64 {
         let refusal = Refusal::invalid(ErrorCode::FeatureLevel, "this supernode does not know all of the settings");
         return Err(refusal.hint("upgrade all supernodes").into());
@@ -38,7 +39,7 @@ pub(crate) async fn handle(
     }
     let sets_clusters = config.clusters.is_some() || config.cluster_sync.is_some();
     let sets_history_limits = config.keep_versions.is_some() || config.keep_versions_millis.is_some();
-    let sets_trash_period = config.trash_millis.is_some();
+    let (sets_trash_period, sets_schedule) = (config.trash_millis.is_some(), config.snapshots.is_some());
     if sets_clusters && session.require_admin(context, "change buckets").await.is_ok() {
         *context.copies.changed_at.lock() = context.clock.now();
     }
@@ -53,6 +54,9 @@ pub(crate) async fn handle(
     session.propose(&call, Command::ConfigureBucket(command)).await?;
     if sets_history_limits {
         context.expiry_due.notify_one();
+    }
+    if sets_schedule {
+        context.snapshots_due.notify_one();
     }
     if sets_trash_period {
         context.trash_due.notify_one();

@@ -85,6 +85,7 @@ fn admin_settings(config: &BucketConfig) -> BucketConfig {
         links: None,
         link_millis_max: None,
         public: None,
+        snapshots: None,
         ..config.clone()
     }
 }
@@ -113,8 +114,8 @@ fn authorize(at: ApplyContext<'_>, caller: Caller, name: &str, config: &BucketCo
     if !config::is_visible(at.tables, caller, name)? {
         return Err(Refusal::no_bucket(name).mark_denied(&format!("/{name}")).into());
     }
-    if config.trash_millis.is_some() || config.trash_strict.is_some() {
-        // The trash protects against programs, so a key with the default rights is not enough to weaken it.
+    if config.trash_millis.is_some() || config.trash_strict.is_some() || config.snapshots.is_some() {
+        // The trash and snapshots protect against programs, so a key with the default rights cannot weaken them.
         rules::authorize(at.tables, caller, &bucket_path(name)?, Rights::MANAGE)?;
     }
     Ok(Update::of(authorize_manage(at.tables, caller, name)?.bucket))

@@ -10,7 +10,7 @@ use consensus::level_of_tables;
 use proto::COPIES_DEFAULT;
 use proto::error::ErrorCode;
 use rusqlite::Connection;
-use service::row::{self, TableRow, sql};
+use service::row::{self, sql};
 
 use crate::access::apply::access_keys;
 use crate::access::core::permission::{Action, Caller, check};
@@ -27,6 +27,8 @@ use crate::machine::schema::ROOT;
 use crate::machine::{counter, levels};
 use crate::mounts::{inode, lease};
 use crate::objects::{history, multipart};
+use crate::snapshots::snapshot;
+use crate::snapshots::view::View;
 use crate::stores::kv_store;
 use crate::trash::trash_item;
 
@@ -38,14 +40,33 @@ pub(crate) fn check_new(at: ApplyContext<'_>, caller: Caller, name: &str, owner:
         let message = format!("the bucket name '{name}' is already in use");
         return Err(Refusal::new(Kind::Conflict, ErrorCode::BucketExists, message).into());
     }
+    if let Some((live, _)) = proto::snapshots::split_s3(name)
+        && level_of_tables(at.tables)? >= levels::SNAPSHOTS
+        && bucket::by_name(at.tables, live)?.is_some()
+    {
+        let message = format!("the name '{name}' is reserved for a snapshot of bucket '{live}'");
+        return Err(Refusal::invalid(ErrorCode::BucketName, message).into());
+    }
     check_bucket_count(at, owner)
+}
+
+pub(crate) fn check_no_snapshots(tables: &Connection, bucket: &Bucket) -> Result<(), ApplyError> {
+    if snapshot::exists_in(tables, bucket.id)? {
+        let refusal =
+            Refusal::new(Kind::Conflict, ErrorCode::NotEmpty, format!("bucket '{}' has snapshots", bucket.name));
+        return Err(refusal.hint("delete them with `dbfs snapshot delete`").into());
+    }
+    Ok(())
 }
 
 /// Inserts the rows of an empty bucket.
 pub(crate) fn insert(at: ApplyContext<'_>, name: &str, owner: UserId, wall_millis: u64) -> rusqlite::Result<BucketId> {
     let id = BucketId::new(counter::BUCKET.next(at.tables)?);
     let directory = DirectoryId::new(counter::DIRECTORY.next(at.tables)?);
-    Bucket { id, name: name.to_owned(), owner, directory, copies: COPIES_DEFAULT }.insert(at.tables)?;
+    bucket::insert(
+        at.tables,
+        &Bucket { id, name: name.to_owned(), owner, directory, copies: COPIES_DEFAULT, view: View::LIVE },
+    )?;
     tree::insert(at.tables, (directory, id, DirectoryId::new(ROOT)), name, wall_millis, SubtreeTotals::NOTHING)?;
     inode::touch(at, DirectoryId::new(ROOT), wall_millis)?;
     settings::insert_initial(at.tables, id)?;
@@ -59,6 +80,7 @@ pub(crate) fn delete(at: ApplyContext<'_>, caller: Caller, name: &str) -> Result
             .hint(format!("delete it and its keys with `dbfs kv drop {name}`"))
             .into());
     }
+    check_no_snapshots(at.tables, &bucket)?;
     let expired = lease::check_tree(at, &format!("/{}", bucket.name))?;
     if has_entries(at.tables, &bucket, details)? {
         let place = match tree::is_empty(at.tables, bucket.directory)? {
@@ -94,6 +116,7 @@ pub(crate) fn is_releasing(
     Ok(has_entries(tables, &bucket, details)?
         && tree::is_empty(tables, bucket.directory)?
         && !has_history(tables, bucket.id)?
+        && !snapshot::exists_in(tables, bucket.id)?
         && !trash_item::has_restorable(tables, bucket.id, now)?)
 }
 

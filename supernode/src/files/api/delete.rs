@@ -17,6 +17,7 @@ use crate::api::serve::{Call, RequestKey};
 use crate::files::read::totals::{Total, below};
 use crate::machine::error::ApplyError;
 use crate::machine::levels;
+use crate::snapshots;
 
 pub(crate) async fn handle(call: Call, request: wire::DeleteRequest) -> Result<wire::DeleteReply, RpcError> {
     let context = &call.context;
@@ -27,9 +28,16 @@ pub(crate) async fn handle(call: Call, request: wire::DeleteRequest) -> Result<w
     commit(&call, session, &request, call.key, total).await
 }
 
-/// Counts the files and bytes that `request` would delete.
-pub(super) fn count(tables: &Connection, caller: Caller, request: &wire::DeleteRequest) -> Result<Total, ApplyError> {
-    below(tables, caller, &convert::parse_path(&request.path)?)
+/// Counts the files and bytes that `request` would delete, and finds a snapshot that keeps them.
+pub(super) fn count(
+    tables: &Connection,
+    caller: Caller,
+    request: &wire::DeleteRequest,
+) -> Result<wire::DeleteReply, ApplyError> {
+    let path = convert::parse_path(&request.path)?;
+    let Total { files, bytes } = below(tables, caller, &path)?;
+    let snapshot = if request.permanent { snapshots::read::holder(tables, caller, &path)? } else { String::new() };
+    Ok(wire::DeleteReply { files, bytes, snapshot })
 }
 
 /// Commits a deletion. `total` is the result of [`count`]; the login was checked in the same read.
@@ -38,14 +46,14 @@ pub(super) async fn commit(
     session: LoginSession,
     request: &wire::DeleteRequest,
     key: Option<RequestKey>,
-    total: Result<Total, RpcError>,
+    total: Result<wire::DeleteReply, RpcError>,
 ) -> Result<wire::DeleteReply, RpcError> {
     let context = &call.context;
     let total = match total {
         Ok(total) => total,
         // The path may be missing because this request is a retry of a deletion that was already applied. Propose the
         // command anyway, and let the state machine decide.
-        Err(error) if error.kind == Kind::NotFound || error.code == ErrorCode::Denied => Total::default(),
+        Err(error) if error.kind == Kind::NotFound || error.code == ErrorCode::Denied => wire::DeleteReply::default(),
         Err(error) => return Err(error),
     };
     let keep = context.config.timings.trash_keep.as_millis();
@@ -65,5 +73,5 @@ pub(super) async fn commit(
     after(VersionEvent::Trash.transition());
     // The item has already expired if the deletion is permanent, or if the bucket's trash is off.
     context.trash_due.notify_one();
-    Ok(wire::DeleteReply { files: total.files, bytes: total.bytes })
+    Ok(total)
 }

@@ -10,7 +10,6 @@ use service::row::{self, sql, unreadable};
 use super::entry::Entry;
 use crate::access::core::permission::Caller;
 use crate::access::{grant, public, rules, share};
-use crate::files::subtree_totals;
 use crate::files::tree::{self, PathLookup};
 
 /// Names the features of level `BROWSING` in errors.
@@ -38,9 +37,9 @@ pub(crate) fn add_details(
         if let Some(bucket) = bucket.filter(|_| entry.file.is_none() && rights.contains(Rights::LIST))
             && let PathLookup::Directory(id) = tree::lookup(tables, &bucket, &path)?
         {
-            let totals = subtree_totals::of(tables, id)?;
-            details.files = Some(totals.files.saturating_sub(subtree_totals::markers(tables, id)?));
-            details.bytes = Some(totals.bytes);
+            let totals = bucket.view.directory(tables, id)?;
+            details.files = Some(totals.files_below.saturating_sub(totals.markers_below));
+            details.bytes = Some(totals.bytes_below);
         }
         entry.details = Some(Box::new(details));
     }

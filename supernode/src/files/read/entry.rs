@@ -21,6 +21,8 @@ use crate::machine::error::ApplyError;
 use crate::machine::levels;
 use crate::machine::schema::ROOT;
 use crate::objects::extents;
+use crate::snapshots::saved::Saved;
+use crate::snapshots::view::View;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
@@ -101,8 +103,13 @@ impl FromRow for Entry {
 const ENTRY_BYTES: usize = 128;
 
 impl Entry {
-    /// Reads [`FILE_COLUMNS`], from column `at` on, as the entry of the file at `path`.
-    pub(crate) fn read_file(path: String, row: &Row<'_>, mut at: usize) -> rusqlite::Result<Self> {
+    /// Reads [`FILE_COLUMNS`], from column `at` on, as the entry of the file at `path`. `saved` replaces the metadata.
+    pub(crate) fn read_file(
+        path: String,
+        row: &Row<'_>,
+        mut at: usize,
+        saved: Option<log::MetadataList>,
+    ) -> rusqlite::Result<Self> {
         let mut file = File {
             version: next(row, &mut at)?,
             size_bytes: next(row, &mut at)?,
@@ -113,7 +120,8 @@ impl Entry {
             inode: None,
         };
         let (owner, modified_wall_millis) = (next(row, &mut at)?, next(row, &mut at)?);
-        let log::MetadataList { entries: mut metadata, attributes, inode, .. } = next::<Encoded<_>>(row, &mut at)?.0;
+        let log::MetadataList { entries: mut metadata, attributes, inode, .. } =
+            saved.map_or_else(|| next(row, &mut at).map(|Encoded(stored)| stored), Ok)?;
         (file.attributes, file.inode) = (attributes.map(Box::new), inode.map(Box::new));
         let value_of = |key: &str| metadata.iter().find(|entry| entry.key == key).map(|entry| entry.value.as_str());
         if let Some(nanos) =
@@ -148,10 +156,16 @@ impl Entry {
 }
 
 /// The entry of a file at `path` with this version, which may be published or in the trash.
-pub(crate) fn of_version(connection: &Connection, path: String, version: VersionId) -> rusqlite::Result<Option<Entry>> {
+pub(crate) fn of_version(
+    connection: &Connection,
+    view: View,
+    path: String,
+    version: VersionId,
+) -> rusqlite::Result<Option<Entry>> {
+    let saved = view.saved_metadata(connection, version)?;
     let mut entry = connection
         .prepare_cached(&format!("SELECT {FILE_COLUMNS} FROM versions v {FILE_JOINS} WHERE v.version_id = ?1"))?
-        .query_row([sql(version)], |row| Entry::read_file(path, row, 0))
+        .query_row([sql(version)], |row| Entry::read_file(path, row, 0, saved))
         .optional()?;
     add_clusters(connection, entry.as_mut_slice())?;
     Ok(entry)
@@ -203,9 +217,10 @@ pub(crate) fn stat(connection: &Connection, caller: Caller, path: &RemotePath) -
     if !sees_entry && !rules::has_any_below(connection, caller, path, Rights::LIST)? {
         check(caller, Action::Path { path, rules, needs: Rights::LIST })?;
     }
-    let entry = match tree::lookup(connection, &bucket.ok_or_else(|| Refusal::no_path(path))?, path)? {
-        PathLookup::File { version, .. } if sees_entry => of_version(connection, text, version)?,
-        PathLookup::Directory(id) => directory(connection, text, id, sees_entry)?,
+    let bucket = bucket.ok_or_else(|| Refusal::no_path(path))?;
+    let entry = match tree::lookup(connection, &bucket, path)? {
+        PathLookup::File { version, .. } if sees_entry => of_version(connection, bucket.view, text, version)?,
+        PathLookup::Directory(id) => directory(connection, bucket.view, text, id, sees_entry)?,
         PathLookup::File { .. } | PathLookup::Nothing { .. } | PathLookup::BelowFile(_) => None,
     };
     Ok(entry.ok_or_else(|| Refusal::no_path(path))?)
@@ -215,11 +230,28 @@ pub(crate) fn stat(connection: &Connection, caller: Caller, path: &RemotePath) -
 /// granted path is shown without metadata.
 pub(crate) fn directory(
     connection: &Connection,
+    view: View,
     path: String,
     id: DirectoryId,
     with_metadata: bool,
 ) -> rusqlite::Result<Option<Entry>> {
-    let query = format!("SELECT {DIRECTORY_COLUMNS} FROM directories d {DIRECTORY_JOINS} WHERE d.directory_id = ?1");
-    let found: Option<Entry> = row::first(connection, &query, [sql(id)])?;
+    let found: Option<Entry> = match view.saved_directory(connection, id)? {
+        Some(Saved { directory, snapshot, attributes: Encoded(saved), .. }) => {
+            let query = "SELECT u.name FROM snapshots CROSS JOIN buckets b USING (bucket_id)
+                         CROSS JOIN users u ON u.user_id = b.owner WHERE snapshot_id = ?1";
+            Some(Entry {
+                kind: if directory.get() == ROOT { Kind::Bucket } else { Kind::Directory },
+                owner: row::one(connection, query, [sql(snapshot)])?,
+                modified_wall_millis: saved.created_wall_millis,
+                metadata: saved.metadata.unwrap_or_default().entries,
+                ..Entry::of_root()
+            })
+        }
+        None => {
+            let query =
+                format!("SELECT {DIRECTORY_COLUMNS} FROM directories d {DIRECTORY_JOINS} WHERE d.directory_id = ?1");
+            row::first(connection, &query, [sql(id)])?
+        }
+    };
     Ok(found.map(|entry| Entry { path, metadata: if with_metadata { entry.metadata } else { Vec::new() }, ..entry }))
 }

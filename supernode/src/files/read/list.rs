@@ -17,6 +17,7 @@ use crate::core::refusal::Refusal;
 use crate::files::tree::{self, PathLookup};
 use crate::machine::error::ApplyError;
 use crate::machine::schema::ROOT;
+use crate::snapshots::view::{Index, View};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Listing<'a> {
@@ -73,10 +74,10 @@ pub(crate) fn start(connection: &Connection, caller: Caller, asked: &Listing<'_>
     let Listing { path, markers, .. } = *asked;
     let (bucket, visible) = listable(connection, caller, path)?;
     let Some(bucket) = bucket else {
-        return Ok(Start { directory: DirectoryId::new(ROOT), visible, markers });
+        return Ok(Start { directory: DirectoryId::new(ROOT), view: View::LIVE, visible, markers });
     };
     match tree::lookup(connection, &bucket, path)? {
-        PathLookup::Directory(directory) => Ok(Start { directory, visible, markers }),
+        PathLookup::Directory(directory) => Ok(Start { directory, view: bucket.view, visible, markers }),
         PathLookup::File { .. } if visible.covers("") => Err(Refusal::not_a_directory(path.as_str()).into()),
         PathLookup::File { .. } | PathLookup::Nothing { .. } | PathLookup::BelowFile(_) => {
             Err(Refusal::no_path(path).into())
@@ -128,7 +129,7 @@ pub(crate) fn walk_into(
             Step::File(_) => {}
             Step::Directory(below, id) => {
                 let is_covered = start.visible.covers(&format!("{below}/"));
-                if let Some(entry) = entry::directory(connection, below, id, is_covered)?.filter(&matches) {
+                if let Some(entry) = entry::directory(connection, start.view, below, id, is_covered)?.filter(&matches) {
                     page.push(Entry { path: join(asked.path, &entry.path), ..entry });
                 }
             }
@@ -173,11 +174,18 @@ pub(crate) fn flat(connection: &Connection, caller: Caller, asked: &Listing<'_>)
 
 /// The directories or buckets in `start`, at most `limit`.
 fn directories(connection: &Connection, start: &Start, bound: &Bound, limit: u64) -> rusqlite::Result<Vec<Entry>> {
+    if !start.view.is_live() {
+        return start.view.scan(connection, (Index::Directories, start.directory), bound, limit, |_, name, named| {
+            named.content.directory().map_or(Ok(None), |id| entry::directory(connection, start.view, name, id, true))
+        });
+    }
     if let Some(mut names) = start.visible.names_in("") {
         names.retain(|name| bound.admits(name));
         names.sort_unstable();
         let find = |name: &str| match tree::child(connection, start.directory, name)? {
-            Some(id) => entry::directory(connection, name.to_owned(), id, start.visible.covers(&format!("{name}/"))),
+            Some(id) => {
+                entry::directory(connection, start.view, name.to_owned(), id, start.visible.covers(&format!("{name}/")))
+            }
             None => Ok(None),
         };
         return names.into_iter().filter_map(|name| find(name).transpose()).take(limit as usize).collect();

@@ -84,21 +84,20 @@ pub(crate) fn find_version(
     wanted: Option<u64>,
 ) -> Result<Version, ApplyError> {
     let absent = || ApplyError::Refused(Refusal::no_path(path));
-    let target = tree::lookup(connection, &permit.bucket, path)?;
+    let (view, target) = (permit.bucket.view, tree::lookup(connection, &permit.bucket, path)?);
+    let has_past = !permit.is_public && view.is_live();
     let id = match (wanted.map(|id| VersionId::new(id.min(NUMBER_MAX))), &target) {
         (None, PathLookup::File { version, .. }) => *version,
         (Some(wanted), PathLookup::File { version, .. }) if wanted == *version => wanted,
-        (Some(wanted), _) if !permit.is_public && is_in_history(connection, permit, path, &target, wanted)? => wanted,
+        (Some(wanted), _) if has_past && is_in_history(connection, permit, path, &target, wanted)? => wanted,
         (_, PathLookup::Directory(_)) => return Err(Refusal::is_a_directory(path.as_str()).into()),
-        (Some(wanted), _)
-            if !permit.is_public && was_at_path(connection, caller.with_public(false), path, &target, wanted)? =>
-        {
+        (Some(wanted), _) if has_past && was_at_path(connection, caller.with_public(false), path, &target, wanted)? => {
             wanted
         }
         (Some(wanted), PathLookup::File { .. }) => return Err(Refusal::no_version(path, wanted).into()),
         (_, PathLookup::Nothing { .. } | PathLookup::BelowFile(_)) => return Err(absent()),
     };
-    version::by_id(connection, id)?.ok_or_else(absent)
+    if view.is_live() { version::by_id(connection, id)?.ok_or_else(absent) } else { Ok(view.version(connection, id)?) }
 }
 
 /// Resolves a version that was at `path`, and may now be anywhere in the same bucket or its trash. A caller who
@@ -114,7 +113,9 @@ pub(crate) fn resolve_moved(
 ) -> Result<Resolved, ApplyError> {
     let permit = rules::authorize(connection, caller, path, Rights::READ)?;
     let top = RemotePath::root().join(&permit.bucket.name).map_err(service::row::unreadable)?;
-    if !is_proven && !rules::rights(connection, caller.with_public(false), &top)?.contains(Rights::READ) {
+    if !permit.bucket.view.is_live()
+        || (!is_proven && !rules::rights(connection, caller.with_public(false), &top)?.contains(Rights::READ))
+    {
         return resolve(connection, caller, path, Some(id), part_offset);
     }
     let row = version::by_id(connection, id)?.filter(|row| row.bucket == permit.bucket.id);
@@ -144,7 +145,8 @@ pub(crate) fn locate(
         ClusterNumber::NONE => ContentLocation::Names(content::read_checked(connection, blob, size_bytes)?),
         first => ContentLocation::Clusters(sources(connection, location::of(connection, blob, first)?)?),
     };
-    let entry = of_version(connection, path.as_str().to_owned(), row.id)?.ok_or_else(|| Refusal::no_path(path))?;
+    let entry = of_version(connection, permit.bucket.view, path.as_str().to_owned(), row.id)?
+        .ok_or_else(|| Refusal::no_path(path))?;
     let audited = bucket::details(connection, permit.bucket.id)?.is_some_and(|details| details.audit_reads);
     let is_gone = matches!(loss::of_blob(connection, blob)?, Some(Cause::Retired | Cause::Missing));
     Ok(Resolved { entry, version: row.id, part, holder, is_gone, delegated: permit.delegated, audited })

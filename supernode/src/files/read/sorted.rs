@@ -13,14 +13,16 @@ use service::row::{FromRow, sql};
 
 use super::entry;
 use super::list::{Listing, Page, join, start};
+use super::walk::Bound;
 use super::walk::Start;
 use crate::access::core::permission::Caller;
 use crate::core::folding::base_letters;
 use crate::core::page;
 use crate::core::refusal::Refusal;
-use crate::files::tree;
+use crate::files::version;
 use crate::machine::error::ApplyError;
-use crate::objects::slot;
+use crate::snapshots::view::Index;
+use crate::trash::trash_item::Content;
 
 /// The most visible entries that a sorted directory may have.
 pub(crate) const SORTED_ENTRIES_MAX: u64 = if cfg!(test) { 60 } else { 250_000 };
@@ -121,10 +123,16 @@ pub(crate) fn sorted(
         }
         let (name, path) = (&place.name, join(asked.path, &place.name));
         let found = if place.is_file {
-            tree::file(connection, start.directory, name)?.map(|id| entry::of_version(connection, path, id))
+            start
+                .view
+                .file(connection, start.directory, name)?
+                .map(|id| entry::of_version(connection, start.view, path, id))
         } else {
             let is_covered = start.visible.covers(&format!("{name}/"));
-            tree::child(connection, start.directory, name)?.map(|id| entry::directory(connection, path, id, is_covered))
+            start
+                .view
+                .child(connection, start.directory, name)?
+                .map(|id| entry::directory(connection, start.view, path, id, is_covered))
         };
         found.transpose()?.flatten().into_iter().for_each(|entry| page.push(entry));
         last = Some(place);
@@ -140,7 +148,11 @@ fn scan(
     order: Order,
     visit: &mut dyn FnMut(Place) -> Result<(), Refusal>,
 ) -> Result<(), ApplyError> {
-    let marker = if start.markers { None } else { slot::marker_name(connection, start.directory)? };
+    let marker = if start.markers { None } else { start.view.marker_name(connection, start.directory)? };
+    if !start.view.is_live() {
+        let places = scan_snapshot(connection, start, prefix, order)?;
+        return Ok(places.into_iter().filter(|place| marker.as_ref() != Some(&place.name)).try_for_each(visit)?);
+    }
     for (is_file, visible) in [(false, start.visible.names_in("")), (true, start.visible.file_names_in(""))] {
         let mut statement = connection.prepare_cached(query(is_file, order.by))?;
         // A partly visible directory is read name by name.
@@ -160,6 +172,34 @@ fn scan(
         }
     }
     Ok(())
+}
+
+/// Like [`scan`] for a snapshot. Returns more than [`SORTED_ENTRIES_MAX`] places if there are too many.
+fn scan_snapshot(connection: &Connection, start: &Start, prefix: &str, order: Order) -> rusqlite::Result<Vec<Place>> {
+    let (view, bound, mut places) = (start.view, Bound::new(prefix, None), Vec::new());
+    for index in [Index::Directories, Index::Files] {
+        let found =
+            view.scan(connection, (index, start.directory), &bound, SORTED_ENTRIES_MAX + 2, |_, name, named| {
+                Ok(Some((name, named.content)))
+            })?;
+        for (name, content) in found.into_iter().take_while(|(name, _)| name.starts_with(prefix)) {
+            let (size, modified) = match content {
+                _ if matches!(order.by, ListOrder::Unspecified | ListOrder::Name) => (0, 0),
+                Content::Version(id) => {
+                    version::referenced(connection, id).map(|it| (it.size_bytes, it.modified_wall_millis))?
+                }
+                Content::Directory(id) => {
+                    view.directory(connection, id).map(|it| (it.bytes_below, it.created_wall_millis))?
+                }
+            };
+            places.push(order.place(
+                content.version().is_some(),
+                if order.by == ListOrder::Size { size } else { modified },
+                name,
+            ));
+        }
+    }
+    Ok(places)
 }
 
 /// Selects the names in a directory from a given one on, with the numbers to sort by.

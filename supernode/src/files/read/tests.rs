@@ -21,6 +21,7 @@ use crate::machine::fixture::{KEEP_MILLIS, TestGroup, WINDOW_MILLIS};
 use crate::machine::schema::ROOT;
 use crate::search::query::{Matching, Query};
 use crate::search::read::{Filter, search};
+use crate::snapshots::view::View;
 use crate::trash;
 use crate::uploads::read::{get, prunable};
 use crate::uploads::session;
@@ -484,7 +485,12 @@ fn walk_resumes_from_its_position_after_its_time_runs_out() {
     }
     let (mut seen, mut position) = (Vec::new(), None::<String>);
     for _ in 0..100 {
-        let start = &Start { directory: DirectoryId::new(ROOT), visible: Visible::everything(), markers: true };
+        let start = &Start {
+            directory: DirectoryId::new(ROOT),
+            view: View::LIVE,
+            visible: Visible::everything(),
+            markers: true,
+        };
         let budget = Budget::expired();
         let mut walk = Walk::new(&bench.tables, start, "", position.as_deref(), budget).unwrap();
         let before = seen.len();

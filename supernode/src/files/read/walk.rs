@@ -23,7 +23,7 @@ use service::row::{self, sql};
 use super::entry::{Entry, FILE_COLUMNS, FILE_JOINS};
 use crate::access::core::visible::Visible;
 use crate::files::tree;
-use crate::objects::slot;
+use crate::snapshots::view::{Index, Named, View};
 
 /// Rows read at once from one directory.
 const ROWS_PER_FETCH: u32 = 128;
@@ -35,6 +35,8 @@ const UNNAMEABLE_SHOWN_BYTES: usize = 256;
 #[derive(Clone, Debug)]
 pub(crate) struct Start {
     pub(crate) directory: DirectoryId,
+    /// A snapshot is either visible as a whole, or not at all.
+    pub(crate) view: View,
     pub(crate) visible: Visible,
     /// Whether directory markers count as files.
     pub(crate) markers: bool,
@@ -50,12 +52,19 @@ impl Start {
         bound: &Bound,
         limit: u64,
     ) -> rusqlite::Result<Vec<Entry>> {
-        let hidden = if self.markers { None } else { slot::marker_name(connection, directory)? }.unwrap_or_default();
+        let hidden =
+            if self.markers { None } else { self.view.marker_name(connection, directory)? }.unwrap_or_default();
+        if !self.view.is_live() {
+            return self.view.scan(connection, (Index::Files, directory), bound, limit, |_, name, named| {
+                let shown = named.content.version().filter(|_| name != hidden);
+                shown.map_or(Ok(None), |id| super::entry::of_version(connection, self.view, name, id))
+            });
+        }
         let Some(names) = self.visible.file_names_in(base) else {
             return files(connection, directory, (bound, &hidden), limit);
         };
         let find = |name: &str| match tree::file(connection, directory, name)? {
-            Some(version) => super::entry::of_version(connection, name.to_owned(), version),
+            Some(version) => super::entry::of_version(connection, self.view, name.to_owned(), version),
             None => Ok(None),
         };
         let names = names.into_iter().filter(|name| bound.admits(name) && *name != hidden);
@@ -345,6 +354,11 @@ impl<'c> Walk<'c> {
     }
 
     fn directories(&self, frame: &Frame, bound: &Bound) -> rusqlite::Result<Vec<(String, DirectoryId)>> {
+        if !self.start.view.is_live() {
+            let select = |key, _, named: Named| Ok(named.content.directory().map(|id| (key, id)));
+            let index = (Index::DirectoryPaths, frame.source);
+            return self.start.view.scan(self.connection, index, bound, ROWS_PER_FETCH.into(), select);
+        }
         if let Some(names) = self.start.visible.names_in(&frame.base) {
             let keys = names.into_iter().map(|name| (name, format!("{name}/"))).filter(|(_, key)| bound.admits(key));
             let find = |name, key| tree::child(self.connection, frame.source, name).map(|id| Some((key, id?)));
@@ -360,7 +374,7 @@ impl<'c> Walk<'c> {
 
     fn child(&self, parent: DirectoryId, base: &str, name: &str) -> rusqlite::Result<Option<DirectoryId>> {
         match self.start.visible.names_in(base).is_none_or(|names| names.contains(&name)) {
-            true => tree::child(self.connection, parent, name),
+            true => self.start.view.child(self.connection, parent, name),
             false => Ok(None),
         }
     }
@@ -380,7 +394,7 @@ fn files(
             "SELECT f.name, {FILE_COLUMNS} FROM files f CROSS JOIN versions v ON v.version_id = f.version_id {FILE_JOINS}
              WHERE f.directory_id = ?1 AND f.name {operator} ?2 AND f.name != ?4 ORDER BY f.name LIMIT ?3"
         ))?
-        .query_map((sql(directory), bound.text(), sql(limit), hidden), |row| Entry::read_file(row.get(0)?, row, 1))?
+        .query_map((sql(directory), bound.text(), sql(limit), hidden), |row| Entry::read_file(row.get(0)?, row, 1, None))?
         .collect()
 }
 

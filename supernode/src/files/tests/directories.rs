@@ -10,9 +10,11 @@ use crate::files::read::entry::stat;
 use crate::files::read::walk::{Budget, Start, Step, Walk};
 use crate::machine::fixture::{KEEP_MILLIS, TestGroup};
 use crate::machine::schema::ROOT;
+use crate::snapshots::view::View;
 
 pub(crate) fn all_files(bench: &TestGroup) -> Vec<String> {
-    let start = &Start { directory: DirectoryId::new(ROOT), visible: Visible::everything(), markers: true };
+    let start =
+        &Start { directory: DirectoryId::new(ROOT), view: View::LIVE, visible: Visible::everything(), markers: true };
     let mut walk = Walk::new(&bench.tables, start, "", None, Budget::rows(100_000)).unwrap();
     let mut found = Vec::new();
     while let Step::File(file) = walk.step().unwrap() {

@@ -105,6 +105,7 @@ fn delete(
             let origin = Origin { bucket: name.bucket, directory, name: &holder.name, path: "" };
             trash_item::put_version(tables, id, &origin, editor.trash)?;
         }
+        Kind::Snapshot => return Ok(false),
         Kind::Upload => {
             let Some(upload) = multipart::by_id(tables, holder.version)? else { return Ok(false) };
             for part in extents::all(tables, id)? {

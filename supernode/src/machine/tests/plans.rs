@@ -29,7 +29,9 @@ const SMALL: [&str; 10] = [
 ];
 /// Statements for status reports, metrics and limits. They read a bounded number of rows per user or group, which is
 /// acceptable because only administrators create users and groups.
-const OF_ALL_USERS: [&str; 12] = [
+const OF_ALL_USERS: [&str; 14] = [
+    "SELECT count(name) FROM snapshots",
+    "SELECT coalesce(sum(snapshot_bytes), 0) FROM bucket_usage",
     "SELECT count(*), count(lease) FROM mounts WHERE expires_millis > ?1",
     "SELECT count(*) FROM shares",
     "SELECT count(*) FROM bucket_policies WHERE clusters > 1",

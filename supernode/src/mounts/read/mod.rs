@@ -1,5 +1,5 @@
 //! The queries of mounts.
 
 pub(super) mod list;
-pub(super) mod nodes;
+pub(crate) mod nodes;
 pub(super) mod space;

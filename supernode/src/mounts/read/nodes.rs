@@ -24,20 +24,27 @@ use crate::machine::schema::ROOT;
 use crate::mounts::path_lock::{self, Claim};
 use crate::mounts::place::{self, Directory};
 use crate::mounts::{inode, lease, lock};
+use crate::snapshots::view::View;
 
 /// `parent` is the directory that holds `entry`. If `name` is empty, it is the entry itself.
 fn node(
     tables: &Connection,
     caller: Caller,
-    (parent, name): (DirectoryId, &str),
+    (mut view, parent, name): (View, DirectoryId, &str),
     entry: Entry,
 ) -> rusqlite::Result<Node> {
     let inode = match &entry.file {
-        Some(file) => inode::of_file(file.version, entry.modified_wall_millis, file.inode.as_deref().copied()),
+        Some(file) => inode::of_file_in(view, file.version, entry.modified_wall_millis, file.inode.as_deref().copied()),
         None => {
-            let id = if name.is_empty() { Some(parent) } else { tree::child(tables, parent, name)? };
-            let inode = inode::of_directory(tables, id.ok_or_else(|| unreadable("a directory has no row"))?)?;
             let path: RemotePath = entry.path.parse().map_err(unreadable)?;
+            let mut id = if name.is_empty() { Some(parent) } else { view.child(tables, parent, name)? };
+            // `/` does not list snapshots, but they can be looked up there.
+            if id.is_none()
+                && let Some(snapshot) = bucket::resolve(tables, &path)?
+            {
+                (view, id) = (snapshot.view, Some(snapshot.directory));
+            }
+            let inode = inode::of_directory_in(tables, view, id.ok_or_else(|| unreadable("a directory has no row"))?)?;
             // The times of a directory that only leads to a visible one would reveal hidden changes (P9).
             let is_open = path.is_root() || rules::rules(tables, caller, &path)?.1.may_see_entry(caller);
             let created = proto::mounts::nanos(entry.modified_wall_millis);
@@ -64,7 +71,7 @@ pub(crate) fn lookup(
     };
     let wants_content = request.with_content && entry.file.is_some();
     let content = wants_content.then(|| resolve(tables, caller, &path, None, Some(0))).transpose()?;
-    let node = node(tables, caller, (directory.id, &place.name), entry)?;
+    let node = node(tables, caller, (directory.view, directory.id, &place.name), entry)?;
     let lock = match request.locks_except_mount {
         0 => LockMode::None,
         own => strongest_lock(tables, &path, node.inode.unwrap_or_default().number, own, now)?,
@@ -104,7 +111,7 @@ pub(crate) fn read_directory(
     request: &wire::ReadDirectoryRequest,
     (limit, budget): (usize, Budget),
 ) -> Result<wire::ReadDirectoryReply, ApplyError> {
-    let Directory { id, path } = Directory::find(tables, caller, request.directory)?;
+    let Directory { id, view, path } = Directory::find(tables, caller, request.directory)?;
     let position = Some(request.after.as_str()).filter(|after| !after.is_empty());
     let asked = Listing { path: &path, prefix: "", directories: false, markers: false, position, limit, budget };
     let mut page = match flat(tables, caller, &asked) {
@@ -117,7 +124,7 @@ pub(crate) fn read_directory(
     let mut reply = wire::ReadDirectoryReply::default();
     for entry in page.entries {
         reply.next = entry.path.rsplit('/').next().unwrap_or_default().to_owned();
-        reply.nodes.push(node(tables, caller, (id, &reply.next), entry)?);
+        reply.nodes.push(node(tables, caller, (view, id, &reply.next), entry)?);
     }
     if page.token.is_empty() {
         reply.next.clear();
@@ -128,15 +135,16 @@ pub(crate) fn read_directory(
 /// Describes the directory that a mount has registered.
 pub(crate) fn root(tables: &Connection, caller: Caller, path: &RemotePath) -> Result<wire::RegisterReply, ApplyError> {
     let (entry, mut id, mut has_rules) = (entry::stat(tables, caller, path)?, DirectoryId::new(ROOT), false);
-    if let Some(bucket) = bucket::by_name(tables, path.bucket().unwrap_or_default())? {
+    let mut view = View::LIVE;
+    if let Some(bucket) = bucket::resolve(tables, path)? {
         let PathLookup::Directory(found) = tree::lookup(tables, &bucket, path)? else {
             return Err(Refusal::not_a_directory(path.as_str()).into());
         };
         let limits = restrictions::of(tables, bucket.id)?;
-        id = found;
+        (view, id) = (bucket.view, found);
         has_rules = limits.max_file_bytes.is_some()
             || !limits.allowed_extensions.is_empty()
             || settings::of_bucket(tables, bucket.id)?.object_lock.is_some();
     }
-    Ok(wire::RegisterReply { root: Some(node(tables, caller, (id, ""), entry)?), lease_millis: 0, has_rules })
+    Ok(wire::RegisterReply { root: Some(node(tables, caller, (view, id, ""), entry)?), lease_millis: 0, has_rules })
 }

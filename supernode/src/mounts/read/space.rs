@@ -25,7 +25,7 @@ pub(crate) fn of_directory(
     entries_max: u64,
 ) -> Result<(Space, Option<u32>), ApplyError> {
     let path = Directory::find(tables, caller, number)?.path;
-    let bucket = bucket::by_name(tables, path.bucket().unwrap_or_default())?;
+    let bucket = bucket::resolve(tables, &path)?;
     let owner = bucket.as_ref().map_or(caller.id, |bucket| bucket.owner);
     let (scope, rights) = rules::key_scope(tables, caller)?;
     let is_owner = caller.controls(owner) || (caller.id == owner && rights.contains(Rights::LIST));

@@ -64,7 +64,12 @@ const WRITERS: [fn(&mut TestGroup) -> String; 23] = [
         let findings =
             vec![log::LossFinding { version: 5, stored_as: vec![5], cause: proto::loss::v1::Cause::Damaged.into() }];
         it.run(Command::RecordLosses(log::RecordLosses { findings, check: None })).unwrap();
-        let holders = vec![Holder { version: 5, directory_id: it.inode("/ada/up/d").number / 2, name: "f".into() }];
+        let holders = vec![Holder {
+            version: 5,
+            directory_id: it.inode("/ada/up/d").number / 2,
+            name: "f".into(),
+            ..Default::default()
+        }];
         it.code(Command::WriteOff(log::WriteOff { caller: Some(it.caller("root")), source: None, holders }))
     },
     |it| it.write(SHARED, "/ada/up/d/new", CHOSEN, b""),

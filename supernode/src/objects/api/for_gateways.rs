@@ -11,6 +11,7 @@ use crate::access::core::signature;
 use crate::api::serve::Call;
 use crate::buckets::{bucket, settings};
 use crate::machine::levels;
+use crate::objects::access;
 
 pub(crate) async fn authenticate(
     call: Call,
@@ -31,7 +32,9 @@ pub(crate) async fn authenticate(
 pub(crate) async fn cors_rules(call: Call, request: wire::GetCorsRulesRequest) -> Result<wire::CorsRules, RpcError> {
     call.require_gateway()?;
     call.context.confirm_level(levels::OBJECTS, FEATURES).await?;
-    let query = move |tables: &Connection| match bucket::by_name(tables, &request.bucket)? {
+    let query = move |tables: &Connection| match access::bucket_path(&request.bucket)
+        .map_or(Ok(None), |path| bucket::resolve(tables, &path))?
+    {
         Some(bucket) => Ok(settings::configuration(tables, bucket.id)?.rules.0.cors),
         None => Ok(Vec::new()),
     };

@@ -57,7 +57,7 @@ fn find(tables: &Connection, caller: Caller, request: &wire::GetObjectRequest) -
         let row = find_version(tables, caller, &permit, &path, version)?;
         let key = real_key::of_version(tables, &permit.bucket, &path, &row)?;
         let latest = Slot::of_key(tables, &permit.bucket, &key)?.current == Some(row.id);
-        let object = Object { latest, ..Object::current(tables, key, path.to_string(), row.id)? };
+        let object = Object { latest, ..Object::current(tables, permit.bucket.view, key, path.to_string(), row.id)? };
         let content = read_offset.map(|_| locate(tables, &permit, &path, &row, read_offset)).transpose()?;
         return with_settings(tables, &permit, object, content);
     }
@@ -67,7 +67,7 @@ fn find(tables: &Connection, caller: Caller, request: &wire::GetObjectRequest) -
     let selected =
         access::select_version(tables, caller, &permit, &slot, version)?.ok_or_else(|| Refusal::no_path(&path))?;
     let object = match &selected {
-        SelectedVersion::Current(row) => Object::current(tables, key, slot.path(), row.id)?,
+        SelectedVersion::Current(row) => Object::current(tables, bucket.view, key, slot.path(), row.id)?,
         SelectedVersion::Earlier(row, _) | SelectedVersion::Marker(row) => {
             let newest = history::newest(tables, bucket.id, &key)?.filter(|_| slot.current.is_none());
             Object::from_history(tables, bucket, row.clone(), newest.is_some_and(|it| it.version == row.version))?
@@ -89,7 +89,7 @@ fn with_settings(
     if permit.is_public {
         return Ok((object.without_tags_and_locks(), content, wire::BucketSettings::default()));
     }
-    Ok((object, content, settings::of_bucket(tables, permit.bucket.id)?))
+    Ok((object, content, settings::shown(tables, &permit.bucket)?))
 }
 
 fn reply(call: &Call, session: LoginSession, found: Found) -> Result<wire::GetObjectReply, RpcError> {
@@ -121,7 +121,7 @@ pub(crate) async fn bucket_settings(
         let public_paths =
             of_policy.iter().map(|it| wire::PublicPath { path: it.path().into(), rights: it.rights.bits() });
         Ok(Some(wire::GetBucketSettingsReply {
-            settings: Some(settings::of_bucket(tables, bucket.id)?),
+            settings: Some(settings::shown(tables, &bucket)?),
             rules: with_rules.then(|| settings::configuration(tables, bucket.id)).transpose()?.map(|it| it.rules.0),
             owner: user::by_id(tables, bucket.owner)?.map(|owner| owner.name).unwrap_or_default(),
             encrypted: false,

@@ -72,6 +72,7 @@ pub(super) fn delete(request: Request<'_>) -> Result<Outcome, ApplyError> {
         return Err(access::denied(&path).into());
     }
     kv_store::require_file_bucket(at.tables, &bucket)?;
+    buckets::apply::create_delete::check_no_snapshots(at.tables, &bucket)?;
     let expired = lease::check_tree(at, path.as_str())?;
     if subtree_totals::of(at.tables, bucket.directory)?.files > 0
         || history::first_key(at.tables, bucket.id, "")?.is_some()

@@ -9,6 +9,7 @@ use proto::rights::Rights;
 
 use super::request::{AuthorizedPath, Request, outcome_of};
 use crate::access::rules;
+use crate::buckets::bucket::Bucket;
 use crate::core::refusal::Refusal;
 use crate::files::core::metadata::Metadata;
 use crate::files::read::resolve::find_version;
@@ -64,9 +65,9 @@ pub(super) fn by_path(request: Request<'_>, copy: &CopyFile) -> Result<Outcome, 
     let source = find_version(at.tables, caller, &of_source, &from, copy.from_version)?;
     loss::require_content(at.tables, source.id, from.as_str())?;
     let new = request.new_version(&target, source.size_bytes, source.size_bytes)?;
-    let slot = match target_key(&target, &from, &source)? {
+    let slot = match target_key(&target, (&of_source.bucket, &from), &source)? {
         Some(key) => {
-            access::authorize(at.tables, caller, &access::key_path(&of_source.bucket.name, &key)?, Rights::WRITE)?;
+            access::authorize(at.tables, caller, &access::key_path(&target.permit.bucket.name, &key)?, Rights::WRITE)?;
             new.resolve_key(at, &key)?
         }
         None => new.resolve_path(at)?,
@@ -82,7 +83,7 @@ pub(super) fn by_path(request: Request<'_>, copy: &CopyFile) -> Result<Outcome, 
 /// The key for a copy of `source`, if the target's path does not determine it. A restored version returns to its key.
 fn target_key(
     AuthorizedPath { path: to, editor, .. }: &AuthorizedPath<'_>,
-    from: &RemotePath,
+    (of_source, from): (&Bucket, &RemotePath),
     source: &Version,
 ) -> rusqlite::Result<Option<String>> {
     let (tables, bucket) = (editor.at.tables, &editor.bucket);
@@ -90,7 +91,7 @@ fn target_key(
         let key = history::by_version(tables, source.id)?.map(|record| record.key);
         return Ok(key.filter(|key| from == to && !is_name(split_key(key).1)));
     }
-    let key = real_key::of_version(tables, bucket, from, source)?;
+    let key = real_key::of_version(tables, of_source, from, source)?;
     if from == to && real_key::collides_with_object(tables, bucket, to, Some(source.id))? {
         return Ok(Some(key));
     }

@@ -22,7 +22,7 @@ pub(crate) fn with_history(
     directory: &RemotePath,
 ) -> rusqlite::Result<Option<Vec<Slot>>> {
     let prefix = key_of_path(directory) + "/";
-    let (mut keys, mut from, mut slots) = (Keys::new(tables, bucket.directory), prefix.clone(), Vec::new());
+    let (mut keys, mut from, mut slots) = (Keys::new(tables, bucket), prefix.clone(), Vec::new());
     for _ in 0..=KEYS_MAX {
         let Some(earlier) = history::first_key(tables, bucket.id, &from)? else { return Ok(Some(slots)) };
         let Some(file) = keys.seek(&earlier)?.filter(|file| file.key.starts_with(&prefix)) else {
@@ -43,7 +43,7 @@ pub(crate) fn markers(
     directory: &RemotePath,
 ) -> rusqlite::Result<Option<Vec<String>>> {
     let prefix = key_of_path(directory) + "/";
-    let (mut keys, mut from, mut markers) = (Keys::new(tables, bucket.directory), prefix.clone(), Vec::new());
+    let (mut keys, mut from, mut markers) = (Keys::new(tables, bucket), prefix.clone(), Vec::new());
     for _ in 0..=KEYS_MAX {
         let Some(file) = keys.seek(&from)?.filter(|file| file.key.starts_with(&prefix)) else {
             return Ok(Some(markers));

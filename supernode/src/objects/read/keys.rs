@@ -10,7 +10,10 @@ use common::ids::{DirectoryId, VersionId};
 use rusqlite::Connection;
 use service::row::{self, sql};
 
-use crate::files::tree;
+use crate::buckets::bucket::Bucket;
+use crate::files::read::walk::Bound;
+use crate::snapshots::view::{Index, Named, View};
+use crate::trash::trash_item::Content;
 
 const BATCH_MAX: usize = 256;
 
@@ -25,6 +28,7 @@ pub(crate) struct File {
 pub(crate) struct Keys<'a> {
     tables: &'a Connection,
     root: DirectoryId,
+    view: View,
     ahead: VecDeque<File>,
     /// How many files to read next. The number grows while the caller consumes files, and shrinks when the caller skips
     /// files.
@@ -38,8 +42,8 @@ enum Child {
 }
 
 impl<'a> Keys<'a> {
-    pub(crate) const fn new(tables: &'a Connection, root: DirectoryId) -> Self {
-        Self { tables, root, ahead: VecDeque::new(), batch: 1, ended: false }
+    pub(crate) const fn new(tables: &'a Connection, bucket: &Bucket) -> Self {
+        Self { tables, root: bucket.directory, view: bucket.view, ahead: VecDeque::new(), batch: 1, ended: false }
     }
 
     /// The first file whose key is at or after `from`.
@@ -60,7 +64,7 @@ impl<'a> Keys<'a> {
     /// Fills the batch from `directory`, whose keys begin with `base`. `from` is relative to the directory.
     fn collect(&mut self, directory: DirectoryId, base: &str, from: &str) -> rusqlite::Result<()> {
         if let Some((name, below)) = from.split_once('/')
-            && let Some(child) = tree::child(self.tables, directory, name)?
+            && let Some(child) = self.view.child(self.tables, directory, name)?
         {
             self.collect(child, &format!("{base}{name}/"), below)?;
         }
@@ -86,6 +90,43 @@ impl<'a> Keys<'a> {
         if wanted == 0 {
             return Ok(Vec::new());
         }
+        let read = if self.view.is_live() { Self::live_children } else { Self::snapshot_children };
+        let mut children = read(self, directory, from, wanted)?;
+        children.sort_unstable_by(|left, right| left.0.cmp(&right.0));
+        Ok(children)
+    }
+
+    fn snapshot_children(
+        &self,
+        directory: DirectoryId,
+        from: &str,
+        wanted: u32,
+    ) -> rusqlite::Result<Vec<(String, Child)>> {
+        let mut children = Vec::new();
+        for index in [Index::Files, Index::Aliases, Index::DirectoryPaths] {
+            let select = |key: String, name, Named { content, rest }| {
+                Ok(match content {
+                    Content::Version(id) if rest.is_some() == (index == Index::Aliases) => {
+                        Some((key, Child::File(name, id)))
+                    }
+                    Content::Directory(id) if key != from && self.view.directory(self.tables, id)?.files_below > 0 => {
+                        Some((key, Child::Directory(id)))
+                    }
+                    Content::Version(_) | Content::Directory(_) => None,
+                })
+            };
+            children.extend(self.view.scan(
+                self.tables,
+                (index, directory),
+                &Bound::new(from, None),
+                wanted.into(),
+                select,
+            )?);
+        }
+        Ok(children)
+    }
+
+    fn live_children(&self, directory: DirectoryId, from: &str, wanted: u32) -> rusqlite::Result<Vec<(String, Child)>> {
         let mut children = Vec::new();
         for query in [
             "SELECT name, name, version_id FROM files f WHERE directory_id = ?1 AND name >= ?2
@@ -101,7 +142,6 @@ impl<'a> Keys<'a> {
                      WHERE parent_id = ?1 AND name || '/' > ?2 AND files_below > 0 ORDER BY name || '/' LIMIT ?3";
         let directories: Vec<(String, DirectoryId)> = row::all(self.tables, query, (sql(directory), from, wanted))?;
         children.extend(directories.into_iter().map(|(key, id)| (key, Child::Directory(id))));
-        children.sort_unstable_by(|left, right| left.0.cmp(&right.0));
         Ok(children)
     }
 }

@@ -44,7 +44,7 @@ pub(crate) fn objects(
     };
     let resume = request.after_version.filter(|_| request.versions);
     let mut pager = KeyPager::new(ranges, prefix, delimiter, PAGE_ITEMS_MAX.min(*limit), after_key, resume.is_some());
-    let scope = if request.versions { Scope::All } else { Scope::Current };
+    let scope = if request.versions && bucket.view.is_live() { Scope::All } else { Scope::Current };
     Ok((page(tables, &bucket, scope, &mut pager, resume.map(|id| (after_key.as_str(), id)))?, pager))
 }
 
@@ -62,7 +62,7 @@ fn visible_keys(
 fn keys_at_path(tables: &Connection, caller: Caller, path: &str) -> Result<(Bucket, KeyRanges), ApplyError> {
     let path: RemotePath = path.parse().map_err(|error| Refusal::invalid(ErrorCode::Path, error))?;
     let bucket = rules::authorize(tables, caller, &path, Rights::LIST)?.bucket;
-    let key = match Slot::of_path(tables, &path, tree::lookup(tables, &bucket, &path)?)? {
+    let key = match Slot::of_path_in(tables, bucket.view, &path, tree::lookup(tables, &bucket, &path)?)? {
         Some(slot) => slot.key,
         None => key_of_path(&path),
     };
@@ -77,7 +77,7 @@ pub(crate) fn page(
     pager: &mut KeyPager,
     resume: Option<(&str, u64)>,
 ) -> rusqlite::Result<Vec<Object>> {
-    let (mut keys, mut objects) = (Keys::new(tables, bucket.directory), Vec::new());
+    let (mut keys, mut objects) = (Keys::new(tables, bucket), Vec::new());
     while let Some(mut from) = pager.position() {
         let earlier = if scope == Scope::Current { None } else { history::first_key(tables, bucket.id, &from)? };
         if scope == Scope::KeysWithHistory {
@@ -97,7 +97,7 @@ pub(crate) fn page(
             && pager.admit(&key, Some(file.version.get()))
         {
             let path = format!("/{}/{}", bucket.name, file.path);
-            objects.push(Object::current(tables, key.clone(), path, file.version)?);
+            objects.push(Object::current(tables, bucket.view, key.clone(), path, file.version)?);
         }
         while earlier.as_ref() == Some(&key)
             && let Some(row) = history::before(tables, bucket.id, &key, sequence)?
@@ -158,7 +158,7 @@ pub(crate) fn multipart_uploads(
     let limit = PAGE_ITEMS_MAX.min(*limit);
     let mut pager = KeyPager::new(listable, prefix, delimiter, limit, after_key, after_id.is_some());
     let mut uploads = Vec::new();
-    while let Some(from) = pager.position()
+    while let Some(from) = pager.position().filter(|_| bucket.view.is_live())
         && let Some(Multipart { key, .. }) = multipart::next(tables, bucket.id, &from, 0)?
     {
         let mut after = after_id.filter(|_| key == *after_key).unwrap_or(0);

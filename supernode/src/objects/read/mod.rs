@@ -16,6 +16,7 @@ use super::history::Record;
 use crate::access::user;
 use crate::buckets::bucket::Bucket;
 use crate::files::read::entry::{self, Entry, Kind};
+use crate::snapshots::view::View;
 
 /// A version of a key, or a delete marker.
 #[derive(Clone, Debug)]
@@ -31,8 +32,14 @@ pub(crate) struct Object {
 }
 
 impl Object {
-    pub(crate) fn current(tables: &Connection, key: String, path: String, id: VersionId) -> rusqlite::Result<Self> {
-        let mut entry = entry::of_version(tables, path, id)?.ok_or_else(|| unreadable("a version has no row"))?;
+    pub(crate) fn current(
+        tables: &Connection,
+        view: View,
+        key: String,
+        path: String,
+        id: VersionId,
+    ) -> rusqlite::Result<Self> {
+        let mut entry = entry::of_version(tables, view, path, id)?.ok_or_else(|| unreadable("a version has no row"))?;
         let attributes = entry.file.as_mut().and_then(|file| file.attributes.take()).unwrap_or_default();
         Ok(Self { key, version: id, entry, attributes: *attributes, latest: true, since: None })
     }
@@ -46,7 +53,7 @@ impl Object {
     ) -> rusqlite::Result<Self> {
         let (path, since) = (path_of_key(&bucket.name, &row.key).map_err(unreadable)?.to_string(), Some(row.since));
         if !row.marker {
-            return Ok(Self { latest: false, since, ..Self::current(tables, row.key, path, row.version)? });
+            return Ok(Self { latest: false, since, ..Self::current(tables, View::LIVE, row.key, path, row.version)? });
         }
         let owner = user::by_id(tables, row.user)?.map(|user| user.name).unwrap_or_default();
         let modified_wall_millis = row.wall_millis;

@@ -102,6 +102,7 @@ pub(crate) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::S
                 wire::AccessStatus { buckets, groups, grants, access_keys, audit_bytes, audit_bytes_max }
             },
         ),
+        ..Default::default()
     })
 }
 

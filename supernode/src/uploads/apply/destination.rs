@@ -20,6 +20,7 @@ use crate::objects::access;
 use crate::objects::core::attributes;
 use crate::objects::multipart::{self, Multipart};
 use crate::objects::slot::Slot;
+use crate::snapshots::snapshot;
 use crate::uploads::core::publication::{Condition, Publication, Target, check_blind_condition, check_publication};
 
 pub(crate) enum Destination {
@@ -132,6 +133,7 @@ pub(crate) fn without_replaced(
         VersioningState::Suspended => !replaced.is_versioned(),
         VersioningState::Enabled => false,
     };
-    let is_freed = released == Some(id) || (goes_to_trash && usage::may_purge(at.tables, &settings)?);
+    let is_released = released == Some(id) && !snapshot::exists_in(at.tables, permit.bucket.id)?;
+    let is_freed = is_released || (goes_to_trash && usage::may_purge(at.tables, permit.bucket.id, &settings)?);
     Ok(if is_freed { quota.without(replaced.size_bytes) } else { quota })
 }

@@ -1,0 +1,201 @@
+//! Creates, locks, deletes and restores snapshots, on request and by schedule.
+
+use std::time::Duration;
+
+use common::error::Kind;
+use common::ids::{BucketId, UserId};
+use proto::audit::v1::{Record, Source};
+use proto::buckets::v1 as wire;
+use proto::buckets::v1::change_snapshot_request::Action;
+use proto::error::ErrorCode;
+use proto::names_log::v1 as log;
+use proto::rights::Rights;
+use proto::snapshots::{SNAPSHOTS_MAX, check_name};
+
+use super::read::{authorize, describe, find, schedule_of};
+use super::snapshot::{self, SLOT_MAX, Snapshot};
+use super::{restore, saved, schedule};
+use crate::audit::audit_log;
+use crate::audit::audit_record::event;
+use crate::buckets::bucket::{self, Bucket};
+use crate::buckets::update::SPAN_MILLIS_MAX;
+use crate::core::refusal::Refusal;
+use crate::files::apply::editor::Editor;
+use crate::machine::context::ApplyContext;
+use crate::machine::error::ApplyError;
+use crate::machine::fields::caller;
+
+/// The saved entries of a deleted snapshot that one command handles.
+const ROWS_PER_STEP: u32 = if cfg!(test) { 4 } else { 500 };
+
+pub(crate) fn change(
+    at: ApplyContext<'_>,
+    command: log::ChangeSnapshot,
+) -> Result<wire::ChangeSnapshotReply, ApplyError> {
+    let (caller, wall_millis) = (caller(at, command.caller)?, command.wall_millis);
+    let wire::ChangeSnapshotRequest { bucket, name, action } = command.request.unwrap_or_default();
+    let action = action.ok_or_else(|| Refusal::invalid(ErrorCode::Invalid, "the request has no action"))?;
+    let needs = match &action {
+        Action::Create(wire::SnapshotLock { until_wall_millis: None }) => Rights::WRITE,
+        Action::Create(_) | Action::Lock(_) | Action::Delete(_) => Rights::MANAGE,
+        Action::Restore(_) => Rights::LIST.union(Rights::READ),
+    };
+    let permit = authorize(at.tables, caller, &bucket, needs)?;
+    let (bucket, mut reply) = (&permit.bucket, wire::ChangeSnapshotReply::default());
+    let changed = match action {
+        Action::Create(asked) => {
+            let until = asked.until_wall_millis.map(|until| check_lock(until, wall_millis)).transpose()?;
+            let name = if name.is_empty() { schedule::stamp(wall_millis) } else { check_new_name(at, bucket, name)? };
+            let snapshot = take(at, bucket, caller.id, &name, wall_millis)?;
+            until.map_or(Ok(snapshot.clone()), |until| lock(at, snapshot, until, wall_millis))?
+        }
+        Action::Lock(asked) => {
+            let until = check_lock(asked.until_wall_millis.unwrap_or(0), wall_millis)?;
+            lock(at, find(at.tables, bucket, &name)?, until, wall_millis)?
+        }
+        Action::Delete(_) => return delete(at, &find(at.tables, bucket, &name)?).map(|()| reply),
+        Action::Restore(asked) => {
+            let editor = Editor::new(at, bucket.clone(), caller.id, wall_millis, command.trash_keep_millis)?;
+            let take = || {
+                take(at, bucket, caller.id, &format!("before-restore-{}", schedule::stamp(wall_millis)), wall_millis)
+            };
+            reply.restore = Some(restore::begin(&editor, caller, (&find(at.tables, bucket, &name)?, &asked), take)?);
+            return Ok(reply);
+        }
+    };
+    let described = describe(at.tables, bucket, changed, at.now)?;
+    reply.snapshot =
+        Some(if permit.sees_entry { described } else { wire::Snapshot { files: 0, bytes: 0, ..described } });
+    Ok(reply)
+}
+
+/// The audit record of a request.
+pub(crate) fn audit_record(request: &wire::ChangeSnapshotRequest) -> Record {
+    let path = format!("/{}@{}", request.bucket, request.name);
+    let until = |lock: &wire::SnapshotLock| {
+        lock.until_wall_millis.map(|until| format!("locked_until={until}")).unwrap_or_default()
+    };
+    match &request.action {
+        Some(Action::Create(lock)) => event("snapshot.create", path.trim_end_matches('@'), "", &until(lock)),
+        Some(Action::Lock(lock)) => event("snapshot.lock", &path, "", &until(lock)),
+        Some(Action::Restore(it)) => {
+            event("snapshot.restore", format!("{path}/{}", it.path).trim_end_matches('/'), &it.to, "")
+        }
+        Some(Action::Delete(_)) | None => event("snapshot.delete", &path, "", ""),
+    }
+}
+
+fn check_new_name(at: ApplyContext<'_>, bucket: &Bucket, name: String) -> Result<String, ApplyError> {
+    check_name(&name).map_err(|message| Refusal::invalid(ErrorCode::SnapshotName, message))?;
+    if snapshot::by_name(at.tables, bucket.id, &name)?.is_some() {
+        let message = format!("bucket '{}' already has a snapshot '{name}'", bucket.name);
+        return Err(Refusal::new(Kind::Conflict, ErrorCode::Exists, message).hint("choose another name").into());
+    }
+    Ok(name)
+}
+
+/// Takes a snapshot for `user`. Those of the schedule do not count, so that users cannot crowd them out.
+fn take(
+    at: ApplyContext<'_>,
+    bucket: &Bucket,
+    user: UserId,
+    name: &str,
+    wall_millis: u64,
+) -> Result<Snapshot, ApplyError> {
+    let others = snapshot::of_bucket(at.tables, bucket.id)?;
+    let of_users = others.iter().filter(|other| other.period.is_empty()).count();
+    if of_users >= SNAPSHOTS_MAX as usize || others.len() >= SLOT_MAX as usize {
+        let message = format!(
+            "bucket '{}' already has {} snapshots; users can take at most {SNAPSHOTS_MAX}",
+            bucket.name,
+            others.len()
+        );
+        return Err(Refusal::access_limit(message).hint("delete one with `dbfs snapshot delete`").into());
+    }
+    Ok(snapshot::insert(at.tables, &others, (bucket.id, Some(user)), (name, ""), wall_millis)?)
+}
+
+fn check_lock(until: u64, wall_millis: u64) -> Result<u64, Refusal> {
+    let invalid = || Refusal::invalid(ErrorCode::Invalid, "a lock must end in the future, and within 100 years");
+    (1..=SPAN_MILLIS_MAX).contains(&until.saturating_sub(wall_millis)).then_some(until).ok_or_else(invalid)
+}
+
+fn lock(at: ApplyContext<'_>, old: Snapshot, until: u64, wall_millis: u64) -> Result<Snapshot, ApplyError> {
+    if at.now < old.locked_until && until < old.locked_until_wall_millis {
+        return Err(locked(&old).hint("a lock can only be extended").into());
+    }
+    let locked_until = old.locked_until.max(at.now + Duration::from_millis(until - wall_millis));
+    let new = Snapshot { locked_until, locked_until_wall_millis: until, ..old };
+    Ok(snapshot::store_lock(at.tables, &new).map(|()| new)?)
+}
+
+fn locked(snapshot: &Snapshot) -> Refusal {
+    let stamp = schedule::stamp(snapshot.locked_until_wall_millis);
+    let date = stamp.rsplit_once('-').unwrap_or_default().0;
+    Refusal::new(
+        Kind::Conflict,
+        ErrorCode::Locked,
+        format!("snapshot '{}' is locked until {date} (UTC)", snapshot.name),
+    )
+}
+
+fn delete(at: ApplyContext<'_>, snapshot: &Snapshot) -> Result<(), ApplyError> {
+    if at.now < snapshot.locked_until {
+        return Err(locked(snapshot).hint("nobody can delete it before then").into());
+    }
+    if restore::is_in_use(at.tables, snapshot)? {
+        let message = format!("a restore in progress uses snapshot '{}'", snapshot.name);
+        return Err(Refusal::new(Kind::Conflict, ErrorCode::BucketState, message)
+            .hint("wait until it has finished")
+            .into());
+    }
+    Ok(snapshot::delete(at.tables, snapshot.id)?)
+}
+
+/// Applies `MaintainSnapshots`. The reply counts the snapshots that it has taken.
+pub(crate) fn maintain(at: ApplyContext<'_>, command: &log::MaintainSnapshots) -> rusqlite::Result<log::Worked> {
+    let (id, mut worked) = (BucketId::new(command.bucket_id), log::Worked::default());
+    if let Some(bucket) = bucket::by_id(at.tables, id)? {
+        worked.count = apply_schedule(at, &bucket, command.wall_millis)?;
+        if let Some(restore) = restore::unfinished(at.tables, id)? {
+            let editor = Editor::new(at, bucket, UserId::new(0), command.wall_millis, command.trash_keep_millis)?;
+            let progress = restore::step(&editor, restore)?;
+            worked.more = !progress.finished && progress.waits_for.is_empty();
+        }
+    }
+    if let Some(deleted) = snapshot::first_deleted(at.tables, id)? {
+        saved::hand_over(at.tables, id, deleted, ROWS_PER_STEP)?;
+        worked.more |= snapshot::first_deleted(at.tables, id)?.is_some();
+    }
+    Ok(worked)
+}
+
+/// Returns the number of snapshots that it has taken.
+fn apply_schedule(at: ApplyContext<'_>, bucket: &Bucket, wall_millis: u64) -> rusqlite::Result<u64> {
+    let (schedule, mut taken) = (schedule_of(at.tables, bucket.id)?, 0);
+    let mut snapshots = snapshot::of_bucket(at.tables, bucket.id)?;
+    for period in schedule::due(schedule, &snapshots, wall_millis) {
+        if snapshots.len() < SLOT_MAX as usize {
+            let name = format!("{}-{}", period.name(), schedule::stamp(wall_millis));
+            snapshots.push(snapshot::insert(
+                at.tables,
+                &snapshots,
+                (bucket.id, None),
+                (&name, period.name()),
+                wall_millis,
+            )?);
+            taken += 1;
+        }
+    }
+    for surplus in schedule::surplus(schedule, &snapshots, at.now) {
+        if !restore::is_in_use(at.tables, surplus)? {
+            snapshot::delete(at.tables, surplus.id)?;
+            let record = event("snapshot.delete", &format!("/{}@{}", bucket.name, surplus.name), "", "schedule");
+            audit_log::append(
+                at.tables,
+                Record { source: Some(Source { wall_millis, ..Source::default() }), ..record },
+            )?;
+        }
+    }
+    Ok(taken)
+}

@@ -1,0 +1,279 @@
+//! Makes a path equal to an entry of a snapshot, in bounded steps.
+//!
+//! A restore first takes a snapshot, and then applies the differences between the two snapshots. Neither can change, so
+//! the next step needs only a position. Restored files are new versions that share the content of the old ones.
+//!
+//! A file that someone writes during the restore is never deleted by it, but may be replaced.
+
+use common::error::Kind;
+use common::ids::{BucketId, UserId, VersionId};
+use common::path::RemotePath;
+use proto::buckets::v1 as wire;
+use proto::error::ErrorCode;
+use proto::mounts::v1::Inode;
+use proto::objects::v1::Attributes;
+use proto::rights::Rights;
+use rusqlite::Connection;
+use service::row::{self, Encoded, TableRow, sql, unreadable};
+
+use super::compare::{Comparison, Pair, Visitor, entry_at};
+use super::read::path_in;
+use super::snapshot::{self, Snapshot};
+use super::view::{Named, View};
+use crate::access::core::permission::Caller;
+use crate::access::{rules, user};
+use crate::buckets::bucket::Bucket;
+use crate::core::refusal::Refusal;
+use crate::files::apply::editor::Editor;
+use crate::files::apply::rename::exists;
+use crate::files::subtree_totals::SubtreeTotals;
+use crate::files::tree::{self, PathLookup};
+use crate::files::version::{self, Version};
+use crate::losses::loss;
+use crate::machine::counter;
+use crate::machine::error::ApplyError;
+use crate::machine::fields::{check_more_entries, parse_path};
+use crate::mounts::{inode, lease};
+use crate::objects::extents;
+use crate::objects::slot::{self, Slot};
+use crate::trash::trash_item::Content;
+
+/// The names and extents that one step handles.
+const ROWS_PER_STEP: u32 = if cfg!(test) { 4 } else { 250 };
+
+service::row! {
+    #[derive(Clone, Debug)]
+    pub(super) struct Restore in snapshot_restores {
+        bucket: BucketId = bucket_id,
+        source: u64 = source_id,
+        undo: u64 = undo_id,
+        /// The restored entry, relative to the bucket.
+        path: String,
+        /// `None` once the restore is finished.
+        position: Option<String>,
+        pub(super) progress: Encoded<wire::Restore>,
+    }
+}
+
+pub(super) fn latest(tables: &Connection, bucket: BucketId) -> rusqlite::Result<Option<Restore>> {
+    row::first(tables, "SELECT * FROM snapshot_restores WHERE bucket_id = ?1", [sql(bucket)])
+}
+
+pub(super) fn unfinished(tables: &Connection, bucket: BucketId) -> rusqlite::Result<Option<Restore>> {
+    Ok(latest(tables, bucket)?.filter(|restore| restore.position.is_some()))
+}
+
+pub(super) fn buckets_with_unfinished(tables: &Connection) -> rusqlite::Result<Vec<BucketId>> {
+    row::all(tables, "SELECT bucket_id FROM snapshot_restores WHERE bucket_id > 0 AND position IS NOT NULL", [])
+}
+
+pub(super) fn is_in_use(tables: &Connection, snapshot: &Snapshot) -> rusqlite::Result<bool> {
+    Ok(unfinished(tables, snapshot.bucket)?
+        .is_some_and(|restore| [restore.source, restore.undo].contains(&snapshot.id)))
+}
+
+/// Checks a restore from `source`, takes the first snapshot with `take`, and does the first step.
+pub(super) fn begin(
+    editor: &Editor<'_>,
+    caller: Caller,
+    (source, asked): (&Snapshot, &wire::RestoreSnapshot),
+    take: impl FnOnce() -> Result<Snapshot, ApplyError>,
+) -> Result<wire::Restore, ApplyError> {
+    let (at, bucket) = (editor.at, &editor.bucket);
+    let original = path_in(bucket, &asked.path)?;
+    let to = if asked.to.is_empty() { original.clone() } else { parse_path(&asked.to)? };
+    let permit = rules::authorize(at.tables, caller, &to, Rights::WRITE.union(Rights::DELETE))?;
+    let from = original.as_str().replacen(&bucket.name, &format!("{}@{}", bucket.name, source.name), 1);
+    if permit.bucket.id != bucket.id {
+        let refusal = Refusal::invalid(ErrorCode::OtherBucket, format!("{from} and {to} are in different buckets"));
+        return Err(refusal.hint("copy it with `dbfs cp`").into());
+    }
+    match unfinished(at.tables, bucket.id)?.map(|restore| restore.progress.0) {
+        Some(running) if running.from == from && running.to == to.as_str() => return Ok(running),
+        Some(running) => {
+            let message = format!("the restore of {} is still in progress", running.from);
+            return Err(Refusal::new(Kind::Conflict, ErrorCode::BucketState, message)
+                .hint("wait until it has finished")
+                .into());
+        }
+        None => {}
+    }
+    let missing = || Refusal::new(Kind::NotFound, ErrorCode::NotFound, format!("there is nothing at {from}"));
+    let content = entry_at(at.tables, bucket, View::of(source), &asked.path)?.ok_or_else(missing)?.content;
+    match tree::lookup(at.tables, bucket, &to)? {
+        PathLookup::BelowFile(file) => return Err(Refusal::not_a_directory(&file).into()),
+        _ if to == original => {}
+        PathLookup::Nothing { missing, .. } => {
+            let totals = totals_of(at.tables, View::of(source), content)?;
+            totals.check_fits_at(&to)?;
+            let owner = user::by_id(at.tables, bucket.owner)?.ok_or_else(|| Refusal::no_path(&to))?;
+            permit.quota(at.tables, &owner, 0)?.admit(totals.bytes)?;
+            check_more_entries(at, owner.entries, missing.len() + totals.files as usize)?;
+        }
+        _ => return Err(exists(to.as_str()).hint("restore it to a new path, or to its original path").into()),
+    }
+    drop(lease::check_tree(at, to.as_str())?);
+    let undo = take()?;
+    let progress = Encoded(wire::Restore { from, to: to.to_string(), undo_snapshot: undo.name, ..Default::default() });
+    let (path, position) = (asked.path.clone(), Some(String::new()));
+    Ok(step(editor, Restore { bucket: bucket.id, source: source.id, undo: undo.id, path, position, progress })?)
+}
+
+fn totals_of(tables: &Connection, view: View, content: Content) -> rusqlite::Result<SubtreeTotals> {
+    match content {
+        Content::Version(id) => {
+            Ok(SubtreeTotals { bytes: version::referenced(tables, id)?.size_bytes, ..SubtreeTotals::NOTHING })
+        }
+        Content::Directory(id) => view.directory(tables, id).map(|it| SubtreeTotals {
+            files: it.files_below,
+            bytes: it.bytes_below,
+            longest: it.longest_below,
+            deepest: it.deepest_below,
+        }),
+    }
+}
+
+/// Does the next step, unless a mount has leased the target. Returns the progress.
+pub(super) fn step(editor: &Editor<'_>, mut restore: Restore) -> rusqlite::Result<wire::Restore> {
+    let (at, bucket, progress) = (editor.at, &editor.bucket, &mut restore.progress.0);
+    match lease::check_tree(at, &progress.to) {
+        Err(ApplyError::Sql(error)) => return Err(error),
+        Err(ApplyError::Refused(refusal)) => refusal.message().clone_into(&mut progress.waits_for),
+        Ok(expired) => {
+            expired.end(at.tables)?;
+            let load =
+                |id| snapshot::newest(at.tables, bucket.id, id)?.ok_or_else(|| unreadable("a restore has no snapshot"));
+            let (undo, source) = (load(restore.undo)?, load(restore.source)?);
+            let comparison = Comparison::new(at.tables, bucket.id, View::of(&undo), View::of(&source))?;
+            let top = progress.to.splitn(3, '/').nth(2).unwrap_or_default().to_owned();
+            let [old, new] = [(comparison.old, &top), (comparison.new, &restore.path)]
+                .map(|(view, path)| entry_at(at.tables, bucket, view, path));
+            // Under a new name, an aliased file gets a new key.
+            let new = new?.map(|named| Named { rest: named.rest.filter(|_| top == restore.path), ..named });
+            let editor = &Editor { user: undo.user.unwrap_or(UserId::new(0)), ..editor.clone() };
+            let mut step = Step { editor, comparison: &comparison, top, left: ROWS_PER_STEP, progress };
+            restore.position =
+                comparison.walk(&mut step, &Pair { old: old?, new }, &restore.position.unwrap_or_default())?;
+            (progress.finished, progress.waits_for) = (restore.position.is_none(), String::new());
+        }
+    }
+    row::execute(at.tables, "DELETE FROM snapshot_restores WHERE bucket_id = ?1", [sql(bucket.id)])?;
+    restore.insert(at.tables).map(|()| restore.progress.0)
+}
+
+/// Changes the live tree from the old state of `comparison` to the new one.
+struct Step<'a> {
+    editor: &'a Editor<'a>,
+    comparison: &'a Comparison<'a>,
+    /// The target, relative to the bucket.
+    top: String,
+    left: u32,
+    progress: &'a mut wire::Restore,
+}
+
+impl Step<'_> {
+    const fn bucket(&self) -> &Bucket {
+        &self.editor.bucket
+    }
+
+    /// Files are found by key, because an alias depends on the other names in its directory.
+    fn slot(&self, below: &str, named: Option<&Named>) -> rusqlite::Result<Slot> {
+        let path = format!("{}{below}", self.top);
+        let (directory, name) = path.split_at(path.rfind('/').map_or(0, |slash| slash + 1));
+        let rest = named.and_then(|named| named.rest.as_deref()).unwrap_or(name);
+        Slot::of_key(self.editor.at.tables, self.bucket(), &format!("{}{rest}", directory.trim_start_matches('/')))
+    }
+
+    fn lookup(&self, below: &str) -> rusqlite::Result<Option<PathLookup>> {
+        let path = format!("{}{below}", self.progress.to).parse::<RemotePath>().ok();
+        path.map(|path| tree::lookup(self.editor.at.tables, self.bucket(), &path)).transpose()
+    }
+
+    fn write(&mut self, below: &str, named: Option<&Named>, id: VersionId) -> rusqlite::Result<()> {
+        let (editor, tables) = (self.editor, self.editor.at.tables);
+        let source = self.comparison.new.version(tables, id)?;
+        let Attributes { digests, headers, tags, .. } = source.attributes();
+        let asked = Attributes { digests, headers, tags, ..Attributes::default() };
+        // A file without content must not replace a readable one (P14).
+        let (None, Ok(metadata)) =
+            (loss::of_version(tables, id)?, editor.build_metadata(source.metadata.0.entries.clone(), Some(asked)))
+        else {
+            self.progress.lost_files += 1;
+            return Ok(());
+        };
+        let (slot, id) = (self.slot(below, named)?, counter::next_upload_id(tables)?.version());
+        editor.insert(&extents::share(tables, &source, Version { id, metadata, ..source.clone() })?)?;
+        let replaced = slot.current.map(|id| version::referenced(tables, id)).transpose()?;
+        inode::revive(editor.at, id, replaced.as_ref(), editor.wall_millis)?;
+        self.left = self.left.saturating_sub(source.extent_count().saturating_sub(1));
+        self.progress.restored_files += u64::from(slot.rest() != Some(""));
+        self.progress.restored_bytes = self.progress.restored_bytes.saturating_add(source.size_bytes);
+        editor.link(&slot, id)
+    }
+}
+
+impl Visitor for Step<'_> {
+    fn is_full(&self) -> bool {
+        self.left == 0
+    }
+
+    fn enter(&mut self, below: &str, pair: &Pair) -> rusqlite::Result<()> {
+        self.left -= 1;
+        let (tables, (old, new), directories) = (self.editor.at.tables, pair.files(), pair.directories());
+        let has_same_key = pair.old.as_ref().map(|old| &old.rest) == pair.new.as_ref().map(|new| &new.rest);
+        if let Some(old) = old {
+            let slot = self.slot(below, pair.old.as_ref())?;
+            match new.filter(|_| has_same_key) {
+                Some(new)
+                    if slot.current == Some(old)
+                        && loss::of_version(tables, old)?.is_none()
+                        && self.comparison.is_same_file(old, new)? =>
+                {
+                    return Ok(());
+                }
+                None if slot.current == Some(old) => {
+                    self.editor.delete(&slot)?;
+                    self.progress.deleted_files += u64::from(slot.rest() != Some(""));
+                }
+                _ => {}
+            }
+        }
+        match (new, directories) {
+            (Some(new), (None, _)) => self.write(below, pair.new.as_ref(), new)?,
+            (_, (_, Some(id))) => {
+                if let Some(PathLookup::Nothing { above, missing }) = self.lookup(below)? {
+                    let created = self.comparison.new.directory(tables, id)?.created_wall_millis;
+                    self.editor.touch(above)?;
+                    tree::create_directories(tables, self.bucket().id, above, &missing, created)?;
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn leave(&mut self, below: &str, pair: &Pair) -> rusqlite::Result<()> {
+        let (editor, tables, (old, new)) = (self.editor, self.editor.at.tables, pair.directories());
+        if old.or(new).is_none() {
+            return Ok(());
+        }
+        match (self.lookup(below)?, new) {
+            (Some(PathLookup::Directory(live)), Some(id)) => {
+                let saved = self.comparison.new.directory(tables, id)?;
+                let Inode { modified_nanos, .. } = saved.inode.unwrap_or_default();
+                inode::touch_metadata(editor.at, live, editor.wall_millis, Some(modified_nanos))?;
+                tree::set_metadata(tables, live, saved.metadata.unwrap_or_default())?;
+            }
+            (Some(PathLookup::Directory(live)), None) if tree::is_empty(tables, live)? => {
+                let (parent, name) =
+                    tree::place_of(tables, live)?.ok_or_else(|| unreadable("a directory has no row"))?;
+                tree::remove(tables, live)?;
+                editor.touch(parent)?;
+                slot::restore_name(tables, parent, &name)?;
+            }
+            _ => {}
+        }
+        // A file that replaces a directory has waited for the name.
+        pair.files().1.map_or(Ok(()), |id| self.write(below, pair.new.as_ref(), id))
+    }
+}
