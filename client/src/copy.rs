@@ -29,6 +29,7 @@ use crate::error::Error;
 use crate::json;
 use crate::names::Entry;
 use crate::progress::Progress;
+use crate::snapshots::{check_writable, live_bucket};
 use crate::upload::{Condition, SendScope, Source, UploadOptions, UploadReceipt};
 
 /// The buffer between the download and the upload. A file up to this size is uploaded from memory, so that the
@@ -99,7 +100,8 @@ impl Client {
         options: CopyOptions,
     ) -> BoxFuture<'a, Result<Copied, Error>> {
         Box::pin(async move {
-            if from.bucket() == to.bucket() {
+            check_writable(to)?;
+            if live_bucket(from) == to.bucket() {
                 return Ok(parse_copied(to, &self.objects().change(copy_change(from, to, &options)?).await?));
             }
             self.stream_copy(from, to, options).await
@@ -107,7 +109,7 @@ impl Client {
     }
 
     /// Like [`Client::copy`], but batches many (source, target) pairs into few requests. The two paths of a pair must
-    /// be in one bucket. Returns the result of each pair.
+    /// be in one bucket; the source may be in a snapshot of it. Returns the result of each pair.
     ///
     /// # Errors
     /// A whole request failed. Some files may have been copied.
@@ -151,7 +153,8 @@ impl Client {
     pub fn is_copy_of<'a>(&'a self, target: &'a Entry, source: &'a Entry) -> BoxFuture<'a, Result<bool, Error>> {
         Box::pin(async move {
             // Within a bucket, copying again is cheaper than reading a multipart object to compare it.
-            let may_read = (source.has_parts() || target.has_parts()) && source.path.bucket() != target.path.bucket();
+            let may_read =
+                (source.has_parts() || target.has_parts()) && live_bucket(&source.path) != target.path.bucket();
             let is_lost = source.is_lost() || target.is_lost();
             if is_lost || source.size() != target.size() || (source.digest() != target.digest() && !may_read) {
                 return Ok(false);

@@ -283,7 +283,7 @@ impl Error {
 /// Covers every code that a publication can return.
 fn kind_of_refusal(code: &ErrorCode) -> Kind {
     match code {
-        ErrorCode::Denied | ErrorCode::TokenRevoked => Kind::Denied,
+        ErrorCode::Denied | ErrorCode::TokenRevoked | ErrorCode::ReadOnly => Kind::Denied,
         ErrorCode::Quota | ErrorCode::NoSpace => Kind::Full,
         ErrorCode::NotFound | ErrorCode::Absent | ErrorCode::UploadUnknown | ErrorCode::UploadForgotten => {
             Kind::NotFound

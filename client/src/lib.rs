@@ -46,6 +46,7 @@ pub mod objects;
 pub mod overlay;
 pub mod replication;
 mod routing;
+pub mod snapshots;
 pub mod tier;
 pub mod upload;
 pub mod versions;

@@ -66,7 +66,7 @@ impl Client {
     /// Deletes a bucket and its grants. The caller must be its owner or an admin.
     ///
     /// # Errors
-    /// `Denied`, `NotFound`, `Conflict` unless the bucket and its trash are empty, `Busy` while an emptied trash is
+    /// `Denied`, `NotFound`, `Conflict` if the bucket has files, trash or snapshots, `Busy` while an emptied trash is
     /// still being released.
     pub async fn delete_bucket(&self, name: &str) -> Result<(), Error> {
         let request = proto::access::v1::DeleteBucketRequest { name: name.to_owned() };

@@ -7,6 +7,7 @@ use proto::buckets::v1 as wire;
 use proto::objects::v1::VersioningState;
 
 use crate::replication::ClusterAck;
+use crate::snapshots::SnapshotSchedule;
 use crate::tier::TierMode;
 use crate::versions::Versioning;
 
@@ -59,6 +60,8 @@ pub struct BucketConfig {
     pub link_max_age: Option<Option<Duration>>,
     /// Whether grants to everyone are allowed. `false` refuses new ones and suspends the existing ones.
     pub public: Option<bool>,
+    /// The schedule of snapshots. Turning a period off keeps its snapshots.
+    pub snapshots: Option<SnapshotSchedule>,
 }
 
 /// Whether a [`BucketConfig`] is meant for a new or an existing bucket.
@@ -110,6 +113,7 @@ impl BucketConfig {
             links: differing(self.links, current.links.as_ref()),
             link_max_age: differing(self.link_max_age, current.link_max_age.as_ref()),
             public: differing(self.public, current.public.as_ref()),
+            snapshots: differing(self.snapshots, current.snapshots.as_ref()),
         }
     }
 }
@@ -143,7 +147,7 @@ impl From<BucketConfig> for wire::BucketConfig {
             links: config.links,
             link_millis_max: config.link_max_age.map(|limit| limit.map(millis).into()),
             public: config.public,
-            ..Default::default()
+            snapshots: config.snapshots,
         }
     }
 }

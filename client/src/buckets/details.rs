@@ -11,6 +11,7 @@ use super::config::BucketConfig;
 use crate::json;
 use crate::names::Bucket;
 use crate::replication::ClusterPolicy;
+use crate::snapshots::SnapshotSchedule;
 use crate::tier::{TierMode, TierPolicy};
 use crate::versions::HistorySettings;
 
@@ -57,6 +58,11 @@ pub struct BucketDetails {
     pub link_max_age: Option<Duration>,
     /// Whether grants to everyone are allowed.
     pub public: Option<bool>,
+    /// The schedule of snapshots; `None` if the supernodes do not support them.
+    #[serde(serialize_with = "json::optional_text")]
+    pub snapshots: Option<SnapshotSchedule>,
+    /// The number of snapshots; 0 unless the caller may list the whole bucket.
+    pub snapshot_count: u32,
     /// The parts of `used`. `None` if the usage is hidden, or if the supernodes do not report them.
     #[serde(rename = "bucket_usage")]
     pub usage: Option<UsageBreakdown>,
@@ -74,6 +80,8 @@ pub struct UsageBreakdown {
     pub trash_bytes: u64,
     /// The parts of unfinished multipart uploads.
     pub part_bytes: u64,
+    /// Versions that only snapshots hold.
+    pub snapshot_bytes: u64,
 }
 
 impl std::iter::Sum for UsageBreakdown {
@@ -83,15 +91,15 @@ impl std::iter::Sum for UsageBreakdown {
             history_bytes: sum.history_bytes.saturating_add(more.history_bytes),
             trash_bytes: sum.trash_bytes.saturating_add(more.trash_bytes),
             part_bytes: sum.part_bytes.saturating_add(more.part_bytes),
+            snapshot_bytes: sum.snapshot_bytes.saturating_add(more.snapshot_bytes),
         })
     }
 }
 
 impl From<wire::UsageBreakdown> for UsageBreakdown {
-    fn from(
-        wire::UsageBreakdown { file_bytes, history_bytes, trash_bytes, part_bytes, .. }: wire::UsageBreakdown,
-    ) -> Self {
-        Self { file_bytes, history_bytes, trash_bytes, part_bytes }
+    fn from(wire: wire::UsageBreakdown) -> Self {
+        let wire::UsageBreakdown { file_bytes, history_bytes, trash_bytes, part_bytes, snapshot_bytes } = wire;
+        Self { file_bytes, history_bytes, trash_bytes, part_bytes, snapshot_bytes }
     }
 }
 
@@ -121,6 +129,7 @@ impl BucketDetails {
             links: self.links,
             link_max_age: self.links.map(|_| self.link_max_age),
             public: self.public,
+            snapshots: self.snapshots,
         }
     }
 }
@@ -141,6 +150,8 @@ impl From<wire::Bucket> for BucketDetails {
             links: config.and_then(|config| config.links),
             link_max_age: config.and_then(|config| config.link_millis_max?.max).map(Duration::from_millis),
             public: config.and_then(|config| config.public),
+            snapshots: config.and_then(|config| config.snapshots),
+            snapshot_count: wire.snapshot_count,
             usage: wire.usage.and_then(|usage| usage.breakdown).map(UsageBreakdown::from),
             ..names::Bucket::from(wire).into()
         }
@@ -165,6 +176,8 @@ impl From<names::Bucket> for BucketDetails {
             links: None,
             link_max_age: None,
             public: None,
+            snapshots: None,
+            snapshot_count: 0,
             usage: None,
             bucket: wire.into(),
         }

@@ -9,6 +9,7 @@ use futures::future::BoxFuture;
 use proto::ITEMS_PER_REQUEST_MAX;
 use proto::error::ErrorCode;
 use proto::names::v1 as wire;
+use serde::Serialize;
 
 use super::{DeleteOptions, Deleted, ListOptions, Pages};
 use crate::client::Client;
@@ -17,6 +18,19 @@ use crate::error::Error;
 /// The maximum number of passes when a directory is deleted file by file. Later passes find files that were added
 /// meanwhile.
 const PASSES_MAX: u32 = 3;
+
+/// The result of [`Client::delete_with_details`].
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[non_exhaustive]
+pub struct Deletion {
+    /// The deleted files.
+    #[serde(flatten)]
+    pub deleted: Deleted,
+    /// After a permanent deletion: a snapshot that still has the file, the directory or a file in it. `None` if the
+    /// caller may not list snapshots.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub snapshot: Option<String>,
+}
 
 impl Client {
     /// Moves a file to the trash, or to the [history](crate::versions) if its bucket has one. With `recursive`, deletes
@@ -27,13 +41,21 @@ impl Client {
     /// `NotFound`, `Denied`. `Conflict` if `if_version` is not current, if a directory is not empty, or if a file is
     /// locked.
     pub async fn delete(&self, path: &RemotePath, options: DeleteOptions) -> Result<Deleted, Error> {
+        Ok(self.delete_with_details(path, options).await?.deleted)
+    }
+
+    /// Like [`Client::delete`], but also says whether a snapshot keeps what was deleted permanently.
+    ///
+    /// # Errors
+    /// The same as for [`Client::delete`].
+    pub async fn delete_with_details(&self, path: &RemotePath, options: DeleteOptions) -> Result<Deletion, Error> {
         match self.delete_entry(path, options).await {
             Err(error) if error.error_code() == ErrorCode::Versioned => self.delete_file_by_file(path, options).await,
             result => result,
         }
     }
 
-    async fn delete_entry(&self, path: &RemotePath, options: DeleteOptions) -> Result<Deleted, Error> {
+    async fn delete_entry(&self, path: &RemotePath, options: DeleteOptions) -> Result<Deletion, Error> {
         let request = wire::DeleteRequest {
             path: path.to_string(),
             recursive: options.recursive,
@@ -41,16 +63,17 @@ impl Client {
             if_version: options.if_version.map(VersionId::get),
         };
         let reply = self.0.delete(request).await?;
-        Ok(Deleted { files: reply.files, size: ByteCount::new(reply.bytes) })
+        let deleted = Deleted { files: reply.files, size: ByteCount::new(reply.bytes) };
+        Ok(Deletion { deleted, snapshot: Some(reply.snapshot).filter(|name| !name.is_empty()) })
     }
 
     fn delete_file_by_file<'a>(
         &'a self,
         directory: &'a RemotePath,
         options: DeleteOptions,
-    ) -> BoxFuture<'a, Result<Deleted, Error>> {
+    ) -> BoxFuture<'a, Result<Deletion, Error>> {
         Box::pin(async move {
-            let mut total = Deleted { files: 0, size: ByteCount::new(0) };
+            let mut total = Deletion { deleted: Deleted { files: 0, size: ByteCount::new(0) }, snapshot: None };
             let mut is_listed = false;
             for pass in 0..PASSES_MAX {
                 // The supernodes delete the directory markers themselves, unless there are very many.
@@ -82,7 +105,7 @@ impl Client {
 
     /// Deletes the files of `pages`, and counts them in `total`. Skips locked files, and returns the error for
     /// the first of them at the end.
-    async fn delete_listed(&self, mut pages: Pages, permanent: bool, total: &mut Deleted) -> Result<(), Error> {
+    async fn delete_listed(&self, mut pages: Pages, permanent: bool, total: &mut Deletion) -> Result<(), Error> {
         let options = DeleteOptions { permanent, ..DeleteOptions::default() };
         let mut locked = None;
         while let Some(page) = pages.next_page().await? {
@@ -91,9 +114,10 @@ impl Client {
             let mut results = futures::stream::iter(deletions).buffer_unordered(ITEMS_PER_REQUEST_MAX);
             while let Some(result) = results.next().await {
                 match result {
-                    Ok(Deleted { files, size }) => {
-                        *total =
-                            Deleted { files: total.files + files, size: ByteCount::new(total.size.get() + size.get()) };
+                    Ok(Deletion { deleted, snapshot }) => {
+                        total.deleted.files += deleted.files;
+                        total.deleted.size = ByteCount::new(total.deleted.size.get() + deleted.size.get());
+                        total.snapshot = snapshot.or(total.snapshot.take());
                     }
                     Err(error) if error.kind() == Kind::NotFound => {}
                     Err(error) if error.error_code() == ErrorCode::Locked => locked = locked.or(Some(error)),

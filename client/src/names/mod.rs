@@ -26,6 +26,7 @@ pub use crate::deprecated::NodeCondition;
 pub use browse::{BrowseOptions, DetailedEntry, EntryDetails, ListOrder, SearchOptions};
 pub use bucket::Bucket;
 pub use damage::{DamageReport, DamageState, DamagedCopy};
+pub use delete::Deletion;
 pub use entry::{DeleteOptions, Deleted, Entry, EntryKind, ListOptions, SearchQuery};
 pub use gateways::{GatewayState, GatewayStatus};
 pub use installation::{

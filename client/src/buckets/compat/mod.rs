@@ -109,7 +109,12 @@ impl<'a> Requests<'a> {
             links,
             link_max_age,
             public,
+            snapshots,
         } = config;
+        if snapshots.is_some() {
+            let message = "snapshots need feature level 18 of the supernodes";
+            return Err(refuse(Kind::Invalid, ErrorCode::FeatureLevel, message.to_owned()));
+        }
         if public.is_some() {
             let message = "the public access setting of buckets needs feature level 16 of the supernodes";
             return Err(refuse(Kind::Invalid, ErrorCode::FeatureLevel, message.to_owned()));
