@@ -27,6 +27,7 @@ const GROUPS: [(&str, &[&str]); 6] = [
             "delete",
             "trash",
             "versions",
+            "snapshot",
             "placement",
             "locate",
         ],

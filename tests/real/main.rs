@@ -59,6 +59,7 @@ mod settings;
 mod shared_cache;
 mod sharing;
 mod signals;
+mod snapshot_commands;
 mod start_up;
 mod supernodes;
 mod sync;

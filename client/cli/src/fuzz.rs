@@ -19,7 +19,8 @@ fn write_remote(remote: &Remote) -> Vec<u8> {
 fn read_range(bytes: &[u8]) -> Option<String> {
     let text = from_utf8(bytes).ok()?;
     let time = human::time(text, WallTime::from_millis(1_800_000_000_000));
-    (time.is_ok() || human::size_range(text).is_ok()).then(|| text.to_owned())
+    let future = human::future_time(text, WallTime::from_millis(1_800_000_000_000));
+    (time.is_ok() || future.is_ok() || human::size_range(text).is_ok()).then(|| text.to_owned())
 }
 
 /// Reads the first line of a pattern file. Returns the accepted text itself.
@@ -44,7 +45,7 @@ fn input_is_rejected_or_round_trips() {
         }),
         Target::new(
             "range",
-            ["2026-11-21", "36h", "1M..2G"].map(str::to_owned),
+            ["2026-11-21", "2030-01-31T12:30:00Z", "36h", "1M..2G"].map(str::to_owned),
             |text| text.clone().into_bytes(),
             read_range,
         )

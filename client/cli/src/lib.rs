@@ -37,8 +37,8 @@ use std::time::Duration;
 use client::names;
 use commands::{
     apply, audit, bucket, check, cluster, cp, delete, download, du, explain, grant, group, heal, key, kv, leader,
-    lease, list, locate, login, mkdir, mv, node, placement, rebalance, replication, scrub, search, share, stat, status,
-    sync, tier, top, trash, update, upload, user, versions,
+    lease, list, locate, login, mkdir, mv, node, placement, rebalance, replication, scrub, search, share, snapshot,
+    stat, status, sync, tier, top, trash, update, upload, user, versions,
 };
 use context::Context;
 use futures::future::BoxFuture;
@@ -67,6 +67,7 @@ pub enum Command {
     Delete(delete::Args),
     Trash(trash::Args),
     Versions(versions::Args),
+    Snapshot(snapshot::Args),
     Cp(cp::Args),
     Mv(mv::Args),
     Mkdir(mkdir::Args),
@@ -127,6 +128,7 @@ const fn changes_something(command: &Command) -> bool {
     match command {
         Command::Trash(args) => args.changes_something(),
         Command::Versions(args) => args.changes_something(),
+        Command::Snapshot(args) => args.changes_something(),
         Command::Bucket(args) => args.changes_something(),
         Command::Group(args) => args.changes_something(),
         Command::Grant(args) => args.changes_something(),
@@ -213,6 +215,7 @@ async fn dispatch(context: &Context, command: Command) -> Result<(), Failure> {
         Command::Delete(args) => delete::run(context, args).await,
         Command::Trash(args) => trash::run(context, args).await,
         Command::Versions(args) => versions::run(context, args).await,
+        Command::Snapshot(args) => snapshot::run(context, args).await,
         Command::Cp(args) => cp::run(context, args).await,
         Command::Mv(args) => mv::run(context, args).await,
         Command::Mkdir(args) => mkdir::run(context, args).await,

@@ -43,7 +43,7 @@ If DST ends in /, it is a directory, and each source keeps its name in it. Other
 copy, even if a directory exists there. An existing file is replaced, unless it already has the same content and \
 attributes, so repeating an interrupted command completes it.
 
-Within a bucket no data moves: the copy shares the source's chunks. Between buckets the data streams through this \
+Within a bucket, also from its snapshots, no data moves. Between buckets the data streams through this \
 command. Every copy counts against quotas with its full size.")]
 pub struct Args {
     /// SRC: remote files, directories or quoted patterns. DST, the last path: the remote destination
@@ -94,7 +94,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
 
 async fn plan(context: &Context, args: &Args) -> Result<(Client, CopyPlan), Failure> {
     let (sources, to) = sources_and_destination(&args.paths)?;
-    let (sources, to): (_, Remote) = (parse_remotes(sources)?, to.parse()?);
+    let (sources, to) = (parse_remotes(sources)?, Remote::parse_writable(to)?);
     if args.version.is_some() && sources.len() > 1 {
         return Err(Failure::usage("--version is for one file"));
     }

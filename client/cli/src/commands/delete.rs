@@ -12,7 +12,7 @@ use futures::{StreamExt, TryStreamExt};
 use proto::error::ErrorCode;
 use serde_json::json;
 
-use crate::commands::trash;
+use crate::commands::{snapshot, trash};
 use crate::context::Context;
 use crate::output::console::Console;
 use crate::output::failure::Failure;
@@ -20,7 +20,7 @@ use crate::output::human;
 use crate::output::json::WithExtra;
 use crate::transfer::batch::{BatchResult, RetryCommand, changes_at_once};
 use crate::transfer::destination;
-use crate::transfer::remote::{Remote, parse_remotes, profile_of};
+use crate::transfer::remote::{Remote, parse_writables, profile_of};
 use crate::transfer::resolve::{self, NestedSources, ResolvedSources};
 use crate::transfer::rights;
 use crate::transfer::spool::SpoolStorage;
@@ -50,7 +50,7 @@ pub struct Args {
     /// Delete directories with all their content
     #[arg(short, long)]
     recursive: bool,
-    /// Delete permanently, also from the trash: the space is reclaimed. Earlier versions in the history stay
+    /// Delete permanently, also from the trash. Earlier versions in the history stay, and snapshots keep the file
     #[arg(long)]
     permanent: bool,
     /// Delete only if this is the file's current version
@@ -84,7 +84,7 @@ impl Plan {
 }
 
 pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
-    let remotes = parse_remotes(&args.paths)?;
+    let remotes = parse_writables(&args.paths)?;
     let profile = profile_of(&remotes)?;
     let client = context.connection(profile).await?.client;
     let plan = plan(context, &client, &SpoolStorage::from_context(context), &args, &remotes).await?;
@@ -102,28 +102,36 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let mut parts = BatchResult::new(context, "deleted");
     let changes = futures::stream::iter(plan.paths()).map(async |path| {
         let path = path?;
-        let result = client.delete(&path, options).await;
+        let result = client.delete_with_details(&path, options).await;
         Ok::<_, Failure>((path, result))
     });
     let mut ends = pin!(changes.buffered(changes_at_once(plan.count())));
     while let Some((path, result)) = ends.try_next().await? {
         let (is_hidden, path) = (plan.hidden.contains(&path), path.as_str());
-        parts.add(path, result, |deleted| {
+        parts.add(path, result, |deletion| {
+            let (deleted, kept) = (deletion.deleted, describe_holder(path, deletion.snapshot.as_deref()));
             let files = human::count(deleted.files, "file");
             let totals = if is_hidden { String::new() } else { format!(" ({files}, {})", deleted.size) };
-            let text = || format!("{}  deleted{totals}", console.name_out(path));
-            console.item(&WithExtra { extra: json!({ "path": path }), object: &deleted }, text)
+            let text = || format!("{}  deleted{totals}{kept}", console.name_out(path));
+            console.item(&WithExtra { extra: json!({ "path": path }), object: &deletion }, text)
         })?;
     }
     for remote in &plan.trashed {
         let path = remote.path.as_str();
         let emptied = client.empty_trash(&remote.path).await;
-        parts.add(path, emptied, |items| trash::print_emptied(console, path, items))?;
+        let holder = snapshot::list::find_holder(&client, &remote.path).await;
+        parts.add(path, emptied, |items| trash::print_emptied(console, path, items, holder.as_deref()))?;
     }
     let mut words = vec!["dbfs", "delete"];
     words.extend(args.recursive.then_some("-r"));
     words.extend(args.permanent.then_some("--permanent"));
     parts.finish(Some(RetryCommand { words, profile, last: None }))
+}
+
+/// The end of a result line, if `snapshot` still has the deleted `path`.
+pub(super) fn describe_holder(path: &str, snapshot: Option<&str>) -> String {
+    let bucket = path.split('/').nth(1).unwrap_or_default();
+    snapshot.map(|name| format!("; snapshot /{bucket}@{name} still has it")).unwrap_or_default()
 }
 
 async fn plan(

@@ -126,7 +126,7 @@ impl Args {
 
 pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let Remote { profile, path, .. } = match &args.verb {
-        Verb::Add { grant, .. } | Verb::Remove { grant, .. } => grant.path.parse()?,
+        Verb::Add { grant, .. } | Verb::Remove { grant, .. } => Remote::parse_writable(&grant.path)?,
         Verb::List { path } | Verb::Explain { path, .. } => path.parse()?,
     };
     if args.changes_something() {

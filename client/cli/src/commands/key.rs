@@ -133,7 +133,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
 
 async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
     let console = &context.console;
-    let remote: Remote = args.path.parse()?;
+    let remote = Remote::parse_writable(&args.path)?;
     let mut new = NewKey::new(remote.path, args.rights);
     (new.user, new.lifetime) = (args.user, args.expires.map(Span::get));
     if new.lifetime == Some(Duration::ZERO) {

@@ -9,7 +9,7 @@ use crate::context::Context;
 use crate::output::failure::Failure;
 use crate::transfer::batch::{BatchResult, RetryCommand};
 use crate::transfer::destination;
-use crate::transfer::remote::{parse_remotes, profile_of};
+use crate::transfer::remote::{parse_writables, profile_of};
 use crate::transfer::rights;
 use client::Client;
 use client::access::Rights;
@@ -26,7 +26,7 @@ pub struct Args {
 }
 
 pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
-    let remotes = parse_remotes(&args.paths)?;
+    let remotes = parse_writables(&args.paths)?;
     let profile = profile_of(&remotes)?;
     let client = context.connection(profile).await?.client;
     for remote in &remotes {

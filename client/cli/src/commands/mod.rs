@@ -39,6 +39,7 @@ pub(crate) mod scrub;
 pub(crate) mod search;
 pub(crate) mod share;
 mod share_revoke;
+pub(crate) mod snapshot;
 pub(crate) mod stat;
 pub(crate) mod status;
 pub mod sync;

@@ -18,7 +18,7 @@ use crate::output::failure::Failure;
 use crate::output::json::WithExtra;
 use crate::transfer::batch::{BatchResult, RetryCommand, changes_at_once};
 use crate::transfer::destination::{self, DestinationKind, Pair, Targets};
-use crate::transfer::remote::{Remote, hint_at_local_paths, parse_remotes, profile_of, sources_and_destination};
+use crate::transfer::remote::{Remote, hint_at_local_paths, parse_writables, profile_of, sources_and_destination};
 use crate::transfer::resolve::{self, NestedSources, ResolvedSources};
 use crate::transfer::rights;
 use crate::transfer::spool::SpoolStorage;
@@ -85,7 +85,7 @@ impl Moves {
 pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let (sources, to) = sources_and_destination(&args.paths)?;
     let explain = |failure| hint_at_local_paths(failure, &args.paths);
-    let (sources, to): (_, Remote) = (parse_remotes(sources).map_err(explain)?, to.parse().map_err(explain)?);
+    let (sources, to) = (parse_writables(sources).map_err(explain)?, Remote::parse_writable(to).map_err(explain)?);
     let profile = profile_of(sources.iter().chain([&to]))?;
     let planning = Box::pin(async {
         let client = context.connection(profile).await?.client;

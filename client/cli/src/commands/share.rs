@@ -106,7 +106,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
 
 async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
     let console = &context.console;
-    let remote: Remote = args.path.unwrap_or_default().parse()?;
+    let remote = Remote::parse_writable(&args.path.unwrap_or_default())?;
     let mut new = NewShare::new(remote.path);
     (new.max_downloads, new.upload) = (args.max_downloads, args.upload);
     if let Some(lifetime) = args.expires {

@@ -12,6 +12,7 @@ use crate::transfer::remote::{parse_remotes, profile_of};
 use crate::transfer::resolve::{self, NestedSources};
 use crate::transfer::spool::SpoolStorage;
 use client::names::{Entry, EntryKind};
+use client::snapshots::SnapshotPath;
 
 /// Shows a file, directory or bucket.
 #[derive(Clone, Debug, clap::Args)]
@@ -46,6 +47,7 @@ fn describe(context: &Context, entry: &Entry, public: &PublicPaths) -> Result<()
     let mut rows = Vec::new();
     let mut row = |name: &str, value: String| rows.push(vec![format!("  {name}"), value]);
     match &entry.kind {
+        EntryKind::Bucket if SnapshotPath::of(&entry.path).is_some() => row("kind", "snapshot".to_owned()),
         EntryKind::Bucket => row("kind", "bucket".to_owned()),
         EntryKind::Directory => row("kind", "directory".to_owned()),
         EntryKind::File { version, size, digest, clusters } => {

@@ -99,6 +99,9 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let (local, remote) = direction.order(&args.source, &args.destination);
     let hint = "write `dbfs sync LOCAL REMOTE --up` or `dbfs sync REMOTE LOCAL --down`";
     let remote = remote.parse::<Remote>().map_err(|failure| failure.hint(hint))?;
+    if direction == Direction::Up {
+        client::snapshots::check_writable(&remote.path)?;
+    }
     let connection = context.connection(remote.profile.as_deref()).await?;
     let (client, place) = (&connection.client, SpoolStorage::from_context(context));
     let comparing = Box::pin(async {

@@ -1,6 +1,6 @@
 //! `dbfs trash`: lists, restores and releases deleted and replaced files.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use common::glob::{Glob, has_wildcard};
@@ -9,7 +9,7 @@ use prost::Message;
 use proto::error::ErrorCode;
 use serde_json::json;
 
-use crate::commands::list;
+use crate::commands::{delete, list};
 use crate::connection::Connection;
 use crate::context::Context;
 use crate::output::console::{Colour, Console};
@@ -18,7 +18,7 @@ use crate::output::human;
 use crate::output::json::WithExtra;
 use crate::transfer::batch::{BatchResult, RetryCommand};
 use crate::transfer::destination;
-use crate::transfer::remote::{Remote, parse_remotes, profile_of};
+use crate::transfer::remote::{Remote, parse_writables, profile_of};
 use crate::transfer::sorter::Sorter;
 use crate::transfer::spool::{Spool, SpoolStorage};
 use crate::transfer::trash_walk::{WalkControl, walk};
@@ -39,7 +39,7 @@ Examples:
   dbfs trash restore /admin/report.pdf   the newest item of this path
   dbfs trash restore '/admin/logs/**'    a pattern in quotes
   dbfs trash restore 42 --to /admin/old  by the ID that the list shows
-  dbfs trash empty /admin/logs           frees the space permanently
+  dbfs trash empty /admin/logs           deletes permanently
   dbfs trash empty 42                    only this item
 
 A path or pattern can also name something inside a deleted directory. An ID always means the whole item.
@@ -71,7 +71,7 @@ enum Verb {
     },
     /// Restores items to their original path, or to another one in the same bucket
     Restore(RestoreArgs),
-    /// Deletes items from the trash permanently, and frees their space
+    /// Deletes items from the trash permanently, and frees the space that no snapshot holds
     Empty {
         /// Delete only the items with these IDs, or those from these paths or quoted patterns or from below them
         /// (default: the buckets that you own)
@@ -162,8 +162,8 @@ pub(crate) async fn has_items(client: &Client, path: &RemotePath) -> Result<bool
 async fn restore(context: &Context, args: &RestoreArgs) -> Result<(), Failure> {
     let (ids, paths): (Vec<String>, Vec<String>) =
         args.what.iter().cloned().partition(|text| text.parse::<u64>().is_ok());
-    let remotes = parse_remotes(&paths)?;
-    let to = args.to.as_deref().map(str::parse::<Remote>).transpose()?;
+    let remotes = parse_writables(&paths)?;
+    let to = args.to.as_deref().map(Remote::parse_writable).transpose()?;
     let profile = profile_of(remotes.iter().chain(&to))?;
     let connection = context.connection(profile).await?;
     let place = SpoolStorage::from_context(context);
@@ -205,7 +205,7 @@ async fn restore(context: &Context, args: &RestoreArgs) -> Result<(), Failure> {
 }
 
 /// Fails if the servers would refuse to restore an item to `to`.
-async fn check_target_free(client: &Client, to: &RemotePath) -> Result<(), Failure> {
+pub(super) async fn check_target_free(client: &Client, to: &RemotePath) -> Result<(), Failure> {
     let failure = match destination::find_nearest(client, to).await? {
         Some(there) if there.path == *to => {
             Failure::of(ErrorCode::Exists, format!("{to} already exists")).at(to.as_str())
@@ -373,7 +373,7 @@ fn literal_prefix(path: &RemotePath) -> RemotePath {
 
 async fn empty(context: &Context, what: &[String], dry_run: bool) -> Result<(), Failure> {
     let (ids, paths): (Vec<String>, Vec<String>) = what.iter().cloned().partition(|text| text.parse::<u64>().is_ok());
-    let remotes = parse_remotes(&paths)?;
+    let remotes = parse_writables(&paths)?;
     let connection = context.connection(profile_of(&remotes)?).await?;
     let place = SpoolStorage::from_context(context);
     let chosen = Spool::new(&place);
@@ -417,21 +417,37 @@ async fn empty(context: &Context, what: &[String], dry_run: bool) -> Result<(), 
     };
     context.confirm(format!("Permanently delete the trash of {shown}{more}?")).await?;
     let mut parts = BatchResult::new(context, "emptied");
+    let mut buckets: BTreeSet<String> = items.iter().map(|item| bucket_of(&item.path)).collect();
     for item in &items {
         let purged = connection.client.purge_trash_item(item.id, &item.path.parse()?).await;
-        parts.add(&item.name, purged, |()| print_emptied(console, &item.path, 1))?;
+        parts.add(&item.name, purged, |()| print_emptied(console, &item.path, 1, None))?;
     }
     for path in chosen.reader() {
         let path = path?;
         let emptied = connection.client.empty_trash(&path.parse()?).await;
-        parts.add(&path, emptied, |items| print_emptied(console, &path, items))?;
+        parts.add(&path, emptied, |items| print_emptied(console, &path, items, None))?;
+        buckets.insert(bucket_of(&path));
+    }
+    console.flush()?;
+    for details in connection.client.list_bucket_details().await.unwrap_or_default() {
+        let name = &details.bucket.name;
+        if details.snapshot_count > 0 && (buckets.contains(name) || buckets.contains("")) {
+            console.note(&format!("files that snapshots have still use space: see `dbfs snapshot list {name}`"));
+        }
     }
     parts.finish(None)
 }
 
-/// Prints the number of trash items that were released at or below `path`.
-pub(crate) fn print_emptied(console: &Console, path: &str, items: u64) -> Result<(), Failure> {
-    console.item(&json!({ "path": path, "items": items }), || {
-        format!("{}  {} of the trash released", console.name_out(path), human::count(items, "item"))
+/// Empty for `/`.
+fn bucket_of(path: &str) -> String {
+    path.split('/').nth(1).unwrap_or_default().to_owned()
+}
+
+/// Prints the number of trash items that were released at or below `path`, and a `snapshot` that still has the path.
+pub(crate) fn print_emptied(console: &Console, path: &str, items: u64, snapshot: Option<&str>) -> Result<(), Failure> {
+    let extra = snapshot.map_or_else(|| json!({}), |name| json!({ "snapshot": name }));
+    console.item(&WithExtra { extra, object: json!({ "path": path, "items": items }) }, || {
+        let kept = delete::describe_holder(path, snapshot);
+        format!("{}  {} of the trash released{kept}", console.name_out(path), human::count(items, "item"))
     })
 }

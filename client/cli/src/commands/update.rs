@@ -48,7 +48,7 @@ pub struct Args {
 
 pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let console = &context.console;
-    let remote: Remote = args.destination.parse()?;
+    let remote = Remote::parse_writable(&args.destination)?;
     let meaning = destination::classify(&remote.as_typed(), false)?;
     let is_stdin = args.source.as_os_str() == "-";
     args.stdin.check(is_stdin)?;

@@ -89,7 +89,7 @@ enum ItemOutcome {
 
 pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let (sources, to) = sources_and_destination(&args.paths)?;
-    let to: Remote = to.parse()?;
+    let to = Remote::parse_writable(to)?;
     let metadata = parse_metadata(&args.meta)?;
     let is_stdin = sources.iter().any(|source| source == "-");
     args.stdin.check(is_stdin)?;

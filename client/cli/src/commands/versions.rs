@@ -15,6 +15,7 @@ use crate::transfer::destination;
 use crate::transfer::remote::Remote;
 use client::Client;
 use client::names::Pages;
+use client::snapshots::SnapshotPath;
 use client::versions::{FileVersion, Versioning};
 
 /// Lists, restores and deletes earlier versions of files.
@@ -78,7 +79,7 @@ impl Args {
 pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let (Verb::List { path } | Verb::Restore(Selection { path, .. }) | Verb::Delete(Selection { path, .. })) =
         &args.verb;
-    let remote: Remote = path.parse()?;
+    let remote = if args.changes_something() { Remote::parse_writable(path) } else { path.parse() }?;
     let (console, path) = (&context.console, &remote.path);
     if path.is_root() {
         return Err(Failure::usage("name a bucket, or a path in it").at("/"));
@@ -227,6 +228,7 @@ async fn find_newest(
 async fn not_found(client: &Client, path: &RemotePath, message: String) -> Failure {
     let bucket = path.bucket().unwrap_or_default();
     let hint = match client.history_settings(bucket).await {
+        _ if SnapshotPath::of(path).is_some() => "a snapshot has only one version of each file".to_owned(),
         Ok(settings) if settings.versioning == Versioning::Off => format!(
             "the bucket keeps no history: see `dbfs trash list`, or run `dbfs bucket set {bucket} --versioning on`"
         ),

@@ -230,8 +230,8 @@ codes! {
     LocalLink, Conflict, "A download did not follow a symbolic link, because the link could lead out of the \
         destination.",
         "remove the link, or name the path that it points to as the destination";
-    Locked, Conflict, "The version is protected by object lock: its retention has not ended, or it has a legal hold.",
-        "wait for the retention to end, or change the lock through the S3 API";
+    Locked, Conflict, "The snapshot is locked, or the version is protected by object lock: its retention has not \
+        ended, or it has a legal hold.", "wait for the retention to end, or change the lock through the S3 API";
     Login, Denied, "The user name or the password is wrong, the access key is wrong, expired or revoked, or the \
         user is disabled. Logins are delayed after several failures.",
         "check the name and the password, or the access key";

@@ -7,7 +7,7 @@ pub use common::human::{copies, count, span};
 use common::telemetry::is_deceptive;
 use common::time::WallTime;
 use common::units::{ByteCount, Span};
-use time::{Date, Month, UtcDateTime};
+use time::{Date, Month, Time, UtcDateTime};
 use unicode_width::UnicodeWidthStr;
 
 use crate::output::failure::Failure;
@@ -80,6 +80,22 @@ pub fn time(text: &str, now: WallTime) -> Result<WallTime, Failure> {
     }
     parse_date(text).ok_or_else(|| {
         Failure::usage(format!("'{text}' is neither an age nor a date")).hint("use for example 36h, 7d or 2026-11-21")
+    })
+}
+
+/// Parses a future time: a duration (`30d`) after `now`, or a date in UTC (`2027-01-31`, `2027-01-31 12:00:00`).
+pub(crate) fn future_time(text: &str, now: WallTime) -> Result<WallTime, Failure> {
+    let from_date = || {
+        let (day, clock) = text.trim().trim_end_matches('Z').split_once([' ', 'T']).unwrap_or((text.trim(), "0"));
+        let mut parts = clock.splitn(3, ':');
+        let [hour, minute, second] = [(); 3].map(|()| parts.next().map_or(Some(0), |part| part.parse().ok()));
+        let since_midnight = Time::from_hms(hour?, minute?, second?).ok()? - Time::MIDNIGHT;
+        Some(parse_date(day)?.as_millis() + since_midnight.whole_seconds().unsigned_abs() * 1000)
+    };
+    let millis = text.parse::<Span>().ok().map(|span| now.as_millis().saturating_add(span.as_millis()));
+    millis.or_else(from_date).map(WallTime::from_millis).filter(|time| *time > now).ok_or_else(|| {
+        Failure::usage(format!("'{text}' is neither a duration nor a future date"))
+            .hint("use for example 30d or 2030-01-31")
     })
 }
 
@@ -180,6 +196,19 @@ const OUR_COLOURS: [&str; 6] = ["\u{1b}[1;31m", "\u{1b}[32m", "\u{1b}[33m", "\u{
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn future_time_is_a_duration_or_a_later_date() {
+        let parse = |text| future_time(text, WallTime::from_millis(86_400_000)).ok().map(date);
+        assert_eq!(parse("36h").unwrap(), "1970-01-03 12:00:00");
+        for text in ["2030-01-31 12:30", "2030-01-31T12:30:00Z"] {
+            assert_eq!(parse(text).unwrap(), "2030-01-31 12:30:00");
+        }
+        assert_eq!(parse("2030-01-31").unwrap(), "2030-01-31 00:00:00");
+        for text in ["", "0s", "30", "1970-01-01", "2030-02-30", "2030-01-31 24:00", "2030-01-31T12:00:00+01:00"] {
+            assert_eq!(parse(text), None, "{text}");
+        }
+    }
 
     #[test]
     fn dates_format_and_parse_as_calendar_dates() {

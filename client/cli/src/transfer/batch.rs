@@ -288,7 +288,7 @@ impl RetryCommand<'_> {
 }
 
 /// Quotes a word for a shell where necessary.
-fn shell_quote(word: &str) -> String {
+pub(crate) fn shell_quote(word: &str) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "/._-+:,=@%".contains(c);
     if !word.is_empty() && word.chars().all(is_plain) {
         word.to_owned()

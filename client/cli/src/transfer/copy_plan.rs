@@ -23,6 +23,7 @@ use crate::transfer::spool::{Spool, SpoolStorage};
 use crate::transfer::{destination, rights};
 use client::access::Rights;
 use client::names::{Entry, ListOptions};
+use client::snapshots::live_bucket;
 use client::{Client, Progress};
 
 /// The number of lookups, or of transfers, that run in parallel.
@@ -135,7 +136,7 @@ impl CopyPlan {
             self.directories.push(&source.path.to_string())?;
         } else if source.may_collide() {
             return self.colliding.push(record);
-        } else if source.path.bucket() == to.bucket() {
+        } else if live_bucket(&source.path) == to.bucket() {
             return self.shared.push(record);
         }
         if record.is_implied {

@@ -7,6 +7,7 @@ use common::path::RemotePath;
 
 use crate::output::failure::{Exit, Failure};
 use client::profile::is_profile_name;
+use client::snapshots::check_writable;
 
 /// A remote path from the command line.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -39,6 +40,13 @@ impl std::str::FromStr for Remote {
 }
 
 impl Remote {
+    /// Parses a path that the command changes. Refuses a path in a snapshot.
+    pub(crate) fn parse_writable(text: &str) -> Result<Self, Failure> {
+        let remote: Self = text.parse()?;
+        check_writable(&remote.path).map_err(|error| Failure::from(error).at(remote.path.as_str()))?;
+        Ok(remote)
+    }
+
     /// The path, with a trailing slash if the user typed one.
     pub(crate) fn as_typed(&self) -> String {
         let slash = if self.directory && !self.path.is_root() { "/" } else { "" };
@@ -48,6 +56,10 @@ impl Remote {
 
 pub(crate) fn parse_remotes(texts: &[String]) -> Result<Vec<Remote>, Failure> {
     texts.iter().map(|text| text.parse()).collect()
+}
+
+pub(crate) fn parse_writables(texts: &[String]) -> Result<Vec<Remote>, Failure> {
+    texts.iter().map(|text| Remote::parse_writable(text)).collect()
 }
 
 impl std::fmt::Display for Remote {

@@ -62,6 +62,7 @@ An example file with every key:
       links: on                      # or off
       link_max_age: 30d              # or forever
       public: on                     # off: forbids grants to everyone
+      snapshots: hourly=24,daily=30  # or off
   groups:
     - name: team
       members: [ada]                 # exactly these users

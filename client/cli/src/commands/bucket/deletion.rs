@@ -1,13 +1,14 @@
 //! `dbfs bucket delete`.
 //!
 //! Invariant: `--force` deletes content only after the servers have confirmed that the caller may delete the bucket,
-//! and only if no version in it is locked.
+//! and only if no version or snapshot in it is locked.
 
 use std::time::Duration;
 
 use client::Client;
-use client::buckets::BucketDetails;
+use client::buckets::{BucketConfig, BucketDetails};
 use client::names::{DeleteOptions, ListOptions};
+use client::snapshots::{SnapshotList, SnapshotSchedule};
 use client::versions::{FileVersion, HistorySettings, Versioning};
 use common::error::Kind;
 use common::path::RemotePath;
@@ -17,7 +18,7 @@ use proto::error::ErrorCode;
 use serde_json::json;
 
 use crate::commands::preflight::{self, print_planned};
-use crate::commands::trash;
+use crate::commands::{snapshot, trash};
 use crate::connection::Connection;
 use crate::context::Context;
 use crate::output::failure::Failure;
@@ -28,13 +29,15 @@ use crate::transfer::batch::changes_at_once;
 const RELEASE_WAIT_MAX: Duration = Duration::from_secs(600);
 const RELEASE_POLL: Duration = Duration::from_secs(1);
 
-const NOT_EMPTY_HINT: &str = "use --force to delete its files, their history and its trash permanently";
+const NOT_EMPTY_HINT: &str = "use --force to delete its files, history, trash and snapshots permanently";
+/// The maximum number of snapshots that a prompt names.
+const NAMED_MAX: usize = 20;
 
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct Args {
     /// The name of the bucket
     name: String,
-    /// Permanently delete the bucket's files, history, unfinished multipart uploads and trash first
+    /// Permanently delete the bucket's files, history, unfinished multipart uploads, trash and snapshots first
     #[arg(long)]
     force: bool,
     /// Print what would be deleted
@@ -47,9 +50,13 @@ pub(super) async fn run(context: &Context, connection: &Connection, args: Args) 
     let (bucket, clock) = (|| RemotePath::root().join(name), &context.seams.clock);
     if args.dry_run || !context.options.yes {
         preflight::require_login(connection)?;
-        let BucketDetails { used, history, .. } = preflight::find_bucket(client, name).await?;
+        let BucketDetails { used, history, snapshot_count, .. } = preflight::find_bucket(client, name).await?;
         let has_history = history.versioning != Versioning::Off;
         let kept = if has_history { "files, history and trash" } else { "files and trash" };
+        if !args.force && snapshot_count > 0 {
+            let message = format!("the bucket {name} has snapshots");
+            return Err(Failure::of(ErrorCode::NotEmpty, message).hint(NOT_EMPTY_HINT));
+        }
         if !args.force && !is_empty(client, &bucket()?, has_history).await? {
             let history = if has_history { ", its history" } else { "" };
             let message = format!("the bucket {name}{history} or its trash is not empty");
@@ -58,7 +65,9 @@ pub(super) async fn run(context: &Context, connection: &Connection, args: Args) 
         if history.object_lock {
             check_unlocked(client, &bucket()?, clock.wall()).await?;
         }
-        let content = if args.force { format!(", {kept} ({used}) permanently") } else { String::new() };
+        let snapshots = describe(&deletable_snapshots(client, name).await?).map(|text| format!(", {text}"));
+        let snapshots = snapshots.unwrap_or_default();
+        let content = if args.force { format!("{snapshots}, {kept} ({used}) permanently") } else { String::new() };
         let object = format!("bucket {name} with its grants{content}");
         if args.dry_run {
             return print_planned(console, name, &format!("delete {object}"));
@@ -72,8 +81,14 @@ pub(super) async fn run(context: &Context, connection: &Connection, args: Args) 
         let Err(error) = deleted else { break };
         match error.error_code() {
             ErrorCode::NotEmpty if may_purge => {
+                let snapshots = deletable_snapshots(client, name).await?;
                 let history = client.find_history_settings(name).await?;
+                // The snapshots go last, so that they still have the files if the purge fails.
                 purge(client, &bucket()?, history.unwrap_or_default(), clock.wall()).await?;
+                if let Some(text) = describe(&snapshots) {
+                    console.note(&format!("deleting {text}"));
+                    delete_snapshots(client, name, snapshots.schedule).await?;
+                }
                 // Servers that support version history also support multipart uploads.
                 (began, may_purge, with_uploads) = (clock.now(), false, history.is_some());
             }
@@ -89,6 +104,40 @@ pub(super) async fn run(context: &Context, connection: &Connection, args: Args) 
         }
     }
     console.answer(&json!({ "name": name, "changed": true }), || format!("bucket {name} deleted"))
+}
+
+/// Lists the snapshots of `bucket`. Fails if one of them cannot be deleted now.
+async fn deletable_snapshots(client: &Client, bucket: &str) -> Result<SnapshotList, Failure> {
+    let list = match client.snapshots(bucket).await {
+        Err(error) if error.error_code() == ErrorCode::FeatureLevel => SnapshotList::default(),
+        list => list?,
+    };
+    list.snapshots.iter().try_for_each(|it| snapshot::list::check_unlocked(bucket, it))?;
+    if let Some(restore) = list.restore.as_ref().filter(|restore| !restore.finished) {
+        let message = format!("the restore of {} is still in progress", restore.from);
+        return Err(Failure::of(ErrorCode::BucketState, message).hint("wait until it has finished"));
+    }
+    Ok(list)
+}
+
+/// Returns `None` if there is no snapshot.
+fn describe(SnapshotList { snapshots, .. }: &SnapshotList) -> Option<String> {
+    let names: Vec<&str> = snapshots.iter().take(NAMED_MAX).map(|snapshot| snapshot.name.as_str()).collect();
+    let (count, more) = (snapshots.len() as u64, if snapshots.len() > NAMED_MAX { ", ..." } else { "" });
+    (count > 0).then(|| format!("{} ({}{more})", human::count(count, "snapshot"), names.join(", ")))
+}
+
+/// Ends the `schedule` first, because it would replace its snapshots at once.
+async fn delete_snapshots(client: &Client, bucket: &str, schedule: SnapshotSchedule) -> Result<(), Failure> {
+    if schedule != SnapshotSchedule::default() {
+        let mut config = BucketConfig::default();
+        config.snapshots = Some(SnapshotSchedule::default());
+        client.update_bucket(bucket, config).await?;
+    }
+    for snapshot in client.snapshots(bucket).await?.snapshots {
+        client.delete_snapshot(bucket, &snapshot.name).await?;
+    }
+    Ok(())
 }
 
 async fn is_empty(client: &Client, bucket: &RemotePath, has_history: bool) -> Result<bool, Failure> {

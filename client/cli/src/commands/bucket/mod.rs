@@ -27,12 +27,12 @@ pub struct Args {
 
 #[derive(Clone, Debug, clap::Subcommand)]
 enum Verb {
-    /// Creates a bucket (any user may set its quota, versioning, trash, links and public; other settings need an admin)
+    /// Creates a bucket (any user may set its quota, versioning, trash, links, public and snapshots; admins the rest)
     Create(ConfigureArgs),
     /// Lists all buckets (admin), or those that you can access
     #[command(visible_alias = "ls")]
     List,
-    /// Changes a bucket (admin; the owner may change its versioning, trash, links and public)
+    /// Changes a bucket (admin; the owner may change its versioning, trash, links, public and snapshots)
     Set(ConfigureArgs),
     /// Deletes a bucket and its grants (owner or admin)
     Delete(deletion::Args),
@@ -148,6 +148,10 @@ fn notes(config: &BucketConfig, bucket: &BucketDetails, is_new: bool) -> impl It
             "deleted files can no longer be restored; `dbfs trash empty` removes the items that are already in the trash",
         ),
         (config.public == Some(false) && !is_new, "any grants to everyone are suspended until --public on"),
+        (
+            config.snapshots.is_some() && bucket.snapshot_count > 0,
+            "the snapshots of periods that the schedule omits stay until you delete them",
+        ),
         (sets_limits && versioning == (None, Versioning::Off), "the limits have no effect until --versioning on"),
     ];
     notes.into_iter().filter_map(|(applies, note)| applies.then_some(note))

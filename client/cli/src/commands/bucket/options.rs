@@ -8,6 +8,7 @@ use std::str::FromStr;
 use clap::builder::{BoolValueParser, TypedValueParser};
 use client::buckets::BucketConfig;
 use client::replication::ClusterAck;
+use client::snapshots::SnapshotSchedule;
 use client::tier::TierMode;
 use client::versions::Versioning;
 use common::units::{ByteCount, Span, number_or_text};
@@ -87,6 +88,10 @@ pub(crate) struct BucketOptions {
     /// Allow grants to everyone (on, the initial state), or refuse new ones and suspend the existing ones (off)
     #[arg(long, value_name = "STATE")]
     public: Option<Switch>,
+    /// Take snapshots, and keep this many of each period (hourly, daily, weekly, monthly): hourly=24,daily=30 or `off`
+    #[arg(long, value_name = "SCHEDULE")]
+    #[serde(default, deserialize_with = "deserialize_schedule")]
+    snapshots: Option<SnapshotSchedule>,
 }
 
 /// An option without a value, which is `None` if absent. The alias hides the `Option` from clap, which would fill it.
@@ -115,6 +120,7 @@ impl BucketOptions {
         config.links = self.links.map(|switch| switch.0);
         config.link_max_age = self.link_max_age.map(|limit| limit.0.map(Span::get));
         config.public = self.public.map(|switch| switch.0);
+        config.snapshots = self.snapshots;
         config
     }
 }
@@ -135,6 +141,10 @@ fn parse_versioning(text: &str) -> Result<Versioning, &'static str> {
 fn deserialize_versioning<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Versioning>, D::Error> {
     let text = Option::<String>::deserialize(deserializer)?;
     text.as_deref().map(parse_versioning).transpose().map_err(de::Error::custom)
+}
+
+fn deserialize_schedule<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<SnapshotSchedule>, D::Error> {
+    Option::<String>::deserialize(deserializer)?.map(|text| text.parse()).transpose().map_err(de::Error::custom)
 }
 
 /// `on` or `off`.
@@ -278,7 +288,7 @@ mod tests {
         let line = "b --owner ada --quota 1KiB --copies 3 --clusters 2 --cluster-ack sync --tier cold --tier-mode move \
                     --tier-after 2d --audit-reads true --max-file-size 9 --allowed-extensions .PDF,txt --versioning on \
                     --keep-versions 0 --keep-versions-for 2m --object-lock --trash off --trash-strict on --links off \
-                    --link-max-age 3d --public off";
+                    --link-max-age 3d --public off --snapshots daily=30,hourly=24";
         let config = from_options(line).unwrap();
         let settings = setting::list(&config);
         let keys: Vec<_> = settings.iter().map(|it| format!("{}: '{}'", it.key, it.text)).collect();
@@ -294,6 +304,7 @@ mod tests {
             ("b --keep-versions all --keep-versions-for forever", "keep_versions: all, keep_versions_for: forever"),
             ("b --trash OFF --trash-strict off --links on", "trash: off, trash_strict: false, links: on"),
             ("b --trash 7d --link-max-age unlimited", "trash: 7d, link_max_age: forever"),
+            ("b --snapshots off", "snapshots: off"),
             ("b --tier none --allowed-extensions any", "tier: none, allowed_extensions: []"),
             ("b --versioning on --keep-versions 4", "versioning: on, keep_versions: 4"),
             ("b --versioning off --allowed-extensions pdf,7z", "versioning: off, allowed_extensions: [.PDF, 7z]"),
@@ -308,6 +319,7 @@ mod tests {
             ("trash", "7"),
             ("trash", "on"),
             ("links", "maybe"),
+            ("snapshots", "yearly=1"),
         ] {
             assert!(from_options(&format!("b --{}={value}", key.replace('_', "-"))).is_err(), "{key}");
             assert_eq!(from_yaml(&format!("{key}: {value}")), None, "{key}");

@@ -36,6 +36,7 @@ pub(crate) fn describe_breakdown(usage: UsageBreakdown) -> Option<String> {
     let others = [
         (usage.history_bytes, "earlier versions"),
         (usage.trash_bytes, "trash"),
+        (usage.snapshot_bytes, "snapshots"),
         (usage.part_bytes, "unfinished uploads"),
     ];
     let others = others.into_iter().filter(|(bytes, _)| *bytes > 0);
@@ -70,6 +71,8 @@ pub(super) fn cells(console: &Console, details: &BucketDetails) -> Vec<String> {
         _ => details.link_max_age.map(|age| format!("links up to {}", span(age))),
     });
     row.extend((details.public == Some(false)).then(|| "no public access".to_owned()));
+    row.extend(details.snapshots.filter(|it| it.periods().next().is_some()).map(|it| format!("snapshots {it}")));
+    row.extend((details.snapshot_count > 0).then(|| human::count(details.snapshot_count.into(), "snapshot")));
     row.extend(details.usage.and_then(describe_breakdown));
     row
 }
