@@ -16,7 +16,7 @@ use page::{Block, Command, blocks};
 use shell::Shell;
 
 /// Pages that share one installation. The `dbfs up` command in the README starts it.
-const FOR_USERS: [&str; 7] = [
+const FOR_USERS: [&str; 8] = [
     "README.md",
     "docs/http.md",
     "docs/sharing.md",
@@ -24,6 +24,7 @@ const FOR_USERS: [&str; 7] = [
     "docs/updates.md",
     "docs/using.md",
     "docs/versions.md",
+    "docs/snapshots.md",
 ];
 
 /// A page that needs an installation and FUSE.

@@ -88,6 +88,21 @@ pub(crate) struct World {
     mounts: Mounts,
 }
 
+/// A request that fails after its permission check, on a name or a target that exists, or on the lock of `kept`.
+fn snapshot_change(variant: &str) -> buckets::ChangeSnapshotRequest {
+    use buckets::change_snapshot_request::Action;
+    let past = buckets::SnapshotLock { until_wall_millis: Some(1) };
+    let action = match variant {
+        "create" => Action::Create(Default::default()),
+        "create with a lock" => Action::Create(past),
+        "lock" => Action::Lock(past),
+        "delete" => Action::Delete(Default::default()),
+        "restore" => Action::Restore(buckets::RestoreSnapshot { path: "file".into(), to: "/owner/occupied".into() }),
+        other => panic!("no request to {other}"),
+    };
+    buckets::ChangeSnapshotRequest { bucket: "owner".to_owned(), name: "kept".to_owned(), action: Some(action) }
+}
+
 /// Calls `method`, whose name has the form `package.Service/Method`.
 #[allow(clippy::too_many_lines, reason = "one arm per method")]
 pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &str) -> Result<(), Status> {
@@ -109,8 +124,17 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
         return world.sharing.call(caller, to, method).await;
     }
     if let Some(method) = method.strip_prefix("dbfs.buckets.v1.Buckets/") {
-        let mut config = buckets::BucketConfig::default();
+        let (mut config, bucket) = (buckets::BucketConfig::default(), "owner".to_owned());
+        if let Some(variant) = method.strip_prefix("ChangeSnapshot to ") {
+            return ask!(BucketsClient.change_snapshot(snapshot_change(variant)));
+        }
         match method {
+            "ListSnapshots" => return ask!(BucketsClient.list_snapshots(buckets::ListSnapshotsRequest { bucket })),
+            "DiffSnapshots" => {
+                let request = buckets::DiffSnapshotsRequest { bucket, from: "kept".to_owned(), ..Default::default() };
+                return ask!(BucketsClient.diff_snapshots(request));
+            }
+            "ConfigureBucket for snapshots" => config.snapshots = Some(Default::default()),
             "ListBucketConfigs" => return ask!(BucketsClient.list_bucket_configs(Default::default())),
             "ConfigureBucket" | "ConfigureBucket to create a bucket with other settings" => config.copies = Some(2),
             "ConfigureBucket for history settings" => config.keep_versions = Some(None.into()),
@@ -713,6 +737,7 @@ pub(crate) async fn prepare(installation: &mut Installation) -> (World, Vec<Call
         supernode,
         node,
     };
+    installation.run(["snapshot", "create", "owner", "kept", "--lock-until", "1d"]).ok();
 
     let forger = forger(&owner);
     let shared = world.sharing.callers(installation, &world.supernode).await;
