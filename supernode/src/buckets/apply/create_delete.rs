@@ -80,8 +80,8 @@ pub(crate) fn delete(at: ApplyContext<'_>, caller: Caller, name: &str) -> Result
             .hint(format!("delete it and its keys with `dbfs kv drop {name}`"))
             .into());
     }
-    check_no_snapshots(at.tables, &bucket)?;
     let expired = lease::check_tree(at, &format!("/{}", bucket.name))?;
+    check_no_snapshots(at.tables, &bucket)?;
     if has_entries(at.tables, &bucket, details)? {
         let place = match tree::is_empty(at.tables, bucket.directory)? {
             true if has_history(at.tables, bucket.id)? => "the version history of bucket",
