@@ -74,7 +74,7 @@ fn everything() -> BucketConfig {
         links: Some(false),
         link_millis_max: Some(Some(90).into()),
         public: Some(false),
-        ..Default::default()
+        snapshots: Some("daily=3".parse().unwrap()),
     }
 }
 

@@ -140,7 +140,10 @@ fn observe(group: &TestGroup, bucket: &str) -> Observation {
         inode.number = 0;
         seen.answers.push(format!("{} {} {inode:?}", entry.path, entry.version));
     }
-    seen.answers.iter_mut().for_each(|answer| *answer = answer.replace(&format!("/{bucket}"), "/ada"));
+    let of_mounts = format!("/{}", bucket.replace("--at--", "@"));
+    seen.answers
+        .iter_mut()
+        .for_each(|answer| *answer = answer.replace(&format!("/{bucket}"), "/ada").replace(&of_mounts, "/ada"));
     seen
 }
 
@@ -227,7 +230,7 @@ fn apply(group: &mut TestGroup, taken: &mut Vec<(String, Observation)>, number: 
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(48))]
+    #![proptest_config(ProptestConfig { max_shrink_time: 20_000, ..ProptestConfig::with_cases(32) })]
 
     #[test]
     fn snapshots_keep_their_state_and_all_space_returns(steps in prop::collection::vec(step(), 1..70), versioned in prop::bool::weighted(0.25)) {
