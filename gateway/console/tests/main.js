@@ -8,6 +8,7 @@ import "./files.js";
 import "./handling.js";
 import "./viewing.js";
 import "./versions.js";
+import "./snapshots.js";
 import "./links.js";
 import "./access.js";
 import "./team.js";

@@ -15,6 +15,7 @@ import { table } from "../ui/table.js";
 import { patchChanged } from "./changes.js";
 import { editHistory } from "./history.js";
 import { limitInput, usage } from "./quota.js";
+import { showSnapshots } from "./snapshots.js";
 import { editTrashAndLinks } from "./trash-and-links.js";
 
 /** @import { Bucket } from "../api/documents.js" */
@@ -37,6 +38,7 @@ export function bucketsPage({ user, isAdmin, signal }) {
       /** @type {import("../ui/buttons.js").MenuItem[]} */
       const items = [
         [`Versioning of ${bucket.name}`, "clock", () => editHistory(bucket)],
+        [`Snapshots of ${bucket.name}`, "camera", () => showSnapshots(bucket.name)],
         [`Trash and links of ${bucket.name}`, "restore", () => editTrashAndLinks(bucket)],
         [`Public access to ${bucket.name}`, "globe", () => editAndMark(bucket)],
       ];
@@ -69,12 +71,14 @@ function cells({ name, owner, max_file_bytes, usage_hidden, ...bucket }, exposur
 
 /** Says what holds the space, unless only current files do. @param {Bucket["bucket_usage"]} parts */
 function breakdown(parts) {
-  if (!parts || parts.history_bytes + parts.trash_bytes + parts.part_bytes === 0) return false;
-  const { file_bytes, history_bytes, trash_bytes, part_bytes } = parts;
+  if (!parts) return false;
+  const { file_bytes, history_bytes, trash_bytes, snapshot_bytes, part_bytes } = parts;
+  if (history_bytes + trash_bytes + snapshot_bytes + part_bytes === 0) return false;
   const named = {
     Files: file_bytes,
     "Earlier versions": history_bytes,
     Trash: trash_bytes,
+    Snapshots: snapshot_bytes,
     "Unfinished uploads": part_bytes,
   };
   const lines = Object.entries(named).filter(([, size]) => size > 0);
@@ -172,6 +176,7 @@ function placementFields(bucket) {
 
 /** @param {Bucket} bucket */
 function remove({ name }) {
-  const consequence = "This also deletes its grants. The bucket, its trash and its version history must be empty.";
+  const consequence =
+    "This also deletes its grants. The bucket must have no files, trash, earlier versions or snapshots.";
   return confirmAction("Delete", name, consequence, () => send("DELETE", `buckets/${name}`));
 }

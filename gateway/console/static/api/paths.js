@@ -12,6 +12,13 @@ export const parentOf = (path) => path.slice(0, path.lastIndexOf("/")) || "/";
 /** @param {string} path */
 export const bucketOf = (path) => path.split("/")[1];
 
+/** The name of the snapshot that a path is in, if any. @param {string} path */
+export const snapshotOf = (path) => bucketOf(path)?.split("@")[1];
+
+/** The same path in a snapshot of its bucket, or in the bucket itself. @param {string} path */
+export const asOf = (path, snapshot = "") =>
+  path.replace(/^(\/[^/@]+)[^/]*/, (_, bucket) => (snapshot ? `${bucket}@${snapshot}` : bucket));
+
 /** The name without its extension. @param {string} name @param {string} kind */
 export const stemOf = (name, kind) => (kind === "file" ? name.replace(/(.)(\.tar)?\.[^.]*$/, "$1") : name);
 

@@ -1,10 +1,11 @@
 // The actions that the user's rights allow on a selection. Menus, buttons and keys all use this one list.
 
-import { folderUrl, parentOf } from "../api/paths.js";
+import { folderUrl, parentOf, snapshotOf } from "../api/paths.js";
 import { download, downloadAll, remove, rename } from "./actions.js";
 import { announceChange, can, canMove, canRead, canShare } from "./entries.js";
 import { pickTarget } from "./picker.js";
 import { showPublicUrl } from "./public.js";
+import { restore } from "./restore.js";
 import { openShareDialog } from "./shares.js";
 import { showVersions } from "./versions.js";
 
@@ -29,10 +30,12 @@ export function commandsFor(entries, { folder, exposureOf, selection, isComplete
   const save = () => (isWholeFolder ? download(isWholeFolder) : downloadAll(entries));
   return {
     download: isReadable && [second || first.kind === "file" ? "Download" : "Download as zip", "download", save],
+    restore: folder?.isRestorable && ["Restore", "restore", () => restore(entries)],
     share: one && canShare(one) && ["Share", "link", () => share(one)],
     publicUrl: one && exposureOf(one.path).read && ["Public URL", "globe", () => showPublicUrl(one)],
     versions: one &&
       one.kind === "file" &&
+      !snapshotOf(one.path) &&
       can(one, "list") && ["Versions", "clock", () => showVersions(one.path).then(() => announceChange())],
     parent: one &&
       isInBucket &&

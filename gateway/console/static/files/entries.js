@@ -2,12 +2,12 @@
 
 import { get, hasCode, hasStatus } from "../api/http.js";
 import { Pages } from "../api/pages.js";
-import { nameOf } from "../api/paths.js";
+import { nameOf, snapshotOf } from "../api/paths.js";
 import { count } from "../ui/format.js";
 
 /** @import { Entry } from "../api/documents.js" */
 /** @import { Query } from "../api/http.js" */
-/** @typedef {Pick<Entry, "path" | "kind" | "details">} Item */
+/** @typedef {Pick<Entry, "path" | "kind" | "details"> & {isRestorable?: boolean}} Item */
 
 /** Dispatches `change` after an action. Its detail lists the paths that the action created. */
 export const changes = new EventTarget();
@@ -16,8 +16,10 @@ export const changes = new EventTarget();
 export const announceChange = (paths = []) => changes.dispatchEvent(new CustomEvent("change", { detail: paths }));
 
 /** Without details every action is offered, and the server decides. @param {Item} item @param {string[]} rights */
-export const can = ({ details }, ...rights) =>
-  !details || rights.every((right) => details.rights.some((held) => held === right));
+export function can({ path, details }, ...rights) {
+  const held = details?.rights ?? (snapshotOf(path) ? ["list", "read"] : rights);
+  return rights.every((right) => held.some((it) => it === right));
+}
 
 /** @param {Item} item */
 export const canRead = (item) => can(item, "read") && (item.kind === "file" || can(item, "list"));
@@ -26,7 +28,8 @@ export const canRead = (item) => can(item, "read") && (item.kind === "file" || c
 export const canMove = (item) => item.kind !== "bucket" && can(item, "read", "delete");
 
 /** Whether a grant, a download link or an upload link is possible. @param {Item} item */
-export const canShare = (item) => can(item, "manage") || canRead(item) || (item.kind !== "file" && can(item, "write"));
+export const canShare = (item) =>
+  !snapshotOf(item.path) && (can(item, "manage") || canRead(item) || (item.kind !== "file" && can(item, "write")));
 
 /** @param {{path: string}[]} items */
 export const subject = (items) => (items[0] && !items[1] ? nameOf(items[0].path) : count(items.length, "item"));

@@ -1,13 +1,15 @@
 // The page of a folder, or of all buckets.
 
+import { showSnapshots } from "../access/snapshots.js";
 import { queryString, send } from "../api/http.js";
-import { fileUrl, folderUrl, join, nameOf } from "../api/paths.js";
+import { asOf, bucketOf, fileUrl, folderUrl, join, nameOf, snapshotOf } from "../api/paths.js";
 import { button, menuButton } from "../ui/buttons.js";
 import { fill, h } from "../ui/dom.js";
 import { emptyState } from "../ui/feedback.js";
 import { heading } from "../ui/heading.js";
 import { choose } from "../uploads/sources.js";
 import { createFolder, download } from "./actions.js";
+import { asOfSelector, missingInSnapshot, snapshotBanner, snapshotsOf, withRestoreRight } from "./as-of.js";
 import { menuOf, share } from "./commands.js";
 import { acceptEntries } from "./drag.js";
 import { can, canRead, canShare, statFolder, subject } from "./entries.js";
@@ -31,7 +33,8 @@ export function folderPage(context) {
   const { path, queue, signal } = context;
   const isRoot = path === "/";
   /** @type {Promise<Item>} */
-  const folder = isRoot ? Promise.resolve({ path, kind: "directory" }) : statFolder(path);
+  const folder = isRoot ? Promise.resolve({ path, kind: "directory" }) : statFolder(path).then(withRestoreRight);
+  const missing = snapshotOf(path) ? () => missingInSnapshot(path) : undefined;
   function empty() {
     if (isRoot) return emptyState("bucket", "No buckets", "Create one on the Buckets page to store files.");
     return listing.folder && can(listing.folder, "write")
@@ -40,7 +43,7 @@ export function folderPage(context) {
   }
   const folderMenu = () => (listing.folder && !isRoot ? menuItems(listing.folder, queue, listing.reload, true) : []);
   /** @type {Listing} */
-  const listing = new Listing({ route: "list", query: { path }, signal, empty, folder, folderMenu });
+  const listing = new Listing({ route: "list", query: { path }, signal, empty, missing, folder, folderMenu });
   const cameFrom = previousPath;
   previousPath = path;
   listing.loaded.then(() => document.activeElement?.localName === "main" && listing.reveal(cameFrom));
@@ -59,7 +62,9 @@ export function folderPage(context) {
   });
   const crumbs = breadcrumbs("Path", path, crumb);
   loadExposure(path, signal).then((of) => crumbs.append(publicBadge({ ...of(path), below: false }) || ""));
-  return [heading(nameOf(path), crumbs, actions), listing.element];
+  const snapshots = snapshotsOf(path);
+  const banner = snapshotOf(path) && snapshotBanner(path, folder, snapshots);
+  return [heading(nameOf(asOf(path)), crumbs, asOfSelector(path, snapshots), actions), banner, listing.element];
 }
 
 /** @param {Item} folder @param {Context["queue"]} queue @param {() => unknown} reload @param {boolean} isContextMenu */
@@ -73,9 +78,13 @@ function menuItems(folder, queue, reload, isContextMenu) {
     search: ["Search in this folder", "search", () => location.assign(`#/search${queryString({ path })}`)],
     share: canShare(folder) && ["Share", "link", () => share(folder)],
     download: canRead(folder) && ["Download as zip", "download", () => download(folder)],
-    deleted: can(folder, "list") && ["Deleted files", "restore", () => showDeletedFiles(path).then(reload)],
+    deleted: !snapshotOf(path) &&
+      can(folder, "list") && ["Deleted files", "restore", () => showDeletedFiles(path).then(reload)],
+    snapshots: ["Snapshots", "camera", () => showSnapshots(`${bucketOf(asOf(path))}`).then(renderAgain)],
   });
 }
+
+const renderAgain = () => dispatchEvent(new HashChangeEvent("hashchange"));
 
 /** A link to an ancestor. Its rights are fetched when a drag first reaches it. @param {string} path */
 function crumb(path) {

@@ -2,6 +2,7 @@
 //
 // It owns the loaded entries and their order. gestures.js turns clicks and keys into calls of it.
 
+import { hasStatus } from "../api/http.js";
 import { folderUrl, nameOf } from "../api/paths.js";
 import { button, iconButton } from "../ui/buttons.js";
 import { fill, h } from "../ui/dom.js";
@@ -68,7 +69,7 @@ export class Listing {
 
   /**
    * @param {{route: "list" | "search", query: Query, signal: AbortSignal, empty: () => Node,
-   *   folder?: Promise<Item>, folderMenu?: () => MenuItem[]}} source
+   *   missing?: () => Node, folder?: Promise<Item>, folderMenu?: () => MenuItem[]}} source
    */
   constructor(source) {
     this.source = source;
@@ -91,7 +92,7 @@ export class Listing {
 
   /** Loads enough entries to keep the scroll position and the selection. */
   reload = async () => {
-    const { route, query, signal, empty } = this.source;
+    const { route, query, signal, empty, missing } = this.source;
     const { sort, descending, grid } = this.view;
     const generation = ++this.#generation;
     const isSearch = route === "search";
@@ -99,7 +100,9 @@ export class Listing {
     const kept = this.selection.entries.findLastIndex(({ path }) => this.selection.paths.has(path)) + 1;
     const length = Math.max(kept, this.rows.end, isSearch ? RESULTS_SORTED_MAX : 1);
     const [loaded, exposureOf, folder] = await Promise.all([
-      loadEntries(this.source, options, length).catch((error) => errorState(error, this.reload)),
+      loadEntries(this.source, options, length).catch((error) =>
+        missing && hasStatus(error, 404) ? missing() : errorState(error, this.reload),
+      ),
       loadExposure(String(query.path || "/"), signal),
       this.source.folder,
     ]);
@@ -185,10 +188,10 @@ export class Listing {
     const summary = paths.size > 0 ? `${paths.size.toLocaleString()} selected` : amount;
     fill(this.#status, this.#failure || summary, !this.#isSorted && paths.size === 0 && ", too many to sort");
     if (this.#failure) return fill(this.#actions, button("Try again", this.reload));
-    const { download, copy, move, remove } = commandsFor(chosen, this);
+    const { download, restore, copy, move, remove } = commandsFor(chosen, this);
     fill(
       this.#actions,
-      ...menuOf({ download, copy, move, remove }).map(([label, symbol, action]) =>
+      ...menuOf({ download, restore, copy, move, remove }).map(([label, symbol, action]) =>
         button(h("span", "label", label), action, { symbol }),
       ),
       paths.size > 0 && iconButton("Clear selection", "close", () => this.selection.set([])),

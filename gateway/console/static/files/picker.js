@@ -1,6 +1,6 @@
 // The dialog in which the user chooses the folder to copy or move to.
 
-import { bucketOf, nameOf, parentOf } from "../api/paths.js";
+import { asOf, bucketOf, nameOf, parentOf } from "../api/paths.js";
 import { button } from "../ui/buttons.js";
 import { openDialog } from "../ui/dialogs.js";
 import { fill, h } from "../ui/dom.js";
@@ -74,7 +74,7 @@ export async function pickTarget(transfer) {
     create.disabled = path === "/" || !can(folder, "write");
   }
 
-  show(parentOf(entries[0]?.path ?? "/"));
+  show(parentOf(asOf(entries[0]?.path ?? "/")));
   dialog.addEventListener("close", () => dialog.returnValue && attempt(() => runTransfer(transfer, target)));
 }
 

@@ -11,6 +11,7 @@ const PATHS = {
   alert: `${circle(12, 12, 9)}M12 7.5V13M12 16.4v.1`,
   audio: `M9 18V6l11-2v12${circle(6.5, 18, 2.5)}${circle(17.5, 16, 2.5)}`,
   bucket: "M4 6c0-4 16-4 16 0S4 10 4 6l2 13c1 2.7 11 2.7 12 0l2-13",
+  camera: `M3 8h4l2-3h6l2 3h4v11H3z${circle(12, 13, 3.2)}`,
   clock: `${circle(12, 12, 9)}M12 7v5l3 2`,
   close: "M6 6l12 12M18 6L6 18",
   copy: "M9 9h11v11H9zM5 15H4V4h11v1",

@@ -15,11 +15,12 @@ const ROWS_PER_STEP = 50;
  * @param {string} options.route
  * @param {import("../api/http.js").Query} [options.query]
  * @param {AbortSignal} options.signal
+ * @param {boolean} [options.isReversed] Only for a list that comes in one page.
  * @param {Child} options.empty
  * @param {(item: T) => Record<string, Child>} options.cells By column heading.
  * @param {(item: T) => import("./buttons.js").MenuItem[]} [options.actions] An action returns false if it is cancelled.
  */
-export function table({ route, query = {}, signal, empty, cells, actions }) {
+export function table({ route, query = {}, signal, isReversed, empty, cells, actions }) {
   const element = h("div", { class: "card table", tabindex: 0 }, loading());
   let length = ROWS_PER_STEP;
 
@@ -42,7 +43,8 @@ export function table({ route, query = {}, signal, empty, cells, actions }) {
     if (!first) return fill(element, empty);
     const labels = Object.keys(cells(first)).map((label) => h("th", {}, label));
     if (actions) labels.push(h("th", {}, h("span", "visually-hidden", "Actions")));
-    const body = h("tbody", {}, ...pages.items.slice(0, length).map(row));
+    const items = isReversed ? pages.items.toReversed() : pages.items;
+    const body = h("tbody", {}, ...items.slice(0, length).map(row));
     const more = button("Show more", () => {
       length += ROWS_PER_STEP;
       show(pages);
