@@ -28,6 +28,7 @@ mod extract;
 mod memory;
 pub mod metrics;
 mod problem;
+mod read_only;
 mod request_body;
 mod state;
 

@@ -20,6 +20,7 @@ use super::page::Page;
 use crate::auth::Caller;
 use crate::extract::{Json, Path};
 use crate::problem::Problem;
+use crate::read_only::refuse_snapshot;
 
 /// A top-level directory with an owner. A limit of null means unlimited.
 #[derive(Serialize, ToSchema)]
@@ -40,7 +41,7 @@ pub(super) struct Bucket {
     used_bytes: u64,
     #[schema(required)]
     bucket_quota_bytes: Option<u64>,
-    /// The bytes in this bucket, including its trash and history.
+    /// The bytes in this bucket, including its trash, history and snapshots.
     bucket_used_bytes: u64,
     /// The parts of `bucket_used_bytes`. Null if the usage is hidden.
     #[schema(value_type = Option<BucketUsage>, required)]
@@ -80,6 +81,11 @@ pub(super) struct Bucket {
     /// Whether grants to everyone are allowed. Only such a grant makes files public.
     #[schema(required)]
     public: Option<bool>,
+    /// The schedule of snapshots, or `off`. Null until all supernodes support it.
+    #[schema(required)]
+    snapshots: Option<String>,
+    /// 0 unless the caller may list the whole bucket.
+    snapshot_count: u32,
 }
 
 #[derive(ToSchema)]
@@ -99,6 +105,8 @@ struct BucketUsage {
     trash_bytes: u64,
     /// Unfinished multipart uploads.
     part_bytes: u64,
+    /// Files that only snapshots hold.
+    snapshot_bytes: u64,
 }
 
 impl From<BucketDetails> for Bucket {
@@ -129,6 +137,8 @@ impl From<BucketDetails> for Bucket {
             links: details.links,
             link_max_age_millis: details.link_max_age.map(millis),
             public: details.public,
+            snapshots: details.snapshots.map(|schedule| schedule.to_string()),
+            snapshot_count: details.snapshot_count,
         }
     }
 }
@@ -196,6 +206,9 @@ macro_rules! body_with_settings {
             link_max_age_millis: Option<Option<u64>>,
             /// False refuses new grants to everyone, and suspends the existing ones.
             public: Option<bool>,
+            /// How many `hourly`, `daily`, `weekly` and `monthly` snapshots are kept, or `off`.
+            #[schema(example = "hourly=24,daily=30")]
+            snapshots: Option<String>,
         }
 
         impl $body {
@@ -221,6 +234,7 @@ macro_rules! body_with_settings {
                 config.links = self.links;
                 config.link_max_age = self.link_max_age_millis.map(|limit| limit.map(Duration::from_millis));
                 config.public = self.public;
+                config.snapshots = self.snapshots.as_deref().map(str::parse).transpose().map_err(Problem::invalid)?;
                 check_limits(self.keep_versions, self.keep_versions_for_millis)?;
                 check(&config).map(|()| config)
             }
@@ -239,8 +253,8 @@ fn check(config: &BucketConfig) -> Result<(), Problem> {
 }
 
 body_with_settings! {
-    /// Any user may set the quota and the settings of the history, the trash, links and public access. Others need
-    /// an administrator.
+    /// Any user may set the quota and the settings of the history, the trash, snapshots, links and public access.
+    /// Others need an administrator.
     struct NewBucket {
         #[schema(example = "photos")]
         name: String,
@@ -263,8 +277,8 @@ body_with_settings! {
     struct BucketChange {}
 }
 
-/// Changes a bucket. The settings of the history, the trash, links and public access need the right `manage`; the
-/// others need an administrator.
+/// Changes a bucket. The settings of the history, the trash, snapshots, links and public access need the right
+/// `manage`; the others need an administrator.
 #[utoipa::path(patch, path = "/api/v1/buckets/{name}", tag = "buckets", request_body = BucketChange,
     params(("name" = String, Path, example = "team")),
     responses((status = OK, description = "The changed bucket", body = Bucket)))]
@@ -277,14 +291,16 @@ pub(super) async fn change_bucket(
     if config.is_empty() {
         return Err(Problem::invalid("the request has no field to change"));
     }
+    refuse_snapshot(&caller, Some(&name)).await?;
     Ok(Json(caller.configure_bucket(&name, &config, ConfigureMode::Change).await?.into()))
 }
 
-/// Deletes a bucket and its grants. The bucket, its trash and its history must be empty.
+/// Deletes a bucket and its grants. The bucket must have no files, trash, history or snapshots.
 #[utoipa::path(delete, path = "/api/v1/buckets/{name}", tag = "buckets",
     params(("name" = String, Path, example = "photos")),
     responses((status = NO_CONTENT, description = "The bucket is deleted")))]
 pub(super) async fn delete_bucket(caller: Caller, Path(name): Path<String>) -> Result<StatusCode, Problem> {
+    refuse_snapshot(&caller, Some(&name)).await?;
     caller.delete_bucket(&name).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -9,6 +9,7 @@ use super::input::parse_path;
 use crate::auth::Caller;
 use crate::extract::Json;
 use crate::problem::Problem;
+use crate::read_only::refuse_snapshot;
 use crate::transfer::copy;
 
 #[derive(Deserialize, ToSchema)]
@@ -39,6 +40,7 @@ pub(super) struct Copied {
     responses((status = OK, description = "Everything is copied", body = Copied)))]
 pub(super) async fn copy_entry(caller: Caller, Json(request): Json<NewCopy>) -> Result<Json<Copied>, Problem> {
     let (from, to) = parse_paths(&request.from, &request.to)?;
+    refuse_snapshot(&caller, to.bucket()).await?;
     let copy::Summary { files, bytes, file, .. } = copy::copy(&caller, &from, &to, request.replace).await?;
     Ok(Json(Copied { path: file.map_or(to, |file| file.path).to_string(), files, bytes }))
 }
@@ -64,6 +66,8 @@ pub(super) struct Move {
     responses((status = OK, description = "The entry at its new path", body = Entry)))]
 pub(super) async fn move_entry(caller: Caller, Json(request): Json<Move>) -> Result<Json<Entry>, Problem> {
     let (from, to) = parse_paths(&request.from, &request.to)?;
+    refuse_snapshot(&caller, from.bucket()).await?;
+    refuse_snapshot(&caller, to.bucket()).await?;
     if request.between_buckets {
         return Ok(Json(copy::move_to(&caller, &from, &to, request.replace).await?.into()));
     }

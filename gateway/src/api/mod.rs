@@ -19,6 +19,7 @@ mod history;
 mod keys;
 mod placement;
 mod shares;
+mod snapshots;
 mod status;
 mod status_schema;
 mod stores;
@@ -46,6 +47,10 @@ pub(crate) fn routes() -> OpenApiRouter<Gateway> {
         .routes(routes!(versions::list_deleted_files))
         .routes(routes!(versions::restore_version))
         .routes(routes!(history::get_history_settings, history::change_history_settings))
+        .routes(routes!(snapshots::list_snapshots, snapshots::create_snapshot))
+        .routes(routes!(snapshots::lock_snapshot, snapshots::delete_snapshot))
+        .routes(routes!(snapshots::diff_snapshots))
+        .routes(routes!(snapshots::restore_snapshot))
         .routes(routes!(buckets::list_buckets, buckets::create_bucket))
         .routes(routes!(buckets::change_bucket, buckets::delete_bucket))
         .routes(routes!(users::list_users, users::create_user))

@@ -20,6 +20,7 @@ use super::target::{self, Change, Depth, Target};
 use super::{dead_properties, metadata, url};
 use crate::auth::Caller;
 use crate::problem::Problem;
+use crate::read_only::refuse_snapshot;
 use crate::request_body::RequestBody;
 use crate::transfer::{conditions, copy, upload};
 
@@ -123,6 +124,7 @@ pub(super) async fn copy_or_move(target: Target) -> Result<Response, Problem> {
         let detail = "the source and the destination are the same, or one contains the other";
         return Err(Problem::new(StatusCode::FORBIDDEN, ErrorCode::IntoItself, detail));
     }
+    refuse_snapshot(&target.caller, to.bucket()).await?;
     target::refuse_bucket(&to)?;
     target.condition().await?;
     let mut locks = Vec::new();

@@ -30,6 +30,7 @@ use proto::error::ErrorCode;
 use self::target::Target;
 use crate::auth::Caller;
 use crate::problem::Problem;
+use crate::read_only::refuse_snapshot;
 use crate::request_body::RequestBody;
 use crate::state::Gateway;
 use crate::transfer::download;
@@ -70,6 +71,9 @@ async fn serve(gateway: &Gateway, request: Request) -> Result<Response, Problem>
         .map_err(|problem| if problem.status == StatusCode::UNAUTHORIZED { problem.hint(KEY_HINT) } else { problem })?;
     let body = RequestBody::from_request(Request::from_parts(parts.clone(), body), gateway).await?;
     let target = Target::find(caller, parts).await?;
+    if !matches!(target.request.method.as_str(), "GET" | "HEAD" | "PROPFIND" | "COPY") {
+        refuse_snapshot(&target.caller, target.path.bucket()).await?;
+    }
     match target.request.method.as_str() {
         "GET" | "HEAD" => get(&target).boxed().await,
         "PUT" => change::put(&target, body).boxed().await,

@@ -1,9 +1,11 @@
-//! Refuses headers that request unsupported features. A security setting is never silently ignored.
+//! Refuses headers that request unsupported features, and changes to snapshots. A security setting is never silently
+//! ignored.
 
 use super::acl;
 use super::call::Call;
 use super::error::{Code, Error, Result};
 use super::operations::Operation;
+use crate::read_only::refuse_snapshot;
 
 const CUSTOMER_KEY: &str = "x-amz-server-side-encryption-customer-";
 pub(super) const ENCRYPTION: &str = "x-amz-server-side-encryption";
@@ -50,6 +52,9 @@ pub(super) async fn check(call: &Call, operation: Operation) -> Result<()> {
     }
     if call.headers.contains_key("x-amz-source-expected-bucket-owner") {
         return Err(Error::unsupported("x-amz-source-expected-bucket-owner"));
+    }
+    if operation.is_change() {
+        refuse_snapshot(&call.caller, Some(&call.address.bucket)).await?;
     }
     acl::check_headers(call, operation).await?;
     match call.header("x-amz-expected-bucket-owner") {

@@ -142,6 +142,10 @@ operations! {
 }
 
 impl Operation {
+    pub(super) fn is_change(self) -> bool {
+        TABLE.iter().any(|row| row.0 == self && !row.1.is_safe())
+    }
+
     pub(super) fn from_request(request: &Parts, address: &Address) -> Result<Self> {
         let level = match (address.bucket.is_empty(), address.key.is_empty()) {
             (true, _) => Level::Service,

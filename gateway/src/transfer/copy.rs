@@ -1,4 +1,5 @@
-//! Copies and moves files and trees. Within a bucket no data moves. Between buckets it streams through the gateway.
+//! Copies and moves files and trees. Within a bucket, and out of its snapshots, no data moves. Between buckets it
+//! streams through the gateway.
 //!
 //! Invariants: the plan is complete before the first change, so a conflict or a missing right changes nothing. A move
 //! between buckets deletes only the versions that it copied, and only after all copies have succeeded (P1). The work
@@ -11,6 +12,7 @@ use axum::http::StatusCode;
 use client::access::Rights;
 use client::copy::{Copied, CopyOptions};
 use client::names::{DeleteOptions, Entry, EntryKind};
+use client::snapshots::live_bucket;
 use client::upload::Condition;
 use common::error::Kind;
 use common::ids::VersionId;
@@ -147,7 +149,7 @@ impl Job {
         let mut options = CopyOptions::default();
         options.condition = if replace { Condition::Any } else { Condition::Absent };
         let mut streams_mib = 0;
-        if from.bucket() != to.bucket() {
+        if live_bucket(&from) != to.bucket() {
             let largest = stream_mib(caller, &mut options, extent.largest_file_bytes);
             streams_mib = largest.max(STREAMS_MIB).min(largest * extent.files);
         }
@@ -200,7 +202,7 @@ impl Job {
                 Step::Skip
             }
             _ if source.may_collide() => Step::CopyLast,
-            _ if source.path.bucket() == to.bucket() => Step::Share,
+            _ if live_bucket(&source.path) == to.bucket() => Step::Share,
             _ => Step::Stream,
         };
         let (version, size, is_counted) = (source.version(), source.size().get(), is_file && !source.is_marker());
@@ -290,7 +292,7 @@ impl Job {
             Step::Skip => self.count(item, None),
             Step::MakeDirectory => drop(self.caller.make_directory(&to, item.metadata.clone()).await?),
             Step::Share | Step::Stream | Step::CopyLast => {
-                let streams = item.from.bucket() != to.bucket();
+                let streams = live_bucket(&item.from) != to.bucket();
                 let mib = if streams { stream_mib(&self.caller, &mut options, item.size) } else { 0 };
                 let _permit = self.streams.acquire_many(mib as u32).await.map_err(Problem::internal)?;
                 options.version = item.version;

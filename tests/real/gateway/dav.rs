@@ -36,6 +36,29 @@ fn transfer(web: &Web, method: &str, from: &str, to: &str) -> Reply {
 }
 
 #[test]
+fn snapshot_can_only_be_read_and_copied() {
+    let site = Site::shared("dav-past");
+    let (web, file) = (&site.web, "/dav/dav-past@one/docs/a");
+    web.send("PUT", "/api/v1/files/dav-past/docs/a", "old").expect(201);
+    web.send("POST", "/api/v1/buckets/dav-past/snapshots", r#"{"name": "one"}"#).expect(201);
+    web.send("PUT", "/dav/dav-past/docs/a", "newer").expect(204);
+    let listed: Vec<_> = hrefs(web, "/dav/dav-past%40one/").iter().map(|it| it.replace("%40", "@")).collect();
+    assert_eq!(listed, ["/dav/dav-past@one/", "/dav/dav-past@one/docs/"]);
+    let quota = r#"<propfind xmlns="DAV:"><prop><quota-used-bytes/></prop></propfind>"#;
+    web.with("depth", 1).send("PROPFIND", "/dav/dav-past@one/docs", quota).expect(207);
+    assert_eq!(web.get(file).expect(200).text(), "old");
+    for method in ["PUT", "DELETE", "MKCOL", "MOVE", "PROPPATCH", "LOCK", "UNLOCK"] {
+        assert_eq!(transfer(web, method, file, "/dav/dav-past/b").expect(403).json()["code"], "E_READ_ONLY");
+    }
+    for method in ["COPY", "MOVE"] {
+        assert_eq!(transfer(web, method, "/dav/dav-past/docs/a", file).expect(403).json()["code"], "E_READ_ONLY");
+    }
+    transfer(web, "COPY", "/dav/dav-past@one/docs", "/dav/dav-past/docs").expect(204);
+    assert_eq!(web.get("/dav/dav-past/docs/a").text(), "old");
+    assert_eq!(hrefs(web, "/dav/dav-past/"), ["/dav/dav-past/", "/dav/dav-past/docs/"]);
+}
+
+#[test]
 fn litmus_passes() {
     let site = Site::shared("dav-litmus");
     if let Some(ran) = run_client(&site, "litmus", "dav-litmus", r#"litmus -k "$URL" "$ID" "$SECRET""#) {

@@ -18,6 +18,7 @@ mod routes;
 mod schema;
 mod security;
 mod shutdown;
+mod snapshots;
 mod team;
 mod versions;
 pub(crate) mod web;

@@ -1,7 +1,10 @@
 """S3 and the dbfs command work on the same files, with the same permissions."""
 
 import pytest
+from botocore.exceptions import ClientError
+from botocore.handlers import validate_bucket_name
 from harness import (
+    ENDPOINT,
     MIB,
     PART,
     Multipart,
@@ -114,3 +117,61 @@ def test_revoked_key_and_wrong_secret_are_refused(bucket):
     dbfs("--yes", "key", "revoke", key_id)
     until("the URL to be refused", lambda: send("GET", url).status == 403)
     assert error_of(s3.put_object, Bucket=bucket, Key="late") in ["InvalidAccessKeyId", "AccessDenied"]
+
+
+def test_snapshot_is_a_read_only_bucket(s3, bucket):
+    past, parts = f"{bucket}--at--one", [content(PART), b"tail"]
+    s3.put_object(Bucket=bucket, Key="dir/a", Body=b"old", Tagging="age=old")
+    upload = Multipart(s3, bucket, "joined")
+    for number, part in enumerate(parts, 1):
+        upload.put(number, part)
+    upload.complete()
+    dbfs("snapshot", "create", bucket, "one")
+    s3.put_object_tagging(Bucket=bucket, Key="dir/a", Tagging={"TagSet": []})
+    s3.put_object(Bucket=bucket, Key="dir/a", Body=b"newer")
+    dbfs("delete", "--permanent", "--yes", f"/{bucket}/joined")
+
+    s3.head_bucket(Bucket=past)
+    s3.get_bucket_location(Bucket=past)
+    assert keys(s3, past) == ["dir/a", "joined"]
+    assert s3.list_objects(Bucket=past, Delimiter="/")["CommonPrefixes"] == [{"Prefix": "dir/"}]
+    version = s3.list_object_versions(Bucket=past)["Versions"][0]
+    assert read(s3, past, version["Key"], VersionId=version["VersionId"], Range="bytes=1-") == b"ld"
+    assert read(s3, past, "joined", PartNumber=2) == b"tail"
+    assert s3.head_object(Bucket=past, Key="joined")["ContentLength"] == PART + 4
+    assert s3.get_object_tagging(Bucket=past, Key="dir/a")["TagSet"] == [{"Key": "age", "Value": "old"}]
+    source, local = {"Bucket": past, "Key": "dir/a"}, ENDPOINT.replace("127.0.0.1", "localhost")
+    for style in ["path", "virtual"]:
+        signer = connect(endpoint=local, signature_version="s3v4", s3={"addressing_style": style})
+        assert send("GET", signer.generate_presigned_url("get_object", source)).body == b"old"
+    lenient = connect()
+    lenient.meta.events.unregister("before-parameter-build.s3", validate_bucket_name)
+    assert read(lenient, f"{bucket}@one", "dir/a") == b"old"
+
+    s3.copy_object(Bucket=bucket, Key="dir/a", CopySource=source)
+    upload = Multipart(s3, bucket, "part")
+    upload.copy(1, {"Bucket": past, "Key": "joined"}, CopySourceRange=f"bytes={PART}-{PART + 3}")
+    upload.complete()
+    assert [read(s3, bucket, key) for key in ["dir/a", "part"]] == [b"old", b"tail"]
+
+    for write, options in [
+        (s3.put_object, {"Key": "b"}),
+        (s3.copy_object, {"Key": "b", "CopySource": source}),
+        (s3.delete_object, {"Key": "dir/a"}),
+        (s3.delete_objects, {"Delete": {"Objects": [{"Key": "dir/a"}]}}),
+        (s3.delete_object_tagging, {"Key": "dir/a"}),
+        (s3.create_multipart_upload, {"Key": "b"}),
+        (s3.upload_part, {"Key": "b", "UploadId": "1", "PartNumber": 1}),
+        (s3.create_bucket, {}),
+        (s3.delete_bucket, {}),
+    ]:
+        with pytest.raises(ClientError, match="AccessDenied.*is a snapshot, which is read-only"):
+            write(Bucket=past, **options)
+
+    s3.delete_objects(Bucket=bucket, Delete={"Objects": [{"Key": "dir/a"}, {"Key": "part"}]})
+    assert error_of(s3.delete_bucket, Bucket=bucket) == "BucketNotEmpty"
+    dbfs("snapshot", "delete", "--yes", bucket, "one")
+    assert error_of(read, s3, past, "dir/a") == error_of(s3.put_object, **source) == "NoSuchBucket"
+    # Only the name of an existing bucket reserves such names.
+    s3.create_bucket(Bucket="meet--at--noon")
+    s3.put_object(Bucket="meet--at--noon", Key="a")

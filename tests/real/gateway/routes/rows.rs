@@ -19,7 +19,7 @@ use crate::gateway::team::{CONTENT, PASSWORD, call};
 /// The route, the outcomes, and a function that prepares a request for a new object with the given name.
 pub(super) type Row = (&'static str, &'static str, fn(&Callers, &str) -> Case);
 
-pub(super) const ROWS: [&[Row]; 7] = [FILES, UPLOADS, LINKS, PUBLIC, ACCOUNTS, SHARING, VERSIONS];
+pub(super) const ROWS: [&[Row]; 8] = [FILES, UPLOADS, LINKS, PUBLIC, ACCOUNTS, SHARING, SNAPSHOTS, VERSIONS];
 
 const ALL: &str = "++++++++";
 const LIST: &str = "N++NN+++";
@@ -31,6 +31,9 @@ const UPLOADER: &str = "NNNNNN+N";
 const LOGIN: &str = "++++DD++";
 const ACCOUNT: &str = "DDDDDD++";
 const ADMIN: &str = "DDDDDDD+";
+const WHOLE_BUCKET: &str = "NDDDDD++";
+
+const SNAPSHOT_LIST: &str = "buckets/team/snapshots";
 
 const FILES: &[Row] = &[
     ("GET files/{path}", READ, |_, _| read("files/team/docs/report.pdf", CONTENT)),
@@ -199,6 +202,36 @@ const SHARING: &[Row] = &[
     ("GET grants/explain", MANAGE, |_, _| read("grants/explain?path=/team/docs&user=operator", "\"admin\":true")),
 ];
 
+/// Rights at `/team/docs` are not enough.
+const SNAPSHOTS: &[Row] = &[
+    ("GET buckets/{name}/snapshots", WHOLE_BUCKET, |all, name| read(SNAPSHOT_LIST, snapshot(all, name))),
+    ("POST buckets/{name}/snapshots", WHOLE_BUCKET, |_, name| {
+        change(SNAPSHOT_LIST).body(json!({"name": name})).with_list_probe(SNAPSHOT_LIST, name)
+    }),
+    ("PATCH buckets/{name}/snapshots/{snapshot}", WHOLE_BUCKET, |all, name| {
+        let request = change(format!("{SNAPSHOT_LIST}/{}", snapshot(all, name)));
+        request
+            .body(json!({"locked_until_millis": 4_000_000_000_000_u64}))
+            .with_list_probe(SNAPSHOT_LIST, "4000000000000")
+    }),
+    ("DELETE buckets/{name}/snapshots/{snapshot}", WHOLE_BUCKET, |all, name| {
+        change(format!("{SNAPSHOT_LIST}/{}", snapshot(all, name))).with_list_probe(SNAPSHOT_LIST, name)
+    }),
+    ("GET snapshots/diff", WHOLE_BUCKET, |all, name| {
+        read(format!("snapshots/diff?from=/team@{}/docs", snapshot(all, name)), &file(all, name))
+    }),
+    ("POST snapshots/restore", WHOLE_BUCKET, |all, name| {
+        let from = format!("/team@{}/docs/report.pdf", snapshot(all, name));
+        change("snapshots/restore").body(json!({"from": from, "to": path(name)})).with_file_probe(name)
+    }),
+    ("GET files/{path}", "NNNNNN++", |all, name| {
+        read(format!("files/team@{}/docs/report.pdf", snapshot(all, name)), CONTENT)
+    }),
+    ("GET /public/{path}", "NNNNNNNN", |all, name| {
+        read(format!("/public/team@{}/docs/report.pdf", snapshot(all, name)), CONTENT)
+    }),
+];
+
 /// These rows come last, because they turn on versioning in `team`.
 const VERSIONS: &[Row] = &[
     ("GET buckets/{name}/history", "D+++++++", |_, _| read("buckets/team/history", "versioning")),
@@ -267,6 +300,11 @@ fn link(all: &Callers, path: &str, upload: bool) -> (String, String) {
 fn bucket(all: &Callers, name: &str) -> String {
     all.team.change("POST buckets", json!({"name": name, "owner": "alice"}));
     format!("buckets/{name}")
+}
+
+fn snapshot<'a>(all: &Callers, name: &'a str) -> &'a str {
+    all.team.change(&format!("POST {SNAPSHOT_LIST}"), json!({"name": name}));
+    name
 }
 
 fn group(all: &Callers, name: &str) -> String {
