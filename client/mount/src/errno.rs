@@ -26,6 +26,7 @@ pub(crate) fn of_error(error: &client::Error) -> Errno {
         ErrorCode::TooLarge | ErrorCode::FileTooLarge | ErrorCode::TooManyChunks => Errno::FBIG,
         ErrorCode::Bucket | ErrorCode::KvBucket | ErrorCode::Locked | ErrorCode::ExtensionNotAllowed => Errno::PERM,
         ErrorCode::Metadata => Errno::NOSPC,
+        ErrorCode::ReadOnly => Errno::ROFS,
         ErrorCode::Leased => Errno::BUSY,
         ErrorCode::AccessLimit => Errno::NOLCK,
         _ if error.kind().is_passing() || error.is_upload_over() => PASSING,

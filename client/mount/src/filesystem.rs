@@ -93,6 +93,12 @@ impl Filesystem {
         if self.options.read_only { Err(Errno::ROFS) } else { self.working_state() }
     }
 
+    /// Like [`Filesystem::writable_state`], for a call that begins a change of the node `id` or of its entries.
+    pub(crate) fn state_to_change(&self, id: NodeId) -> Result<MutexGuard<'_, State>> {
+        let mut state = self.writable_state()?;
+        if state.tree.node(id)?.is_in_snapshot { Err(Errno::ROFS) } else { Ok(state) }
+    }
+
     pub(crate) fn now(&self) -> Instant {
         self.clock.now()
     }

@@ -7,6 +7,7 @@ use common::path::RemotePath;
 use common::units::ByteCount;
 
 use crate::attributes::Owner;
+use crate::state::absorb::is_in_snapshot;
 
 /// What to mount, and how.
 #[derive(Clone, Debug)]
@@ -39,16 +40,17 @@ pub struct Options {
 }
 
 impl Options {
-    /// A shared, writable mount of `path` at `directory`. Its local files are kept below `state_directory`.
+    /// A shared mount of `path` at `directory`, which is writable unless it shows a snapshot. Its local files are kept
+    /// below `state_directory`.
     pub fn new(path: RemotePath, directory: PathBuf, state_directory: PathBuf) -> Self {
         Self {
+            read_only: is_in_snapshot(path.as_str()),
             path,
             directory,
             recovery_directory: state_directory.join("unsaved"),
             staging_directory: state_directory,
             host: rustix::system::uname().nodename().to_string_lossy().into_owned(),
             exclusive: false,
-            read_only: false,
             allow_other: false,
             owner: Owner { uid: rustix::process::geteuid().as_raw(), gid: rustix::process::getegid().as_raw() },
             cache_ttl: Duration::from_secs(1),

@@ -10,7 +10,7 @@ use common::units::{ByteCount, Span};
 /// directory: a file is stored when `close` or `fsync` returns, and the next `open` on any machine sees it.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Args {
-    /// The remote directory
+    /// The remote directory. One in a snapshot, as in /BUCKET@NAME, is mounted read-only
     #[arg(value_name = "PATH")]
     pub(super) path: String,
     /// The mount point: an existing local directory

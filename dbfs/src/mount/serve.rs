@@ -77,15 +77,16 @@ async fn start(context: &Context, args: &Args) -> Result<(Mount, Session), Failu
     let log = state_directory.join(LOG);
     let streams = args.detach.then(|| Streams::open(&log)).transpose();
     let streams = streams.map_err(|error| Failure::local("cannot write", &log, &error))?;
+    let defaults = Options::new(remote.path.clone(), directory.clone(), state_directory.clone());
     let options = Options {
         exclusive: args.exclusive,
-        read_only: args.read_only,
+        read_only: args.read_only || defaults.read_only,
         allow_other: args.allow_other,
         cache_ttl: args.cache_ttl.get(),
         outage_timeout: args.outage_timeout.get(),
         memory_bytes_max: args.memory,
         staging_bytes_max: args.staging_size,
-        ..Options::new(remote.path.clone(), directory.clone(), state_directory.clone())
+        ..defaults
     };
     let preparing = async {
         let record_file = RecordFile::lock(context, &state_directory).await?;

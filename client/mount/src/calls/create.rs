@@ -52,7 +52,7 @@ impl Filesystem {
             }
         }
         let (mut node, location) = {
-            let state = &mut *self.writable_state()?;
+            let state = &mut *self.state_to_change(parent)?;
             let (node, location) = self.new_node(state, parent, name, new)?;
             let queued = (state.queue.len() + state.queue.changes_in_flight) as u64;
             if self.queues && state.space.free_entries > 2 * queued + SPARE_ENTRIES {

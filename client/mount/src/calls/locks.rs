@@ -39,10 +39,11 @@ enum Holder {
 impl Filesystem {
     /// A lock that excludes `request`. A lock of another mount covers the whole file, and has the process id 0.
     pub async fn test_lock(&self, id: NodeId, request: Lock) -> Result<Option<Lock>> {
-        let (number, place) = (self.lock_number(id)?, self.working_state()?.tree.node(id)?.place.clone());
+        let number = self.lock_number(id)?;
+        let (place, is_local) = self.working_state()?.tree.node(id).map(|it| (it.place.clone(), it.is_in_snapshot))?;
         let local = self.state.lock().locks.get(&number).map(|table| (table.held.conflict(&request), table.granted));
         let (conflict, granted) = local.unwrap_or_default();
-        if conflict.is_some() || granted >= request.mode() {
+        if conflict.is_some() || is_local || granted >= request.mode() {
             return Ok(conflict);
         }
         let lookup =
@@ -147,7 +148,7 @@ impl Filesystem {
         let (place, granted, is_validated) = {
             let state = &mut *self.working_state()?;
             let (table, node) = (state.locks.entry(number).or_default(), state.tree.node(id)?);
-            if node.link == Link::Removed {
+            if node.link == Link::Removed || node.is_in_snapshot {
                 return Ok(None);
             }
             (node.place.clone(), table.granted, table.validated.contains(&id))

@@ -34,7 +34,8 @@ impl Filesystem {
     /// which `O_APPEND` writes.
     pub async fn open(&self, id: NodeId, mode: OpenMode, thread: u32) -> Result<HandleId> {
         let (place, is_repeated) = {
-            let mut state = if mode.writes || mode.truncates { self.writable_state()? } else { self.working_state()? };
+            let mut state =
+                if mode.writes || mode.truncates { self.state_to_change(id)? } else { self.working_state()? };
             let (place, refused) = (state.tree.node(id)?.place.clone(), state.repeated_opens.remove(&thread));
             let is_repeated = refused.is_some_and(|(at, time)| at == place && self.now().since(time) < REPEAT_WITHIN);
             (place, is_repeated)

@@ -15,7 +15,7 @@ impl Filesystem {
         if self.queues {
             return self.queue_removal(parent, name, is_directory).await;
         }
-        let id = self.writable_state()?.tree.child(parent, name)?;
+        let id = self.state_to_change(parent)?.tree.child(parent, name)?;
         let _turn = self.take_turn(id).await;
         let (time, action, _changes) = {
             let state = &mut *self.writable_state()?;

@@ -26,8 +26,8 @@ impl Filesystem {
     /// Moves the entry `from` to `to`. Each is a directory and a name.
     pub async fn rename(&self, from: (NodeId, &str), to: (NodeId, &str), may_replace: bool) -> Result<()> {
         check_name(to.1)?;
-        self.writable_state()?.tree.path(to.0, to.1)?;
-        let known = self.writable_state()?.tree.child(from.0, from.1)?;
+        self.state_to_change(to.0)?.tree.path(to.0, to.1)?;
+        let known = self.state_to_change(from.0)?.tree.child(from.0, from.1)?;
         let id = if known.is_some() { known } else { self.find(from.0, from.1).await? }.ok_or(Errno::NOENT)?;
         let replaced =
             if self.queues { self.find(to.0, to.1).await? } else { self.state.lock().tree.child(to.0, to.1)? };

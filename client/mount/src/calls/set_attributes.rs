@@ -22,7 +22,7 @@ impl Filesystem {
             if !is_through_handle {
                 self.revalidate(id, false).await?;
             }
-            let state = &mut *self.writable_state()?;
+            let state = &mut *self.state_to_change(id)?;
             // The writes of another program may be incomplete. Its `close` publishes the truncation too.
             let is_written =
                 state.tree.file(id).map(|file| file.content.sequence > file.submitted && file.content.is_dirty())?;
@@ -40,7 +40,7 @@ impl Filesystem {
     pub(super) async fn edit(&self, id: NodeId, build: impl FnOnce(&mut State, i64) -> Result<Edit>) -> Result<()> {
         let _turn = if self.queues { None } else { self.take_turn(Some(id)).await };
         let (edit, time, action, _change) = {
-            let state = &mut *self.writable_state()?;
+            let state = &mut *self.state_to_change(id)?;
             let time = self.next_time(state);
             let edit = build(state, time)?;
             let node = state.tree.node(id)?;

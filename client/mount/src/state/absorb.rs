@@ -28,8 +28,14 @@ pub(crate) struct Found {
     pub(crate) name: String,
     pub(crate) number: u64,
     kind: Kind,
+    is_in_snapshot: bool,
     properties: Properties,
     base: Base,
+}
+
+/// Whether `path` begins with `/BUCKET@NAME`.
+pub(crate) fn is_in_snapshot(path: &str) -> bool {
+    path.split('/').nth(1).and_then(proto::snapshots::split).is_some()
 }
 
 impl From<wire::Node> for Found {
@@ -45,6 +51,7 @@ impl From<wire::Node> for Found {
             name: entry.path.rsplit('/').next().unwrap_or_default().to_owned(),
             number: inode.number,
             kind: if is_file { properties.kind_of_file(entry.size) } else { Kind::Directory },
+            is_in_snapshot: is_in_snapshot(&entry.path),
             properties,
             // The copy frees the buffer of the reply.
             base: Base::new(entry.version, entry.digest.to_vec().into(), entry.size, inode.lineage),
@@ -55,6 +62,7 @@ impl From<wire::Node> for Found {
 impl Found {
     pub(crate) fn into_node(self, fresh_until: Instant) -> Node {
         let mut node = Node::new(self.number, self.kind, self.properties, fresh_until);
+        node.is_in_snapshot = self.is_in_snapshot;
         if let Ok(file) = node.file() {
             file.content.reset(self.base);
             file.is_stored = true;
@@ -164,7 +172,8 @@ mod tests {
     /// A version of the file with the inode number 9.
     fn version(id: u8, size: u64, lineage: u64) -> Option<Found> {
         let base = Base::new(id.into(), vec![id].into(), size, lineage);
-        Some(Found { name: String::new(), number: 9, kind: Kind::File, properties: Properties::default(), base })
+        let properties = Properties::default();
+        Some(Found { name: String::new(), number: 9, kind: Kind::File, is_in_snapshot: false, properties, base })
     }
 
     fn absorb(tree: &mut Tree, name: &str, found: Option<Found>) -> Option<NodeId> {

@@ -34,6 +34,8 @@ pub(crate) enum Link {
 pub(crate) struct Node {
     pub(crate) number: u64,
     pub(crate) kind: Kind,
+    /// The node cannot change, and its locks stay on this machine. A snapshot has its own inode numbers.
+    pub(crate) is_in_snapshot: bool,
     pub(crate) parent: NodeId,
     /// The parent's inode number, and the name.
     pub(crate) place: wire::Place,
@@ -92,6 +94,7 @@ impl Node {
         Self {
             number,
             kind,
+            is_in_snapshot: false,
             parent: NodeId::ROOT,
             place: wire::Place::default(),
             link: Link::Detached,

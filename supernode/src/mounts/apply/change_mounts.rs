@@ -12,6 +12,7 @@ use service::row::{self, Encoded, NUMBER_MAX, TableRow, sql};
 use super::lock_path;
 use crate::access::core::permission::Caller;
 use crate::access::rules;
+use crate::buckets::bucket;
 use crate::core::refusal::Refusal;
 use crate::files::read::entry;
 use crate::machine::context::{ApplyContext, MountContext};
@@ -146,6 +147,9 @@ fn insert(at: ApplyContext<'_>, caller: Caller, mount: &Mount, step: Step) -> Re
         let caller = caller.with_public(mount.lease.is_none());
         if entry::stat(tables, caller, &path)?.file.is_some() {
             return Err(Refusal::not_a_directory(path.as_str()).into());
+        }
+        if mount.lease.is_some() && bucket::resolve(tables, &path)?.is_some_and(|bucket| !bucket.view.is_live()) {
+            return Err(Refusal::read_only(&path).hint("mount it without --exclusive").into());
         }
         let needs = if mount.lease.is_some() { LEASE_RIGHTS } else { Rights::NONE };
         let bucket = rules::authorize(tables, caller, &path, needs)?.bucket;
