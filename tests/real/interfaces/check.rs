@@ -57,17 +57,15 @@ impl Bucket {
         assert_eq!(elements(&xml, "DeleteMarker").len(), listed.iter().filter(|it| it.delete_marker).count());
     }
 
-    fn check_listings(&self) {
+    pub(super) fn check_listings(&self) {
         let keys: Vec<_> = self.model.files().map(|(key, _)| key.clone()).collect();
         assert_eq!(elements(&self.s3.get("").text(), "Key"), keys);
 
         let options = ListOptions { recursive: true, directories: true, ..ListOptions::default() };
         let listed = block_on(self.client.list(&self.path(""), options).next_page()).unwrap();
         let listed: BTreeMap<_, _> = listed.into_iter().flatten().map(|entry| (entry.path.clone(), entry)).collect();
-        let files = self.model.files().filter(|(key, _)| !self.model.is_marker(key));
-        let mut expected: BTreeMap<_, _> =
-            files.map(|(key, file)| (self.path(&self.model.path(key)), Some(file))).collect();
-        expected.extend(self.model.directories.keys().map(|path| (self.path(path), None)));
+        let expected: BTreeMap<_, _> =
+            self.model.tree().into_iter().map(|(path, file)| (self.path(&path), file)).collect();
         assert_eq!(listed.keys().collect::<Vec<_>>(), expected.keys().collect::<Vec<_>>());
         listed.values().zip(expected.values()).for_each(|(entry, file)| check_entry(entry, *file));
 
@@ -81,13 +79,9 @@ impl Bucket {
     }
 
     pub(super) fn check_mount_listing(&self) {
-        let files = self.model.files().filter(|(key, _)| !self.model.is_marker(key));
-        let mut expected: Vec<_> = files.map(|(key, _)| self.model.path(key)).collect();
-        expected.extend(self.model.directories.keys().cloned());
         let mut listed = self.list_mount("");
-        expected.sort();
         listed.sort();
-        assert_eq!(listed, expected);
+        assert_eq!(listed, self.model.tree().into_keys().collect::<Vec<_>>());
     }
 
     /// The paths below `directory` in the mount. `directory` is empty, or ends in a slash.
@@ -110,7 +104,7 @@ impl Bucket {
         assert_eq!(self.mount.stat(path).unwrap().modified, millis.cast_signed() * 1_000_000, "{path}");
     }
 
-    fn check_key(&self, key: &str) {
+    pub(super) fn check_key(&self, key: &str) {
         let Some(file) = self.model.current(key) else {
             self.s3.send("GET", key, &[], b"").expect(404);
             return;

@@ -1,10 +1,13 @@
 //! Applies random changes to one bucket through the client library, S3, REST and a mount. After each change, all
-//! four must agree with a simple model (P13).
+//! four must agree with a simple model (P13). A snapshot must agree with a clone of that model.
 
 mod check;
 mod model;
 pub(crate) mod s3;
+mod snapshots;
 mod steps;
+
+use std::collections::BTreeMap;
 
 use client::Client;
 use common::path::RemotePath;
@@ -20,6 +23,9 @@ use s3::S3;
 const STEPS: usize = 100;
 /// A mount needs one request per directory.
 const STEPS_PER_MOUNT_LISTING: usize = 4;
+const STEPS_PER_SNAPSHOT_STEP: usize = 6;
+/// Snapshots stop the purging of the trash, so a bucket with a quota gets none before this step.
+const FIRST_SNAPSHOT_WITH_QUOTA: usize = 70;
 /// Has room for about three files that are not stored inline.
 const QUOTA_BYTES: usize = 64 << 10;
 
@@ -31,6 +37,7 @@ struct Bucket {
     mount: Driver,
     random: Random,
     model: Model,
+    snapshots: BTreeMap<String, Model>,
 }
 
 impl Bucket {
@@ -56,10 +63,15 @@ fn run(name: &str, is_versioned: bool, quota: Option<usize>) {
         rest: Web::new(&installation.gateway_url(1)).with_key(&key),
         random: Random::seeded(dbfs_tests::seed(1) + name.len() as u64),
         model: Model { is_versioned, quota, ..Model::default() },
+        snapshots: BTreeMap::new(),
     };
     for step in 1..=STEPS {
         let before = bucket.model.keys.clone();
-        bucket.step();
+        if step.is_multiple_of(STEPS_PER_SNAPSHOT_STEP) && (quota.is_none() || step >= FIRST_SNAPSHOT_WITH_QUOTA) {
+            bucket.snapshot_step(step / STEPS_PER_SNAPSHOT_STEP);
+        } else {
+            bucket.step();
+        }
         // The mount then forgets which versions it wrote, and so keeps them in the trash or the history.
         bucket.mount.drop_caches();
         bucket.check(|key, versions| before.get(key) != Some(versions));

@@ -1,6 +1,6 @@
 //! The expected state of a bucket: a map of keys, and a set of directories.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use proto::objects::{alias, is_name, split_key};
 
@@ -24,6 +24,10 @@ impl File {
         vec![self.fill; self.size]
     }
 
+    pub(super) fn without_version(&self) -> Self {
+        Self { version: None, ..self.clone() }
+    }
+
     pub(super) fn copy(&self) -> Self {
         Self { version: None, written_millis: None, ..self.clone() }
     }
@@ -32,10 +36,12 @@ impl File {
 /// The versions of a key, newest first. `None` is a delete marker.
 pub(super) type Versions = Vec<Option<File>>;
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Model {
     pub(super) is_versioned: bool,
     pub(super) quota: Option<usize>,
+    /// From the first snapshot on, the trash and the snapshots may fill the quota.
+    pub(super) had_snapshots: bool,
     pub(super) keys: BTreeMap<String, Versions>,
     /// Each directory, and whether a user has created it explicitly.
     pub(super) directories: BTreeMap<String, bool>,
@@ -79,6 +85,13 @@ impl Model {
         !self.is_marker(key) && (self.current(key).is_some() || (self.path(key) == key && !self.is_below_file(key)))
     }
 
+    /// The paths of all files and directories. A directory has no file.
+    pub(super) fn tree(&self) -> BTreeMap<String, Option<&File>> {
+        let files =
+            self.files().filter(|(key, _)| !self.is_marker(key)).map(|(key, file)| (self.path(key), Some(file)));
+        files.chain(self.directories.keys().map(|path| (path.clone(), None))).collect()
+    }
+
     /// The bytes that no write may purge.
     pub(super) fn held_bytes(&self) -> usize {
         self.keys.values().flatten().flatten().map(|file| file.size).sum()
@@ -120,7 +133,7 @@ impl Model {
         if self.keys[key].len() == 1 {
             return self.keys.remove(key).unwrap().remove(0).unwrap();
         }
-        let copy = File { version: None, ..self.current(key).unwrap().clone() };
+        let copy = self.current(key).unwrap().without_version();
         self.write(key, None);
         copy
     }
@@ -134,6 +147,26 @@ impl Model {
         let is_within = |path: &String, _: &mut bool| format!("{path}/").starts_with(&format!("{directory}/"));
         let taken = self.directories.extract_if(.., is_within);
         taken.map(|(path, is_explicit)| (path[directory.len()..].to_owned(), is_explicit)).collect()
+    }
+
+    /// Makes the directory `prefix`, which is empty or ends in a slash, equal to that of `snapshot`.
+    pub(super) fn restore(&mut self, snapshot: &Self, prefix: &str) {
+        let before = self.clone();
+        for key in before.keys.keys().chain(snapshot.keys.keys()).collect::<BTreeSet<_>>() {
+            let [old, new] = [&before, snapshot].map(|model| model.current(key).map(File::without_version));
+            let order = before.path(key).cmp(&snapshot.path(key));
+            if !key.starts_with(prefix) || (old == new && (old.is_none() || order.is_eq())) {
+                continue;
+            }
+            // A restore works in order of paths, so a file that gets an alias is deleted first.
+            if old.is_some() && new.is_some() && order.is_lt() {
+                self.write(key, None);
+            }
+            self.write(key, new);
+        }
+        let is_within = |path: &str| format!("{path}/").starts_with(prefix);
+        self.directories.retain(|path, _| !is_within(path));
+        self.directories.extend(snapshot.directories.clone().into_iter().filter(|(path, _)| is_within(path)));
     }
 
     /// Removes the directories that the deletion of `key` through S3 has left empty.

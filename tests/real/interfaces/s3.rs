@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use crate::gateway::web::{Reply, Web};
 
+#[derive(Clone)]
 pub(crate) struct S3 {
     web: Web,
     bucket: String,
@@ -21,6 +22,11 @@ impl S3 {
         let [key_id, secret] = ["access_key_id", "secret_access_key"].map(|field| key[field].as_str().unwrap());
         let secret = hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, secret.as_bytes());
         Self { web: Web::new(url), bucket: bucket.to_owned(), key_id: key_id.to_owned(), secret }
+    }
+
+    /// A client for the snapshot `name` of the bucket.
+    pub(crate) fn at(&self, name: &str) -> Self {
+        Self { bucket: format!("{}--at--{name}", self.bucket), ..self.clone() }
     }
 
     /// `target` is a key, which needs no escaping, with its subresources in order.

@@ -63,7 +63,7 @@ impl Bucket {
         }
     }
 
-    fn pick<T>(&self, choices: impl IntoIterator<Item = T>) -> Option<T> {
+    pub(super) fn pick<T>(&self, choices: impl IntoIterator<Item = T>) -> Option<T> {
         let mut choices: Vec<T> = choices.into_iter().collect();
         (!choices.is_empty()).then(|| choices.swap_remove(self.random.below(choices.len() as u64) as usize))
     }
@@ -83,11 +83,12 @@ impl Bucket {
         format!("/api/v1/files{}", self.path(&self.model.path(key)).as_str().replace('%', "%25"))
     }
 
-    /// Records a write. The trash must never make it fail.
+    /// Records a write. Without snapshots, the trash must never make it fail.
     fn record(&mut self, key: &str, file: File, is_accepted: bool) {
         let (needed, quota) = (self.model.held_bytes() + file.size, self.model.quota.unwrap_or(usize::MAX));
         let replaced = self.model.current(key).filter(|_| !self.model.is_versioned).map_or(0, |old| old.size);
-        assert!(is_accepted || needed > quota, "a write that fits was refused");
+        let may_be_full = self.model.had_snapshots && self.model.quota.is_some();
+        assert!(is_accepted || needed > quota || may_be_full, "a write that fits was refused");
         assert!(!is_accepted || file.size == 0 || needed - replaced <= quota, "the quota was exceeded");
         if is_accepted {
             self.model.write(key, Some(file));
