@@ -11,6 +11,7 @@ mod model;
 mod names;
 mod refusals;
 mod sharing;
+mod snapshots;
 
 use client::Client;
 use client::names::{Entry, ListOptions};

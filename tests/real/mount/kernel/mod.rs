@@ -6,6 +6,7 @@
 mod command;
 mod faults;
 mod programs;
+mod snapshots;
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
