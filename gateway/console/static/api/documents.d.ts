@@ -46,6 +46,8 @@ export interface components {
             owner: string;
             public: boolean | null;
             quota_bytes: number | null;
+            snapshot_count: number;
+            snapshots: string | null;
             tier: components["schemas"]["BucketTier"] | null;
             trash_millis: number | null;
             trash_strict: boolean | null;
@@ -68,6 +70,7 @@ export interface components {
             object_lock?: boolean | null;
             owner?: string | null;
             public?: boolean | null;
+            snapshots?: string | null;
             tier?: string | null;
             tier_after_millis?: number | null;
             tier_mode?: string | null;
@@ -84,6 +87,7 @@ export interface components {
             file_bytes: number;
             history_bytes: number;
             part_bytes: number;
+            snapshot_bytes: number;
             trash_bytes: number;
         };
         Changed: {
@@ -130,6 +134,13 @@ export interface components {
         Credentials: {
             password: string;
             user: string;
+        };
+        Difference: {
+            directory: boolean;
+            from_path: string | null;
+            kind: string;
+            path: string;
+            size: number;
         };
         Disk: {
             capacity_bytes: number;
@@ -277,6 +288,7 @@ export interface components {
             object_lock?: boolean | null;
             owner?: string | null;
             public?: boolean | null;
+            snapshots?: string | null;
             tier?: string | null;
             tier_after_millis?: number | null;
             tier_mode?: string | null;
@@ -304,12 +316,20 @@ export interface components {
             secret_access_key?: string | null;
             user?: string | null;
         };
+        NewRestore: {
+            from: string;
+            to?: string | null;
+        };
         NewShare: {
             expires_in_millis?: number | null;
             max_downloads?: number | null;
             password?: string | null;
             path: string;
             upload?: boolean;
+        };
+        NewSnapshot: {
+            locked_until_millis?: number | null;
+            name?: string | null;
         };
         NewUser: {
             name: string;
@@ -379,12 +399,25 @@ export interface components {
                 owner: string;
                 public: boolean | null;
                 quota_bytes: number | null;
+                snapshot_count: number;
+                snapshots: string | null;
                 tier: components["schemas"]["BucketTier"] | null;
                 trash_millis: number | null;
                 trash_strict: boolean | null;
                 usage_hidden: boolean;
                 used_bytes: number;
                 versioning: components["schemas"]["Versioning"];
+            }[];
+            next_page_token: string | null;
+            total?: number;
+        };
+        Page_Difference: {
+            items: {
+                directory: boolean;
+                from_path: string | null;
+                kind: string;
+                path: string;
+                size: number;
             }[];
             next_page_token: string | null;
             total?: number;
@@ -643,6 +676,38 @@ export interface components {
             upload: boolean;
             user: string;
         };
+        Snapshot: {
+            bytes: number;
+            created_millis: number;
+            exclusive_bytes: number;
+            files: number;
+            locked_until_millis: number | null;
+            name: string;
+            period: string | null;
+            user: string | null;
+        };
+        SnapshotList: {
+            held_bytes: number;
+            items: components["schemas"]["Snapshot"][];
+            next_page_token: string | null;
+            overdue: boolean;
+            restore: components["schemas"]["SnapshotRestore"] | null;
+            schedule: string;
+        };
+        SnapshotLock: {
+            locked_until_millis: number;
+        };
+        SnapshotRestore: {
+            deleted_files: number;
+            finished: boolean;
+            from: string;
+            lost_files: number;
+            restored_bytes: number;
+            restored_files: number;
+            to: string;
+            undo_snapshot: string;
+            waits_for: string | null;
+        };
         Sso: {
             provider?: string | null;
         };
@@ -775,6 +840,7 @@ export type Copied = components['schemas']['Copied'];
 export type CreatedKey = components['schemas']['CreatedKey'];
 export type CreatedShare = components['schemas']['CreatedShare'];
 export type Credentials = components['schemas']['Credentials'];
+export type Difference = components['schemas']['Difference'];
 export type Disk = components['schemas']['Disk'];
 export type Emptied = components['schemas']['Emptied'];
 export type Entry = components['schemas']['Entry'];
@@ -799,7 +865,9 @@ export type NewCopy = components['schemas']['NewCopy'];
 export type NewDirectory = components['schemas']['NewDirectory'];
 export type NewGroup = components['schemas']['NewGroup'];
 export type NewKey = components['schemas']['NewKey'];
+export type NewRestore = components['schemas']['NewRestore'];
 export type NewShare = components['schemas']['NewShare'];
+export type NewSnapshot = components['schemas']['NewSnapshot'];
 export type NewUser = components['schemas']['NewUser'];
 export type NodeChange = components['schemas']['NodeChange'];
 export type NodePlan = components['schemas']['NodePlan'];
@@ -807,6 +875,7 @@ export type Overlay = components['schemas']['Overlay'];
 export type PageAccessKey = components['schemas']['Page_AccessKey'];
 export type PageAuditRecord = components['schemas']['Page_AuditRecord'];
 export type PageBucket = components['schemas']['Page_Bucket'];
+export type PageDifference = components['schemas']['Page_Difference'];
 export type PageEntry = components['schemas']['Page_Entry'];
 export type PageGrant = components['schemas']['Page_Grant'];
 export type PageGroup = components['schemas']['Page_Group'];
@@ -835,6 +904,10 @@ export type Shard = components['schemas']['Shard'];
 export type ShardReplica = components['schemas']['ShardReplica'];
 export type ShardReplicaState = components['schemas']['ShardReplicaState'];
 export type Share = components['schemas']['Share'];
+export type Snapshot = components['schemas']['Snapshot'];
+export type SnapshotList = components['schemas']['SnapshotList'];
+export type SnapshotLock = components['schemas']['SnapshotLock'];
+export type SnapshotRestore = components['schemas']['SnapshotRestore'];
 export type Sso = components['schemas']['Sso'];
 export type Status = components['schemas']['Status'];
 export type StorageNode = components['schemas']['StorageNode'];
