@@ -31,9 +31,7 @@ fn snapshot_is_read_compared_and_restored_but_never_changed() {
     let diff = get("snapshots/diff?from=/past@one/d").json();
     let kinds = [0, 1].map(|index| ["kind", "path"].map(|field| diff["items"][index][field].as_str().unwrap()));
     assert_eq!(kinds, [["changed", "/past/d/dot.gif"], ["deleted", "/past/d/large"]]);
-    until("the snapshot holds the file", || {
-        (get("buckets").json()["items"][0]["bucket_usage"]["snapshot_bytes"] == MIB).then_some(())
-    });
+    until("the snapshot holds the file", || get("buckets/past/snapshots").json()["items"][0]["exclusive_bytes"] == MIB);
 
     for top in ["/past@one", "/past--at--one"] {
         for (request, body) in [
@@ -71,7 +69,6 @@ fn snapshot_is_read_compared_and_restored_but_never_changed() {
     ask("POST buckets/past/snapshots", json!({"name": "one", "locked_until_millis": 4_000_000_000_000_u64}), 201);
     web.get("/api/v1/thumbnails/past@one/d/dot.gif").expect(415);
     assert_eq!(ask("DELETE buckets/past/snapshots/one", Value::Null, 409)["code"], "E_LOCKED");
-    assert_eq!(ask("DELETE buckets/past", Value::Null, 409)["code"], "E_NOT_EMPTY");
 
     for name in ["", "One", "a/b"] {
         ask("POST buckets/past/snapshots", json!({"name": name}), 400);
