@@ -67,6 +67,8 @@ pub enum ReferenceKind {
     Trash,
     /// An unfinished multipart upload.
     Upload,
+    /// A file of a snapshot that was changed, moved or deleted since. The path names the newest such snapshot.
+    Snapshot,
 }
 
 /// A name that refers to stored content.
@@ -104,9 +106,10 @@ impl From<wire::Reference> for Reference {
     fn from(wire: wire::Reference) -> Self {
         let kind = match wire.kind() {
             wire::Kind::Current => ReferenceKind::Current,
-            wire::Kind::Earlier | wire::Kind::Snapshot => ReferenceKind::Earlier,
+            wire::Kind::Earlier => ReferenceKind::Earlier,
             wire::Kind::Trash => ReferenceKind::Trash,
             wire::Kind::Upload => ReferenceKind::Upload,
+            wire::Kind::Snapshot => ReferenceKind::Snapshot,
         };
         let cause = match wire.cause() {
             wire::Cause::Unspecified => None,
@@ -186,7 +189,8 @@ impl std::fmt::Debug for References {
 }
 
 impl Client {
-    /// Admin: lists every file, earlier version, trash item and multipart upload that refers to the selected content.
+    /// Admin: lists every file, earlier version, trash item, multipart upload and file of a snapshot that refers to the
+    /// selected content.
     pub fn references(&self, selection: Selection) -> References {
         let selection = Some(match selection {
             Selection::Unreadable => WireSelection::Unreadable(false),
@@ -201,8 +205,9 @@ impl Client {
         References { router: Arc::clone(&self.0), next, incomplete_because: Vec::new() }
     }
 
-    /// Admin: permanently deletes up to 100 versions whose content is lost, even if object lock protects them. Skips
-    /// those that are readable again or have moved, and returns the number of the others.
+    /// Admin: permanently deletes up to 100 versions whose content is lost, even if object lock protects them, and
+    /// removes them from all snapshots. Skips those that are readable again, have moved or are already removed, and
+    /// returns the number of the others.
     ///
     /// # Errors
     /// `Denied`, `Conflict` while a recovery is unconfirmed, or one of their clusters does not answer.

@@ -13,7 +13,7 @@ pub(super) struct Affected {
     /// Current files that have a name but no readable content.
     #[serde(rename = "affected")]
     pub(super) paths: Vec<String>,
-    /// The same for earlier versions, the trash and unfinished multipart uploads.
+    /// The same for earlier versions, the trash, unfinished multipart uploads and snapshots.
     #[serde(rename = "affected_others", skip_serializing_if = "Vec::is_empty")]
     pub(super) others: Vec<Reference>,
     /// Why more files may be affected.

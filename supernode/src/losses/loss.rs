@@ -10,6 +10,7 @@ use service::row::{self, sql};
 use crate::core::refusal::Refusal;
 use crate::machine::error::ApplyError;
 use crate::machine::levels;
+use crate::snapshots::lost;
 
 const EXAMINED_MAX: u32 = 10_000;
 
@@ -113,17 +114,23 @@ pub(super) fn page(tables: &Connection, after: VersionId, limit: u32) -> rusqlit
 }
 
 /// Like [`totals`], without the blobs whose files were all replaced or deleted, because someone has dealt with those.
-/// A file inside a deleted directory still counts, and so do all blobs beyond the first [`EXAMINED_MAX`].
+/// A file inside a deleted directory or a snapshot still counts, and so do all blobs beyond the first [`EXAMINED_MAX`].
 pub(super) fn open_totals(tables: &Connection) -> rusqlite::Result<(u64, u64)> {
-    let query = "SELECT l.size_bytes, l.cause < ?1
+    let query = "SELECT l.version_id, l.size_bytes, l.cause < ?1
                      AND (v.trash_id != 0 OR EXISTS (SELECT 1 FROM retained_versions WHERE version_id = l.version_id))
                      AND NOT EXISTS (SELECT 1 FROM extents e LEFT JOIN versions r ON r.version_id = e.version_id
                                      WHERE e.blob_id = l.version_id AND coalesce(r.trash_id, 0) = 0)
                  FROM losses l CROSS JOIN versions v USING (version_id) WHERE l.version_id > 0
                  ORDER BY l.version_id LIMIT ?2";
-    let examined: Vec<(u64, bool)> = row::all(tables, query, (sql(Cause::Offline), EXAMINED_MAX))?;
-    let deleted = examined.into_iter().filter(|(_, is_deleted)| *is_deleted);
-    Ok(deleted.fold(totals(tables)?, |(blobs, bytes), (size, _)| (blobs.saturating_sub(1), bytes.saturating_sub(size))))
+    let (mut blobs, mut bytes) = totals(tables)?;
+    for (blob, size, is_deleted) in
+        row::all::<(VersionId, u64, bool)>(tables, query, (sql(Cause::Offline), EXAMINED_MAX))?
+    {
+        if is_deleted && !lost::is_needed(tables, blob)? {
+            (blobs, bytes) = (blobs.saturating_sub(1), bytes.saturating_sub(size));
+        }
+    }
+    Ok((blobs, bytes))
 }
 
 /// The number and the bytes of the lost blobs.

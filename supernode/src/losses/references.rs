@@ -1,5 +1,5 @@
-//! Maps stored content to everything that refers to it: current files, earlier versions, the trash and unfinished
-//! multipart uploads, each with the blobs of its own or of its extents. Every report of files uses this mapping.
+//! Maps stored content to everything that refers to it: current files, earlier versions, the trash, unfinished
+//! multipart uploads and snapshots, each with the blobs of its own or of its extents. Every report uses this mapping.
 //!
 //! The tables have no index from a version to its file, because it would slow down every publication. A listing
 //! therefore walks all names, one bounded page at a time.
@@ -16,6 +16,7 @@ use crate::buckets::bucket;
 use crate::files::version;
 use crate::machine::{levels, schema};
 use crate::objects::{extents, history, multipart};
+use crate::snapshots::lost;
 use crate::trash::trash_item::{self, Content, Item};
 
 /// Rows that one page examines.
@@ -42,6 +43,7 @@ pub(super) struct Name {
 /// Returns the rows after `after`, and the position of the next page.
 pub(super) fn page(tables: &Connection, after: &Position) -> rusqlite::Result<(Vec<Holder>, Option<Position>)> {
     let (kind, range) = (after.kind(), (sql(after.number), PAGE_ROWS));
+    let has_snapshots = level_of_tables(tables)? >= levels::SNAPSHOTS;
     let by_number = |rows: Vec<(u64, Option<VersionId>)>| -> Vec<(u64, String, Option<VersionId>)> {
         rows.into_iter().map(|(number, id)| (number, String::new(), id)).collect()
     };
@@ -65,10 +67,14 @@ pub(super) fn page(tables: &Connection, after: &Position) -> rusqlite::Result<(V
             let rows: rusqlite::Result<_> = row::all(tables, query, range)?.into_iter().map(version).collect();
             (by_number(rows?), Some(Kind::Upload))
         }
-        Kind::Snapshot => (Vec::new(), None),
         Kind::Upload => {
             let query = "SELECT multipart_id, multipart_id FROM multiparts WHERE multipart_id > ?1 ORDER BY multipart_id LIMIT ?2";
-            (by_number(row::all(tables, query, range)?), None)
+            (by_number(row::all(tables, query, range)?), has_snapshots.then_some(Kind::Snapshot))
+        }
+        Kind::Snapshot => {
+            let query = "SELECT DISTINCT version_id, version_id FROM saved_entries WHERE version_id > ?1
+                         ORDER BY version_id LIMIT ?2";
+            (if has_snapshots { by_number(row::all(tables, query, range)?) } else { Vec::new() }, None)
         }
     };
     let (is_full, mut holders, mut count, mut last) = (rows.len() == PAGE_ROWS as usize, Vec::new(), 0, None);
@@ -77,7 +83,7 @@ pub(super) fn page(tables: &Connection, after: &Position) -> rusqlite::Result<(V
         if let Some(version) = version {
             let (blobs, directory_id) = (blobs_of(tables, version)?, if kind == Kind::Current { number } else { 0 });
             count += blobs.len();
-            let id = wire::Holder { version: version.get(), directory_id, name, ..Default::default() };
+            let id = wire::Holder { version: version.get(), directory_id, name, in_snapshot: kind == Kind::Snapshot };
             holders.push(Holder { id, position: position.clone(), blobs });
         }
         if count >= PAGE_BLOBS_MAX {
@@ -106,6 +112,9 @@ pub(super) fn name_of(tables: &Connection, holder: &wire::Holder, now: ClusterTi
         let upload = multipart::by_id(tables, holder.version)?;
         return upload.map_or(Ok(None), |upload| of_key(Kind::Upload, upload.bucket, &upload.key));
     };
+    if holder.in_snapshot {
+        return Ok(lost::path_of(tables, &row)?.map(|path| Name { kind: Kind::Snapshot, bucket: row.bucket, path }));
+    }
     if holder.directory_id != 0 {
         let directory = DirectoryId::new(holder.directory_id);
         if crate::files::tree::file(tables, directory, &holder.name)? != Some(id) {

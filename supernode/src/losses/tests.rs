@@ -2,6 +2,8 @@
 
 use common::ids::VersionId;
 use common::time::ClusterTime;
+use proto::buckets::v1::SnapshotLock;
+use proto::buckets::v1::change_snapshot_request::Action as SnapshotAction;
 use proto::loss::v1::{Cause, Holder, Kind};
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
@@ -132,6 +134,52 @@ fn loss_stops_counting_once_all_its_files_are_replaced_or_deleted() {
     assert_eq!(loss::open_totals(&group.tables).unwrap(), (1, 100));
     assert_eq!(group.delete("ada", "/ada/copy", false), "ok");
     assert_eq!((loss::open_totals(&group.tables).unwrap(), group.unreadable().len()), ((0, 0), 2));
+}
+
+#[test]
+fn lost_file_of_snapshots_counts_and_is_listed_once_until_it_is_written_off() {
+    let mut group = TestGroup::new();
+    group.put("ada", "/ada/dir/intact");
+    group.snapshot("before");
+    let blob = group.put("ada", "/ada/dir/sub/lost").get();
+    group.copy_file("/ada/dir/sub/lost", "/ada/copy").unwrap();
+    for name in ["first", "second", "deleted"] {
+        group.snapshot(name);
+    }
+    group.put("ada", "/ada/dir/sub/lost");
+    assert_eq!(group.delete("ada", "/ada/copy", false), "ok");
+    group.snapshot("after");
+    group.delete_snapshot("ada", "deleted").unwrap();
+    group.find(blob, Cause::Missing);
+    assert_eq!((loss::open_totals(&group.tables).unwrap(), group.unreadable().len()), ((1, 100), 4));
+    group.empty_trash_fully();
+    let expected = ["/ada@second/copy", "/ada@second/dir/sub/lost"];
+    assert_eq!(group.unreadable(), expected.map(|path| (Kind::Snapshot, path.to_owned())));
+    assert_eq!(loss::open_totals(&group.tables).unwrap(), (1, 100));
+
+    assert_eq!(group.write_off("root", group.holders()), Ok(2));
+    group.maintain_snapshots();
+    group.expire(10);
+    assert_eq!((group.unreadable(), loss::totals(&group.tables).unwrap()), (Vec::new(), (0, 0)));
+    let list = group.snapshots();
+    let totals = Vec::from_iter(list.snapshots.iter().map(|it| (it.files, it.bytes)));
+    assert_eq!((totals, list.held_bytes), (vec![(1, 100), (1, 100), (1, 100), (2, 200)], 0));
+    group.check_accounts();
+}
+
+#[test]
+fn write_off_of_a_current_file_removes_it_from_a_locked_snapshot() {
+    let mut group = TestGroup::new();
+    let blob = group.put("ada", "/ada/lost").get();
+    let lock = SnapshotLock { until_wall_millis: Some(group.now + 1_000_000) };
+    group.change_snapshot("ada", "locked", SnapshotAction::Create(lock)).unwrap();
+    group.find(blob, Cause::Retired);
+    assert_eq!(group.write_off("root", group.holders()), Ok(1));
+    group.expire(10);
+    assert!(!loss::exists(&group.tables).unwrap());
+    assert!(entry::stat(&group.tables, group.as_caller("ada"), &"/ada@locked/lost".parse().unwrap()).is_err());
+    assert_eq!(group.snapshots().snapshots[0].files, 0);
+    group.check_accounts();
 }
 
 #[test]

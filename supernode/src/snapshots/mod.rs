@@ -16,6 +16,7 @@ pub(crate) mod apply;
 pub(crate) mod background;
 mod compare;
 mod diff;
+pub(crate) mod lost;
 pub(crate) mod read;
 mod restore;
 mod schedule;

@@ -24,7 +24,7 @@ enum Verb {
     Plan,
     /// Shows the number of under-replicated chunks and the estimated repair time
     Status {
-        /// List the files that are lost or only on offline disks, with earlier versions and the trash (admin)
+        /// List the files that are lost or only on offline disks, also in the history, trash and snapshots (admin)
         #[arg(long)]
         files: bool,
     },

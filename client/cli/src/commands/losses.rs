@@ -23,12 +23,12 @@ const WRITE_OFF_BATCH_MAX: usize = 100;
 
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "\
-Deletes only versions that no cluster or tier can deliver, also from the history and the trash, and records each in the \
-audit log. A file with one lost chunk is deleted whole, so save its other parts first: `dbfs download --skip-damaged`.
+Deletes only versions that no cluster or tier can deliver, also from the history, the trash and snapshots (even locked \
+ones), and records each in the audit log. A file with one lost chunk is deleted whole, so save its other parts first: `dbfs download --skip-damaged`.
 
 Files on offline nodes are not lost until `dbfs heal start --force` or `dbfs node decommission --force` gives up on them.")]
 pub(super) struct WriteOffArgs {
-    /// Only this file, or the files below this directory
+    /// Only this file, or the files below this directory, also as snapshots have them
     #[arg(default_value = "/")]
     path: String,
     /// Print what would be deleted
@@ -43,6 +43,7 @@ pub fn describe(console: &Console, reference: &Reference) -> String {
         ReferenceKind::Current => path,
         ReferenceKind::Earlier => format!("{path}  (earlier version {version})"),
         ReferenceKind::Trash => format!("{path}  (version {version}, in the trash)"),
+        ReferenceKind::Snapshot => format!("{path}  (version {version}, in a snapshot)"),
         _ => format!("{path}  (unfinished multipart upload {version})"),
     }
 }
@@ -107,12 +108,16 @@ pub(super) async fn write_off(context: &Context, args: WriteOffArgs) -> Result<(
     let client = context.connection(remote.profile.as_deref()).await?.client;
     let top = remote.path.as_str().trim_end_matches('/');
     let is_below = |path: &str| path.strip_prefix(top).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
-    // Only the versions that the preview has counted are deleted.
-    let (chosen, mut preview) = (Spool::<Holder>::new(&SpoolStorage::from_context(context)), Preview::default());
+    let is_selected = |path: &str| is_below(path) || without_snapshot(path).is_some_and(|path| is_below(&path));
+    // Only the versions that the preview has counted are deleted. Those of snapshots go first, because the others would
+    // take them along, and they would then count as skipped.
+    let (storage, mut preview) = (SpoolStorage::from_context(context), Preview::default());
+    let (in_snapshots, others) = (Spool::<Holder>::new(&storage), Spool::<Holder>::new(&storage));
     let mut listing = client.references(Selection::Unreadable);
     while let Some(page) = listing.next_page().await? {
-        for reference in page.iter().filter(|reference| reference.lost && is_below(&reference.path)) {
+        for reference in page.iter().filter(|reference| reference.lost && is_selected(&reference.path)) {
             preview.add(console, reference, args.dry_run);
+            let chosen = if reference.holder.in_snapshot { &in_snapshots } else { &others };
             chosen.push(&reference.holder)?;
             if args.dry_run {
                 let planned = WithExtra { extra: json!({ "dry_run": true }), object: reference };
@@ -130,7 +135,7 @@ pub(super) async fn write_off(context: &Context, args: WriteOffArgs) -> Result<(
         if !args.dry_run {
             let remedy = "`dbfs download --skip-damaged` saves any readable parts first";
             context.confirm(format!("Permanently delete {} with lost content? {remedy}.", preview.summary())).await?;
-            written_off = delete(&client, &chosen).await?;
+            written_off = delete(&client, &in_snapshots).await? + delete(&client, &others).await?;
         }
     }
     let result = json!({
@@ -141,6 +146,12 @@ pub(super) async fn write_off(context: &Context, args: WriteOffArgs) -> Result<(
         0 => format!("wrote off {}", preview.summary()),
         skipped => format!("wrote off {}; {skipped} had changed or become readable", human::count(written_off, "file")),
     })
+}
+
+/// Turns `/BUCKET@NAME/PATH` into `/BUCKET/PATH`.
+fn without_snapshot(path: &str) -> Option<String> {
+    let (first, below) = path.strip_prefix('/')?.split_once('/')?;
+    Some(format!("/{}/{below}", proto::snapshots::split(first)?.0))
 }
 
 async fn delete(client: &Client, chosen: &Spool<Holder>) -> Result<u64, Failure> {

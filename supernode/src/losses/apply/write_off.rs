@@ -1,7 +1,7 @@
 //! Permanently deletes versions whose content is lost, and records each in the audit log.
 //!
-//! Invariant: this is the only command that overrides a compliance lock. It skips every version that is not recorded as
-//! lost, and is refused while a recovery may still bring content back.
+//! Invariant: this is the only command that overrides a compliance lock or changes a snapshot. It skips every version
+//! that is not recorded as lost, and is refused while a recovery may still bring content back.
 
 use std::time::Duration;
 
@@ -28,6 +28,7 @@ use crate::objects::core::attributes;
 use crate::objects::history::{self, SelectedVersion};
 use crate::objects::slot::{self, Slot};
 use crate::objects::{extents, multipart};
+use crate::snapshots::lost;
 use crate::trash::trash_item::{self, Origin};
 
 pub(crate) fn apply(at: ApplyContext<'_>, command: &log::WriteOff) -> Result<log::Worked, ApplyError> {
@@ -57,6 +58,8 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::WriteOff) -> Result<log
         let lock = version::by_id(tables, id)?.map(|row| row.attributes()).unwrap_or_default();
         let locked = if attributes::check_unlocked("", &lock, at.now, false).is_err() { " locked" } else { "" };
         if delete(at, (admin.id, wall_millis), holder, &name)? {
+            // This comes last, because the deletion of a current file saves its entry.
+            version::by_id(tables, id)?.map_or(Ok(()), |row| lost::remove(tables, &row))?;
             let detail = format!("version={id} cause={}{locked}", cause.name());
             let record = audit_record::event("heal.write-off", &name.path, "", &detail);
             let user = command.caller.unwrap_or_default();
@@ -105,7 +108,7 @@ fn delete(
             let origin = Origin { bucket: name.bucket, directory, name: &holder.name, path: "" };
             trash_item::put_version(tables, id, &origin, editor.trash)?;
         }
-        Kind::Snapshot => return Ok(false),
+        Kind::Snapshot => {}
         Kind::Upload => {
             let Some(upload) = multipart::by_id(tables, holder.version)? else { return Ok(false) };
             for part in extents::all(tables, id)? {
