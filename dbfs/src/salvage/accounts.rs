@@ -155,6 +155,12 @@ impl<'a> Accounts<'a> {
                 .console
                 .warn(&format!("bucket {name} had copies in several clusters; restore them with `{command}`"));
         }
+        if !self
+            .rows::<bool>("snapshots", "SELECT 1 FROM snapshots WHERE name IS NOT NULL ORDER BY snapshot_id")?
+            .is_empty()
+        {
+            self.report.console.warn("snapshots and their schedules are not carried over");
+        }
         if !self.rows::<bool>("shares", "SELECT 1 FROM shares ORDER BY key_id")?.is_empty() {
             self.report.console.warn("share links are not carried over; create new ones with `dbfs share`");
         }

@@ -18,6 +18,7 @@ pub(crate) mod pre_release;
 mod chunks;
 mod content;
 mod file;
+mod snapshots;
 mod tree;
 mod unnamed;
 
@@ -53,6 +54,8 @@ use tree::Tree;
 #[command(after_help = "\
 The data directories are not changed, and no file in the target is replaced. Files that cannot be verified are listed, \
 and the command then exits with status 9.
+
+Files that a snapshot has and its bucket lacks go to BUCKET@NAME/PATH, or to the trash of an installation.
 
 Examples:
   dbfs salvage /var/lib/dbfs /mnt/disk1 --to rescued   write rescued/BUCKET/PATH
@@ -123,6 +126,9 @@ fn salvage(sources: &Sources, target: &Target, report: &Report, with_trash: bool
                 directory.create()?;
             }
             copier.copy(&|path| Ok(path.clone()), |send| tree.walk_buckets(send))?;
+            let held = snapshots::files(&tree, None)?;
+            copier
+                .copy(&|path| Ok(path.clone()), |send| held.iter().try_for_each(|item| tree.walk_item(item, send)))?;
             let (items, history) = (tree.trash()?, tree.history()?);
             if !with_trash && !items.is_empty() {
                 report.console.note("the trash is not written; --trash includes it");

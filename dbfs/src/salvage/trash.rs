@@ -1,5 +1,5 @@
 //! Recreates the trash in a running installation: each item is uploaded to a staging directory, moved to its original
-//! path and deleted. Earlier versions from the history become items of the trash too.
+//! path and deleted. Earlier versions from the history and from snapshots become items of the trash too.
 //!
 //! Invariant (P6): salvage deletes only the item that it uploaded. The move fails if the path is taken, and the item is
 //! then deleted from the staging directory instead. That directory's metadata records the progress, so that a later run
@@ -15,6 +15,7 @@ use common::units::ByteCount;
 use super::copy::Copier;
 use super::installation::Installation;
 use super::report::Origin;
+use super::snapshots;
 use super::tree::{Item, Tree};
 
 /// Metadata keys of a staging directory. `UPLOADED` holds the [`identify`] value of the item once its upload is
@@ -34,7 +35,14 @@ pub(super) fn recreate(tree: &mut Tree<'_>, target: &Installation, copier: Copie
             "earlier versions go to the trash and expire there; to keep them, salvage to a directory with --trash";
         copier.report.console.warn(warning);
     }
-    for item in tree.trash()?.into_iter().chain(history) {
+    let items: Vec<Item> = tree.trash()?.into_iter().chain(history).collect();
+    let held = snapshots::files(tree, Some(&items))?;
+    if !held.is_empty() {
+        let warning =
+            "files that only snapshots have go to the trash and expire there; to keep them, salvage to a directory";
+        copier.report.console.warn(warning);
+    }
+    for item in items.into_iter().chain(held) {
         copier.report.check_interrupt()?;
         let kind = if item.origin == Origin::Trash { "" } else { "v" };
         let directory: RemotePath =

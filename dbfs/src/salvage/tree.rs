@@ -50,23 +50,23 @@ impl Entry {
 /// Receives the entries of a walk.
 pub(super) type Visit<'a> = &'a mut dyn FnMut(Entry) -> Result<(), Failure>;
 
-/// An item of the trash, or an earlier version from the history.
+/// An item of the trash, or an earlier version from the history or a snapshot.
 pub(super) struct Item {
     pub(super) origin: Origin,
     /// The id of the trash item, or of the earlier version.
     pub(super) id: u64,
     pub(super) path: RemotePath,
     /// The id of the version or the directory.
-    target: u64,
+    pub(super) target: u64,
     /// `None` for a directory.
     pub(super) size: Option<u64>,
     /// As in [`Entry`].
-    rest: Option<String>,
+    pub(super) rest: Option<String>,
 }
 
 impl Item {
     /// False for a directory marker.
-    fn has_content(&self) -> bool {
+    pub(super) fn has_content(&self) -> bool {
         (self.rest.as_deref(), self.size) != (Some(""), Some(0))
     }
 }
