@@ -70,6 +70,10 @@
         - {title: Age of the latest backup, unit: s, queries: {age: 'max(dbfs_backup_age_seconds{@namespace})'}}
         - {title: Lost content, unit: short, queries: {versions: 'sum(max by (namespace) (dbfs_lost_versions{@namespace}))', clusters being checked: 'sum(max by (namespace) (dbfs_loss_checks{@namespace}))'}}
         - {title: Failed backups, unit: ops, queries: {failures: 'sum(rate(dbfs_backup_failures_total{@namespace}[5m]))'}}
+    - row: Snapshots
+      panels:
+        - {title: Snapshots, unit: short, queries: {snapshots: 'sum(max by (namespace) (dbfs_snapshots{@namespace}))', overdue schedules: 'sum(max by (namespace) (dbfs_snapshot_schedules_overdue{@namespace}))', unfinished restores: 'sum(max by (namespace) (dbfs_snapshot_restores_unfinished{@namespace}))'}}
+        - {title: Held only by snapshots, unit: bytes, queries: {held: 'sum(max by (namespace) (dbfs_snapshot_held_bytes{@namespace}))'}}
     - row: Cluster load used for placement
       panels:
         - {title: CPU, unit: percentunit, queries: {'{{cluster}}': 'dbfs_cluster_cpu_ratio{@}'}}

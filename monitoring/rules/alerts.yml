@@ -169,6 +169,13 @@ groups:
         annotations:
           summary: "No metadata backup has succeeded for twice the interval"
           runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfsbackupoverdue"
+      - alert: DbfsSnapshotOverdue
+        expr: max by (namespace, cluster) (dbfs_snapshot_schedules_overdue) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A scheduled snapshot is overdue"
+          runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfssnapshotoverdue"
       - alert: DbfsContentLost
         expr: max by (namespace, cluster) (dbfs_lost_versions) > 0
         for: 5m

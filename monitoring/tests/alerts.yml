@@ -285,6 +285,18 @@ tests:
           - exp_labels: {cluster: 'supernodes', severity: 'warning'}
             exp_annotations: {summary: "No metadata backup has succeeded for twice the interval", runbook_url: docs/operate/alerts.md#dbfsbackupoverdue}
       - {eval_time: 80m, alertname: DbfsBackupOverdue}
+  - name: DbfsSnapshotOverdue
+    interval: 1m
+    input_series:
+      - {series: 'dbfs_snapshot_schedules_overdue{cluster="supernodes", node="s1"}', values: '0x3 2x20 0x10'}
+    alert_rule_test:
+      - {eval_time: 6m, alertname: DbfsSnapshotOverdue}
+      - eval_time: 20m
+        alertname: DbfsSnapshotOverdue
+        exp_alerts:
+          - exp_labels: {cluster: 'supernodes', severity: 'warning'}
+            exp_annotations: {summary: "A scheduled snapshot is overdue", runbook_url: docs/operate/alerts.md#dbfssnapshotoverdue}
+      - {eval_time: 30m, alertname: DbfsSnapshotOverdue}
   - name: DbfsContentLost
     interval: 1m
     input_series:

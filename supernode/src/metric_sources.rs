@@ -82,6 +82,12 @@ fn set_census_metrics(metrics: &CensusMetrics, census: &UsageStats) {
         metrics.access_keys.set([], access.access_keys as f64);
         metrics.audit_bytes.set([], access.audit_bytes as f64);
     }
+    if let Some(status) = &census.snapshots {
+        metrics.snapshots.set([], status.snapshots as f64);
+        metrics.snapshot_bytes.set([], status.held_bytes as f64);
+        metrics.schedules_overdue.set([], status.overdue_buckets.len() as f64);
+        metrics.restores.set([], status.restoring_buckets.len() as f64);
+    }
     for user in &census.largest {
         metrics.used.set([&user.name], user.used_bytes as f64);
         if let Some(quota) = user.quota_bytes {

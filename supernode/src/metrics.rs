@@ -100,6 +100,14 @@ server::metrics! {
         access_keys: ReadGauge = "dbfs_access_keys",
         /// Size of the audit log.
         audit_bytes: ReadGauge = "dbfs_audit_bytes",
+        /// Snapshots of all buckets.
+        snapshots: ReadGauge = "dbfs_snapshots",
+        /// Logical bytes that only snapshots hold.
+        snapshot_bytes: ReadGauge = "dbfs_snapshot_held_bytes",
+        /// Buckets whose schedule should have taken a snapshot ten minutes ago.
+        schedules_overdue: ReadGauge = "dbfs_snapshot_schedules_overdue",
+        /// Unfinished restores from snapshots.
+        restores: ReadGauge = "dbfs_snapshot_restores_unfinished",
         /// Users who have used more than 90 % of their quota.
         near_quota: ReadGauge = "dbfs_users_near_quota",
         /// Bytes stored by a user. Only the 20 largest users are shown.

@@ -25,6 +25,7 @@ impl Report {
             "access": self.access,
             "backup": self.backup,
             "losses": self.losses,
+            "snapshots": self.snapshots,
             "replication": self.replication,
             "gateways": self.gateways,
             "stores": self.stores,

@@ -40,6 +40,8 @@ pub struct Report {
     pub losses: Option<LossStatus>,
     /// `None` if the caller is not an administrator, or until all supernodes support replication.
     pub replication: Option<ReplicationStatus>,
+    /// `None` if the caller is not an administrator, or until all supernodes support snapshots.
+    pub snapshots: Option<SnapshotStatus>,
     /// The registered gateways, in order of name. Empty while the supernodes have no leader.
     pub gateways: Vec<GatewayStatus>,
     /// The key-value stores, in order of name. Empty if the caller is not an administrator.
@@ -66,6 +68,27 @@ pub struct Safety {
     pub blocked_disk_drains: BTreeMap<(NodeId, String), String>,
 }
 
+/// The snapshots of all buckets.
+#[derive(Clone, PartialEq, Eq, Debug, serde::Serialize)]
+#[non_exhaustive]
+pub struct SnapshotStatus {
+    /// The number of snapshots.
+    pub count: u64,
+    /// The size of the versions that only snapshots hold.
+    pub held_bytes: u64,
+    /// The buckets whose schedule should have taken a snapshot ten minutes ago.
+    pub overdue_buckets: Vec<String>,
+    /// The buckets with an unfinished restore.
+    pub restoring_buckets: Vec<String>,
+}
+
+impl From<wire::SnapshotStatus> for SnapshotStatus {
+    fn from(wire: wire::SnapshotStatus) -> Self {
+        let wire::SnapshotStatus { snapshots, held_bytes, overdue_buckets, restoring_buckets } = wire;
+        Self { count: snapshots, held_bytes, overdue_buckets, restoring_buckets }
+    }
+}
+
 impl Report {
     /// The details of the cluster `name`.
     pub fn safety_of(&self, name: &str) -> Safety {
@@ -80,6 +103,7 @@ impl From<Installation> for Report {
             safety: BTreeMap::new(),
             backup: None,
             losses: None,
+            snapshots: None,
             group_conflicts: Vec::new(),
             retired_clusters: Vec::new(),
             access: None,
@@ -101,6 +125,7 @@ impl TryFrom<wire::StatusReply> for Report {
         let replication = wire.replication.take().map(ReplicationStatus::from);
         let backup = wire.backup.take().map(BackupStatus::from);
         let losses = wire.losses.take().map(LossStatus::from);
+        let snapshots = wire.snapshots.take().map(SnapshotStatus::from);
         let gateways = wire.gateways.drain(..).map(GatewayStatus::from).collect();
         let safety = wire.clusters.iter().map(|cluster| (cluster.name.clone(), Safety::from(cluster))).collect();
         let stranded = wire.stranded_stores.iter().filter_map(|store| Some((&store.cluster, store.status.as_ref()?)));
@@ -118,6 +143,7 @@ impl TryFrom<wire::StatusReply> for Report {
             safety,
             backup,
             losses,
+            snapshots,
             group_conflicts,
             retired_clusters,
             access,

@@ -18,7 +18,7 @@ use client::access::AccessStatus;
 use client::health::Health;
 use client::names::{
     ClusterState, DiskInfo, GatewayState, GatewayStatus, GroupState, Installation, Member, NodeInfo, NodeState,
-    Replication, Report,
+    Replication, Report, SnapshotStatus,
 };
 
 /// Shows health, leaders, nodes, space and missing copies.
@@ -184,6 +184,7 @@ fn lines(console: &Console, report: &Report, expiring: &[String]) -> Vec<String>
         lines.extend([String::new(), access_line(console, access)]);
     }
     lines.extend(report.backup.iter().map(|backup| backup_line(console, backup)));
+    lines.extend(report.snapshots.as_ref().and_then(|status| snapshot_line(console, status)));
     lines
 }
 
@@ -239,6 +240,19 @@ fn backup_line(console: &Console, backup: &client::backup::BackupStatus) -> Stri
         parts.push(console.paint_out(Colour::Yellow, &text));
     }
     format!("{}  {}", console.paint_out(Colour::Bold, "backup"), parts.join("; "))
+}
+
+fn snapshot_line(console: &Console, status: &SnapshotStatus) -> Option<String> {
+    let (count, held) = (human::count(status.count, "snapshot"), ByteCount::new(status.held_bytes));
+    let mut parts = vec![format!("{count}; {held} only in snapshots")];
+    if !status.restoring_buckets.is_empty() {
+        parts.push(format!("restoring {}", status.restoring_buckets.join(", ")));
+    }
+    if !status.overdue_buckets.is_empty() {
+        parts.push(console.paint_out(Colour::Yellow, &format!("overdue in {}", status.overdue_buckets.join(", "))));
+    }
+    let line = format!("{}  {}", console.paint_out(Colour::Bold, "snapshots"), parts.join("; "));
+    (status.count > 0 || parts.len() > 1).then_some(line)
 }
 
 fn access_line(console: &Console, access: &AccessStatus) -> String {

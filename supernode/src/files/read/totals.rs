@@ -2,6 +2,7 @@
 
 use common::path::RemotePath;
 use consensus::level_of_tables;
+use proto::names::v1::SnapshotStatus;
 use proto::rights::Rights;
 use rusqlite::Connection;
 use service::row;
@@ -56,6 +57,7 @@ pub(crate) struct UsageStats {
     /// The users who store most.
     pub(crate) largest: Vec<User>,
     pub(crate) access: Option<AccessTotals>,
+    pub(crate) snapshots: Option<SnapshotStatus>,
 }
 
 #[derive(Clone, Copy, Debug)]

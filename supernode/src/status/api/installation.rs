@@ -46,6 +46,8 @@ struct StatusRows {
     replication: Option<Overview>,
     /// Empty unless the caller is an administrator.
     tiers: tier_status::Rows,
+    /// Only for administrators.
+    snapshots: Option<wire::SnapshotStatus>,
 }
 
 pub(crate) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::StatusReply, RpcError> {
@@ -60,7 +62,8 @@ pub(crate) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::S
         return Err(error);
     }
     let turn = call.acquire_scan_permit().await?;
-    let facts = context.scan_local(move |tables| read_status_rows(tables, session)).await?;
+    let wall_millis = context.clock.wall().as_millis();
+    let facts = context.scan_local(move |tables| read_status_rows(tables, session, wall_millis)).await?;
     drop(turn);
     let mut reports = context.reports.all(context.policy());
     let clusters = facts
@@ -83,6 +86,7 @@ pub(crate) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::S
         backup: if facts.uploads_open.is_some() { context.backup_status().await? } else { None },
         stranded_stores: if facts.uploads_open.is_some() { stranded::all(context).await? } else { Vec::new() },
         losses: if facts.uploads_open.is_some() { crate::losses::status::read(context).await? } else { None },
+        snapshots: facts.snapshots,
         names: Some(group_status(context)),
         clusters,
         files: facts.total.files,
@@ -102,7 +106,6 @@ pub(crate) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::S
                 wire::AccessStatus { buckets, groups, grants, access_keys, audit_bytes, audit_bytes_max }
             },
         ),
-        ..Default::default()
     })
 }
 
@@ -136,7 +139,7 @@ async fn resolve_moved_version_ids(
     Ok(clusters)
 }
 
-fn read_status_rows(tables: &Connection, session: LoginSession) -> Result<StatusRows, ApplyError> {
+fn read_status_rows(tables: &Connection, session: LoginSession, wall_millis: u64) -> Result<StatusRows, ApplyError> {
     let (user, caller) = session.user(tables)?;
     let clusters = cluster::all(tables)?;
     if check(caller, Action::Administer("see the usage of other users")).is_ok() {
@@ -148,6 +151,7 @@ fn read_status_rows(tables: &Connection, session: LoginSession) -> Result<Status
             access: access_totals(tables)?,
             replication: Overview::read(tables)?,
             tiers: tier_status::Rows::read(tables)?,
+            snapshots: crate::snapshots::read::status(tables, wall_millis)?,
         });
     }
     let (mut total, mut buckets_with_one_copy) = (Total::default(), 0);
@@ -167,6 +171,7 @@ fn read_status_rows(tables: &Connection, session: LoginSession) -> Result<Status
         access: None,
         replication: None,
         tiers: tier_status::Rows::default(),
+        snapshots: None,
     })
 }
 

@@ -16,6 +16,9 @@ pub(crate) async fn count(context: Arc<Context>, epoch: Epoch) -> Result<Step, R
     let now = context.now();
     (census.mounts, census.leases) =
         context.scan_local(move |tables| Ok(registration::count_live(tables, now)?)).await?;
+    let wall_millis = context.clock.wall().as_millis();
+    census.snapshots =
+        context.scan_local(move |tables| Ok(crate::snapshots::read::status(tables, wall_millis)?)).await?;
     *context.census.lock() = Some(census);
     Ok(Step::Idle)
 }
