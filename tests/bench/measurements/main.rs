@@ -31,6 +31,7 @@ mod s3;
 mod scale;
 mod servers;
 mod side_by_side;
+mod snapshots;
 mod stalls;
 
 // Fixtures of the real-process tests. They need the client or the RPC types, which `dbfs-tests` does not depend on.
@@ -113,6 +114,8 @@ enum Scenario {
     Idle,
     /// Compares request rates with 10,000 grants and with one
     ManyGrants,
+    /// Times snapshots, diffs and restores, and compares request rates with 100 snapshots and with none
+    Snapshots,
     /// Measures the restart time and memory of a node with a million chunks
     MillionChunks,
     /// Measures the opening time and memory of a chunk store with a million records
@@ -144,6 +147,7 @@ impl Scenario {
             Self::FloodLatency(options) => latency::latency_during_floods(run, &options),
             Self::Idle => run.repeat(servers::idle_cost),
             Self::ManyGrants => grants::compare_many_grants_with_one(run),
+            Self::Snapshots => snapshots::measure_snapshots(run),
             Self::MillionChunks => run.repeat(scale::measure_million_chunks),
             Self::MillionRecords => run.repeat(records::measure_open_with_million_records),
             Self::TenMillionNames => run.repeat(scale::measure_ten_million_names),

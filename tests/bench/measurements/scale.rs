@@ -64,30 +64,37 @@ INSERT INTO files SELECT 999, format('Scan %d.pdf', n), 1000000 + n * 7919 % NAM
 COMMIT;
 ";
 
+/// Starts an installation with the files of [`GENERATE`], and waits for its search index.
+pub(crate) async fn start_with_names(names: &str) -> Installation {
+    let (mut installation, clock) = (Installation::start(SHAPE), Clock::real());
+    let name = &installation.processes[0].name.clone();
+    let has_index = |it: &Installation| (it.metric(name, "dbfs_search_index_ready") > 0.0).then_some(());
+    until("the index", || has_index(&installation));
+    let (client, first) = (connect(&installation).await, "/admin/zebra".parse().unwrap());
+    store(&client, &first, 1).await;
+    client.stat(&first).await.unwrap();
+    let files = walkdir::WalkDir::new(installation.data().join(name)).into_iter().flatten();
+    let is_state = |name: &str| name.starts_with("state-") && name.ends_with(".db");
+    let state = files.into_iter().find(|file| file.file_name().to_str().is_some_and(is_state)).unwrap().into_path();
+    restart(&mut installation, name, || {
+        consensus::derived::open_writer(&state, &common::encryption::Cipher::NONE)
+            .unwrap()
+            .execute_batch(&GENERATE.replace("NAMES", names))
+            .unwrap();
+    });
+    let begun = clock.now();
+    within(Duration::from_secs(600), "the index", || has_index(&installation));
+    let sizes = [state.with_file_name("search.db"), state].map(|file| file.metadata().unwrap().len() >> 20);
+    println!("index built in {:.1?}; MiB of index and tables: {sizes:?}", clock.now().since(begun));
+    installation
+}
+
 #[tokio::main(flavor = "multi_thread", worker_threads = 1)]
 pub(crate) async fn measure_ten_million_names() {
     for names in ["1000000", "10000000"] {
         println!("{names} names");
-        let (mut installation, clock) = (Installation::start(SHAPE), Clock::real());
+        let mut installation = start_with_names(names).await;
         let name = &installation.processes[0].name.clone();
-        let has_index = |it: &Installation| (it.metric(name, "dbfs_search_index_ready") > 0.0).then_some(());
-        until("the index", || has_index(&installation));
-        let (client, first) = (connect(&installation).await, "/admin/zebra".parse().unwrap());
-        store(&client, &first, 1).await;
-        client.stat(&first).await.unwrap();
-        let files = walkdir::WalkDir::new(installation.data().join(name)).into_iter().flatten();
-        let is_state = |name: &str| name.starts_with("state-") && name.ends_with(".db");
-        let state = files.into_iter().find(|file| file.file_name().to_str().is_some_and(is_state)).unwrap().into_path();
-        restart(&mut installation, name, || {
-            consensus::derived::open_writer(&state, &common::encryption::Cipher::NONE)
-                .unwrap()
-                .execute_batch(&GENERATE.replace("NAMES", names))
-                .unwrap();
-        });
-        let begun = clock.now();
-        within(Duration::from_secs(600), "the index", || has_index(&installation));
-        let sizes = [state.with_file_name("search.db"), state].map(|file| file.metadata().unwrap().len() >> 20);
-        println!("index built in {:.1?}; MiB of index and tables: {sizes:?}", clock.now().since(begun));
         measure_reads(&connect(&installation).await).await;
         measure_browsing(&connect(&installation).await).await;
         print_memory(&mut installation, name);
