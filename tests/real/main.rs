@@ -60,6 +60,7 @@ mod shared_cache;
 mod sharing;
 mod signals;
 mod snapshot_commands;
+mod snapshots;
 mod start_up;
 mod supernodes;
 mod sync;

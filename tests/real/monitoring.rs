@@ -108,6 +108,7 @@ fn prometheus_scrapes_all_metrics_and_faults_fire_alerts() {
         }
         missing.is_empty().then_some(())
     });
+    until("the snapshot to be counted", || !prometheus.query("dbfs_snapshots == 1").is_empty());
 
     check_variables(&prometheus);
     skip_unavailable(
@@ -211,6 +212,7 @@ fn run_typical_commands(installation: &Installation, source: &str) {
     }
     installation.run(["upload", source, "/bob/f"]).ok();
     installation.run(["list", "/admin"]).ok();
+    installation.run(["snapshot", "create", "bob"]).ok();
     installation.run(["kv", "create", "cache", "--shards", "1", "--quota", "1MiB"]).ok();
     installation.run(["kv", "put", "cache", "greeting", "hello"]).ok();
     Web::new(&installation.gateway_url(0)).get("/").expect(200);

@@ -16,6 +16,7 @@ use crate::restart::move_to_own_ports;
 use crate::settings::DROP_SOON;
 use crate::sharing::actor::Actor;
 use crate::sharing::upgraded::{check_private_access, check_sharing};
+use crate::snapshots::leave_to_snapshots;
 use crate::tier::fixture as tier_fixture;
 
 /// The fixtures need full redundancy, because only then are small files stored inline and later moved to a cluster.
@@ -53,6 +54,10 @@ const PROTECTED_LINK_FILE: &str = "protected-link.txt";
 pub(crate) const UPDATED_DIGEST_FILE: &str = "updated.b3";
 /// A file whose first chunk was written for an earlier version.
 pub(crate) const UPDATED: &str = "/far/updated";
+/// A file in the fixtures from feature level 18 on. It holds the digest of [`HELD`].
+pub(crate) const HELD_DIGEST_FILE: &str = "held.b3";
+/// A chunked file that only a locked snapshot has. Its bucket has a schedule.
+pub(crate) const HELD: &str = "/frozen@locked/dir/held";
 /// Settings that prevent eviction from a fixture's read cache because of age or low disk space.
 const KEEP_CACHE: [(&str, &str); 2] =
     [("DBFS__CHUNKSERVER__CACHE__UNUSED_MAX", "36500d"), ("DBFS__CHUNKSERVER__CACHE__FREE_PERCENT_MIN", "0")];
@@ -190,6 +195,10 @@ fn write_the_data_of_this_release() {
         caller.run(["grant", "add", UPDATED, "--user", "ann", "--rights", "write"]).ok();
         std::fs::write(data.join(PROTECTED_LINK_FILE), link.out).unwrap();
     }
+    // Earlier releases have no snapshots.
+    if caller.run(["snapshot", "--help"]).code == 0 {
+        write_snapshots(&installation, &caller);
+    }
     let place = data.to_str().unwrap();
     installation.run(["down", "--data", place]).ok();
     until("all processes to exit", || installation.processes.iter().all(|process| !process.is_running()).then_some(()));
@@ -229,6 +238,29 @@ fn check_updated(installation: &Installation) {
         let copy = installation.scratch().join("copy");
         installation.run(["download", UPDATED, copy.to_str().unwrap()]).ok();
         assert_eq!(digest_of(&copy), digest);
+    }
+}
+
+fn write_snapshots(installation: &Installation, caller: &Caller) {
+    let source = installation.scratch().join("source");
+    std::fs::write(installation.data().join(HELD_DIGEST_FILE), write_generated(&source, 70_000, 3)).unwrap();
+    caller.run(["bucket", "create", "frozen"]).ok();
+    caller.run(["upload", source.to_str().unwrap(), "/frozen/dir/held"]).ok();
+    caller.run(["snapshot", "create", "frozen", "locked", "--lock-until", "36000d"]).ok();
+    leave_to_snapshots(installation, "/frozen/dir", 70_000);
+    caller.run(["bucket", "set", "frozen", "--snapshots", "monthly=2"]).ok();
+    until("a scheduled snapshot", || installation.status().is_some_and(|status| status["snapshots"]["count"] == 2));
+}
+
+fn check_snapshots(installation: &Installation) {
+    let Ok(digest) = std::fs::read_to_string(installation.data().join(HELD_DIGEST_FILE)) else { return };
+    assert!(installation.run(["snapshot", "delete", "--yes", "frozen", "locked"]).err.contains("E_LOCKED"));
+    assert!(installation.run(["bucket", "list", "--json"]).ok().out.contains("monthly=2"));
+    installation.run(["snapshot", "restore", "--yes", "/frozen@locked"]).ok();
+    let copy = installation.scratch().join("copy");
+    for path in [HELD, "/frozen/dir/held"] {
+        installation.run(["download", path, copy.to_str().unwrap()]).ok();
+        assert_eq!(digest_of(&copy), digest, "{path}");
     }
 }
 
@@ -359,6 +391,7 @@ fn read_fixture(archive: &Path) {
     tier_fixture::check(&installation);
     history_fixture::check(&installation);
     check_updated(&installation);
+    check_snapshots(&installation);
     if !MINIMAL.iter().any(|name| archive.ends_with(name)) {
         for number in 0..SMALL_FILES {
             check(&format!("/admin/small/{number}"), SMALL_BYTES, number);

@@ -6,6 +6,7 @@ use dbfs_tests::{Ran, Shape};
 use serde_json::json;
 
 use super::*;
+use crate::snapshots::leave_to_snapshots;
 
 const SMALLEST: Shape = Shape { supernodes: 1, clusters: 1, nodes: 1 };
 
@@ -110,6 +111,10 @@ fn confirmation_recovers_the_files_that_were_written_after_the_backup() {
     assert_eq!(report(&installation)["affected"], json!([]));
 
     // The supernodes lose the names.
+    installation.run(["bucket", "create", "frozen", "--clusters", "2"]).ok();
+    installation.run(["upload", installation.scratch().join("updated").to_str().unwrap(), "/frozen/held"]).ok();
+    installation.run(["snapshot", "create", "frozen", "old"]).ok();
+    leave_to_snapshots(&installation, "/frozen/held", LARGE);
     installation.run(["bucket", "set", "admin", "--clusters", "2"]).ok();
     installation.run(["replication", "status", "--wait"]).ok();
     create(&installation);
@@ -131,6 +136,7 @@ fn confirmation_recovers_the_files_that_were_written_after_the_backup() {
     installation.run(["replication", "status", "--wait"]).ok();
     kill(&mut installation, "alpha");
     ["large", "last", "replaced", "updated"].iter().for_each(|name| assert_intact(&installation, name));
+    assert_intact_at(&installation, "/frozen@old/held", "updated");
 }
 
 #[test]

@@ -5,6 +5,7 @@ use super::{LENGTHS, Sites, destroy_cluster, kill_cluster, other_cluster, wait_f
 use crate::fail_points::RECLAIM_SOON;
 use crate::repair::damage;
 use crate::settings::{CHUNK, SCRUB_SOON};
+use crate::snapshots::leave_to_snapshots;
 
 #[test]
 #[ignore = "soak"]
@@ -66,11 +67,18 @@ fn space_is_freed_in_a_cluster_that_was_offline() {
 }
 
 #[test]
-fn drain_moves_files_and_trash_to_the_other_cluster() {
+fn drain_moves_files_trash_and_snapshots_to_the_other_cluster() {
     let mut sites = Sites::start(2, 1, &[]);
     let drained = sites.upload_each_length();
     let trashed = format!("/admin/{}", LENGTHS[3]);
     sites.run(&format!("delete --yes {trashed}")).ok();
+    let (held, digest) = ("/admin@old/held", sites.generate(LENGTHS[1]));
+    let (home, source) = (sites.installation.process(&format!("{drained}-1")).control.clone(), sites.source());
+    sites.run(&format!("--endpoints {home} upload {} /admin/held", source.display())).ok();
+    sites.files.insert(held.to_owned(), digest);
+    sites.run("snapshot create admin old").ok();
+    leave_to_snapshots(&sites.installation, "/admin/held", LENGTHS[1]);
+    assert_eq!(sites.clusters_of(held), [drained.as_str()]);
     sites.run("replication limit 8MiB").ok();
     assert!(matches!(sites.run(&format!("cluster retire {drained} --yes")), Ran { code: 6, .. }));
     sites.run(&format!("cluster drain {drained} --wait")).ok();

@@ -1,10 +1,10 @@
-//! Tests salvage of copied files, multipart uploads, aliases and earlier versions.
+//! Tests salvage of copied files, multipart uploads, aliases, earlier versions and snapshots.
 
 use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
 use client::upload::{Source, UploadOptions};
-use dbfs_tests::{Installation, Shape};
+use dbfs_tests::{Installation, Shape, write_generated};
 use proto::objects::{path_of_key, v1 as objects};
 use serde_json::Value;
 
@@ -12,6 +12,8 @@ use super::stopped::{Files, StoppedInstallation, files_in};
 use crate::clients::connect;
 use crate::history_fixture::{self, BUCKET, IDS_FILE};
 use crate::settings::SMALL_SEGMENTS;
+use crate::sharing::actor::Actor;
+use crate::snapshots::leave_to_snapshots;
 
 const SHAPE: Shape = Shape { supernodes: 1, clusters: 1, nodes: 2 };
 
@@ -140,6 +142,43 @@ fn keys_attributes_and_bucket_rules_are_salvaged() {
         assert!(!ran.err.contains("bucket keys"), "{}", ran.err);
         assert_eq!(describe_objects(&target), expected);
     }
+}
+
+#[test]
+fn files_that_only_snapshots_have_are_salvaged_once() {
+    let mut source = Installation::start_with(SHAPE, SMALL_SEGMENTS);
+    let admin = Actor::admin(&source);
+    let write = |path: &str, seed| {
+        let digest = write_generated(&source.scratch().join("source"), 20_000, seed);
+        admin.ok(&format!("upload source /admin/{path}"));
+        digest
+    };
+    let mut expected = Files::from([
+        ("admin@first/dir/changed".to_owned(), write("dir/changed", 1)),
+        ("admin/dir/renamed".to_owned(), write("dir/moved", 2)),
+        ("admin@second/purged/sub/file".to_owned(), write("purged/sub/file", 3)),
+        ("admin@second/trashed/file".to_owned(), write("trashed/file", 4)),
+    ]);
+    admin.ok("snapshot create admin first");
+    expected.insert("admin@second/dir/changed".to_owned(), write("dir/changed", 5));
+    admin.ok("snapshot create admin second");
+    expected.insert("admin/dir/changed".to_owned(), write("dir/changed", 6));
+    admin.ok("move /admin/dir/moved /admin/dir/renamed");
+    admin.ok("delete -r --yes /admin/trashed");
+    leave_to_snapshots(&source, "/admin/purged", 20_000);
+    source.kill_all();
+    let copy = StoppedInstallation::copy_of(&source.data());
+    drop(source);
+    assert_eq!(copy.salvage(0).0, expected);
+
+    let target = Installation::start_with(SHAPE, SMALL_SEGMENTS);
+    for _ in 0..2 {
+        let ran = target.run(["salvage", copy.path("data").to_str().unwrap(), "--to", "/"]).ok();
+        assert!(ran.err.contains("only snapshots have go to the trash"), "{}", ran.err);
+    }
+    let mut trashed = Actor::admin(&target).column("path", "trash list /admin");
+    trashed.sort_unstable();
+    assert_eq!(trashed, ["/admin/dir/changed", "/admin/dir/changed", "/admin/purged/sub/file", "/admin/trashed"]);
 }
 
 /// If any table is damaged, salvage searches for versions that have no name. That search must skip the parts of

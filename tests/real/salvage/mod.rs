@@ -12,8 +12,8 @@ use dbfs_tests::{Installation, Shape, until, write_generated};
 use crate::history_fixture;
 use crate::tier::fixture::{MOVED, OBJECTS};
 use crate::upgrade::{
-    CACHED, CACHED_BYTES, LENGTHS, MINIMAL, SMALL_BYTES, SMALL_FILES, UPDATED, UPDATED_DIGEST_FILE, level_fixtures,
-    released_fixtures,
+    CACHED, CACHED_BYTES, HELD, HELD_DIGEST_FILE, LENGTHS, MINIMAL, SMALL_BYTES, SMALL_FILES, UPDATED,
+    UPDATED_DIGEST_FILE, level_fixtures, released_fixtures,
 };
 use stopped::{Files, StoppedInstallation, expected_file, files_in, pre_release_files};
 
@@ -46,6 +46,8 @@ fn salvage_fixtures(archives: &[PathBuf]) {
         }
         let updated = std::fs::read_to_string(stopped.path("data").join(UPDATED_DIGEST_FILE));
         expected.extend(updated.map(|digest| (UPDATED[1..].to_owned(), digest)));
+        let held = std::fs::read_to_string(stopped.path("data").join(HELD_DIGEST_FILE));
+        expected.extend(held.map(|digest| (HELD[1..].to_owned(), digest)));
         // Salvage reads only disks, so a file that was moved to a tier is reported as not salvaged.
         let has_tier = stopped.path("data").join(OBJECTS).exists();
         if has_tier {

@@ -4,25 +4,32 @@ use dbfs_tests::{Shape, until};
 
 use super::{CHUNK, LENGTH, ONE_NODE, RECLAIM_SOON, THREE_NODES, TierFixture, WITH_CACHE};
 use crate::replication::{kill_cluster, wait_for_copies};
+use crate::snapshots::leave_to_snapshots;
 
 const FILE: &str = "/admin/file";
+const HELD: &str = "/admin@old/file";
 
 #[test]
 fn files_are_mirrored_then_moved_then_recalled() {
     let Some(mut tiered) = TierFixture::start(THREE_NODES, &[RECLAIM_SOON, WITH_CACHE]) else { return };
-    tiered.upload(FILE, LENGTH);
+    tiered.upload("/admin/file", LENGTH);
     tiered.upload("/admin/empty", 0);
+    // Only a snapshot holds the first file.
+    tiered.run("snapshot create admin old").ok();
+    leave_to_snapshots(&tiered.installation, "/admin/file", LENGTH);
+    let content = tiered.files.remove("/admin/file").unwrap();
+    tiered.files.insert(HELD.to_owned(), content);
     for mode in ["mirror", "move --tier-after 30d"] {
         let status = tiered.set_mode(mode);
         assert!(status["objects"] == 3 && status["moved_bytes"] == 0, "{mode}: {status}");
-        assert!(tiered.has_replicas(FILE, 2), "{mode}");
+        assert!(tiered.has_replicas(HELD, 2), "{mode}");
     }
 
     assert_eq!(tiered.set_mode("move --tier-after 0s")["moved_bytes"], LENGTH);
     tiered.wait_until_dropped();
     tiered.installation.wait_until_healthy();
     let (start, end) = (CHUNK as usize - 5, CHUNK as usize + 70_000);
-    assert!(tiered.download(&format!("--range {start}-{end} {FILE}")).unwrap() == tiered.files[FILE][start..=end]);
+    assert!(tiered.download(&format!("--range {start}-{end} {HELD}")).unwrap() == tiered.files[HELD][start..=end]);
     assert!(tiered.metric_sum("dbfs_tier_read_bytes_total") < CHUNK, "a short range fetches only its blocks");
     until("a read that the cache serves completely", || {
         let before = tiered.metric_sum("dbfs_tier_read_bytes_total");
@@ -36,7 +43,7 @@ fn files_are_mirrored_then_moved_then_recalled() {
     tiered.run_with_timeout("tier remove cold --yes").ok();
     assert_eq!(tiered.objects.list("chunks"), []);
     tiered.server.kill();
-    assert!(tiered.has_replicas(FILE, 2) && tiered.has_replicas("/admin/uncached", 2));
+    assert!(tiered.has_replicas(HELD, 2) && tiered.has_replicas("/admin/uncached", 2));
     tiered.assert_readable();
 }
 

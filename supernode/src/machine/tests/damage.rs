@@ -34,7 +34,9 @@ use crate::trash::{purge, reschedule, trash_item};
 use crate::uploads::{lost, moves, progress, session};
 
 /// Columns that identify rows. Changing their value makes a query find a different row or none, rather than fail.
-const NAMES_OF_ROWS: [&str; 25] = [
+const NAMES_OF_ROWS: [&str; 27] = [
+    "snapshot_id",
+    "child_id",
     "mount_id",
     "blob_id",
     "multipart_id",
@@ -122,6 +124,7 @@ fn populated_group() -> TestGroup {
     let upload = bench.open_command("ada", "/ada/lost");
     bench.open_in_memory(upload);
     bench.run(Command::CloseUploads(log::CloseUploads {})).unwrap();
+    crate::snapshots::tests::tables::fill(&mut bench);
     fill_object_tables(&mut bench);
     crate::mounts::tests::fill_tables(&mut bench);
     crate::losses::tests::fill_tables(&mut bench);
@@ -229,6 +232,7 @@ fn read_everything(tables: &Connection) -> Result<(), ApplyError> {
     read_gateway_tables(tables)?;
     read_object_tables(tables)?;
     crate::mounts::tests::read_tables(tables)?;
+    crate::snapshots::tests::tables::read(tables)?;
     key::all(tables)?;
     kv_store::all(tables)?;
     tier_table::all(tables)?;
@@ -307,7 +311,8 @@ fn assert_damage_fails_read(bench: &TestGroup, table: &str, column: &str, value:
     // Damages only one row, so that unique columns stay unique.
     let order = if table == "uploads" || table == "users" { "DESC" } else { "ASC" };
     let statement = format!(
-        "UPDATE {table} SET {column} = {value} WHERE {column} IN (SELECT {column} FROM {table} ORDER BY {column} {order} LIMIT 1)"
+        "UPDATE {table} SET {column} = {value}
+         WHERE {column} IN (SELECT {column} FROM {table} WHERE {column} NOT NULL ORDER BY {column} {order} LIMIT 1)"
     );
     bench.tables.execute(&statement, []).unwrap();
     let outcome = read_everything(&bench.tables);
@@ -343,6 +348,9 @@ fn damaged_rows_fail_their_readers() {
             ("path_locks", "is_deep"),
             ("path_locks", "is_shared"),
             ("tier_owners", "tier_id"),
+            ("held_versions", "after_id"),
+            ("held_versions", "last_id"),
+            ("held_versions", "size_bytes"),
         ]
         .contains(&(&table, &column));
         // Times before 1970 are valid.
@@ -383,6 +391,8 @@ fn numbers_too_large_for_the_tables_do_not_stop_the_member() {
             quota_bytes: Some(largest),
             ..log::CreateUser::default()
         }),
+        Command::MaintainSnapshots(log::MaintainSnapshots { bucket_id: largest, ..Default::default() }),
+        Command::ChangeSnapshot(log::ChangeSnapshot { caller: Some(ada), wall_millis: largest, ..Default::default() }),
         Command::ReleasesRecorded(log::ReleasesRecorded { cluster_id: ALPHA.to_vec().into(), sequence: largest }),
     ];
     for command in commands {

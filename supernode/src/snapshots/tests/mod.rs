@@ -2,6 +2,7 @@
 
 mod model;
 mod rules;
+pub(crate) mod tables;
 
 use common::time::ClusterTime;
 use proto::buckets::v1 as wire;

@@ -3,12 +3,14 @@
 
 mod site;
 
-use dbfs_tests::{Shape, until};
+use dbfs_tests::{Installation, Shape, until};
 
 use super::backups::{create, destroy, destroy_and_restore, restore};
-use super::{CHUNKED, kill, members, replicas, report};
+use super::{CHUNKED, kill, members, put, replicas, report};
 use crate::gateway::web::Web;
 use crate::settings::{DEAD_SOON, DROP_SOON, SCRUB_SOON, SMALL_SEGMENTS};
+use crate::sharing::actor::Actor;
+use crate::snapshots::leave_to_snapshots;
 use site::{Names, Site, Stored, names};
 
 const TWO_CLUSTERS: Shape = Shape { supernodes: 3, clusters: 2, nodes: 1 };
@@ -137,6 +139,32 @@ fn retirement_names_its_losses_first_and_keeps_tiered_files_unless_told_otherwis
     site.assert_lost(&lost);
     site.assert_keys(true);
     site.write_off(&lost);
+}
+
+#[test]
+fn lost_files_of_a_snapshot_are_named_and_written_off_by_their_plain_path() {
+    let mut installation = Installation::start(Shape { supernodes: 1, ..TWO_CLUSTERS });
+    let admin = Actor::admin(&installation);
+    until("beta to be drained", || installation.try_run(["cluster", "drain", "beta", "--wait"]));
+    until("beta to refuse files", || {
+        installation.status().is_some_and(|it| it["clusters"][1]["accepts_files"] == false)
+    });
+    for name in ["held", "trashed", "unchanged"] {
+        put(&installation, name, CHUNKED);
+    }
+    admin.ok("cluster drain beta --cancel");
+    admin.ok("snapshot create admin old");
+    admin.ok("delete --yes /admin/trashed");
+    leave_to_snapshots(&installation, "/admin/held", CHUNKED);
+    kill(&mut installation, "alpha");
+    let planned = until("the preview", || installation.try_run(["cluster", "retire", "alpha", "-n"]));
+    assert!(planned.out.contains("/admin@old/held"), "{planned:?}");
+    until("the retirement", || installation.try_run(["cluster", "retire", "alpha", "--yes"]));
+    let lost = ["/admin/unchanged", "/admin/trashed", "/admin@old/held", "/admin@old/trashed"];
+    until("the report", || admin.column("path", "heal status --files") == lost);
+    assert_eq!(admin.rows("heal write-off --yes /admin")[0]["written_off"], lost.len());
+    assert_eq!(admin.ok("list /admin@old"), "");
+    until("the loss to end", || installation.status().is_some_and(|it| it["losses"]["versions"] == 0));
 }
 
 #[test]

@@ -1,0 +1,32 @@
+//! Fills and reads the tables of snapshots, for the tests of damaged rows.
+
+use proto::names_log::v1 as log;
+use proto::names_log::v1::command::Body as Command;
+use rusqlite::Connection;
+use service::row;
+
+use crate::buckets::bucket;
+use crate::machine::fixture::TestGroup;
+use crate::snapshots::saved::Saved;
+use crate::snapshots::{held, restore, snapshot};
+
+pub(crate) fn fill(group: &mut TestGroup) {
+    for name in ["held", "moved", "same"] {
+        group.put("ada", &format!("/ada/old/{name}"));
+    }
+    group.snapshot("monday");
+    assert_eq!(group.rename("ada", "/ada/old/moved", "/ada/old/renamed", false), "ok");
+    let (caller, path) = (Some(group.caller("ada")), "/ada/old/held".to_owned());
+    group.run(Command::Delete(log::Delete { caller, path, trash_keep_millis: 0, ..log::Delete::default() })).unwrap();
+    group.expire(10);
+    group.begin_restore("monday", "old/same", "").unwrap();
+}
+
+pub(crate) fn read(tables: &Connection) -> rusqlite::Result<()> {
+    for one in bucket::all(tables, 100)? {
+        held::bytes(tables, one.id)?;
+        held::exclusive_bytes(tables, one.id, &snapshot::of_bucket(tables, one.id)?)?;
+        restore::latest(tables, one.id)?;
+    }
+    row::all::<Saved>(tables, "SELECT * FROM saved_entries", []).map(drop)
+}
