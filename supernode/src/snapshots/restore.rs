@@ -23,6 +23,7 @@ use super::view::{Named, View};
 use crate::access::core::permission::Caller;
 use crate::access::{rules, user};
 use crate::buckets::bucket::Bucket;
+use crate::buckets::restrictions;
 use crate::core::refusal::Refusal;
 use crate::files::apply::editor::Editor;
 use crate::files::apply::rename::exists;
@@ -106,6 +107,9 @@ pub(super) fn begin(
         PathLookup::Nothing { missing, .. } => {
             let totals = totals_of(at.tables, View::of(source), content)?;
             totals.check_fits_at(&to)?;
+            if content.version().is_some() {
+                restrictions::of(at.tables, bucket.id)?.check(&to, totals.bytes)?;
+            }
             let owner = user::by_id(at.tables, bucket.owner)?.ok_or_else(|| Refusal::no_path(&to))?;
             permit.quota(at.tables, &owner, 0)?.admit(totals.bytes)?;
             check_more_entries(at, owner.entries, missing.len() + totals.files as usize)?;
