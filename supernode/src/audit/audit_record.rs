@@ -7,7 +7,8 @@ use common::ids::UserId;
 use common::lifecycle::Session;
 use consensus::level_of_tables;
 use proto::audit::v1::{Record, Source};
-use proto::buckets::v1::BucketConfig;
+use proto::buckets::v1::change_snapshot_request::Action as SnapshotAction;
+use proto::buckets::v1::{BucketConfig, ChangeSnapshotRequest, SnapshotLock};
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
 use proto::names_log::v1::change_replication::Change as ReplicationChange;
@@ -25,9 +26,9 @@ use crate::buckets::compat::config as compat;
 use crate::machine::context::ApplyContext;
 use crate::machine::error::ApplyError;
 use crate::machine::levels;
+use crate::mounts;
 use crate::trash::trash_item;
 use crate::uploads::session::UploadSession;
-use crate::{mounts, snapshots};
 
 /// Builds the record of `command` before it is applied. Returns `None` if the command is not audited.
 pub(crate) fn describe(
@@ -58,9 +59,7 @@ pub(crate) fn describe(
         Command::PutFile(log::PutFile { upload: Some(it), content, .. }) => {
             (it.caller, upload_event(&it.path, content.len() as u64))
         }
-        Command::ChangeSnapshot(it) => {
-            (it.caller, it.request.as_ref().map(snapshots::apply::audit_record).unwrap_or_default())
-        }
+        Command::ChangeSnapshot(it) => (it.caller, it.request.as_ref().map(describe_snapshot).unwrap_or_default()),
         Command::MakeDirectory(it) => (it.caller, event("mkdir", &it.path, "", "")),
         Command::Rename(it) => (it.caller, event("move", &it.from, &it.to, "")),
         Command::Delete(it) => {
@@ -171,6 +170,20 @@ pub(crate) fn store(at: ApplyContext<'_>, record: Record, error: Option<&ApplyEr
         None => audit_log::append(at.tables, record),
         Some(error) if error.is_denial() => audit_log::append(at.tables, Record { denied: true, ..record }),
         Some(_) => Ok(()),
+    }
+}
+
+fn describe_snapshot(request: &ChangeSnapshotRequest) -> Record {
+    let path = format!("/{}@{}", request.bucket, request.name);
+    let until =
+        |lock: &SnapshotLock| lock.until_wall_millis.map(|until| format!("locked_until={until}")).unwrap_or_default();
+    match &request.action {
+        Some(SnapshotAction::Create(lock)) => event("snapshot.create", path.trim_end_matches('@'), "", &until(lock)),
+        Some(SnapshotAction::Lock(lock)) => event("snapshot.lock", &path, "", &until(lock)),
+        Some(SnapshotAction::Restore(it)) => {
+            event("snapshot.restore", format!("{path}/{}", it.path).trim_end_matches('/'), &it.to, "")
+        }
+        Some(SnapshotAction::Delete(_)) | None => event("snapshot.delete", &path, "", ""),
     }
 }
 

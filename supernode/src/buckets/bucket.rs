@@ -8,8 +8,7 @@ use service::row::{self, FromRow, next, sql};
 
 use crate::access::user::{self, UsageDelta};
 use crate::machine::levels;
-use crate::snapshots::snapshot;
-use crate::snapshots::view::View;
+use crate::snapshots::snapshot::{self, View};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Bucket {

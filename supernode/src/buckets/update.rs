@@ -27,7 +27,7 @@ use crate::machine::error::ApplyError;
 use crate::machine::fields::check_more_entries;
 use crate::replication::core::next_step::ClusterPolicy;
 use crate::replication::{condition, policy, scan};
-use crate::snapshots::view::View;
+use crate::snapshots::snapshot::View;
 use crate::stores::kv_store;
 use crate::tiers::tier_table::{self, Policy};
 use proto::objects::v1::SnapshotSchedule;

@@ -1,4 +1,4 @@
-//! Breaks the usage of buckets down into files, earlier versions, parts, snapshots and trash. Needs level `TRASH_RULES`.
+//! Splits the usage of buckets into files, earlier versions, parts, snapshots and trash. Needs level `TRASH_RULES`.
 //!
 //! Invariant: every byte that counts against a quota is in exactly one of the five. The trash is therefore computed as
 //! the remainder, and includes expired items that are not yet released.
@@ -32,7 +32,8 @@ pub(crate) fn of_owner(tables: &Connection, owner: UserId) -> rusqlite::Result<U
 }
 
 /// Whether a write may purge the trash of a bucket with `settings`. If the trash is off, it holds only expired items.
-/// Nothing is released while a recovery awaits confirmation (P6). With snapshots, a purge may free no space. Works at every feature level.
+/// Nothing is released while a recovery awaits confirmation (P6). With snapshots, a purge may free no space.
+/// Works at every feature level.
 pub(crate) fn may_purge(tables: &Connection, bucket: BucketId, settings: &BucketSettings) -> rusqlite::Result<bool> {
     Ok((settings.purges_trash || settings.trash_millis == Some(0))
         && !is_reclaim_paused(tables)?

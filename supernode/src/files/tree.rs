@@ -16,7 +16,8 @@ use super::subtree_totals::{self, SubtreeTotals};
 use crate::access::user::{self, UsageDelta};
 use crate::buckets::bucket::{self, Bucket};
 use crate::machine::counter;
-use crate::snapshots::saved;
+use crate::snapshots::save;
+use crate::snapshots::snapshot::View;
 use crate::uploads::core::publication::Target;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -85,14 +86,12 @@ pub(crate) fn lookup(connection: &Connection, bucket: &Bucket, path: &RemotePath
 
 /// The directory `name` in `parent`.
 pub(crate) fn child(connection: &Connection, parent: DirectoryId, name: &str) -> rusqlite::Result<Option<DirectoryId>> {
-    let query = "SELECT directory_id FROM directories WHERE parent_id = ?1 AND name = ?2";
-    row::first(connection, query, (sql(parent), name))
+    View::LIVE.child(connection, parent, name)
 }
 
 /// The current version of the file `name` in `directory`.
 pub(crate) fn file(connection: &Connection, directory: DirectoryId, name: &str) -> rusqlite::Result<Option<VersionId>> {
-    let query = "SELECT version_id FROM files WHERE directory_id = ?1 AND name = ?2";
-    row::first(connection, query, (sql(directory), name))
+    View::LIVE.file(connection, directory, name)
 }
 
 pub(crate) fn is_empty(connection: &Connection, directory: DirectoryId) -> rusqlite::Result<bool> {
@@ -147,7 +146,7 @@ pub(crate) fn insert(
     wall_millis: u64,
     inside: SubtreeTotals,
 ) -> rusqlite::Result<()> {
-    saved::name(connection, parent, name)?;
+    save::name(connection, parent, name)?;
     row::execute(
         connection,
         "INSERT INTO directories (directory_id, bucket_id, parent_id, name, created_wall_millis, metadata,
@@ -166,7 +165,7 @@ pub(crate) fn set_metadata(
     directory: DirectoryId,
     metadata: log::MetadataList,
 ) -> rusqlite::Result<()> {
-    saved::directory(connection, directory)?;
+    save::directory(connection, directory)?;
     let (bucket, before) = bucket_and_weight(connection, directory)?;
     let weight = amount(entry_weight(metadata.encoded_len() as u64))?;
     adjust_entry_count(connection, bucket, weight - amount(before)?)?;
@@ -180,7 +179,7 @@ pub(crate) fn is_explicit(connection: &Connection, directory: DirectoryId) -> ru
 }
 
 pub(crate) fn make_explicit(connection: &Connection, directory: DirectoryId) -> rusqlite::Result<()> {
-    saved::directory(connection, directory)?;
+    save::directory(connection, directory)?;
     let statement = "UPDATE directories SET metadata = ?2 WHERE directory_id = ?1 AND metadata = x''";
     let metadata = log::MetadataList { explicit: true, ..log::MetadataList::default() };
     row::execute(connection, statement, (sql(directory), sql(Encoded(metadata))))
@@ -197,11 +196,6 @@ pub(crate) fn parent_of(connection: &Connection, directory: DirectoryId) -> rusq
     row::one(connection, "SELECT parent_id FROM directories WHERE directory_id = ?1", [sql(directory)])
 }
 
-/// The parent and the name of a directory, if it has a row.
-pub(crate) fn place_of(connection: &Connection, id: DirectoryId) -> rusqlite::Result<Option<(DirectoryId, String)>> {
-    row::first(connection, "SELECT parent_id, name FROM directories WHERE directory_id = ?1", [sql(id)])
-}
-
 /// Moves a directory with everything in it: changes one row, and the totals of the directories above.
 pub(crate) fn move_directory(
     connection: &Connection,
@@ -209,7 +203,7 @@ pub(crate) fn move_directory(
     parent: DirectoryId,
     name: &str,
 ) -> rusqlite::Result<()> {
-    saved::before_move(connection, directory, Some((parent, name)))?;
+    save::before_move(connection, directory, Some((parent, name)))?;
     let inside = subtree_totals::of(connection, directory)?;
     subtree_totals::subtract(connection, parent_of(connection, directory)?, inside)?;
     row::execute(
@@ -221,7 +215,7 @@ pub(crate) fn move_directory(
 }
 
 pub(crate) fn remove(connection: &Connection, directory: DirectoryId) -> rusqlite::Result<()> {
-    saved::before_move(connection, directory, None)?;
+    save::before_move(connection, directory, None)?;
     let statement = "DELETE FROM directories WHERE directory_id = ?1 RETURNING bucket_id, length(metadata)";
     let (bucket, metadata_bytes) = row::one(connection, statement, [sql(directory)])?;
     adjust_entry_count(connection, bucket, -amount(entry_weight(metadata_bytes))?)
@@ -234,7 +228,7 @@ pub(crate) fn link(
     name: &str,
     version: VersionId,
 ) -> rusqlite::Result<()> {
-    saved::before_link(connection, directory, name, version)?;
+    save::before_link(connection, directory, name, version)?;
     row::execute(
         connection,
         "INSERT INTO files (directory_id, name, version_id) VALUES (?1, ?2, ?3)",
@@ -245,7 +239,7 @@ pub(crate) fn link(
 
 /// Removes the file `name` from `directory`. Its version must still have a row.
 pub(crate) fn unlink(connection: &Connection, directory: DirectoryId, name: &str) -> rusqlite::Result<()> {
-    saved::before_unlink(connection, directory, name)?;
+    save::before_unlink(connection, directory, name)?;
     let version = row::one(
         connection,
         "DELETE FROM files WHERE directory_id = ?1 AND name = ?2 RETURNING version_id",

@@ -13,11 +13,12 @@ use rusqlite::Connection;
 use service::row::{self, sql};
 
 use crate::buckets::bucket;
+use crate::files::core::node::Content;
 use crate::files::version;
 use crate::machine::{levels, schema};
 use crate::objects::{extents, history, multipart};
 use crate::snapshots::lost;
-use crate::trash::trash_item::{self, Content, Item};
+use crate::trash::trash_item::{self, Item};
 
 /// Rows that one page examines.
 const PAGE_ROWS: u32 = 2000;

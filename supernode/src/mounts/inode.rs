@@ -19,8 +19,8 @@ use service::row::{self, Encoded, NUMBER_MAX, sql};
 use crate::files::version::{self, Version};
 use crate::machine::context::ApplyContext;
 use crate::machine::{counter, levels};
-use crate::snapshots::saved;
-use crate::snapshots::view::View;
+use crate::snapshots::save;
+use crate::snapshots::snapshot::View;
 
 /// A directory's time goes backwards only if it is this far ahead of a change. The clocks of writers differ.
 const SKEW_NANOS_MAX: i64 = 60_000_000_000;
@@ -44,14 +44,20 @@ pub(super) fn of_file_in(view: View, id: VersionId, wall_millis: u64, stored: Op
 }
 
 /// Like [`of_directory`], for a directory in `view`.
-pub(super) fn of_directory_in(tables: &Connection, view: View, id: DirectoryId) -> rusqlite::Result<Inode> {
+pub(crate) fn of_directory_in(tables: &Connection, view: View, id: DirectoryId) -> rusqlite::Result<Inode> {
     if view.is_live() {
         return of_directory(tables, id);
     }
-    Ok(Inode {
-        number: in_snapshot(view, derive(id.get()) + 1),
-        ..view.directory(tables, id)?.inode.unwrap_or_default()
-    })
+    let saved = view.directory(tables, id)?;
+    let times =
+        saved.inode.unwrap_or_else(|| initial_times(saved.created_wall_millis, &saved.metadata.unwrap_or_default()));
+    Ok(Inode { number: in_snapshot(view, derive(id.get()) + 1), ..times })
+}
+
+/// The times of a directory that has no stored inode.
+fn initial_times(created_wall_millis: u64, metadata: &log::MetadataList) -> Inode {
+    let changed_nanos = nanos(created_wall_millis);
+    Inode { changed_nanos, modified_nanos: time_in(&metadata.entries).unwrap_or(changed_nanos), ..Inode::default() }
 }
 
 /// Splits a number into the slot of its snapshot, which is 0 for the live tree, and the rest.
@@ -130,12 +136,11 @@ pub(crate) fn of_directory(tables: &Connection, id: DirectoryId) -> rusqlite::Re
     let query = "SELECT created_wall_millis, metadata FROM directories WHERE directory_id = ?1";
     let (created, metadata): (u64, Encoded<log::MetadataList>) =
         row::first(tables, query, [sql(id)])?.unwrap_or_default();
-    let modified_nanos = time_in(&metadata.0.entries).unwrap_or(nanos(created));
-    Ok(Inode { number: derived, changed_nanos: nanos(created), modified_nanos, lineage: 0 })
+    Ok(Inode { number: derived, ..initial_times(created, &metadata.0) })
 }
 
 pub(super) fn store_directory(tables: &Connection, id: DirectoryId, inode: Inode) -> rusqlite::Result<()> {
-    saved::directory(tables, id)?;
+    save::directory(tables, id)?;
     let statement = "INSERT INTO directory_inodes (directory_id, number, modified_nanos, changed_nanos)
                      VALUES (?1, ?2, ?3, ?4) ON CONFLICT (directory_id) DO UPDATE SET number = excluded.number,
                      modified_nanos = excluded.modified_nanos, changed_nanos = excluded.changed_nanos";

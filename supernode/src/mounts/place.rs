@@ -18,8 +18,7 @@ use crate::access::rules::{self, Permit};
 use crate::core::refusal::Refusal;
 use crate::machine::error::ApplyError;
 use crate::machine::fields::parse_path;
-use crate::snapshots::snapshot;
-use crate::snapshots::view::View;
+use crate::snapshots::snapshot::{self, View};
 
 /// The current path of a directory; `None` if it is deleted or in the trash.
 pub(super) fn path_of(tables: &Connection, id: DirectoryId) -> rusqlite::Result<Option<RemotePath>> {

@@ -23,7 +23,7 @@ use service::row::{self, sql};
 use crate::buckets::bucket::Bucket;
 use crate::files::tree::{self, PathLookup};
 use crate::machine::levels;
-use crate::snapshots::view::View;
+use crate::snapshots::snapshot::View;
 use crate::uploads::core::publication::Target;
 
 #[derive(Clone, Debug)]
@@ -177,13 +177,7 @@ pub(crate) fn move_file(
 
 /// The name of the marker of `directory`, if it has one and the feature level hides markers.
 pub(crate) fn marker_name(tables: &Connection, directory: DirectoryId) -> rusqlite::Result<Option<String>> {
-    if level_of_tables(tables)? < levels::STABLE_KEYS {
-        return Ok(None);
-    }
-    let query =
-        "SELECT name FROM aliases CROSS JOIN files USING (directory_id, name) CROSS JOIN versions USING (version_id)
-                 WHERE directory_id = ?1 AND rest = '' AND size_bytes = 0";
-    row::first(tables, query, [sql(directory)])
+    View::LIVE.marker_name(tables, directory)
 }
 
 /// Gives a file its real name back, after the directory `name` was removed from `parent`.
@@ -232,7 +226,7 @@ pub(crate) fn key_of_alias(
     directory: DirectoryId,
     name: &str,
 ) -> rusqlite::Result<Option<String>> {
-    row::first(tables, "SELECT rest FROM aliases WHERE directory_id = ?1 AND name = ?2", (sql(directory), name))
+    View::LIVE.key_of_alias(tables, directory, name)
 }
 
 /// Returns `rest` if that is a valid and unused name in `directory`, and otherwise an unused alias.

@@ -14,7 +14,8 @@ use rusqlite::Connection;
 use service::row::{self, FromRow, sql};
 
 use super::query::Query;
-use crate::files::read::walk::{Bound, Budget, Start};
+use crate::files::core::bound::Bound;
+use crate::files::read::walk::{Budget, Start};
 use crate::machine::schema::ROOT;
 use crate::objects::slot;
 

@@ -14,7 +14,7 @@ use proto::snapshots::{SNAPSHOTS_MAX, check_name};
 
 use super::read::{authorize, describe, find, schedule_of};
 use super::snapshot::{self, SLOT_MAX, Snapshot};
-use super::{restore, saved, schedule};
+use super::{held, restore, schedule};
 use crate::audit::audit_log;
 use crate::audit::audit_record::event;
 use crate::buckets::bucket::{self, Bucket};
@@ -67,22 +67,6 @@ pub(crate) fn change(
     reply.snapshot =
         Some(if permit.sees_entry { described } else { wire::Snapshot { files: 0, bytes: 0, ..described } });
     Ok(reply)
-}
-
-/// The audit record of a request.
-pub(crate) fn audit_record(request: &wire::ChangeSnapshotRequest) -> Record {
-    let path = format!("/{}@{}", request.bucket, request.name);
-    let until = |lock: &wire::SnapshotLock| {
-        lock.until_wall_millis.map(|until| format!("locked_until={until}")).unwrap_or_default()
-    };
-    match &request.action {
-        Some(Action::Create(lock)) => event("snapshot.create", path.trim_end_matches('@'), "", &until(lock)),
-        Some(Action::Lock(lock)) => event("snapshot.lock", &path, "", &until(lock)),
-        Some(Action::Restore(it)) => {
-            event("snapshot.restore", format!("{path}/{}", it.path).trim_end_matches('/'), &it.to, "")
-        }
-        Some(Action::Delete(_)) | None => event("snapshot.delete", &path, "", ""),
-    }
 }
 
 fn check_new_name(at: ApplyContext<'_>, bucket: &Bucket, name: String) -> Result<String, ApplyError> {
@@ -164,7 +148,7 @@ pub(crate) fn maintain(at: ApplyContext<'_>, command: &log::MaintainSnapshots) -
         }
     }
     if let Some(deleted) = snapshot::first_deleted(at.tables, id)? {
-        saved::hand_over(at.tables, id, deleted, ROWS_PER_STEP)?;
+        held::hand_over(at.tables, id, deleted, ROWS_PER_STEP)?;
         worked.more |= snapshot::first_deleted(at.tables, id)?.is_some();
     }
     Ok(worked)

@@ -6,15 +6,18 @@
 use std::collections::BTreeSet;
 
 use common::ids::{BucketId, DirectoryId, VersionId};
+use common::path::RemotePath;
 use proto::objects::v1::Attributes;
 use rusqlite::Connection;
 use service::row::{self, sql};
 
-use super::snapshot;
-use super::view::{Named, View};
+use super::snapshot::{self, View};
+use super::view::Named;
 use crate::buckets::bucket::Bucket;
+use crate::core::refusal::Refusal;
+use crate::files::core::node::Content;
 use crate::files::version::Version;
-use crate::trash::trash_item::Content;
+use crate::machine::fields::parse_path;
 
 /// Names that are read at once from one directory.
 const NAMES_PER_FETCH: usize = if cfg!(test) { 3 } else { 128 };
@@ -62,6 +65,11 @@ pub(super) struct Comparison<'a> {
     pub(super) new: View,
     /// The snapshots whose saved entries lie between the two states.
     between: Vec<u64>,
+}
+
+/// The absolute form of `below`, which is relative to `bucket` and may be empty.
+pub(super) fn path_in(bucket: &Bucket, below: &str) -> Result<RemotePath, Refusal> {
+    parse_path(&if below.is_empty() { format!("/{}", bucket.name) } else { format!("/{}/{below}", bucket.name) })
 }
 
 /// The entry at `path`, which is relative to the bucket.
@@ -143,8 +151,8 @@ impl<'a> Comparison<'a> {
         Ok(names.into_iter().take(NAMES_PER_FETCH).collect())
     }
 
-    /// Whether no reader can tell two files apart, except by their version ids and locks. A restored file is equal to its
-    /// original.
+    /// Whether no reader can tell two files apart, except by their version ids and locks. A restored file is equal to
+    /// its original.
     pub(super) fn is_same_file(&self, old: VersionId, new: VersionId) -> rusqlite::Result<bool> {
         let describe = |row: Version| {
             let Attributes { headers, tags, .. } = row.attributes();

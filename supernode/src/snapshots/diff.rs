@@ -8,15 +8,16 @@ use proto::buckets::v1::{DiffSnapshotsReply, DiffSnapshotsRequest, Difference};
 use proto::rights::Rights;
 use rusqlite::Connection;
 
-use super::compare::{Comparison, Directories, Pair, Visitor, entry_at};
-use super::read::{authorize, find, path_in};
-use super::view::{Named, View};
+use super::compare::{Comparison, Directories, Pair, Visitor, entry_at, path_in};
+use super::read::{authorize, find};
+use super::snapshot::View;
+use super::view::Named;
 use crate::access::core::permission::Caller;
 use crate::core::page;
 use crate::core::refusal::Refusal;
+use crate::files::core::node::Content;
 use crate::files::version;
 use crate::machine::error::ApplyError;
-use crate::trash::trash_item::Content;
 
 /// The names that one page examines.
 const NAMES_PER_PAGE: u32 = if cfg!(test) { 5 } else { 1000 };

@@ -1,16 +1,16 @@
 //! The versions that only snapshots hold.
 //!
 //! Invariant (P6): a version is not released while a saved entry refers to it. It keeps its row, so replication, drains
-//! and tiers treat it like any other version, and it counts against quotas. If a copy shares its content, it is retained
-//! for that copy instead (`objects/extents.rs`), so that a restored file does not count twice.
+//! and tiers treat it like any other version, and it counts against quotas. If a copy shares its content, it is
+//! retained for that copy instead (`objects/extents.rs`), so that a restored file does not count twice.
 
 use common::ids::{BucketId, VersionId};
 use consensus::level_of_tables;
 use rusqlite::Connection;
-use service::row::{self, sql};
+use service::row::{self, TableRow, sql};
 
-use super::saved;
-use super::snapshot::Snapshot;
+use super::saved::{self, Saved};
+use super::snapshot::{self, Snapshot};
 use crate::files::version::{self, Version};
 use crate::machine::levels;
 use crate::trash::trash_item;
@@ -61,4 +61,25 @@ pub(super) fn exclusive_bytes(
         }
     }
     Ok(totals)
+}
+
+/// Hands up to `limit` rows of the deleted snapshot `id` to the previous snapshot, or drops those that it does not
+/// need. Removes the snapshot after its last row.
+pub(super) fn hand_over(tables: &Connection, bucket: BucketId, id: u64, limit: u32) -> rusqlite::Result<()> {
+    let heir = snapshot::newest(tables, bucket, id)?.map_or(0, |snapshot| snapshot.id);
+    let query = "SELECT * FROM saved_entries WHERE snapshot_id = ?1 ORDER BY directory_id, name LIMIT ?2";
+    let rows: Vec<Saved> = row::all(tables, query, (sql(id), limit))?;
+    if rows.len() < limit as usize {
+        snapshot::remove(tables, id)?;
+    }
+    for entry in rows {
+        let statement = "DELETE FROM saved_entries WHERE directory_id = ?1 AND name = ?2 AND snapshot_id = ?3";
+        row::execute(tables, statement, (sql(entry.directory), &entry.name, sql(id)))?;
+        if saved::previous(tables, (entry.directory, &entry.name), id)? < heir {
+            Saved { snapshot: heir, ..entry }.insert(tables)?;
+        } else if let Some(version) = entry.version {
+            review(tables, version)?;
+        }
+    }
+    Ok(())
 }

@@ -9,8 +9,7 @@ use service::row::{self, sql};
 
 use super::held;
 use super::saved::{self, Saved};
-use super::snapshot::{self, Snapshot};
-use super::view::View;
+use super::snapshot::{self, Snapshot, View};
 use crate::files::subtree_totals::PATH_DEPTH_MAX;
 use crate::files::version::Version;
 use crate::machine::levels;

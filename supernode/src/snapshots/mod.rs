@@ -4,9 +4,10 @@
 //! the first entry that was saved for it or for a later snapshot, and otherwise the live entry. Reads of the live tree
 //! therefore cost nothing extra, and the saved rows are exactly the changes.
 //!
-//! Read `saved.rs` first, then `view.rs`, then `compare.rs`.
+//! Read `save.rs` first, then `view.rs`, then `compare.rs`.
 
 pub(crate) mod held;
+pub(crate) mod save;
 pub(crate) mod saved;
 pub(crate) mod snapshot;
 pub(crate) mod view;

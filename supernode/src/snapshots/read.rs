@@ -18,8 +18,8 @@ use proto::rights::Rights;
 use rusqlite::Connection;
 use service::row::{self, NUMBER_MAX};
 
-use super::snapshot::{self, Snapshot};
-use super::view::View;
+use super::compare::path_in;
+use super::snapshot::{self, Snapshot, View};
 use super::{held, restore, saved, schedule};
 use crate::access::core::permission::Caller;
 use crate::access::rules::{self, Permit};
@@ -29,7 +29,6 @@ use crate::buckets::settings;
 use crate::core::refusal::Refusal;
 use crate::files::tree::{self, PathLookup};
 use crate::machine::error::ApplyError;
-use crate::machine::fields::parse_path;
 use crate::machine::levels;
 use crate::objects::access::bucket_path;
 use crate::stores::kv_store;
@@ -58,11 +57,6 @@ pub(super) fn find(tables: &Connection, bucket: &Bucket, name: &str) -> Result<S
             .hint(format!("`dbfs snapshot list {}` shows its snapshots", bucket.name))
     };
     Ok(snapshot::by_name(tables, bucket.id, name)?.ok_or_else(missing)?)
-}
-
-/// The absolute form of `below`, which is relative to `bucket` and may be empty.
-pub(super) fn path_in(bucket: &Bucket, below: &str) -> Result<RemotePath, Refusal> {
-    parse_path(&if below.is_empty() { format!("/{}", bucket.name) } else { format!("/{}/{below}", bucket.name) })
 }
 
 pub(super) fn schedule_of(tables: &Connection, bucket: BucketId) -> rusqlite::Result<SnapshotSchedule> {

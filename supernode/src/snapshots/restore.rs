@@ -16,10 +16,9 @@ use proto::rights::Rights;
 use rusqlite::Connection;
 use service::row::{self, Encoded, TableRow, sql, unreadable};
 
-use super::compare::{Comparison, Pair, Visitor, entry_at};
-use super::read::path_in;
-use super::snapshot::{self, Snapshot};
-use super::view::{Named, View};
+use super::compare::{Comparison, Pair, Visitor, entry_at, path_in};
+use super::snapshot::{self, Snapshot, View};
+use super::view::Named;
 use crate::access::core::permission::Caller;
 use crate::access::{rules, user};
 use crate::buckets::bucket::Bucket;
@@ -27,6 +26,7 @@ use crate::buckets::restrictions;
 use crate::core::refusal::Refusal;
 use crate::files::apply::editor::Editor;
 use crate::files::apply::rename::exists;
+use crate::files::core::node::Content;
 use crate::files::subtree_totals::SubtreeTotals;
 use crate::files::tree::{self, PathLookup};
 use crate::files::version::{self, Version};
@@ -37,7 +37,6 @@ use crate::machine::fields::{check_more_entries, parse_path};
 use crate::mounts::{inode, lease};
 use crate::objects::extents;
 use crate::objects::slot::{self, Slot};
-use crate::trash::trash_item::Content;
 
 /// The names and extents that one step handles.
 const ROWS_PER_STEP: u32 = if cfg!(test) { 4 } else { 250 };
@@ -264,13 +263,13 @@ impl Visitor for Step<'_> {
         match (self.lookup(below)?, new) {
             (Some(PathLookup::Directory(live)), Some(id)) => {
                 let saved = self.comparison.new.directory(tables, id)?;
-                let Inode { modified_nanos, .. } = saved.inode.unwrap_or_default();
+                let Inode { modified_nanos, .. } = inode::of_directory_in(tables, self.comparison.new, id)?;
                 inode::touch_metadata(editor.at, live, editor.wall_millis, Some(modified_nanos))?;
                 tree::set_metadata(tables, live, saved.metadata.unwrap_or_default())?;
             }
             (Some(PathLookup::Directory(live)), None) if tree::is_empty(tables, live)? => {
                 let (parent, name) =
-                    tree::place_of(tables, live)?.ok_or_else(|| unreadable("a directory has no row"))?;
+                    View::LIVE.place_of(tables, live)?.ok_or_else(|| unreadable("a directory has no row"))?;
                 tree::remove(tables, live)?;
                 editor.touch(parent)?;
                 slot::restore_name(tables, parent, &name)?;

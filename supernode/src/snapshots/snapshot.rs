@@ -29,6 +29,27 @@ service::row! {
     }
 }
 
+/// Selects the live tree or a snapshot. `view.rs` has the queries.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct View {
+    /// The id of the snapshot. The live tree sorts after all snapshots.
+    pub(super) id: u64,
+    /// See [`Snapshot::slot`].
+    pub(crate) slot: u32,
+}
+
+impl View {
+    pub(crate) const LIVE: Self = Self { id: NUMBER_MAX, slot: 0 };
+
+    pub(crate) const fn of(snapshot: &Snapshot) -> Self {
+        Self { id: snapshot.id, slot: snapshot.slot }
+    }
+
+    pub(crate) const fn is_live(self) -> bool {
+        self.id == NUMBER_MAX
+    }
+}
+
 /// The snapshots of `bucket`, oldest first. Works at every feature level.
 pub(crate) fn of_bucket(tables: &Connection, bucket: BucketId) -> rusqlite::Result<Vec<Snapshot>> {
     if level_of_tables(tables)? < levels::SNAPSHOTS {
@@ -45,7 +66,7 @@ pub(crate) fn by_name(tables: &Connection, bucket: BucketId, name: &str) -> rusq
     row::first(tables, "SELECT * FROM snapshots WHERE name = ?1 AND bucket_id = ?2", (name, sql(bucket)))
 }
 
-/// The snapshot that has `slot` in the bucket of `directory`, which may be removed by now. Works at every feature level.
+/// The snapshot that has `slot` in the bucket of `directory`, which may be removed by now. Works at every level.
 pub(crate) fn by_slot(tables: &Connection, directory: DirectoryId, slot: u32) -> rusqlite::Result<Option<Snapshot>> {
     if level_of_tables(tables)? < levels::SNAPSHOTS {
         return Ok(None);
@@ -115,7 +136,7 @@ pub(super) fn store_lock(tables: &Connection, snapshot: &Snapshot) -> rusqlite::
     )
 }
 
-/// Frees the name of a snapshot. [`super::saved::hand_over`] removes the rest later.
+/// Frees the name of a snapshot. [`super::held::hand_over`] removes the rest later.
 pub(super) fn delete(tables: &Connection, id: u64) -> rusqlite::Result<()> {
     row::execute(tables, "UPDATE snapshots SET name = NULL WHERE snapshot_id = ?1", [sql(id)])
 }

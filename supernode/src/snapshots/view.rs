@@ -1,30 +1,20 @@
 //! Reads the tree of a bucket as it is now, or as a snapshot has it.
 
 use common::ids::{DirectoryId, VersionId};
+use consensus::level_of_tables;
 use proto::mounts::v1::Inode;
 use proto::names_log::v1::{MetadataList, SavedAttributes};
 use rusqlite::Connection;
-use service::row::{self, Encoded, NUMBER_MAX, sql};
+use service::row::{self, Encoded, sql};
 
 use super::saved;
-use super::snapshot::Snapshot;
-use crate::files::read::walk::Bound;
+use super::snapshot::View;
+use crate::files::core::bound::Bound;
+use crate::files::core::node::Content;
 use crate::files::subtree_totals::{self, PATH_DEPTH_MAX};
-use crate::files::tree;
 use crate::files::version::{self, Version};
+use crate::machine::levels;
 use crate::machine::schema::{ROOT, TRASH};
-use crate::mounts::inode;
-use crate::objects::slot;
-use crate::trash::trash_item::Content;
-use crate::trash::trash_part;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct View {
-    /// The id of the snapshot. The live tree sorts after all snapshots.
-    pub(super) id: u64,
-    /// See [`Snapshot::slot`].
-    pub(crate) slot: u32,
-}
 
 /// What a name in a directory stands for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,16 +36,6 @@ pub(crate) enum Index {
 }
 
 impl View {
-    pub(crate) const LIVE: Self = Self { id: NUMBER_MAX, slot: 0 };
-
-    pub(crate) const fn of(snapshot: &Snapshot) -> Self {
-        Self { id: snapshot.id, slot: snapshot.slot }
-    }
-
-    pub(crate) const fn is_live(self) -> bool {
-        self.id == NUMBER_MAX
-    }
-
     pub(crate) fn entry(
         self,
         tables: &Connection,
@@ -72,11 +52,16 @@ impl View {
             let content = version.map(Content::Version).or(child.map(Content::Directory));
             return Ok(content.map(|content| Named { content, rest }));
         }
-        let Some(content) = trash_part::entry(tables, directory, name)? else { return Ok(None) };
-        Ok(Some(Named { content, rest: slot::key_of_alias(tables, directory, name)? }))
+        if let Some(id) = Self::LIVE.file(tables, directory, name)? {
+            return Ok(Some(Named {
+                content: Content::Version(id),
+                rest: Self::LIVE.key_of_alias(tables, directory, name)?,
+            }));
+        }
+        Ok(Self::LIVE.child(tables, directory, name)?.map(|id| Named { content: Content::Directory(id), rest: None }))
     }
 
-    /// Like [`tree::child`].
+    /// The directory `name` in `parent`.
     pub(crate) fn child(
         self,
         tables: &Connection,
@@ -84,12 +69,13 @@ impl View {
         name: &str,
     ) -> rusqlite::Result<Option<DirectoryId>> {
         if self.is_live() {
-            return tree::child(tables, parent, name);
+            let query = "SELECT directory_id FROM directories WHERE parent_id = ?1 AND name = ?2";
+            return row::first(tables, query, (sql(parent), name));
         }
         Ok(self.entry(tables, parent, name)?.and_then(|named| named.content.directory()))
     }
 
-    /// Like [`tree::file`].
+    /// The version of the file `name` in `directory`.
     pub(crate) fn file(
         self,
         tables: &Connection,
@@ -97,12 +83,13 @@ impl View {
         name: &str,
     ) -> rusqlite::Result<Option<VersionId>> {
         if self.is_live() {
-            return tree::file(tables, directory, name);
+            let query = "SELECT version_id FROM files WHERE directory_id = ?1 AND name = ?2";
+            return row::first(tables, query, (sql(directory), name));
         }
         Ok(self.entry(tables, directory, name)?.and_then(|named| named.content.version()))
     }
 
-    /// Like [`slot::key_of_alias`].
+    /// The S3 key of a file within its directory, if `name` is an alias.
     pub(crate) fn key_of_alias(
         self,
         tables: &Connection,
@@ -110,7 +97,8 @@ impl View {
         name: &str,
     ) -> rusqlite::Result<Option<String>> {
         if self.is_live() {
-            return slot::key_of_alias(tables, directory, name);
+            let query = "SELECT rest FROM aliases WHERE directory_id = ?1 AND name = ?2";
+            return row::first(tables, query, (sql(directory), name));
         }
         Ok(self.entry(tables, directory, name)?.and_then(|named| named.rest))
     }
@@ -140,10 +128,10 @@ impl View {
         Ok(None)
     }
 
-    /// Like [`slot::marker_name`].
+    /// The name of the marker of `directory`, if it has one and the feature level hides markers.
     pub(crate) fn marker_name(self, tables: &Connection, directory: DirectoryId) -> rusqlite::Result<Option<String>> {
-        if self.is_live() {
-            return slot::marker_name(tables, directory);
+        if level_of_tables(tables)? < levels::STABLE_KEYS {
+            return Ok(None);
         }
         let Some((name, id)) = self.find_alias(tables, directory, "")? else { return Ok(None) };
         Ok((version::referenced(tables, id)?.size_bytes == 0).then_some(name))
@@ -170,11 +158,17 @@ impl View {
         }
         let query = "SELECT created_wall_millis, metadata FROM directories WHERE directory_id = ?1";
         let (created_wall_millis, Encoded(metadata)) = row::one(tables, query, [sql(id)])?;
+        let query = "SELECT modified_nanos, changed_nanos FROM directory_inodes WHERE directory_id = ?1";
+        let times = row::first(tables, query, [sql(id)])?;
         let totals = subtree_totals::of(tables, id)?;
         Ok(SavedAttributes {
             metadata: Some(metadata),
             created_wall_millis,
-            inode: Some(Inode { number: 0, ..inode::of_directory(tables, id)? }),
+            inode: times.map(|(modified_nanos, changed_nanos)| Inode {
+                modified_nanos,
+                changed_nanos,
+                ..Inode::default()
+            }),
             files_below: totals.files,
             bytes_below: totals.bytes,
             longest_below: totals.longest,
@@ -191,6 +185,18 @@ impl View {
         if self.is_live() { Ok(None) } else { saved::of_directory(tables, id, self.id) }
     }
 
+    /// The parent and the name of a directory. In a snapshot, the directory may not have existed there yet.
+    pub(crate) fn place_of(
+        self,
+        tables: &Connection,
+        id: DirectoryId,
+    ) -> rusqlite::Result<Option<(DirectoryId, String)>> {
+        match self.saved_directory(tables, id)? {
+            Some(saved) => Ok(Some((saved.directory, saved.name))),
+            None => row::first(tables, "SELECT parent_id, name FROM directories WHERE directory_id = ?1", [sql(id)]),
+        }
+    }
+
     /// The places of a directory and its ancestors. The last one is in `/` or in the trash. Returns `None` if this view
     /// does not have the directory.
     fn ancestry(
@@ -200,13 +206,7 @@ impl View {
     ) -> rusqlite::Result<Option<Vec<(DirectoryId, String)>>> {
         let mut places = Vec::new();
         while id.get() != ROOT && id.get() != TRASH {
-            let (parent, name) = match self.saved_directory(tables, id)? {
-                Some(saved) => (saved.directory, saved.name),
-                None => match tree::place_of(tables, id)? {
-                    Some(place) => place,
-                    None => return Ok(None),
-                },
-            };
+            let Some((parent, name)) = self.place_of(tables, id)? else { return Ok(None) };
             if places.len() > PATH_DEPTH_MAX || (!self.is_live() && self.child(tables, parent, &name)? != Some(id)) {
                 return Ok(None);
             }
@@ -225,8 +225,8 @@ impl View {
         Ok(self.ancestry(tables, id)?.and_then(|mut places| places.pop()))
     }
 
-    /// The path of a directory, without the name of a snapshot; empty for `/`. Returns `None` if this view does not show
-    /// the directory.
+    /// The path of a directory, without the name of a snapshot; empty for `/`. Returns `None` if this view does not
+    /// show the directory.
     pub(crate) fn path_of(self, tables: &Connection, id: DirectoryId) -> rusqlite::Result<Option<String>> {
         let places = self.ancestry(tables, id)?;
         let places = places.filter(|places| places.last().map_or(id, |(top, _)| *top).get() == ROOT);

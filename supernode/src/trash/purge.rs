@@ -14,7 +14,7 @@ use proto::names_log::v1 as log;
 use rusqlite::Connection;
 use service::row::{self, TableRow, sql};
 
-use super::trash_item::{self, Content, Item};
+use super::trash_item::{self, Item};
 use super::work::Work;
 use crate::access::core::quota::Scope;
 use crate::access::rules::Permit;
@@ -22,6 +22,7 @@ use crate::access::user;
 use crate::audit::audit_record::{add_caller, event, store};
 use crate::buckets::bucket::{self, Bucket};
 use crate::buckets::usage;
+use crate::files::core::node::Content;
 use crate::files::{subtree_totals, version};
 use crate::machine::context::ApplyContext;
 use crate::machine::error::ApplyError;

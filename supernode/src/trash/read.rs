@@ -7,13 +7,14 @@ use proto::rights::Rights;
 use rusqlite::Connection;
 use service::row::unreadable;
 
-use super::trash_item::{Content, Item, items, items_of_all, restorable};
+use super::trash_item::{Item, items, items_of_all, restorable};
 use super::{trash_merge, trash_part};
 use crate::access::core::permission::Caller;
 use crate::access::grant::prefix_of;
 use crate::access::rules;
 use crate::buckets::bucket;
 use crate::core::refusal::Refusal;
+use crate::files::core::node::Content;
 use crate::files::read::list::listable;
 use crate::files::tree::{self, PathLookup};
 use crate::files::version;

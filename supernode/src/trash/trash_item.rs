@@ -9,6 +9,7 @@ use common::time::ClusterTime;
 use rusqlite::Connection;
 use service::row::{self, NUMBER_MAX, TableRow, sql, unreadable};
 
+use crate::files::core::node::Content;
 use crate::files::{tree, version};
 use crate::machine::counter;
 use crate::machine::schema::TRASH;
@@ -31,24 +32,6 @@ service::row! {
         /// parent.
         pub(crate) path: String,
         pub(crate) trashed: ClusterTime = trashed_millis,
-    }
-}
-
-/// What an item of the trash refers to.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Content {
-    Version(VersionId),
-    /// A directory with everything in it.
-    Directory(DirectoryId),
-}
-
-impl Content {
-    pub(crate) const fn version(self) -> Option<VersionId> {
-        if let Self::Version(id) = self { Some(id) } else { None }
-    }
-
-    pub(crate) const fn directory(self) -> Option<DirectoryId> {
-        if let Self::Directory(id) = self { Some(id) } else { None }
     }
 }
 

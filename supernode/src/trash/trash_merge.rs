@@ -14,9 +14,9 @@ use proto::error::ErrorCode;
 use rusqlite::Connection;
 use service::row::{self, sql};
 
-use super::trash_item::Content;
 use super::trash_part::{self, Part};
 use crate::core::refusal::Refusal;
+use crate::files::core::node::Content;
 use crate::files::{tree, version};
 use crate::machine::context::ApplyContext;
 use crate::machine::levels;

@@ -5,7 +5,8 @@ use common::path::RemotePath;
 use rusqlite::Connection;
 use service::row::{self, sql};
 
-use super::trash_item::{Content, Item};
+use super::trash_item::Item;
+use crate::files::core::node::Content;
 use crate::files::tree;
 
 /// A file or directory inside a deleted directory.

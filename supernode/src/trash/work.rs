@@ -9,7 +9,8 @@ use common::ids::{DirectoryId, VersionId};
 use common::lifecycle::VersionEvent;
 use service::row::{self, sql};
 
-use super::trash_item::{self, Content, Item, Origin, TrashRetention};
+use super::trash_item::{self, Item, Origin, TrashRetention};
+use crate::files::core::node::Content;
 use crate::files::{release, tree, version};
 use crate::machine::context::ApplyContext;
 

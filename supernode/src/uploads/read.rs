@@ -17,7 +17,7 @@ use crate::files::read::entry::{Entry, of_version};
 use crate::machine::error::ApplyError;
 use crate::machine::levels;
 use crate::replication::{backlog, held};
-use crate::snapshots::view::View;
+use crate::snapshots::snapshot::View;
 
 /// How long the upload of a copy or a move may be idle. This limit is longer than the lease of a move.
 const INTERNAL_IDLE_MILLIS_MAX: u64 = 20_000;

@@ -27,8 +27,7 @@ use crate::machine::schema::ROOT;
 use crate::machine::{counter, levels};
 use crate::mounts::{inode, lease};
 use crate::objects::{history, multipart};
-use crate::snapshots::snapshot;
-use crate::snapshots::view::View;
+use crate::snapshots::snapshot::{self, View};
 use crate::stores::kv_store;
 use crate::trash::trash_item;
 

@@ -22,7 +22,7 @@ use crate::machine::levels;
 use crate::machine::schema::ROOT;
 use crate::objects::extents;
 use crate::snapshots::saved::Saved;
-use crate::snapshots::view::View;
+use crate::snapshots::snapshot::View;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {

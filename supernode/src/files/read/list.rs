@@ -7,17 +7,19 @@ use rusqlite::Connection;
 use service::row::{self, sql};
 
 use super::entry::{self, DIRECTORY_COLUMNS, DIRECTORY_JOINS, Entry};
-use super::walk::{Bound, Budget, Start, Step, Walk};
+use super::walk::{Budget, Start, Step, Walk};
 use crate::access::core::permission::Caller;
 use crate::access::core::visible::Visible;
 use crate::access::rules;
 use crate::buckets::bucket::Bucket;
 use crate::core::page;
 use crate::core::refusal::Refusal;
+use crate::files::core::bound::Bound;
 use crate::files::tree::{self, PathLookup};
 use crate::machine::error::ApplyError;
 use crate::machine::schema::ROOT;
-use crate::snapshots::view::{Index, View};
+use crate::snapshots::snapshot::View;
+use crate::snapshots::view::Index;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Listing<'a> {

@@ -13,16 +13,16 @@ use service::row::{FromRow, sql};
 
 use super::entry;
 use super::list::{Listing, Page, join, start};
-use super::walk::Bound;
 use super::walk::Start;
 use crate::access::core::permission::Caller;
 use crate::core::folding::base_letters;
 use crate::core::page;
 use crate::core::refusal::Refusal;
+use crate::files::core::bound::Bound;
+use crate::files::core::node::Content;
 use crate::files::version;
 use crate::machine::error::ApplyError;
 use crate::snapshots::view::Index;
-use crate::trash::trash_item::Content;
 
 /// The most visible entries that a sorted directory may have.
 pub(crate) const SORTED_ENTRIES_MAX: u64 = if cfg!(test) { 60 } else { 250_000 };

@@ -21,7 +21,7 @@ use crate::machine::fixture::{KEEP_MILLIS, TestGroup, WINDOW_MILLIS};
 use crate::machine::schema::ROOT;
 use crate::search::query::{Matching, Query};
 use crate::search::read::{Filter, search};
-use crate::snapshots::view::View;
+use crate::snapshots::snapshot::View;
 use crate::trash;
 use crate::uploads::read::{get, prunable};
 use crate::uploads::session;

@@ -10,7 +10,7 @@ use crate::files::read::entry::stat;
 use crate::files::read::walk::{Budget, Start, Step, Walk};
 use crate::machine::fixture::{KEEP_MILLIS, TestGroup};
 use crate::machine::schema::ROOT;
-use crate::snapshots::view::View;
+use crate::snapshots::snapshot::View;
 
 pub(crate) fn all_files(bench: &TestGroup) -> Vec<String> {
     let start =

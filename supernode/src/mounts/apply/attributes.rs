@@ -22,7 +22,7 @@ use crate::mounts::lock::{self, Lock};
 use crate::mounts::path_lock::{self, Claim};
 use crate::mounts::place::{self, Directory};
 use crate::mounts::{inode, lease, registration};
-use crate::snapshots::saved;
+use crate::snapshots::save;
 use crate::stores::kv_store;
 
 const LOCKS_PER_MOUNT_MAX: u64 = if cfg!(test) { 4 } else { 10_000 };
@@ -68,7 +68,7 @@ pub(super) fn set(request: Request<'_>, asked: &SetAttributes) -> Result<Applied
     let [before, after] = [&old, &new].map(|it| entry_weight(it.encoded_len() as u64));
     check_entries(at, permit.bucket.owner, after.saturating_sub(before) as usize)?;
     if let Some(row) = &file {
-        saved::name(at.tables, directory, path.name().unwrap_or_default())?;
+        save::name(at.tables, directory, path.name().unwrap_or_default())?;
         version::set_metadata(at.tables, row, new)?;
     } else {
         kv_store::require_file_bucket(at.tables, &permit.bucket)?;

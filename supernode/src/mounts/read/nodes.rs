@@ -24,7 +24,7 @@ use crate::machine::schema::ROOT;
 use crate::mounts::path_lock::{self, Claim};
 use crate::mounts::place::{self, Directory};
 use crate::mounts::{inode, lease, lock};
-use crate::snapshots::view::View;
+use crate::snapshots::snapshot::View;
 
 /// `parent` is the directory that holds `entry`. If `name` is empty, it is the entry itself.
 fn node(

@@ -18,7 +18,7 @@ use crate::mounts::lease;
 use crate::objects::core::attributes::{change_retention, check_size, require_object_lock};
 use crate::objects::history::{self, SelectedVersion};
 use crate::objects::slot::Slot;
-use crate::snapshots::saved;
+use crate::snapshots::save;
 use crate::uploads::session;
 
 pub(super) fn set_tags(request: Request<'_>, tags: &Tags) -> Result<Outcome, ApplyError> {
@@ -65,7 +65,7 @@ fn change(
     let [before, after] = [&row.metadata.0, &metadata].map(|it| entry_weight(it.encoded_len() as u64));
     check_entries(at, permit.bucket.owner, after.saturating_sub(before) as usize)?;
     if slot.current == Some(row.id) {
-        saved::name(at.tables, slot.above, &slot.name)?;
+        save::name(at.tables, slot.above, &slot.name)?;
     }
     version::set_metadata(at.tables, &row, metadata)?;
     expired.end(at.tables)?;

@@ -17,6 +17,7 @@ use crate::buckets::bucket::{self, Bucket};
 use crate::buckets::settings::Configuration;
 use crate::buckets::update::Update;
 use crate::core::refusal::Refusal;
+use crate::files::core::node::Content;
 use crate::files::subtree_totals;
 use crate::machine::context::ApplyContext;
 use crate::machine::error::ApplyError;
@@ -24,7 +25,7 @@ use crate::mounts::{inode, lease};
 use crate::objects::{access, history, multipart};
 use crate::stores::kv_store;
 use crate::trash::apply::expire_trash;
-use crate::trash::trash_item::{self, Content, Origin, TrashRetention};
+use crate::trash::trash_item::{self, Origin, TrashRetention};
 use crate::trash::trash_part;
 
 /// How many rows of each kind one step of a deletion handles.

@@ -11,9 +11,10 @@ use rusqlite::Connection;
 use service::row::{self, sql};
 
 use crate::buckets::bucket::Bucket;
-use crate::files::read::walk::Bound;
-use crate::snapshots::view::{Index, Named, View};
-use crate::trash::trash_item::Content;
+use crate::files::core::bound::Bound;
+use crate::files::core::node::Content;
+use crate::snapshots::snapshot::View;
+use crate::snapshots::view::{Index, Named};
 
 const BATCH_MAX: usize = 256;
 

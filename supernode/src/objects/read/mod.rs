@@ -16,7 +16,7 @@ use super::history::Record;
 use crate::access::user;
 use crate::buckets::bucket::Bucket;
 use crate::files::read::entry::{self, Entry, Kind};
-use crate::snapshots::view::View;
+use crate::snapshots::snapshot::View;
 
 /// A version of a key, or a delete marker.
 #[derive(Clone, Debug)]

@@ -7,12 +7,13 @@ use proto::names_log::v1 as log;
 use proto::rights::Rights;
 
 use crate::access::rules::Permit;
+use crate::files::core::node::Content;
 use crate::files::tree;
 use crate::machine::context::ApplyContext;
 use crate::machine::error::ApplyError;
 use crate::machine::fields::authorized_path;
 use crate::mounts::inode;
-use crate::trash::trash_item::{self, Content, Origin, TrashRetention};
+use crate::trash::trash_item::{self, Origin, TrashRetention};
 use crate::trash::trash_part::{self, Part};
 
 /// Maximum number of items in one command.

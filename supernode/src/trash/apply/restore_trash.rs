@@ -16,6 +16,7 @@ use crate::access::rules;
 use crate::buckets::bucket::Bucket;
 use crate::buckets::restrictions;
 use crate::core::refusal::Refusal;
+use crate::files::core::node::Content;
 use crate::files::tree::{self, PathLookup};
 use crate::files::{subtree_totals, version};
 use crate::machine::context::ApplyContext;
@@ -27,7 +28,7 @@ use crate::objects::slot::{self, Slot};
 use crate::objects::{access, real_key, trashed_keys};
 use crate::stores::kv_store;
 use crate::trash::purge;
-use crate::trash::trash_item::{self, Content};
+use crate::trash::trash_item::{self};
 use crate::trash::trash_merge::{self, Merge};
 use crate::trash::trash_part::{self, Part};
 
