@@ -32,7 +32,7 @@ impl Bucket {
         if number % 4 == 3 {
             block_on(self.client.delete_snapshot(&self.name, &name)).unwrap();
             self.snapshots.remove(&name);
-            view.s3.send("GET", "", &[], b"").expect(404);
+            assert_eq!(view.mount.list(""), Err(mount::Errno::STALE));
         } else {
             self.restore(&view, number % 4 == 1);
         }
