@@ -73,8 +73,8 @@ pub(super) fn page(tables: &Connection, after: &Position) -> rusqlite::Result<(V
             (by_number(row::all(tables, query, range)?), has_snapshots.then_some(Kind::Snapshot))
         }
         Kind::Snapshot => {
-            let query = "SELECT DISTINCT version_id, version_id FROM saved_entries WHERE version_id > ?1
-                         ORDER BY version_id LIMIT ?2";
+            let query = "SELECT version_id, version_id FROM saved_entries WHERE version_id > ?1
+                         GROUP BY version_id ORDER BY version_id LIMIT ?2";
             (if has_snapshots { by_number(row::all(tables, query, range)?) } else { Vec::new() }, None)
         }
     };

@@ -90,7 +90,7 @@ impl TestGroup {
 pub(crate) fn check_tables(group: &TestGroup) {
     for wrong in [
         "saved_entries WHERE snapshot_id NOT IN (SELECT snapshot_id FROM snapshots)",
-        "saved_entries WHERE version_id NOT IN (SELECT version_id FROM versions)",
+        "saved_entries WHERE version_id NOT NULL AND version_id NOT IN (SELECT version_id FROM versions)",
         "held_versions h WHERE NOT EXISTS (SELECT 1 FROM saved_entries WHERE version_id = h.version_id)",
         "bucket_usage u WHERE snapshot_bytes != (SELECT coalesce(sum(size_bytes), 0) FROM held_versions WHERE bucket_id = u.bucket_id)
          OR snapshot_bytes != (SELECT coalesce(sum(bytes), 0) FROM held_totals WHERE bucket_id = u.bucket_id)",
