@@ -163,7 +163,7 @@ fn files_that_only_snapshots_have_are_salvaged_once() {
     expected.insert("admin@second/dir/changed".to_owned(), write("dir/changed", 5));
     admin.ok("snapshot create admin second");
     expected.insert("admin/dir/changed".to_owned(), write("dir/changed", 6));
-    admin.ok("move /admin/dir/moved /admin/dir/renamed");
+    admin.ok("mv /admin/dir/moved /admin/dir/renamed");
     admin.ok("delete -r --yes /admin/trashed");
     leave_to_snapshots(&source, "/admin/purged", 20_000);
     source.kill_all();
