@@ -82,7 +82,7 @@ function breakdown(parts) {
     "Unfinished uploads": part_bytes,
   };
   const lines = Object.entries(named).filter(([, size]) => size > 0);
-  return h("div", "muted", ...lines.map(([name, size]) => h("div", {}, h("small", {}, `${name}: ${bytes(size)}`))));
+  return h("div", "muted", ...lines.map(([name, size]) => h("small", "clip", `${name}: ${bytes(size)}`)));
 }
 
 function create() {

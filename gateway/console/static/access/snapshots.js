@@ -60,7 +60,7 @@ export function showSnapshots(bucket) {
   // The table shows a failure of the same request.
   showSchedule().catch(() => {});
   const dialog = openDialog(`Snapshots of ${bucket}`, toolbar, element);
-  dialog.classList.add("medium");
+  dialog.classList.add("snapshots");
   return new Promise((resolve) => dialog.addEventListener("close", () => resolve(closed.abort())));
 }
 

@@ -40,7 +40,7 @@ export function asOfSelector(path, snapshots) {
   snapshots.then((items) => {
     const shown = snapshotOf(path) ?? "";
     /** @type {[string, string][]} */
-    const options = items.map(({ name, created_millis }) => [name, `${date(created_millis)} · ${name}`]);
+    const options = items.map(({ name, created_millis }) => [name, `${name} · ${date(created_millis)}`]);
     if (shown && items.every(({ name }) => name !== shown)) options.unshift([shown, shown]);
     const choice = label.appendChild(select([["", "Now"], ...options], shown));
     choice.ariaLabel = "As of";
@@ -66,7 +66,8 @@ export function snapshotBanner(path, folder, snapshots) {
   });
   folder.then((item) => {
     const options = /** @type {const} */ ({ symbol: "restore", style: "primary" });
-    if (item.isRestorable) back.after(button("Restore folder", () => restore([item]), options));
+    if (item.isRestorable)
+      back.after(button(`Restore ${item.kind === "bucket" ? "bucket" : "folder"}`, () => restore([item]), options));
   });
   return banner;
 }
