@@ -109,7 +109,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     while let Some((path, result)) = ends.try_next().await? {
         let (is_hidden, path) = (plan.hidden.contains(&path), path.as_str());
         parts.add(path, result, |deletion| {
-            let (deleted, kept) = (deletion.deleted, describe_holder(path, deletion.snapshot.as_deref()));
+            let (deleted, kept) = (deletion.deleted, trash::describe_holder(path, deletion.snapshot.as_deref()));
             let files = human::count(deleted.files, "file");
             let totals = if is_hidden { String::new() } else { format!(" ({files}, {})", deleted.size) };
             let text = || format!("{}  deleted{totals}{kept}", console.name_out(path));
@@ -126,12 +126,6 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     words.extend(args.recursive.then_some("-r"));
     words.extend(args.permanent.then_some("--permanent"));
     parts.finish(Some(RetryCommand { words, profile, last: None }))
-}
-
-/// The end of a result line, if `snapshot` still has the deleted `path`.
-pub(super) fn describe_holder(path: &str, snapshot: Option<&str>) -> String {
-    let bucket = path.split('/').nth(1).unwrap_or_default();
-    snapshot.map(|name| format!("; snapshot /{bucket}@{name} still has it")).unwrap_or_default()
 }
 
 async fn plan(

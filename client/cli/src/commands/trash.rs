@@ -9,7 +9,7 @@ use prost::Message;
 use proto::error::ErrorCode;
 use serde_json::json;
 
-use crate::commands::{delete, list};
+use crate::commands::list;
 use crate::connection::Connection;
 use crate::context::Context;
 use crate::output::console::{Colour, Console};
@@ -438,6 +438,11 @@ async fn empty(context: &Context, what: &[String], dry_run: bool) -> Result<(), 
     parts.finish(None)
 }
 
+/// The end of a result line, if `snapshot` still has the deleted `path`.
+pub(super) fn describe_holder(path: &str, snapshot: Option<&str>) -> String {
+    snapshot.map(|name| format!("; snapshot /{}@{name} still has it", bucket_of(path))).unwrap_or_default()
+}
+
 /// Empty for `/`.
 fn bucket_of(path: &str) -> String {
     path.split('/').nth(1).unwrap_or_default().to_owned()
@@ -447,7 +452,7 @@ fn bucket_of(path: &str) -> String {
 pub(crate) fn print_emptied(console: &Console, path: &str, items: u64, snapshot: Option<&str>) -> Result<(), Failure> {
     let extra = snapshot.map_or_else(|| json!({}), |name| json!({ "snapshot": name }));
     console.item(&WithExtra { extra, object: json!({ "path": path, "items": items }) }, || {
-        let kept = delete::describe_holder(path, snapshot);
+        let kept = describe_holder(path, snapshot);
         format!("{}  {} of the trash released{kept}", console.name_out(path), human::count(items, "item"))
     })
 }
