@@ -347,6 +347,8 @@ chunkserver:
     certificate_file: ""
     # The private key of that certificate.
     key_file: ""
+    # Logs each request with its user, its first key and its outcome, but without values.
+    log_requests: false
     # Authenticated connections. One user may have 75 % of them.
     connections_max: 4096
     # The memory for requests and replies. One user may have 75 % of it.

@@ -29,6 +29,8 @@ pub const BATCH_BYTES_MAX: usize = 8 << 20;
 pub const MESSAGE_BYTES_MAX: usize = BATCH_BYTES_MAX + (128 << 10);
 /// The longest time to live: 100 years.
 pub const TTL_MILLIS_MAX: u64 = 100 * 365 * 86_400_000;
+/// The latest deadline, as a Unix time: the end of the year 9999.
+pub const DEADLINE_MILLIS_MAX: u64 = 253_402_300_799_999;
 /// Shards in one store.
 pub const SHARDS_MAX: u32 = 64;
 /// Stores in an installation.
@@ -63,13 +65,67 @@ pub fn slots_of(shard: u32, shards: u32) -> RangeInclusive<u32> {
 /// # Errors
 /// The batch is empty or too large, or an operation is invalid.
 pub fn check_operations(operations: &[v1::Operation]) -> Result<(), RpcError> {
-    if !(1..=OPERATIONS_MAX).contains(&operations.len()) {
-        let code = if operations.is_empty() { ErrorCode::Invalid } else { ErrorCode::TooMany };
-        let message = format!("a batch must have 1 to {OPERATIONS_MAX} operations, not {}", operations.len());
-        return Err(RpcError::new(Kind::Invalid, code, message));
-    }
+    check_count(operations.len(), 1)?;
     let bytes = operations.iter().map(v1::Operation::checked_bytes).sum::<Result<usize, _>>()?;
     check_size("batch", bytes, BATCH_BYTES_MAX).map(drop)
+}
+
+/// Checks the batches of one request against the limits. Returns the size of their keys and values.
+///
+/// # Errors
+/// The batches are too large, or an operation is invalid.
+pub fn check_batches(batches: &[v1::Batch]) -> Result<usize, RpcError> {
+    let (operations, watches) =
+        (|| batches.iter().flat_map(v1::Batch::operations), || batches.iter().flat_map(|it| &it.watches));
+    let steps = batches.iter().map(|batch| batch.steps.len()).sum();
+    [batches.len(), steps, operations().count(), watches().count()]
+        .into_iter()
+        .try_for_each(|count| check_count(count, 0))?;
+    let of_watches = watches().map(|watch| check_size("key", watch.key.len(), KEY_BYTES_MAX));
+    let bytes = operations().map(v1::Operation::checked_bytes).chain(of_watches).sum::<Result<usize, _>>()?;
+    check_size("batch", bytes, BATCH_BYTES_MAX)
+}
+
+fn check_count(count: usize, count_min: usize) -> Result<(), RpcError> {
+    if (count_min..=OPERATIONS_MAX).contains(&count) {
+        return Ok(());
+    }
+    let code = if count == 0 { ErrorCode::Invalid } else { ErrorCode::TooMany };
+    Err(RpcError::new(Kind::Invalid, code, format!("a batch must have 1 to {OPERATIONS_MAX} operations, not {count}")))
+}
+
+impl v1::Batch {
+    /// A batch with one step.
+    pub fn of(operations: Vec<v1::Operation>) -> Self {
+        Self { steps: vec![v1::Step { operations }], ..Self::default() }
+    }
+
+    /// The operations of all steps.
+    pub fn operations(&self) -> impl Iterator<Item = &v1::Operation> {
+        self.steps.iter().flat_map(|step| &step.operations)
+    }
+
+    /// The keys of the watches and the operations.
+    pub fn keys(&self) -> impl Iterator<Item = &[u8]> {
+        self.watches.iter().map(|watch| watch.key.as_ref()).chain(self.operations().map(|it| it.key.as_ref()))
+    }
+
+    /// Whether an operation may change a key.
+    pub fn is_write(&self) -> bool {
+        self.operations().any(|operation| operation.change.is_some())
+    }
+
+    /// The rights that the batch needs.
+    pub fn needs(&self) -> Rights {
+        let of_watches = if self.watches.is_empty() { Rights::NONE } else { Rights::READ };
+        self.operations().fold(of_watches, |needs, operation| needs.union(operation.needs()))
+    }
+
+    /// Whether one `ExecuteRequest` can do the same on a shard at the first feature level.
+    pub fn is_basic(&self) -> bool {
+        let is_plain = |it: &v1::Operation| it.is_basic() && (self.steps.len() == 1 || it.condition.is_none());
+        self.watches.is_empty() && self.operations().all(is_plain)
+    }
 }
 
 /// Checks that all keys of a batch have the same hash slot.
@@ -77,7 +133,15 @@ pub fn check_operations(operations: &[v1::Operation]) -> Result<(), RpcError> {
 /// # Errors
 /// The keys have different hash slots.
 pub fn check_one_slot(operations: &[v1::Operation]) -> Result<(), RpcError> {
-    let mut slots = operations.iter().map(|operation| slot_of(&operation.key));
+    check_keys_share_slot(operations.iter().map(|operation| operation.key.as_ref()))
+}
+
+/// Like [`check_one_slot`], given the keys.
+///
+/// # Errors
+/// The keys have different hash slots.
+pub fn check_keys_share_slot<'a>(keys: impl Iterator<Item = &'a [u8]>) -> Result<(), RpcError> {
+    let mut slots = keys.map(slot_of);
     let first = slots.next();
     if slots.all(|slot| Some(slot) == first) {
         return Ok(());
@@ -114,10 +178,28 @@ impl v1::Operation {
             None => Rights::READ,
             Some(Change::Put(_) | Change::Expire(_)) => Rights::WRITE,
             Some(Change::Delete(_)) => Rights::DELETE,
-            Some(Change::Increment(_) | Change::IncrementFloat(_)) => Rights::READ.union(Rights::WRITE),
+            Some(Change::Increment(_) | Change::IncrementFloat(_) | Change::Append(_)) => {
+                Rights::READ.union(Rights::WRITE)
+            }
         };
-        let reveals_value = self.return_value || matches!(self.condition, Some(Condition::IfValue(_)));
+        let reveals_value =
+            self.return_value || matches!(self.condition, Some(Condition::IfValue(_) | Condition::IfVersion(_)));
         if reveals_value { of_change.union(Rights::READ) } else { of_change }
+    }
+
+    /// The Unix time at which the operation lets the key expire, if it names one.
+    pub const fn deadline_millis(&self) -> Option<u64> {
+        match &self.change {
+            Some(Change::Put(v1::Put { deadline_millis, .. }) | Change::Expire(v1::Expire { deadline_millis, .. })) => {
+                *deadline_millis
+            }
+            _ => None,
+        }
+    }
+
+    /// Whether a shard at the first feature level knows the operation, apart from its deadline.
+    pub const fn is_basic(&self) -> bool {
+        !matches!(self.change, Some(Change::Append(_))) && !matches!(self.condition, Some(Condition::IfVersion(_)))
     }
 
     /// Validates the operation, and returns the size of its key and values.
@@ -126,11 +208,15 @@ impl v1::Operation {
         let (value, ttl_millis) = match &self.change {
             Some(Change::Put(put)) => (put.value.len(), put.ttl_millis),
             Some(Change::Expire(expire)) => (0, expire.ttl_millis),
+            Some(Change::Append(bytes)) => (bytes.len(), None),
             Some(Change::IncrementFloat(by)) if !by.is_finite() => return invalid("the increment must be finite"),
             _ => (0, None),
         };
         if ttl_millis.is_some_and(|ttl| ttl > TTL_MILLIS_MAX) {
             return invalid("the time to live must be at most 100 years");
+        }
+        if self.deadline_millis().is_some_and(|deadline| deadline > DEADLINE_MILLIS_MAX || ttl_millis.is_some()) {
+            return invalid("a deadline must lie before the year 10000, and excludes a time to live");
         }
         let expected = if let Some(Condition::IfValue(value)) = &self.condition { value.len() } else { 0 };
         Ok(check_size("key", self.key.len(), KEY_BYTES_MAX)?

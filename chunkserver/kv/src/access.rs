@@ -1,16 +1,21 @@
 //! Turns a ticket into the right to use a store (P9).
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use common::error::Kind;
 use common::ids::UserId;
 use proto::error::{ErrorCode, RpcError};
+use proto::kv::shard_of;
 use proto::rights::Rights;
 use proto::ticket::Purpose;
 
 use crate::node::{Node, ShardView, Store};
 
+const LOGGED_KEY_BYTES: usize = 128;
+
 /// The content of a valid ticket.
+#[derive(Clone)]
 pub(crate) struct Access {
     pub(crate) store: Arc<Store>,
     pub(crate) rights: Rights,
@@ -49,6 +54,13 @@ impl Node {
 }
 
 impl Access {
+    /// Writes the line of `kv.log_requests`.
+    pub(crate) fn log_request(&self, request: &str, key: Option<&[u8]>, outcome: &str, took: Duration) {
+        let key = key.map(|key| key.get(..LOGGED_KEY_BYTES).unwrap_or(key).escape_ascii().to_string());
+        let (store, user, micros) = (&self.store.definition.name, self.user.get(), took.as_micros());
+        tracing::info!(store, user, request, key, outcome, micros, "key-value request");
+    }
+
     pub(crate) fn require(&self, needs: Rights) -> Result<(), RpcError> {
         let missing = needs.without(self.rights);
         if missing.is_empty() {
@@ -60,6 +72,13 @@ impl Access {
 }
 
 impl Store {
+    pub(crate) fn check_shard<'a>(&self, shard: u32, mut keys: impl Iterator<Item = &'a [u8]>) -> Result<(), RpcError> {
+        if self.definition.shards == 1 || keys.all(|key| shard_of(key, self.definition.shards) == shard) {
+            return Ok(());
+        }
+        Err(RpcError::new(Kind::Invalid, ErrorCode::KvCrossSlot, format!("a key does not belong to shard {shard}")))
+    }
+
     pub(crate) fn shard(&self, index: u32) -> Result<&ShardView, RpcError> {
         self.shards.get(index as usize).ok_or_else(|| {
             let message = format!("store '{}' has no shard {index}", self.definition.name);

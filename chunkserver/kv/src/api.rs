@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use common::error::Kind;
 use common::tls::Role;
+use futures::FutureExt;
 use prost::Message;
 use proto::backup::v1::SnapshotPiece;
 use proto::control::Rpc;
@@ -11,7 +13,8 @@ use proto::error::{ErrorCode, RpcError};
 use proto::kv::v1::kv_server::{Kv, KvServer};
 use proto::kv::v1::shards_server::{Shards, ShardsServer};
 use proto::kv::v1::{
-    CountReply, CountRequest, ExecuteReply, ExecuteRequest, ReadShardRequest, ScanReply, ScanRequest, Target,
+    Batch, CountReply, CountRequest, ExecuteBatchesReply, ExecuteBatchesRequest, ExecuteReply, ExecuteRequest,
+    ReadShardRequest, RunScriptsReply, RunScriptsRequest, ScanReply, ScanRequest, Target, WriteId,
 };
 use server::control::{Peer, Routes};
 use server::dispatch::Answer;
@@ -29,13 +32,20 @@ pub fn routes(node: &Arc<Node>, routes: Routes) -> Routes {
 
 server::calls! { Kv for Service(Node) {
     execute(ExecuteRequest) -> ExecuteReply = |node, request| {
-        serve(node, "KvExecute", request, |it| &it.target, execute)
+        serve(node, "KvExecute", request, |it| &it.target, |it| Some(&it.operations.first()?.key), execute)
+    };
+    execute_batches(ExecuteBatchesRequest) -> ExecuteBatchesReply = |node, request| {
+        serve(node, "KvExecuteBatches", request, |it| &it.target, first_key, execute_batches)
+    };
+    run_scripts(RunScriptsRequest) -> RunScriptsReply = |node, request| {
+        serve(node, "KvRunScripts", request, |it| &it.target, |_| None, run_scripts)
     };
     scan(ScanRequest) -> ScanReply = |node, request| {
-        serve(node, "KvScan", request, |it| &it.target, |node, request| async move { node.scan(request).await })
+        let scan = |node: Arc<Node>, request| async move { node.scan(request).await };
+        serve(node, "KvScan", request, |it| &it.target, |it| Some(&it.prefix), scan)
     };
     count(CountRequest) -> CountReply = |node, request| {
-        serve(node, "KvCount", request, |it| &it.target, |node, request| async move { node.count(request).await })
+        serve(node, "KvCount", request, |it| &it.target, |_| None, |node, it| async move { node.count(it).await })
     };
 }}
 
@@ -53,6 +63,7 @@ fn serve<'a, Q, R, F>(
     call: &'static str,
     request: Request<Q>,
     target: fn(&Q) -> &Option<Target>,
+    first_key: fn(&Q) -> Option<&Bytes>,
     handler: impl FnOnce(Arc<Node>, Q) -> F,
 ) -> Answer<'a, R>
 where
@@ -60,19 +71,46 @@ where
     R: Message + 'static,
     F: Future<Output = Result<R, RpcError>> + Send + 'static,
 {
-    if let (Some(peer), Some(target)) = (Peer::of(&request), target(request.get_ref()))
-        && let Ok(access) = node.authorize(&target.ticket)
-    {
+    let access = target(request.get_ref()).as_ref().and_then(|target| node.authorize(&target.ticket).ok());
+    if let Some((peer, access)) = Peer::of(&request).zip(access.as_ref()) {
         peer.authenticated(access.user);
     }
-    node.dispatcher.serve(&node.requests, call, request, |request| handler(Arc::clone(node), request))
+    let (access, clock) = (access.filter(|_| node.config.log_requests), node.seams.clock.clone());
+    node.dispatcher.serve(&node.requests, call, request, |request| {
+        let (begun, key) = (clock.now(), access.as_ref().and_then(|_| first_key(&request)).cloned());
+        handler(Arc::clone(node), request).inspect(move |outcome| {
+            if let Some(access) = access {
+                let outcome = outcome.as_ref().map_or_else(|error| error.code.to_string(), |_| "ok".to_owned());
+                access.log_request(call, key.as_deref(), &outcome, clock.now().since(begun));
+            }
+        })
+    })
 }
 
 async fn execute(node: Arc<Node>, request: ExecuteRequest) -> Result<ExecuteReply, RpcError> {
-    if request.write_id.is_none() && request.operations.iter().any(|operation| operation.change.is_some()) {
+    require_id(request.write_id.as_ref(), request.operations.iter().any(|operation| operation.change.is_some()))?;
+    node.execute(request).await
+}
+
+async fn execute_batches(node: Arc<Node>, request: ExecuteBatchesRequest) -> Result<ExecuteBatchesReply, RpcError> {
+    require_id(request.write_id.as_ref(), request.batches.iter().any(Batch::is_write))?;
+    node.execute_batches(request).await
+}
+
+async fn run_scripts(node: Arc<Node>, request: RunScriptsRequest) -> Result<RunScriptsReply, RpcError> {
+    require_id(request.write_id.as_ref(), true)?;
+    node.run_scripts(request).await
+}
+
+fn first_key(request: &ExecuteBatchesRequest) -> Option<&Bytes> {
+    Some(&request.batches.first()?.operations().next()?.key)
+}
+
+fn require_id(id: Option<&WriteId>, is_write: bool) -> Result<(), RpcError> {
+    if is_write && id.is_none() {
         return Err(RpcError::new(Kind::Invalid, ErrorCode::Key, "a write needs a `write_id`"));
     }
-    node.execute(request).await
+    Ok(())
 }
 
 async fn read_shard(node: Arc<Node>, is_supernode: bool, request: ReadShardRequest) -> Result<SnapshotPiece, RpcError> {

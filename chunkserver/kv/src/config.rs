@@ -23,6 +23,8 @@ common::settings! {
         /// A PEM certificate chain for clients. Empty: the node's certificate.
         pub certificate_file: PathBuf = PathBuf::new(),
         pub key_file: PathBuf = PathBuf::new(),
+        /// Logs each request with its user, its first key and its outcome, but without values.
+        pub log_requests: bool = false,
         /// Authenticated connections. One user may have 75 % of them.
         pub connections_max: usize = 4096,
         /// The memory for requests and replies. One user may have 75 % of it.

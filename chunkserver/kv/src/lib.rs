@@ -14,14 +14,17 @@ mod shard;
 
 mod cluster;
 mod directory;
+mod lanes;
 mod lifecycle;
 mod node;
 mod replica;
+mod scripts;
 mod supervisor;
 mod upkeep;
 
 mod access;
 mod api;
+mod merging;
 mod resp;
 mod router;
 

@@ -21,8 +21,10 @@ use service::backup::exports::Exports;
 
 use crate::cluster::Cluster;
 use crate::config::Config;
+use crate::lanes::Lanes;
 use crate::metrics::{self, Metrics};
 use crate::replica::Replica;
+use crate::scripts::Scripts;
 
 /// The components of a [`Node`].
 pub struct Parts {
@@ -71,6 +73,8 @@ pub struct Node {
     pub(crate) exports: Exports,
     /// Issues ids for the writes of Redis clients, because these clients send no write ids.
     pub(crate) sessions: WriteSessions,
+    pub(crate) lanes: Lanes,
+    pub(crate) scripts: Scripts,
     /// Guards the stores, by id. Only `supervisor.rs` replaces them.
     pub(crate) stores: RwLock<BTreeMap<u64, Arc<Store>>>,
     /// Guards the ids of the removed replicas whose files have been deleted.
@@ -121,6 +125,8 @@ impl Node {
             metrics: Metrics::create(&[])?,
             exports: Exports::default(),
             sessions: WriteSessions::default(),
+            lanes: Lanes::default(),
+            scripts: Scripts::default(),
             stores: RwLock::default(),
             deleted: Mutex::default(),
             unplaced: Mutex::default(),

@@ -10,15 +10,18 @@ use std::time::Duration;
 use common::error::Kind;
 use proto::control::{CallSpec, Patience, RemoteGroup, Rpc};
 use proto::error::{ErrorCode, RpcError};
-use proto::kv::v1::{CountReply, CountRequest, ExecuteReply, ExecuteRequest, ScanReply, ScanRequest, Target, WriteId};
-use proto::kv::{KEY_BYTES_MAX, check_one_slot, check_operations, check_size, shard_of};
-use proto::kv_log::v1::{Command, Write};
+use proto::kv::v1::{
+    Batch, CountReply, CountRequest, ExecuteBatchesReply, ExecuteBatchesRequest, ExecuteReply, ExecuteRequest, Refusal,
+    ScanReply, ScanRequest, Target, WriteId,
+};
+use proto::kv::{KEY_BYTES_MAX, WriteSessions, check_batches, check_one_slot, check_operations, check_size, shard_of};
+use proto::kv_log::v1::{Command, Reply, Write};
 use proto::rights::Rights;
 use service::row::NUMBER_MAX;
 
 use crate::access::Access;
 use crate::node::{Node, ShardView, Store};
-use crate::shard::requests::{self, Shard};
+use crate::shard::requests::{self, Shard, refusal_error};
 
 /// A request is no longer retried once it has taken this long.
 const GIVE_UP_AFTER: Duration = Duration::from_secs(10);
@@ -27,13 +30,13 @@ const FIRST_ATTEMPT_TIMEOUT: Duration = Duration::from_millis(1500);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
 /// A checked request.
-struct Route<'a> {
-    access: &'a Access,
-    target: &'a Target,
-    shard: u32,
-    /// The label in the metrics.
-    operation: &'static str,
-    is_write: bool,
+pub(crate) struct Route<'a> {
+    pub(crate) access: &'a Access,
+    pub(crate) target: &'a Target,
+    pub(crate) shard: u32,
+    /// The label in the metrics, and the number of requests that were merged.
+    pub(crate) operation: (&'static str, usize),
+    pub(crate) is_write: bool,
 }
 
 impl Node {
@@ -43,41 +46,97 @@ impl Node {
         let access = self.authorize(&target.ticket)?;
         check_operations(&request.operations)?;
         access.require(request.operations.iter().fold(Rights::NONE, |needs, it| needs.union(it.needs())))?;
-        let definition = &access.store.definition;
-        let mut shards = request.operations.iter().map(|operation| shard_of(&operation.key, definition.shards));
-        let shard = shards.next().unwrap_or(0);
-        if !request.by_shard || shards.any(|other| other != shard) {
+        let shards = access.store.definition.shards;
+        let mut of_keys = request.operations.iter().map(|operation| shard_of(&operation.key, shards));
+        let shard = of_keys.next().unwrap_or(0);
+        if shards > 1 && (!request.by_shard || of_keys.any(|other| other != shard)) {
             check_one_slot(&request.operations)?;
         }
         let is_write = request.operations.iter().any(|operation| operation.change.is_some());
-        let own_id = (is_write && request.write_id.is_none())
-            .then(|| self.sessions.begin(access.issued_millis, &self.seams.random));
-        request.write_id = request.write_id.or(own_id.clone()).map(|id| checked_id(id, &access)).transpose()?;
-
-        let operation = if is_write { "write" } else { "read" };
-        let route = Route { access: &access, target: &target, shard, operation, is_write };
-        let local = |shard: Shard| {
-            let (operations, id) = (request.operations.clone(), request.write_id.clone());
-            let bytes_max = definition.quota_bytes.map(|quota| quota / u64::from(definition.shards));
-            let (names_millis, stale) = (access.issued_millis, target.stale);
-            async move {
-                if !is_write {
-                    return requests::read(&shard, stale, operations).await;
-                }
-                let command = Command { write: Some(Write { operations, id, bytes_max }), names_millis };
-                requests::write(&shard, definition.replicas, command).await
+        let _own_id = self.complete_id(&access, &mut request.write_id, is_write)?;
+        let operation = (if is_write { "write" } else { "read" }, 1);
+        let (route, request) = (&Route { access: &access, target: &target, shard, operation, is_write }, &request);
+        let local = |shard: Shard| async move {
+            let operations = request.operations.clone();
+            if operations.iter().any(|it| !it.is_basic() || it.deadline_millis().is_some()) {
+                requests::require_batches(&shard, false)?;
             }
+            if is_write {
+                let _turn = self.scripts.gate(route.access.store.definition.id, route.shard).read().await;
+                let reply = self
+                    .commit(
+                        &shard,
+                        route.access,
+                        Write { operations, id: request.write_id.clone(), ..Write::default() },
+                    )
+                    .await?;
+                return reply.executed.ok_or_else(|| RpcError::outcome_unknown(Kind::Conflict));
+            }
+            let mut replies =
+                requests::read(&shard, &self.seams.clock, route.target.stale, vec![Batch::of(operations)]).await?;
+            let mut reply = replies.pop().unwrap_or_default();
+            reply.steps.pop().ok_or_else(|| refusal_error(reply.refusal()))
         };
-        let forward = |target| ExecuteRequest { target: Some(target), ..request.clone() };
-        let outcome = self.route(route, local, forward).await;
-        if let Some(id) = own_id {
-            self.sessions.end(id);
-        }
-        let mut reply = outcome?;
-        if !access.rights.contains(Rights::READ) {
-            reply.results.iter_mut().for_each(|result| result.ttl_millis = None);
-        }
+        let mut reply =
+            self.route(route, local, |target| ExecuteRequest { target: Some(target), ..request.clone() }).await?;
+        hide_unreadable(&access, &mut reply);
         Ok(reply)
+    }
+
+    /// Like [`Node::execute`], for independent batches.
+    pub(crate) async fn execute_batches(
+        &self,
+        mut request: ExecuteBatchesRequest,
+    ) -> Result<ExecuteBatchesReply, RpcError> {
+        let target = request.target.take().unwrap_or_default();
+        let access = self.authorize(&target.ticket)?;
+        check_batches(&request.batches)?;
+        access.require(request.batches.iter().fold(Rights::NONE, |needs, batch| needs.union(batch.needs())))?;
+        access.store.check_shard(request.shard, request.batches.iter().flat_map(Batch::keys))?;
+        let is_write = request.batches.iter().any(Batch::is_write);
+        let _own_id = self.complete_id(&access, &mut request.write_id, is_write)?;
+        let operation = (if is_write { "write" } else { "read" }, request.batches.len());
+        let (route, request) =
+            (&Route { access: &access, target: &target, shard: request.shard, operation, is_write }, &request);
+        let local = |shard: Shard| async move {
+            requests::require_batches(&shard, request.batches.iter().any(Batch::is_basic))?;
+            let batches = request.batches.clone();
+            if !is_write {
+                let batches = requests::read(&shard, &self.seams.clock, route.target.stale, batches).await?;
+                return Ok(ExecuteBatchesReply { batches });
+            }
+            let _turn = self.scripts.gate(route.access.store.definition.id, route.shard).read().await;
+            let write = Write { batches, id: request.write_id.clone(), ..Write::default() };
+            Ok(ExecuteBatchesReply { batches: self.commit(&shard, route.access, write).await?.batches })
+        };
+        let mut reply = self
+            .route(route, local, |target| ExecuteBatchesRequest { target: Some(target), ..request.clone() })
+            .await?;
+        reply.batches.iter_mut().flat_map(|batch| &mut batch.steps).for_each(|step| hide_unreadable(&access, step));
+        Ok(reply)
+    }
+
+    /// Commits `write` within the store's quota.
+    /// Errors: also if the shard refuses the write as a whole.
+    pub(crate) async fn commit(&self, shard: &Shard, access: &Access, write: Write) -> Result<Reply, RpcError> {
+        let definition = &access.store.definition;
+        let bytes_max = definition.quota_bytes.map(|quota| quota / u64::from(definition.shards));
+        let command =
+            Command { write: Some(Write { bytes_max, ..write }), names_millis: access.issued_millis, wall_millis: 0 };
+        let reply = requests::write(shard, &self.seams.clock, definition.replicas, command).await?;
+        if reply.refusal() == Refusal::None { Ok(reply) } else { Err(refusal_error(reply.refusal())) }
+    }
+
+    /// Checks a caller's write id, or gives a write one of this node. That id is reused once the result is dropped.
+    pub(crate) fn complete_id(
+        &self,
+        access: &Access,
+        id: &mut Option<WriteId>,
+        is_write: bool,
+    ) -> Result<OwnId<'_>, RpcError> {
+        let own = (is_write && id.is_none()).then(|| self.sessions.begin(access.issued_millis, &self.seams.random));
+        *id = id.take().or(own.clone()).map(|id| checked_id(id, access)).transpose()?;
+        Ok(OwnId(&self.sessions, own))
     }
 
     pub(crate) async fn scan(&self, mut request: ScanRequest) -> Result<ScanReply, RpcError> {
@@ -86,29 +145,32 @@ impl Node {
         access.require(if request.with_values { Rights::LIST.union(Rights::READ) } else { Rights::LIST })?;
         check_size("prefix", request.prefix.len(), KEY_BYTES_MAX)?;
         let route =
-            Route { access: &access, target: &target, shard: request.shard, operation: "scan", is_write: false };
+            Route { access: &access, target: &target, shard: request.shard, operation: ("scan", 1), is_write: false };
         let (stale, request) = (target.stale, &request);
-        let local = |shard: Shard| async move { requests::scan(&shard, stale, request.clone()).await };
+        let local =
+            |shard: Shard| async move { requests::scan(&shard, &self.seams.clock, stale, request.clone()).await };
         let forward = |target| ScanRequest { target: Some(target), ..request.clone() };
-        self.route(route, local, forward).await
+        self.route(&route, local, forward).await
     }
 
     pub(crate) async fn count(&self, request: CountRequest) -> Result<CountReply, RpcError> {
         let (target, shard) = (request.target.unwrap_or_default(), request.shard);
         let access = self.authorize(&target.ticket)?;
         access.require(Rights::LIST)?;
-        let route = Route { access: &access, target: &target, shard, operation: "count", is_write: false };
+        let route = Route { access: &access, target: &target, shard, operation: ("count", 1), is_write: false };
         let stale = target.stale;
-        let local = |shard: Shard| async move { Ok(CountReply { keys: requests::count(&shard, stale).await? }) };
+        let local = |shard: Shard| async move {
+            Ok(CountReply { keys: requests::count(&shard, &self.seams.clock, stale).await? })
+        };
         let forward = |target| CountRequest { target: Some(target), shard };
-        self.route(route, local, forward).await
+        self.route(&route, local, forward).await
     }
 
     /// Answers with `local` if this node can. Otherwise redirects the caller, or retries the request that `forward`
     /// builds until another node answers.
-    async fn route<Q: Rpc, F: Future<Output = Result<Q::Reply, RpcError>>>(
+    pub(crate) async fn route<Q: Rpc, F: Future<Output = Result<Q::Reply, RpcError>>>(
         &self,
-        route: Route<'_>,
+        route: &Route<'_>,
         local: impl Fn(Shard) -> F,
         forward: impl Fn(Target) -> Q,
     ) -> Result<Q::Reply, RpcError> {
@@ -118,7 +180,7 @@ impl Node {
         loop {
             let view = store.shard(route.shard)?;
             let outcome = match (view.local_shard(stale), self.next_address(view, attempts)) {
-                (Some(shard), _) => self.run_with_metrics(&route, local(shard)).await,
+                (Some(shard), _) => self.run_with_metrics(route, local(shard)).await,
                 (None, _) if self.is_lost(&store, route.shard, stale) => {
                     Err(proto::kv::lost_error(&store.definition.name, route.shard))
                 }
@@ -161,12 +223,12 @@ impl Node {
         let outcome = work.await;
         let labels = [
             route.access.store.definition.name.as_str(),
-            route.operation,
+            route.operation.0,
             if outcome.is_ok() { "ok" } else { "error" },
         ];
-        self.metrics.requests.with_label_values(&labels).inc();
+        self.metrics.requests.with_label_values(&labels).inc_by(route.operation.1 as u64);
         let seconds = self.seams.clock.now().since(begun).as_secs_f64();
-        self.metrics.request_seconds.with_label_values(&[route.operation]).observe(seconds);
+        self.metrics.request_seconds.with_label_values(&[route.operation.0]).observe(seconds);
         outcome
     }
 
@@ -204,6 +266,23 @@ impl ShardView {
     }
 }
 
+/// A write id that this node has issued.
+pub(crate) struct OwnId<'a>(&'a WriteSessions, Option<WriteId>);
+
+impl Drop for OwnId<'_> {
+    fn drop(&mut self) {
+        if let Some(id) = self.1.take() {
+            self.0.end(id);
+        }
+    }
+}
+
+fn hide_unreadable(access: &Access, reply: &mut ExecuteReply) {
+    for result in reply.results.iter_mut().filter(|_| !access.rights.contains(Rights::READ)) {
+        (result.ttl_millis, result.deadline_millis, result.version) = (None, None, 0);
+    }
+}
+
 /// Checks that the shard's tables can store a caller's write id. Also caps the id's creation time (`born_millis`) at
 /// the ticket's expiry, because a time in the far future would keep the shard from ever forgetting the session.
 fn checked_id(id: WriteId, access: &Access) -> Result<WriteId, RpcError> {
@@ -216,7 +295,9 @@ fn checked_id(id: WriteId, access: &Access) -> Result<WriteId, RpcError> {
 
 fn is_outcome_unknown(error: &RpcError) -> bool {
     let code = error.error_code();
-    matches!(code, ErrorCode::OutcomeUnknown | ErrorCode::Transport | ErrorCode::Deadline | ErrorCode::Panic)
+    matches!(code, ErrorCode::OutcomeUnknown | ErrorCode::Deadline | ErrorCode::Panic)
+        // An older node refuses a call that it does not know as invalid.
+        || (code == ErrorCode::Transport && error.kind != Kind::Invalid)
         || (code == ErrorCode::NoLeader && error.kind == Kind::Retry)
 }
 

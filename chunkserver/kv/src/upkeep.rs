@@ -86,9 +86,13 @@ async fn maintain(node: &Node, replica: &Replica, shard: &Shard) -> Error {
             Some(_) => {}
             None => last_handover = clock.now(),
         }
-        let has_expired = status.epoch.is_some() && summary.next_expiry.is_some_and(|at| at <= status.now.as_millis());
+        let time = summary.totals.time(status.now.as_millis(), clock.wall().as_millis());
+        // The first removal at this level also ties the shard's time to the wall clock.
+        let lacks_clock = shard.level() >= tables::BATCHES && summary.totals.offset.is_none();
+        let has_expired =
+            status.epoch.is_some() && (lacks_clock || summary.next_expiry.is_some_and(|at| time.has_reached(at)));
         // If a removal deleted many keys, more may have expired, so the next removal follows without a pause.
-        let is_full_removal = has_expired && requests::remove_expired(shard).await.is_ok() && {
+        let is_full_removal = has_expired && requests::remove_expired(shard, clock).await.is_ok() && {
             let before = summary.totals.keys;
             summary = summarize(shard, summary).await.unwrap_or(summary);
             before.saturating_sub(summary.totals.keys) >= tables::EXPIRED_PER_COMMAND_MAX / 2

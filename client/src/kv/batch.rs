@@ -104,7 +104,7 @@ pub(super) fn get(key: &[u8]) -> wire::Operation {
 }
 
 pub(super) fn put(key: &[u8], value: &[u8], ttl: Option<Duration>) -> wire::Operation {
-    let put = wire::Put { value: Bytes::copy_from_slice(value), ttl_millis: ttl.map(millis), keep_ttl: false };
+    let put = wire::Put { value: Bytes::copy_from_slice(value), ttl_millis: ttl.map(millis), ..wire::Put::default() };
     operation(key, Some(Change::Put(put)))
 }
 

@@ -322,7 +322,8 @@ pub struct DiffSnapshotsRequest {
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DiffSnapshotsReply {
     /// A directory precedes its content. An added or deleted directory is followed by all of its content, and a moved one
-    /// only by the changes in it. A page may be empty and still have a next one.
+    /// only by the changes in it. A deleted directory whose name a moved one has taken is listed without its content. A
+    /// page may be empty and still have a next one.
     #[prost(message, repeated, tag = "1")]
     pub differences: ::prost::alloc::vec::Vec<Difference>,
     /// Empty after the last page.

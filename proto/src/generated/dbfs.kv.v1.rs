@@ -213,10 +213,10 @@ pub struct Operation {
     #[prost(bool, tag = "4")]
     pub return_value: bool,
     /// If a condition fails, no operation of the request is applied.
-    #[prost(oneof = "operation::Condition", tags = "2, 3")]
+    #[prost(oneof = "operation::Condition", tags = "2, 3, 10")]
     pub condition: ::core::option::Option<operation::Condition>,
     /// Absent: the operation only reads, and needs the read right.
-    #[prost(oneof = "operation::Change", tags = "5, 6, 7, 8, 9")]
+    #[prost(oneof = "operation::Change", tags = "5, 6, 7, 8, 9, 11")]
     pub change: ::core::option::Option<operation::Change>,
 }
 /// Nested message and enum types in `Operation`.
@@ -230,6 +230,9 @@ pub mod operation {
         /// The key must have this value. Needs the read right.
         #[prost(bytes, tag = "3")]
         IfValue(::prost::bytes::Bytes),
+        /// The key must have this `OperationResult.version`; 0: it must not exist. Needs the read right. Since level 2.
+        #[prost(uint64, tag = "10")]
+        IfVersion(u64),
     }
     /// Absent: the operation only reads, and needs the read right.
     #[derive(Clone, PartialEq, ::prost::Oneof)]
@@ -243,12 +246,15 @@ pub mod operation {
         /// Adds to a value that is a decimal 64-bit integer. A missing key counts as 0. Needs the read and write rights.
         #[prost(sint64, tag = "7")]
         Increment(i64),
-        /// Like `increment`, for a floating-point number.
+        /// Like `increment`, for a floating-point number. From level 2, the sum is decimal and has at most 17 places.
         #[prost(double, tag = "8")]
         IncrementFloat(f64),
         /// Needs the write right.
         #[prost(message, tag = "9")]
         Expire(super::Expire),
+        /// Adds bytes to the end of a value. A missing key counts as empty. Needs the read and write rights. Since level 2.
+        #[prost(bytes, tag = "11")]
+        Append(::prost::bytes::Bytes),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -261,6 +267,9 @@ pub struct Put {
     /// Keeps the expiry of an existing key.
     #[prost(bool, tag = "3")]
     pub keep_ttl: bool,
+    /// In place of `ttl_millis`: a Unix time. Since level 2.
+    #[prost(uint64, optional, tag = "4")]
+    pub deadline_millis: ::core::option::Option<u64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Delete {}
@@ -279,6 +288,9 @@ pub struct Expire {
     pub if_later: bool,
     #[prost(bool, tag = "5")]
     pub if_earlier: bool,
+    /// As in `Put`.
+    #[prost(uint64, optional, tag = "6")]
+    pub deadline_millis: ::core::option::Option<u64>,
 }
 /// Shards store this message, so a new field needs a new feature level.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -302,6 +314,104 @@ pub struct OperationResult {
     #[prost(uint64, optional, tag = "3")]
     pub ttl_millis: ::core::option::Option<u64>,
     #[prost(bool, tag = "4")]
+    pub changed: bool,
+    /// Changes with every write of the key. As before the operation; 0 if the key did not exist.
+    #[prost(uint64, tag = "5")]
+    pub version: u64,
+    /// The end of `ttl_millis`, as a Unix time.
+    #[prost(uint64, optional, tag = "6")]
+    pub deadline_millis: ::core::option::Option<u64>,
+    /// The length of the value after an `append`.
+    #[prost(uint64, tag = "7")]
+    pub length: u64,
+}
+/// An atomic list of steps. Shard logs store this message and its parts.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Batch {
+    /// If one of these keys has another version, the batch is refused. Needs the read right.
+    #[prost(message, repeated, tag = "1")]
+    pub watches: ::prost::alloc::vec::Vec<Watch>,
+    /// A failed condition cancels only its own step. Any other failure cancels the batch.
+    #[prost(message, repeated, tag = "2")]
+    pub steps: ::prost::alloc::vec::Vec<Step>,
+    /// The batch must not apply before the previous one of its request.
+    #[prost(bool, tag = "3")]
+    pub follows: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Watch {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    /// As in `Operation.if_version`.
+    #[prost(uint64, tag = "2")]
+    pub version: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Step {
+    #[prost(message, repeated, tag = "1")]
+    pub operations: ::prost::alloc::vec::Vec<Operation>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BatchReply {
+    /// One per step, unless the batch is refused.
+    #[prost(message, repeated, tag = "1")]
+    pub steps: ::prost::alloc::vec::Vec<ExecuteReply>,
+    #[prost(enumeration = "Refusal", tag = "2")]
+    pub refusal: i32,
+}
+/// The batches together have the limits of one `ExecuteRequest`, and as many watches again.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ExecuteBatchesRequest {
+    #[prost(message, optional, tag = "1")]
+    pub target: ::core::option::Option<Target>,
+    /// All keys must belong to this shard.
+    #[prost(uint32, tag = "2")]
+    pub shard: u32,
+    /// Required unless all operations only read.
+    #[prost(message, optional, tag = "3")]
+    pub write_id: ::core::option::Option<WriteId>,
+    #[prost(message, repeated, tag = "4")]
+    pub batches: ::prost::alloc::vec::Vec<Batch>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ExecuteBatchesReply {
+    #[prost(message, repeated, tag = "1")]
+    pub batches: ::prost::alloc::vec::Vec<BatchReply>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RunScriptsRequest {
+    #[prost(message, optional, tag = "1")]
+    pub target: ::core::option::Option<Target>,
+    /// All keys must belong to this shard.
+    #[prost(uint32, tag = "2")]
+    pub shard: u32,
+    /// Required.
+    #[prost(message, optional, tag = "3")]
+    pub write_id: ::core::option::Option<WriteId>,
+    /// An earlier attempt with this id may have been applied.
+    #[prost(bool, tag = "4")]
+    pub is_retry: bool,
+    #[prost(message, repeated, tag = "5")]
+    pub watches: ::prost::alloc::vec::Vec<Watch>,
+    /// `EVAL`, `EVAL_RO` and the commands that take keys.
+    #[prost(message, repeated, tag = "6")]
+    pub commands: ::prost::alloc::vec::Vec<RedisCommand>,
+    #[prost(bool, tag = "7")]
+    pub resp3: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RedisCommand {
+    /// The name, and then the arguments.
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub words: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RunScriptsReply {
+    /// One per command, in the Redis protocol.
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub replies: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// A watched key has changed, so no command has run.
+    #[prost(bool, tag = "2")]
     pub changed: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -409,6 +519,60 @@ impl ReplicaState {
         }
     }
 }
+/// Why a shard has applied nothing. Shards store these values.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Refusal {
+    None = 0,
+    NotAnInteger = 1,
+    NotAFloat = 2,
+    Overflow = 3,
+    Quota = 4,
+    ReplyTooLarge = 5,
+    /// The write is too old, or its session has continued without it.
+    Outdated = 6,
+    ValueTooLarge = 7,
+    /// A watched key has changed.
+    Changed = 8,
+    /// The reply has no room for the batch's values, or the batch follows such a batch. Send it again.
+    Deferred = 9,
+}
+impl Refusal {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::None => "REFUSAL_NONE",
+            Self::NotAnInteger => "REFUSAL_NOT_AN_INTEGER",
+            Self::NotAFloat => "REFUSAL_NOT_A_FLOAT",
+            Self::Overflow => "REFUSAL_OVERFLOW",
+            Self::Quota => "REFUSAL_QUOTA",
+            Self::ReplyTooLarge => "REFUSAL_REPLY_TOO_LARGE",
+            Self::Outdated => "REFUSAL_OUTDATED",
+            Self::ValueTooLarge => "REFUSAL_VALUE_TOO_LARGE",
+            Self::Changed => "REFUSAL_CHANGED",
+            Self::Deferred => "REFUSAL_DEFERRED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "REFUSAL_NONE" => Some(Self::None),
+            "REFUSAL_NOT_AN_INTEGER" => Some(Self::NotAnInteger),
+            "REFUSAL_NOT_A_FLOAT" => Some(Self::NotAFloat),
+            "REFUSAL_OVERFLOW" => Some(Self::Overflow),
+            "REFUSAL_QUOTA" => Some(Self::Quota),
+            "REFUSAL_REPLY_TOO_LARGE" => Some(Self::ReplyTooLarge),
+            "REFUSAL_OUTDATED" => Some(Self::Outdated),
+            "REFUSAL_VALUE_TOO_LARGE" => Some(Self::ValueTooLarge),
+            "REFUSAL_CHANGED" => Some(Self::Changed),
+            "REFUSAL_DEFERRED" => Some(Self::Deferred),
+            _ => None,
+        }
+    }
+}
 crate::control::unary_service! {
     "dbfs.kv.v1.Stores", stores_client::StoresClient, stores_server::{Stores, StoresServer};
     create_store "/dbfs.kv.v1.Stores/CreateStore" (crate::kv::v1::CreateStoreRequest) -> crate::kv::v1::Store, is_idempotent: false;
@@ -421,6 +585,8 @@ crate::control::unary_service! {
 crate::control::unary_service! {
     "dbfs.kv.v1.Kv", kv_client::KvClient, kv_server::{Kv, KvServer};
     execute "/dbfs.kv.v1.Kv/Execute" (crate::kv::v1::ExecuteRequest) -> crate::kv::v1::ExecuteReply, is_idempotent: true;
+    execute_batches "/dbfs.kv.v1.Kv/ExecuteBatches" (crate::kv::v1::ExecuteBatchesRequest) -> crate::kv::v1::ExecuteBatchesReply, is_idempotent: true;
+    run_scripts "/dbfs.kv.v1.Kv/RunScripts" (crate::kv::v1::RunScriptsRequest) -> crate::kv::v1::RunScriptsReply, is_idempotent: true;
     scan "/dbfs.kv.v1.Kv/Scan" (crate::kv::v1::ScanRequest) -> crate::kv::v1::ScanReply, is_idempotent: true;
     count "/dbfs.kv.v1.Kv/Count" (crate::kv::v1::CountRequest) -> crate::kv::v1::CountReply, is_idempotent: true;
 }

@@ -8,6 +8,9 @@ pub struct Command {
     /// A past reading of the supernodes' clock. Session expiry uses that clock, because clients know it too.
     #[prost(uint64, tag = "2")]
     pub names_millis: u64,
+    /// The leader's wall clock, which decides when keys expire. Since feature level 2.
+    #[prost(uint64, tag = "3")]
+    pub wall_millis: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Write {
@@ -18,16 +21,26 @@ pub struct Write {
     /// The write is refused if it grows the shard beyond this size.
     #[prost(uint64, optional, tag = "3")]
     pub bytes_max: ::core::option::Option<u64>,
+    /// In place of `operations`. Since feature level 2.
+    #[prost(message, repeated, tag = "4")]
+    pub batches: ::prost::alloc::vec::Vec<super::super::kv::v1::Batch>,
+    /// Set if the only batch holds the writes of scripts. It becomes the `result` of the reply if the batch applies.
+    #[prost(message, optional, tag = "5")]
+    pub result: ::core::option::Option<super::super::kv::v1::RunScriptsReply>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Reply {
     #[prost(message, optional, tag = "1")]
     pub executed: ::core::option::Option<super::super::kv::v1::ExecuteReply>,
-    #[prost(enumeration = "Refusal", tag = "2")]
+    #[prost(enumeration = "super::super::kv::v1::Refusal", tag = "2")]
     pub refusal: i32,
-    /// The cluster time at which a removal of expired keys was applied.
+    /// The shard's time at which a removal of expired keys was applied.
     #[prost(uint64, tag = "3")]
     pub now_millis: u64,
+    #[prost(message, repeated, tag = "4")]
+    pub batches: ::prost::alloc::vec::Vec<super::super::kv::v1::BatchReply>,
+    #[prost(message, optional, tag = "5")]
+    pub result: ::core::option::Option<super::super::kv::v1::RunScriptsReply>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Placement {
@@ -80,46 +93,4 @@ pub struct RemovedReplica {
     /// Cluster time.
     #[prost(uint64, tag = "3")]
     pub delete_after_millis: u64,
-}
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum Refusal {
-    None = 0,
-    NotAnInteger = 1,
-    NotAFloat = 2,
-    Overflow = 3,
-    Quota = 4,
-    ReplyTooLarge = 5,
-    /// The write is too old, or its session has continued without it.
-    Outdated = 6,
-}
-impl Refusal {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::None => "REFUSAL_NONE",
-            Self::NotAnInteger => "REFUSAL_NOT_AN_INTEGER",
-            Self::NotAFloat => "REFUSAL_NOT_A_FLOAT",
-            Self::Overflow => "REFUSAL_OVERFLOW",
-            Self::Quota => "REFUSAL_QUOTA",
-            Self::ReplyTooLarge => "REFUSAL_REPLY_TOO_LARGE",
-            Self::Outdated => "REFUSAL_OUTDATED",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "REFUSAL_NONE" => Some(Self::None),
-            "REFUSAL_NOT_AN_INTEGER" => Some(Self::NotAnInteger),
-            "REFUSAL_NOT_A_FLOAT" => Some(Self::NotAFloat),
-            "REFUSAL_OVERFLOW" => Some(Self::Overflow),
-            "REFUSAL_QUOTA" => Some(Self::Quota),
-            "REFUSAL_REPLY_TOO_LARGE" => Some(Self::ReplyTooLarge),
-            "REFUSAL_OUTDATED" => Some(Self::Outdated),
-            _ => None,
-        }
-    }
 }

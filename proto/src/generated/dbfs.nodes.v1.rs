@@ -396,6 +396,9 @@ pub struct KvNode {
     pub node_id: u64,
     #[prost(string, tag = "2")]
     pub resp: ::prost::alloc::string::String,
+    /// The node is draining or stopping, so clients should use the others.
+    #[prost(bool, tag = "3")]
+    pub leaving: bool,
 }
 crate::control::unary_service! {
     "dbfs.nodes.v1.Nodes", nodes_client::NodesClient, nodes_server::{Nodes, NodesServer};

@@ -29,7 +29,9 @@ pub fn of_stores(placements: &[Placement], nodes: &Nodes) -> Vec<StoreStatus> {
 pub fn directory(placements: &[Placement], nodes: &Nodes) -> KvDirectory {
     let shards = placements.iter().flat_map(|placement| &placement.shards);
     KvDirectory {
-        nodes: resp_nodes(nodes).map(|(node_id, report)| KvNode { node_id, resp: report.resp.clone() }).collect(),
+        nodes: resp_nodes(nodes)
+            .map(|(node_id, report)| KvNode { leaving: false, node_id, resp: report.resp.clone() })
+            .collect(),
         leaders: shards.filter_map(|shard| nodes.leader_of(shard)).map(|leader| leader.replica_id).collect(),
         lost: placements.iter().flat_map(|placement| lost_shards(placement, nodes)).collect(),
     }

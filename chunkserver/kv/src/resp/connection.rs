@@ -1,12 +1,15 @@
-//! One connection. Commands run strictly in order. Replies are written concurrently, because a client may send a whole
-//! pipeline before it reads any reply.
+//! One connection. The commands that have arrived together run together. Replies are written concurrently, because a
+//! client may send a whole pipeline before it reads any reply.
 //!
 //! Invariant (P10): requests and unsent replies are charged to the connection, and a stalled peer is disconnected.
 
+use std::pin::pin;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use common::net::Connection;
+use common::shutdown::Shutdown;
 use common::time::Clock;
 use common::tls::Reloadable;
 use server::slots::{HeldBytes, Refused};
@@ -14,6 +17,7 @@ use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncRead, AsyncWrite, AsyncWrite
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 use super::parser::{self, Failure, Limits};
+use super::pipeline::Pipeline;
 use super::reply::Reply;
 use super::session::Session;
 
@@ -25,6 +29,7 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(60);
 const LINGER: Duration = Duration::from_secs(1);
 /// The limit on the total size of unsent replies. At the limit, further commands wait.
 const UNSENT_BYTES_MAX: usize = 32 << 20;
+const INPUT_BYTES: usize = 16 << 10;
 /// The memory of a queued reply, in addition to its bytes.
 const REPLY_OVERHEAD_BYTES: usize = 128;
 
@@ -39,25 +44,28 @@ struct Outbox {
     room: Arc<Semaphore>,
 }
 
-pub(super) async fn serve(stream: Connection, tls: Option<Reloadable>, session: Session) {
+/// Once `closing` is triggered, the connection answers the commands that it has begun, and ends.
+pub(super) async fn serve(stream: Connection, tls: Option<Reloadable>, session: Session, closing: Shutdown) {
     let slot = Arc::clone(&session.slot);
     let Some(tls) = tls else {
-        slot.end().guard(run_session(stream, session)).await;
+        slot.end().guard(run_session(stream, session, &closing)).await;
         return;
     };
     if let Some(stream) = slot.handshake(HANDSHAKE_TIMEOUT, slot.accept_tls(tls.current(), stream)).await {
-        slot.end().guard(run_session(stream, session)).await;
+        slot.end().guard(run_session(stream, session, &closing)).await;
     }
 }
 
-async fn run_session(stream: impl AsyncRead + AsyncWrite, mut session: Session) {
+async fn run_session(stream: impl AsyncRead + AsyncWrite, mut session: Session, closing: &Shutdown) {
     let clock = session.slot.clock().clone();
     let (input, output) = tokio::io::split(stream);
-    let mut input = BufReader::new(input);
+    let mut input = BufReader::with_capacity(INPUT_BYTES, input);
     let (queue, queued) = mpsc::channel(UNSENT_BYTES_MAX / REPLY_OVERHEAD_BYTES);
     let answering = async {
         let outbox = Outbox { queue, room: Arc::new(Semaphore::new(UNSENT_BYTES_MAX)) };
-        answer_commands(&mut input, &mut session, &outbox).await;
+        let mut pipeline = Pipeline::default();
+        answer_commands(&mut input, &mut session, &mut pipeline, (&outbox, closing)).await;
+        outbox.flush(&mut pipeline, &session).await;
         drop(outbox);
         clock.timeout(LINGER, tokio::io::copy_buf(&mut input, &mut tokio::io::sink())).await;
         Ok(())
@@ -66,26 +74,52 @@ async fn run_session(stream: impl AsyncRead + AsyncWrite, mut session: Session) 
     let _: Result<_, ()> = tokio::try_join!(answering, async { write_replies(output, queued, &clock).await.ok_or(()) });
 }
 
-/// Returns once the connection must close.
+/// Returns once the connection must close. Commands may remain in `pipeline`.
 async fn answer_commands(
     input: &mut (impl AsyncBufRead + Unpin),
     session: &mut Session,
-    outbox: &Outbox,
+    pipeline: &mut Pipeline,
+    (outbox, closing): (&Outbox, &Shutdown),
 ) -> Option<()> {
     let slot = Arc::clone(&session.slot);
     let (clock, opened) = (slot.clock(), slot.clock().now());
-    while !session.has_quit {
-        let (limits, timeout) = if session.is_authenticated() {
-            input.fill_buf().await.ok()?;
-            (Limits::AUTHENTICATED, TRANSFER_TIMEOUT)
-        } else {
-            (Limits::UNAUTHENTICATED, AUTHENTICATION_TIMEOUT.checked_sub(clock.now().since(opened))?)
+    while !session.has_quit && !closing.is_triggered() {
+        let (is_authenticated, mut memory) = (session.is_authenticated(), slot.hold(0)?);
+        let read = {
+            let mut reading = pin!(async {
+                let (limits, timeout) = if is_authenticated {
+                    input.fill_buf().await.ok()?;
+                    (Limits::AUTHENTICATED, TRANSFER_TIMEOUT)
+                } else {
+                    (Limits::UNAUTHENTICATED, AUTHENTICATION_TIMEOUT.checked_sub(clock.now().since(opened))?)
+                };
+                let mut parsing = pin!(parser::read_command(input, limits, |bytes| memory.grow(bytes)));
+                // Most commands have arrived whole, and need no timer.
+                match futures::poll!(&mut parsing) {
+                    Poll::Ready(read) => Some(read),
+                    Poll::Pending => clock.timeout(timeout, parsing).await,
+                }
+            });
+            match futures::poll!(&mut reading) {
+                Poll::Ready(read) => read?,
+                Poll::Pending => {
+                    outbox.flush(pipeline, session).await?;
+                    closing.guard(reading).await??
+                }
+            }
         };
-        let mut memory = slot.hold(0)?;
-        let reading = parser::read_command(input, limits, |bytes| memory.grow(bytes));
-        let (reply, unread) = match clock.timeout(timeout, reading).await? {
+        let (reply, unread) = match read {
             Ok(command) if command.is_empty() => continue,
-            Ok(command) => (session.answer(&command, memory).await, None),
+            Ok(command) => {
+                if !Session::can_pipeline(&command) {
+                    outbox.flush(pipeline, session).await?;
+                }
+                session.begin(command, memory, pipeline).await;
+                if pipeline.is_full() {
+                    outbox.flush(pipeline, session).await?;
+                }
+                continue;
+            }
             Err(Failure::Closed) => return None,
             Err(Failure::Malformed(reason)) => {
                 session.has_quit = true;
@@ -94,22 +128,32 @@ async fn answer_commands(
             Err(Failure::Refused { reason, unread }) => {
                 drop(memory);
                 slot.count_refused(Refused::Size);
-                session.has_quit = !session.is_authenticated();
+                session.has_quit = !is_authenticated;
                 session.abort_transaction();
-                (Reply::error(reason), session.is_authenticated().then_some(unread))
+                (Reply::error(reason), is_authenticated.then_some(unread))
             }
         };
+        outbox.flush(pipeline, session).await?;
         outbox.send(reply, session).await?;
         if let Some(unread) = unread {
             clock.timeout(TRANSFER_TIMEOUT, parser::discard(input, unread)).await?.ok()?;
         }
-        // Commands that need no I/O would otherwise keep the thread for a whole pipeline.
-        tokio::task::consume_budget().await;
     }
     Some(())
 }
 
 impl Outbox {
+    /// Runs the commands of `pipeline`, and sends their replies. After a failure, the others are dropped.
+    async fn flush(&self, pipeline: &mut Pipeline, session: &Session) -> Option<()> {
+        let mut pipeline = std::mem::take(pipeline);
+        while let Some(reply) = pipeline.next_reply(&session.node).await {
+            self.send(reply, session).await?;
+        }
+        // Commands that need no I/O would otherwise keep the thread for a whole stream of pipelines.
+        tokio::task::consume_budget().await;
+        Some(())
+    }
+
     /// Returns `None` if the memory for replies is used up.
     async fn send(&self, reply: Reply, session: &Session) -> Option<()> {
         let mut bytes = Vec::new();

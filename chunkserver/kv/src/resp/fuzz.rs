@@ -12,10 +12,10 @@ use super::pattern::Pattern;
 use super::reply::Reply;
 use super::table;
 
-const WALL_MILLIS: u64 = 1_800_000_000_000;
-
 /// One command for each way in which arguments are parsed.
-const COMMANDS: [&str; 14] = [
+const COMMANDS: [&str; 16] = [
+    "GETEX k PXAT 1900000000000",
+    "APPEND k v",
     "GET {a}b",
     "SET k v NX GET EX 10",
     "SET k v IFEQ old PXAT 1900000000000",
@@ -84,12 +84,12 @@ fn translate(line: &[u8]) -> bool {
     let Some(command) = table::find(&words[0]).filter(|it| it.takes_keys() && it.accepts(words.len())) else {
         return false;
     };
-    let outcome = plan(command.name, &words[1..], WALL_MILLIS).and_then(|plan| {
+    let outcome = plan(command.name, &words[1..]).and_then(|plan| {
         assert!(!plan.operations.is_empty(), "the command has no operation");
         let _ = check_one_slot(&plan.operations);
         check_operations(&plan.operations)?;
         let (value, ttl_millis) = (words[words.len() - 1].clone(), Some(TTL_MILLIS_MAX));
-        let result = OperationResult { existed: true, changed: true, value, ttl_millis };
+        let result = OperationResult { existed: true, changed: true, value, ttl_millis, ..OperationResult::default() };
         Ok(plan.answer.reply(ExecuteReply { results: vec![result; plan.operations.len()], condition_failed: false }))
     });
     let (Ok(reply) | Err(reply)) = &outcome;

@@ -15,10 +15,14 @@ mod session;
 mod table;
 
 mod cluster;
-mod execution;
+mod job;
+mod lua;
 mod operations;
 mod pattern;
+mod pipeline;
 mod scan;
+mod script_run;
+mod transaction;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -66,7 +70,7 @@ pub(crate) async fn run(node: Arc<Node>, shutdown: Shutdown) {
     while let Some((stream, slot)) = slots.accept(listener.as_mut(), &shutdown).await {
         connections += 1;
         let session = session::Session::new(Arc::clone(&node), Arc::new(slot), logins.clone(), connections);
-        tokio::spawn(connection::serve(stream, tls.clone(), session));
+        tokio::spawn(connection::serve(stream, tls.clone(), session, shutdown.clone()));
     }
     slots.close();
 }

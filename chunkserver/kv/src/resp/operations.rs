@@ -1,6 +1,9 @@
 //! Translates the commands that take keys into operations, and the results of the operations into replies.
 
+use std::collections::HashSet;
+
 use bytes::Bytes;
+use proto::error::{ErrorCode, RpcError};
 use proto::kv::v1::operation::{Change, Condition};
 use proto::kv::v1::{Delete, ExecuteReply, Expire, Operation, OperationResult, Put};
 
@@ -28,43 +31,55 @@ pub(super) enum ReplyFormat {
     Float,
     Length,
     Type,
-    /// The key's remaining lifetime plus `base_millis`, in units of `unit` milliseconds.
+    /// The length after an append.
+    NewLength,
+    /// The key's deadline or remaining lifetime, in units of `unit` milliseconds.
     Expiry {
         unit: u64,
-        base_millis: u64,
+        is_deadline: bool,
     },
 }
 
 /// Translates the command `name`. `arguments` does not include the name, and the caller has checked the number of
-/// arguments. `wall_millis` is the current Unix time, which is used to convert absolute times into lifetimes.
-pub(super) fn plan(name: &str, arguments: &[Bytes], wall_millis: u64) -> Outcome<Plan> {
+/// arguments.
+pub(super) fn plan(name: &str, arguments: &[Bytes]) -> Outcome<Plan> {
     let [key, rest @ ..] = arguments else { return Err(Reply::syntax_error()) };
     let one = |operation, answer| (vec![operation], answer);
     let each = |operation: fn(&Bytes) -> Operation, answer| (arguments.iter().map(operation).collect(), answer);
-    let pairs = || arguments.as_chunks().0.iter().map(|[key, value]| put(key, value, None));
+    let pairs = || arguments.as_chunks().0.iter().map(|[key, value]| put(key, value, Expiry::default()));
     let increment = |by| one(change(key, Change::Increment(by)), ReplyFormat::Integer);
-    let expiry = |unit, base_millis| one(lookup(key), ReplyFormat::Expiry { unit, base_millis });
+    let expiry = |unit, is_deadline| one(lookup(key), ReplyFormat::Expiry { unit, is_deadline });
     let (operations, answer) = match (name, rest) {
         ("get", _) => one(with_value(lookup(key)), ReplyFormat::Value),
         ("strlen", _) => one(with_value(lookup(key)), ReplyFormat::Length),
         ("type", _) => one(lookup(key), ReplyFormat::Type),
         ("mget", _) => each(|key| with_value(lookup(key)), ReplyFormat::Values),
         ("exists", _) => each(lookup, ReplyFormat::Existing),
-        ("ttl", _) => expiry(1000, 0),
-        ("pttl", _) => expiry(1, 0),
-        ("expiretime", _) => expiry(1000, wall_millis),
-        ("pexpiretime", _) => expiry(1, wall_millis),
+        ("ttl", _) => expiry(1000, false),
+        ("pttl", _) => expiry(1, false),
+        ("expiretime", _) => expiry(1000, true),
+        ("pexpiretime", _) => expiry(1, true),
         ("set", [value, options @ ..]) => {
-            let operation = set(key, value, options, wall_millis)?;
+            let operation = set(key, value, options)?;
             let answer = if operation.return_value { ReplyFormat::Value } else { ReplyFormat::Done };
             one(operation, answer)
         }
-        ("setnx" | "msetnx", _) => (pairs().map(if_absent).collect(), ReplyFormat::Applied),
-        ("setex" | "psetex", [time, value]) => {
-            one(put(key, value, Some(positive_lifetime(name, time, wall_millis)?)), ReplyFormat::Done)
+        ("setnx" | "msetnx", _) => {
+            // A key that is named twice exists after its first operation.
+            let mut seen = HashSet::new();
+            let guard = |it: Operation| if seen.insert(it.key.clone()) { if_absent(it) } else { it };
+            (pairs().map(guard).collect(), ReplyFormat::Applied)
         }
-        ("getset", [value]) => one(with_value(put(key, value, None)), ReplyFormat::Value),
+        ("setex" | "psetex", [time, value]) => {
+            one(put(key, value, positive_expiry(name, name, time)?), ReplyFormat::Done)
+        }
+        ("getset", [value]) => one(with_value(put(key, value, Expiry::default())), ReplyFormat::Value),
         ("getdel", _) => one(with_value(delete(key)), ReplyFormat::Value),
+        ("getex", options) => one(with_value(get_and_expire(key, options)?), ReplyFormat::Value),
+        ("append", [value]) => one(change(key, Change::Append(value.clone())), ReplyFormat::NewLength),
+        ("delifeq", [value]) => {
+            one(Operation { condition: Some(Condition::IfValue(value.clone())), ..delete(key) }, ReplyFormat::Applied)
+        }
         ("del" | "unlink", _) => each(delete, ReplyFormat::Changed),
         ("mset", _) => (pairs().collect(), ReplyFormat::Done),
         ("incr", _) => increment(1),
@@ -81,14 +96,14 @@ pub(super) fn plan(name: &str, arguments: &[Bytes], wall_millis: u64) -> Outcome
             one(change(key, Change::Expire(Expire { if_expiring: true, ..Expire::default() })), ReplyFormat::Changed)
         }
         ("expire" | "pexpire" | "expireat" | "pexpireat", [time, options @ ..]) => {
-            one(change(key, Change::Expire(expire(lifetime(name, time, wall_millis)?, options)?)), ReplyFormat::Changed)
+            one(change(key, Change::Expire(expire(parse_expiry(name, name, time)?, options)?)), ReplyFormat::Changed)
         }
         _ => return Err(Reply::syntax_error()),
     };
     Ok(Plan { operations, answer })
 }
 
-pub(super) fn not_a_float() -> Reply {
+fn not_a_float() -> Reply {
     Reply::error("value is not a valid float")
 }
 
@@ -100,8 +115,8 @@ fn change(key: &Bytes, change: Change) -> Operation {
     Operation { change: Some(change), ..lookup(key) }
 }
 
-fn put(key: &Bytes, value: &Bytes, ttl_millis: Option<u64>) -> Operation {
-    change(key, Change::Put(Put { value: value.clone(), ttl_millis, keep_ttl: false }))
+fn put(key: &Bytes, value: &Bytes, Expiry { ttl_millis, deadline_millis }: Expiry) -> Operation {
+    change(key, Change::Put(Put { value: value.clone(), ttl_millis, deadline_millis, keep_ttl: false }))
 }
 
 fn delete(key: &Bytes) -> Operation {
@@ -116,19 +131,21 @@ fn if_absent(operation: Operation) -> Operation {
     Operation { condition: Some(Condition::IfExists(false)), ..operation }
 }
 
-fn set(key: &Bytes, value: &Bytes, options: &[Bytes], wall_millis: u64) -> Outcome<Operation> {
+fn set(key: &Bytes, value: &Bytes, options: &[Bytes]) -> Outcome<Operation> {
     let (mut operation, mut put) = (lookup(key), Put { value: value.clone(), ..Put::default() });
     let mut options = options.iter();
     while let Some(option) = options.next().map(|option| keyword(option)) {
         let mut argument = || options.next().ok_or_else(Reply::syntax_error);
-        let (has_condition, has_expiry) = (operation.condition.is_some(), put.keep_ttl || put.ttl_millis.is_some());
+        let (has_condition, has_expiry) =
+            (operation.condition.is_some(), put.keep_ttl || put.ttl_millis.or(put.deadline_millis).is_some());
         match option.as_str() {
             "nx" | "xx" if !has_condition => operation.condition = Some(Condition::IfExists(option == "xx")),
             "ifeq" if !has_condition => operation.condition = Some(Condition::IfValue(argument()?.clone())),
             "get" => operation.return_value = true,
             "keepttl" if !has_expiry => put.keep_ttl = true,
             "ex" | "px" | "exat" | "pxat" if !has_expiry => {
-                put.ttl_millis = Some(positive_lifetime(&option, argument()?, wall_millis)?);
+                Expiry { ttl_millis: put.ttl_millis, deadline_millis: put.deadline_millis } =
+                    positive_expiry("set", &option, argument()?)?;
             }
             _ => return Err(Reply::syntax_error()),
         }
@@ -136,8 +153,18 @@ fn set(key: &Bytes, value: &Bytes, options: &[Bytes], wall_millis: u64) -> Outco
     Ok(Operation { change: Some(Change::Put(put)), ..operation })
 }
 
-fn expire(ttl_millis: u64, options: &[Bytes]) -> Outcome<Expire> {
-    let mut expire = Expire { ttl_millis: Some(ttl_millis), ..Expire::default() };
+fn get_and_expire(key: &Bytes, options: &[Bytes]) -> Outcome<Operation> {
+    let Some((option, rest)) = options.split_first() else { return Ok(lookup(key)) };
+    let expiry = match (keyword(option).as_str(), rest) {
+        ("persist", []) => return Ok(change(key, Change::Expire(Expire { if_expiring: true, ..Expire::default() }))),
+        (form @ ("ex" | "px" | "exat" | "pxat"), [time]) => positive_expiry("getex", form, time)?,
+        _ => return Err(Reply::syntax_error()),
+    };
+    Ok(change(key, Change::Expire(expire(expiry, &[])?)))
+}
+
+fn expire(Expiry { ttl_millis, deadline_millis }: Expiry, options: &[Bytes]) -> Outcome<Expire> {
+    let mut expire = Expire { ttl_millis, deadline_millis, ..Expire::default() };
     for option in options {
         match keyword(option).as_str() {
             "nx" => expire.if_persistent = true,
@@ -156,19 +183,36 @@ fn expire(ttl_millis: u64, options: &[Bytes]) -> Outcome<Expire> {
     Ok(expire)
 }
 
-/// The remaining lifetime in milliseconds; 0 for a time in the past. `form` is the name of the command or option. A
-/// leading `p` means milliseconds, and a trailing `at` means a Unix time.
-fn lifetime(form: &str, time: &[u8], wall_millis: u64) -> Outcome<u64> {
-    let unit = if form.starts_with('p') { 1 } else { 1000 };
-    let millis = parse_integer(time)?.checked_mul(unit).ok_or_else(|| Reply::error("invalid expire time"))?;
-    Ok(u64::try_from(millis).unwrap_or(0).saturating_sub(if form.ends_with("at") { wall_millis } else { 0 }))
+/// When a key expires; never by default.
+#[derive(Clone, Copy, Default)]
+struct Expiry {
+    ttl_millis: Option<u64>,
+    deadline_millis: Option<u64>,
 }
 
-fn positive_lifetime(form: &str, time: &[u8], wall_millis: u64) -> Outcome<u64> {
-    if parse_integer(time)? > 0 { lifetime(form, time, wall_millis) } else { Err(Reply::error("invalid expire time")) }
+/// `form` is the name of `command` or of its option. A leading `p` means milliseconds, and a trailing `at` means a Unix
+/// time. A negative time counts as 0.
+fn parse_expiry(command: &str, form: &str, time: &[u8]) -> Outcome<Expiry> {
+    let unit = if form.starts_with('p') { 1 } else { 1000 };
+    let millis = parse_integer(time)?.checked_mul(unit).ok_or_else(|| invalid_expiry(command))?;
+    let (millis, is_deadline) = (u64::try_from(millis).unwrap_or(0), form.ends_with("at"));
+    Ok(Expiry { ttl_millis: (!is_deadline).then_some(millis), deadline_millis: is_deadline.then_some(millis) })
+}
+
+fn positive_expiry(command: &str, form: &str, time: &[u8]) -> Outcome<Expiry> {
+    if parse_integer(time)? > 0 { parse_expiry(command, form, time) } else { Err(invalid_expiry(command)) }
+}
+
+fn invalid_expiry(command: &str) -> Reply {
+    Reply::error(format!("invalid expire time in '{command}' command"))
 }
 
 impl ReplyFormat {
+    /// The reply to a command that has failed.
+    pub(super) fn error(self, error: RpcError) -> Reply {
+        if self == Self::Float && error.code == ErrorCode::KvNotANumber { not_a_float() } else { error.into() }
+    }
+
     pub(super) fn reply(self, executed: ExecuteReply) -> Reply {
         let ExecuteReply { results, condition_failed } = executed;
         let value = |result: OperationResult| if result.existed { Reply::Bulk(result.value) } else { Reply::Nil };
@@ -184,11 +228,14 @@ impl ReplyFormat {
             Self::Integer => parse_integer(&first.value).map_or_else(|error| error, Reply::Integer),
             Self::Float => Reply::Bulk(first.value),
             Self::Length => Reply::number(first.value.len()),
+            Self::NewLength => Reply::number(first.length),
             Self::Type => Reply::Status(if first.existed { "string" } else { "none" }),
-            Self::Expiry { unit, base_millis } => match first.ttl_millis {
-                Some(ttl) => Reply::number((base_millis + ttl + unit / 2) / unit),
-                None => Reply::Integer(if first.existed { -1 } else { -2 }),
-            },
+            Self::Expiry { unit, is_deadline } => {
+                match if is_deadline { first.deadline_millis } else { first.ttl_millis } {
+                    Some(millis) => Reply::number(millis.saturating_add(unit / 2) / unit),
+                    None => Reply::Integer(if first.existed { -1 } else { -2 }),
+                }
+            }
         }
     }
 }

@@ -1,5 +1,7 @@
 //! Replies, and their encoding in RESP2 and RESP3.
 
+use std::io::Write;
+
 use bytes::Bytes;
 use common::error::Kind;
 use proto::error::{ErrorCode, RpcError};
@@ -12,6 +14,10 @@ pub(super) enum Reply {
     Integer(i64),
     Bulk(Bytes),
     Nil,
+    /// The reply to a transaction whose watched keys have changed.
+    NilArray,
+    /// A reply that is already encoded.
+    Encoded(Bytes),
     Array(Vec<Reply>),
     Map(Vec<(&'static str, Reply)>),
 }
@@ -38,16 +44,30 @@ impl Reply {
         Self::Integer(number.try_into().unwrap_or(i64::MAX))
     }
 
+    pub(super) fn is_error(&self) -> bool {
+        matches!(self, Self::Error(_)) || matches!(self, Self::Encoded(bytes) if bytes.starts_with(b"-"))
+    }
+
+    /// The reply to `TIME`.
+    pub(super) fn time(wall_millis: u64) -> Self {
+        Self::Array([wall_millis / 1000, wall_millis % 1000 * 1000].map(|part| Self::text(part.to_string())).into())
+    }
+
     pub(super) fn encode(&self, is_resp3: bool, out: &mut Vec<u8>) {
-        let mut line = |kind: char, text: &dyn std::fmt::Display| out.extend(format!("{kind}{text}\r\n").into_bytes());
+        let mut line = |kind: char, text: &dyn std::fmt::Display| {
+            // Writing to a vector cannot fail.
+            let _ = write!(out, "{kind}{text}\r\n");
+        };
         match self {
             Self::Status(text) => line('+', text),
             // An error may quote the client's text. Replace control characters, because a line break would end the
             // reply early.
             Self::Error(text) => line('-', &text.replace(char::is_control, " ")),
             Self::Integer(number) => line(':', number),
-            Self::Nil if is_resp3 => line('_', &""),
+            Self::Nil | Self::NilArray if is_resp3 => line('_', &""),
             Self::Nil => line('$', &-1),
+            Self::NilArray => line('*', &-1),
+            Self::Encoded(bytes) => out.extend_from_slice(bytes),
             Self::Bulk(bytes) => {
                 line('$', &bytes.len());
                 out.extend_from_slice(bytes);
@@ -80,6 +100,7 @@ impl From<RpcError> for Reply {
             (ErrorCode::KvNotANumber, _) => return Self::error("value is not an integer or out of range"),
             (ErrorCode::KvOverflow, _) => return Self::error("increment or decrement would overflow"),
             (ErrorCode::OutcomeUnknown, _) => return Self::error("the command may or may not have been applied"),
+            (ErrorCode::FeatureLevel, _) => "ERR",
             (ErrorCode::KvCrossSlot, _) => "CROSSSLOT",
             (ErrorCode::Login, _) => "WRONGPASS",
             (_, Kind::Denied) => "NOPERM",
@@ -103,6 +124,7 @@ pub(super) fn keyword(argument: &[u8]) -> String {
 }
 
 pub(super) fn parse_integer(argument: &[u8]) -> Outcome<i64> {
-    let number = std::str::from_utf8(argument).ok().and_then(|text| text.parse().ok());
+    let is_canonical = matches!(argument, [b'0'] | [b'1'..=b'9', ..] | [b'-', b'1'..=b'9', ..]);
+    let number = std::str::from_utf8(argument).ok().filter(|_| is_canonical).and_then(|text| text.parse().ok());
     number.ok_or_else(|| Reply::error("value is not an integer or out of range"))
 }

@@ -9,35 +9,37 @@ use proto::kv::v1::Target;
 use server::admission::{Admission, busy};
 use server::slots::{ConnectionSlot, HeldBytes};
 
-use super::execution::{self, Transaction};
+use super::job::Job;
 use super::login::Login;
+use super::pipeline::{Pending, Pipeline};
 use super::reply::{Outcome, Reply, keyword, quote};
 use super::table::{self, COMMANDS, Command};
+use super::transaction::{self, Transaction, Watches};
 use super::{cluster, operations, scan};
-use crate::node::{Node, Store};
+use crate::merging::Caller;
+use crate::node::Node;
 
 /// The Redis version that this server reports. Clients use it to decide which features are available.
 const REDIS_VERSION: &str = "7.2.0";
 const NAME_BYTES_MAX: usize = 1024;
 
 pub(super) struct Session {
-    node: Arc<Node>,
+    pub(super) node: Arc<Node>,
     pub(super) slot: Arc<ConnectionSlot>,
     logins: Admission,
     id: u64,
     name: Option<Bytes>,
     login: Option<Login>,
     transaction: Option<Transaction>,
-    /// Whether reads may be stale. Set by `READONLY`.
-    is_stale: bool,
+    watches: Watches,
     pub(super) is_resp3: bool,
     pub(super) has_quit: bool,
 }
 
 impl Session {
     pub(super) fn new(node: Arc<Node>, slot: Arc<ConnectionSlot>, logins: Admission, id: u64) -> Self {
-        let (name, login, transaction) = (None, None, None);
-        Self { node, slot, logins, id, name, login, transaction, is_stale: false, is_resp3: false, has_quit: false }
+        let (name, login, transaction, watches) = (None, None, None, Watches::default());
+        Self { node, slot, logins, id, name, login, transaction, watches, is_resp3: false, has_quit: false }
     }
 
     pub(super) fn is_authenticated(&self) -> bool {
@@ -50,51 +52,92 @@ impl Session {
         }
     }
 
-    /// Answers a command. `memory` is the charge for its arguments.
-    pub(super) async fn answer(&mut self, command: &[Bytes], memory: HeldBytes) -> Reply {
-        let (name, arguments) = command.split_first().map_or((&[][..], command), |(name, rest)| (name.as_ref(), rest));
-        let known = table::find(name);
-        let outcome = match known {
-            None => Err(Reply::error(format!("unknown command '{}'; DBFS stores only strings", quote(name)))),
-            Some(known) if !known.accepts(command.len()) => {
-                Err(Reply::error(format!("wrong number of arguments for '{}' command", known.name)))
-            }
-            Some(known) => self.dispatch(known, arguments, memory).await,
-        };
-        let labels = [known.map_or("unknown", |known| known.name), if outcome.is_ok() { "ok" } else { "error" }];
-        self.node.metrics.resp_commands.with_label_values(&labels).inc();
-        outcome.unwrap_or_else(|error| {
-            self.abort_transaction();
-            error
-        })
+    /// Whether `words` may begin before the earlier commands have run.
+    pub(super) fn can_pipeline(words: &[Bytes]) -> bool {
+        let command = words.first().and_then(|name| table::find(name));
+        command.is_some_and(|it| it.takes_keys() || matches!(it.name, "multi" | "exec" | "ping") || it.is_script())
     }
 
-    async fn dispatch(&mut self, command: &Command, arguments: &[Bytes], memory: HeldBytes) -> Outcome {
+    /// Adds a command to `pipeline`. `memory` is the charge for its arguments.
+    pub(super) async fn begin(&mut self, words: Vec<Bytes>, memory: HeldBytes, pipeline: &mut Pipeline) {
+        let (known, begun) = (table::check(&words), self.node.seams.clock.now());
+        let name = known.as_ref().ok().copied().or_else(|| table::find(words.first()?)).map_or("unknown", |it| it.name);
+        let key = known
+            .as_ref()
+            .ok()
+            .filter(|_| self.node.config.log_requests)
+            .and_then(|it| it.keys_in(&words).next().cloned());
+        let (mut memory, mut job, bytes) = (Some(memory), None, words.iter().map(Bytes::len).sum());
+        let mut outcome = known.map(|known| (known, words));
+        let needs_shard =
+            outcome.as_ref().is_ok_and(|(it, _)| it.takes_keys() || it.is_script() || matches!(name, "exec" | "watch"));
+        if self.is_authenticated() && pipeline.caller.is_none() && (needs_shard || self.node.config.log_requests) {
+            match self.target().await {
+                Ok(caller) => pipeline.caller = Some(caller),
+                Err(error) if needs_shard => {
+                    self.transaction.take_if(|_| name == "exec").inspect(|_| self.watches.clear());
+                    outcome = Err(error);
+                }
+                Err(_) => {}
+            }
+        }
+        let outcome = match outcome {
+            Ok((known, words)) => self.dispatch(known, words, (&mut memory, &mut job), pipeline.caller.as_ref()).await,
+            Err(error) => Err(error),
+        };
+        // As in Redis, these two errors leave the transaction open.
+        if outcome.is_err() && !matches!(name, "multi" | "watch") {
+            self.abort_transaction();
+        }
+        // The next command may use another access key.
+        pipeline.caller.take_if(|_| matches!(name, "auth" | "hello"));
+        pipeline.push(Pending { name, key, begun, _memory: memory }, bytes, job.unwrap_or(Job::Done(outcome)));
+    }
+
+    /// Answers a command, or sets `job` if its answer depends on a shard. A queued command takes `memory`.
+    async fn dispatch(
+        &mut self,
+        command: &'static Command,
+        mut words: Vec<Bytes>,
+        (memory, job): (&mut Option<HeldBytes>, &mut Option<Job>),
+        caller: Option<&Caller>,
+    ) -> Outcome {
         if !self.is_authenticated() && !matches!(command.name, "auth" | "hello" | "quit") {
             return Err(no_auth());
         }
-        if command.takes_keys() {
-            let plan = operations::plan(command.name, arguments, self.node.seams.clock.wall().as_millis())?;
-            if let Some(transaction) = &mut self.transaction {
-                return transaction.queue(plan, memory);
-            }
-            let (target, store) = self.target().await?;
-            return execution::run(&self.node, target, store.definition.shards, plan).await;
+        let caller = || caller.ok_or_else(no_auth);
+        if command.is_script() {
+            transaction::resolve_script(&self.node, caller()?, command, &mut words)?;
         }
-        match (command.name, arguments) {
+        let arguments = words.get(1..).unwrap_or_default();
+        match (command.name, &mut self.transaction) {
             ("quit", _) => self.has_quit = true,
-            ("discard", _) => drop(self.transaction.take().ok_or_else(|| Reply::error("DISCARD without MULTI"))?),
+            ("multi", Some(_)) => return Err(Reply::error("MULTI calls can not be nested")),
+            ("multi", None) => self.transaction = Some(Transaction::default()),
+            ("discard", _) => {
+                self.transaction.take().ok_or_else(|| Reply::error("DISCARD without MULTI"))?;
+                self.watches.clear();
+            }
             ("exec", _) => {
                 let transaction = self.transaction.take().ok_or_else(|| Reply::error("EXEC without MULTI"))?;
-                let (target, store) = self.target().await?;
-                return Box::pin(transaction.run(&self.node, target, store.definition.shards)).await;
+                *job = Some(transaction.into_job(caller()?, std::mem::take(&mut self.watches), self.is_resp3)?);
             }
-            (name, _) if self.transaction.is_some() => {
-                return Err(Reply::error(format!("'{name}' is not supported inside MULTI")));
+            ("watch", Some(_)) => return Err(Reply::error("WATCH inside MULTI is not allowed")),
+            ("watch", None) => Box::pin(self.watches.add(&self.node, caller()?, arguments, memory.take())).await?,
+            ("unwatch", None) => self.watches.clear(),
+            (_, Some(transaction)) if command.takes_keys() || command.is_script() => {
+                return transaction.queue(command, words, memory.take());
             }
-            ("multi", _) => self.transaction = Some(Transaction::default()),
-            ("readonly" | "readwrite", _) => self.is_stale = command.name == "readonly",
-            (name, _) => return Box::pin(self.answer_keyless(name, arguments)).await,
+            (name @ ("ping" | "echo" | "time" | "select" | "unwatch"), Some(_)) => {
+                let (Ok(reply) | Err(reply)) = Box::pin(self.answer_keyless(name, arguments)).await;
+                return self.transaction.get_or_insert_default().queue_reply(reply, memory.take());
+            }
+            (name, Some(_)) => return Err(Reply::error(format!("'{name}' is not supported inside MULTI"))),
+            (name, None) if command.takes_keys() => {
+                *job = Some(Job::of_plan(caller()?, operations::plan(name, arguments)?)?)
+            }
+            (_, None) if command.is_script() => *job = Some(transaction::script_job(caller()?, words, self.is_resp3)?),
+            (name, None) => return Box::pin(self.answer_keyless(name, arguments)).await,
         }
         Ok(Reply::OK)
     }
@@ -108,22 +151,28 @@ impl Session {
             ("auth", [user, secret]) => self.authenticate(user, secret).await,
             ("hello", _) => self.hello(arguments).await,
             ("scan", [cursor, options @ ..]) => {
-                let (target, store) = self.target().await?;
-                scan::scan(&self.node, target, store.definition.shards, cursor, options).await
+                let Caller { target, access } = self.target().await?;
+                scan::scan(&self.node, target, access.store.definition.shards, cursor, options).await
             }
             ("dbsize", _) => {
-                let (target, store) = self.target().await?;
-                scan::count(&self.node, target, store.definition.shards).await
+                let Caller { target, access } = self.target().await?;
+                scan::count(&self.node, target, access.store.definition.shards).await
             }
             ("cluster", [subcommand, rest @ ..]) => {
-                let (_, store) = self.target().await?;
+                let store = self.target().await?.access.store;
                 cluster::answer(&self.node, &store, subcommand, rest)
             }
+            ("script", [subcommand, rest @ ..]) => {
+                let caller = self.target().await?;
+                transaction::manage_scripts(&self.node, &caller, subcommand, rest).await
+            }
+            ("time", _) => Ok(Reply::time(self.node.seams.clock.wall().as_millis())),
             ("ping", []) => Ok(Reply::Status("PONG")),
             ("ping" | "echo", [text]) => Ok(Reply::Bulk(text.clone())),
             ("select", [index]) if index.as_ref() == b"0" => Ok(Reply::OK),
             ("select", _) => Err(Reply::error("DB index is out of range; the access key selects the store")),
-            ("asking", _) => Ok(Reply::OK),
+            // A client may take any node for a primary, so reads stay linearizable after `READONLY`.
+            ("asking" | "readonly" | "readwrite" | "unwatch", _) => Ok(Reply::OK),
             ("info", _) => Ok(Reply::text(format!(
                 "# Server\r\nredis_version:{REDIS_VERSION}\r\nserver_name:dbfs\r\nredis_mode:cluster\r\n\r\n\
                  # Persistence\r\nloading:0\r\n\r\n# Replication\r\nrole:master\r\n\r\n# Cluster\r\ncluster_enabled:1\r\n"
@@ -140,6 +189,13 @@ impl Session {
         let describe = |name: &Bytes| table::find(name).map_or(Reply::Nil, Command::describe);
         Ok(match (name, keyword(subcommand).as_str(), arguments) {
             ("command", "count", []) => Reply::number(COMMANDS.len()),
+            ("command", "getkeys", words) => {
+                let keys: Vec<_> = table::check(words)?.keys_in(words).cloned().map(Reply::Bulk).collect();
+                Some(keys)
+                    .filter(|keys| !keys.is_empty())
+                    .map(Reply::Array)
+                    .ok_or_else(|| Reply::error("The command has no key arguments"))?
+            }
             ("command", "info", names) => Reply::Array(names.iter().map(describe).collect()),
             // There are no Redis settings.
             ("config", "get", [_, ..]) => Reply::Map(Vec::new()),
@@ -198,15 +254,16 @@ impl Session {
             return Err(busy("this user has too many connections").into());
         }
         self.login = Some(login);
+        self.watches.clear();
         Ok(Reply::OK)
     }
 
-    async fn target(&mut self) -> Outcome<(Target, Arc<Store>)> {
+    async fn target(&mut self) -> Outcome<Caller> {
         let ticket = self.login.as_mut().ok_or_else(no_auth)?.ticket(&self.node).await?;
         let access = self.node.authorize(&ticket)?;
         // Marks the connection as recently used, so that idle ones are evicted first.
         self.slot.admit_principal(access.user);
-        Ok((Target { ticket, stale: self.is_stale, redirect: false }, access.store))
+        Ok(Caller { target: Target { ticket, stale: false, redirect: false }, access })
     }
 }
 

@@ -1,26 +1,27 @@
-//! Evaluates a batch of operations against a shard's tables. Reads and writes share this code.
+//! Evaluates operations against a shard's tables. Reads, writes and scripts share this code.
 //!
 //! Invariant: a batch is atomic. It is evaluated in memory, and changes the tables only if every operation succeeds.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry as MapEntry;
-use std::str::FromStr;
 
 use bytes::Bytes;
-use proto::kv::BATCH_BYTES_MAX;
 use proto::kv::v1::operation::{Change, Condition};
-use proto::kv::v1::{ExecuteReply, Expire, Operation, OperationResult};
-use proto::kv_log::v1::Refusal;
+use proto::kv::v1::{Batch, BatchReply, Delete, ExecuteReply, Expire, Operation, OperationResult, Put, Refusal, Watch};
+use proto::kv::{BATCH_BYTES_MAX, VALUE_BYTES_MAX};
 use rusqlite::{Connection, OptionalExtension};
 use service::row::{self, Column, sql};
 
-use super::tables::Totals;
+use super::number;
+use super::tables::{Time, Totals};
 
 /// A value longer than this is read only if an operation needs its content. A value that holds a valid number is never
 /// longer than this.
 const SHORT_VALUE_BYTES: u64 = 1024;
+/// The values that a command of several batches returns. Every replica stores them, to answer a retry.
+const STORED_REPLY_BYTES_MAX: u64 = 256 << 10;
 
-pub(super) enum Failure {
+pub(crate) enum Failure {
     Refused(Refusal),
     Sql(rusqlite::Error),
 }
@@ -31,22 +32,33 @@ impl From<rusqlite::Error> for Failure {
     }
 }
 
-/// An evaluated batch whose changes are not stored yet.
-pub(super) struct Outcome<'a> {
-    pub(super) reply: ExecuteReply,
-    /// Whether an operation found a key that has expired but is not removed yet.
-    pub(super) met_expired: bool,
-    keys: BTreeMap<&'a [u8], KeyState>,
+impl From<Refusal> for Failure {
+    fn from(refusal: Refusal) -> Self {
+        Self::Refused(refusal)
+    }
 }
 
-/// One key during a batch.
+/// The keys of a batch, with the changes that are not stored yet.
+#[derive(Clone)]
+pub(crate) struct Keys {
+    time: Time,
+    states: BTreeMap<Bytes, KeyState>,
+    /// How many more bytes of values the operations may return.
+    room: u64,
+}
+
+#[derive(Clone)]
 struct KeyState {
     /// The length of the value in the table, even if the key has expired.
     stored_bytes: Option<u64>,
+    /// The version before the batch; 0 if the key did not exist.
+    version: u64,
+    is_expired: bool,
     current: Option<Value>,
     changed: bool,
 }
 
+#[derive(Clone)]
 struct Value {
     /// `None` for a long value that the batch has not changed. Its content is read from the table on demand.
     content: Option<Bytes>,
@@ -54,78 +66,206 @@ struct Value {
     expires: Option<u64>,
 }
 
+/// Where the changes of a command go.
+pub(super) struct Sink<'a> {
+    pub(super) totals: &'a mut Totals,
+    /// A batch may not grow the shard beyond this size.
+    pub(super) bytes_max: Option<u64>,
+}
+
 impl Value {
-    fn new(content: Bytes, expires: Option<u64>) -> Self {
+    fn new(content: impl Into<Bytes>, expires: Option<u64>) -> Self {
+        let content = content.into();
         Self { length: content.len() as u64, content: Some(content), expires }
     }
 
-    fn read(&self, tables: &Connection, key: &[u8]) -> rusqlite::Result<Bytes> {
+    fn read(&self, tables: Option<&Connection>, key: &[u8]) -> rusqlite::Result<Bytes> {
         if let Some(content) = &self.content {
             return Ok(content.clone());
         }
-        let mut query = tables.prepare_cached("SELECT value FROM entries WHERE key = ?1")?;
-        query.query_row([key], |row| row.get::<_, Vec<u8>>(0)).map(Bytes::from)
+        let tables = tables.ok_or(rusqlite::Error::QueryReturnedNoRows)?;
+        row::one::<Vec<u8>>(tables, "SELECT value FROM entries WHERE key = ?1", [key]).map(Bytes::from)
     }
 }
 
-/// Evaluates `operations` at the cluster time `now`, without changing the tables.
-pub(super) fn evaluate<'a>(tables: &Connection, now: u64, operations: &'a [Operation]) -> Result<Outcome<'a>, Failure> {
-    let mut outcome = Outcome { reply: ExecuteReply::default(), met_expired: false, keys: BTreeMap::new() };
-    let mut returned_bytes = 0;
-    for operation in operations {
-        let key = operation.key.as_ref();
-        let state = match outcome.keys.entry(key) {
-            MapEntry::Occupied(known) => known.into_mut(),
-            MapEntry::Vacant(unknown) => unknown.insert(load(tables, key, now)?),
+/// Runs independent batches in order, and stores their changes in `sink`. Also returns whether one of them found a key
+/// that has expired but is not removed yet.
+pub(super) fn run_all(
+    tables: &Connection,
+    time: Time,
+    batches: &[Batch],
+    mut sink: Option<&mut Sink<'_>>,
+) -> rusqlite::Result<(Vec<BatchReply>, bool)> {
+    let mut room = if sink.is_some() { STORED_REPLY_BYTES_MAX } else { BATCH_BYTES_MAX as u64 };
+    let (mut replies, mut met_expired) = (Vec::<BatchReply>::with_capacity(batches.len()), false);
+    for batch in batches {
+        // Sending this batch again would not give it more room.
+        let is_final = replies.is_empty() && (sink.is_none() || batch.is_write());
+        let mut keys = Keys { room: if is_final { BATCH_BYTES_MAX as u64 } else { room }, ..Keys::new(time) };
+        let before = keys.room;
+        let outcome = match replies.last() {
+            Some(last) if batch.follows && last.refusal() == Refusal::Deferred => Err(Refusal::Deferred.into()),
+            _ => keys.run(tables, batch),
         };
-        outcome.met_expired |= state.stored_bytes.is_some() && state.current.is_none();
-        let mut result = OperationResult::default();
-        if let Some(value) = &state.current {
-            result.existed = true;
-            result.ttl_millis = value.expires.map(|expires| expires - now);
-            if operation.return_value {
-                returned_bytes += value.length;
-                if returned_bytes > BATCH_BYTES_MAX as u64 {
-                    return Err(Failure::Refused(Refusal::ReplyTooLarge));
-                }
-                result.value = value.read(tables, key)?;
+        met_expired |= keys.states.values().any(|state| state.is_expired);
+        let returned = before - keys.room;
+        let stored = outcome
+            .and_then(|steps| sink.as_deref_mut().map_or(Ok(()), |sink| keys.store(tables, sink)).map(|()| steps));
+        let (steps, refusal) = match stored {
+            Ok(steps) => {
+                room = room.saturating_sub(returned);
+                (steps, Refusal::None)
+            }
+            Err(Failure::Refused(Refusal::ReplyTooLarge)) if !is_final => (Vec::new(), Refusal::Deferred),
+            Err(Failure::Refused(refusal)) => (Vec::new(), refusal),
+            Err(Failure::Sql(error)) => return Err(error),
+        };
+        replies.push(BatchReply { steps, refusal: refusal.into() });
+    }
+    Ok((replies, met_expired))
+}
+
+impl Keys {
+    pub(super) const fn new(time: Time) -> Self {
+        Self { time, states: BTreeMap::new(), room: BATCH_BYTES_MAX as u64 }
+    }
+
+    /// Reads the whole values of `keys`. Steps on them then need no tables.
+    pub(super) fn load(tables: &Connection, time: Time, keys: &[Bytes]) -> Result<Self, Failure> {
+        let (mut loaded, mut room) = (Self::new(time), BATCH_BYTES_MAX as u64);
+        for key in keys {
+            if let Some(value) = &mut loaded.state(Some(tables), key)?.current {
+                room = room.checked_sub(value.length).ok_or(Refusal::ReplyTooLarge)?;
+                value.content = Some(value.read(Some(tables), key)?);
             }
         }
-        if !condition_holds(tables, operation, state.current.as_ref())? {
-            outcome.reply.results.iter_mut().for_each(|earlier| earlier.changed = false);
-            outcome.reply.results.push(result);
-            outcome.reply.condition_failed = true;
-            outcome.keys.clear();
-            break;
-        }
-        if let Some(change) = &operation.change {
-            apply_change(change, now, &mut state.current, &mut result).map_err(Failure::Refused)?;
-            state.changed |= result.changed;
-        }
-        outcome.reply.results.push(result);
+        Ok(Self { room: u64::MAX, ..loaded })
     }
-    Ok(outcome)
+
+    pub(crate) fn has_version(&self, watch: &Watch) -> bool {
+        self.states.get(&watch.key).is_some_and(|state| state.version == watch.version)
+    }
+
+    /// The batch that makes the same changes, provided that none of the loaded keys has changed since.
+    pub(crate) fn into_batch(self) -> Batch {
+        let watches =
+            self.states.iter().map(|(key, state)| Watch { key: key.clone(), version: state.version }).collect();
+        let offset = self.time.offset.unwrap_or(0);
+        let operations = self.states.into_iter().filter(|(_, state)| state.changed).map(|(key, state)| {
+            let change = state.current.map_or(Change::Delete(Delete {}), |value| {
+                let deadline_millis = value.expires.map(|expires| expires.saturating_add(offset));
+                Change::Put(Put { value: value.content.unwrap_or_default(), deadline_millis, ..Put::default() })
+            });
+            Operation { key, change: Some(change), ..Operation::default() }
+        });
+        Batch { watches, ..Batch::of(operations.collect()) }
+    }
+
+    fn run(&mut self, tables: &Connection, batch: &Batch) -> Result<Vec<ExecuteReply>, Failure> {
+        for watch in &batch.watches {
+            if self.state(Some(tables), &watch.key)?.version != watch.version {
+                return Err(Refusal::Changed.into());
+            }
+        }
+        batch.steps.iter().map(|step| self.step(Some(tables), &step.operations)).collect()
+    }
+
+    /// Evaluates `operations` in order. If a condition fails, none of them changes a key.
+    pub(crate) fn step(
+        &mut self,
+        tables: Option<&Connection>,
+        operations: &[Operation],
+    ) -> Result<ExecuteReply, Failure> {
+        let (time, mut reply, mut undo) = (self.time, ExecuteReply::default(), Vec::new());
+        let may_cancel = operations.iter().skip(1).any(|operation| operation.condition.is_some());
+        for operation @ Operation { key, .. } in operations {
+            let mut room = self.room;
+            let state = self.state(tables, key)?;
+            let mut result = OperationResult::default();
+            if let Some(value) = &state.current {
+                (result.existed, result.version) = (true, state.version);
+                result.ttl_millis = value.expires.map(|expires| expires - time.now);
+                result.deadline_millis =
+                    value.expires.zip(time.offset).map(|(expires, offset)| expires.saturating_add(offset));
+                if operation.return_value {
+                    room = room.checked_sub(value.length).ok_or(Refusal::ReplyTooLarge)?;
+                    result.value = value.read(tables, key)?;
+                }
+            }
+            reply.condition_failed = !condition_holds(tables, operation, state)?;
+            if let Some(change) = operation.change.as_ref().filter(|_| !reply.condition_failed) {
+                undo.extend(may_cancel.then(|| (key.clone(), state.clone())));
+                apply_change(tables, (key, change), time, &mut state.current, &mut result)?;
+                state.changed |= result.changed;
+            }
+            self.room = room;
+            reply.results.push(result);
+            if reply.condition_failed {
+                reply.results.iter_mut().for_each(|earlier| earlier.changed = false);
+                undo.into_iter().rev().for_each(|(key, state)| drop(self.states.insert(key, state)));
+                break;
+            }
+        }
+        Ok(reply)
+    }
+
+    fn state(&mut self, tables: Option<&Connection>, key: &Bytes) -> rusqlite::Result<&mut KeyState> {
+        Ok(match self.states.entry(key.clone()) {
+            MapEntry::Occupied(known) => known.into_mut(),
+            MapEntry::Vacant(unknown) => {
+                unknown.insert(load(tables.ok_or(rusqlite::Error::QueryReturnedNoRows)?, key, self.time)?)
+            }
+        })
+    }
+
+    /// Writes the changes, unless they grow the shard too much.
+    pub(super) fn store(mut self, tables: &Connection, sink: &mut Sink<'_>) -> Result<(), Failure> {
+        self.states.retain(|_, state| state.changed);
+        let mut after = *sink.totals;
+        for (key, state) in &self.states {
+            let size = |value_bytes: Option<u64>| value_bytes.map_or(0, |bytes| key.len() as u64 + bytes);
+            let new_bytes = state.current.as_ref().map(|value| value.length);
+            after.keys = after.keys + u64::from(new_bytes.is_some()) - u64::from(state.stored_bytes.is_some());
+            after.bytes = after.bytes + size(new_bytes) - size(state.stored_bytes);
+        }
+        if sink.bytes_max.is_some_and(|max| after.bytes > max.max(sink.totals.bytes)) {
+            return Err(Refusal::Quota.into());
+        }
+        after.version += u64::from(after.version > 0 && !self.states.is_empty());
+        for (key, state) in self.states {
+            store_key(tables, &key, state.current, after.version)?;
+        }
+        *sink.totals = after;
+        Ok(())
+    }
 }
 
-fn load(tables: &Connection, key: &[u8], now: u64) -> rusqlite::Result<KeyState> {
-    let query = "SELECT CASE WHEN length(value) <= ?2 THEN value END, length(value), expires_millis
-        FROM entries WHERE key = ?1";
+fn load(tables: &Connection, key: &[u8], time: Time) -> rusqlite::Result<KeyState> {
+    let query = match time.offset {
+        None => {
+            "SELECT CASE WHEN length(value) <= ?2 THEN value END, length(value), expires_millis, 0 FROM entries WHERE key = ?1"
+        }
+        Some(_) => {
+            "SELECT CASE WHEN length(value) <= ?2 THEN value END, length(value), expires_millis, version FROM entries WHERE key = ?1"
+        }
+    };
     let read = |row: &rusqlite::Row<'_>| {
         let content = row.get::<_, Option<Vec<u8>>>(0)?.map(Bytes::from);
-        Ok(Value { content, length: Column::read(row, 1)?, expires: Column::read(row, 2)? })
+        Ok((Value { content, length: Column::read(row, 1)?, expires: Column::read(row, 2)? }, Column::read(row, 3)?))
     };
-    let stored = tables.prepare_cached(query)?.query_row((key, sql(SHORT_VALUE_BYTES)), read).optional()?;
-    Ok(KeyState {
-        stored_bytes: stored.as_ref().map(|value| value.length),
-        current: stored.filter(|value| value.expires.is_none_or(|expires| expires > now)),
-        changed: false,
-    })
+    let mut stored: Option<(Value, u64)> =
+        tables.prepare_cached(query)?.query_row((key, sql(SHORT_VALUE_BYTES)), read).optional()?;
+    let stored_bytes = stored.as_ref().map(|(value, _)| value.length);
+    let is_expired = stored.take_if(|(value, _)| value.expires.is_some_and(|at| time.has_reached(at))).is_some();
+    let (current, version) = stored.unzip();
+    Ok(KeyState { stored_bytes, version: version.unwrap_or(0), is_expired, current, changed: false })
 }
 
-fn condition_holds(tables: &Connection, operation: &Operation, current: Option<&Value>) -> rusqlite::Result<bool> {
-    Ok(match (&operation.condition, current) {
+fn condition_holds(tables: Option<&Connection>, operation: &Operation, state: &KeyState) -> rusqlite::Result<bool> {
+    Ok(match (&operation.condition, &state.current) {
         (None, _) => true,
-        (Some(Condition::IfExists(wanted)), _) => *wanted == current.is_some(),
+        (Some(Condition::IfExists(wanted)), current) => *wanted == current.is_some(),
+        (Some(Condition::IfVersion(wanted)), _) => *wanted == state.version,
         (Some(Condition::IfValue(_)), None) => false,
         (Some(Condition::IfValue(wanted)), Some(value)) => {
             value.length == wanted.len() as u64 && value.read(tables, &operation.key)? == *wanted
@@ -134,36 +274,49 @@ fn condition_holds(tables: &Connection, operation: &Operation, current: Option<&
 }
 
 fn apply_change(
-    change: &Change,
-    now: u64,
+    tables: Option<&Connection>,
+    (key, change): (&[u8], &Change),
+    time: Time,
     current: &mut Option<Value>,
     result: &mut OperationResult,
-) -> Result<(), Refusal> {
+) -> Result<(), Failure> {
     let expires = current.as_ref().and_then(|value| value.expires);
-    let deadline = |ttl_millis: Option<u64>| ttl_millis.map(|ttl| now.saturating_add(ttl));
+    let expiry = |ttl_millis: Option<u64>, deadline_millis: Option<u64>| {
+        let of_deadline = deadline_millis.map(|deadline| deadline.saturating_sub(time.offset.unwrap_or(0)));
+        of_deadline.or(ttl_millis.map(|ttl| time.now.saturating_add(ttl)))
+    };
     result.changed = true;
     match change {
         Change::Put(put) => {
-            let expires = if put.keep_ttl { expires } else { deadline(put.ttl_millis) };
+            let expires = if put.keep_ttl { expires } else { expiry(put.ttl_millis, put.deadline_millis) };
             *current = Some(Value::new(put.value.clone(), expires));
         }
         Change::Delete(_) => result.changed = current.take().is_some(),
         Change::Increment(by) => {
-            result.value = add_integer(current.as_ref(), *by)?.to_string().into();
+            result.value = number::add_integer(number_text(current.as_ref()), *by)?.into();
             *current = Some(Value::new(result.value.clone(), expires));
         }
         Change::IncrementFloat(by) => {
-            result.value = add_float(current.as_ref(), *by)?.to_string().into();
+            result.value = number::add_float(number_text(current.as_ref()), *by, time.offset.is_some())?.into();
             *current = Some(Value::new(result.value.clone(), expires));
         }
-        Change::Expire(expire) => match current {
-            Some(value) if may_change_expiry(expire, expires, deadline(expire.ttl_millis)) => {
-                value.expires = deadline(expire.ttl_millis);
+        Change::Append(bytes) => {
+            result.length = current.as_ref().map_or(0, |value| value.length) + bytes.len() as u64;
+            if result.length > VALUE_BYTES_MAX as u64 {
+                return Err(Refusal::ValueTooLarge.into());
             }
-            _ => result.changed = false,
-        },
+            let old = current.as_ref().map(|value| value.read(tables, key)).transpose()?.unwrap_or_default();
+            *current = Some(Value::new([old.as_ref(), bytes.as_ref()].concat(), expires));
+        }
+        Change::Expire(expire) => {
+            let new = expiry(expire.ttl_millis, expire.deadline_millis);
+            match current {
+                Some(value) if may_change_expiry(expire, expires, new) => value.expires = new,
+                _ => result.changed = false,
+            }
+        }
     }
-    current.take_if(|value| value.expires.is_some_and(|expires| expires <= now));
+    current.take_if(|value| value.expires.is_some_and(|at| time.has_reached(at)));
     Ok(())
 }
 
@@ -175,60 +328,32 @@ fn may_change_expiry(expire: &Expire, old: Option<u64>, new: Option<u64>) -> boo
         && (!expire.if_earlier || order.is_lt())
 }
 
-/// As in Redis, only the canonical form counts as an integer: `+1` and `01` do not.
-fn add_integer(current: Option<&Value>, by: i64) -> Result<i64, Refusal> {
-    let canonical = |value| parse::<i64>(value).filter(|number| number.to_string().len() as u64 == value.length);
-    let number = current.map_or(Some(0), canonical).ok_or(Refusal::NotAnInteger)?;
-    number.checked_add(by).ok_or(Refusal::Overflow)
+/// The text of a value that may be a number. A missing key counts as 0.
+fn number_text(value: Option<&Value>) -> Option<&str> {
+    let Some(value) = value else { return Some("0") };
+    std::str::from_utf8(value.content.as_ref().filter(|_| value.length <= SHORT_VALUE_BYTES)?).ok()
 }
 
-fn add_float(current: Option<&Value>, by: f64) -> Result<f64, Refusal> {
-    let number = current.map_or(Some(0.0), parse::<f64>).filter(|number| number.is_finite());
-    Some(number.ok_or(Refusal::NotAFloat)? + by).filter(|sum| sum.is_finite()).ok_or(Refusal::Overflow)
-}
-
-fn parse<T: FromStr>(value: &Value) -> Option<T> {
-    let content = value.content.as_ref().filter(|_| value.length <= SHORT_VALUE_BYTES)?;
-    std::str::from_utf8(content).ok()?.parse().ok()
-}
-
-impl Outcome<'_> {
-    /// Writes the changes and updates `totals`, unless the changes grow the shard beyond `bytes_max`.
-    pub(super) fn store(
-        mut self,
-        tables: &Connection,
-        totals: &mut Totals,
-        bytes_max: Option<u64>,
-    ) -> Result<ExecuteReply, Failure> {
-        self.keys.retain(|_, state| state.changed);
-        let mut after = *totals;
-        for (key, state) in &self.keys {
-            let size = |value_bytes: Option<u64>| value_bytes.map_or(0, |bytes| key.len() as u64 + bytes);
-            let new_bytes = state.current.as_ref().map(|value| value.length);
-            after.keys = after.keys + u64::from(new_bytes.is_some()) - u64::from(state.stored_bytes.is_some());
-            after.bytes = after.bytes + size(new_bytes) - size(state.stored_bytes);
-        }
-        if bytes_max.is_some_and(|max| after.bytes > max.max(totals.bytes)) {
-            return Err(Failure::Refused(Refusal::Quota));
-        }
-        for (key, state) in self.keys {
-            store_key(tables, key, state.current)?;
-        }
-        *totals = after;
-        Ok(self.reply)
-    }
-}
-
-fn store_key(tables: &Connection, key: &[u8], value: Option<Value>) -> rusqlite::Result<()> {
-    match value {
-        None => row::execute(tables, "DELETE FROM entries WHERE key = ?1", [key]),
-        Some(Value { content: None, expires, .. }) => {
+/// `version` is 0 at the first level, whose table has no such column.
+fn store_key(tables: &Connection, key: &[u8], value: Option<Value>, version: u64) -> rusqlite::Result<()> {
+    match (value, version) {
+        (None, _) => row::execute(tables, "DELETE FROM entries WHERE key = ?1", [key]),
+        (Some(Value { content: None, expires, .. }), 0) => {
             row::execute(tables, "UPDATE entries SET expires_millis = ?2 WHERE key = ?1", (key, sql(expires)))
         }
-        Some(Value { content: Some(content), expires, .. }) => {
+        (Some(Value { content: None, expires, .. }), _) => {
+            let statement = "UPDATE entries SET expires_millis = ?2, version = ?3 WHERE key = ?1";
+            row::execute(tables, statement, (key, sql(expires), sql(version)))
+        }
+        (Some(Value { content: Some(content), expires, .. }), 0) => {
             let statement = "INSERT INTO entries (key, expires_millis, value) VALUES (?1, ?2, ?3)
                 ON CONFLICT (key) DO UPDATE SET expires_millis = ?2, value = ?3";
             row::execute(tables, statement, (key, sql(expires), content.as_ref()))
+        }
+        (Some(Value { content: Some(content), expires, .. }), _) => {
+            let statement = "INSERT INTO entries (key, expires_millis, value, version) VALUES (?1, ?2, ?3, ?4)
+                ON CONFLICT (key) DO UPDATE SET expires_millis = ?2, value = ?3, version = ?4";
+            row::execute(tables, statement, (key, sql(expires), content.as_ref(), sql(version)))
         }
     }
 }

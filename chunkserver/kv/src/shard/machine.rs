@@ -3,14 +3,14 @@
 //! Invariant (P4): a write applies at most once. The shard keeps the reply to each session's last write for as long as
 //! it accepts retries of that write.
 
-use consensus::{CommandContext, Machine, SpaceUse};
-use proto::kv::v1::WriteId;
+use consensus::{CommandContext, FeatureLevel, Machine, SpaceUse};
 use proto::kv::v1::operation::Change;
-use proto::kv_log::v1::{Command, Refusal, Reply, Write};
+use proto::kv::v1::{Batch, Operation, Refusal, WriteId};
+use proto::kv_log::v1::{Command, Reply, Write};
 use rusqlite::{Connection, Transaction};
 
-use super::batch::{self, Failure};
-use super::tables::{self, Totals};
+use super::batch::{self, Failure, Keys, Sink};
+use super::tables::{self, BATCHES, Time, Totals};
 
 /// How long a write and its retries are accepted, counted from `born_millis` in the write's id.
 pub(super) const RETRY_WINDOW_MILLIS: u64 = 600_000;
@@ -24,8 +24,24 @@ impl Machine for ShardMachine {
     type Command = Command;
     type Reply = Reply;
 
+    fn level(&self) -> FeatureLevel {
+        BATCHES
+    }
+
+    fn level_of(command: &Command) -> FeatureLevel {
+        let is_basic = |write: &Write| {
+            write.batches.is_empty()
+                && write.operations.iter().all(|it| it.is_basic() && it.deadline_millis().is_none())
+        };
+        if command.wall_millis == 0 && command.write.iter().all(is_basic) { FeatureLevel::FIRST } else { BATCHES }
+    }
+
+    fn migrate(&self, tx: &Transaction<'_>, to: FeatureLevel) -> rusqlite::Result<()> {
+        if to == BATCHES { tx.execute_batch(tables::BATCHES_SCHEMA) } else { Ok(()) }
+    }
+
     fn space_use(command: &Command) -> SpaceUse {
-        let mut operations = command.write.iter().flat_map(|write| &write.operations);
+        let mut operations = command.write.iter().flat_map(all_operations);
         match operations.all(|it| matches!(it.change, None | Some(Change::Delete(_) | Change::Expire(_)))) {
             true => SpaceUse::Frees,
             false => SpaceUse::Adds,
@@ -41,21 +57,29 @@ impl Machine for ShardMachine {
     }
 }
 
-pub(super) fn apply(tables: &Connection, now: u64, command: &Command) -> rusqlite::Result<Reply> {
+fn all_operations(write: &Write) -> impl Iterator<Item = &Operation> {
+    write.operations.iter().chain(write.batches.iter().flat_map(Batch::operations))
+}
+
+pub(super) fn apply(tables: &Connection, cluster_millis: u64, command: &Command) -> rusqlite::Result<Reply> {
     let before = Totals::read(tables)?;
+    let time = before.time(cluster_millis, command.wall_millis);
     let mut totals = Totals { names_millis: before.names_millis.max(command.names_millis), ..before };
+    if command.wall_millis > 0 {
+        (totals.offset, totals.now) = (time.offset, time.now);
+    }
     let oldest_birth = totals.names_millis.saturating_sub(RETRY_WINDOW_MILLIS);
     if totals.names_millis / SESSION_SWEEP_MILLIS > before.names_millis / SESSION_SWEEP_MILLIS {
         tables::remove_sessions(tables, oldest_birth)?;
     }
     let reply = match &command.write {
         Some(write @ Write { id: Some(id), .. }) if id.born_millis >= oldest_birth => {
-            write_once(tables, now, write, id, &mut totals)?
+            write_once(tables, time, write, id, &mut totals)?
         }
         Some(_) => refused(Refusal::Outdated),
         None => {
-            tables::remove_expired(tables, now, &mut totals)?;
-            Reply { now_millis: now, ..Reply::default() }
+            tables::remove_expired(tables, time.now, &mut totals)?;
+            Reply { now_millis: time.now, ..Reply::default() }
         }
     };
     if totals != before {
@@ -66,7 +90,7 @@ pub(super) fn apply(tables: &Connection, now: u64, command: &Command) -> rusqlit
 
 fn write_once(
     tables: &Connection,
-    now: u64,
+    time: Time,
     write: &Write,
     id: &WriteId,
     totals: &mut Totals,
@@ -76,12 +100,29 @@ fn write_once(
         Some((last, _)) if last > id.sequence => return Ok(refused(Refusal::Outdated)),
         _ => {}
     }
-    let outcome = batch::evaluate(tables, now, &write.operations);
-    let reply = match outcome.and_then(|outcome| outcome.store(tables, totals, write.bytes_max)) {
-        Ok(executed) => Reply { executed: Some(executed), ..Reply::default() },
-        Err(Failure::Refused(refusal)) => refused(refusal),
-        Err(Failure::Sql(error)) => return Err(error),
-    };
+    let mut sink = Sink { totals, bytes_max: write.bytes_max };
+    let mut reply = Reply::default();
+    if write.batches.is_empty() {
+        let mut keys = Keys::new(time);
+        match keys
+            .step(Some(tables), &write.operations)
+            .and_then(|executed| keys.store(tables, &mut sink).map(|()| executed))
+        {
+            Ok(executed) => reply.executed = Some(executed),
+            Err(Failure::Refused(refusal)) => reply = refused(refusal),
+            Err(Failure::Sql(error)) => return Err(error),
+        }
+    } else {
+        reply.batches = batch::run_all(tables, time, &write.batches, Some(&mut sink))?.0;
+    }
+    if write.result.is_some() {
+        match reply.batches.pop().unwrap_or_default().refusal() {
+            Refusal::None => reply.result.clone_from(&write.result),
+            // The scripts run again, and their next result has the same id.
+            Refusal::Changed => return Ok(refused(Refusal::Changed)),
+            refusal => reply = refused(refusal),
+        }
+    }
     tables::record_write(tables, id, &reply)?;
     Ok(reply)
 }

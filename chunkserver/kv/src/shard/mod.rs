@@ -3,7 +3,8 @@
 pub(crate) mod machine;
 
 pub(crate) mod backup;
-mod batch;
+pub(crate) mod batch;
+mod number;
 mod scan;
 pub(crate) mod tables;
 

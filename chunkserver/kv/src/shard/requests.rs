@@ -6,66 +6,95 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use common::error::Kind;
+use common::time::Clock;
 use consensus::Group;
 use proto::error::{ErrorCode, RpcError};
-use proto::kv::BATCH_BYTES_MAX;
-use proto::kv::v1::{ExecuteReply, Operation, ScanReply, ScanRequest};
-use proto::kv_log::v1::{Command, Refusal};
+use proto::kv::v1::{Batch, BatchReply, Refusal, ScanReply, ScanRequest};
+use proto::kv::{BATCH_BYTES_MAX, VALUE_BYTES_MAX};
+use proto::kv_log::v1::{Command, Reply};
 use rusqlite::Connection;
 use service::group_error::group_error;
 
-use super::batch::{self, Failure};
+use super::batch::{self, Failure, Keys};
 use super::machine::{RETRY_WINDOW_MILLIS, ShardMachine};
 use super::scan;
-use super::tables::{self, Totals};
+use super::tables::{self, BATCHES, Time, Totals};
 
 pub(crate) type Shard = Group<ShardMachine>;
 
 /// Commits a write. `replicas` is the number of voters that the shard should have.
-pub(crate) async fn write(shard: &Shard, replicas: u32, command: Command) -> Result<ExecuteReply, RpcError> {
+pub(crate) async fn write(shard: &Shard, clock: &Clock, replicas: u32, command: Command) -> Result<Reply, RpcError> {
     // A new group starts with one voter, and is not durable enough yet (P1).
     if shard.copies() <= replicas as usize / 2 {
         return Err(RpcError::new(Kind::Retry, ErrorCode::KvNotReady, "the shard has too few replicas for writes"));
     }
-    let reply = shard.propose(command).await.map_err(|error| match error {
+    shard.propose(stamp(shard, clock, command)).await.map_err(|error| match error {
         consensus::Error::Full { name, .. } => {
             let message = format!("the disk of replica {name} is nearly full");
             RpcError::new(Kind::Full, ErrorCode::NoSpace, message).hint("delete keys, or free space under `data_dir`")
         }
         error => group_error(&error),
-    })?;
-    let refusal = reply.refusal();
-    reply.executed.ok_or_else(|| refusal_error(refusal))
+    })
 }
 
-pub(crate) async fn read(shard: &Shard, stale: bool, operations: Vec<Operation>) -> Result<ExecuteReply, RpcError> {
-    let evaluate = move |tables: &Connection, now| match batch::evaluate(tables, now, &operations) {
-        Ok(outcome) => Ok((Ok(outcome.reply), outcome.met_expired)),
+fn stamp(shard: &Shard, clock: &Clock, command: Command) -> Command {
+    Command { wall_millis: if shard.level() >= BATCHES { clock.wall().as_millis() } else { 0 }, ..command }
+}
+
+/// Checks that the shard knows batches. The error is temporary unless the caller can do without them.
+pub(crate) fn require_batches(shard: &Shard, has_fallback: bool) -> Result<(), RpcError> {
+    if shard.level() >= BATCHES {
+        return Ok(());
+    }
+    let kind = if has_fallback { Kind::Invalid } else { Kind::Retry };
+    Err(RpcError::new(kind, ErrorCode::FeatureLevel, "the store cannot do this yet")
+        .hint("upgrade all nodes of its cluster"))
+}
+
+pub(crate) async fn read(
+    shard: &Shard,
+    clock: &Clock,
+    stale: bool,
+    batches: Vec<Batch>,
+) -> Result<Vec<BatchReply>, RpcError> {
+    query(shard, clock, stale, QueryScope::Rows, move |tables, time| batch::run_all(tables, time, &batches, None)).await
+}
+
+/// Reads whole values from the local tables, which may be outdated. The caller must check their versions later.
+pub(crate) async fn load(shard: &Shard, clock: &Clock, keys: Vec<Bytes>) -> Result<Keys, RpcError> {
+    let load = move |tables: &Connection, time| match Keys::load(tables, time, &keys) {
+        Ok(keys) => Ok((Ok(keys), false)),
         Err(Failure::Refused(refusal)) => Ok((Err(refusal), false)),
         Err(Failure::Sql(error)) => Err(error),
     };
-    query(shard, stale, QueryScope::Rows, evaluate).await?.map_err(refusal_error)
+    query(shard, clock, true, QueryScope::Rows, load).await?.map_err(refusal_error)
 }
 
-pub(crate) async fn scan(shard: &Shard, stale: bool, request: ScanRequest) -> Result<ScanReply, RpcError> {
-    let page = move |tables: &Connection, now| {
+pub(crate) async fn scan(
+    shard: &Shard,
+    clock: &Clock,
+    stale: bool,
+    request: ScanRequest,
+) -> Result<ScanReply, RpcError> {
+    let page = move |tables: &Connection, Time { now, .. }| {
         Ok((scan::page(tables, now, &request)?, tables::next_expiry(tables)?.is_some_and(|next| next <= now)))
     };
-    query(shard, stale, QueryScope::Scan, page).await
+    query(shard, clock, stale, QueryScope::Scan, page).await
 }
 
-pub(crate) async fn count(shard: &Shard, stale: bool) -> Result<u64, RpcError> {
-    let count = |tables: &Connection, now| {
+pub(crate) async fn count(shard: &Shard, clock: &Clock, stale: bool) -> Result<u64, RpcError> {
+    let count = |tables: &Connection, Time { now, .. }| {
         let expired = tables::count_expired(tables, now)?;
         Ok((Totals::read(tables)?.keys - expired, expired > 0))
     };
-    query(shard, stale, QueryScope::Scan, count).await
+    query(shard, clock, stale, QueryScope::Scan, count).await
 }
 
-/// Removes some expired keys. Returns the cluster time of the committed removal.
-pub(crate) async fn remove_expired(shard: &Shard) -> Result<u64, RpcError> {
-    Ok(shard.propose(Command::default()).await.map_err(|error| group_error(&error))?.now_millis)
+/// Removes some expired keys. Returns the shard's time of the committed removal.
+pub(crate) async fn remove_expired(shard: &Shard, clock: &Clock) -> Result<u64, RpcError> {
+    Ok(shard.propose(stamp(shard, clock, Command::default())).await.map_err(|error| group_error(&error))?.now_millis)
 }
 
 #[derive(Clone, Copy)]
@@ -74,34 +103,39 @@ enum QueryScope {
     Scan,
 }
 
-/// Runs `query` with the cluster time. The query also returns whether its result depends on an expiry.
+/// Runs `query` with the shard's time. The query also returns whether its result depends on an expiry.
 async fn query<T: Send + 'static>(
     shard: &Shard,
+    clock: &Clock,
     stale: bool,
     extent: QueryScope,
-    query: impl Fn(&Connection, u64) -> rusqlite::Result<(T, bool)> + Send + Sync + 'static,
+    query: impl Fn(&Connection, Time) -> rusqlite::Result<(T, bool)> + Send + Sync + 'static,
 ) -> Result<T, RpcError> {
     if !stale {
         shard.barrier().await.map_err(|error| group_error(&error))?;
     }
     let query = Arc::new(query);
-    let run_at = |now: u64| {
-        let query = Arc::clone(&query);
-        let query = move |tables: &Connection| query(tables, now);
+    let run_at = |committed: Option<u64>| {
+        let (query, cluster_millis, wall_millis) =
+            (Arc::clone(&query), shard.now().as_millis(), clock.wall().as_millis());
+        let query = move |tables: &Connection| {
+            let time = Totals::read(tables)?.time(cluster_millis, wall_millis);
+            query(tables, Time { now: committed.unwrap_or(time.now), ..time })
+        };
         match extent {
             QueryScope::Rows => shard.read_local(query),
             QueryScope::Scan => shard.scan_local(query),
         }
     };
-    let (result, met_expired) = run_at(shard.now().as_millis()).await.map_err(|error| group_error(&error))?;
+    let (result, met_expired) = run_at(None).await.map_err(|error| group_error(&error))?;
     if stale || !met_expired {
         return Ok(result);
     }
-    let committed = remove_expired(shard).await?;
-    Ok(run_at(committed).await.map_err(|error| group_error(&error))?.0)
+    let committed = remove_expired(shard, clock).await?;
+    Ok(run_at(Some(committed)).await.map_err(|error| group_error(&error))?.0)
 }
 
-fn refusal_error(refusal: Refusal) -> RpcError {
+pub(crate) fn refusal_error(refusal: Refusal) -> RpcError {
     let invalid = |code, message: &str| RpcError::new(Kind::Invalid, code, message);
     match refusal {
         Refusal::NotAnInteger => invalid(ErrorCode::KvNotANumber, "the value is not a 64-bit integer"),
@@ -110,6 +144,10 @@ fn refusal_error(refusal: Refusal) -> RpcError {
         Refusal::ReplyTooLarge => {
             invalid(ErrorCode::TooLarge, &format!("the requested values exceed {BATCH_BYTES_MAX} bytes"))
         }
+        Refusal::ValueTooLarge => {
+            invalid(ErrorCode::TooLarge, &format!("the value would exceed {VALUE_BYTES_MAX} bytes"))
+        }
+        Refusal::Changed => RpcError::new(Kind::Conflict, ErrorCode::KvCondition, "a watched key has changed"),
         Refusal::Quota => {
             RpcError::new(Kind::Full, ErrorCode::Quota, "the shard has used its part of the store's quota")
                 .hint("delete keys, or raise the quota with `dbfs kv set`")
@@ -119,6 +157,6 @@ fn refusal_error(refusal: Refusal) -> RpcError {
             let message = format!("the write is over {minutes} minutes old or superseded, and may have been applied");
             invalid(ErrorCode::KeyExpired, &message)
         }
-        Refusal::None => RpcError::outcome_unknown(Kind::Conflict),
+        Refusal::None | Refusal::Deferred => RpcError::outcome_unknown(Kind::Conflict),
     }
 }

@@ -1,5 +1,6 @@
 //! The tables of a shard. A schema change needs a new feature level and a migration (P12).
 
+use consensus::{FeatureLevel, level_of_tables};
 use prost::Message;
 use proto::kv::v1::WriteId;
 use proto::kv_log::v1::Reply;
@@ -7,8 +8,8 @@ use rusqlite::Connection;
 use service::row::{self, Encoded, sql};
 
 /// A key keeps its `id` when it is overwritten, so a scan in order of `id` returns every key that exists for the whole
-/// scan. `expires_millis` is in the shard's cluster time. The times in `sessions` and `totals` are in the cluster time
-/// of the supernodes.
+/// scan. `expires_millis` is in the shard's [`Time`]. The times in `sessions` and `totals` are in the cluster time of
+/// the supernodes.
 pub(super) const SCHEMA: &str = "
 CREATE TABLE entries (
     id             INTEGER PRIMARY KEY,
@@ -33,8 +34,37 @@ CREATE TABLE totals (
 INSERT INTO totals VALUES (0, 0, 0);
 ";
 
+/// Keys have versions and expire by the wall clock, and one command can hold several batches.
+pub(crate) const BATCHES: FeatureLevel = FeatureLevel::new(2);
+
+/// Added by [`BATCHES`].
+pub(super) const BATCHES_SCHEMA: &str = "
+ALTER TABLE entries ADD COLUMN version INTEGER NOT NULL DEFAULT 1;
+ALTER TABLE totals ADD COLUMN version INTEGER NOT NULL DEFAULT 1;
+ALTER TABLE totals ADD COLUMN offset_millis INTEGER;
+ALTER TABLE totals ADD COLUMN now_millis INTEGER NOT NULL DEFAULT 0;
+";
+
+/// A shard's time follows a wall clock backwards only if that is this far behind. The clocks of leaders differ.
+const SKEW_MILLIS_MAX: u64 = 60_000;
+
+/// The time by which keys expire. At the first level it is the group's cluster time, which pauses in an outage. From
+/// [`BATCHES`] on, it is the wall clock minus a fixed offset, so that the stored expiries keep their meaning.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Time {
+    pub(super) now: u64,
+    /// `None` at the first level.
+    pub(super) offset: Option<u64>,
+}
+
 /// Limits the work of one removal of expired keys.
 pub(crate) const EXPIRED_PER_COMMAND_MAX: u64 = 1000;
+
+impl Time {
+    pub(crate) const fn has_reached(self, expiry: u64) -> bool {
+        expiry <= self.now
+    }
+}
 
 /// The only row of `totals`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -44,17 +74,46 @@ pub(crate) struct Totals {
     pub(crate) bytes: u64,
     /// The latest timestamp that any command has carried, in the cluster time of the supernodes.
     pub(super) names_millis: u64,
+    /// The highest version of any key so far; 0 at the first level.
+    pub(super) version: u64,
+    /// Set by the first command that carries a wall-clock time.
+    pub(crate) offset: Option<u64>,
+    /// The time of the latest such command.
+    pub(super) now: u64,
 }
 
 impl Totals {
     pub(crate) fn read(tables: &Connection) -> rusqlite::Result<Self> {
         let (keys, bytes, names_millis) = row::one(tables, "SELECT keys, bytes, names_millis FROM totals", [])?;
-        Ok(Self { keys, bytes, names_millis })
+        let mut totals = Self { keys, bytes, names_millis, ..Self::default() };
+        if level_of_tables(tables)? >= BATCHES {
+            (totals.version, totals.offset, totals.now) =
+                row::one(tables, "SELECT version, offset_millis, now_millis FROM totals", [])?;
+        }
+        Ok(totals)
+    }
+
+    /// The shard's time, given the group's cluster time and the wall clock. `wall_millis` is 0 if it is unknown.
+    pub(crate) fn time(self, cluster_millis: u64, wall_millis: u64) -> Time {
+        match self.offset {
+            None if self.version == 0 => Time { now: cluster_millis, offset: None },
+            None => Time { now: cluster_millis, offset: Some(wall_millis.saturating_sub(cluster_millis)) },
+            Some(offset) => {
+                let now = wall_millis.saturating_sub(offset);
+                let is_corrected = wall_millis > 0 && now.saturating_add(SKEW_MILLIS_MAX) < self.now;
+                Time { now: if is_corrected { now } else { now.max(self.now) }, offset: Some(offset) }
+            }
+        }
     }
 
     pub(super) fn write(self, tables: &Connection) -> rusqlite::Result<()> {
-        let statement = "UPDATE totals SET keys = ?1, bytes = ?2, names_millis = ?3";
-        row::execute(tables, statement, (sql(self.keys), sql(self.bytes), sql(self.names_millis)))
+        let Self { keys, bytes, names_millis, version, offset, now } = self;
+        if version == 0 {
+            let statement = "UPDATE totals SET keys = ?1, bytes = ?2, names_millis = ?3";
+            return row::execute(tables, statement, (sql(keys), sql(bytes), sql(names_millis)));
+        }
+        let statement = "UPDATE totals SET keys = ?1, bytes = ?2, names_millis = ?3, version = ?4, offset_millis = ?5, now_millis = ?6";
+        row::execute(tables, statement, (sql(keys), sql(bytes), sql(names_millis), sql(version), sql(offset), sql(now)))
     }
 }
 

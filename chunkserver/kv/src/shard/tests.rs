@@ -2,17 +2,21 @@
 
 use proto::kv::v1::operation::{Change, Condition};
 use proto::kv::v1::scan_request::Position;
-use proto::kv::v1::{Delete, Expire, Operation, Put, ScanRequest, WriteId};
-use proto::kv_log::v1::{Command, Refusal, Reply, Write};
+use proto::kv::v1::{Batch, Delete, Expire, Operation, Put, Refusal, ScanRequest, Step, Watch, WriteId};
+use proto::kv_log::v1::{Command, Reply, Write};
 use rusqlite::Connection;
 
 use super::machine::{RETRY_WINDOW_MILLIS, apply};
-use super::tables::{SCHEMA, Totals};
+use super::tables::{BATCHES, BATCHES_SCHEMA, SCHEMA, Totals};
 use super::{batch, scan};
+
+const WALL_MILLIS: u64 = 1_800_000_000_000;
 
 struct Shard {
     tables: Connection,
     now: u64,
+    /// 0 at the first level.
+    wall_millis: u64,
     sequence: u64,
     bytes_max: Option<u64>,
 }
@@ -21,14 +25,40 @@ impl Shard {
     fn new() -> Self {
         let tables = Connection::open_in_memory().unwrap();
         tables.execute_batch(SCHEMA).unwrap();
-        Self { tables, now: 0, sequence: 0, bytes_max: None }
+        consensus::set_level_of_tables(&tables, consensus::FeatureLevel::FIRST).unwrap();
+        Self { tables, now: 0, wall_millis: 0, sequence: 0, bytes_max: None }
+    }
+
+    fn upgrade(&mut self) {
+        self.tables.execute_batch(BATCHES_SCHEMA).unwrap();
+        consensus::set_level_of_tables(&self.tables, BATCHES).unwrap();
+        self.wall_millis = WALL_MILLIS;
+        self.write(&[delete("nothing")]);
+    }
+
+    fn command_of(&mut self, batches: Vec<Batch>) -> Command {
+        let mut command = self.command(&[]);
+        command.write.as_mut().unwrap().batches = batches;
+        command
+    }
+
+    fn refusals(&mut self, batches: Vec<Batch>) -> Vec<Refusal> {
+        let command = self.command_of(batches);
+        self.apply(&command).batches.iter().map(|batch| batch.refusal()).collect()
+    }
+
+    fn look_up(&self, key: &str) -> proto::kv::v1::OperationResult {
+        let time = Totals::read(&self.tables).unwrap().time(self.now, self.wall_millis);
+        let (mut replies, _) = batch::run_all(&self.tables, time, &[Batch::of(vec![get(key)])], None).unwrap();
+        replies.remove(0).steps.remove(0).results.remove(0)
     }
 
     fn command(&mut self, operations: &[Operation]) -> Command {
         self.sequence += 1;
         let id = WriteId { session: vec![1; 16].into(), sequence: self.sequence, born_millis: 0 };
-        let write = Write { operations: operations.to_vec(), id: Some(id), bytes_max: self.bytes_max };
-        Command { write: Some(write), names_millis: 0 }
+        let write =
+            Write { operations: operations.to_vec(), id: Some(id), bytes_max: self.bytes_max, ..Write::default() };
+        Command { write: Some(write), names_millis: 0, wall_millis: self.wall_millis }
     }
 
     fn apply(&self, command: &Command) -> Reply {
@@ -41,8 +71,7 @@ impl Shard {
     }
 
     fn get(&self, key: &str) -> Option<String> {
-        let read = [Operation { return_value: true, change: None, ..delete(key) }];
-        let result = batch::evaluate(&self.tables, self.now, &read).ok().unwrap().reply.results.remove(0);
+        let result = self.look_up(key);
         result.existed.then(|| String::from_utf8(result.value.to_vec()).unwrap())
     }
 
@@ -58,6 +87,10 @@ fn change(key: &str, change: Change) -> Operation {
 
 fn put(key: &str, value: &str) -> Operation {
     change(key, Change::Put(Put { value: value.to_owned().into(), ..Put::default() }))
+}
+
+fn get(key: &str) -> Operation {
+    Operation { return_value: true, change: None, ..delete(key) }
 }
 
 fn delete(key: &str) -> Operation {
@@ -77,7 +110,7 @@ fn a_retry_gets_the_first_reply_within_the_window_and_is_refused_after_it() {
     let second = shard.command(&[change("n", Change::Increment(1))]);
     shard.apply(&second);
     assert_eq!(shard.apply(&first).refusal(), Refusal::Outdated);
-    shard.apply(&Command { write: None, names_millis: 2 * RETRY_WINDOW_MILLIS });
+    shard.apply(&Command { write: None, names_millis: 2 * RETRY_WINDOW_MILLIS, wall_millis: 0 });
     assert_eq!(shard.tables.query_row("SELECT count(*) FROM sessions", [], |row| row.get::<_, i64>(0)), Ok(0));
     assert_eq!(shard.apply(&second).refusal(), Refusal::Outdated);
     assert_eq!(shard.get("n").unwrap(), "2");
@@ -154,4 +187,72 @@ fn pages_in_either_order_return_each_live_key_with_the_prefix_once() {
         }
         assert_eq!(keys, expected);
     }
+}
+
+#[test]
+fn keys_keep_their_lifetime_in_the_upgrade_and_then_expire_by_the_wall_clock() {
+    let mut shard = Shard::new();
+    shard.write(&[put("old", "1"), expire("old", 5000), put("far", "1"), expire("far", 900_000)]);
+    shard.now = 1000;
+    shard.upgrade();
+    assert_eq!(shard.look_up("old").deadline_millis, Some(WALL_MILLIS + 4000));
+    let deadline_millis = Some(WALL_MILLIS + 9000);
+    shard.write(&[change("new", Change::Put(Put { deadline_millis, ..Put::default() }))]);
+    // Cluster time stands still in an outage, and jumps after an election.
+    for (cluster_millis, passed, expected) in
+        [(60_000, 3999, [true, true]), (60_000, 4000, [false, true]), (60_000, 9000, [false, false])]
+    {
+        (shard.now, shard.wall_millis) = (cluster_millis, WALL_MILLIS + passed);
+        assert_eq!(["old", "new"].map(|key| shard.get(key).is_some()), expected);
+    }
+    shard.write(&[put("a", "")]);
+    shard.wall_millis -= 8000;
+    assert_eq!(shard.get("new"), None, "a leader with a slower clock has revived the key");
+    shard.wall_millis = WALL_MILLIS + 3_600_000;
+    shard.write(&[put("a", "")]);
+    shard.wall_millis = WALL_MILLIS + 10_000;
+    assert!(shard.get("far").is_some(), "the time has not followed a corrected clock");
+}
+
+#[test]
+fn batches_fail_alone_and_a_condition_cancels_only_its_step() {
+    let mut shard = Shard::new();
+    shard.write(&[put("a", "x")]);
+    shard.upgrade();
+    let watches = vec![Watch { key: "a".into(), version: shard.look_up("a").version }];
+    let if_absent = |key| Operation { condition: Some(Condition::IfExists(false)), ..put(key, "nx") };
+    let steps = [vec![if_absent("b"), if_absent("a")], vec![change("a", Change::Append("".into())), put("c", "1")]];
+    let transaction = Batch { watches, steps: steps.map(|operations| Step { operations }).into(), follows: false };
+    let failing = Batch::of(vec![put("d", "1"), change("a", Change::Increment(1))]);
+    let too_long = Batch::of(vec![change("a", Change::Append(vec![0; proto::kv::VALUE_BYTES_MAX].into()))]);
+    let expected = [Refusal::NotAnInteger, Refusal::None, Refusal::Changed, Refusal::ValueTooLarge];
+    assert_eq!(shard.refusals(vec![failing, transaction.clone(), transaction, too_long]), expected);
+    assert_eq!(["a", "b", "c", "d"].map(|key| shard.get(key)), [Some("x".into()), None, Some("1".into()), None]);
+}
+
+#[test]
+fn a_large_read_defers_the_batches_that_follow_it_and_no_others() {
+    let mut shard = Shard::new();
+    shard.upgrade();
+    shard.write(&[put("big", &"x".repeat(300_000))]);
+    let follower = Batch { follows: true, ..Batch::of(vec![delete("big")]) };
+    let batches = vec![Batch::of(vec![get("big")]), follower, Batch::of(vec![put("other", "1")])];
+    assert_eq!(shard.refusals(batches), [Refusal::Deferred, Refusal::Deferred, Refusal::None]);
+    assert_eq!(shard.refusals(vec![Batch::of(vec![get("big"), delete("big")])]), [Refusal::None]);
+}
+
+#[test]
+fn a_retried_script_gets_the_result_of_the_run_that_was_applied() {
+    let mut shard = Shard::new();
+    shard.upgrade();
+    let mut command = shard.command(&[]);
+    let mut run = |version, value: &'static str| {
+        let write = command.write.as_mut().unwrap();
+        write.batches =
+            vec![Batch { watches: vec![Watch { key: "k".into(), version }], ..Batch::of(vec![put("k", value)]) }];
+        write.result = Some(proto::kv::v1::RunScriptsReply { replies: vec![value.into()], changed: false });
+        shard.apply(&command).result.map(|mut result| result.replies.remove(0))
+    };
+    assert_eq!([run(7, "lost"), run(0, "first"), run(0, "second")], [None, Some("first".into()), Some("first".into())]);
+    assert_eq!(shard.get("k").unwrap(), "first");
 }
