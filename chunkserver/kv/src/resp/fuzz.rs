@@ -1,4 +1,4 @@
-//! Fuzz targets for the Redis protocol: the framing, the commands that take keys, and the patterns of `SCAN`.
+//! Fuzz targets for the Redis protocol: the framing, the commands that take keys, the patterns of `SCAN`, and scripts.
 
 use bytes::Bytes;
 use dbfs_tests::fuzz::{Target, run};
@@ -10,7 +10,7 @@ use super::operations::plan;
 use super::parser::{Failure, Limits, discard, read_command};
 use super::pattern::Pattern;
 use super::reply::Reply;
-use super::table;
+use super::{lua, table};
 
 /// One command for each way in which arguments are parsed.
 const COMMANDS: [&str; 16] = [
@@ -111,6 +111,30 @@ fn match_key(line: &[u8]) -> bool {
         assert!(pattern.matches(text) && pattern.matches(key) == (key == text), "a literal matches only itself");
     }
     pattern.matches(key)
+}
+
+/// Runs the text before the first NUL as a script, with the other parts as its arguments.
+fn run_script(input: &[u8]) -> bool {
+    let parts = Vec::from_iter(input.split(|byte| *byte == 0).map(Bytes::copy_from_slice));
+    let mut echo = |words: &[Bytes]| Reply::Array(words.iter().cloned().map(Reply::Bulk).collect());
+    let outcome = lua::run(&parts[0], &[], &parts[1..], &lua::Budget::new(), &mut echo);
+    let (Ok(reply) | Err(reply)) = &outcome;
+    let mut encoded = Vec::new();
+    reply.encode(false, &mut encoded);
+    if matches!(reply, Reply::Error(_) | Reply::ScriptStatus(_)) {
+        assert_eq!(encoded.iter().filter(|byte| b"\r\n".contains(byte)).count(), 2, "a reply has more than one line");
+    }
+    !reply.is_error()
+}
+
+#[test]
+fn scripts_end_with_one_reply() {
+    let scripts = [
+        "#!lua flags=no-writes\nreturn {redis.call('set', ARGV[1], 1.5e3), {err = 'a'}, true}\0k",
+        "return {ok = ARGV[1]:gsub(ARGV[2], ARGV[3])}\0a (b) 12 12 c\0^(%a-)%s*%b()%f[ ] ([^a-c%]]+) %2().?.$\0%1%%",
+        "return cjson.encode(cjson.decode(ARGV[1]))\0{\"a\":[1,-2.5e3,null,true],\"b\":\"\\u00e9\\n\"}",
+    ];
+    run(&[Target::parser("Lua script", scripts, run_script)]);
 }
 
 #[test]

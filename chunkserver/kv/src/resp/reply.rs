@@ -9,6 +9,8 @@ use proto::error::{ErrorCode, RpcError};
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Reply {
     Status(&'static str),
+    /// A status whose text a script has chosen.
+    ScriptStatus(String),
     /// Begins with the error class, such as `ERR`.
     Error(String),
     Integer(i64),
@@ -63,6 +65,7 @@ impl Reply {
             // An error may quote the client's text. Replace control characters, because a line break would end the
             // reply early.
             Self::Error(text) => line('-', &text.replace(char::is_control, " ")),
+            Self::ScriptStatus(text) => line('+', &text.replace(char::is_control, " ")),
             Self::Integer(number) => line(':', number),
             Self::Nil | Self::NilArray if is_resp3 => line('_', &""),
             Self::Nil => line('$', &-1),

@@ -139,7 +139,8 @@ impl Run {
         }
         let ((source, keys, arguments), before) =
             (table::split_script(words.get(1..).unwrap_or_default())?, self.keys.clone());
-        let mut call = |words: &[Bytes]| self.call(words, command.name == "eval_ro").unwrap_or_else(|error| error);
+        let is_read_only = command.name == "eval_ro" || lua::is_read_only(source);
+        let mut call = |words: &[Bytes]| self.call(words, is_read_only).unwrap_or_else(|error| error);
         // A script that exceeds a limit changes nothing.
         lua::run(source, keys, arguments, budget, &mut call).inspect_err(|_| self.keys = before)
     }
