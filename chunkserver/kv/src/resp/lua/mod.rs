@@ -24,19 +24,17 @@ use mlua::chunk::ChunkMode;
 use mlua::{Error, Function, HookTriggers, Lua, LuaOptions, LuaString, StdLib, Value, VmState};
 use proto::kv::{BATCH_BYTES_MAX, check_size};
 
+use self::values::{MEMORY_BYTES_MAX, NO_MEMORY};
 use super::reply::{Outcome, Reply, quote};
 use crate::scripts::sha1;
 
 const TIME_MAX: Duration = Duration::from_secs(1);
-const MEMORY_BYTES_MAX: usize = 32 << 20;
 const SOURCE_BYTES_MAX: usize = 1 << 20;
 /// The compiler cannot be interrupted, and its time is quadratic in the length of a chain of these words.
 const JUMP_WORDS: [&[u8]; 4] = [b"and", b"or", b"elseif", b"break"];
 const JUMP_WORDS_MAX: usize = 10_000;
 /// Small, because one instruction may compare or join strings of many megabytes.
 const INSTRUCTIONS_PER_CHECK: u32 = 8;
-/// Lua's message for a failed allocation.
-const NO_MEMORY: &str = "not enough memory";
 
 /// The bytecode of `library.lua`.
 static LIBRARY: LazyLock<Vec<u8>> = LazyLock::new(|| {
@@ -139,7 +137,7 @@ fn execute(lua: &Lua, script: Function, command: Function, budget: &Budget) -> m
     let (for_find, for_hook) = (budget.clone(), budget.clone());
     let pcall: Function = lua.load(LIBRARY.as_slice()).set_name("=library").set_mode(ChunkMode::Binary).call((
         command,
-        lua.create_function(move |lua, arguments| patterns::find(lua, &for_find, arguments))?,
+        lua.create_function(move |lua, arguments| patterns::find(lua, &|| for_find.check(), arguments))?,
         lua.create_function(|_, error: Value| explain(&error))?,
         lua.create_function(|_, text: LuaString| Ok(sha1(&text.as_bytes())))?,
         lua.create_function(values::decode_json)?,

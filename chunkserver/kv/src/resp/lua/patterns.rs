@@ -5,8 +5,6 @@
 
 use mlua::{Error, IntoLuaMulti, Lua, LuaString, MultiValue, Result, Value};
 
-use super::Budget;
-
 const CAPTURES_MAX: usize = 32;
 /// Each `?`, `*`, `+` or `-` of a pattern takes one stack frame.
 const REPETITIONS_MAX: usize = 200;
@@ -14,13 +12,15 @@ const STEPS_PER_CHECK: usize = 10_000;
 
 /// The text, the pattern, the first position, and whether the pattern is plain text.
 type Arguments = (LuaString, LuaString, Option<f64>, bool);
+/// Fails when the time is up.
+type Check<'a> = &'a dyn Fn() -> Result<()>;
 
-pub(super) fn find(lua: &Lua, budget: &Budget, (text, pattern, first, is_plain): Arguments) -> Result<MultiValue> {
+pub(super) fn find(lua: &Lua, check: Check<'_>, (text, pattern, first, is_plain): Arguments) -> Result<MultiValue> {
     let (text, pattern, first): (&[u8], &[u8], _) = (&text.as_bytes(), &pattern.as_bytes(), first.unwrap_or(1.0));
     let first = (if first < 0.0 { text.len() as f64 + first } else { first - 1.0 } as usize).min(text.len());
     let is_plain = is_plain || !pattern.iter().any(|byte| b"^$*+?.([%-".contains(byte));
     let anchored = pattern.strip_prefix(b"^").filter(|_| !is_plain);
-    let mut matcher = Matcher { text, budget, steps: 0, captures: Vec::new(), open: 0 };
+    let mut matcher = Matcher { text, check, steps: 0, captures: Vec::new(), open: 0 };
     for start in first..=anchored.map_or(text.len(), |_| first) {
         matcher.restore((0, 0));
         let end =
@@ -37,7 +37,7 @@ pub(super) fn find(lua: &Lua, budget: &Budget, (text, pattern, first, is_plain):
 
 struct Matcher<'a> {
     text: &'a [u8],
-    budget: &'a Budget,
+    check: Check<'a>,
     /// The work since the last check of the time.
     steps: usize,
     /// Start and end. A position capture has no end.
@@ -152,7 +152,7 @@ impl Matcher<'_> {
         self.steps += steps;
         if self.steps > STEPS_PER_CHECK {
             self.steps = 0;
-            self.budget.check()?;
+            (self.check)()?;
         }
         Ok(())
     }

@@ -1,3 +1,5 @@
+//! Tests of the sandbox, with fixed replies in place of a store. Expected conversions are those of Valkey 9.
+
 use super::*;
 
 const AMPLE: Duration = Duration::from_secs(600);
@@ -165,6 +167,24 @@ fn memory_and_replies_are_bounded() {
         assert_refused(AMPLE, source, "reply limit");
     }
     assert!(eval("local s = ('a'):rep(2^20) for i = 1, 32 do redis.call('set', s) end").starts_with("-ERR"));
+}
+
+/// A failed allocation outside of a protected call would abort the process.
+#[test]
+fn allocations_may_fail_inside_calls_to_rust() {
+    let outcomes = Vec::from_iter((0..40).map(|step| {
+        let source = format!(
+            "local s, t = ('a'):rep(2^10):rep(2^8), {{}}
+            local function free() return 2^25 - collectgarbage('count') * 1024 - {step}^2 * 8 end
+            collectgarbage() collectgarbage('stop')
+            while free() > 2^19 do t = {{t, s .. free()}} end
+            while free() > 0 do t = {{t}} end
+            pcall(string.find, 'a', '[') pcall(redis.call, 'other') redis.call('mget') cjson.decode('[[1],[2]]')
+            return {{('ab'):find('(a)(b)')}}"
+        );
+        run_for(AMPLE, &source).map_err(|error| assert!(format!("{error:?}").contains("memory"), "{error:?}"))
+    }));
+    assert!(outcomes[0].is_err() && outcomes[39].is_ok(), "{outcomes:?}");
 }
 
 #[test]

@@ -5,9 +5,11 @@ use mlua::{Error, IntoLua, Lua, LuaString, MultiValue, Result, Table, Value};
 use proto::kv::check_size;
 use serde_json::Value as Json;
 
-use super::{MEMORY_BYTES_MAX, NO_MEMORY};
 use crate::resp::reply::{Outcome, Reply};
 
+pub(super) const MEMORY_BYTES_MAX: usize = 32 << 20;
+/// Lua's message for a failed allocation.
+pub(super) const NO_MEMORY: &str = "not enough memory";
 pub(super) const DEPTH_MAX: usize = 64;
 /// The size of an element of a reply, in addition to its text.
 const ELEMENT_BYTES: usize = 16;
