@@ -102,6 +102,12 @@ pub(crate) fn resp_addresses(installation: &Installation, store: &str, nodes: us
     rows(&info["resp"]).iter().map(|address| address.as_str().unwrap().to_owned()).collect()
 }
 
+/// The number of write requests that the shards have executed so far. Each is one entry of a Raft log.
+pub(crate) fn committed_writes(installation: &Installation) -> f64 {
+    let of_process = |name| installation.metric_with(name, "dbfs_kv_request_seconds_count", "\"write\"");
+    installation.processes.iter().map(|process| of_process(&process.name)).sum()
+}
+
 /// Waits until a shard has a leader, and returns the name of its node.
 pub(crate) fn leader_of(installation: &Installation, store: &str, shard: usize) -> String {
     until("a leader of the shard", || info(installation, store)?["shards"][shard]["leader"].as_str().map(str::to_owned))

@@ -39,13 +39,13 @@ impl Cluster {
         Self { _members: members, client_urls: (0..MEMBERS).map(url).collect(), _directory: directory }
     }
 
-    /// The DBFS client also talks to leaders, so neither system pays for forwarding.
-    pub(super) async fn connect_to_leader(&self) -> Client {
+    /// Connects to the leader, or to a follower.
+    pub(super) async fn connect(&self, to_leader: bool) -> Client {
         eventually("a leader of etcd", async || {
             for url in &self.client_urls {
                 let mut client = Client(Grpc::new(transient(Endpoint::new(url.clone()).unwrap().connect().await)?));
                 let status: StatusResponse = transient(client.call("/etcdserverpb.Maintenance/Status", ()).await)?;
-                if status.header?.member_id == status.leader {
+                if status.leader != 0 && (status.header?.member_id == status.leader) == to_leader {
                     return Some(client);
                 }
             }

@@ -21,8 +21,10 @@ use crate::clients::connect;
 use crate::systems::{RespServer, print_version};
 use load::{Connection, Figures, Keys, Workload};
 
-/// The numbers of shards and replicas for which [`Part::Unmerged`] and [`Part::Resp`] are also measured.
-const MAIN_SHAPE: (u32, u32) = (3, 3);
+/// The numbers of shards and replicas for which [`Part::Unmerged`] is measured.
+const UNMERGED_SHAPE: (u32, u32) = (3, 3);
+/// The same for the parts that use RESP. The first is the default store.
+const RESP_SHAPES: [(u32, u32); 2] = [(1, 3), (3, 3)];
 const IDLE_REPLICAS: u32 = 16;
 /// The pause before each failover. Meanwhile, leaders move to their preferred nodes, and start-up work finishes.
 const SETTLE: Duration = Duration::from_secs(4);
@@ -37,8 +39,12 @@ enum Part {
     Dbfs,
     /// As `dbfs`, but the clients share no requests. With 3 shards and 3 replicas.
     Unmerged,
-    /// DBFS through RESP, with 3 shards and 3 replicas.
+    /// DBFS through RESP, with 1 or 3 shards and 3 replicas.
     Resp,
+    /// A pipeline of 100 writes through RESP.
+    Pipeline,
+    /// Locks and counting scripts on one key.
+    Scripts,
     Failover,
     Idle,
 }
@@ -46,7 +52,11 @@ enum Part {
 #[derive(clap::Args)]
 #[command(after_help = "Each list is separated by commas. The table has a row for every combination.")]
 pub(crate) struct Options {
-    #[arg(long, value_delimiter = ',', default_value = "etcd,valkey,dbfs,unmerged,resp,failover,idle")]
+    #[arg(
+        long,
+        value_delimiter = ',',
+        default_value = "etcd,valkey,dbfs,unmerged,resp,pipeline,scripts,failover,idle"
+    )]
     only: Vec<Part>,
     #[arg(long, value_delimiter = ',', default_value = "1,16,64")]
     clients: Vec<usize>,
@@ -78,17 +88,20 @@ pub(crate) async fn compare_with_etcd_and_valkey(options: &Options) {
     let mut table = Table::begin(options);
     if versions[0] {
         let cluster = etcd::Cluster::start();
-        table.baseline =
-            table.measure_system("etcd", (1, 3), &[Connection::Etcd(cluster.connect_to_leader().await)]).await;
+        let [to_leader, to_follower] =
+            [cluster.connect(true).await, cluster.connect(false).await].map(Connection::Etcd);
+        table.baseline = table.measure_system("etcd", (1, 3), &[to_leader], Some(to_follower)).await;
     }
     if versions[1] {
         let valkey = RespServer::start("valkey-server", &["--appendonly", "yes", "--appendfsync", "always"]);
         let connections = resp::connect(std::slice::from_ref(&valkey.address), None, table.clients_max()).await;
-        table.measure_system("Valkey", (1, 1), &connections).await;
+        table.measure_system("Valkey", (1, 1), &resp::for_workload(&connections), None).await;
     }
+    let mut notes = Vec::new();
     for replicas in &options.replicas {
-        measure_stores(&table, *replicas).await;
+        notes.extend(measure_stores(&table, *replicas).await);
     }
+    println!("\n{}", notes.join("\n"));
     if wants(Part::Failover) {
         measure_failover(options.failovers).await;
     }
@@ -122,67 +135,89 @@ impl<'a> Table<'a> {
         self.options.clients.iter().copied().max().unwrap()
     }
 
-    /// Fills an empty system and runs all workloads on it.
+    /// Fills an empty system and runs all workloads on it. A last row has one client on the connection `to_follower`.
     async fn measure_system(
         &self,
         system: &str,
         (shards, replicas): (u32, u32),
         connections: &[Connection],
+        to_follower: Option<Connection>,
     ) -> Vec<Figures> {
-        let Options { key_count, seconds, .. } = *self.options;
+        let Options { key_count, seconds, ref keys, ref clients, .. } = *self.options;
         load::fill(connections, key_count).await;
+        let direct = keys.iter().flat_map(|keys| clients.iter().map(move |clients| ("", *keys, *clients, connections)));
+        let forwarded = to_follower.iter().map(|it| (", to a follower", keys[0], 1, std::slice::from_ref(it)));
         let mut rows: Vec<Figures> = Vec::new();
-        for &keys in &self.options.keys {
-            for &clients in &self.options.clients {
-                let workload = Workload { keys, key_count, clients, lasting: Duration::from_secs_f64(seconds) };
-                let figures = workload.run(connections).await;
-                let Figures { rate, latency: Latency { p50, p99, .. } } = figures;
-                let ratios = self
-                    .baseline
-                    .get(rows.len())
-                    .map_or("|".to_owned(), |etcd| format!("{:.2} | {:.2}", rate / etcd.rate, p50 / etcd.latency.p50));
-                println!(
-                    "| {system} | {shards} | {replicas} | {keys:?} | {clients} | {rate:.0} | {p50:.2} | {p99:.2} \
-                     | {ratios} |"
-                );
-                rows.push(figures);
-            }
+        for (route, keys, clients, connections) in direct.chain(forwarded) {
+            let workload = Workload { keys, key_count, clients, lasting: Duration::from_secs_f64(seconds) };
+            let figures = workload.run(connections).await;
+            let Figures { rate, latency: Latency { p50, p99, .. } } = figures;
+            let ratios = self
+                .baseline
+                .get(rows.len())
+                .map_or("|".to_owned(), |etcd| format!("{:.2} | {:.2}", rate / etcd.rate, p50 / etcd.latency.p50));
+            println!(
+                "| {system}{route} | {shards} | {replicas} | {keys:?} | {clients} | {rate:.0} | {p50:.2} | {p99:.2} \
+                 | {ratios} |"
+            );
+            rows.push(figures);
         }
         rows
     }
 }
 
-/// Measures stores that have `replicas` replicas per shard. The cluster has one node per replica.
-async fn measure_stores(table: &Table<'_>, replicas: u32) {
-    let options = table.options;
-    let wants_client = options.only.contains(&Part::Dbfs);
+/// Measures stores that have `replicas` replicas per shard. The cluster has one node per replica. Returns the results
+/// that do not fit into the table.
+async fn measure_stores(table: &Table<'_>, replicas: u32) -> Vec<String> {
+    let (options, mut notes) = (table.options, Vec::new());
+    let wants = |part| options.only.contains(&part);
     for &shards in &options.shards {
-        let [wants_unmerged, wants_resp] =
-            [Part::Unmerged, Part::Resp].map(|part| options.only.contains(&part) && (shards, replicas) == MAIN_SHAPE);
-        if !(wants_client || wants_unmerged || wants_resp) {
+        let shape = (shards, replicas);
+        let wants_unmerged = wants(Part::Unmerged) && shape == UNMERGED_SHAPE;
+        let wants_resp =
+            [Part::Resp, Part::Pipeline, Part::Scripts].into_iter().any(wants) && RESP_SHAPES.contains(&shape);
+        if !(wants(Part::Dbfs) || wants_unmerged || wants_resp) {
             continue;
         }
         let installation = setup::start(replicas, &[("DBFS__CHUNKSERVER__KV__TLS", "false")]);
         setup::create_store(&installation, "bench", shards, replicas);
         setup::wait_until_balanced(&installation, "bench", replicas as usize);
-        if wants_client {
+        if wants(Part::Dbfs) {
             let store = connect(&installation).await.open_store("bench").await.unwrap();
-            table.measure_system("DBFS", (shards, replicas), &[Connection::Dbfs(store)]).await;
+            table.measure_system("DBFS", shape, &[Connection::Dbfs(store)], None).await;
         }
         if wants_unmerged {
             let (client, mut stores) = (connect(&installation).await, Vec::new());
             for _ in 0..table.clients_max() {
                 stores.push(Connection::Dbfs(client.open_store("bench").await.unwrap()));
             }
-            table.measure_system("DBFS, unmerged", (shards, replicas), &stores).await;
+            table.measure_system("DBFS, unmerged", shape, &stores, None).await;
         }
         if wants_resp {
-            let addresses = setup::resp_addresses(&installation, "bench", replicas as usize);
-            let key = setup::create_key(&installation, "bench");
-            let connections = resp::connect(&addresses, Some(&key), table.clients_max()).await;
-            table.measure_system("DBFS, RESP", (shards, replicas), &connections).await;
+            notes.extend(measure_resp(table, &installation, shape).await);
         }
     }
+    notes
+}
+
+/// Spreads the connections over all nodes. The first one goes to the leader of the first shard.
+async fn measure_resp(table: &Table<'_>, installation: &Installation, (shards, replicas): (u32, u32)) -> Vec<String> {
+    let (options, mut notes) = (table.options, Vec::new());
+    let mut addresses = setup::resp_addresses(installation, "bench", replicas as usize);
+    let key = setup::create_key(installation, "bench");
+    resp::put_leader_first(&mut addresses, &key).await;
+    let connections = resp::connect(&addresses, Some(&key), table.clients_max().max(2)).await;
+    if options.only.contains(&Part::Resp) {
+        let to_follower = (shards == 1).then(|| Connection::Resp(connections[1].clone()));
+        table.measure_system("DBFS, RESP", (shards, replicas), &resp::for_workload(&connections), to_follower).await;
+    }
+    if options.only.contains(&Part::Pipeline) {
+        notes.push(resp::measure_pipelines(installation, connections[0].clone()).await);
+    }
+    for clients in options.clients.iter().filter(|_| shards == 1 && options.only.contains(&Part::Scripts)) {
+        notes.push(resp::measure_scripts(&connections[..*clients], Duration::from_secs_f64(options.seconds)).await);
+    }
+    notes.into_iter().map(|note| format!("- Shards: {shards}; {note}")).collect()
 }
 
 /// Kills a shard's leader, and measures the time until a write succeeds again. The client uses default settings.
