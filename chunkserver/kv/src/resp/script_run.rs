@@ -152,7 +152,10 @@ impl Run {
             ("time", _) => return Ok(Reply::time(self.wall_millis)),
             ("ping", []) => return Ok(Reply::Status("PONG")),
             ("ping" | "echo", [text]) => return Ok(Reply::Bulk(text.clone())),
-            (name, arguments) if command.takes_keys() => operations::plan(name, arguments)?,
+            (name @ ("rename" | "renamenx"), [from, to]) => {
+                return self.rename(from, to, name == "renamenx", is_read_only);
+            }
+            (name, arguments) if command.has_plan() => operations::plan(name, arguments)?,
             (name, _) => return Err(Reply::error(format!("'{name}' is not allowed in a script"))),
         };
         check_operations(&plan.operations)?;
@@ -173,5 +176,22 @@ impl Run {
             Err(Failure::Refused(refusal)) => Err(plan.answer.error(refusal_error(refusal))),
             Err(Failure::Sql(error)) => Err(Reply::error(error)),
         }
+    }
+
+    fn rename(&mut self, from: &Bytes, to: &Bytes, if_absent: bool, is_read_only: bool) -> Outcome {
+        // Once the first write has succeeded, the second must not fail.
+        self.access.require(Rights::DELETE)?;
+        let mut call = |words: &[Bytes]| self.call(words, is_read_only);
+        let Reply::Bulk(value) = call(&["get".into(), from.clone()])? else { return Err(Reply::error("no such key")) };
+        let mut set = vec!["set".into(), to.clone(), value];
+        if let Reply::Integer(deadline @ 0..) = call(&["pexpiretime".into(), from.clone()])? {
+            set.extend(["pxat".into(), deadline.to_string().into()]);
+        }
+        set.extend(if_absent.then(|| "nx".into()));
+        let is_moved = from != to && call(&set)? != Reply::Nil;
+        if is_moved {
+            call(&["del".into(), from.clone()])?;
+        }
+        Ok(if if_absent { Reply::Integer(is_moved.into()) } else { Reply::OK })
     }
 }

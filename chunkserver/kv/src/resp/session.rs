@@ -133,10 +133,12 @@ impl Session {
                 return self.transaction.get_or_insert_default().queue_reply(reply, memory.take());
             }
             (name, Some(_)) => return Err(Reply::error(format!("'{name}' is not supported inside MULTI"))),
-            (name, None) if command.takes_keys() => {
+            (name, None) if command.has_plan() => {
                 *job = Some(Job::of_plan(caller()?, operations::plan(name, arguments)?)?)
             }
-            (_, None) if command.is_script() => *job = Some(transaction::script_job(caller()?, words, self.is_resp3)?),
+            (_, None) if command.takes_keys() || command.is_script() => {
+                *job = Some(transaction::script_job(caller()?, words, self.is_resp3)?)
+            }
             (name, None) => return Box::pin(self.answer_keyless(name, arguments)).await,
         }
         Ok(Reply::OK)

@@ -45,6 +45,7 @@ pub(super) const COMMANDS: &[Command] = &[
     write("set", -3), write("setnx", 3), write("setex", 4), write("psetex", 4), write("getset", 3), write("getdel", 2),
     multi_key(write("del", -2), 1), multi_key(write("unlink", -2), 1), multi_key(write("mset", -3), 2), multi_key(write("msetnx", -3), 2),
     write("getex", -2), write("append", 3), write("delifeq", 3),
+    Command { keys: (2, 1), ..write("rename", 3) }, Command { keys: (2, 1), ..write("renamenx", 3) },
     write("incr", 2), write("decr", 2), write("incrby", 3), write("decrby", 3), write("incrbyfloat", 3),
     write("expire", -3), write("pexpire", -3), write("expireat", -3), write("pexpireat", -3), write("persist", 2),
     script("eval"), script("evalsha"), script("eval_ro"), script("evalsha_ro"), keyless("script", -2),
@@ -94,9 +95,15 @@ impl Command {
         count == self.arity || (self.arity < 0 && count >= -self.arity && has_whole_pairs)
     }
 
-    /// Whether the command translates into operations.
+    /// Whether the command reads or writes the keys that it names.
     pub(super) fn takes_keys(&self) -> bool {
         matches!(self.access, "readonly" | "write")
+    }
+
+    /// Whether the command translates into operations. A rename writes a value that it must read first, so it runs as
+    /// a script does.
+    pub(super) fn has_plan(&self) -> bool {
+        self.takes_keys() && !self.name.starts_with("rename")
     }
 
     pub(super) fn is_script(&self) -> bool {

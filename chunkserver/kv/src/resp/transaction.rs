@@ -73,7 +73,7 @@ pub(super) struct Transaction {
 impl Transaction {
     pub(super) fn queue(&mut self, command: &Command, words: Vec<Bytes>, memory: Option<HeldBytes>) -> Outcome {
         let plan = command
-            .takes_keys()
+            .has_plan()
             .then(|| operations::plan(command.name, words.get(1..).unwrap_or_default()))
             .transpose()?;
         self.bytes =
