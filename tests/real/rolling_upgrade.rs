@@ -6,6 +6,8 @@ use std::sync::atomic::AtomicBool;
 
 use dbfs_tests::{Installation, Ran, Shape, dbfs_binary, digest_of, signal, until, write_generated};
 
+use crate::kv::redis::writer::keep_writing;
+use crate::kv::setup::{create_key, create_store, resp_addresses};
 use crate::restart::{StopOnDrop, run_load};
 use crate::sharing::actor::Actor;
 use crate::sharing::upgraded::{check_private_access, check_sharing};
@@ -21,7 +23,7 @@ const LEVEL_KNOWN: &str = "dbfs_raft_feature_level_known";
 #[ignore = "soak"]
 fn rolling_upgrade_succeeds_under_load() {
     let previous = PathBuf::from(std::env::var_os(PREVIOUS).expect("`cargo xtask soak upgrade` sets DBFS_PREVIOUS"));
-    let mut installation = Installation::nothing_yet(&[]);
+    let mut installation = Installation::nothing_yet(&[("DBFS__CHUNKSERVER__KV__TLS", "false")]);
     Ran::from(installation.up(&previous, Shape::ONE_CLUSTER).arg("--detach").output().unwrap()).ok();
     installation.adopt();
     let kept = upload_with_previous_release(&installation, &previous);
@@ -31,6 +33,8 @@ fn rolling_upgrade_succeeds_under_load() {
     let names: Vec<String> = installation.processes.iter().map(|process| process.name.clone()).collect();
     // A build without this metric supports only feature level 1.
     let known = names.iter().map(|name| installation.metric(name, LEVEL_KNOWN).max(1.0)).fold(1.0, f64::max);
+    create_store(&installation, "data", 1, 3);
+    let (addresses, key) = (resp_addresses(&installation, "data", 3), create_key(&installation, "data"));
 
     let is_over = AtomicBool::new(false);
     let callers = [("new", dbfs_binary()), ("old", previous.clone())].map(|(name, program)| {
@@ -40,6 +44,7 @@ fn rolling_upgrade_succeeds_under_load() {
     });
     let rounds = std::thread::scope(|scope| {
         let load = callers.each_ref().map(|(caller, scratch)| scope.spawn(|| run_load(caller, scratch, &is_over)));
+        let redis_load = scope.spawn(|| keep_writing(&addresses, &key, &is_over));
         let ending = StopOnDrop(&is_over);
         for name in &names {
             ann.iter().for_each(check_private_access);
@@ -55,6 +60,7 @@ fn rolling_upgrade_succeeds_under_load() {
             names.iter().all(is_raised).then_some(())
         });
         drop(ending);
+        assert!(redis_load.join().unwrap() > 0);
         load.map(|load| load.join().unwrap())
     });
     assert!(rounds.iter().all(|rounds| *rounds > 0), "{rounds:?}");
@@ -65,6 +71,8 @@ fn rolling_upgrade_succeeds_under_load() {
     }
     ann.iter().for_each(check_private_access);
     check_sharing(&admin, &ann[1]);
+    // Shards have their own feature level, which the metrics do not show.
+    installation.run(["kv", "drop", "--yes", "data"]).ok();
     for name in ["supernode-2", "alpha-2"] {
         check_downgrade(&mut installation, name, &previous, known);
     }

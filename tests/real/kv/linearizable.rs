@@ -1,8 +1,8 @@
 //! Kills, pauses and partitions nodes. Histories must stay linearizable, and each increment must be applied only once.
 //!
 //! Writers use the client library, which must tolerate every fault. Each node also has a reader that sends its reads
-//! only to that node, so a deposed leader keeps receiving reads. The first round of faults hits the leader.
-//! `DBFS_KV_ROUNDS` adds rounds with random victims.
+//! only to that node, so a deposed leader keeps receiving reads. A Redis client sends pipelines to all nodes.
+//! The first round of faults hits the leader. `DBFS_KV_ROUNDS` adds rounds with random victims.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,11 +15,12 @@ use common::time::Clock;
 use dbfs_tests::{Effect, Installation, Relay, Rule, signal, until};
 use futures::future::join_all;
 use parking_lot::Mutex;
+use redis::aio::MultiplexedConnection;
 use tokio::runtime::Builder;
 
 use super::direct::{DirectClient, Mode};
 use super::history::{Call, History, Reply};
-use super::setup::{create_store, open_store, start, wait_until_healthy};
+use super::setup::{create_key, create_store, open_store, resp_addresses, start, wait_until_healthy};
 
 const NODES: [&str; 3] = ["alpha-1", "alpha-2", "alpha-3"];
 const WRITERS: usize = 3;
@@ -28,6 +29,8 @@ const COUNTERS: usize = 3;
 const PAUSE_MILLIS_MAX: u64 = 60;
 /// The number of increments that must succeed during each fault, and after it.
 const PROGRESS: usize = 40;
+const SWAP: &str =
+    "if redis.call('get', KEYS[1]) ~= ARGV[1] then return 0 end redis.call('set', KEYS[1], ARGV[2]) return 1";
 
 #[derive(Clone, Copy, Debug)]
 enum Fault {
@@ -43,6 +46,8 @@ enum Fault {
 struct Clients {
     store: Store,
     direct: DirectClient,
+    /// The Redis URL of each node.
+    urls: Vec<String>,
     history: Mutex<History>,
     /// The results of all increments.
     sums: Mutex<Vec<i64>>,
@@ -54,14 +59,16 @@ struct Clients {
 fn histories_under_faults_are_linearizable_and_increments_count_once() {
     let random = Random::seeded(dbfs_tests::seed(1));
     let rounds = std::env::var("DBFS_KV_ROUNDS").map_or(1, |text| text.parse().unwrap());
-    let mut installation = start(3, &[]);
+    let mut installation = start(3, &[("DBFS__CHUNKSERVER__KV__TLS", "false")]);
     let relay = Relay::between(&mut installation);
     installation.wait_until_healthy();
     create_store(&installation, "data", 1, 3);
+    let (addresses, (id, secret)) = (resp_addresses(&installation, "data", 3), create_key(&installation, "data"));
     let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     let clients = Arc::new(Clients {
         store: runtime.block_on(open_store(&installation, "data")),
         direct: runtime.block_on(DirectClient::connect(&installation, "data")),
+        urls: addresses.iter().map(|address| format!("redis://{id}:{secret}@{address}")).collect(),
         history: Mutex::default(),
         sums: Mutex::default(),
         is_over: AtomicBool::new(false),
@@ -118,7 +125,7 @@ impl Clients {
     async fn run(self: Arc<Self>) {
         let writers = join_all((0..WRITERS).map(|_| self.write()));
         let counters = join_all((0..COUNTERS).map(|_| self.increment()));
-        tokio::join!(writers, counters, join_all(NODES.map(|node| self.read_at(node))));
+        tokio::join!(writers, counters, self.send_pipelines(), join_all(NODES.map(|node| self.read_at(node))));
     }
 
     /// Pauses, and returns whether the client should continue.
@@ -149,6 +156,39 @@ impl Clients {
             }
         };
         self.history.lock().reply(id, reply.unwrap());
+    }
+
+    async fn send_pipelines(&self) {
+        let mut connections = [None, None, None];
+        while self.pause().await {
+            let node = self.random.below(3) as usize;
+            let connection = match connections[node].take() {
+                Some(open) => Ok(open),
+                None => redis::Client::open(self.urls[node].as_str()).unwrap().get_multiplexed_async_connection().await,
+            };
+            if let Ok(mut connection) = connection {
+                connections[node] = self.send_pipeline(&mut connection).await.map(|()| connection);
+            }
+        }
+    }
+
+    /// Sends a put and a get, or a compare-and-set script. After a failure, the calls may still take effect.
+    async fn send_pipeline(&self, connection: &mut MultiplexedConnection) -> Option<()> {
+        let (key, value) = (self.history.lock().current_key(), self.random.number());
+        let (expected, mut pipeline) = (self.history.lock().likely_value(key), redis::pipe());
+        if let Some(expected) = expected.filter(|_| value % 2 == 0) {
+            pipeline.cmd("EVAL").arg(SWAP).arg(1).arg(key).arg(&expected.to_be_bytes()).arg(&value.to_be_bytes());
+            let id = self.history.lock().call(key, Call::CompareAndSet(Some(expected), value));
+            let (changed,) = pipeline.query_async(connection).await.ok()?;
+            self.history.lock().reply(id, Reply::Changed(changed));
+        } else {
+            pipeline.set(key, &value.to_be_bytes()).ignore().get(key);
+            let [put, get] = [Call::Put(value), Call::Get].map(|call| self.history.lock().call(key, call));
+            let (found,): (Option<Vec<u8>>,) = pipeline.query_async(connection).await.ok()?;
+            self.history.lock().reply(put, Reply::Changed(true));
+            self.history.lock().reply(get, value_reply(found.map(Bytes::from)));
+        }
+        Some(())
     }
 
     async fn read_at(&self, node: &str) {

@@ -10,6 +10,6 @@ mod linearizable;
 mod loss;
 mod moves;
 mod operations;
-mod redis;
+pub(crate) mod redis;
 mod revival;
 pub(crate) mod setup;

@@ -1,9 +1,10 @@
 //! The requests of `kv.proto`. Every caller has the same rights in the store [`STORE`] as in the bucket `owner`.
 
+use common::error::Kind;
 use common::random::Random;
 use dbfs_tests::eventually;
 use proto::backup::v1::ReadSnapshotRequest;
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use proto::kv::v1 as kv;
 use proto::kv::v1::kv_client::KvClient;
 use proto::kv::v1::operation::{Change, Condition};
@@ -73,8 +74,30 @@ impl Stores {
                 let (target, born_millis) = self.open(caller).await?;
                 let session = Random::system().bytes::<16>().to_vec().into();
                 let write_id = Some(kv::WriteId { session, sequence: 1, born_millis });
-                let operations = vec![operation(method)];
-                ask!(KvClient.execute(kv::ExecuteRequest { target, operations, write_id, by_shard: false }))
+                match method.split_once(' ').unwrap() {
+                    ("Kv/RunScripts", purpose) => {
+                        let commands = vec![script(purpose)];
+                        let request = kv::RunScriptsRequest { target, write_id, commands, ..Default::default() };
+                        let reply = KvClient::new(to).run_scripts(caller.request(request)).await?.into_inner();
+                        let denied = RpcError::new(Kind::Denied, ErrorCode::Denied, "the script was refused");
+                        if reply.replies[0].starts_with(b"-NOPERM") { Err(denied.into()) } else { Ok(()) }
+                    }
+                    ("Kv/ExecuteBatches", purpose) => {
+                        let watches = Vec::from_iter(purpose.ends_with("watch").then(kv::Watch::default));
+                        let operations = vec![operation(purpose.trim_end_matches(" with a watch"))];
+                        let batches = vec![kv::Batch { watches, ..kv::Batch::of(operations) }];
+                        ask!(KvClient.execute_batches(kv::ExecuteBatchesRequest {
+                            target,
+                            shard: 0,
+                            write_id,
+                            batches
+                        }))
+                    }
+                    (_, purpose) => {
+                        let operations = vec![operation(purpose)];
+                        ask!(KvClient.execute(kv::ExecuteRequest { target, operations, write_id, by_shard: false }))
+                    }
+                }
             }
         }
     }
@@ -100,19 +123,32 @@ impl Stores {
     }
 }
 
-fn operation(method: &str) -> kv::Operation {
+fn script(purpose: &str) -> kv::RedisCommand {
+    let call = match purpose {
+        "to read" => "'get', KEYS[1]",
+        "to put" => "'set', KEYS[1], 1",
+        "to delete" => "'del', KEYS[1]",
+        _ => panic!("write a script {purpose} here, so that its callers are checked"),
+    };
+    kv::RedisCommand {
+        words: vec!["EVAL".into(), format!("return redis.call({call})").into(), "1".into(), "key".into()],
+    }
+}
+
+fn operation(purpose: &str) -> kv::Operation {
     let get = kv::Operation { key: "key".into(), ..Default::default() };
     let changing = |change| kv::Operation { change: Some(change), ..get.clone() };
     let put = changing(Change::Put(kv::Put { value: "1".into(), ..Default::default() }));
     let delete = changing(Change::Delete(kv::Delete {}));
-    match method {
-        "Kv/Execute to read" => get,
-        "Kv/Execute to put" => put,
-        "Kv/Execute to set an expiry" => changing(Change::Expire(kv::Expire::default())),
-        "Kv/Execute to delete" => delete,
-        "Kv/Execute to increment" => changing(Change::Increment(1)),
-        "Kv/Execute to compare and set" => kv::Operation { condition: Some(Condition::IfValue("1".into())), ..put },
-        "Kv/Execute to delete and return the value" => kv::Operation { return_value: true, ..delete },
-        _ => panic!("write a request for {method} here, so that its callers are checked"),
+    match purpose {
+        "to read" => get,
+        "to put" => put,
+        "to set an expiry" => changing(Change::Expire(kv::Expire::default())),
+        "to delete" => delete,
+        "to increment" => changing(Change::Increment(1)),
+        "to append" => changing(Change::Append("1".into())),
+        "to compare and set" => kv::Operation { condition: Some(Condition::IfValue("1".into())), ..put },
+        "to delete and return the value" => kv::Operation { return_value: true, ..delete },
+        _ => panic!("write an operation {purpose} here, so that its callers are checked"),
     }
 }

@@ -1,5 +1,8 @@
 //! The Redis protocol: exact replies, bad input and rights, and unmodified clients.
 
 mod clients;
+mod differential;
+mod merging;
 mod protocol;
 mod raw;
+pub(crate) mod writer;

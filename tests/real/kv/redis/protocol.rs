@@ -25,7 +25,7 @@ fn replies_match_redis_and_bad_requests_are_refused() {
     bad_input_after_authentication(&addresses[2], &key);
     the_redis_crate_works(&addresses, &key);
     rights_apply(&installation, &addresses[0], &key);
-    the_last_node_serves_stale_reads(&mut installation, &addresses, &key);
+    the_last_node_serves_no_reads(&mut installation, &addresses, &key);
 }
 
 fn strings_and_numbers(raw: &mut RawConnection) {
@@ -85,6 +85,28 @@ fn transactions(raw: &mut RawConnection) {
     raw.check(&[multi, ("DEL {m}a", queued), ("GET", "-ERR wrong…"), ("EXEC", "-EXECABORT …")]);
     raw.check(&[multi, ("DEL {m}a", queued), ("DEL other", queued), ("EXEC", "-CROSSSLOT …")]);
     raw.check(&[multi, ("DEL {m}a", queued), ("DISCARD", "+OK"), ("GETDEL {m}a", "$1 2")]);
+    raw.check(&[
+        multi,
+        ("SET {m}a x NX", queued),
+        ("SETNX {m}a y", queued),
+        ("PING", queued),
+        ("EXEC", "*3 +OK :0 +PONG"),
+    ]);
+    raw.check(&[
+        multi,
+        ("SET {m}b 1", queued),
+        ("INCR {m}a", queued),
+        ("EXEC", "-ERR value is not…"),
+        ("GET {m}b", "$-1"),
+    ]);
+    raw.check(&[("WATCH other", "+OK"), multi, ("DEL {m}a", queued), ("EXEC", "-CROSSSLOT …")]);
+    raw.check(&[
+        ("EVAL return(1) 2 {m}a other", "-CROSSSLOT …"),
+        ("EVAL return(redis.call('del','{m}a')) 1 {m}b", "-ERR …"),
+        ("RENAME {m}a other", "-CROSSSLOT …"),
+        ("RENAME {m}a {m}b", "+OK"),
+        ("GETDEL {m}b", "$1 x"),
+    ]);
 }
 
 fn connection_commands(address: &str, (id, secret): &Key) {
@@ -165,6 +187,11 @@ fn rights_apply(installation: &Installation, address: &str, (id, secret): &Key) 
     let [id, secret] = ["access_key_id", "secret_access_key"].map(|name| created[name].as_str().unwrap().to_owned());
     let mut reader = RawConnection::log_in(address, &(id.clone(), secret));
     reader.check(&[("SET many7 w", "-NOPERM …"), ("DEL many7", "-NOPERM …"), ("GET many7", "$1 v")]);
+    reader.check(&[
+        ("EVAL return(redis.call('set',KEYS[1],'w')) 1 many7", "-NOPERM …"),
+        ("RENAME many7 {many7}2", "-NOPERM …"),
+        ("EVAL return(redis.call('get',KEYS[1])) 1 many7", "$1 v"),
+    ]);
     installation.run(["key", "revoke", &id]).ok();
     until("the open connection to lose its rights", || {
         let reply = reader.call("GET many7");
@@ -172,17 +199,16 @@ fn rights_apply(installation: &Installation, address: &str, (id, secret): &Key) 
     });
 }
 
-fn the_last_node_serves_stale_reads(installation: &mut Installation, addresses: &[String], key: &Key) {
+/// A client may take any node for a primary, so `READONLY` must not permit stale reads.
+fn the_last_node_serves_no_reads(installation: &mut Installation, addresses: &[String], key: &Key) {
     let mut connections: Vec<RawConnection> =
         addresses.iter().map(|address| RawConnection::log_in(address, key)).collect();
     for raw in &mut connections {
-        raw.check(&[("READONLY", "+OK")]);
-        until("the replica to catch up", || raw.call("GET many7") == "$1 v");
+        raw.check(&[("READONLY", "+OK"), ("GET many7", "$1 v")]);
     }
     installation.process("alpha-1").kill();
     installation.process("alpha-2").kill();
     let survivor = addresses.iter().position(|address| std::net::TcpStream::connect(address).is_ok()).unwrap();
     let raw = &mut connections[survivor];
-    raw.check(&[("GET many7", "$1 v"), ("READWRITE", "+OK")]);
     until("linearizable reads to fail", || raw.call("GET many7").starts_with("-CLUSTERDOWN"));
 }

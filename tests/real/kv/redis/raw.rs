@@ -21,6 +21,17 @@ impl RawConnection {
         raw
     }
 
+    /// Like [`RawConnection::log_in`], for a node that may still be starting.
+    pub(super) fn try_log_in(address: &str, (id, secret): &(String, String)) -> Option<Self> {
+        TcpStream::connect(address).ok()?;
+        let mut raw = Self::connect(address);
+        (raw.call(&format!("AUTH {id} {secret}")) == "+OK").then_some(raw)
+    }
+
+    pub(super) fn send_all(&mut self, commands: &[Vec<String>]) {
+        self.send(String::from_iter(commands.iter().map(|words| encode_words(words.iter().map(String::as_str)))));
+    }
+
     pub(super) fn send(&mut self, bytes: impl AsRef<[u8]>) -> &mut Self {
         self.0.get_mut().write_all(bytes.as_ref()).unwrap();
         self
@@ -28,17 +39,28 @@ impl RawConnection {
 
     /// Reads one reply, with its lines joined by spaces. Returns an empty string if the connection has ended.
     pub(super) fn reply(&mut self) -> String {
+        self.read_reply(str::trim_end)
+    }
+
+    /// Like [`RawConnection::reply`], with only the first word of each error.
+    pub(super) fn reply_with_error_classes(&mut self) -> String {
+        self.read_reply(|line| {
+            line.split_once(' ').filter(|_| line.starts_with('-')).map_or(line, |it| it.0).trim_end()
+        })
+    }
+
+    fn read_reply(&mut self, shorten: fn(&str) -> &str) -> String {
         let mut line = String::new();
         self.0.read_line(&mut line).unwrap();
-        let mut parts = vec![line.trim_end().to_owned()];
+        let mut parts = vec![shorten(&line).to_owned()];
         match (line.bytes().next(), line.get(1..).and_then(|count| count.trim().parse::<usize>().ok())) {
             (Some(b'$'), Some(length)) => {
                 let mut bytes = vec![0; length + 2];
                 self.0.read_exact(&mut bytes).unwrap();
                 parts.push(String::from_utf8_lossy(&bytes[..length]).into_owned());
             }
-            (Some(b'*'), Some(count)) => parts.extend((0..count).map(|_| self.reply())),
-            (Some(b'%'), Some(count)) => parts.extend((0..2 * count).map(|_| self.reply())),
+            (Some(b'*'), Some(count)) => parts.extend((0..count).map(|_| self.read_reply(shorten))),
+            (Some(b'%'), Some(count)) => parts.extend((0..2 * count).map(|_| self.read_reply(shorten))),
             _ => {}
         }
         parts.join(" ")
@@ -63,6 +85,10 @@ impl RawConnection {
 }
 
 fn encode(command: &str) -> String {
-    let arguments: Vec<String> = command.split(' ').map(|word| format!("${}\r\n{word}\r\n", word.len())).collect();
+    encode_words(command.split(' '))
+}
+
+fn encode_words<'a>(words: impl Iterator<Item = &'a str>) -> String {
+    let arguments: Vec<String> = words.map(|word| format!("${}\r\n{word}\r\n", word.len())).collect();
     format!("*{}\r\n{}", arguments.len(), arguments.concat())
 }

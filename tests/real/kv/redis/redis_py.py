@@ -30,6 +30,10 @@ def exercise(client, prefix):
     transaction = client.pipeline(transaction=True)
     assert transaction.incr(f"{{{prefix}}}a", 2).decr(f"{{{prefix}}}b").execute() == [2, -1]
     assert client.delete(*keys) == len(keys)
+    for key in keys[:6]:
+        with client.lock(key, timeout=1000) as lock:
+            assert lock.extend(1000) and not client.lock(key).acquire(blocking=False)
+        assert not lock.locked()
 
 
 def wait_for(action):

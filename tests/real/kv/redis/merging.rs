@@ -1,0 +1,112 @@
+//! Pipelines share log entries and keep their order, contended scripts lose no update, and deadlines pass in an outage.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use client::kv::VALUE_BYTES_MAX;
+use common::time::Clock;
+use dbfs_tests::{Installation, until};
+
+use super::raw::RawConnection;
+use crate::kv::setup::{committed_writes, create_key, create_store, resp_addresses, start};
+use crate::restart::StopOnDrop;
+
+const NODES: [&str; 3] = ["alpha-1", "alpha-2", "alpha-3"];
+const SCRIPTS_PER_CLIENT: usize = 15;
+/// Increments a key without `INCR`, so that a missed conflict loses an update.
+const INCREMENT: &str = "EVAL redis.call('set',KEYS[1],redis.call('get',KEYS[1])+1);return(1) 1 sum";
+
+#[test]
+fn pipelines_scripts_and_deadlines_work_through_every_node() {
+    let environment = [("DBFS__CHUNKSERVER__KV__TLS", "false"), ("DBFS__CHUNKSERVER__KV__LOG_REQUESTS", "true")];
+    let mut installation = start(3, &environment);
+    create_store(&installation, "data", 1, 3);
+    let (addresses, key) = (resp_addresses(&installation, "data", 3), create_key(&installation, "data"));
+    let connect = |number: usize| RawConnection::log_in(&addresses[number % 3], &key);
+    // A script waits until the new shard has reached its feature level.
+    connect(0).check(&[("EVAL return(1) 0", ":1")]);
+    for node in 0..3 {
+        a_pipeline_shares_log_entries(&installation, &mut connect(node));
+    }
+    large_values_keep_the_order(&mut connect(0));
+    contended_scripts_all_finish(&connect);
+    the_log_has_keys_but_no_values(&installation, &mut connect(1));
+
+    let deadline = Clock::real().wall().as_millis() / 1000 + 6;
+    let set_at = format!("SET at v EXAT {deadline}");
+    connect(2).check(&[(&set_at, "+OK"), ("SET for v EX 5", "+OK"), ("SET kept v EX 5000", "+OK")]);
+    let expired = Clock::real().wall().as_millis() + 6000;
+    NODES.iter().for_each(|node| installation.process(node).kill());
+    until("the deadlines to pass", || Clock::real().wall().as_millis() > expired);
+    installation.start_missing();
+    let mut raw = until("a login", || RawConnection::try_log_in(&addresses[0], &key));
+    let first = until("a leader", || Some(raw.call("MGET at for kept")).filter(|reply| !reply.starts_with('-')));
+    assert_eq!(first, "*3 $-1 $-1 $1 v");
+}
+
+fn a_pipeline_shares_log_entries(installation: &Installation, raw: &mut RawConnection) {
+    let commands = Vec::from_iter((0..100).map(|number| format!("SET key{number} {number:0100}")));
+    let before = committed_writes(installation);
+    raw.check(&Vec::from_iter(commands.iter().map(|command| (command.as_str(), "+OK"))));
+    let entries = committed_writes(installation) - before;
+    assert!((1.0..=3.0).contains(&entries), "{entries} entries");
+}
+
+/// No single request can hold the values or the replies of this pipeline.
+fn large_values_keep_the_order(raw: &mut RawConnection) {
+    let mut dialogue = vec![("DEL step".to_owned(), ":0".to_owned())];
+    for (round, letter) in ["a", "b"].into_iter().enumerate() {
+        let value = letter.repeat(VALUE_BYTES_MAX);
+        let (get, get_and_keep) = ("GET large", "SET large other NX GET");
+        dialogue.push((format!("SET large {value}"), "+OK".to_owned()));
+        for (number, read) in [get, get, get_and_keep, get, get].into_iter().enumerate() {
+            dialogue.push((read.to_owned(), format!("${VALUE_BYTES_MAX} {value}")));
+            dialogue.push(("INCR step".to_owned(), format!(":{}", 5 * round + number + 1)));
+        }
+    }
+    let reply = format!("${VALUE_BYTES_MAX} {}", "b".repeat(VALUE_BYTES_MAX));
+    let reads = vec![("GET large".to_owned(), reply); 10];
+    for dialogue in [dialogue, reads] {
+        raw.check(&Vec::from_iter(dialogue.iter().map(|(command, reply)| (command.as_str(), reply.as_str()))));
+    }
+}
+
+/// Plain increments of the same key continue until all scripts have finished.
+fn contended_scripts_all_finish(connect: &(impl Fn(usize) -> RawConnection + Sync)) {
+    connect(0).check(&[("SET sum 0", "+OK")]);
+    let is_over = AtomicBool::new(false);
+    let increment = |number| {
+        let (mut raw, mut count) = (connect(number), 0);
+        while !is_over.load(Ordering::Relaxed) {
+            raw.check(&[("INCR sum", ":…")]);
+            count += 1;
+        }
+        count
+    };
+    let run_scripts = |number| connect(number).check(&[(INCREMENT, ":1"); SCRIPTS_PER_CLIENT]);
+    let plain: usize = std::thread::scope(|scope| {
+        let (plain, ending) = ([0, 1, 2].map(|number| scope.spawn(move || increment(number))), StopOnDrop(&is_over));
+        for scripts in [0, 1, 2, 3].map(|number| scope.spawn(move || run_scripts(number))) {
+            scripts.join().unwrap();
+        }
+        drop(ending);
+        plain.into_iter().map(|thread| thread.join().unwrap()).sum()
+    });
+    assert!(plain > 0);
+    connect(0).check(&[("INCRBY sum 0", &format!(":{}", plain + 4 * SCRIPTS_PER_CLIENT))]);
+}
+
+fn the_log_has_keys_but_no_values(installation: &Installation, raw: &mut RawConnection) {
+    raw.check(&[
+        ("SET resp-key private-value", "+OK"),
+        ("ECHO private-value", "$13 private-value"),
+        ("EXPIRE resp-key 1 private-value", "-ERR …"),
+        ("private-value", "-ERR …"),
+        ("EVAL return(ARGV[1]..'private-value') 1 script-key private-value", "$26 …"),
+    ]);
+    installation.run(["kv", "put", "data", "grpc-key", "private-value"]).ok();
+    let logs = until("the requests in the log", || {
+        let logs = String::from_iter(installation.processes.iter().map(|it| std::fs::read_to_string(&it.log).unwrap()));
+        ["resp-key", "script-key", "grpc-key"].iter().all(|key| logs.contains(key)).then_some(logs)
+    });
+    assert_eq!(logs.lines().find(|line| line.contains("private-value")), None);
+}
