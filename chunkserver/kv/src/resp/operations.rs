@@ -131,29 +131,38 @@ fn if_absent(operation: Operation) -> Operation {
     Operation { condition: Some(Condition::IfExists(false)), ..operation }
 }
 
+/// As in Redis, an option may be repeated, and its last argument counts.
 fn set(key: &Bytes, value: &Bytes, options: &[Bytes]) -> Outcome<Operation> {
     let (mut operation, mut put) = (lookup(key), Put { value: value.clone(), ..Put::default() });
-    let mut options = options.iter();
+    let (mut options, mut expiry) = (options.iter(), None::<(String, &Bytes)>);
     while let Some(option) = options.next().map(|option| keyword(option)) {
         let mut argument = || options.next().ok_or_else(Reply::syntax_error);
-        let (has_condition, has_expiry) =
-            (operation.condition.is_some(), put.keep_ttl || put.ttl_millis.or(put.deadline_millis).is_some());
+        let (condition, existence) = (&mut operation.condition, Condition::IfExists(option == "xx"));
         match option.as_str() {
-            "nx" | "xx" if !has_condition => operation.condition = Some(Condition::IfExists(option == "xx")),
-            "ifeq" if !has_condition => operation.condition = Some(Condition::IfValue(argument()?.clone())),
+            "nx" | "xx" if condition.as_ref().is_none_or(|it| *it == existence) => *condition = Some(existence),
+            "ifeq" if condition.is_none() => *condition = Some(Condition::IfValue(argument()?.clone())),
             "get" => operation.return_value = true,
-            "keepttl" if !has_expiry => put.keep_ttl = true,
-            "ex" | "px" | "exat" | "pxat" if !has_expiry => {
-                Expiry { ttl_millis: put.ttl_millis, deadline_millis: put.deadline_millis } =
-                    positive_expiry("set", &option, argument()?)?;
+            "keepttl" if expiry.is_none() => put.keep_ttl = true,
+            "ex" | "px" | "exat" | "pxat" if !put.keep_ttl && expiry.as_ref().is_none_or(|it| it.0 == option) => {
+                expiry = Some((option, argument()?));
             }
             _ => return Err(Reply::syntax_error()),
         }
     }
+    if let Some((form, time)) = expiry {
+        Expiry { ttl_millis: put.ttl_millis, deadline_millis: put.deadline_millis } =
+            positive_expiry("set", &form, time)?;
+    }
     Ok(Operation { change: Some(Change::Put(put)), ..operation })
 }
 
-fn get_and_expire(key: &Bytes, options: &[Bytes]) -> Outcome<Operation> {
+fn get_and_expire(key: &Bytes, mut options: &[Bytes]) -> Outcome<Operation> {
+    while let [option, _, rest @ ..] = options
+        && ["ex", "px", "exat", "pxat"].contains(&keyword(option).as_str())
+        && rest.first().is_some_and(|again| again.eq_ignore_ascii_case(option))
+    {
+        options = rest;
+    }
     let Some((option, rest)) = options.split_first() else { return Ok(lookup(key)) };
     let expiry = match (keyword(option).as_str(), rest) {
         ("persist", []) => return Ok(change(key, Change::Expire(Expire { if_expiring: true, ..Expire::default() }))),
