@@ -156,6 +156,11 @@ impl Session {
                 let Caller { target, access } = self.target().await?;
                 scan::scan(&self.node, target, access.store.definition.shards, cursor, options).await
             }
+            ("keys", [pattern]) => {
+                let caller = self.target().await?;
+                scan::keys(&self.node, &caller, pattern, self.slot.hold(0)).await
+            }
+            ("flushdb" | "flushall", _) => self.flush(arguments).await,
             ("dbsize", _) => {
                 let Caller { target, access } = self.target().await?;
                 scan::count(&self.node, target, access.store.definition.shards).await
@@ -185,6 +190,17 @@ impl Session {
             }
             _ => Err(Reply::error(format!("wrong number of arguments for '{name}' command"))),
         }
+    }
+
+    /// `ASYNC` waits too, because the keys must be gone when the reply arrives.
+    async fn flush(&mut self, options: &[Bytes]) -> Outcome {
+        if options.len() > 1 || options.iter().any(|mode| !matches!(keyword(mode).as_str(), "async" | "sync")) {
+            return Err(Reply::syntax_error());
+        }
+        let (node, mut cursor) = (Arc::clone(&self.node), scan::Cursor::default());
+        // A large store outlasts a ticket.
+        while cursor.delete_page(&node, self.target().await?).await? {}
+        Ok(Reply::OK)
     }
 
     fn answer_subcommand(&mut self, name: &str, subcommand: &[u8], arguments: &[Bytes]) -> Outcome {
