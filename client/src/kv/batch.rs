@@ -1,4 +1,4 @@
-//! A batch applies several operations atomically and in order. All its keys are in one hash slot.
+//! A batch applies several operations atomically and in order. All its keys are in one shard.
 
 use std::time::Duration;
 
@@ -8,8 +8,8 @@ use proto::kv::v1::operation::{Change, Condition};
 
 /// The operations for [`super::Store::batch`].
 ///
-/// All keys must have the same hash slot. Keys with the same hash tag, such as `{user1}.name` and `{user1}.mail`,
-/// always share a slot.
+/// If the store has several shards, all keys must have the same hash slot. Keys with the same hash tag, such as
+/// `{user1}.name` and `{user1}.mail`, always share a slot.
 #[derive(Clone, PartialEq, Debug, Default)]
 #[must_use]
 pub struct Batch(pub(super) Vec<wire::Operation>);

@@ -139,9 +139,11 @@ impl Store {
     /// Applies all operations of `batch`, or none.
     ///
     /// # Errors
-    /// `E_KV_CROSS_SLOT` if the keys have different hash slots.
+    /// `E_KV_CROSS_SLOT` if the store has several shards, and the keys have different hash slots.
     pub async fn batch(&self, batch: Batch) -> Result<BatchOutcome, Error> {
-        check_one_slot(&batch.0).map_err(|source| Error::Call { call: "batch", source: Box::new(source) })?;
+        if self.open.shard_count() > 1 {
+            check_one_slot(&batch.0).map_err(|source| Error::Call { call: "batch", source: Box::new(source) })?;
+        }
         let shard = self.checked_shard(&batch.0)?;
         Ok(batch.outcome(self.open.execute(shard, self.stale, &batch.0).await?))
     }

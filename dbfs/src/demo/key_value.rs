@@ -10,10 +10,10 @@ const STORE: &str = "sessions";
 const GREETING: &str = "hello";
 
 pub(super) async fn write(demo: &DemoEnvironment, cluster: &str) -> Result<(), Failure> {
-    demo.dbfs(&["kv", "create", STORE, "--shards", "3", "--cluster", cluster], Exit::Ok).await?;
+    demo.dbfs(&["kv", "create", STORE, "--cluster", cluster], Exit::Ok).await?;
     demo.dbfs(&["kv", "put", STORE, "greeting", GREETING], Exit::Ok).await?;
     demo.dbfs(&["kv", "increment", STORE, "visits"], Exit::Ok).await?;
-    demo.print_result(&format!("every node of cluster {cluster} holds a replica of each shard"))
+    demo.print_result(&format!("every node of cluster {cluster} holds a replica of the store"))
 }
 
 pub(super) async fn read_back(demo: &DemoEnvironment, client: &Client) -> Result<(), Failure> {

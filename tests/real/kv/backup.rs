@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use client::kv::Store;
+use client::kv::{Batch, Store};
 use dbfs_tests::{Installation, Ran};
 use futures::TryStreamExt;
 use futures::future::try_join_all;
@@ -72,6 +72,9 @@ async fn lost_store_is_restored_from_its_last_backup_into_another_number_of_shar
     assert_eq!(restore(&installation, directory, &["--into", "target"]).code, 6);
     restore(&installation, directory, &["--into", "target", "--force", "--yes"]).ok();
     assert_eq!(contents(&target).await, expected);
+
+    // With one shard, a batch needs no hash tag.
+    assert!(target.batch(Batch::new().put("a", "1").put("b", "2")).await.unwrap().applied);
 
     check_offline_tools(&mut installation, directory);
 }

@@ -40,9 +40,12 @@ fn create_is_repeatable(installation: &Installation) {
     let created = installation.run(["kv", "create", "cache", "--json"]).ok().json();
     assert!(created["state"] == "healthy" && created["replicas"] == 3 && created["resp"][0].is_string(), "{created}");
     let shards = setup::rows(&created["shards"]);
-    assert!(shards.len() == 4 && shards.iter().all(|shard| shard["leader"].is_string()), "{created}");
+    assert!(shards.len() == 1 && shards.iter().all(|shard| shard["leader"].is_string()), "{created}");
     run(installation, "kv create cache");
-    assert_fails(installation, "kv create cache --shards 2", 6, "already exists with --shards 4");
+    assert_fails(installation, "kv create cache --shards 2", 6, "already exists with --shards 1");
+    run(installation, "kv create wide --shards 4");
+    assert!(run(installation, "kv create wide").contains("4 shards"));
+    run(installation, "kv drop wide --yes");
     assert_fails(installation, "kv create admin", 6, "E_BUCKET_EXISTS");
     assert_fails(installation, "key create --kv admin", 3, "E_KV_STORE_NOT_FOUND");
     assert_eq!(installation.run(["key", "create", "--kv", "cache", "--json"]).ok().json()["path"], "/cache");
@@ -103,7 +106,7 @@ fn status_follows_the_nodes(installation: &mut Installation) {
     until("the status to show the degraded store", || {
         let status = installation.status()?;
         let is_listed =
-            setup::rows(&status["problems"]).contains(&json!("store cache lacks a replica in 4 of 4 shards"));
+            setup::rows(&status["problems"]).contains(&json!("store cache lacks a replica in 1 of 1 shard"));
         (is_listed && status["stores"][0]["state"] == "degraded").then_some(())
     });
     installation.process("alpha-2").kill();

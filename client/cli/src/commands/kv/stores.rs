@@ -21,10 +21,10 @@ use crate::output::human;
 pub(super) struct CreateArgs {
     /// The name of the store. Stores and buckets share one set of names
     store: String,
-    /// The number of shards. It cannot be changed later
-    #[arg(long, value_name = "N", default_value_t = 4)]
+    /// The number of shards. It cannot be changed later; default: 1, which lets a transaction use any keys
+    #[arg(long, value_name = "N")]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=i64::from(SHARDS_MAX)))]
-    shards: u32,
+    shards: Option<u32>,
     /// The number of replicas of each shard; with 1, a disk failure loses data
     #[arg(long, value_name = "N", default_value_t = 3)]
     #[arg(value_parser = PossibleValuesParser::new(["1", "3", "5"]).try_map(|text| text.parse::<u32>()))]
@@ -69,13 +69,14 @@ pub(super) struct DropArgs {
 pub(super) async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
     let (console, name) = (&context.console, &args.store);
     check_name_of("store", name).map_err(|reason| Failure::of(ErrorCode::BucketName, reason))?;
-    let mut options = StoreOptions::new(args.shards, args.replicas);
+    let mut options = StoreOptions::new(args.shards.unwrap_or(1), args.replicas);
     (options.quota, options.owner, options.cluster) = (args.quota.and_then(|it| it.0), args.owner, args.cluster);
     let connection = context.connection(None).await?;
     let client = &connection.client;
     require_admin(&connection).await?;
     let store = match client.store_info(name).await {
         Ok(existing) => {
+            options.shards = args.shards.unwrap_or(existing.shards.len() as u32);
             check_same_settings(&existing, &options)?;
             if args.dry_run {
                 return print_planned(console, name, &format!("keep store {name}, which has these settings"));
