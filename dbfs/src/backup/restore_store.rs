@@ -167,10 +167,10 @@ async fn copy_keys(
     let scratch = tempfile::Builder::new().prefix("dbfs-restore-").permissions(Permissions::from_mode(0o700)).tempdir();
     let scratch = scratch.map_err(|error| shard_file::scratch_failure(&error))?;
     let (sender, mut receiver) = tokio::sync::mpsc::channel(WRITES_MAX);
-    let directory = scratch.path().to_owned();
+    let (directory, clock) = (scratch.path().to_owned(), context.seams.clock.clone());
     let reading = tokio::task::spawn_blocking(move || {
         let mut wanted = files.iter().take_while(|_| !sender.is_closed());
-        wanted.try_for_each(|file| shard_file::send_entries(file, &directory, &sender))
+        wanted.try_for_each(|file| shard_file::send_entries(file, &directory, &clock, &sender))
     });
     let done = &Arc::new(AtomicU64::new(0));
     let shown = Arc::clone(done);
@@ -178,9 +178,9 @@ async fn copy_keys(
         name: count(shown.load(Ordering::Relaxed), "key"),
         ..Reading::default()
     });
-    let write = |BackupEntry { key, value, ttl }| async move {
-        match (target, ttl) {
-            (Some(store), Some(ttl)) => store.put_with_ttl(key, value, ttl).await?,
+    let write = |BackupEntry { key, value, deadline }| async move {
+        match (target, deadline) {
+            (Some(store), Some(deadline)) => store.put_with_deadline(key, value, deadline).await?,
             (Some(store), None) => store.put(key, value).await?,
             (None, _) => {}
         }

@@ -14,7 +14,7 @@ use cli::output::human;
 use common::disk::is_full;
 use common::encryption::MasterKeys;
 use common::human::count;
-use common::time::WallTime;
+use common::time::{Clock, WallTime};
 use common::units::ByteCount;
 use consensus::copied::StateCopy;
 use proto::error::ErrorCode;
@@ -83,7 +83,7 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     };
     let scratch = tempfile::Builder::new().prefix("dbfs-test-").permissions(Permissions::from_mode(0o700)).tempdir();
     let scratch = scratch.map_err(|error| scratch_failure(&error))?;
-    let trial = Trial { backup, keys, scratch: scratch.path().to_owned(), now: context.seams.clock.wall() };
+    let trial = Trial { backup, keys, scratch: scratch.path().to_owned(), clock: context.seams.clock.clone() };
     let restored = context.shutdown.guard(tokio::task::spawn_blocking(move || trial.restore())).await;
     let contents = restored.ok_or_else(Failure::interrupted)?.map_err(client::Error::of_task)??;
     if console.is_json() {
@@ -101,7 +101,7 @@ struct Trial {
     backup: Backup,
     keys: Option<MasterKeys>,
     scratch: PathBuf,
-    now: WallTime,
+    clock: Clock,
 }
 
 impl Trial {
@@ -117,9 +117,9 @@ impl Trial {
         for group in &manifest.groups {
             self.with_copy(group, |copy| {
                 if group.name != proto::SUPERNODES {
-                    return copy.rehearse_restore(&chunkserver::cluster_machine(), self.now);
+                    return copy.rehearse_restore(&chunkserver::cluster_machine(), self.clock.wall());
                 }
-                copy.rehearse_restore(&supernode::names_machine(), self.now)?;
+                copy.rehearse_restore(&supernode::names_machine(), self.clock.wall())?;
                 contents.read_names(&copy.tables).map_err(io::Error::other)
             })?;
             contents.groups.push(group.name.clone());
@@ -132,7 +132,8 @@ impl Trial {
                         keys += 1;
                         true
                     };
-                    kv::read_backup(&copy.tables, copy.position.cluster_time, count_key).map_err(io::Error::other)
+                    let taken = (copy.position.cluster_time, self.backup.created());
+                    kv::read_backup(&copy.tables, taken, &self.clock, count_key).map_err(io::Error::other)
                 })?;
             }
             contents.stores.push(Store { name: store.name.clone(), keys });

@@ -35,11 +35,15 @@ async fn lost_store_is_restored_from_its_last_backup_into_another_number_of_shar
     source.put([0, 255], []).await.unwrap();
     source.put_with_ttl("expiring", "soon", HOUR).await.unwrap();
     let expected = contents(&source).await;
+    source.put_with_ttl("session", "brief", Duration::from_secs(3)).await.unwrap();
 
     let directory = &installation.scratch().join("backups").display().to_string();
     let complete = installation.run(["backup", "create", "--json", directory]).ok().json();
     assert_eq!(complete["stores"], json!(["source", "target"]));
     source.put("late", "lost").await.unwrap();
+    dbfs_tests::until("the session to expire", || installation.run(["kv", "get", "source", "session"]).code == 3);
+    let ttl_before = source.ttl("expiring").await.unwrap().flatten().unwrap();
+    assert_eq!(installation.run(["backup", "test", "--json", directory]).ok().json()["stores"][0]["keys"], 102);
 
     // Take down the only replica of one shard. The next backup omits that shard's store, but contains everything else.
     let holder = leader_of(&installation, "source", 1);
@@ -65,7 +69,7 @@ async fn lost_store_is_restored_from_its_last_backup_into_another_number_of_shar
     assert_eq!((&restored["path"], &restored["keys"]), (&complete["path"], &json!(102)));
     assert_eq!(contents(&target).await, expected);
     let ttl = target.ttl("expiring").await.unwrap().flatten().unwrap();
-    assert!(HOUR / 2 < ttl && ttl <= HOUR, "{ttl:?}");
+    assert!(HOUR / 2 < ttl && ttl <= ttl_before, "{ttl:?}");
 
     // Simulate an interrupted restore, after which the target has only some of the keys.
     target.delete("key7").await.unwrap();
