@@ -336,7 +336,8 @@ chunkserver:
     audit_period: 1d
   # The port that serves key-value stores through the Redis protocol.
   kv:
-    # host:port, bound once the cluster has a store. Empty: any free port on the host of listen.control.
+    # host:port, bound once the cluster has a store. Empty: a free port on the host of listen.control, which the node
+    # keeps across restarts.
     listen: ""
     # The address that clients connect to. Empty: the bound one, or for a wildcard address, the bound port on the host
     # of the announced control address.

@@ -13,7 +13,8 @@ common::settings! {
     #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
     #[serde(default, deny_unknown_fields)]
     pub struct Config {
-        /// `host:port`, bound once the cluster has a store. Empty: any free port on the host of `listen.control`.
+        /// `host:port`, bound once the cluster has a store. Empty: a free port on the host of `listen.control`, which
+        /// the node keeps across restarts.
         pub listen: String = String::new(),
         /// The address that clients connect to. Empty: the bound one, or for a wildcard address, the bound port on the
         /// host of the announced control address.

@@ -89,7 +89,7 @@ impl NewNode<'_> {
             data: address(self.host, self.data.unwrap_or(DATA_PORT)),
         };
         // Use the standard port for the Redis protocol only if no ports were given. Explicit ports suggest that several
-        // nodes share the machine, so the Redis listener takes any free port in that case.
+        // nodes share the machine, so the node chooses a free port in that case, and keeps it.
         if self.control.is_none() && self.data.is_none() {
             own.kv.listen = address(self.host, RESP_PORT);
         }

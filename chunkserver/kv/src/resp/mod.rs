@@ -37,6 +37,8 @@ use server::slots::{ConnectionCounts, ConnectionLimits, ConnectionSlots};
 
 use crate::node::Node;
 
+/// In the data directory. Holds the port that was chosen because `kv.listen` is empty.
+const PORT_FILE: &str = "resp-port";
 const BIND_AGAIN: Duration = Duration::from_secs(1);
 /// Limits the load that unauthenticated clients can put on the supernodes (P10).
 const LOGINS_MAX: u32 = 16;
@@ -96,12 +98,10 @@ async fn listen(node: &Node) -> Result<(Box<dyn Listen>, Option<PublicCertificat
     let load = || PublicCertificate::load(&node.identity_dir, &config.certificate_file, &config.key_file);
     let certificate = config.tls.then(load).transpose()?;
     let split = |text| address::parse(text).map_err(|error| error.advice());
-    let wanted = match config.listen.is_empty() {
-        true => format!("{}:0", split(&node.control_listen)?.0),
-        false => config.listen.clone(),
+    let listener = match config.listen.is_empty() {
+        true => bind_remembered_port(node, split(&node.control_listen)?.0).await?,
+        false => bind(node, &config.listen).await?,
     };
-    let listener = node.seams.network.bind(&wanted).await;
-    let listener = listener.map_err(|error| format!("cannot listen on {wanted}: {error}"))?;
     let bound = listener.address();
     let announced = if !config.advertise.is_empty() {
         config.advertise.clone()
@@ -113,6 +113,28 @@ async fn listen(node: &Node) -> Result<(Box<dyn Listen>, Option<PublicCertificat
     tracing::info!(address = announced, tls = config.tls, "serving the Redis protocol");
     node.set_resp_address(announced);
     Ok((listener, certificate))
+}
+
+async fn bind(node: &Node, address: &str) -> Result<Box<dyn Listen>, String> {
+    node.seams.network.bind(address).await.map_err(|error| format!("cannot listen on {address}: {error}"))
+}
+
+/// Binds the port of the previous start, or else any free port, which it stores for the next start.
+async fn bind_remembered_port(node: &Node, host: &str) -> Result<Box<dyn Listen>, String> {
+    let file = node.replica_settings.directory.with_file_name(PORT_FILE);
+    if let Ok(port) = tokio::fs::read_to_string(&file).await {
+        match bind(node, &format!("{host}:{}", port.trim())).await {
+            Ok(listener) => return Ok(listener),
+            Err(error) => tracing::warn!(error, "the Redis protocol moves to another port; set kv.listen to fix it"),
+        }
+    }
+    let listener = bind(node, &format!("{host}:0")).await?;
+    let port = format!("{}\n", address::parse(&listener.address()).unwrap_or_default().1);
+    let storing = tokio::task::spawn_blocking(move || common::disk::write_durably(&file, port.as_bytes(), 0o600));
+    if let Ok(Err(error)) = storing.await {
+        tracing::warn!(%error, "cannot store the port of the Redis protocol; the next start chooses another");
+    }
+    Ok(listener)
 }
 
 #[cfg(test)]
