@@ -45,9 +45,9 @@ server::metrics! {
         lost: ReadGauge = "dbfs_kv_shards_lost" ["store"],
         /// Shards that have a leader, but too few up-to-date replicas.
         degraded: ReadGauge = "dbfs_kv_shards_degraded" ["store"],
-        /// Keys in the store.
+        /// Keys in the store. Absent while some shard is not counted.
         keys: ReadGauge = "dbfs_kv_keys" ["store"],
-        /// Size of the store's keys and values.
+        /// Size of the store's keys and values. Absent while some shard is not counted.
         bytes: ReadGauge = "dbfs_kv_bytes" ["store"],
         /// Size of the fullest shard, divided by that shard's part of the quota. Absent without a quota.
         fullest: ReadGauge = "dbfs_kv_fullest_shard_ratio" ["store"],
@@ -86,8 +86,11 @@ fn set_store_gauges(metrics: &StoreMetrics, status: &StoreStatus) {
     metrics.unavailable.set(name, (shards.len() - led.count()) as f64);
     metrics.lost.set(name, shards.iter().filter(|shard| shard.lost).count() as f64);
     metrics.degraded.set(name, degraded.count() as f64);
-    metrics.keys.set(name, shards.iter().map(|shard| shard.keys as f64).sum());
-    metrics.bytes.set(name, shards.iter().map(|shard| shard.bytes as f64).sum());
+    // Without a leader, a count of 0 may only mean that no replica has reported.
+    if shards.iter().all(|shard| shard.keys > 0 || in_state(shard, ReplicaState::Leader) > 0) {
+        metrics.keys.set(name, shards.iter().map(|shard| shard.keys as f64).sum());
+        metrics.bytes.set(name, shards.iter().map(|shard| shard.bytes as f64).sum());
+    }
     if let Some(quota_bytes) = status.quota_bytes {
         let fullest = shards.iter().map(|shard| shard.bytes).max().unwrap_or(0);
         metrics.fullest.set(name, fullest as f64 * shards.len() as f64 / quota_bytes.max(1) as f64);

@@ -29,6 +29,8 @@ pub struct StoreInfo {
     pub keys: u64,
     /// The size of all keys and values.
     pub bytes: u64,
+    /// False if some shard has not been counted recently. `keys` and `bytes` then mean nothing.
+    pub usage_known: bool,
     /// The state of the worst shard.
     pub state: StoreState,
     /// The addresses (`host:port`) at which live nodes serve the Redis protocol.
@@ -51,6 +53,8 @@ pub struct ShardInfo {
     pub keys: u64,
     /// As [`StoreInfo::bytes`].
     pub bytes: u64,
+    /// As [`StoreInfo::usage_known`].
+    pub usage_known: bool,
     /// Whether too few replicas have data for the shard to elect a leader again.
     pub lost: bool,
     /// Empty if the state of the store is unknown.
@@ -121,6 +125,8 @@ pub struct StoreSummary {
     pub keys: u64,
     /// As [`StoreInfo::bytes`].
     pub bytes: u64,
+    /// As [`StoreInfo::usage_known`].
+    pub usage_known: bool,
     /// As [`StoreInfo::replicas`].
     pub replicas: u32,
     /// The number of shards.
@@ -159,6 +165,7 @@ impl StoreSummary {
             state,
             keys,
             bytes: status.shards.iter().map(|shard| shard.bytes).fold(0, u64::saturating_add),
+            usage_known: state == StoreState::Starting || status.shards.iter().all(is_counted),
             replicas: status.replicas,
             shards: status.shards.len() as u64,
             degraded_shards: degraded as u64,
@@ -166,6 +173,11 @@ impl StoreSummary {
             lost_shards: lost as u64,
         }
     }
+}
+
+/// Without a leader, a count of 0 may only mean that no replica has reported.
+fn is_counted(shard: &wire::ShardStatus) -> bool {
+    shard.keys > 0 || shard.replicas.iter().any(|replica| replica.state() == wire::ReplicaState::Leader)
 }
 
 impl StoreInfo {
@@ -194,6 +206,7 @@ impl TryFrom<wire::Store> for StoreInfo {
     fn try_from(wire: wire::Store) -> Result<Self, Error> {
         let definition = checked_definition(wire.definition)?;
         let summary = wire.status.as_ref().map(|status| StoreSummary::new(&wire.cluster, status));
+        let usage_known = summary.as_ref().is_some_and(|summary| summary.usage_known);
         let (state, keys, bytes) = summary.map_or((StoreState::Unknown, 0, 0), |it| (it.state, it.keys, it.bytes));
         let status = wire.status.unwrap_or_default();
         let mut reported = status.shards.into_iter();
@@ -207,6 +220,7 @@ impl TryFrom<wire::Store> for StoreInfo {
             quota: definition.quota_bytes.map(ByteCount::new),
             keys,
             bytes,
+            usage_known,
             state,
             resp: status.resp,
             resp_tls: status.resp_tls,
@@ -221,10 +235,11 @@ pub(super) fn checked_definition(wire: Option<wire::StoreDefinition>) -> Result<
 
 impl ShardInfo {
     fn new(index: u32, wire: wire::ShardStatus) -> Self {
+        let usage_known = is_counted(&wire);
         let replicas: Vec<ReplicaInfo> = wire.replicas.into_iter().map(ReplicaInfo::from).collect();
         let leader = replicas.iter().find(|replica| replica.state == ReplicaState::Leader);
         let leader = leader.map(|leader| leader.node.clone());
-        Self { index, leader, keys: wire.keys, bytes: wire.bytes, lost: wire.lost, replicas }
+        Self { index, leader, keys: wire.keys, bytes: wire.bytes, usage_known, lost: wire.lost, replicas }
     }
 }
 
@@ -262,6 +277,20 @@ mod tests {
             StoreSummary::new("alpha", &wire::StoreStatus { replicas: 3, shards, ..Default::default() }).state
         };
         assert_eq!([false, true].map(state), [StoreState::Unavailable, StoreState::Lost]);
+    }
+
+    #[test]
+    fn usage_is_unknown_unless_every_shard_has_a_leader_or_a_count() {
+        let is_known = |shards: &[(wire::ReplicaState, u64)]| {
+            let shard = |&(state, keys): &(wire::ReplicaState, u64)| {
+                let replicas = vec![wire::ReplicaStatus { state: state.into(), ..Default::default() }];
+                wire::ShardStatus { replicas, keys, founded: true, ..Default::default() }
+            };
+            let status = wire::StoreStatus { shards: shards.iter().map(shard).collect(), ..Default::default() };
+            StoreSummary::new("alpha", &status).usage_known
+        };
+        assert!(is_known(&[(Leader, 0), (Joining, 5)]) && is_known(&[]));
+        assert!(!is_known(&[(Leader, 5), (Down, 0)]) && !is_known(&[(Joining, 0)]));
     }
 
     #[test]

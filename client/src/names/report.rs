@@ -160,7 +160,7 @@ fn stores_of(cluster: &wire::ClusterStatus) -> impl Iterator<Item = StoreSummary
     let is_recent = cluster.report_age_millis.is_some_and(|age| u128::from(age) <= REPORT_AGE_MAX.as_millis());
     cluster.stores.iter().map(move |status| {
         let summary = StoreSummary::new(&cluster.name, status);
-        if is_recent { summary } else { StoreSummary { state: StoreState::Unknown, ..summary } }
+        if is_recent { summary } else { StoreSummary { state: StoreState::Unknown, usage_known: false, ..summary } }
     })
 }
 

@@ -24,6 +24,8 @@ pub(super) struct Store {
     keys: u64,
     /// The size of the keys and values; 0 without the list right.
     bytes: u64,
+    /// False if some shard has not been counted recently. `keys` and `bytes` then mean nothing.
+    usage_known: bool,
     state: StoreState,
     /// The addresses (`host:port`) for Redis clients.
     resp: Vec<String>,
@@ -88,6 +90,7 @@ impl From<StoreInfo> for Store {
             quota_bytes: store.quota.map(ByteCount::get),
             keys: store.keys,
             bytes: store.bytes,
+            usage_known: store.usage_known,
             state: match store.state {
                 kv::StoreState::Starting => StoreState::Starting,
                 kv::StoreState::Healthy => StoreState::Healthy,

@@ -510,6 +510,7 @@ export interface components {
                 resp_tls: boolean;
                 shards: components["schemas"]["Shard"][];
                 state: components["schemas"]["StoreState"];
+                usage_known: boolean;
             }[];
             next_page_token: string | null;
             total?: number;
@@ -756,6 +757,7 @@ export interface components {
             resp_tls: boolean;
             shards: components["schemas"]["Shard"][];
             state: components["schemas"]["StoreState"];
+            usage_known: boolean;
         };
         StoreState: "starting" | "healthy" | "degraded" | "unavailable" | "unknown" | "lost" | "unregistered";
         Tier: {

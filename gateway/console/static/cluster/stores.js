@@ -51,7 +51,7 @@ function storeCard(store) {
   const quota = store.quota_bytes === null ? "no quota" : `quota ${bytes(store.quota_bytes)}`;
   const isKnown = store.state !== "unknown";
   const facts = [
-    ...(isKnown ? [count(store.keys, "key"), bytes(store.bytes)] : []),
+    ...(store.usage_known ? [count(store.keys, "key"), bytes(store.bytes)] : ["usage unknown"]),
     quota,
     ...(store.owner ? [`owner ${store.owner}`] : []),
     `cluster ${store.cluster}`,

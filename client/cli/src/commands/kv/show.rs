@@ -16,7 +16,7 @@ pub(super) fn list(console: &Console, stores: &[StoreInfo]) -> Result<(), Failur
             console.name_out(&store.name),
             state(console, store.state),
             layout(store.shards.len() as u64, store.replicas),
-            human::count(store.keys, "key"),
+            keys(store.keys, store.usage_known),
             usage(store),
             console.name_out(&store.owner),
             console.name_out(&store.cluster),
@@ -32,7 +32,7 @@ pub(super) fn summary(console: &Console, store: &StoreInfo) -> Result<(), Failur
         return console.document(store);
     }
     let (name, layout) = (console.name_out(&store.name), layout(store.shards.len() as u64, store.replicas));
-    let (state, keys) = (state(console, store.state), human::count(store.keys, "key"));
+    let (state, keys) = (state(console, store.state), keys(store.keys, store.usage_known));
     console.line(&format!("{name}  {state}  {layout}  {keys}  {}", usage(store)))
 }
 
@@ -48,9 +48,9 @@ pub(super) fn info(console: &Console, store: &StoreInfo) -> Result<(), Failure> 
     }
     let row = |shard: &ShardInfo| {
         let replicas: Vec<String> = shard.replicas.iter().map(replica).collect();
-        let (keys, bytes) = (human::count(shard.keys, "key"), ByteCount::new(shard.bytes));
+        let (keys, bytes) = (keys(shard.keys, shard.usage_known), size(shard.bytes, shard.usage_known));
         let lost = if shard.lost { " (lost)" } else { "" };
-        vec![format!("shard {}{lost}", shard.index), keys, bytes.to_string(), human::plain(&replicas.join(", "))]
+        vec![format!("shard {}{lost}", shard.index), keys, bytes, human::plain(&replicas.join(", "))]
     };
     let rows: Vec<Vec<String>> = store.shards.iter().map(row).collect();
     console.table_with_header(&["SHARD", "KEYS", "USED", "REPLICAS"], &rows, &[])
@@ -63,8 +63,8 @@ pub(crate) fn status_lines(console: &Console, stores: &[StoreSummary]) -> Vec<St
             format!("  {}", console.name_out(&store.name)),
             state(console, store.state),
             layout(store.shards, store.replicas),
-            human::count(store.keys, "key"),
-            ByteCount::new(store.bytes).to_string(),
+            keys(store.keys, store.usage_known),
+            size(store.bytes, store.usage_known),
             console.name_out(&store.cluster),
         ]
     };
@@ -85,9 +85,17 @@ fn state(console: &Console, state: StoreState) -> String {
     }
 }
 
+fn keys(count: u64, is_known: bool) -> String {
+    if is_known { human::count(count, "key") } else { "keys unknown".to_owned() }
+}
+
+fn size(bytes: u64, is_known: bool) -> String {
+    if is_known { ByteCount::new(bytes).to_string() } else { "size unknown".to_owned() }
+}
+
 fn usage(store: &StoreInfo) -> String {
-    let used = ByteCount::new(store.bytes);
-    store.quota.map_or_else(|| used.to_string(), |quota| format!("{used} of {quota}"))
+    let used = size(store.bytes, store.usage_known);
+    store.quota.map_or_else(|| used.clone(), |quota| format!("{used} of {quota}"))
 }
 
 fn replica(replica: &ReplicaInfo) -> String {
