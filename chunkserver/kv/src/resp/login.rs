@@ -79,14 +79,22 @@ impl Login {
             member.send(OpenStoreRequest::PATH, request)
         };
         let call = CallSpec::any("open store", node.cluster.supernodes());
-        node.peers.ask_with::<OpenStoreRequest>(call, PATIENCE, &send).await
+        node.peers.ask_with::<OpenStoreRequest>(call, PATIENCE, &send).await.map_err(name_supernodes)
     }
+}
+
+/// A Redis client would take a bare connection error for a fault of the store.
+fn name_supernodes(mut error: RpcError) -> RpcError {
+    if error.kind.is_passing() {
+        error.message = format!("the supernodes cannot check the access key: {}", error.message);
+    }
+    error
 }
 
 /// Returns the value of the authorization header.
 async fn fetch_token(node: &Node, key: &LoginWithKeyRequest) -> Result<AsciiMetadataValue, RpcError> {
     let call = CallSpec::any("login", node.cluster.supernodes());
-    let token = node.peers.ask(call, PATIENCE, key).await?.token;
+    let token = node.peers.ask(call, PATIENCE, key).await.map_err(name_supernodes)?.token;
     let header = format!("Bearer {token}").parse();
     header.map_err(|_| RpcError::new(Kind::Fatal, ErrorCode::Protocol, "the supernode sent a malformed token"))
 }

@@ -68,6 +68,11 @@ impl Cluster {
                 ticket::Error::Forged => (ErrorCode::TicketForged, ""),
                 ticket::Error::Expired => (ErrorCode::TicketExpired, "ask the supernodes for a fresh ticket"),
                 ticket::Error::Revoked => (ErrorCode::TicketRevoked, "log in again"),
+                ticket::Error::UnknownKey if !self.names.is_current() => {
+                    let message = "this node has no contact with the supernodes, so it cannot check access rights";
+                    return RpcError::new(error.kind(), ErrorCode::TicketKey, message)
+                        .hint("check that most supernodes run: `dbfs status`");
+                }
                 ticket::Error::UnknownKey => {
                     (ErrorCode::TicketKey, "try again in a moment: this node is fetching the keys from the supernodes")
                 }
