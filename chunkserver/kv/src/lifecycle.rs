@@ -26,7 +26,7 @@ const REOPEN_AFTER: Duration = Duration::from_secs(3);
 const CONFIRM_AGAIN: Duration = Duration::from_millis(200);
 
 impl Replica {
-    /// Starts a replica, which runs until [`Replica::stop`] or the shutdown of the process.
+    /// Starts a replica, which runs until [`Replica::stop`].
     pub(crate) fn start(node: &Arc<Node>, assignment: Assignment, placement: ShardPlacement) -> Arc<Self> {
         let hosting = node.hosted.reserve(label(&assignment));
         let replica = Arc::new(Self {
@@ -34,7 +34,7 @@ impl Replica {
             assignment,
             placement: Mutex::new(placement),
             shard: RwLock::default(),
-            stop: node.seams.shutdown.child(),
+            stop: Shutdown::new(),
             stopped: Shutdown::new(),
         });
         tokio::spawn(Arc::clone(&replica).run(Arc::clone(node), hosting));

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use common::shutdown::Shutdown;
 use common::tls::Role;
 use consensus::HostedGroups;
 use parking_lot::{Mutex, RwLock};
@@ -18,6 +19,7 @@ use server::dispatch::Dispatcher;
 use server::metrics::{MetricTable, PrometheusError};
 use server::seams::Seams;
 use service::backup::exports::Exports;
+use tokio::sync::{Notify, watch};
 
 use crate::cluster::Cluster;
 use crate::config::Config;
@@ -84,6 +86,11 @@ pub struct Node {
     /// Guards the latest routing hints from the cluster's leader.
     pub(crate) directory: RwLock<KvDirectory>,
     resp_address: Mutex<String>,
+    /// Whether the cluster's leader is moving the replicas off this node.
+    pub(crate) is_draining: watch::Sender<bool>,
+    /// Triggered by the first step of the shutdown.
+    stopping: Shutdown,
+    urgent_report: Notify,
 }
 
 pub(crate) struct Store {
@@ -132,6 +139,9 @@ impl Node {
             unplaced: Mutex::default(),
             directory: RwLock::default(),
             resp_address: Mutex::default(),
+            is_draining: watch::Sender::new(false),
+            stopping: Shutdown::new(),
+            urgent_report: Notify::new(),
         });
         node.metrics.register(&node.seams.metrics)?;
         let observed = Arc::downgrade(&node);
@@ -159,13 +169,27 @@ impl Node {
             unplaced,
             replicas: stores.values().flat_map(|store| store.local_reports()).collect(),
             deleted: self.deleted.lock().clone(),
-            resp: self.resp_address.lock().clone(),
+            resp: if self.stopping.is_triggered() { String::new() } else { self.resp_address.lock().clone() },
             resp_tls: self.config.tls,
         })
     }
 
+    /// Returns when the report should not wait for the next regular heartbeat.
+    pub async fn wait_for_urgent_report(&self) {
+        self.urgent_report.notified().await;
+    }
+
+    /// Withdraws this node from the slot maps of all nodes.
+    pub(crate) fn announce_stop(&self) {
+        self.stopping.trigger();
+        self.urgent_report.notify_one();
+    }
+
     /// Stores the routing hints from the reply to a heartbeat.
     pub fn learn(&self, directory: KvDirectory) {
+        if let Some(own) = directory.nodes.iter().find(|node| node.node_id == self.cluster.node_id()) {
+            self.is_draining.send_replace(own.leaving);
+        }
         *self.directory.write() = directory;
     }
 
@@ -190,23 +214,24 @@ impl Node {
     }
 
     /// For each shard, the nodes that a cluster-aware client should contact. The first is the leader or, if that is
-    /// unknown, this node.
+    /// unknown, this node. Draining and stopping nodes are left out, unless no other is known.
     pub(crate) fn routes(&self, store: &Store) -> Vec<Vec<RespNode>> {
         let own =
             RespNode { node_id: self.cluster.node_id(), address: self.resp_address.lock().clone(), is_local: true };
-        let live = self.directory.read().nodes.clone();
-        let find = |node_id: u64| match node_id == own.node_id {
-            true => Some(own.clone()),
-            false => live.iter().find(|node| node.node_id == node_id).map(|node| RespNode {
-                node_id,
-                address: node.resp.clone(),
-                is_local: false,
-            }),
-        };
+        let others = self.directory.read().nodes.clone().into_iter();
+        let others = others.filter(|node| !node.leaving && node.node_id != own.node_id);
+        let stays = !*self.is_draining.borrow() && !self.stopping.is_triggered();
+        let mut usable = Vec::from_iter(stays.then(|| own.clone()));
+        usable.extend(others.map(|node| RespNode { node_id: node.node_id, address: node.resp, is_local: false }));
+        let find = |node_id: u64| usable.iter().find(|node| node.node_id == node_id);
         let of_shard = |shard: &ShardView| {
-            let first = self.leader_of(shard).and_then(find).unwrap_or_else(|| own.clone());
-            let others = shard.placement.replicas.iter().map(|it| it.node_id).filter(|id| *id != first.node_id);
-            std::iter::once(first.clone()).chain(others.filter_map(find)).collect()
+            let replicas = &shard.placement.replicas;
+            // A draining leader is about to hand over to the preferred one.
+            let preferred = || find(replicas.iter().find(|it| it.id == shard.placement.preferred_leader)?.node_id);
+            let first = self.leader_of(shard).and_then(|leader| find(leader).or_else(preferred));
+            let first = first.or(usable.first()).unwrap_or(&own);
+            let others = replicas.iter().map(|it| it.node_id).filter(|id| *id != first.node_id);
+            std::iter::once(first).chain(others.filter_map(find)).cloned().collect()
         };
         store.shards.iter().map(of_shard).collect()
     }

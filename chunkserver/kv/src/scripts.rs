@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use bytes::Bytes;
-use tokio::sync::{Mutex, MutexGuard, RwLock, Semaphore};
+use tokio::sync::{Mutex, MutexGuard, RwLock, RwLockWriteGuard, Semaphore};
 
 /// Beyond this size, the oldest sources are forgotten. Clients load them again after `NOSCRIPT`.
 const CACHE_BYTES_MAX: usize = 32 << 20;
@@ -95,6 +95,11 @@ impl Scripts {
             }
         }
         guards
+    }
+
+    /// Waits for the writes in progress on this node, and blocks further ones.
+    pub(crate) async fn close_gates(&self) -> Vec<RwLockWriteGuard<'_, ()>> {
+        futures::future::join_all(self.gates.iter().map(RwLock::write)).await
     }
 
     /// Every write to a shard holds its gate shared. A script that keeps losing to such writes takes the gate alone.

@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use common::error::Kind;
 use common::shutdown::Shutdown;
@@ -18,11 +19,19 @@ use proto::kv_log::v1::{Placement, ShardPlacement};
 use proto::nodes::v1::KvStoredReplica;
 use server::background::{PeriodicLoop, Step};
 use tokio::runtime::Handle;
+use tokio::task::JoinHandle;
 
 use crate::core::loss;
 use crate::node::{Node, ShardView, Store};
 use crate::replica::{Assignment, Replica};
-use crate::{directory, resp};
+use crate::{directory, resp, upkeep};
+
+/// The time limits of a shutdown's steps. Together they are below the 5 s for which the process waits for its replicas.
+const HAND_OVER_TIME_MAX: Duration = Duration::from_secs(1);
+const CONNECTIONS_TIME_MAX: Duration = Duration::from_secs(3);
+const WRITES_TIME_MAX: Duration = Duration::from_millis(500);
+/// If several nodes are stopped at once, the commands in progress on the others need this node's votes.
+const VOTING_TIME_MIN: Duration = Duration::from_millis(250);
 
 struct Supervisor {
     node: Arc<Node>,
@@ -48,18 +57,18 @@ pub fn start(
         let mut supervisor = Supervisor { node: Arc::clone(&node), running: BTreeMap::new(), known: None };
         let mut outcome = supervisor.update_replicas().await;
         let supervising = async move {
-            let mut resp_runtime = Some(resp_runtime);
+            let (closing, mut serving) = (Shutdown::new(), None);
             let steps = async {
                 loop {
-                    if let Some(runtime) = resp_runtime.take_if(|_| !node.stores.read().is_empty()) {
-                        runtime.spawn(resp::run(Arc::clone(&node), ending.clone()));
+                    if serving.is_none() && !node.stores.read().is_empty() {
+                        serving = Some(resp_runtime.spawn(resp::run(Arc::clone(&node), closing.clone())));
                     }
                     pace.pause(outcome, std::future::pending()).await;
                     outcome = supervisor.update_replicas().await.and(supervisor.delete_removed().await);
                 }
             };
             ending.guard(node.seams.shutdown.guard(steps)).await;
-            join_all(supervisor.running.values().map(|replica| replica.stop())).await;
+            supervisor.stop(&closing, serving).await;
             ending.triggered().await;
         };
         Box::pin(supervising) as BoxFuture<'static, ()>
@@ -67,6 +76,24 @@ pub fn start(
 }
 
 impl Supervisor {
+    /// Stops so that every applied command is answered. Leadership moves first, so that a client whose connection
+    /// closes finds the new leader in the slot map. The replicas stop last, because a shard may have no other.
+    async fn stop(&self, closing: &Shutdown, serving: Option<JoinHandle<()>>) {
+        let (clock, replicas) = (&self.node.seams.clock, || self.running.values());
+        self.node.announce_stop();
+        clock.timeout(HAND_OVER_TIME_MAX, join_all(replicas().map(|replica| upkeep::hand_over(replica)))).await;
+        closing.trigger();
+        if let Some(serving) = serving {
+            let (ended, ()) = tokio::join!(clock.timeout(CONNECTIONS_TIME_MAX, serving), clock.sleep(VOTING_TIME_MIN));
+            if ended.is_none() {
+                tracing::warn!("some Redis connections have not finished in time; their last replies may be lost");
+            }
+        }
+        // Other nodes may still forward writes. Their replies leave while the control port shuts down.
+        let _closed = clock.timeout(WRITES_TIME_MAX, self.node.scripts.close_gates()).await;
+        join_all(replicas().map(|replica| replica.stop())).await;
+    }
+
     async fn update_replicas(&mut self) -> Result<Step, RpcError> {
         let placements = self.node.cluster.placements().await?;
         let inputs = (placements, self.node.cluster.members());

@@ -103,6 +103,19 @@ async fn maintain(node: &Node, replica: &Replica, shard: &Shard) -> Error {
     }
 }
 
+/// If the replica leads, passes the leadership to a voter that is up to date. The replica keeps running.
+pub(crate) async fn hand_over(replica: &Replica) {
+    let Some(shard) = replica.shard() else { return };
+    let status = shard.status();
+    let successor =
+        members(&shard, &status).into_iter().find(|(id, it)| *id != status.node_id && it.voter && it.up_to_date);
+    if let Some((successor, _)) = successor
+        && let Err(error) = shard.order_member(successor, MemberOrder::Lead, false).await
+    {
+        tracing::debug!(%error, "could not hand a shard over before the shutdown");
+    }
+}
+
 /// Reads the tables only if they have changed since `known`.
 async fn summarize(shard: &Shard, known: Summary) -> Result<Summary, Error> {
     let revision = Some(shard.revision());

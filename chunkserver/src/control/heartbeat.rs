@@ -13,6 +13,7 @@ use common::ids::{AttemptId, Epoch, KeyId, NodeId, ReplicaId};
 use common::time::ClusterTime;
 use common::units::ByteCount;
 use consensus::GroupStatus;
+use futures::future::OptionFuture;
 use prometheus::IntGauge;
 use proto::bulk::grant::{DataPlaneKey, DataPlaneKeys};
 use proto::error::{ErrorCode, RpcError};
@@ -99,6 +100,7 @@ pub(crate) async fn run(beat: HeartbeatSender) {
             tokio::select! {
                 () = wait_for_new_leader(&mut status, known) => {}
                 () = beat.orders.wait_for_progress() => {}
+                Some(()) = OptionFuture::from(beat.kv.as_deref().map(kv::Node::wait_for_urgent_report)) => {}
             }
         };
         pace.pause(outcome, news).await;

@@ -28,10 +28,13 @@ pub fn of_stores(placements: &[Placement], nodes: &Nodes) -> Vec<StoreStatus> {
 
 pub fn directory(placements: &[Placement], nodes: &Nodes) -> KvDirectory {
     let shards = placements.iter().flat_map(|placement| &placement.shards);
+    let describe = |(node_id, report): (u64, &KvReport)| KvNode {
+        node_id,
+        resp: report.resp.clone(),
+        leaving: matches!(nodes.availability(node_id), Availability::Leaving | Availability::Gone),
+    };
     KvDirectory {
-        nodes: resp_nodes(nodes)
-            .map(|(node_id, report)| KvNode { leaving: false, node_id, resp: report.resp.clone() })
-            .collect(),
+        nodes: resp_nodes(nodes).map(describe).collect(),
         leaders: shards.filter_map(|shard| nodes.leader_of(shard)).map(|leader| leader.replica_id).collect(),
         lost: placements.iter().flat_map(|placement| lost_shards(placement, nodes)).collect(),
     }

@@ -27,6 +27,9 @@ const AUTHENTICATION_TIMEOUT: Duration = Duration::from_secs(30);
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long input is discarded before the connection closes. Closing with unread input could destroy the last reply.
 const LINGER: Duration = Duration::from_secs(1);
+/// How long a closing connection still runs the commands that have arrived. After half of a pipeline's replies, a
+/// client may repeat the whole pipeline.
+const LAST_PIPELINE: Duration = Duration::from_millis(500);
 /// The limit on the total size of unsent replies. At the limit, further commands wait.
 const UNSENT_BYTES_MAX: usize = 32 << 20;
 const INPUT_BYTES: usize = 16 << 10;
@@ -44,7 +47,7 @@ struct Outbox {
     room: Arc<Semaphore>,
 }
 
-/// Once `closing` is triggered, the connection answers the commands that it has begun, and ends.
+/// Once `closing` is triggered, the connection answers the commands that have arrived, and ends.
 pub(super) async fn serve(stream: Connection, tls: Option<Reloadable>, session: Session, closing: Shutdown) {
     let slot = Arc::clone(&session.slot);
     let Some(tls) = tls else {
@@ -83,7 +86,11 @@ async fn answer_commands(
 ) -> Option<()> {
     let slot = Arc::clone(&session.slot);
     let (clock, opened) = (slot.clock(), slot.clock().now());
-    while !session.has_quit && !closing.is_triggered() {
+    let mut closing_since = None;
+    while !session.has_quit {
+        if closing.is_triggered() && clock.now().since(*closing_since.get_or_insert(clock.now())) >= LAST_PIPELINE {
+            break;
+        }
         let (is_authenticated, mut memory) = (session.is_authenticated(), slot.hold(0)?);
         let read = {
             let mut reading = pin!(async {

@@ -30,22 +30,26 @@ use std::time::Duration;
 use common::address;
 use common::net::Listen;
 use common::shutdown::Shutdown;
+use parking_lot::Mutex;
 use server::admission::Admission;
 use server::certificate::PublicCertificate;
 use server::metrics::register_connections;
 use server::slots::{ConnectionCounts, ConnectionLimits, ConnectionSlots};
+use tokio::task::JoinSet;
 
 use crate::node::Node;
 
 /// In the data directory. Holds the port that was chosen because `kv.listen` is empty.
 const PORT_FILE: &str = "resp-port";
 const BIND_AGAIN: Duration = Duration::from_secs(1);
+/// After this time, the heartbeats have brought the news of a drain to all nodes.
+const DRAIN_KNOWN_AFTER: Duration = Duration::from_secs(3);
 /// Limits the load that unauthenticated clients can put on the supernodes (P10).
 const LOGINS_MAX: u32 = 16;
 const LOGINS_WAITING_MAX: u32 = 512;
 const LOGIN_WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// Accepts connections until `shutdown`.
+/// Accepts connections until `shutdown`, and returns once they have answered their commands.
 pub(crate) async fn run(node: Arc<Node>, shutdown: Shutdown) {
     let Some((mut listener, certificate)) = shutdown.guard(listen_with_retry(&node)).await else {
         return;
@@ -68,13 +72,34 @@ pub(crate) async fn run(node: Arc<Node>, shutdown: Shutdown) {
         let (clock, shutdown) = (clock.clone(), shutdown.clone());
         tokio::spawn(async move { shutdown.guard(certificate.follow(&clock, || ())).await });
     }
-    let mut connections = 0;
-    while let Some((stream, slot)) = slots.accept(listener.as_mut(), &shutdown).await {
-        connections += 1;
-        let session = session::Session::new(Arc::clone(&node), Arc::new(slot), logins.clone(), connections);
-        tokio::spawn(connection::serve(stream, tls.clone(), session, shutdown.clone()));
+    let (closing, mut connections, mut id) = (Mutex::new(shutdown.child()), JoinSet::new(), 0);
+    let accepting = async {
+        while let Some((stream, slot)) = slots.accept(listener.as_mut(), &shutdown).await {
+            id += 1;
+            let session = session::Session::new(Arc::clone(&node), Arc::new(slot), logins.clone(), id);
+            connections.spawn(connection::serve(stream, tls.clone(), session, closing.lock().clone()));
+            while connections.try_join_next().is_some() {}
+        }
+    };
+    let close_all = || std::mem::replace(&mut *closing.lock(), shutdown.child()).trigger();
+    tokio::join!(accepting, shutdown.guard(on_each_drain(&node, close_all)));
+    drop(listener);
+    while connections.join_next().await.is_some() {}
+}
+
+/// Calls `close_all` once in each drain. A cluster-aware client then reloads its slot map and leaves this node. Any
+/// other client reconnects, and is served as before.
+async fn on_each_drain(node: &Node, close_all: impl Fn()) -> Option<()> {
+    let mut is_draining = node.is_draining.subscribe();
+    loop {
+        is_draining.wait_for(|is_draining| *is_draining).await.ok()?;
+        node.seams.clock.sleep(DRAIN_KNOWN_AFTER).await;
+        if *is_draining.borrow() {
+            tracing::info!("this node is draining; closing its Redis connections once");
+            close_all();
+        }
+        is_draining.wait_for(|is_draining| !is_draining).await.ok()?;
     }
-    slots.close();
 }
 
 /// A busy port or a bad certificate must not stop the node, so this function logs the problem and retries.
