@@ -166,8 +166,8 @@ impl Session {
                 scan::count(&self.node, target, access.store.definition.shards).await
             }
             ("cluster", [subcommand, rest @ ..]) => {
-                let store = self.target().await?.access.store;
-                cluster::answer(&self.node, &store, subcommand, rest)
+                let caller = self.target().await?;
+                cluster::answer(&self.node, &caller, subcommand, rest).await
             }
             ("script", [subcommand, rest @ ..]) => {
                 let caller = self.target().await?;
@@ -180,16 +180,25 @@ impl Session {
             ("select", _) => Err(Reply::error("DB index is out of range; the access key selects the store")),
             // A client may take any node for a primary, so reads stay linearizable after `READONLY`.
             ("asking" | "readonly" | "readwrite" | "unwatch", _) => Ok(Reply::OK),
-            ("info", _) => Ok(Reply::text(format!(
-                "# Server\r\nredis_version:{REDIS_VERSION}\r\nserver_name:dbfs\r\nredis_mode:cluster\r\n\r\n\
-                 # Persistence\r\nloading:0\r\n\r\n# Replication\r\nrole:master\r\n\r\n# Cluster\r\ncluster_enabled:1\r\n"
-            ))),
+            ("info", _) => Ok(self.info().await),
             ("command", []) => Ok(Reply::Array(COMMANDS.iter().map(Command::describe).collect())),
             ("command" | "client" | "config", [subcommand, rest @ ..]) => {
                 self.answer_subcommand(name, subcommand, rest)
             }
             _ => Err(Reply::error(format!("wrong number of arguments for '{name}' command"))),
         }
+    }
+
+    async fn info(&mut self) -> Reply {
+        let state = match self.target().await {
+            Ok(caller) if cluster::count_failed_slots(&self.node, &caller).await == 0 => "ok",
+            _ => "fail",
+        };
+        Reply::text(format!(
+            "# Server\r\nredis_version:{REDIS_VERSION}\r\nserver_name:dbfs\r\nredis_mode:cluster\r\n\r\n\
+             # Persistence\r\nloading:0\r\n\r\n# Replication\r\nrole:master\r\n\r\n\
+             # Cluster\r\ncluster_enabled:1\r\ncluster_state:{state}\r\n"
+        ))
     }
 
     /// `ASYNC` waits too, because the keys must be gone when the reply arrives.
