@@ -13,3 +13,4 @@ mod operations;
 pub(crate) mod redis;
 mod revival;
 pub(crate) mod setup;
+mod stopping;
