@@ -26,8 +26,9 @@ use crate::router::Route;
 use crate::shard::batch::{Failure, Keys};
 use crate::shard::requests::{self, Shard, refusal_error};
 
-/// After this many conflicts, a run keeps the other writes of its shard waiting.
-const OPTIMISTIC_RUNS: u32 = 2;
+/// After this many conflicts, a run keeps the other writes of its shard waiting. Each conflict costs a Raft round,
+/// while other scripts wait for the keys.
+const OPTIMISTIC_RUNS: u32 = 1;
 /// Only the expiry of a key can defeat the later runs.
 const RUNS_MAX: u32 = 8;
 
