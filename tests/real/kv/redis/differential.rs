@@ -59,7 +59,8 @@ fn random_commands_get_the_replies_of_valkey() {
     let Ok(_valkey) = valkey.stdout(Stdio::null()).spawn().map(Foreground) else {
         return skip("install valkey-server");
     };
-    let installation = start(1, &[("DBFS__CHUNKSERVER__KV__TLS", "false")]);
+    let installation =
+        start(1, &[("DBFS__CHUNKSERVER__KV__TLS", "false"), ("DBFS__CHUNKSERVER__DURABILITY", "reduced")]);
     create_store(&installation, "data", 1, 1);
     let (address, key) = (resp_addresses(&installation, "data", 1).remove(0), create_key(&installation, "data"));
     let of_valkey = format!("127.0.0.1:{port}");

@@ -60,7 +60,7 @@ fn strings_and_numbers(raw: &mut RawConnection) {
 fn expiry(raw: &mut RawConnection) {
     raw.check(&[
         ("TTL t", ":-2"),
-        ("SET t 1 EX 0", "-ERR invalid expire time"),
+        ("SET t 1 EX 0", "-ERR invalid expire time in 'set' command"),
         ("SET t 1 EX 5500", "+OK"),
         ("SET t 2 KEEPTTL", "+OK"),
         ("INCR t", ":3"),
