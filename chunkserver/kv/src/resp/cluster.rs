@@ -48,11 +48,15 @@ pub(super) async fn count_failed_slots(node: &Node, caller: &Caller) -> u32 {
     let store = &caller.access.store;
     let failed_slots = |shard: u32| async move {
         let works = match store.shard(shard) {
-            Ok(view) if view.local.as_ref().is_some_and(|replica| replica.leader().is_some()) => true,
+            Ok(view) if view.local.as_ref().and_then(|replica| replica.shard()).is_some_and(|it| it.sees_quorum()) => {
+                true
+            }
             Ok(view) => {
                 let probe = node.count(CountRequest { target: Some(caller.target.clone()), shard });
                 match node.seams.clock.timeout(PROBE_TIMEOUT, probe).await {
-                    Some(Err(error)) if error.kind == Kind::Denied => node.leader_of(view).is_some(),
+                    Some(Err(error)) if error.kind == Kind::Denied => {
+                        view.local.is_none() && node.leader_of(view).is_some()
+                    }
                     outcome => outcome.is_some_and(|counted| counted.is_ok()),
                 }
             }
