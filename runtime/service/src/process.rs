@@ -225,13 +225,11 @@ impl<M: Machine> Process<M> {
         // the retirement instead.
         let outcome = outcome.map_err(|error| self.group.retirement().map_or(error, Error::Group));
         self.seams.readiness.set_ready(false);
-        let handing_over = async {
-            self.group.shutdown().await;
-            if self.seams.shutdown.is_triggered() {
-                self.hosted.ended().await;
-            }
-        };
-        if self.seams.clock.timeout(HAND_OVER_TIME_MAX, handing_over).await.is_none() {
+        // The hosted groups may take a while. A stopped member would log an error for each message meanwhile.
+        if self.seams.shutdown.is_triggered() {
+            self.seams.clock.timeout(HAND_OVER_TIME_MAX, self.hosted.ended()).await;
+        }
+        if self.seams.clock.timeout(HAND_OVER_TIME_MAX, self.group.shutdown()).await.is_none() {
             tracing::warn!("leadership handover timed out; the {} shuts down without it", self.role);
         }
         self.ending.trigger();
