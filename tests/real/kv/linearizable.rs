@@ -159,24 +159,32 @@ impl Clients {
     }
 
     async fn send_pipelines(&self) {
-        let mut connections = [None, None, None];
+        let (mut connections, mut failed_key) = ([None, None, None], None);
         while self.pause().await {
+            // Each call without a reply multiplies the time of the check, so a key gets at most one.
+            let key = self.history.lock().current_key();
+            if failed_key == Some(key) {
+                continue;
+            }
             let node = self.random.below(3) as usize;
             let connection = match connections[node].take() {
                 Some(open) => Ok(open),
                 None => redis::Client::open(self.urls[node].as_str()).unwrap().get_multiplexed_async_connection().await,
             };
-            if let Ok(mut connection) = connection {
-                connections[node] = self.send_pipeline(&mut connection).await.map(|()| connection);
+            if let Ok(mut connection) = connection
+                && key == self.history.lock().current_key()
+            {
+                connections[node] = self.send_pipeline(&mut connection, key).await.map(|()| connection);
+                failed_key = connections[node].is_none().then_some(key);
             }
         }
     }
 
     /// Sends a put and a get, or a compare-and-set script. After a failure, the calls may still take effect.
-    async fn send_pipeline(&self, connection: &mut MultiplexedConnection) -> Option<()> {
-        let (key, value) = (self.history.lock().current_key(), self.random.number());
+    async fn send_pipeline(&self, connection: &mut MultiplexedConnection, key: usize) -> Option<()> {
+        let value = self.random.number();
         let (expected, mut pipeline) = (self.history.lock().likely_value(key), redis::pipe());
-        if let Some(expected) = expected.filter(|_| value % 2 == 0) {
+        if let Some(expected) = expected.filter(|_| value.is_multiple_of(2)) {
             pipeline.cmd("EVAL").arg(SWAP).arg(1).arg(key).arg(&expected.to_be_bytes()).arg(&value.to_be_bytes());
             let id = self.history.lock().call(key, Call::CompareAndSet(Some(expected), value));
             let (changed,) = pipeline.query_async(connection).await.ok()?;
