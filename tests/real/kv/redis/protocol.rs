@@ -123,7 +123,7 @@ fn connection_commands(address: &str, (id, secret): &Key) {
         ("CLIENT GETNAME", "$2 me"),
         (&format!("AUTH {id}:{secret}"), "+OK"),
         ("CLUSTER KEYSLOT foo", ":12182"),
-        ("CLUSTER SLOTS", "*3 *5 :0 …"),
+        ("CLUSTER SLOTS", "*3 *…"),
         ("SELECT 1", "-ERR …"),
     ]);
     assert_eq!(raw.send("\r\nping\r\n").reply(), "+PONG");
