@@ -5,6 +5,7 @@
 //! fails because of another one: after a refusal of the whole request, it is sent alone.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use common::error::Kind;
 use prost::Message;
@@ -19,6 +20,11 @@ use crate::access::Access;
 use crate::lanes::{Lane, Sequence, Size};
 use crate::node::Node;
 use crate::shard::requests::refusal_error;
+
+/// After a request for this many connections, a lane pauses for their next commands. Those would otherwise just miss
+/// the next request, and the clients would take turns in two halves.
+const BUSY_SEQUENCES: usize = 4;
+const BUSY_PAUSE: Duration = Duration::from_micros(500);
 
 /// A ticket, and what it allows.
 pub(crate) struct Caller {
@@ -71,6 +77,7 @@ impl Node {
     async fn serve_lane(self: Arc<Self>, lane: Lane) {
         while let Some(mut sequences) = self.lanes.take(lane) {
             let counts: Vec<usize> = sequences.iter().map(|sequence| sequence.batches.len()).collect();
+            let is_busy = counts.len() >= BUSY_SEQUENCES;
             let batches = sequences.iter_mut().flat_map(|sequence| std::mem::take(&mut sequence.batches)).collect();
             let target = sequences.last().map(|sequence| sequence.target.clone());
             let request = ExecuteBatchesRequest { target, shard: lane.shard, write_id: None, batches };
@@ -79,6 +86,9 @@ impl Node {
                 let own = outcome.as_mut().map(|replies| replies.take(count).collect()).map_err(|error| error.clone());
                 // The connection may have closed.
                 let _ = sequence.reply.send(own);
+            }
+            if is_busy {
+                self.seams.clock.sleep(BUSY_PAUSE).await;
             }
         }
     }

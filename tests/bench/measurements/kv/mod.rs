@@ -210,6 +210,10 @@ async fn measure_resp(table: &Table<'_>, installation: &Installation, (shards, r
     if options.only.contains(&Part::Resp) {
         let to_follower = (shards == 1).then(|| Connection::Resp(connections[1].clone()));
         table.measure_system("DBFS, RESP", (shards, replicas), &resp::for_workload(&connections), to_follower).await;
+        if shards == 1 {
+            let direct = resp::for_workload(&resp::connect(&addresses[..1], Some(&key), table.clients_max()).await);
+            table.measure_system("DBFS, RESP, all to the leader", (shards, replicas), &direct, None).await;
+        }
     }
     if options.only.contains(&Part::Pipeline) {
         notes.push(resp::measure_pipelines(installation, connections[0].clone()).await);
