@@ -26,6 +26,9 @@ use crate::shard::requests::{self, Shard, refusal_error};
 /// A request is no longer retried once it has taken this long.
 const GIVE_UP_AFTER: Duration = Duration::from_secs(10);
 const FIRST_ATTEMPT_TIMEOUT: Duration = Duration::from_millis(1500);
+/// Scripts take turns on their keys, and a new attempt waits at the end of the queue again.
+const FIRST_SCRIPT_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const SCRIPT: &str = "script";
 /// The wait between attempts grows to this value. It is short, so that requests resume soon after an election.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
@@ -185,7 +188,8 @@ impl Node {
                     Err(proto::kv::lost_error(&store.definition.name, route.shard))
                 }
                 (None, Some(address)) if !route.target.redirect => {
-                    let timeout = FIRST_ATTEMPT_TIMEOUT + clock.now().since(begun) / 2;
+                    let first = if route.operation.0 == SCRIPT { FIRST_SCRIPT_TIMEOUT } else { FIRST_ATTEMPT_TIMEOUT };
+                    let timeout = first + clock.now().since(begun) / 2;
                     let target = Target { redirect: true, ..route.target.clone() };
                     self.forward(address, timeout, &forward(target)).await
                 }

@@ -22,7 +22,7 @@ use super::reply::{Outcome, Reply, quote};
 use super::{lua, operations, table};
 use crate::access::Access;
 use crate::node::Node;
-use crate::router::Route;
+use crate::router::{Route, SCRIPT};
 use crate::shard::batch::{Failure, Keys};
 use crate::shard::requests::{self, Shard, refusal_error};
 
@@ -46,7 +46,7 @@ impl Node {
         access.store.check_shard(request.shard, keys.iter().map(Bytes::as_ref))?;
         let _own_id = self.complete_id(&access, &mut request.write_id, true)?;
         let route =
-            Route { access: &access, target: &target, shard: request.shard, operation: ("script", 1), is_write: true };
+            Route { access: &access, target: &target, shard: request.shard, operation: (SCRIPT, 1), is_write: true };
         let was_sent = AtomicBool::new(request.is_retry);
         let attempt = || RunScriptsRequest { is_retry: was_sent.swap(true, Ordering::Relaxed), ..request.clone() };
         let local = |shard| self.run_as_leader(shard, &access, &keys, Arc::new(attempt()));
