@@ -127,7 +127,10 @@ impl Node {
         let command =
             Command { write: Some(Write { bytes_max, ..write }), names_millis: access.issued_millis, wall_millis: 0 };
         let reply = requests::write(shard, &self.seams.clock, definition.replicas, command).await?;
-        if reply.refusal() == Refusal::None { Ok(reply) } else { Err(refusal_error(reply.refusal())) }
+        match requests::refusal_of(&reply) {
+            Refusal::None => Ok(reply),
+            refusal => Err(refusal_error(refusal)),
+        }
     }
 
     /// Checks a caller's write id, or gives a write one of this node. That id is reused once the result is dropped.

@@ -32,7 +32,7 @@ pub struct Write {
 pub struct Reply {
     #[prost(message, optional, tag = "1")]
     pub executed: ::core::option::Option<super::super::kv::v1::ExecuteReply>,
-    #[prost(enumeration = "super::super::kv::v1::Refusal", tag = "2")]
+    #[prost(enumeration = "Refusal", tag = "2")]
     pub refusal: i32,
     /// The shard's time at which a removal of expired keys was applied.
     #[prost(uint64, tag = "3")]
@@ -93,4 +93,52 @@ pub struct RemovedReplica {
     /// Cluster time.
     #[prost(uint64, tag = "3")]
     pub delete_after_millis: u64,
+}
+/// Each number means what it means in `dbfs.kv.v1.Refusal`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Refusal {
+    None = 0,
+    NotAnInteger = 1,
+    NotAFloat = 2,
+    Overflow = 3,
+    Quota = 4,
+    ReplyTooLarge = 5,
+    Outdated = 6,
+    ValueTooLarge = 7,
+    Changed = 8,
+}
+impl Refusal {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::None => "REFUSAL_NONE",
+            Self::NotAnInteger => "REFUSAL_NOT_AN_INTEGER",
+            Self::NotAFloat => "REFUSAL_NOT_A_FLOAT",
+            Self::Overflow => "REFUSAL_OVERFLOW",
+            Self::Quota => "REFUSAL_QUOTA",
+            Self::ReplyTooLarge => "REFUSAL_REPLY_TOO_LARGE",
+            Self::Outdated => "REFUSAL_OUTDATED",
+            Self::ValueTooLarge => "REFUSAL_VALUE_TOO_LARGE",
+            Self::Changed => "REFUSAL_CHANGED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "REFUSAL_NONE" => Some(Self::None),
+            "REFUSAL_NOT_AN_INTEGER" => Some(Self::NotAnInteger),
+            "REFUSAL_NOT_A_FLOAT" => Some(Self::NotAFloat),
+            "REFUSAL_OVERFLOW" => Some(Self::Overflow),
+            "REFUSAL_QUOTA" => Some(Self::Quota),
+            "REFUSAL_REPLY_TOO_LARGE" => Some(Self::ReplyTooLarge),
+            "REFUSAL_OUTDATED" => Some(Self::Outdated),
+            "REFUSAL_VALUE_TOO_LARGE" => Some(Self::ValueTooLarge),
+            "REFUSAL_CHANGED" => Some(Self::Changed),
+            _ => None,
+        }
+    }
 }

@@ -135,6 +135,10 @@ async fn query<T: Send + 'static>(
     Ok(run_at(Some(committed)).await.map_err(|error| group_error(&error))?.0)
 }
 
+pub(crate) fn refusal_of(reply: &Reply) -> Refusal {
+    Refusal::try_from(reply.refusal).unwrap_or_default()
+}
+
 pub(crate) fn refusal_error(refusal: Refusal) -> RpcError {
     let invalid = |code, message: &str| RpcError::new(Kind::Invalid, code, message);
     match refusal {

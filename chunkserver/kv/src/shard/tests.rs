@@ -7,6 +7,7 @@ use proto::kv_log::v1::{Command, Reply, Write};
 use rusqlite::Connection;
 
 use super::machine::{RETRY_WINDOW_MILLIS, apply};
+use super::requests::refusal_of;
 use super::tables::{BATCHES, BATCHES_SCHEMA, SCHEMA, Totals};
 use super::{batch, scan};
 
@@ -109,10 +110,10 @@ fn a_retry_gets_the_first_reply_within_the_window_and_is_refused_after_it() {
     assert_eq!(shard.apply(&Command { names_millis: RETRY_WINDOW_MILLIS, ..first.clone() }), reply);
     let second = shard.command(&[change("n", Change::Increment(1))]);
     shard.apply(&second);
-    assert_eq!(shard.apply(&first).refusal(), Refusal::Outdated);
+    assert_eq!(refusal_of(&shard.apply(&first)), Refusal::Outdated);
     shard.apply(&Command { write: None, names_millis: 2 * RETRY_WINDOW_MILLIS, wall_millis: 0 });
     assert_eq!(shard.tables.query_row("SELECT count(*) FROM sessions", [], |row| row.get::<_, i64>(0)), Ok(0));
-    assert_eq!(shard.apply(&second).refusal(), Refusal::Outdated);
+    assert_eq!(refusal_of(&shard.apply(&second)), Refusal::Outdated);
     assert_eq!(shard.get("n").unwrap(), "2");
 }
 
@@ -127,7 +128,7 @@ fn a_batch_with_a_failed_condition_or_operation_changes_nothing() {
     assert!(shard.write(&[put("b", "1"), if_value(&"y".repeat(5000))]).executed.unwrap().condition_failed);
     for (key, refusal) in [("a", Refusal::NotAnInteger), ("padded", Refusal::NotAnInteger), ("max", Refusal::Overflow)]
     {
-        assert_eq!(shard.write(&[put("b", "1"), change(key, Change::Increment(1))]).refusal(), refusal);
+        assert_eq!(refusal_of(&shard.write(&[put("b", "1"), change(key, Change::Increment(1))])), refusal);
     }
     assert_eq!((shard.get("b"), shard.totals()), (None, before));
     shard.write(&[put("b", "1"), change("b", Change::IncrementFloat(0.5)), if_value(&long)]);
@@ -154,12 +155,12 @@ fn the_quota_refuses_only_growth() {
     let mut shard = Shard::new();
     shard.write(&[put("a", "123456789"), put("b", "123456789")]);
     shard.bytes_max = Some(5);
-    assert_eq!(shard.write(&[put("c", "")]).refusal(), Refusal::Quota);
+    assert_eq!(refusal_of(&shard.write(&[put("c", "")])), Refusal::Quota);
     shard.write(&[put("a", "1")]);
     shard.write(&[delete("b")]);
     shard.write(&[put("c", "12")]);
     assert_eq!(shard.totals(), (2, 5));
-    assert_eq!(shard.write(&[put("c", "123")]).refusal(), Refusal::Quota);
+    assert_eq!(refusal_of(&shard.write(&[put("c", "123")])), Refusal::Quota);
 }
 
 #[test]
