@@ -128,6 +128,8 @@ pub mod objects;
 
 pub mod overlay;
 
+pub mod erasure;
+
 /// Administrator -> supernode -> cluster: S3 tiers.
 pub mod tier {
     generated!(pub, "tier");

@@ -72,6 +72,12 @@ pub struct BucketConfig {
     /// Needs feature level 18, and replies omit it below that. Needs `manage`, also in an access key.
     #[prost(message, optional, tag = "21")]
     pub snapshots: ::core::option::Option<super::super::objects::v1::SnapshotSchedule>,
+    /// The erasure code; 0+0 turns coding off. Needs feature level 19; replies omit it below that.
+    #[prost(message, optional, tag = "22")]
+    pub erasure: ::core::option::Option<super::super::erasure::v1::Code>,
+    /// The age at which files are coded; at most 100 years. Only with a code. Default: 1 hour.
+    #[prost(uint64, optional, tag = "23")]
+    pub erasure_after_millis: ::core::option::Option<u64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Limit {

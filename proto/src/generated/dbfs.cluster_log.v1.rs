@@ -4,7 +4,7 @@
 pub struct Command {
     #[prost(
         oneof = "command::Command",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 45, 70, 71, 72, 24, 25, 110"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 45, 70, 71, 72, 24, 25, 110, 26"
     )]
     pub command: ::core::option::Option<command::Command>,
 }
@@ -76,7 +76,34 @@ pub mod command {
         /// Feature level 8.
         #[prost(message, tag = "110")]
         RebuildVersion(super::RebuildVersion),
+        /// Feature level 9.
+        #[prost(message, tag = "26")]
+        ConvertChunks(super::ConvertChunks),
     }
+}
+/// Takes chunks one step from replicas to fragments, or back. Each list holds attempt ids.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ConvertChunks {
+    /// Records the fragments that are to be written.
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub begin: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// The fragments were read back and decoded: drops the replicas.
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    pub finish: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// Restores the replication factor of coded chunks.
+    #[prost(bytes = "bytes", repeated, tag = "3")]
+    pub revert: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// Drops the fragments of chunks that have enough replicas.
+    #[prost(bytes = "bytes", repeated, tag = "4")]
+    pub release: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// Like `release`, for a conversion that has failed. The next one is due after `retry_millis`.
+    #[prost(bytes = "bytes", repeated, tag = "5")]
+    pub abort: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    #[prost(uint64, tag = "6")]
+    pub retry_millis: u64,
+    /// How long dropped replicas and fragments stay readable.
+    #[prost(uint64, tag = "7")]
+    pub drop_delay_millis: u64,
 }
 /// Reserves a block of upload numbers, so that the leader can assign them without a commit per upload.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -215,6 +242,9 @@ pub struct RebuiltReplica {
     pub disk_id: ::prost::bytes::Bytes,
     #[prost(uint64, tag = "3")]
     pub generation: u64,
+    /// The id of the fragment that the replica holds; empty if it holds the whole chunk. Feature level 9.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub fragment: ::prost::bytes::Bytes,
 }
 /// These uploads will never be sealed. Unknown uploads are also recorded as abandoned, so that a late plan cannot open
 /// them.

@@ -231,6 +231,9 @@ pub struct GetManifestRequest {
     /// At least 1 and at most 1024; absent: 1024.
     #[prost(uint32, optional, tag = "4")]
     pub limit: ::core::option::Option<u32>,
+    /// Asks for `ChunkLocation.fragments`.
+    #[prost(bool, tag = "5")]
+    pub with_fragments: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReplicaLocation {
@@ -253,9 +256,11 @@ pub struct ReplicaLocation {
     /// Permit to read this chunk at this node.
     #[prost(bytes = "bytes", tag = "9")]
     pub grant: ::prost::bytes::Bytes,
-    /// The node has no replica, but reads the chunk from a tier.
+    /// The node has no replica, but reads the chunk from a tier, or from fragments if `decodes` is set too.
     #[prost(bool, tag = "10")]
     pub from_tier: bool,
+    #[prost(bool, tag = "11")]
+    pub decodes: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ChunkLocation {
@@ -273,6 +278,20 @@ pub struct ChunkLocation {
     /// The chunk's replication factor; 0 if the chunk is not in a manifest yet.
     #[prost(uint32, tag = "6")]
     pub copies_wanted: u32,
+    /// Present if the chunk should be read from its fragments. `replicas` then lists nodes that decode it.
+    #[prost(message, optional, tag = "7")]
+    pub code: ::core::option::Option<super::super::erasure::v1::Code>,
+    /// By number, and then most reliable first. A lost fragment is not listed.
+    #[prost(message, repeated, tag = "8")]
+    pub fragments: ::prost::alloc::vec::Vec<FragmentLocation>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FragmentLocation {
+    #[prost(uint32, tag = "1")]
+    pub number: u32,
+    /// Its grant is for the fragment's id (docs/internals/formats.md).
+    #[prost(message, optional, tag = "2")]
+    pub replica: ::core::option::Option<ReplicaLocation>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GetManifestReply {

@@ -1128,6 +1128,9 @@ pub struct ClusterStatus {
     /// Only in heartbeats.
     #[prost(message, optional, tag = "21")]
     pub tiers: ::core::option::Option<super::super::tier::v1::ClusterReport>,
+    /// Absent if no bucket has an erasure policy and no chunk is coded.
+    #[prost(message, optional, tag = "22")]
+    pub erasure: ::core::option::Option<super::super::erasure::v1::ClusterReport>,
 }
 /// How evenly the disks of a cluster are filled.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -176,6 +176,9 @@ pub struct PlannedCopy {
     pub digest: ::prost::bytes::Bytes,
     #[prost(message, repeated, tag = "8")]
     pub sources: ::prost::alloc::vec::Vec<CopySource>,
+    /// If the sources fail, the node computes the data from the fragments or replicas of its chunk.
+    #[prost(bool, tag = "9")]
+    pub has_stripe: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CopySource {

@@ -159,6 +159,9 @@ pub struct BucketSettings {
     /// Since feature level 18.
     #[prost(message, optional, tag = "10")]
     pub snapshots: ::core::option::Option<SnapshotSchedule>,
+    /// Since feature level 19. Absent: no erasure coding.
+    #[prost(message, optional, tag = "11")]
+    pub erasure: ::core::option::Option<super::super::erasure::v1::Policy>,
 }
 /// How many snapshots of each period are kept; at most 500 in all. With 0, none is taken and the earlier ones stay.
 /// Periods begin in UTC, and weeks on Monday.

@@ -83,6 +83,9 @@ pub struct CacheRead {
     /// A grant for a chunk of this cluster, which the node reads from its tier. The other fields are then unused.
     #[prost(bytes = "bytes", tag = "4")]
     pub tier_grant: ::prost::bytes::Bytes,
+    /// With `tier_grant`: the node reads the chunk from its fragments instead.
+    #[prost(bool, tag = "5")]
+    pub decode: bool,
 }
 crate::control::unary_service! {
     "dbfs.overlay.v1.Overlay", overlay_client::OverlayClient, overlay_server::{Overlay, OverlayServer};

@@ -208,9 +208,12 @@ pub struct Verification {
 pub struct Definitions {
     #[prost(message, repeated, tag = "1")]
     pub tiers: ::prost::alloc::vec::Vec<Definition>,
-    /// Changes whenever a bucket's policy changes.
+    /// Changes whenever a bucket's tier policy or erasure policy changes.
     #[prost(uint64, tag = "2")]
     pub policy_revision: u64,
+    /// Whether any bucket has an erasure policy. In a cluster's log: feature level 9.
+    #[prost(bool, tag = "3")]
+    pub uses_erasure: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Definition {
@@ -295,6 +298,9 @@ pub struct Rule {
     /// The age at which the replicas are dropped. Absent: never.
     #[prost(uint64, optional, tag = "2")]
     pub move_after_millis: ::core::option::Option<u64>,
+    /// Absent: no erasure coding.
+    #[prost(message, optional, tag = "3")]
+    pub erasure: ::core::option::Option<super::super::erasure::v1::Policy>,
 }
 crate::control::unary_service! {
     "dbfs.tier.v1.Tiers", tiers_client::TiersClient, tiers_server::{Tiers, TiersServer};

@@ -58,6 +58,9 @@ pub struct Assignment {
     /// Absent: the replicas are kept.
     #[prost(uint64, optional, tag = "3")]
     pub move_in_millis: ::core::option::Option<u64>,
+    /// Its `after_millis` counts from now. Absent: no erasure coding. Feature level 9.
+    #[prost(message, optional, tag = "4")]
+    pub erasure: ::core::option::Option<super::super::erasure::v1::Policy>,
 }
 /// Records an object that was read back. Either `begin_object` announced the object, or it was written on a timeline
 /// that was lost in a rebuild.

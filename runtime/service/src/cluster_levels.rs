@@ -22,6 +22,8 @@ pub const ORIGINS: FeatureLevel = FeatureLevel::new(8);
 pub const TIER_TAKEOVER: FeatureLevel = ORIGINS;
 /// Every build that supports this level can use a tier with virtual-host addressing.
 pub const TIER_VIRTUAL_HOST: FeatureLevel = ORIGINS;
+/// Adds erasure coding.
+pub const ERASURE: FeatureLevel = FeatureLevel::new(9);
 
 /// The highest feature level that this build knows.
-pub const LATEST: FeatureLevel = ORIGINS;
+pub const LATEST: FeatureLevel = ERASURE;
