@@ -43,7 +43,7 @@ const RUNS: [Run; 11] = [
     Run::repeated(
         "kv",
         "--test real",
-        "--include-ignored kv::linearizable kv::revival kv::operations",
+        "--include-ignored kv::linearizable kv::revival kv::operations kv::redis::differential",
         &[("DBFS_KV_ROUNDS", "5")],
     ),
     Run::repeated("every-damage", "--test real", "--include-ignored damage_to_any_file", &[("DBFS_EVERY_DAMAGE", "1")]),
