@@ -1,8 +1,8 @@
 //! A chunkserver stores chunks and takes part in its cluster's file layer. Each machine runs one such process.
 //!
 //! **Owns**: the file layer of one cluster (manifests, replicas, nodes, clean-up), the chunk store on this machine's
-//! disks, the bulk data plane between clients and disks, the read cache, the transfers to S3 tiers, and the
-//! process around them ([`run`]).
+//! disks, the bulk data plane between clients and disks, the read cache, erasure coding, the transfers to S3
+//! tiers, and the process around them ([`run`]).
 //!
 //! **Never knows**: paths, user names, permissions. It sees version numbers, and tickets signed by the names group,
 //! which state an upload's owner and remaining quota.
@@ -19,6 +19,7 @@ pub mod node;
 mod control;
 
 mod cache;
+mod erasure;
 mod overlay;
 mod peers;
 mod tiering;

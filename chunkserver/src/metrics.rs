@@ -46,6 +46,8 @@ server::metrics! {
         tier_read_bytes: IntCounter = "dbfs_tier_read_bytes_total",
         /// Failed reads of a chunk from a tier's S3 bucket.
         tier_read_failures: IntCounter = "dbfs_tier_read_failures_total",
+        /// Bytes of coded chunks that this node has read from their fragments for other readers, such as older clients.
+        decoded_bytes: IntCounter = "dbfs_erasure_decoded_bytes_total",
         /// Uploads abandoned.
         abandoned: IntCounter = "dbfs_uploads_abandoned_total",
         /// Chunks processed by reclamation, by step.

@@ -10,6 +10,7 @@ use consensus::{MemberOrder, VotePolicy};
 use proto::COPIES_DEFAULT;
 use proto::cluster_log::v1 as log;
 use proto::cluster_log::v1::{NodeMove, command::Command as C};
+use proto::erasure::Code;
 use proto::error::{ErrorCode, RpcError};
 use proto::names::v1::{DiskStatus, NodeVerb};
 use proto::registry::v1 as wire;
@@ -106,7 +107,7 @@ async fn execute_node_order(
         NodeVerb::RemoveVoter => return order_member(MemberOrder::RemoveVoter).await,
         NodeVerb::Lead => return order_member(MemberOrder::Lead).await,
         NodeVerb::Drain => {
-            check_drain(leadership, &topology, row, None)?;
+            check_drain(leadership, &topology, row, None, cluster.overview.current().await?.stripes.widest())?;
             check_stores_can_move(&topology, row)?;
             NodeMove::Drain
         }
@@ -163,7 +164,7 @@ async fn execute_disk_order(
     let disk = disk.ok_or_else(unknown)?;
     let ordered = match order.verb() {
         NodeVerb::Drain => {
-            check_drain(leadership, topology, row, Some(disk.id))?;
+            check_drain(leadership, topology, row, Some(disk.id), cluster.overview.current().await?.stripes.widest())?;
             true
         }
         NodeVerb::Undrain => false,
@@ -185,6 +186,7 @@ fn check_drain(
     topology: &ClusterTopology,
     row: &NodeRow,
     disk: Option<DiskId>,
+    widest: Option<Code>,
 ) -> Result<(), RpcError> {
     match row.state {
         Node::Gone => return Err(retired_error(row)),
@@ -222,10 +224,12 @@ fn check_drain(
     let free: Vec<u64> = leadership.candidates(topology).into_iter().filter_map(free_of).collect();
     let disk_used = |id| reports.get(&row.node).and_then(|report| report.disk(id)).map_or(0, |disk| disk.used_bytes);
     let used_bytes = disk.map_or(load(row.node).used_bytes, disk_used);
-    drain::check(&free, COPIES_DEFAULT as usize, used_bytes).map_err(|refusal| {
-        let message = format!("node {} cannot be drained: {refusal}", row.name);
-        RpcError::new(Kind::Conflict, ErrorCode::NodesNeeded, message).hint("add a node first")
-    })
+    drain::check(&free, COPIES_DEFAULT as usize, used_bytes).and(drain::check_code(free.len(), widest)).map_err(
+        |refusal| {
+            let message = format!("node {} cannot be drained: {refusal}", row.name);
+            RpcError::new(Kind::Conflict, ErrorCode::NodesNeeded, message).hint("add a node first")
+        },
+    )
 }
 
 /// Checks that enough other nodes remain for each key-value store that has a replica on the node.

@@ -68,6 +68,15 @@ fn transitions(command: &C) -> Vec<&'static str> {
             stored.into_iter().chain((!it.failed.is_empty()).then_some("replica.leaving")).collect()
         }
         C::DropSurplus(_) => vec!["replica.leaving"],
+        C::ConvertChunks(it) => {
+            let steps = [
+                (&it.begin, "stripe.begun"),
+                (&it.finish, "stripe.coded"),
+                (&it.revert, "stripe.reverted"),
+                (&it.release, "stripe.released"),
+            ];
+            steps.into_iter().filter(|(chunks, _)| !chunks.is_empty()).map(|(_, name)| name).collect()
+        }
         C::ForgetReplicas(_) => vec!["chunk.dropped", "version.gone"],
         C::TouchUploads(_)
         | C::AbandonsReported(_)

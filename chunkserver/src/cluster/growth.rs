@@ -13,6 +13,7 @@ pub(super) fn space_use(command: &Command) -> SpaceUse {
     };
     match command {
         C::ReserveNumbers(_) | C::OpenUpload(_) | C::Seal(_) | C::BeginCopies(_) | C::RebuildVersion(_) => SpaceUse::Adds,
+        C::ConvertChunks(it) if !it.begin.is_empty() => SpaceUse::Adds,
         C::Tier(step) => match step.step {
             Some(Step::Scan(_) | Step::Assign(_) | Step::BeginObject(_)) => SpaceUse::Adds,
             _ => SpaceUse::Frees,
@@ -28,6 +29,7 @@ pub(super) fn space_use(command: &Command) -> SpaceUse {
         | C::ChunksDropped(_)
         | C::EndCopies(_)
         | C::DropSurplus(_)
+        | C::ConvertChunks(_)
         | C::ForgetReplicas(_)
         | C::SetRepair(_)
         | C::ForgetUploads(_)

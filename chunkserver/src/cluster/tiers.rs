@@ -44,7 +44,12 @@ pub(super) async fn commit_definitions(
     }
     wanted.tiers.sort_by_key(|definition| definition.id);
     let is_same = wanted.tiers.iter().eq(known.tiers.iter().map(|tier| &tier.definition.0));
-    if !is_same || (!wanted.tiers.is_empty() && wanted.policy_revision != known.policy_revision) {
+    wanted.uses_erasure &= cluster.group.level() >= cluster_levels::ERASURE;
+    let needs_policies = !wanted.tiers.is_empty() || overview.stripes.is_in_use();
+    if !is_same
+        || wanted.uses_erasure != overview.stripes.has_policies
+        || (needs_policies && wanted.policy_revision != known.policy_revision)
+    {
         cluster.commit_tier_step(leadership, Step::Define(wanted)).await?;
     }
     Ok(())

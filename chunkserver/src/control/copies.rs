@@ -22,6 +22,7 @@ use super::load::LoadView;
 use crate::cluster::Cluster;
 use crate::data_plane::copy::{PlannedCopy, copy};
 use crate::data_plane::server::DataPlane;
+use crate::erasure::compute;
 use crate::id_list;
 use chunkstore::record::RecordMeta;
 
@@ -42,6 +43,8 @@ const DISK_LATENCY_MAX: Duration = Duration::from_millis(500);
 const PERMITS_PER_DISK: usize = 64;
 const PERMIT_BYTES: u64 = 128 << 10;
 const PERMITS_PER_COPY_MAX: u64 = 8;
+/// Limit on the concurrent copies that may encode or decode. Each holds a row of its chunk and the parity (P10).
+const COMPUTATIONS_MAX: usize = 4;
 
 pub(crate) struct CopyWorker {
     pub(crate) cluster: Arc<Cluster>,
@@ -65,6 +68,7 @@ struct LeasedCopies {
 pub(crate) async fn run(worker: CopyWorker) {
     let mut pace = worker.cluster.periodic_loop("copies", RENEW_PERIOD);
     let mut permits = BTreeMap::<DiskId, Arc<Semaphore>>::new();
+    let computations = Arc::new(Semaphore::new(COMPUTATIONS_MAX));
     let (mut work, mut tasks) = (LeasedCopies::default(), JoinSet::new());
     loop {
         if work.is_empty() {
@@ -73,7 +77,13 @@ pub(crate) async fn run(worker: CopyWorker) {
         let outcome = report_and_lease(&worker, &mut work).await.map(|copies| {
             for planned in copies {
                 let of_disk = permits.entry(planned.disk).or_insert_with(|| Arc::new(Semaphore::new(PERMITS_PER_DISK)));
-                let copying = execute_copy(worker.plane.clone(), Arc::clone(of_disk), planned);
+                let copying = execute_copy(
+                    Arc::clone(&worker.cluster),
+                    worker.plane.clone(),
+                    Arc::clone(of_disk),
+                    Arc::clone(&computations),
+                    planned,
+                );
                 tasks.spawn_on(copying, &worker.data);
             }
             // If there is no work, restart the loop, which waits until a heartbeat reply announces work.
@@ -144,13 +154,25 @@ async fn report_and_lease(worker: &CopyWorker, work: &mut LeasedCopies) -> Resul
     Ok(copies)
 }
 
-async fn execute_copy(plane: DataPlane, permits: Arc<Semaphore>, planned: PlannedCopy) -> (ReplicaId, bool) {
+async fn execute_copy(
+    cluster: Arc<Cluster>,
+    plane: DataPlane,
+    permits: Arc<Semaphore>,
+    computations: Arc<Semaphore>,
+    planned: PlannedCopy,
+) -> (ReplicaId, bool) {
     let replica = planned.meta.replica;
     let needed = planned.length.div_ceil(PERMIT_BYTES).clamp(1, PERMITS_PER_COPY_MAX);
+    let _computation = if planned.has_stripe { computations.acquire().await.ok() } else { None };
     let _permits = permits.acquire_many(u32::try_from(needed).unwrap_or(1)).await;
     // Run in a child task, which is aborted with this one, so that a panic counts as an ordinary failed copy.
     let mut task = JoinSet::new();
-    task.spawn(async move { copy(&plane, &planned).await });
+    task.spawn(async move {
+        match planned.has_stripe {
+            true => compute::copy(&cluster, &plane, planned).await,
+            false => copy(&plane, &planned, None).await,
+        }
+    });
     match task.join_next().await {
         Some(Ok(Ok(_))) => (replica, true),
         Some(Ok(Err(failure))) => {
@@ -180,6 +202,7 @@ fn parse_planned_copy(copy: &wire::PlannedCopy) -> Option<PlannedCopy> {
         length: copy.length,
         digest: Digest::try_from(copy.digest.as_ref()).ok()?,
         sources: sources.collect(),
+        has_stripe: copy.has_stripe,
     })
 }
 

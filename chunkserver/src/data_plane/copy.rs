@@ -13,7 +13,10 @@ use common::disk::buffer::AlignedBuf;
 use common::error::Kind;
 use common::ids::{Digest, DiskId, NodeId};
 use common::units::BLOCK_BYTES;
+use futures::stream::BoxStream;
+use futures::{TryFutureExt, TryStreamExt};
 use prost::bytes::Bytes;
+use proto::bulk::blocks;
 use proto::bulk::error::Error as PeerError;
 use proto::bulk::frame::DATA_BYTES_MAX;
 use proto::bulk::message::{Failure, GetRequest};
@@ -35,7 +38,12 @@ pub(crate) struct PlannedCopy {
     pub(crate) digest: Digest,
     /// The source nodes with a grant for each, best first.
     pub(crate) sources: Vec<(NodeId, Bytes)>,
+    /// Whether the content can also be computed, because its chunk has fragments.
+    pub(crate) has_stripe: bool,
 }
+
+/// The content of a copy from its first byte, in whole blocks. It is verified only when the stream ends.
+type Computed = BoxStream<'static, Result<Bytes, Failure>>;
 
 impl PlannedCopy {
     /// Builds the request for the chunk's bytes from `offset` onwards.
@@ -53,14 +61,14 @@ pub(crate) fn duration_max(length: u64) -> Duration {
     GRACE + Duration::from_secs(length / BYTES_PER_SECOND_MIN)
 }
 
-/// Makes the copy. Returns when it is durable.
-pub(crate) async fn copy(plane: &DataPlane, copy: &PlannedCopy) -> Result<Stored, Failure> {
+/// Makes the copy, from `computed` if its sources fail. Returns when it is durable.
+pub(crate) async fn copy(plane: &DataPlane, copy: &PlannedCopy, computed: Option<Computed>) -> Result<Stored, Failure> {
     let limit = duration_max(copy.length);
-    let copied = plane.clock().timeout(limit, Box::pin(copy_chunk(plane, copy))).await;
+    let copied = plane.clock().timeout(limit, Box::pin(copy_chunk(plane, copy, computed))).await;
     copied.unwrap_or_else(|| Err(failure::too_slow(plane.me(), format!("the copy took longer than {limit:?}"))))
 }
 
-async fn copy_chunk(plane: &DataPlane, copy: &PlannedCopy) -> Result<Stored, Failure> {
+async fn copy_chunk(plane: &DataPlane, copy: &PlannedCopy, computed: Option<Computed>) -> Result<Stored, Failure> {
     let of_store = |error: chunkstore::error::Error| failure::from_store_error(plane.me(), &error);
     let window = plane.admit_copy(copy.length).await?;
     let beginning =
@@ -70,13 +78,41 @@ async fn copy_chunk(plane: &DataPlane, copy: &PlannedCopy) -> Result<Stored, Fai
         // The copy already exists, but the leader does not know that yet.
         Begun::Stored(stored) => return Ok(stored),
     };
-    fetch_from_sources(plane, copy, &window, &mut writer).await?;
+    if let Err(failure) = fetch_from_sources(plane, copy, &window, &mut writer).await {
+        append_computed(plane, copy, computed.ok_or(failure)?, &mut writer).await?;
+    }
     let finishing = async { writer.finish(copy.digest).await.map_err(of_store) };
     let stored = with_finish_timeout(plane, plane.me(), finishing).await?;
     let verifying = plane.store().verify(copy.meta.replica);
     plane.copy_pace().step(plane.clock(), copy.disk, Work::Other, verifying).await.map_err(of_store)?;
     plane.counters().copied_bytes.inc_by(stored.length);
     Ok(stored)
+}
+
+/// Appends the part of `computed` that `writer` lacks.
+async fn append_computed(
+    plane: &DataPlane,
+    copy: &PlannedCopy,
+    mut computed: Computed,
+    writer: &mut Writer,
+) -> Result<(), Failure> {
+    let (me, mut skipped) = (plane.me(), writer.length() as usize);
+    loop {
+        let step = async {
+            let Some(mut frame) = computed.try_next().await? else { return Ok(false) };
+            skipped -= frame.split_to(skipped.min(frame.len())).len();
+            if !frame.is_empty() {
+                let first_block = (writer.length() / BLOCK_BYTES as u64) as u32;
+                let checksums = blocks::checksums(copy.meta.replica.attempt(), first_block, &frame);
+                let storing = writer.append(AlignedBuf::copied_from(&frame).freeze(), &checksums);
+                with_finish_timeout(plane, me, storing.map_err(|error| failure::from_store_error(me, &error))).await?;
+            }
+            Ok::<_, Failure>(true)
+        };
+        if !plane.copy_pace().step(plane.clock(), copy.disk, Work::Other, step).await? {
+            return Ok(());
+        }
+    }
 }
 
 /// Appends the whole chunk to `writer`. Each source continues where the previous one stopped. A source that stopped at

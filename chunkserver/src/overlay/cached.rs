@@ -63,7 +63,7 @@ pub(super) fn location(
         digest: chunk.digest.bytes().to_vec().into(),
         attempt: chunk.key.to_bytes().to_vec().into(),
         replicas: nodes.iter().map(replica).collect(),
-        copies_wanted: 0,
+        ..files::ChunkLocation::default()
     }
 }
 

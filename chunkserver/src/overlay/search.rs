@@ -86,6 +86,7 @@ fn manifest_request(file: &File, wanted: &Range<u32>) -> files::GetManifestReque
         version: file.version,
         first_index: wanted.start,
         limit: Some(wanted.end - wanted.start),
+        with_fragments: false,
     }
 }
 

@@ -21,6 +21,7 @@ use crate::cluster::{Cluster, ClusterMachine};
 use crate::control::{LeaderLink, copies, heartbeat, inventory, leader_orders, load, replication, scrub, small_files};
 use crate::credentials::Credentials;
 use crate::data_plane::server::{DataPlane, Parts, counters::DataPlaneCounters, serve};
+use crate::erasure::{self, decode::DecodedChunk};
 use crate::metric_sources::NodeSources;
 use crate::overlay::node::Overlay;
 use crate::tiering::{self, node::Tiering};
@@ -186,6 +187,13 @@ impl Node {
         })?;
         let (network, tls) = (self.seams.network.clone(), self.credentials.data_client.clone());
         let tiering = Tiering::new(Arc::clone(&self.cluster), Arc::clone(&self.overlay.cache), network, tls);
+        let cluster = Arc::clone(&self.cluster);
+        plane.enable_decoding(Box::new(move |plane, grant| DecodedChunk::open(&cluster, plane, grant)));
+        let (converting, ending) =
+            (erasure::lead::run(Arc::clone(&self.cluster), plane.clone()), process.ending.clone());
+        process.run_on(&self.data, "erasure coding", async move {
+            ending.guard(converting).await;
+        });
         plane.enable_read_cache((Arc::clone(&self.overlay) as _, Arc::clone(&tiering) as _));
         process.run("the tier worker", tiering::lead::run(tiering, self.data.clone()));
         let (credentials, group) = (self.credentials.clone(), self.cluster.group.clone());

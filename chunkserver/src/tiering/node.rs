@@ -106,7 +106,7 @@ pub(super) fn object_number(name: &str) -> Option<u64> {
 /// Everything needed to read and verify one chunk.
 #[derive(Clone, Copy)]
 pub(crate) struct ChunkDescriptor {
-    pub(super) chunk: Statement,
+    pub(crate) chunk: Statement,
     /// The file's chunk size. Only the last chunk may be shorter.
     pub(super) chunk_bytes: u64,
 }
@@ -122,7 +122,7 @@ impl ChunkDescriptor {
         }))
     }
 
-    pub(super) fn hasher(&self) -> common::digest::ChunkHasher {
+    pub(crate) fn hasher(&self) -> common::digest::ChunkHasher {
         common::digest::ChunkHasher::new(u64::from(self.chunk.index) * self.chunk_bytes)
     }
 }

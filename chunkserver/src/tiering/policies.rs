@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use common::ids::AttemptId;
+use proto::erasure::v1::Policy;
 use proto::error::RpcError;
 use proto::registry::v1::TierRulesRequest;
 use proto::tier::v1::Rule;
@@ -25,7 +26,7 @@ const BATCH: u32 = 1000;
 /// Recalls wait while this many chunks are under-replicated, so that they do not crowd out repairs.
 const RECALLS_MAX: u64 = 256;
 
-/// Applies the buckets' policies to the next queued versions. Returns whether more versions are waiting.
+/// Applies the buckets' tier and erasure policies to the next queued versions. Returns whether more are waiting.
 pub(super) async fn apply_policies(
     cluster: &Cluster,
     leadership: &Leadership,
@@ -61,12 +62,15 @@ pub(super) async fn apply_policies(
         return Ok(false);
     }
     let now = cluster.clock.wall().as_millis();
-    let assignment = |(row, rule): (&VersionRow, Rule)| log::Assignment {
-        version: row.version.get(),
-        tier_id: rule.tier_id,
-        move_in_millis: rule
-            .move_after_millis
-            .map(|it| it.saturating_sub(now.saturating_sub(row.modified.as_millis()))),
+    let assignment = |(row, rule): (&VersionRow, Rule)| {
+        let left = |age_millis: u64| age_millis.saturating_sub(now.saturating_sub(row.modified.as_millis()));
+        let erasure = rule.erasure.filter(|_| overview.stripes.has_policies);
+        log::Assignment {
+            version: row.version.get(),
+            tier_id: rule.tier_id,
+            move_in_millis: rule.move_after_millis.map(left),
+            erasure: erasure.map(|policy| Policy { after_millis: left(policy.after_millis), ..policy }),
+        }
     };
     let assign = log::Assign { versions: versions.iter().zip(reply.rules).map(assignment).collect() };
     cluster.commit_tier_step(leadership, Step::Assign(assign)).await?;

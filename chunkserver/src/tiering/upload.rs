@@ -20,7 +20,8 @@ use tier::object::{Header, RECORDS_MAX, RecordWriter};
 use super::node::{ChunkDescriptor, retryable_error};
 use super::verify::{Condition, Round};
 use crate::cluster::api::locations::Locator;
-use crate::cluster::store::replica;
+use crate::cluster::store::chunk;
+use crate::cluster::store::manifest::PlacedChunk;
 use crate::cluster::store::tiering::chunks::{self, Task};
 use crate::cluster::store::tiering::objects;
 use crate::peers::reader::{ChunkReader, LocatedChunk, Sources};
@@ -218,12 +219,11 @@ impl Sources for OwnCluster<'_> {
         }
         let (cluster, chunk) = (self.round.cluster(), self.described.chunk);
         let query = move |tables: &Connection| {
-            Ok((replica::of_attempt(tables, chunk.attempt)?, chunks::find_with_record(tables, chunk.attempt)?))
+            chunk::find(tables, chunk.attempt)?.map(|row| PlacedChunk::load(tables, row)).transpose()
         };
         let locate = async {
-            let ((replicas, record), locator) =
-                (cluster.read_local(query).await?, Locator::new(cluster, Principal::NOBODY).await?);
-            let location = locator.locate(&chunk, replicas.iter().map(|row| (row.disk, row.state)), record.is_some());
+            let placed = cluster.read_local(query).await?.ok_or_else(|| retryable_error("it was deleted"))?;
+            let location = Locator::new(cluster, Principal::NOBODY).await?.locate_placed(&chunk, &placed, false);
             Ok((self.round.tiering.peers.get_or_add(cluster.cluster_id(), &cluster.config.cluster)?, location))
         };
         Some(locate.await)

@@ -468,6 +468,7 @@ impl Installation {
             version,
             first_index: 0,
             limit: None,
+            with_fragments: false,
         };
         let role = Role::Chunkserver("alpha".to_owned());
         let address = &self.nodes[node].config.listen.control;

@@ -56,9 +56,7 @@ pub(super) async fn get_manifest(
             length: chunk.length,
             digest: chunk.digest,
         };
-        let found =
-            locator.locate(&stored, placed.replicas.iter().map(|copy| (copy.disk, copy.state)), placed.is_in_tier);
-        chunks.push(wire::ChunkLocation { copies_wanted: chunk.copies, ..found });
+        chunks.push(locator.locate_placed(&stored, placed, request.with_fragments));
         at += 1;
     }
     let row = &page.version;

@@ -27,6 +27,7 @@ use service::cluster_levels;
 
 use super::manifest_cache::PAGE_CHUNKS;
 use crate::cluster::Cluster;
+use crate::cluster::core::redundancy::Copy;
 use crate::cluster::core::redundancy::ReplicaAvailability::{Draining, Sound};
 use crate::cluster::core::seal::KeptChunk;
 use crate::cluster::store::manifest::{self, PlacedChunk};
@@ -83,13 +84,11 @@ fn permitted_base(
     Ok(cluster.read_ticket(ticket, wanted.version).ok().filter(|_| is_permitted).map(|(base, _)| base))
 }
 
-fn to_kept_chunk(topology: &ClusterTopology, PlacedChunk { chunk, replicas, .. }: &PlacedChunk) -> KeptChunk {
-    let copies = topology.copies(replicas).into_iter();
-    let live = copies.filter(|copy| copy.state.counts() && matches!(copy.availability, Sound | Draining));
-    KeptChunk {
-        attempt: chunk.attempt,
-        length: chunk.length,
-        digest: chunk.digest,
-        nodes: live.map(|copy| copy.node).collect(),
-    }
+fn to_kept_chunk(topology: &ClusterTopology, PlacedChunk { chunk, replicas, stripe, .. }: &PlacedChunk) -> KeptChunk {
+    let is_live = |copy: &Copy| copy.state.counts() && matches!(copy.availability, Sound | Draining);
+    let nodes = match stripe.as_ref().filter(|stripe| stripe.is_coded) {
+        Some(stripe) => stripe.receipt_nodes(topology, is_live).into_iter().collect(),
+        None => topology.copies(replicas).into_iter().filter(is_live).map(|copy| copy.node).collect(),
+    };
+    KeptChunk { attempt: chunk.attempt, length: chunk.length, digest: chunk.digest, nodes }
 }

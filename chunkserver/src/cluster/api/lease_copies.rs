@@ -25,7 +25,7 @@ use crate::cluster::core::redundancy::{self, Copy};
 use crate::cluster::leadership::Leadership;
 use crate::cluster::repair::chunk_copies::{LiveChunk, end_copies, read_with_copies};
 use crate::cluster::repair::queue::ReplicaDeficit;
-use crate::cluster::store::topology::{ClusterTopology, domain};
+use crate::cluster::store::topology::ClusterTopology;
 use crate::cluster::store::version;
 use crate::data_plane::copy;
 use crate::id_list;
@@ -76,8 +76,16 @@ pub(crate) async fn lease_copies(
         }
         let topology = leadership.with_doubtful_disks(cluster.topology.view().await?);
         let mut picks = pick_repairs(&cluster, &leadership, &topology, node, &request).await?;
-        if picks.is_empty() && !overview.rebalance_paused && !repairs.queue.lock().has_work(cluster.clock.now()) {
-            picks = pick_moves(&cluster, &leadership, &topology, node, &request).await?;
+        // After a rebuild, the fragments that seem to be missing may be on disks that have yet to report.
+        if overview.recovery_unconfirmed && !leadership.is_all_compared(&topology) {
+            picks.retain(|pick| pick.chunk.stripe.is_none());
+        }
+        if picks.is_empty() && !repairs.queue.lock().has_work(cluster.clock.now()) {
+            let waiting = match overview.rebalance_paused {
+                true => repairs.conversions.lock().waiting_for(node),
+                false => repairs.optional_copies_for(node),
+            };
+            picks = pick_moves(&cluster, &leadership, &topology, node, &request, waiting).await?;
         }
         copies = plan(&cluster, &leadership, node, picks).await?;
     }
@@ -111,13 +119,12 @@ async fn pick_repairs(
                 repairs.queue.lock().remove(attempt);
                 continue;
             };
-            let domain = |node| topology.nodes.get(&node).map(domain);
-            let sets = topology.copy_sets();
             // After repeated failures, accept any target, because the best targets may be unable to fetch the chunk.
             let takes_any = repairs.queue.lock().failures(attempt) >= FAILURES_BEFORE_ANY_TARGET;
-            let suits = (copies.iter().any(Copy::is_source) || chunk.record.is_some())
-                && (redundancy::is_best_target(node, &copies, chunk.length, &candidates, sets, domain)
-                    || takes_any && redundancy::may_hold(&copies, node));
+            let deficit = chunk.deficit(topology, &copies);
+            let suits = deficit.has_source
+                && chunk.may_hold(&copies, node)
+                && (takes_any || chunk.is_best_target(topology, &copies, &candidates, node));
             // The first chunk may exceed the byte budget; otherwise a large chunk would never be copied.
             let fits = chunk.length <= left || picks.is_empty();
             if !suits || !fits || picks.len() >= copies_max {
@@ -129,7 +136,6 @@ async fn pick_repairs(
             };
             *free -= chunk.length;
             left = left.saturating_sub(chunk.length);
-            let deficit = chunk.deficit(topology, &copies);
             picks.push(Pick { disk: *disk, chunk, copies, deficit, upload });
         }
     }
@@ -137,22 +143,24 @@ async fn pick_repairs(
     Ok(picks)
 }
 
-/// Picks rebalancing moves and extra replicas of hot chunks that are planned for the disks of `node`.
+/// Picks among the rebalancing moves, extra replicas of hot chunks and new fragments that are `waiting` for `node`.
 async fn pick_moves(
     cluster: &Cluster,
     leadership: &Leadership,
     topology: &Arc<ClusterTopology>,
     node: NodeId,
     request: &wire::LeaseCopiesRequest,
+    waiting: BTreeMap<AttemptId, i64>,
 ) -> Result<Vec<Pick>, RpcError> {
-    let waiting = leadership.repairs.optional_copies_for(node);
     let (mut disks, mut left) = (writable_disks(leadership, topology, node), request.bytes_max);
     let copies_max = COPIES_MAX.min(request.copies_max as usize);
     let chunks = waiting.keys().take(copies_max).map(|attempt| (0, *attempt)).collect();
     let mut picks = Vec::new();
     for (attempt, found) in read_chunks(cluster, topology, chunks).await? {
-        let may_move = |copies: &[Copy]| redundancy::may_hold(copies, node) && copies.iter().any(Copy::is_source);
-        let Some((chunk, copies, upload)) = found.filter(|(_, copies, _)| may_move(copies)) else {
+        let has_source =
+            |chunk: &LiveChunk, copies: &[Copy]| copies.iter().any(Copy::is_source) || chunk.stripe.is_some();
+        let Some((chunk, copies, upload)) = found.filter(|(it, all, _)| it.may_hold(all, node) && has_source(it, all))
+        else {
             continue;
         };
         let disk = waiting.get(&attempt).and_then(|disk| topology.disks.get(disk)).map(|row| row.id);
@@ -227,6 +235,7 @@ async fn plan(
         let replica = ReplicaId::new(pick.chunk.attempt, Generation::new(generation));
         leadership.repairs.queue.lock().lease(replica, node, pick.deficit, now);
         leadership.repairs.moves.lock().mark_started(replica.attempt());
+        leadership.repairs.conversions.lock().mark_started(replica.attempt());
         leadership.add_planned_bytes(node, pick.chunk.length);
         copies.push(planned_copy(cluster, leadership, node, replica, &pick)?);
     }
@@ -269,6 +278,7 @@ fn planned_copy(
     // If the chunk is in a tier, the last source is the node itself, whose data plane reads the tier.
     let from_tier = chunk
         .record
+        .filter(|_| chunk.stripe.is_none())
         .map(|_| wire::CopySource { node_id: node.get(), grant: CacheRead::tier_grant(grant(node).seal(key)).into() });
     Ok(wire::PlannedCopy {
         replica: replica.to_bytes().to_vec().into(),
@@ -279,5 +289,6 @@ fn planned_copy(
         length: chunk.length,
         digest: chunk.digest.bytes().to_vec().into(),
         sources: sources.chain(from_tier).collect(),
+        has_stripe: chunk.stripe.is_some(),
     })
 }

@@ -10,6 +10,7 @@ use common::ids::NodeId;
 use common::lifecycle::{Node, Replica};
 use proto::bulk::grant::{DataPlaneKey, Grant, Operation};
 use proto::bulk::receipt::Statement;
+use proto::erasure::Layout;
 use proto::error::{ErrorCode, RpcError};
 use proto::files::v1 as wire;
 use proto::names::v1 as names;
@@ -17,7 +18,9 @@ use proto::overlay::v1::CacheRead;
 use proto::ticket::Principal;
 
 use crate::cluster::Cluster;
+use crate::cluster::store::manifest::PlacedChunk;
 use crate::cluster::store::node::NodeRow;
+use crate::cluster::store::replica::ReplicaRow;
 use crate::cluster::store::topology::ClusterTopology;
 use proto::bulk::ranking::{position, rank};
 
@@ -66,23 +69,66 @@ impl<'a> Locator<'a> {
             digest: stored.digest.bytes().to_vec().into(),
             attempt: stored.attempt.to_bytes().to_vec().into(),
             replicas: replicas.into_iter().map(|(_, _, location)| location).chain(from_tier).collect(),
-            copies_wanted: 0,
+            ..wire::ChunkLocation::default()
         }
+    }
+
+    /// Like [`Locator::locate`], for a chunk of a manifest. Without a good replica, it is read from its fragments.
+    pub(crate) fn locate_placed(
+        &self,
+        stored: &Statement,
+        placed: &PlacedChunk,
+        with_fragments: bool,
+    ) -> wire::ChunkLocation {
+        let copies = |rows: &[ReplicaRow]| Vec::from_iter(rows.iter().map(|row| (row.disk, row.state))).into_iter();
+        let mut found = self.locate(stored, copies(&placed.replicas), placed.is_in_tier);
+        found.copies_wanted = placed.chunk.copies;
+        let has_good_replica = found.replicas.iter().any(|it| !it.from_tier && read_rank(it) <= 1);
+        let Some(stripe) = placed.stripe.as_ref().filter(|stripe| stripe.is_coded || !has_good_replica) else {
+            return found;
+        };
+        found.code = Some(stripe.code.into());
+        for tier_reader in found.replicas.iter_mut().filter(|it| it.from_tier) {
+            tier_reader.set_state(wire::ReplicaState::Leaving);
+        }
+        // One of the decoding nodes must survive the loss of M nodes.
+        let decoders = self.ranked_nodes(stored).into_iter().take(stripe.code.parity() as usize + 1).map(|node| {
+            wire::ReplicaLocation {
+                grant: CacheRead::decode_grant(self.grant(stored, node.node)).into(),
+                from_tier: true,
+                decodes: true,
+                ..node_location(node, wire::ReplicaState::Stored)
+            }
+        });
+        found.replicas.splice(..0, decoders);
+        let length = Layout { code: stripe.code, length: stored.length }.fragment_bytes();
+        for (fragment, rows) in stripe.code.fragments(stored.attempt).zip(&stripe.fragments).filter(|_| with_fragments)
+        {
+            let located = self.locate(&Statement { attempt: fragment.id(), length, ..*stored }, copies(rows), false);
+            let numbered = |replica| wire::FragmentLocation { number: fragment.number, replica: Some(replica) };
+            found.fragments.extend(located.replicas.into_iter().map(numbered));
+        }
+        found
+    }
+
+    /// The live nodes, in the order in which they stand in for a replica of the chunk.
+    fn ranked_nodes(&self, stored: &Statement) -> Vec<&NodeRow> {
+        let mut live: Vec<&NodeRow> = self.topology.nodes.values().filter(|row| row.state.may_be_chosen()).collect();
+        rank(stored.attempt, &mut live, |row| row.node);
+        live
     }
 
     /// Returns up to two nodes that serve the chunk from its tier. The first is the node that caches the chunk. Clients
     /// prefer locations in the state `Stored`, so the first node gets that state only if the chunk has no good replica.
     /// In every other case a node is listed as `Leaving`.
     fn tier_readers(&self, stored: &Statement, has_good_replica: bool) -> Vec<wire::ReplicaLocation> {
-        let mut nodes: Vec<&NodeRow> = self.topology.nodes.values().filter(|row| row.state.may_be_chosen()).collect();
-        rank(stored.attempt, &mut nodes, |row| row.node);
         let first = if has_good_replica { wire::ReplicaState::Leaving } else { wire::ReplicaState::Stored };
         let reader = |(node, state): (&NodeRow, wire::ReplicaState)| wire::ReplicaLocation {
             grant: CacheRead::tier_grant(self.grant(stored, node.node)).into(),
             from_tier: true,
             ..node_location(node, state)
         };
-        nodes.into_iter().zip([first, wire::ReplicaState::Leaving]).map(reader).collect()
+        self.ranked_nodes(stored).into_iter().zip([first, wire::ReplicaState::Leaving]).map(reader).collect()
     }
 
     fn grant(&self, stored: &Statement, node: NodeId) -> Vec<u8> {

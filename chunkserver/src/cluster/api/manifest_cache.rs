@@ -18,7 +18,7 @@ use crate::cluster::store::version::VersionRow;
 pub(crate) const PAGE_CHUNKS: u32 = 1024;
 /// How long the copy locations in a page are used before they are read again.
 const LOCATIONS_FRESH_FOR: Duration = Duration::from_secs(1);
-/// Approximate memory per cached chunk.
+/// Approximate memory per cached chunk or fragment.
 const CHUNK_BYTES: u64 = 192;
 const PAGE_BYTES: u64 = 256;
 
@@ -41,7 +41,8 @@ struct PageWeight;
 
 impl Weighter<(VersionId, u32), Arc<Page>> for PageWeight {
     fn weight(&self, _key: &(VersionId, u32), page: &Arc<Page>) -> u64 {
-        PAGE_BYTES + CHUNK_BYTES * page.chunks.len() as u64
+        let fragments: usize = page.chunks.iter().flat_map(|it| &it.stripe).map(|it| it.fragments.len()).sum();
+        PAGE_BYTES + CHUNK_BYTES * (page.chunks.len() + fragments) as u64
     }
 }
 

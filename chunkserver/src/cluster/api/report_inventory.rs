@@ -23,6 +23,7 @@ use common::time::ClusterTime;
 use prost::bytes::Bytes;
 use proto::COPIES_DEFAULT;
 use proto::cluster_log::v1::{self as log, command::Command as C};
+use proto::erasure::chunk_of;
 use proto::error::{ErrorCode, RpcError};
 use proto::nodes::v1 as wire;
 use rusqlite::Connection;
@@ -38,6 +39,7 @@ use crate::cluster::leadership::Leadership;
 use crate::cluster::repair::chunk_copies::suspect_copies;
 use crate::cluster::store::node::{self, UnplannedChunks};
 use crate::cluster::store::replica::{self, ReplicaRow};
+use crate::cluster::store::stripe::lacks_fragments;
 use crate::cluster::store::topology::ClusterTopology;
 use crate::cluster::store::upload::{self, UploadRow};
 use crate::cluster::store::{chunk, counter, disk};
@@ -172,7 +174,7 @@ pub(crate) async fn report_inventory(
     let unrecorded = leadership.uploads.unrecorded();
     let epoch = leadership.epoch;
     let in_flight = move |replica: &ReplicaId, item: &Item| {
-        replica.attempt().epoch() > epoch || unrecorded.contains(&item.version.upload())
+        chunk_of(replica.attempt()).epoch() > epoch || unrecorded.contains(&item.version.upload())
     };
     let items: Vec<(ReplicaId, Item)> = items.into_iter().filter(|(replica, item)| !in_flight(replica, item)).collect();
     // An upload that only the previous leader knew about can continue once its client has found this leader.
@@ -250,18 +252,14 @@ fn evaluate(
     let high_water = ClusterUploadSeq::new(counter::UPLOAD_NUMBER.get(connection)?);
     let mut judged = InventoryVerdict::default();
     let (timeline, is_unconfirmed) = (recovery::TIMELINE.get(connection)?, recovery::is_unconfirmed(connection)?);
-    let attempts: BTreeSet<AttemptId> = items.iter().map(|(replica, _)| replica.attempt()).collect();
+    let attempts: BTreeSet<AttemptId> = items.iter().map(|(replica, _)| chunk_of(replica.attempt())).collect();
     let chunks = chunk::versions_of(connection, &attempts)?;
     let recorded = part.read_recorded(connection)?;
     let topology = ClusterTopology::read(connection)?;
-    // An unrecorded copy is surplus if enough recorded copies exist on available nodes.
-    let is_surplus = |attempt: AttemptId| {
-        let copies = topology.copies(&replica::of_attempt(connection, attempt)?);
-        let wanted = chunk::find(connection, attempt)?.map_or(COPIES_DEFAULT, |chunk| chunk.copies);
-        Ok::<_, rusqlite::Error>(!part.is_held && has_enough(&copies, wanted.min(COPIES_DEFAULT)))
-    };
     for (replica, item) in items {
-        let chunk = chunks.get(&replica.attempt());
+        // A fragment shares the fate of its chunk.
+        let attempt = chunk_of(replica.attempt());
+        let (chunk, epoch) = (chunks.get(&attempt), attempt.epoch());
         let has_chunk = chunk.is_some();
         // The chunk's row names the version that the chunk was written for. If the item names the same version, there
         // is no need to look up the upload.
@@ -272,7 +270,7 @@ fn evaluate(
             since: row.ended.unwrap_or(row.heard),
         });
         let is_sealed = has_chunk || known.is_some_and(|known| known.state == Upload::Sealed);
-        if is_unconfirmed && !is_sealed && replica.attempt().epoch().get() < timeline && item.number <= high_water {
+        if is_unconfirmed && !is_sealed && epoch.get() < timeline && item.number <= high_water {
             judged.strays.insert(*replica);
         }
         match orphans::evaluate(*item, has_chunk, known, high_water, abandoned_before) {
@@ -280,17 +278,17 @@ fn evaluate(
             AttemptVerdict::Keep
                 if has_chunk && recorded.as_ref().is_some_and(|recorded| recorded.is_unrecorded(replica)) =>
             {
-                let is_old = replica.generation().get().max(replica.attempt().epoch().get()) < timeline;
-                if !(is_old && is_unconfirmed) && is_surplus(replica.attempt())? {
+                let is_old = replica.generation().get().max(epoch.get()) < timeline;
+                if !(is_old && is_unconfirmed) && !part.is_held && is_surplus(connection, &topology, attempt)? {
                     judged.dead.push(*replica);
                 } else if is_old {
                     judged.adopted.push(*replica);
                 }
             }
             AttemptVerdict::Keep => judged.settled += u64::from(has_chunk),
-            AttemptVerdict::Dead if known.is_none() && replica.attempt().epoch() < certain_from => {}
+            AttemptVerdict::Dead if known.is_none() && epoch < certain_from => {}
             // The seal of this attempt may be among the log entries that were lost in the rebuild.
-            AttemptVerdict::Dead if is_unconfirmed && replica.attempt().epoch().get() < timeline => {}
+            AttemptVerdict::Dead if is_unconfirmed && epoch.get() < timeline => {}
             AttemptVerdict::Dead => judged.dead.push(*replica),
             AttemptVerdict::NeverPlanned => judged.beyond.push(*replica),
         }
@@ -307,6 +305,13 @@ fn evaluate(
         None => {}
     }
     Ok(judged)
+}
+
+/// Whether the recorded replicas or fragments of a chunk make an unrecorded one unnecessary.
+fn is_surplus(tables: &Connection, topology: &ClusterTopology, attempt: AttemptId) -> rusqlite::Result<bool> {
+    let copies = topology.copies(&replica::of_attempt(tables, attempt)?);
+    let wanted = chunk::find(tables, attempt)?.map_or(COPIES_DEFAULT, |chunk| chunk.copies);
+    Ok(has_enough(&copies, wanted.min(COPIES_DEFAULT)) && !lacks_fragments(tables, topology, attempt)?)
 }
 
 /// Returns the upload that `item` was written for. If a leader dies before it has committed an upload's number, the

@@ -9,6 +9,7 @@ use common::ids::{AttemptId, NodeId};
 use common::lifecycle::Node;
 use common::units::CHUNK_BYTES_MAX;
 use prost::bytes::Bytes;
+use proto::erasure::chunk_of;
 use proto::error::RpcError;
 use proto::names::v1 as wire;
 use proto::no_space;
@@ -49,6 +50,7 @@ pub(crate) async fn build(cluster: &Cluster, leadership: &Leadership) -> Result<
     // Until the survey is complete this is an estimate, which counts a chunk once for each lost copy.
     let under_replicated = (backlog.chunks + findings.unseen).max(counted.short_chunks).max(unexamined);
     let misplaced_chunks = misplaced::count(leadership, &topology).map(|chunks| chunks.min(counted.chunks));
+    let erasure = leadership.repairs.conversions.lock().report(&counted, cluster.group.now());
     Ok(wire::ClusterStatus {
         cluster_id: cluster.cluster_id().bytes().to_vec().into(),
         name: cluster.config.cluster.clone(),
@@ -87,6 +89,7 @@ pub(crate) async fn build(cluster: &Cluster, leadership: &Leadership) -> Result<
         }),
         balance: Some(balance(leadership, &topology, &said)),
         scrub_paused: counted.scrub_paused,
+        erasure,
         tiers: tiers::report(cluster, leadership, &counted.tiering),
         stores: kv::core::status::of_stores(&topology.stores, &kv_stores::nodes(cluster, leadership, &topology)),
     })
@@ -107,7 +110,7 @@ fn list_damaged_copies(
         let disk = row.and_then(|row| said.get(&row.node)?.disk(row.id));
         let state = if finding.is_repaired {
             wire::DamageState::Repaired
-        } else if unreadable.binary_search(&finding.replica.attempt()).is_ok() {
+        } else if unreadable.binary_search(&chunk_of(finding.replica.attempt())).is_ok() {
             wire::DamageState::Unreadable
         } else {
             wire::DamageState::Waiting

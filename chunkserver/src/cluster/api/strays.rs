@@ -7,6 +7,7 @@ use common::ids::{Digest, NodeId, ReplicaId, VersionId};
 use prost::Message;
 use proto::backup::v1::{ClusterReply, Origin, RebuildManifests, StoredVersion};
 use proto::cluster_log::v1::{self as log, command::Command as C, reply::Reply};
+use proto::erasure::Fragment;
 use proto::error::RpcError;
 use proto::nodes::v1::{InventoryRequest, RecordQuery};
 use proto::{ASKED_CHUNK_BYTES_MIN, CHUNKS_PER_VERSION_MAX};
@@ -145,10 +146,11 @@ fn to_command(found: &Assembly) -> log::RebuildVersion {
         length: piece.length,
         digest: piece.digest.map(|digest| digest.bytes().to_vec()).unwrap_or_default().into(),
         version: piece.version.get(),
-        replicas: Vec::from_iter(piece.replicas.iter().map(|((node, generation), disk)| log::RebuiltReplica {
+        replicas: Vec::from_iter(piece.replicas.iter().map(|((node, replica), disk)| log::RebuiltReplica {
             node_id: node.get(),
             disk_id: disk.bytes().to_vec().into(),
-            generation: generation.get(),
+            generation: replica.generation().get(),
+            fragment: Fragment::from_id(replica.attempt()).into_iter().flat_map(|it| it.id().to_bytes()).collect(),
         })),
     };
     let chunk_bytes = match found.pieces.as_slice() {

@@ -26,7 +26,7 @@ use super::handle::Cluster;
 use super::kv_stores;
 use super::leadership::Leadership;
 use super::publish;
-use super::repair::{drain_obstacles, hot_copies, misplaced, rebalance, survey};
+use super::repair::{drain_obstacles, hot_copies, misplaced, rebalance, survey, tolerance};
 
 /// Period of the loops that read only in-memory state. Other loops use it too, so that they share wake-ups.
 const PERIOD: Duration = Duration::from_millis(500);
@@ -47,6 +47,7 @@ fn start(cluster: &Arc<Cluster>, leadership: &Arc<Leadership>) -> Loops<(Arc<Clu
     loops.start_own(survey::run);
     loops.start(every(2 * PERIOD, "drain_obstacles"), drain_obstacles::find);
     loops.start_own(misplaced::run);
+    loops.start_own(tolerance::run);
     loops.start_own(rebalance::run);
     loops.start(every(2 * PERIOD, "hot_copies"), hot_copies::plan);
     loops.start_own(forget_disks::run);

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use common::ids::{Generation, NodeId};
 use common::lifecycle::Replica;
 
-use super::copy_sets::{CopySets, Domain};
+use super::copy_sets::{CopySets, Domain, crowding};
 use super::redundancy::{Copy, ReplicaAvailability, holders, may_hold, surplus};
 
 /// Two disks are balanced if their used shares differ by at most this many millionths (5 %).
@@ -49,6 +49,8 @@ pub(crate) struct ChunkCopies<'a> {
     pub(crate) wanted: u32,
     /// Bytes per replica.
     pub(crate) length: u64,
+    /// For a fragment, where the other fragments of its chunk are.
+    pub(crate) siblings: &'a [Domain],
 }
 
 /// The disks as they will be once all planned moves are made.
@@ -125,7 +127,10 @@ impl Balance<'_> {
         let mut after = nodes.clone();
         after.remove(&source.node);
         after.insert(target.node);
-        let is_better = taken.bytes <= taken.room && taken.used_share() <= given.used_share();
+        let crowding = |node| self.domains.get(&node).map(|it| crowding(it, chunk.siblings));
+        let is_better = taken.bytes <= taken.room
+            && crowding(target.node) <= crowding(source.node)
+            && taken.used_share() <= given.used_share();
         (is_better && self.pairs_outside_copy_sets(&after) <= self.pairs_outside_copy_sets(nodes))
             .then_some((given, taken))
     }

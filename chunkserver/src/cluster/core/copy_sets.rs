@@ -73,6 +73,12 @@ pub(crate) fn closeness(one: &Domain, other: &Domain) -> u8 {
     if one.host == other.host { 2 } else { u8::from(one.zone == other.zone) }
 }
 
+/// How many `siblings`, the other fragments of a chunk, share the node, the host and the zone of `one`.
+pub(crate) fn crowding(one: &Domain, siblings: &[Domain]) -> [usize; 3] {
+    let count = |shares: &dyn Fn(&Domain) -> bool| siblings.iter().filter(|other| shares(other)).count();
+    [count(&|it| it.node == one.node), count(&|it| it.host == one.host), count(&|it| it.zone == one.zone)]
+}
+
 /// Returns a pseudo-random number that is the same on every member (the finaliser of SplitMix64).
 fn mix(node: u64, ring: u64) -> u64 {
     let mut z = node.wrapping_mul(0x9e37_79b9_7f4a_7c15).wrapping_add(ring.wrapping_mul(0xd1b5_4a32_d192_ed03));

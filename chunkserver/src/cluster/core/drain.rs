@@ -3,12 +3,15 @@
 //! Invariant (P1): the remaining nodes can hold every copy, so the drain terminates and uploads succeed meanwhile.
 
 use common::units::ByteCount;
+use proto::erasure::Code;
 
 /// Why a node may not be drained.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub(crate) enum Refusal {
     #[error("only {left} writable nodes would remain, but every chunk needs {wanted} copies")]
     NotEnoughNodes { left: usize, wanted: usize },
+    #[error("only {left} writable nodes would remain, but the erasure code {code} needs {} nodes", .code.width())]
+    CodeTooWide { left: usize, code: Code },
     #[error(
         "the other nodes have room for {}, but this one holds {}",
         ByteCount::new(*.free_bytes),
@@ -28,6 +31,11 @@ pub(crate) fn check(others: &[u64], wanted: usize, used_bytes: u64) -> Result<()
         return Err(Refusal::NoSpace { free_bytes, used_bytes });
     }
     Ok(())
+}
+
+/// Checks that `left` nodes suffice for the widest erasure code in use.
+pub(crate) fn check_code(left: usize, widest: Option<Code>) -> Result<(), Refusal> {
+    widest.filter(|code| left < code.width() as usize).map_or(Ok(()), |code| Err(Refusal::CodeTooWide { left, code }))
 }
 
 /// Why the copies on a draining disk cannot be replaced or dropped at present.

@@ -19,3 +19,4 @@ pub(crate) mod presence;
 pub(crate) mod readability;
 pub(crate) mod reported_copies;
 pub(crate) mod strays;
+pub(crate) mod stripe;

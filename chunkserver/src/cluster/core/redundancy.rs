@@ -101,8 +101,8 @@ pub(crate) fn may_drop(copies: &[Copy], copy: &Copy, wanted: u32) -> bool {
     copy.state.may_be_read() && has_enough(&others, wanted)
 }
 
-/// Whether the chunk has `wanted` copies on nodes that are known to be up. `wanted` is 0 only for a chunk that was
-/// moved to a tier.
+/// Whether the chunk has `wanted` copies on nodes that are known to be up. `wanted` is 0 only for a chunk that is
+/// coded or was moved to a tier.
 pub(crate) fn has_enough(copies: &[Copy], wanted: u32) -> bool {
     let sure: Vec<Copy> =
         copies.iter().filter(|copy| copy.availability == ReplicaAvailability::Sound).copied().collect();
@@ -112,11 +112,11 @@ pub(crate) fn has_enough(copies: &[Copy], wanted: u32) -> bool {
 /// Returns the copies that can be dropped while the chunk keeps `wanted` copies. `domain` returns a node's failure
 /// domains, and `free_share` returns the free share of a disk's capacity. The remaining copies span as many zones and
 /// hosts as possible. Among equal choices, the copy on the fullest disk is dropped.
-pub(crate) fn surplus(
+pub(crate) fn surplus<R: Ord>(
     copies: &[Copy],
     wanted: u32,
     domain: impl Fn(NodeId) -> Option<Domain>,
-    free_share: impl Fn(i64) -> u64,
+    free_share: impl Fn(i64) -> R,
 ) -> Vec<Copy> {
     let mut left = copies.to_vec();
     let mut surplus = Vec::new();

@@ -2,9 +2,9 @@
 //!
 //! A chunk is misplaced if moving one of its copies to another node would increase its number of zones or hosts and
 //! decrease neither. This happens when a failure domain is added or relabelled, or was down or full when the chunk was
-//! written.
+//! written. A fragment is misplaced if another node would be less crowded by its siblings.
 //!
-//! Invariant (P1): every move increases the number of zones or hosts of its chunk, so the moves terminate.
+//! Invariant (P1): every move spreads its chunk further over zones or hosts, so the moves terminate.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,7 +13,7 @@ use common::ids::NodeId;
 use common::lifecycle::Replica;
 
 use super::balance::{ChunkCopies, DiskUse};
-use super::copy_sets::{CopySets, Domain};
+use super::copy_sets::{CopySets, Domain, crowding};
 use super::redundancy::{ReplicaAvailability, holders};
 
 /// A move may fill a disk up to this share of its capacity, in millionths (90 %). The rest is left for repair and
@@ -76,7 +76,7 @@ impl Domains {
     }
 
     pub(crate) fn is_misplaced(&self, chunk: ChunkCopies<'_>) -> bool {
-        !self.improvements(&holders(chunk.copies), chunk.wanted).is_empty()
+        !self.improvements(&holders(chunk.copies), chunk).is_empty()
     }
 
     /// Plans the move that gains the most zones and hosts, and updates the usage of both disks. Among equal moves it
@@ -87,7 +87,7 @@ impl Domains {
         let is_settled = staying().all(|copy| copy.counts() && copy.availability == ReplicaAvailability::Sound)
             && staying().count() == nodes.len()
             && nodes.len() == chunk.wanted as usize;
-        let improvements = if is_settled { self.improvements(&nodes, chunk.wanted) } else { Vec::new() };
+        let improvements = if is_settled { self.improvements(&nodes, chunk) } else { Vec::new() };
         if improvements.is_empty() {
             return Plan::Stay;
         }
@@ -116,9 +116,14 @@ impl Domains {
         Plan::Move { from: given.disk, to: taken.disk }
     }
 
-    /// Returns the moves that would spread a chunk over more zones or hosts. The chunk needs `wanted` copies and is now
-    /// on `nodes`.
-    fn improvements(&self, nodes: &BTreeSet<NodeId>, wanted: u32) -> Vec<Improvement> {
+    /// Returns the moves that would spread a chunk over more zones or hosts. The chunk is now on `nodes`.
+    fn improvements(&self, nodes: &BTreeSet<NodeId>, chunk: ChunkCopies<'_>) -> Vec<Improvement> {
+        let ChunkCopies { wanted, siblings, .. } = chunk;
+        if let Some(from) = nodes.first().and_then(|node| self.nodes.get(node)).filter(|_| !siblings.is_empty()) {
+            let better = self.nodes.values().filter(|to| crowding(to, siblings) < crowding(from, siblings));
+            let spread = |to| Spread::of(siblings.iter().chain([to]));
+            return better.map(|to| Improvement { from: from.node, to: to.node, spread: spread(to) }).collect();
+        }
         let now = Spread::of(nodes.iter().filter_map(|node| self.nodes.get(node))).at_most(wanted);
         let mut found = Vec::new();
         if now == self.widest.at_most(wanted) {
@@ -172,14 +177,15 @@ mod tests {
             (disk, DiskUse { disk, node, bytes: *bytes, room: 100, takes_writes: true })
         };
         let mut disks: BTreeMap<i64, DiskUse> = (1_u8..).zip(used).map(disk).collect();
-        domains.plan(ChunkCopies { copies, wanted, length: 10 }, &mut disks, &CopySets::default())
+        domains.plan(ChunkCopies { copies, wanted, length: 10, siblings: &[] }, &mut disks, &CopySets::default())
     }
 
     #[test]
     fn chunk_is_misplaced_if_a_move_adds_a_zone_or_a_host() {
         let racks = domains(&[("a", "h1"), ("a", "h1"), ("a", "h2"), ("b", "h3"), ("b", "h3")]);
-        let is_misplaced =
-            |nodes: &[u8], wanted| racks.is_misplaced(ChunkCopies { copies: &copies(nodes), wanted, length: 1 });
+        let is_misplaced = |nodes: &[u8], wanted| {
+            racks.is_misplaced(ChunkCopies { copies: &copies(nodes), wanted, length: 1, siblings: &[] })
+        };
         assert!(is_misplaced(&[1, 2], 2) && is_misplaced(&[1, 3], 2) && !is_misplaced(&[1, 4], 2));
         assert!(is_misplaced(&[1, 2, 4], 3), "the zones are fine, but a third host is unused");
         assert!(!is_misplaced(&[1, 3, 4], 3) && !is_misplaced(&[1], 1));

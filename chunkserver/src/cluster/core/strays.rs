@@ -8,8 +8,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::digest::combine;
-use common::ids::{AttemptId, Digest, DiskId, Generation, NodeId, ReplicaId, VersionId};
+use common::ids::{AttemptId, Digest, DiskId, NodeId, ReplicaId, VersionId};
 use common::units::BLOCK_BYTES;
+use proto::erasure::{Fragment, Label, chunk_of};
 
 /// Limit on the replicas in memory (P10). Above it, the newest versions are left out.
 const REPLICAS_MAX: usize = if cfg!(test) { 16 } else { 500_000 };
@@ -31,7 +32,18 @@ pub(crate) struct Piece {
     pub(crate) digest: Option<Digest>,
     /// The digest of a file that consists of this chunk alone.
     pub(crate) file_digest: Option<Digest>,
-    pub(crate) replicas: BTreeMap<(NodeId, Generation), DiskId>,
+    /// Its replicas, and those of its fragments.
+    pub(crate) replicas: BTreeMap<(NodeId, ReplicaId), DiskId>,
+}
+
+impl Piece {
+    /// Whether the chunk is described, and has a replica or K fragments of one code.
+    fn is_readable(&self) -> bool {
+        let ids: BTreeSet<AttemptId> = self.replicas.keys().map(|(_, replica)| replica.attempt()).collect();
+        let codes = || ids.iter().filter_map(|id| Some(Fragment::from_id(*id)?.code));
+        let is_decodable = codes().any(|code| codes().filter(|it| *it == code).count() >= code.data() as usize);
+        self.digest.is_some() && (ids.contains(&self.attempt) || is_decodable && self.length > 0)
+    }
 }
 
 /// A replica as an inventory lists it.
@@ -72,12 +84,14 @@ impl Strays {
         if self.ceiling.is_some_and(|ceiling| version >= ceiling) {
             return;
         }
-        let (attempt, replicas) = (replica.attempt(), BTreeMap::new());
+        let (attempt, replicas) = (chunk_of(replica.attempt()), BTreeMap::new());
+        // The length of a coded chunk is in the labels of its fragments.
+        let length = if attempt == replica.attempt() { length } else { 0 };
         let piece = Piece { attempt, version, index, length, digest: None, file_digest: None, replicas };
         let piece = self.versions.entry(version).or_default().pieces.entry(attempt).or_insert(piece);
         // A damaged record may be listed without its length.
         piece.length = piece.length.max(length);
-        if piece.replicas.insert((node, replica.generation()), disk).is_none() {
+        if piece.replicas.insert((node, replica), disk).is_none() {
             self.replicas += 1;
             self.pending.entry(node).or_default().insert(replica, version);
         }
@@ -87,8 +101,8 @@ impl Strays {
             self.ceiling = Some(newest);
             for piece in left_out.pieces.values() {
                 self.replicas -= piece.replicas.len();
-                for (node, generation) in piece.replicas.keys() {
-                    self.pending.entry(*node).or_default().remove(&ReplicaId::new(piece.attempt, *generation));
+                for (node, replica) in piece.replicas.keys() {
+                    self.pending.entry(*node).or_default().remove(replica);
                 }
             }
         }
@@ -114,11 +128,14 @@ impl Strays {
     pub(crate) fn describe(&mut self, node: NodeId, replica: ReplicaId, found: Option<Description>) {
         let version = self.pending.get_mut(&node).and_then(|pending| pending.remove(&replica));
         let Some(stray) = version.and_then(|version| self.versions.get_mut(&version)) else { return };
-        let Some(piece) = stray.pieces.get_mut(&replica.attempt()) else { return };
-        let Some(Description { digest, file_digest, path_hint }) = found else {
-            self.replicas -= usize::from(piece.replicas.remove(&(node, replica.generation())).is_some());
+        let Some(piece) = stray.pieces.get_mut(&chunk_of(replica.attempt())) else { return };
+        let Some(Description { digest, mut file_digest, mut path_hint }) = found else {
+            self.replicas -= usize::from(piece.replicas.remove(&(node, replica)).is_some());
             return;
         };
+        if let Some(label) = Label::parse(&path_hint).filter(|_| piece.attempt != replica.attempt()) {
+            (piece.length, file_digest, path_hint) = (label.length, label.file_digest, label.path_hint);
+        }
         (piece.digest, piece.file_digest) = (Some(digest), piece.file_digest.or(file_digest));
         if path_hint.starts_with('/') {
             stray.path_hint = path_hint;
@@ -157,7 +174,7 @@ impl Strays {
 
 impl StrayVersion {
     fn readable(&self) -> impl Iterator<Item = Piece> {
-        self.pieces.values().filter(|piece| piece.digest.is_some() && !piece.replicas.is_empty()).cloned()
+        self.pieces.values().filter(|piece| piece.is_readable()).cloned()
     }
 }
 
@@ -246,7 +263,7 @@ mod tests {
         for index in indices.iter().copied() {
             let bytes = content.chunks(CHUNK).nth(index as usize).unwrap();
             let attempt = AttemptId::new(Epoch::new(1), strays.replicas as u64);
-            let (replica, version) = (ReplicaId::new(attempt, Generation::FIRST), VersionId::new(version));
+            let (replica, version) = (ReplicaId::new(attempt, common::ids::Generation::FIRST), VersionId::new(version));
             strays.add(
                 NODE,
                 DiskId::new([1; 16]),

@@ -9,17 +9,23 @@ use common::lifecycle::Replica;
 use prost::bytes::Bytes;
 use proto::cluster_log::v1::{self as log, DropSurplus, EndCopies, Seal, SealedChunk, SuspectReplicas};
 use proto::cluster_log::v1::{command::Command, reply::Reply};
+use proto::erasure::{Fragment, chunk_of};
 use proto::error::RpcError;
 use rusqlite::Connection;
 
 use super::damage_log::{ChunkDamage, FINDINGS_MAX};
 use super::queue::ReplicaDeficit;
 use crate::cluster::Cluster;
+use crate::cluster::core::balance::ChunkCopies;
+use crate::cluster::core::copy_sets::{Domain, crowding};
+use crate::cluster::core::placement::Candidate;
 use crate::cluster::core::redundancy::{self, Copy, ReplicaAvailability};
+use crate::cluster::core::stripe::StripeCopies;
 use crate::cluster::leadership::Leadership;
 use crate::cluster::store::chunk::{self, ChunkRow};
+use crate::cluster::store::stripe::Stripe;
 use crate::cluster::store::tiering::chunks::TierChunk;
-use crate::cluster::store::topology::ClusterTopology;
+use crate::cluster::store::topology::{ClusterTopology, domain};
 use crate::cluster::store::{manifest, replica, tiering};
 use crate::id_list;
 
@@ -109,18 +115,21 @@ fn damage_of(
     };
     let suspects = copies.iter().filter(|copy| copy.state == Replica::Suspect);
     Ok(Some(ChunkDamage {
-        version: manifest::newest_holder(tables, &chunk)?,
+        version: manifest::newest_holder(tables, &ChunkRow { attempt: chunk_of(attempt), ..*chunk })?,
         index: chunk.index,
         suspects: suspects.map(|copy| (copy.disk, copy.generation)).collect(),
         is_repaired: redundancy::has_enough(&copies, topology.attainable_copies(chunk.copies)),
     }))
 }
 
-/// A chunk that repair must keep at its replication factor.
+/// A chunk or a fragment that repair must keep at its replication factor.
 pub(crate) struct LiveChunk {
     row: ChunkRow,
     /// The chunk's record in a tier, if it has one.
     pub(crate) record: Option<TierChunk>,
+    pub(crate) stripe: Option<StripeCopies>,
+    /// For a fragment, where the other fragments of its chunk are.
+    pub(crate) siblings: Vec<Domain>,
 }
 
 impl Deref for LiveChunk {
@@ -133,16 +142,50 @@ impl Deref for LiveChunk {
 
 impl LiveChunk {
     /// Like [`deficit`], but the chunk's copy in a tier (its record) is a source too. A chunk with an intact record is
-    /// not at risk.
+    /// not at risk. A stripe counts as the number of replicas that would be equally safe.
     pub(crate) fn deficit(&self, topology: &ClusterTopology, copies: &[Copy]) -> ReplicaDeficit {
-        let local = deficit(topology, copies, self.copies, self.length);
-        let safe = if self.record.is_some_and(|record| !record.damaged) { self.copies.clamp(1, 2) } else { 0 };
+        let mut local = deficit(topology, copies, self.copies, self.length);
+        if let Some(stripe) = &self.stripe {
+            local.copies = stripe.equivalent_copies();
+            local.has_source |= stripe.has_source();
+            local.places = topology.eligible_nodes().filter(|node| self.may_hold(copies, *node)).count() as u32;
+            if stripe.is_coded {
+                local.wanted = stripe.code.parity() + 1;
+            }
+        }
+        let safe = if self.record.is_some_and(|record| !record.damaged) { local.wanted.clamp(1, 2) } else { 0 };
         ReplicaDeficit {
             copies: local.copies.max(safe),
             has_source: local.has_source || self.record.is_some(),
             needs_tier: local.copies == 0 && self.record.is_some(),
             ..local
         }
+    }
+
+    pub(crate) fn may_hold(&self, copies: &[Copy], node: NodeId) -> bool {
+        redundancy::may_hold(copies, node) && self.siblings.iter().all(|sibling| sibling.node != node)
+    }
+
+    /// See [`redundancy::is_best_target`]. The best targets for a fragment are the least crowded.
+    pub(crate) fn is_best_target(
+        &self,
+        topology: &ClusterTopology,
+        copies: &[Copy],
+        candidates: &[Candidate],
+        node: NodeId,
+    ) -> bool {
+        if self.siblings.is_empty() {
+            let domain = |node| topology.nodes.get(&node).map(domain);
+            return redundancy::is_best_target(node, copies, self.length, candidates, topology.copy_sets(), domain);
+        }
+        let possible =
+            candidates.iter().filter(|it| it.free_bytes >= self.length && self.may_hold(copies, it.domain.node));
+        let best = possible.min_by_key(|it| (crowding(&it.domain, &self.siblings), it.domain.node != node));
+        best.is_some_and(|best| best.domain.node == node)
+    }
+
+    pub(crate) fn with_copies<'a>(&'a self, copies: &'a [Copy]) -> ChunkCopies<'a> {
+        ChunkCopies { copies, wanted: self.copies, length: self.length, siblings: &self.siblings }
     }
 }
 
@@ -152,13 +195,15 @@ pub(crate) fn read_with_copies(
     topology: &ClusterTopology,
     attempt: AttemptId,
 ) -> rusqlite::Result<Option<(LiveChunk, Vec<Copy>)>> {
-    match chunk::find(tables, attempt)?.filter(|chunk| chunk.state.may_be_named() && !chunk.is_obsolete_damage()) {
-        Some(row) => {
-            let chunk = LiveChunk { row, record: tiering::chunks::find_with_record(tables, attempt)? };
-            Ok(Some((chunk, topology.copies(&replica::of_attempt(tables, attempt)?))))
-        }
-        None => Ok(None),
+    let Some(row) = chunk::find(tables, attempt)?.filter(|chunk| chunk.state.may_be_named()) else { return Ok(None) };
+    let stripe = Stripe::read(tables, attempt)?.map(|stripe| stripe.copies(topology));
+    if row.is_obsolete_damage() && stripe.as_ref().is_none_or(|stripe| stripe.equivalent_copies() == 0) {
+        return Ok(None);
     }
+    let siblings = Fragment::from_id(attempt).zip(stripe.as_ref()).map(|(it, stripe)| stripe.siblings(it.number));
+    let record = tiering::chunks::find_with_record(tables, chunk_of(attempt))?;
+    let chunk = LiveChunk { row, record, stripe, siblings: topology.domains_of(siblings.into_iter().flatten()) };
+    Ok(Some((chunk, topology.copies(&replica::of_attempt(tables, attempt)?))))
 }
 
 /// Returns the deficit of a chunk of `length` bytes with replication factor `wanted`.

@@ -13,7 +13,7 @@ use proto::error::RpcError;
 use rusqlite::Connection;
 use server::background::Step;
 
-use super::chunk_copies::deficit;
+use super::queue::ReplicaDeficit;
 use super::repairs::Findings;
 use super::survey::{PAGE, read_page};
 use crate::cluster::Cluster;
@@ -111,7 +111,9 @@ async fn page_obstacles(
     // A chunk that is in a tier needs no readable replica.
     for (chunk, copies) in page.chunks.iter().filter(|(it, all)| it.record.is_none() || all.iter().any(Copy::is_good)) {
         let failures = leadership.repairs.queue.lock().failures(chunk.attempt);
-        obstacles.extend(chunk_obstacle(topology, &candidates, copies, chunk.copies, chunk.length, failures));
+        let free = Vec::from_iter(candidates.iter().filter(|it| chunk.may_hold(copies, it.domain.node)).cloned());
+        let deficit = ReplicaDeficit { wanted: chunk.copies, ..chunk.deficit(topology, copies) };
+        obstacles.extend(chunk_obstacle(topology, &free, copies, deficit, failures));
     }
     Ok(obstacles)
 }
@@ -122,11 +124,10 @@ fn chunk_obstacle(
     topology: &ClusterTopology,
     candidates: &[Candidate],
     copies: &[Copy],
-    wanted: u32,
-    length: u64,
+    deficit: ReplicaDeficit,
     failures: u32,
 ) -> Option<Obstacle> {
-    let deficit = deficit(topology, copies, wanted, length);
+    let ReplicaDeficit { wanted, length, .. } = deficit;
     let may_take = |node: &Candidate| node.free_bytes >= length && redundancy::may_hold(copies, node.domain.node);
     let has_enough = redundancy::has_enough(copies, topology.attainable_copies(wanted));
     if deficit.copies == 0 {
@@ -152,6 +153,7 @@ mod tests {
     use common::lifecycle::Node;
 
     use super::*;
+    use crate::cluster::repair::chunk_copies::deficit;
     use crate::cluster::store::node::NodeRow;
     use crate::cluster::store::topology::domain;
 
@@ -180,7 +182,7 @@ mod tests {
             state,
             availability: topology.availability(&row),
         });
-        chunk_obstacle(&topology, &candidates, &copies, 2, 10, failures)
+        chunk_obstacle(&topology, &candidates, &copies, deficit(&topology, &copies, 2, 10), failures)
     }
 
     #[test]

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use common::ids::{AttemptId, NodeId};
 use common::time::Instant;
+use proto::erasure::Fragment;
 
 /// Limit on hot chunks (P10).
 const HOT_MAX: usize = 16_384;
@@ -34,7 +35,8 @@ pub(crate) struct HotChunks {
 impl HotChunks {
     /// Records that a node reports these chunks as hot.
     pub(crate) fn record(&mut self, attempts: Vec<AttemptId>, now: Instant) {
-        for attempt in attempts {
+        // The fragments of a chunk already spread its readers.
+        for attempt in attempts.into_iter().filter(|attempt| Fragment::from_id(*attempt).is_none()) {
             if self.reported.len() < HOT_MAX || self.contains(attempt) {
                 self.reported.insert(attempt, now);
             }

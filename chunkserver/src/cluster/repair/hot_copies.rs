@@ -31,7 +31,8 @@ pub(crate) async fn plan((cluster, leadership): (Arc<Cluster>, Arc<Leadership>))
         let topology = leadership.with_doubtful_disks(cluster.topology.view().await?);
         let (nodes, disks) = (leadership.candidates(&topology), leadership.disk_uses(&topology));
         for (chunk, copies) in read_page(&cluster, &topology, move |_| Ok(hot)).await?.chunks {
-            if repairs.hot.lock().admit(chunk.attempt, chunk.length)
+            if chunk.stripe.is_none()
+                && repairs.hot.lock().admit(chunk.attempt, chunk.length)
                 && let Some(disk) = place_hot_copy(&copies, chunk.copies, &nodes, &disks)
             {
                 waiting.insert(chunk.attempt, (disk.node, disk.disk));

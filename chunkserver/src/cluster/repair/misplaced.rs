@@ -12,11 +12,11 @@ use std::time::Duration;
 use common::ids::{AttemptId, LogIndex};
 use common::time::Instant;
 use proto::error::RpcError;
+use rusqlite::Connection;
 use server::background::Step;
 
 use super::survey::{PAGE, Page, ScanCursor, read_page};
 use crate::cluster::Cluster;
-use crate::cluster::core::balance::ChunkCopies;
 use crate::cluster::core::spread::Domains;
 use crate::cluster::leadership::Leadership;
 use crate::cluster::store::chunk;
@@ -61,17 +61,18 @@ impl Scan {
         self.pass == ScanCursor::Done
     }
 
-    /// Reads the current page, or returns `None` if the scan is complete.
-    pub(super) async fn page(
+    /// Reads the current page of `query`, or returns `None` if the scan is complete.
+    pub(super) async fn page_of(
         &self,
         cluster: &Cluster,
         topology: &Arc<ClusterTopology>,
+        query: fn(&Connection, Option<AttemptId>, u32) -> rusqlite::Result<Vec<AttemptId>>,
     ) -> Result<Option<Page>, RpcError> {
         let after: Option<AttemptId> = match self.pass {
             ScanCursor::After(after) => after,
             ScanCursor::Done => return Ok(None),
         };
-        read_page(cluster, topology, move |tables| chunk::page(tables, after, PAGE)).await.map(Some)
+        read_page(cluster, topology, move |tables| query(tables, after, PAGE)).await.map(Some)
     }
 
     pub(super) fn advance(&mut self, pass: ScanCursor, now: Instant) {
@@ -126,12 +127,11 @@ impl Counter {
         if self.scan.is_at_start() {
             (self.revision, self.found) = (Some(revision), 0);
         }
-        let Some(page) = self.scan.page(cluster, &topology).await? else {
+        let Some(page) = self.scan.page_of(cluster, &topology, chunk::page).await? else {
             return Ok(Step::Idle);
         };
         for (chunk, copies) in &page.chunks {
-            let chunk = ChunkCopies { copies, wanted: chunk.copies, length: chunk.length };
-            self.found += u64::from(self.domains.is_misplaced(chunk));
+            self.found += u64::from(self.domains.is_misplaced(chunk.with_copies(copies)));
         }
         self.scan.advance(page.next, cluster.clock.now());
         // A partial count is a lower bound, so it is reported as soon as it exceeds the previous count.

@@ -19,6 +19,7 @@
 //! work instead, it would need the current load of every node. A queue replicated through Raft would need one huge
 //! command to add all chunks of a dead node.
 
+pub(crate) mod conversions;
 pub(crate) mod damage_log;
 pub(crate) mod hot_chunks;
 pub(crate) mod moves;
@@ -31,3 +32,4 @@ pub(crate) mod hot_copies;
 pub(crate) mod misplaced;
 pub(crate) mod rebalance;
 pub(crate) mod survey;
+pub(crate) mod tolerance;

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use common::ids::{AttemptId, NodeId, ReplicaId};
 use common::time::Instant;
+use proto::erasure::chunk_of;
 
 const WAITING_MAX: usize = 100_000;
 /// How long a lease lasts without renewal.
@@ -246,7 +247,7 @@ impl RepairQueue {
         let stuck = self.stuck.iter().map(|(attempt, deficit)| (*attempt, deficit.copies));
         let leased = self.leases.iter().map(|(copy, lease)| (copy.attempt(), lease.deficit.copies));
         let retried = leased.filter(|(attempt, _)| self.failures(*attempt) >= RETRIES_OF_DAMAGED);
-        let unreadable = stuck.chain(retried).filter(|(_, copies)| *copies == 0).map(|(attempt, _)| attempt);
+        let unreadable = stuck.chain(retried).filter(|(_, copies)| *copies == 0).map(|(attempt, _)| chunk_of(attempt));
         unreadable.collect::<BTreeSet<_>>().into_iter().collect()
     }
 

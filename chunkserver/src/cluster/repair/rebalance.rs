@@ -20,6 +20,7 @@ use std::time::Duration;
 use common::ids::{AttemptId, NodeId, ReplicaId};
 use common::lifecycle::Replica;
 use common::time::Instant;
+use proto::erasure::chunk_of;
 use proto::error::RpcError;
 use rusqlite::Connection;
 use server::background::Step;
@@ -33,6 +34,7 @@ use crate::cluster::core::balance::{self, Balance, ChunkCopies, DiskUse};
 use crate::cluster::core::redundancy::{Copy, ReplicaAvailability};
 use crate::cluster::core::spread::Plan;
 use crate::cluster::leadership::Leadership;
+use crate::cluster::store::chunk;
 use crate::cluster::store::replica;
 use crate::cluster::store::topology::{ClusterTopology, domain};
 
@@ -87,7 +89,7 @@ impl SpreadPlanner {
         }
         self.scan.restart_if_due(now);
         self.lacks_room &= !self.scan.is_at_start();
-        let Some(page) = self.scan.page(cluster, topology).await? else {
+        let Some(page) = self.scan.page_of(cluster, topology, chunk::page).await? else {
             return Ok(None);
         };
         let (domains, mut disks) = (topology.domains(), leadership.disk_uses(topology));
@@ -185,7 +187,11 @@ fn choose_moves(
     let (mut moves, mut bytes) = (BTreeMap::new(), 0);
     for (chunk, copies) in &page.chunks {
         let length = chunk.length;
-        let found = place(ChunkCopies { copies, wanted: chunk.copies, length });
+        // The move of a fragment assumes that its siblings stay.
+        if chunk.stripe.is_some() && moves.keys().any(|other| chunk_of(*other) == chunk_of(chunk.attempt)) {
+            continue;
+        }
+        let found = place(chunk.with_copies(copies));
         let with_node = |(from, to)| Some((from, to, topology.disks.get(&to)?.node));
         let Some((from, to, node)) = found.and_then(with_node) else {
             continue;

@@ -8,6 +8,7 @@ use common::time::Instant;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use super::conversions::Conversions;
 use super::damage_log::DamageLog;
 use super::hot_chunks::HotChunks;
 use super::moves::Moves;
@@ -26,6 +27,8 @@ pub(crate) struct Repairs {
     pub(crate) moves: Mutex<Moves>,
     /// Guards the hot chunks and their planned extra copies.
     pub(crate) hot: Mutex<HotChunks>,
+    /// Guards the planned fragments and the state of erasure coding.
+    pub(crate) conversions: Mutex<Conversions>,
     /// Held while a node picks its work, so that no two nodes pick the same chunk.
     pub(crate) picking: tokio::sync::Mutex<()>,
     /// Guards each node's position in its search of the queue.
@@ -94,10 +97,11 @@ impl Repairs {
         has_deficits && !is_idle || !has_deficits && !self.optional_copies_for(node).is_empty()
     }
 
-    /// Returns the rebalancing moves and extra copies of hot chunks that `node` may make, with the target disk of each.
+    /// Returns the moves, extra copies of hot chunks and new fragments that `node` may make, with the disk for each.
     pub(crate) fn optional_copies_for(&self, node: NodeId) -> BTreeMap<AttemptId, i64> {
         let mut waiting = self.moves.lock().waiting_for(node);
         waiting.extend(self.hot.lock().waiting_for(node));
+        waiting.extend(self.conversions.lock().waiting_for(node));
         waiting
     }
 

@@ -4,6 +4,7 @@
 //! two partial indices. These indices list the chunks whose number of stored replicas differs from their replication
 //! factor. The survey reads one page at a time, so that it delays neither heartbeats nor commits.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,6 +12,7 @@ use std::time::Duration;
 use common::ids::{AttemptId, NodeId, ReplicaId};
 use common::lifecycle::Replica;
 use common::time::Instant;
+use proto::erasure::chunk_of;
 use proto::error::RpcError;
 use rusqlite::Connection;
 use server::background::Step;
@@ -19,6 +21,7 @@ use super::chunk_copies::{LiveChunk, drop_surplus, end_copies, read_with_copies}
 use super::queue::{RepairQueue, ReplicaDeficit};
 use crate::cluster::Cluster;
 use crate::cluster::core::balance::free_share;
+use crate::cluster::core::copy_sets::crowding;
 use crate::cluster::core::outage::detect_outage;
 use crate::cluster::core::redundancy::{self, Copy, ReplicaAvailability};
 use crate::cluster::leadership::Leadership;
@@ -366,7 +369,12 @@ impl Survey {
         let mut surplus: BTreeMap<NodeId, Vec<ReplicaId>> = BTreeMap::new();
         for (chunk, copies) in &page.chunks {
             let domain = |node| topology.nodes.get(&node).map(domain);
-            let free_share = |disk| uses.get(&disk).map_or(0, free_share);
+            // A fragment stays where it is least crowded once the drops of its siblings are done.
+            let mut siblings = chunk.siblings.clone();
+            let is_sibling = |it: &ReplicaId| chunk_of(it.attempt()) == chunk_of(chunk.attempt);
+            siblings.retain(|it| !surplus.get(&it.node).is_some_and(|dropped| dropped.iter().any(is_sibling)));
+            let crowding = |disk| Some(crowding(&domain(topology.disks.get(&disk)?.node)?, &siblings));
+            let free_share = |disk| (Reverse(crowding(disk)), uses.get(&disk).map_or(0, free_share));
             let wanted = topology.attainable_copies(chunk.copies);
             let is_hot = leadership.repairs.hot.lock().contains(chunk.attempt);
             let goes = |copy: &Copy| !is_hot || !copy.counts();

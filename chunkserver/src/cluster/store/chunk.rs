@@ -1,10 +1,11 @@
-//! Rows of chunks: one for each attempt that is listed in a seal.
+//! Rows of chunks: one for each attempt that is listed in a seal, and one for each fragment (`stripe.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::ids::{AttemptId, Digest, VersionId};
 use common::lifecycle::{Chunk, Replica, ReplicaEvent};
 use common::time::ClusterTime;
+use proto::erasure::Fragment;
 use rusqlite::{Connection, params};
 use service::row::{self, amount, sql};
 
@@ -33,7 +34,7 @@ service::row! {
         /// Its digest, which depends on `index`.
         pub(crate) digest: Digest,
         pub(crate) layout: Layout,
-        /// The replication factor: the maximum over the versions that hold the chunk, or 0 if it was moved to a tier.
+        /// The replication factor: the maximum over the versions that hold the chunk, or 0 (`needs_replicas`).
         pub(crate) copies: u32,
         /// The number of replicas in state `Stored`, whether or not their disks are available.
         pub(crate) stored: u32,
@@ -50,8 +51,9 @@ impl ChunkRow {
         self.state == Chunk::Marked && self.stored == 0
     }
 
-    pub(super) const fn is_moved_to_tier(&self) -> bool {
-        self.copies == 0
+    /// False for a chunk that is coded or was moved to a tier, and for a fragment that was never stored.
+    pub(crate) const fn needs_replicas(&self) -> bool {
+        self.copies > 0
     }
 
     pub(super) const fn is_under_replicated(&self) -> bool {
@@ -173,6 +175,10 @@ pub(super) fn adjust_stored_count(tables: &Connection, chunk: &ChunkRow, change:
     let stored = chunk.stored.saturating_add_signed(change);
     row::execute(tables, "UPDATE chunks SET stored = ?1 WHERE attempt = ?2", params![stored, sql(chunk.attempt)])?;
     if chunk.state.may_be_named() {
+        if change > 0 && !chunk.needs_replicas() && Fragment::from_id(chunk.attempt).is_some() {
+            // From now on, repair maintains the fragment.
+            return set_copies(tables, &ChunkRow { stored, ..*chunk }, 1);
+        }
         let is_short = i64::from(stored < chunk.copies);
         counter::SHORT_CHUNKS.add(tables, is_short - i64::from(chunk.is_under_replicated()))?;
     }

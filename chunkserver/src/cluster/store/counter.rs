@@ -28,6 +28,10 @@ pub(crate) const TIER_POLICY: Counter = Counter("tier_policy");
 pub(crate) const TIER_SCAN: Counter = Counter("tier_scan");
 /// The highest assigned number of a tier object.
 pub(crate) const TIER_OBJECT: Counter = Counter("tier_object");
+/// 1 while any bucket has an erasure policy.
+pub(crate) const USES_ERASURE: Counter = Counter("uses_erasure");
+/// When the last drop or retry that a conversion has ordered is due.
+pub(crate) const CONVERSION_SETTLES: Counter = Counter("conversion_settles_millis");
 /// The number of open uploads.
 pub(crate) const UPLOADS_OPEN: Counter = Counter("uploads_open");
 /// Chunks that are live or marked.

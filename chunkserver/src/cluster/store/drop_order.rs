@@ -11,6 +11,7 @@ use rusqlite::{Connection, Params, params};
 use service::row::{self, sql};
 
 use super::replica::{self, ReplicaRow};
+use super::stripe::lacks_fragments;
 use super::topology::ClusterTopology;
 use super::{chunk, disk, node};
 use crate::cluster::core::redundancy::has_enough;
@@ -51,7 +52,9 @@ pub(crate) fn due(
             for replica in of(Reason::Surplus)? {
                 let chunk = chunk::find(tables, replica.attempt())?;
                 let copies = topology.copies(&replica::of_attempt(tables, replica.attempt())?);
-                if chunk.is_none_or(|chunk| has_enough(&copies, topology.attainable_copies(chunk.copies))) {
+                if chunk.is_none_or(|chunk| has_enough(&copies, topology.attainable_copies(chunk.copies)))
+                    && !lacks_fragments(tables, topology, replica.attempt())?
+                {
                     due.push(replica);
                 }
             }

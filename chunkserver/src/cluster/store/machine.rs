@@ -39,6 +39,14 @@ impl Machine for ClusterMachine {
             C::BindNamesGroup(_) => cluster_levels::NAMES_BINDING,
             C::FollowNames(_) | C::AdoptReplicas(_) | C::ConfirmRecovery(_) => cluster_levels::RECOVERY,
             C::PlaceStore(_) => cluster_levels::KV_STORES,
+            C::ConvertChunks(_) => cluster_levels::ERASURE,
+            C::Tier(TierStep { step: Some(Step::Define(it)) }) if it.uses_erasure => cluster_levels::ERASURE,
+            C::Tier(TierStep { step: Some(Step::Assign(it)) }) if it.versions.iter().any(|it| it.erasure.is_some()) => {
+                cluster_levels::ERASURE
+            }
+            C::RebuildVersion(it) if it.chunks.iter().flat_map(|it| &it.replicas).any(|it| !it.fragment.is_empty()) => {
+                cluster_levels::ERASURE
+            }
             C::Tier(TierStep { step: Some(Step::Define(it)) }) if it.tiers.iter().any(|tier| tier.owner.is_some()) => {
                 cluster_levels::TIER_TAKEOVER
             }

@@ -9,6 +9,8 @@ use service::row::{self, sql};
 
 use super::chunk::{self, ChunkRow};
 use super::replica::ReplicaRow;
+use super::stripe::Stripe;
+use super::topology::ClusterTopology;
 use super::version::VersionRow;
 use super::{replica, tiering, version};
 use crate::cluster::core::durability::Spread;
@@ -31,18 +33,20 @@ pub(crate) struct PlacedChunk {
     pub(crate) replicas: Vec<ReplicaRow>,
     /// Whether a tier has a record of the chunk.
     pub(crate) is_in_tier: bool,
+    pub(crate) stripe: Option<Box<Stripe>>,
 }
 
 impl PlacedChunk {
-    fn load(tables: &Connection, chunk: ChunkRow) -> rusqlite::Result<Self> {
+    pub(crate) fn load(tables: &Connection, chunk: ChunkRow) -> rusqlite::Result<Self> {
         let is_in_tier = tiering::chunks::find_with_record(tables, chunk.attempt)?.is_some();
-        Ok(Self { chunk, replicas: replica::of_attempt(tables, chunk.attempt)?, is_in_tier })
+        let stripe = Stripe::read(tables, chunk.attempt)?.map(Box::new);
+        Ok(Self { chunk, replicas: replica::of_attempt(tables, chunk.attempt)?, is_in_tier, stripe })
     }
 
     /// Reads the mutable fields from the tables again.
     pub(crate) fn refreshed(&self, tables: &Connection) -> rusqlite::Result<Self> {
         let mut placed = Self::load(tables, self.chunk)?;
-        if placed.is_in_tier || self.is_in_tier {
+        if [&placed, self].iter().any(|it| it.is_in_tier || it.stripe.is_some()) {
             placed.chunk = chunk::find(tables, self.chunk.attempt)?.unwrap_or(self.chunk);
         }
         Ok(placed)
@@ -108,13 +112,19 @@ pub(crate) fn holders_of(
 
 /// Returns how the stored copies of the chunks of `version` are distributed over the nodes.
 pub(crate) fn spread(tables: &Connection, version: VersionId) -> rusqlite::Result<Spread> {
-    let query = "SELECT m.idx, d.node_id FROM manifest m
+    let query = "SELECT m.attempt, d.node_id FROM manifest m
                  LEFT JOIN replicas r ON r.attempt = m.attempt AND r.state = 2 LEFT JOIN disks d ON d.disk = r.disk
                  WHERE m.version = ?1 ORDER BY m.idx";
-    let copies: Vec<(u32, Option<NodeId>)> = row::all(tables, query, [sql(version)])?;
-    let mut spread = Spread::new();
+    let copies: Vec<(AttemptId, Option<NodeId>)> = row::all(tables, query, [sql(version)])?;
+    let (mut spread, topology) = (Spread::new(), ClusterTopology::read(tables)?);
     for chunk in copies.chunk_by(|(one, _), (next, _)| one == next) {
-        *spread.entry(chunk.iter().filter_map(|(_, node)| *node).collect()).or_default() += 1;
+        let nodes = match chunk {
+            [(attempt, None)] => Stripe::read(tables, *attempt)?
+                .map(|it| it.receipt_nodes(&topology, |copy| copy.state.counts()))
+                .unwrap_or_default(),
+            _ => chunk.iter().filter_map(|(_, node)| *node).collect(),
+        };
+        *spread.entry(nodes.into_iter().collect()).or_default() += 1;
     }
     Ok(spread)
 }
@@ -158,7 +168,7 @@ pub(super) fn copies_wanted(tables: &Connection, chunk: &ChunkRow) -> rusqlite::
     let mut copies = None;
     while let Some(row) = find_holder(tables, chunk, copies.map_or(0, |copies| copies + 1))? {
         copies = Some(row.copies);
-        // No holder has a replication factor above `chunk.copies`, unless the chunk was moved to a tier.
+        // No holder has a replication factor above `chunk.copies`, unless the chunk needs no replicas.
         if row.copies == chunk.copies || row.copies >= proto::COPIES_MAX {
             break;
         }
@@ -169,7 +179,7 @@ pub(super) fn copies_wanted(tables: &Connection, chunk: &ChunkRow) -> rusqlite::
 /// Sets a chunk's replication factor to the maximum over the versions that still hold it. Called when a version has
 /// released the chunk.
 pub(super) fn recompute_copies(tables: &Connection, chunk: &ChunkRow) -> rusqlite::Result<()> {
-    if !chunk.is_moved_to_tier()
+    if chunk.needs_replicas()
         && let Some(copies) = copies_wanted(tables, chunk)?.filter(|copies| *copies != chunk.copies)
     {
         chunk::set_copies(tables, chunk, copies)?;

@@ -24,6 +24,11 @@ pub(super) fn of(tables: &Connection, version: VersionId) -> rusqlite::Result<Ve
     Ok(row::first(tables, "SELECT origin FROM origins WHERE version = ?1", [sql(version)])?.unwrap_or_default())
 }
 
+/// The path to which `version` was uploaded; empty if it is not known.
+pub(crate) fn path_of(tables: &Connection, version: VersionId) -> rusqlite::Result<String> {
+    Ok(Origin::decode(of(tables, version)?.as_slice()).unwrap_or_default().path)
+}
+
 /// The last few versions below `before` that were uploaded to `path`, newest first. Scans the table, because an index
 /// would slow down every publication.
 pub(crate) fn latest_at(tables: &Connection, path: &str, before: VersionId) -> rusqlite::Result<Vec<VersionId>> {

@@ -4,6 +4,7 @@ use common::time::ClusterTime;
 use rusqlite::Connection;
 
 use super::key::{self, KeyRow};
+use super::stripe::StripeSummary;
 use super::tiering::summary::Summary;
 use super::{counter, drop_order, replica, upload};
 
@@ -27,6 +28,7 @@ pub(crate) struct Overview {
     pub(crate) has_damaged_replicas: bool,
     pub(crate) has_unreported_abandons: bool,
     pub(crate) tiering: Summary,
+    pub(crate) stripes: StripeSummary,
 }
 
 impl Overview {
@@ -49,6 +51,7 @@ impl Overview {
             has_damaged_replicas: !replica::attempts_damaged(tables, None, 1)?.is_empty(),
             has_unreported_abandons: !upload::abandons_unreported(tables, 1)?.is_empty(),
             tiering: Summary::read(tables)?,
+            stripes: StripeSummary::read(tables)?,
         })
     }
 }

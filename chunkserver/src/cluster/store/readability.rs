@@ -6,6 +6,8 @@ use common::ids::{AttemptId, VersionId};
 use rusqlite::Connection;
 use service::row::{self, sql};
 
+use super::replica::ReplicaRow;
+use super::stripe::Stripe;
 use super::{counter, replica, tiering, version};
 use crate::cluster::core::readability::{ChunkCopies, DiskReach, Readability};
 
@@ -34,12 +36,20 @@ pub(crate) fn of_version(tables: &Connection, evidence: &Evidence, id: VersionId
     let mut worst = Readability::Readable;
     for attempt in row::all(tables, query, [sql(id)])? {
         let reach = |disk| evidence.disks.get(&disk).copied().unwrap_or(DiskReach::Online);
-        let copies = ChunkCopies {
-            replicas: replica::of_attempt(tables, attempt)?.iter().map(|row| (row.state, reach(row.disk))).collect(),
-            is_intact_in_tier: tiering::chunks::find_with_record(tables, attempt)?.map(|record| !record.damaged),
-            is_given_up: evidence.is_rebuilt || evidence.given_up.binary_search(&attempt).is_ok(),
+        let is_given_up = evidence.is_rebuilt || evidence.given_up.binary_search(&attempt).is_ok();
+        let judge = |rows: &[ReplicaRow], is_intact_in_tier| {
+            let replicas = rows.iter().map(|row| (row.state, reach(row.disk))).collect();
+            ChunkCopies { replicas, is_intact_in_tier, is_given_up }.readability()
         };
-        worst = worst.max(copies.readability());
+        let is_intact_in_tier = tiering::chunks::find_with_record(tables, attempt)?.map(|record| !record.damaged);
+        let whole = judge(&replica::of_attempt(tables, attempt)?, is_intact_in_tier);
+        // A stripe is as readable as the worst of its K best fragments.
+        let coded = Stripe::read(tables, attempt)?.and_then(|stripe| {
+            let mut states: Vec<Readability> = stripe.fragments.iter().map(|rows| judge(rows, None)).collect();
+            states.sort_unstable();
+            states.get(stripe.code.data() as usize - 1).copied()
+        });
+        worst = worst.max(whole.min(coded.unwrap_or(whole)));
         if worst == Readability::Damaged {
             break;
         }

@@ -1,18 +1,16 @@
 //! Realigns the tables with the disks and with the supernodes after one of the groups was rebuilt.
 
-use common::ids::{DiskId, NodeId, ReplicaId};
 use common::lifecycle::{Replica, ReplicaEvent, Version};
 use consensus::RebuildContext;
 use proto::backup::v1::StoredVersion;
 use proto::cluster_log::v1 as log;
 use rusqlite::Connection;
 use service::recovery;
-use service::row::{self, NUMBER_MAX, amount, sql};
+use service::row::{self, NUMBER_MAX, sql};
 
-use super::replica::{self, ReplicaRow, Role};
+use super::replica::{self};
 use super::tiering::objects::{self, ObjectState};
-use super::{chunk, counter, disk, origin, tiering, version};
-use crate::id_list;
+use super::{chunk, counter, origin, tiering, version};
 
 pub(super) fn start_timeline(tables: &Connection, at: &RebuildContext) -> rusqlite::Result<()> {
     recovery::begin(tables, at, &[counter::UPLOAD_NUMBER, counter::GENERATION, counter::KEY])?;
@@ -50,29 +48,6 @@ pub(super) fn follow_names_timeline(tables: &Connection, command: &log::FollowNa
     }
     counter::NAMES_TIMELINE.set(tables, command.names_timeline)?;
     counter::RELEASES_RECORDED.raise(tables, command.releases_forgotten)
-}
-
-/// Records replicas that were written by repair or rebalancing, but whose log entries were lost in a rebuild. Such a
-/// replica may be the last copy of its chunk.
-pub(super) fn adopt_replicas(tables: &Connection, command: &log::AdoptReplicas) -> rusqlite::Result<()> {
-    let (node, timeline) = (NodeId::new(command.node_id.min(NUMBER_MAX)), recovery::TIMELINE.get(tables)?);
-    let id = DiskId::try_from(command.disk_id.as_ref());
-    let Some(disk) = id.map_or(Ok(None), |id| disk::find_present(tables, node, id))? else {
-        return Ok(());
-    };
-    for copy in id_list::decode::<ReplicaId>(&command.replicas) {
-        let (attempt, generation) = (copy.attempt(), copy.generation());
-        if let Some(chunk) = chunk::find(tables, attempt)?.filter(|chunk| chunk.state.may_be_named())
-            && generation.get() < timeline
-            && replica::at_node(tables, node, copy)?.is_none()
-        {
-            let row = ReplicaRow { attempt, disk, generation, state: Replica::Stored, role: Role::Whole };
-            replica::insert_all(tables, &[row])?;
-            disk::adjust_counters(tables, disk, 1, amount(chunk.length)?)?;
-            chunk::adjust_stored_count(tables, &chunk, 1)?;
-        }
-    }
-    Ok(())
 }
 
 /// The first `limit` sealed or published versions above `after`.

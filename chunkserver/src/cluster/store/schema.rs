@@ -177,6 +177,8 @@ const MIGRATIONS: [&str; LATEST.get() as usize - 1] = [
      CREATE TRIGGER origin_removed AFTER DELETE ON versions BEGIN
          DELETE FROM origins WHERE version = old.version;
      END;",
+    // ERASURE
+    include_str!("stripe.sql"),
 ];
 
 /// Migrates the tables from the level below `to` to the level `to`.

@@ -112,6 +112,15 @@ impl ClusterTopology {
         Domains::new(self.eligible_nodes().filter_map(|node| self.nodes.get(&node)).map(domain))
     }
 
+    pub(crate) fn domains_of(&self, nodes: impl IntoIterator<Item = NodeId>) -> Vec<Domain> {
+        nodes.into_iter().filter_map(|node| self.nodes.get(&node)).map(domain).collect()
+    }
+
+    /// Whether a drain has replicas to move.
+    pub(crate) fn is_draining(&self) -> bool {
+        self.disks.values().any(|disk| disk.replicas > 0 && self.availability(disk) == ReplicaAvailability::Draining)
+    }
+
     /// How many of a chunk's copies must count towards its replication factor, `wanted`, before another copy may be
     /// dropped.
     pub(crate) fn attainable_copies(&self, wanted: u32) -> u32 {

@@ -67,7 +67,8 @@ async fn ticket_outside_its_scope_is_denied() {
         vec![1, 2, 3].into(),
     ];
     for (at, ticket) in wrong.into_iter().enumerate() {
-        let request = wire::GetManifestRequest { ticket, version: 1, first_index: 0, limit: None };
+        let request =
+            wire::GetManifestRequest { ticket, version: 1, first_index: 0, limit: None, with_fragments: false };
         let refused = member.files.clone().get_manifest(request).await.unwrap_err();
         assert_eq!(code(refused).0, Kind::Denied, "ticket {at}");
     }
@@ -108,7 +109,13 @@ async fn tickets_end_with_their_login() {
             .map(drop),
         files.abandon(wire::AbandonRequest { ticket: upload, upload_id: 1 }).await.map(drop),
         files
-            .get_manifest(wire::GetManifestRequest { ticket: read, version: 1, first_index: 0, limit: None })
+            .get_manifest(wire::GetManifestRequest {
+                ticket: read,
+                version: 1,
+                first_index: 0,
+                limit: None,
+                with_fragments: false,
+            })
             .await
             .map(drop),
     ];

@@ -291,6 +291,7 @@ impl Member {
             version,
             first_index: 0,
             limit: None,
+            with_fragments: false,
         };
         self.files.clone().get_manifest(request).await.map(tonic::Response::into_inner)
     }

@@ -72,7 +72,8 @@ impl Links {
         index: u32,
     ) -> Result<files::GetManifestReply, RpcError> {
         let (ticket, version) = (copy.ticket.clone(), copy.version);
-        let request = files::GetManifestRequest { ticket, version, first_index: index, limit: Some(1) };
+        let request =
+            files::GetManifestRequest { ticket, version, first_index: index, limit: Some(1), with_fragments: false };
         let page = self.peers.manifest(source, request).await.map_err(|error| source.read_error(error))?;
         if page.size != copy.size || page.digest != copy.digest {
             return Err(source.read_error("its manifest describes other content"));

@@ -18,6 +18,8 @@ pub(crate) type CacheOrigins = (Arc<dyn CachedChunks>, Arc<dyn TieredChunks>);
 pub(crate) enum Remote {
     Cluster,
     Tier,
+    /// The nodes of this cluster that hold the fragments of a chunk.
+    Fragments,
 }
 
 /// The provider of other clusters' chunks.

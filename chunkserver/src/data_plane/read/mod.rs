@@ -41,7 +41,7 @@ pub(crate) struct AdmittedGet {
 
 enum Source {
     Store(StoredGet),
-    /// A get from the read cache. The grant is present only if the chunk comes from a tier.
+    /// A get from the read cache. The grant is present only if the chunk comes from a tier or from fragments.
     Cache(Box<dyn CachedChunk>, Option<Grant>),
 }
 
@@ -59,7 +59,7 @@ pub(crate) fn admit(plane: &DataPlane, peer: Peer, get: &GetRequest) -> Result<A
         }
         Some((read, (_, tiers))) => {
             let grant = admit_stored(plane, peer, &read.tier_grant, get, range.end)?.grant;
-            Source::Cache(tiers.open_granted(grant), Some(grant))
+            Source::Cache(if read.decode { plane.decode(grant)? } else { tiers.open_granted(grant) }, Some(grant))
         }
         None => Source::Store(admit_stored(plane, peer, &get.grant, get, range.end)?),
     };

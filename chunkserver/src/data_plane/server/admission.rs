@@ -94,6 +94,7 @@ pub(super) struct ReadBudget {
     turns: FairQueue<UserId>,
     cluster_misses: FairQueue<UserId>,
     tier_misses: FairQueue<UserId>,
+    decodings: FairQueue<UserId>,
     room: FairQueue<UserId>,
     /// Peers that have not yet received the data that this node has read for them.
     pub(super) readers: AwaitedPeers,
@@ -109,6 +110,7 @@ impl ReadBudget {
         Self {
             cluster_misses: FairQueue::new(misses_max, share_percent, WAITING_MAX),
             tier_misses: FairQueue::new(misses_max, share_percent, WAITING_MAX),
+            decodings: FairQueue::new(misses_max, share_percent, WAITING_MAX),
             turns: FairQueue::new(gets_max.into(), share_percent, WAITING_MAX),
             room: FairQueue::new(pages_max, share_percent, WAITING_MAX),
             readers,
@@ -126,6 +128,7 @@ impl ReadBudget {
         let slots = match remote {
             Remote::Cluster => &self.cluster_misses,
             Remote::Tier => &self.tier_misses,
+            Remote::Fragments => &self.decodings,
         };
         clock.timeout(wait_max, slots.take(principal, 1)).await?
     }

@@ -32,7 +32,7 @@ use super::failure;
 use super::request_progress::RequestProgress;
 use super::settings::DataPlaneSettings;
 use crate::data_plane::copy_pace::CopyPace;
-use crate::data_plane::read::cached::{CacheOrigins, Remote};
+use crate::data_plane::read::cached::{CacheOrigins, CachedChunk, Remote};
 use crate::data_plane::read::heat::ReadHeat;
 use crate::data_plane::read::hot_cache::HotCache;
 use crate::node::{NamesView, NodeContext};
@@ -48,6 +48,9 @@ const DESCRIPTORS_EACH: u64 = 8;
 
 /// Checks whether the process with the given public key and address is the node with the given id.
 type NodeCheck = Arc<dyn Fn(NodeId, Option<Digest>, &str) -> bool + Send + Sync>;
+
+/// Starts a get of a coded chunk with a verified grant. Does no I/O.
+type Decoder = Box<dyn Fn(&DataPlane, Grant) -> Box<dyn CachedChunk> + Send + Sync>;
 
 pub struct Parts {
     pub store: Store,
@@ -92,6 +95,7 @@ struct Inner {
     heat: ReadHeat,
     hot_cache: HotCache,
     read_cache: OnceLock<CacheOrigins>,
+    decoder: OnceLock<Decoder>,
     slots: ConnectionCounts,
 }
 
@@ -134,6 +138,7 @@ impl DataPlane {
             heat: ReadHeat::new(settings.hot_bytes_per_second_min, clock.now()),
             hot_cache: HotCache::new(settings.hot_cache_bytes_max),
             read_cache: OnceLock::new(),
+            decoder: OnceLock::new(),
             slots: ConnectionCounts::default(),
             store,
             context,
@@ -200,6 +205,15 @@ impl DataPlane {
     /// Lets the data plane also serve chunks from the read cache. Only the first call has an effect.
     pub(crate) fn enable_read_cache(&self, origins: CacheOrigins) {
         let _ = self.0.read_cache.set(origins);
+    }
+
+    /// Lets the data plane also serve coded chunks. Only the first call has an effect.
+    pub(crate) fn enable_decoding(&self, decoder: Decoder) {
+        let _ = self.0.decoder.set(decoder);
+    }
+
+    pub(crate) fn decode(&self, grant: Grant) -> Result<Box<dyn CachedChunk>, Failure> {
+        self.0.decoder.get().map(|open| open(self, grant)).ok_or_else(|| failure::not_permitted(self.me()))
     }
 
     pub(crate) fn read_cache(&self) -> Option<CacheOrigins> {

@@ -53,8 +53,12 @@ fn settle(balance: &mut Balance<'_>, chunks: &mut [Chunk], mut check: impl FnMut
                 if !chunk.copies.iter().any(|copy| copy.disk == from) {
                     continue;
                 }
-                let copies =
-                    ChunkCopies { copies: &chunk.copies, wanted: chunk.copies.len() as u32, length: chunk.length };
+                let copies = ChunkCopies {
+                    copies: &chunk.copies,
+                    wanted: chunk.copies.len() as u32,
+                    length: chunk.length,
+                    siblings: &[],
+                };
                 if let Some((gone, to)) = balance.place(copies) {
                     let old = chunk.clone();
                     let at = chunk.copies.iter().position(|copy| copy.disk == gone).unwrap();
@@ -104,7 +108,7 @@ fn rebalancing_keeps_the_only_copy_in_a_zone() {
     put(&mut balance, &[1, 2], 30);
     put(&mut balance, &[2], 30);
     let chunk = put(&mut balance, &[1, 2], 20);
-    let copies = ChunkCopies { copies: &chunk.copies, wanted: 2, length: 20 };
+    let copies = ChunkCopies { copies: &chunk.copies, wanted: 2, length: 20, siblings: &[] };
     let moved = balance.clone().place(copies);
     assert_eq!(moved, Some((1, 3)), "disk 2 is fuller, but has the only copy in its zone");
     assert_eq!(balance.clone().place(ChunkCopies { wanted: 3, ..copies }), None, "repair comes first");

@@ -7,11 +7,13 @@
 use common::ids::{AttemptId, DiskId, Generation, NodeId};
 use common::lifecycle::Replica;
 use proto::cluster_log::v1 as log;
+use proto::erasure::Fragment;
 use service::row::amount;
 
 use super::ApplyContext;
 use crate::cluster::core::redundancy;
 use crate::cluster::store::replica::{self, ReplicaRow, Role};
+use crate::cluster::store::stripe::Stripe;
 use crate::cluster::store::topology::ClusterTopology;
 use crate::cluster::store::{chunk, counter, disk};
 
@@ -37,7 +39,12 @@ fn begin(
         return Ok(None);
     };
     let copies = topology.copies(&replica::of_attempt(at.tables, attempt)?);
-    let may_begin = topology.accepts_copies(node) && redundancy::may_hold(&copies, node);
+    let has_sibling = match Fragment::from_id(attempt) {
+        Some(it) => Stripe::read(at.tables, attempt)?
+            .is_none_or(|stripe| stripe.copies(topology).siblings(it.number).contains(&node)),
+        None => false,
+    };
+    let may_begin = topology.accepts_copies(node) && redundancy::may_hold(&copies, node) && !has_sibling;
     let stays = |disk: &i64| topology.disks.get(disk).is_some_and(|row| !row.drain_ordered);
     let Some(disk) = disk::find_undrained(at.tables, node, disk_id)?.filter(|disk| may_begin && stays(disk)) else {
         return Ok(None);

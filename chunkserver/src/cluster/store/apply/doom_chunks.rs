@@ -5,17 +5,15 @@
 //! checked again here, regardless of the plan. Dooming is irreversible, and afterwards no seal may name the chunk. The
 //! drop orders are sent only after the longest read grant has expired.
 
-use common::lifecycle::{Chunk, ChunkEvent, ReplicaEvent};
+use common::lifecycle::{Chunk, ChunkEvent};
 use common::time::ClusterTime;
 use proto::cluster_log::v1 as log;
-use rusqlite::Connection;
 use service::row::amount;
 
 use super::ApplyContext;
-use super::chunks_dropped::delete_if_no_replica;
+use super::{chunk_replicas, convert_chunks};
 use crate::cluster::store::chunk::{self, ChunkRow};
-use crate::cluster::store::drop_order::Reason;
-use crate::cluster::store::{counter, disk, drop_order, manifest, node, replica, tiering, version};
+use crate::cluster::store::{counter, manifest, node, tiering, version};
 use crate::id_list;
 
 pub(super) fn apply(at: ApplyContext<'_>, command: &log::DoomChunks) -> rusqlite::Result<log::ReclaimedReply> {
@@ -31,14 +29,13 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::DoomChunks) -> rusqlite
         };
         if manifest::is_held(at.tables, &chunk)? {
             spare(at, &chunk, &mut done)?;
-        } else if let Ok(next) = chunk.state.next(ChunkEvent::Doom) {
-            chunk::set_state(at.tables, attempt, next, due)?;
-            order_drops(at.tables, &chunk, due)?;
+        } else {
+            convert_chunks::follow_doom(at, attempt, due)?;
             tiering::chunks::forget(at.tables, attempt, at.now)?;
             counter::CHUNKS.add(at.tables, -1)?;
             counter::CHUNK_BYTES.add(at.tables, -amount(chunk.length)?)?;
             done.doomed += 1;
-            delete_if_no_replica(at, attempt, &mut done)?;
+            chunk_replicas::doom(at, &chunk, due, &mut done)?;
         }
     }
     Ok(done)
@@ -48,6 +45,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::DoomChunks) -> rusqlite
 fn spare(at: ApplyContext<'_>, chunk: &ChunkRow, done: &mut log::ReclaimedReply) -> rusqlite::Result<()> {
     if let Ok(next) = chunk.state.next(ChunkEvent::Spare) {
         chunk::set_state(at.tables, chunk.attempt, next, ClusterTime::default())?;
+        convert_chunks::follow_mark(at.tables, chunk, next)?;
         done.spared += 1;
     }
     for (version, index) in manifest::references_to(at.tables, chunk)? {
@@ -56,18 +54,4 @@ fn spare(at: ApplyContext<'_>, chunk: &ChunkRow, done: &mut log::ReclaimedReply)
         }
     }
     manifest::recompute_copies(at.tables, chunk)
-}
-
-fn order_drops(tables: &Connection, chunk: &ChunkRow, due: ClusterTime) -> rusqlite::Result<()> {
-    if chunk.is_under_replicated() {
-        counter::SHORT_CHUNKS.add(tables, -1)?;
-    }
-    for copy in replica::of_attempt(tables, chunk.attempt)? {
-        if let Ok(next) = copy.state.next(ReplicaEvent::Leave) {
-            replica::set_state(tables, &copy, next)?;
-            disk::adjust_counters(tables, copy.disk, -1, -amount(chunk.length)?)?;
-        }
-        drop_order::add(tables, &copy, Reason::Useless, due)?;
-    }
-    Ok(())
 }

@@ -15,6 +15,7 @@ use super::ApplyContext;
 use super::chunks_dropped::delete_if_no_replica;
 use crate::cluster::core::redundancy::{Copy, ReplicaAvailability, has_enough};
 use crate::cluster::store::replica::ReplicaRow;
+use crate::cluster::store::stripe::lacks_fragments;
 use crate::cluster::store::topology::ClusterTopology;
 use crate::cluster::store::{chunk, disk, node, replica};
 use crate::id_list;
@@ -69,6 +70,7 @@ pub(crate) fn is_unneeded(tables: &Connection, topology: &ClusterTopology, row: 
     let is_away = |copy: &Copy| copy.disk == row.disk && copy.availability == ReplicaAvailability::Away;
     let chunk = chunk::find(tables, row.attempt)?.filter(|chunk| chunk.state.may_be_named());
     Ok(copies.iter().any(is_away)
+        && !lacks_fragments(tables, topology, row.attempt)?
         && chunk.is_none_or(|chunk| has_enough(&copies, topology.attainable_copies(chunk.copies))))
 }
 

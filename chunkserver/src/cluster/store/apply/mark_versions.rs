@@ -9,6 +9,7 @@ use rusqlite::params;
 use service::row::{self, sql};
 
 use super::ApplyContext;
+use super::convert_chunks::follow_mark;
 use crate::cluster::store::{chunk, manifest, node, version};
 
 pub(super) fn apply(at: ApplyContext<'_>, command: &log::MarkVersions) -> rusqlite::Result<log::ReclaimedReply> {
@@ -50,6 +51,7 @@ fn mark(
             Some(chunk) if !manifest::is_held(at.tables, &chunk)? => {
                 if let Ok(next) = chunk.state.next(ChunkEvent::Mark) {
                     chunk::set_state(at.tables, attempt, next, deadline)?;
+                    follow_mark(at.tables, &chunk, next)?;
                     done.marked += 1;
                 }
             }

@@ -21,10 +21,12 @@
 //! | ForgetReplicas | `forget_replicas` | deletes rows of lost replicas; chunk.dropped, version.gone |
 //! | DrainDisk | `../disk` | |
 //! | BindNamesGroup | `../names_group` | |
-//! | FollowNames, AdoptReplicas, ConfirmRecovery | `../recovery` | -> replica stored |
+//! | FollowNames, ConfirmRecovery | `../recovery` | |
+//! | AdoptReplicas | `adopt_replicas` | -> replica stored |
 //! | RebuildVersion | `rebuild_version` | -> version published, replica stored |
 //! | PlaceStore | `../kv_placement` | |
 //! | Tier | `tier_step` | replica.leaving |
+//! | ConvertChunks | `convert_chunks` | replica.leaving; chunk.doomed for fragments |
 //! | RotateKeys, HoldReclaim, SetRepair | `rotate_keys` `../node` `../counter` | |
 
 use common::ids::NodeId;
@@ -38,8 +40,11 @@ use super::{counter, disk, kv_placement, names_group, node, recovery, upload};
 mod context;
 
 mod abandon_uploads;
+mod adopt_replicas;
 mod begin_copies;
+mod chunk_replicas;
 mod chunks_dropped;
+mod convert_chunks;
 mod doom_chunks;
 mod drop_surplus;
 mod end_copies;
@@ -58,6 +63,7 @@ mod suspect_replicas;
 mod tier_step;
 
 pub(crate) use context::ApplyContext;
+pub(crate) use convert_chunks::may_release_fragments;
 pub(crate) use forget_replicas::is_unneeded;
 pub(crate) use move_nodes::event_of;
 pub(crate) use tier_step::may_release;
@@ -94,11 +100,12 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::Command) -> rusqlite::R
         C::SetRepair(it) => done(counter::set_repair(at.tables, it, at.now)?),
         C::BindNamesGroup(it) => done(names_group::bind(at.tables, it)?),
         C::FollowNames(it) => done(recovery::follow_names_timeline(at.tables, it)?),
-        C::AdoptReplicas(it) => done(recovery::adopt_replicas(at.tables, it)?),
+        C::AdoptReplicas(it) => done(adopt_replicas::apply(at, it)?),
         C::ConfirmRecovery(_) => done(service::recovery::confirm(at.tables)?),
         C::RebuildVersion(it) => Reply::Rows(rebuild_version::apply(at, it)?.into()),
         C::PlaceStore(it) => done(kv_placement::put(at.tables, it)?),
         C::Tier(it) => tier_step::apply(at, it)?,
+        C::ConvertChunks(it) => done(convert_chunks::apply(at, it)?),
         C::RotateKeys(it) => done(rotate_keys::apply(at, it)?),
     };
     Ok(log::Reply { reply: Some(reply) })

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use common::ids::{AttemptId, Digest, DiskId, Generation, NodeId, VersionId};
+use common::ids::{AttemptId, Digest, DiskId, Generation, NodeId, ReplicaId, VersionId};
 use common::lifecycle::{Chunk, Replica, Upload, Version};
 use common::time::{ClusterTime, WallTime};
 use common::units::CHUNK_BYTES_MAX;
@@ -12,6 +12,7 @@ use service::recovery;
 use service::row::{NUMBER_MAX, TableRow, amount};
 
 use super::ApplyContext;
+use super::adopt_replicas::adopt;
 use crate::cluster::store::chunk::{self, ChunkRow, Layout};
 use crate::cluster::store::manifest::ManifestRow;
 use crate::cluster::store::replica::{self, ReplicaRow, Role};
@@ -19,9 +20,11 @@ use crate::cluster::store::upload::{self, UploadRow};
 use crate::cluster::store::version::{self, VersionRow};
 use crate::cluster::store::{counter, disk, origin};
 
-/// A chunk of the manifest. It has no `replicas` to insert if its row exists.
+/// A chunk of the manifest.
 struct Entry {
     chunk: ChunkRow,
+    /// Whether the chunk has no row yet.
+    is_new: bool,
     replicas: Vec<ReplicaRow>,
 }
 
@@ -72,6 +75,11 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::RebuildVersion) -> rusq
     row.insert(tables)?;
     origin::set(tables, id, &command.origin)?;
     entries.iter().try_for_each(|entry| insert(tables, &row, entry))?;
+    for copy in command.chunks.iter().flat_map(|chunk| &chunk.replicas) {
+        if let Ok(fragment) = AttemptId::try_from(copy.fragment.as_ref()) {
+            adopt(at, copy.node_id, &copy.disk_id, ReplicaId::new(fragment, Generation::new(copy.generation)))?;
+        }
+    }
     Ok(true)
 }
 
@@ -88,10 +96,11 @@ fn resolve(tables: &Connection, index: u32, found: &log::RebuiltChunk, copies: u
     let mut replicas: Vec<ReplicaRow> = Vec::new();
     if let Some(chunk) = chunk::find(tables, attempt)? {
         let is_same = (chunk.index, chunk.length, chunk.digest) == (index, found.length, digest);
-        return Ok((is_same && chunk.state.may_be_named()).then_some(Entry { chunk, replicas }));
+        return Ok((is_same && chunk.state.may_be_named()).then_some(Entry { chunk, is_new: false, replicas }));
     }
     for copy in found.replicas.iter().filter(|copy| copy.node_id.max(copy.generation) <= NUMBER_MAX) {
         if let Ok(id) = DiskId::try_from(copy.disk_id.as_ref())
+            && copy.fragment.is_empty()
             && let Some(disk) = disk::find_present(tables, NodeId::new(copy.node_id), id)?
             && replicas.iter().all(|other| other.disk != disk)
         {
@@ -111,15 +120,16 @@ fn resolve(tables: &Connection, index: u32, found: &log::RebuiltChunk, copies: u
         state: Chunk::Live,
         deadline: ClusterTime::default(),
     };
-    Ok((!replicas.is_empty()).then_some(Entry { chunk, replicas }))
+    let has_fragments = found.replicas.iter().any(|copy| !copy.fragment.is_empty());
+    Ok((has_fragments || !replicas.is_empty()).then_some(Entry { chunk, is_new: true, replicas }))
 }
 
-fn insert(tables: &Connection, row: &VersionRow, Entry { chunk, replicas }: &Entry) -> rusqlite::Result<()> {
+fn insert(tables: &Connection, row: &VersionRow, Entry { chunk, is_new, replicas }: &Entry) -> rusqlite::Result<()> {
     let version = row.version;
     ManifestRow { version, index: chunk.index, attempt: chunk.attempt, shared: chunk.version != version }
         .insert(tables)?;
-    if replicas.is_empty() {
-        let needs_more = row.copies > chunk.copies && !chunk.is_moved_to_tier();
+    if !is_new {
+        let needs_more = row.copies > chunk.copies && chunk.needs_replicas();
         return if needs_more { chunk::set_copies(tables, chunk, row.copies) } else { Ok(()) };
     }
     chunk.insert(tables)?;

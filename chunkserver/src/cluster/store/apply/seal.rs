@@ -163,7 +163,7 @@ fn insert_chunks(
         let attempt = one.attempt;
         ManifestRow { version, index, attempt, shared: one.shared.is_some() }.insert(tables)?;
         if let Some(known) = one.shared {
-            if copies > known.copies && !known.is_moved_to_tier() {
+            if copies > known.copies && known.needs_replicas() {
                 chunk::set_copies(tables, &known, copies)?;
             }
             continue;

@@ -5,6 +5,7 @@ use common::lifecycle::ReplicaEvent;
 use proto::cluster_log::v1 as log;
 
 use super::ApplyContext;
+use super::adopt_replicas::recognize_coded;
 use crate::cluster::store::{chunk, replica};
 use crate::id_list;
 
@@ -14,6 +15,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::SuspectReplicas) -> rus
         if let Some(row) = replica::at_node(at.tables, NodeId::new(command.node_id), id)?
             && chunk::transition_replica(at.tables, &row, ReplicaEvent::Suspect)?.is_some()
         {
+            recognize_coded(at, row.attempt)?;
             moved += 1;
         }
     }

@@ -5,7 +5,6 @@
 //! while no chunk refers to it.
 
 use common::ids::{AttemptId, VersionId};
-use common::lifecycle::ReplicaEvent;
 use consensus::level_of_tables;
 use proto::cluster_log::v1::{Done, reply::Reply};
 use proto::tier::v1::Definitions;
@@ -15,15 +14,13 @@ use rusqlite::Connection;
 use service::cluster_levels;
 use service::row::{Encoded, NUMBER_MAX};
 
-use super::ApplyContext;
-use crate::cluster::core::redundancy::has_enough;
-use crate::cluster::store::drop_order::Reason;
+use super::{ApplyContext, chunk_replicas, convert_chunks};
 use crate::cluster::store::tiering::chunks::{self, Task, TierChunk};
 use crate::cluster::store::tiering::objects::{self, ObjectRow, ObjectState, StrayReason};
 use crate::cluster::store::tiering::queue;
 use crate::cluster::store::tiering::summary::{self, Summary, TierRow};
 use crate::cluster::store::topology::ClusterTopology;
-use crate::cluster::store::{chunk, counter, drop_order, manifest, replica, version};
+use crate::cluster::store::{chunk, counter, manifest, stripe};
 use crate::id_list;
 
 pub(super) fn apply(at: ApplyContext<'_>, command: &log::Step) -> rusqlite::Result<Reply> {
@@ -43,7 +40,7 @@ pub(super) fn apply(at: ApplyContext<'_>, command: &log::Step) -> rusqlite::Resu
         Some(Step::Verified(it)) => record_verification(at, it)?,
         Some(Step::Recall(it)) => {
             for row in with_task(tables, it, Task::Recall)? {
-                chunks::set(tables, recall(tables, row)?)?;
+                recall(at, row)?;
             }
         }
         Some(Step::Release(_) | Step::Doom(_)) if summary::is_held(tables)? => {}
@@ -80,7 +77,11 @@ fn define_tiers(tables: &Connection, definitions: &Definitions) -> rusqlite::Res
         let tier = known.tier(definition.id).cloned().unwrap_or_default();
         summary::set(tables, &TierRow { id: definition.id, definition: Encoded(definition.clone()), ..tier })?;
     }
-    if definitions.policy_revision != known.policy_revision {
+    let toggles_erasure = counter::USES_ERASURE.get(tables)? != u64::from(definitions.uses_erasure);
+    if toggles_erasure {
+        counter::USES_ERASURE.set(tables, definitions.uses_erasure.into())?;
+    }
+    if definitions.policy_revision != known.policy_revision || toggles_erasure {
         queue::restart_scan(tables)?;
     }
     counter::TIER_POLICY.set(tables, definitions.policy_revision.min(NUMBER_MAX))
@@ -95,6 +96,7 @@ fn assign(at: ApplyContext<'_>, assignment: &log::Assignment) -> rusqlite::Resul
     }
     let move_at = assignment.move_in_millis.map(|millis| at.deadline_after(millis));
     for (_, attempt) in manifest::attempts(tables, version, 0, u32::MAX)? {
+        convert_chunks::assign(at, version, attempt, assignment.erasure)?;
         let known = chunks::find(tables, attempt)?;
         if (known.is_some() || wanted != 0)
             && let Some(chunk) = chunk::find(tables, attempt)?.filter(|chunk| chunk.state.may_be_named())
@@ -150,40 +152,29 @@ fn record_verification(at: ApplyContext<'_>, command: &log::Verified) -> rusqlit
         let Some(row) = chunks::find_with_record(tables, attempt)?.filter(|row| row.object == command.object) else {
             continue;
         };
-        let mut next = TierChunk { damaged: record.damaged, ..row };
+        let next = TierChunk { damaged: record.damaged, ..row };
         let is_due = row.tier == row.wanted && row.move_at.is_some_and(|time| time <= at.now);
         if record.damaged && row.moved {
             // The chunk has no replicas, and its record is damaged. After the recall, repair tries to read the chunk
             // from the tier's replica bucket. If that fails too, the file is reported as damaged.
-            next = recall(tables, next)?;
+            recall(at, next)?;
         } else if !record.damaged && !row.moved && is_due && !is_held && !summary::is_read_only(tables, row.tier)? {
-            drop_replicas(at, attempt, command.drop_delay_millis)?;
-            next.moved = true;
-        }
-        chunks::set(tables, next)?;
-    }
-    Ok(())
-}
-
-fn drop_replicas(at: ApplyContext<'_>, attempt: AttemptId, delay_millis: u64) -> rusqlite::Result<()> {
-    chunk::find(at.tables, attempt)?.map_or(Ok(()), |chunk| chunk::set_copies(at.tables, &chunk, 0))?;
-    // A replica that is still being written becomes surplus later.
-    for row in replica::of_attempt(at.tables, attempt)?.iter().filter(|row| row.state.may_be_read()) {
-        if chunk::transition_replica(at.tables, row, ReplicaEvent::Leave)?.is_some() {
-            drop_order::add(at.tables, row, Reason::Surplus, at.deadline_after(delay_millis))?;
+            let due = at.deadline_after(command.drop_delay_millis);
+            chunk_replicas::retire(tables, attempt, due)?;
+            chunks::set(tables, TierChunk { moved: true, ..next })?;
+            convert_chunks::follow_tier(tables, attempt, due)?;
+        } else {
+            chunks::set(tables, next)?;
         }
     }
     Ok(())
 }
 
 /// Restores the chunk's replication factor, so that repair copies the chunk back from the tier.
-fn recall(tables: &Connection, row: TierChunk) -> rusqlite::Result<TierChunk> {
-    if let Some(chunk) = chunk::find(tables, row.attempt)? {
-        let original = version::find(tables, chunk.version)?.map(|version| version.copies);
-        let copies = manifest::copies_wanted(tables, &chunk)?.or(original).unwrap_or(proto::COPIES_DEFAULT);
-        chunk::set_copies(tables, &chunk, copies)?;
-    }
-    Ok(TierChunk { moved: false, ..row })
+fn recall(at: ApplyContext<'_>, row: TierChunk) -> rusqlite::Result<()> {
+    chunk_replicas::restore(at.tables, row.attempt)?;
+    chunks::set(at.tables, TierChunk { moved: false, ..row })?;
+    convert_chunks::follow_tier(at.tables, row.attempt, at.now)
 }
 
 fn release(at: ApplyContext<'_>, command: &log::Attempts) -> rusqlite::Result<()> {
@@ -196,18 +187,16 @@ fn release(at: ApplyContext<'_>, command: &log::Attempts) -> rusqlite::Result<()
     Ok(())
 }
 
-/// Whether the chunk has enough on-disk replicas to make its record in the tier unnecessary.
+/// Whether the chunk has enough replicas or fragments to make its record in the tier unnecessary.
 pub(crate) fn may_release(
     tables: &Connection,
     topology: &ClusterTopology,
     attempt: AttemptId,
 ) -> rusqlite::Result<bool> {
-    let copies = topology.copies(&replica::of_attempt(tables, attempt)?);
-    // A cluster with reduced durability may have a single node.
-    let nodes = u32::try_from(topology.nodes.values().filter(|row| row.state != common::lifecycle::Node::Gone).count());
-    let wanted =
-        |chunk: chunk::ChunkRow| topology.attainable_copies(chunk.copies).min(nodes.unwrap_or(u32::MAX)).max(1);
-    Ok(chunk::find(tables, attempt)?.is_some_and(|chunk| has_enough(&copies, wanted(chunk))))
+    match stripe::find(tables, attempt)?.is_some_and(|row| row.is_coded()) {
+        true => Ok(!stripe::lacks_fragments(tables, topology, attempt)?),
+        false => chunk_replicas::suffice(tables, topology, attempt),
+    }
 }
 
 /// Returns the chunks that are listed in `command` and need `task`, without duplicates.

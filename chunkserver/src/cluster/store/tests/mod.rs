@@ -6,6 +6,7 @@ mod census;
 mod commands;
 mod damage;
 mod drain;
+mod erasure;
 mod log;
 mod plans;
 mod ranges;

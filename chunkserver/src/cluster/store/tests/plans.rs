@@ -14,8 +14,18 @@ use super::log::{Log, abandon, attempt_bytes, chunk, open, replica_bytes, seal};
 use crate::cluster::store::schema;
 
 /// Tables with one row, or with one row per node, disk, key, counter or key-value store.
-const SMALL: [&str; 9] =
-    ["names_group", "nodes", "disks", "keys", "counters", "notices", "kv_placements", "tiers", "tier_totals"];
+const SMALL: [&str; 10] = [
+    "names_group",
+    "nodes",
+    "disks",
+    "keys",
+    "counters",
+    "notices",
+    "kv_placements",
+    "tiers",
+    "tier_totals",
+    "stripe_totals",
+];
 
 #[test]
 fn no_statement_scans_an_unbounded_table() {

@@ -32,7 +32,7 @@ impl Log {
     fn take_over(&mut self, names_timeline: u64, cluster_timeline: u64) {
         let owner = Some(Owner { names_timeline, cluster_timeline });
         let tiers = vec![Definition { id: TIER, owner, ..Definition::default() }];
-        self.step(Step::Define(Definitions { tiers, policy_revision: 1 }));
+        self.step(Step::Define(Definitions { tiers, policy_revision: 1, uses_erasure: false }));
     }
 
     fn tier_chunk(&self) -> TierChunk {
@@ -49,10 +49,10 @@ fn verified(object: u64, damaged: bool) -> wire::Verified {
 fn log_with_pending_move() -> Log {
     let mut log = Log::with_nodes(2);
     let tiers = vec![Definition { id: TIER, ..Definition::default() }];
-    log.step(Step::Define(Definitions { tiers, policy_revision: 1 }));
+    log.step(Step::Define(Definitions { tiers, policy_revision: 1, uses_erasure: false }));
     log.open_and_seal(1, &[1]);
     log.record_outcome(1, true);
-    let versions = vec![wire::Assignment { version: 1, tier_id: Some(TIER), move_in_millis: Some(0) }];
+    let versions = vec![wire::Assignment { version: 1, tier_id: Some(TIER), move_in_millis: Some(0), erasure: None }];
     log.step(Step::Assign(wire::Assign { versions }));
     assert_eq!(log.step(Step::BeginObject(TIER)), Reply::Object(1));
     log
@@ -144,7 +144,12 @@ fn newest_version_decides_when_a_shared_chunk_moves() {
     let number = log.open(2);
     log.apply(seal_with_copies(2, 2, number, vec![sealed_chunk(1, &[])]));
     log.record_outcome(2, true);
-    let assign = |(version, millis)| wire::Assignment { version, tier_id: Some(TIER), move_in_millis: Some(millis) };
+    let assign = |(version, millis)| wire::Assignment {
+        version,
+        tier_id: Some(TIER),
+        move_in_millis: Some(millis),
+        erasure: None,
+    };
     log.step(Step::Assign(wire::Assign { versions: [(2, 60_000), (1, 0)].map(assign).to_vec() }));
     log.end_object(1, false);
     assert!(log.tier_chunk().object == 1 && !log.tier_chunk().moved);

@@ -1,4 +1,4 @@
-//! The queue of versions whose tier policy must be requested from the supernodes.
+//! The queue of versions whose tier policy and erasure policy must be requested from the supernodes.
 //!
 //! Invariant: if a version's current policy may not have been applied to its chunks, the version is in the queue, or a
 //! scan in progress will add it. An SQL trigger adds each new version.

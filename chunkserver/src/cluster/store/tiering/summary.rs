@@ -10,7 +10,7 @@ use service::row::{self, Encoded, TableRow, sql};
 
 use super::chunks::{self, Task};
 use super::{objects, queue};
-use crate::cluster::store::counter::{NAMES_TIMELINE, TIER_POLICY};
+use crate::cluster::store::counter::{NAMES_TIMELINE, TIER_POLICY, USES_ERASURE};
 use crate::cluster::store::node;
 
 service::row! {
@@ -37,7 +37,7 @@ service::row! {
     }
 }
 
-/// The tiers and their totals. Empty if there are no tiers.
+/// The tiers and their totals. Empty if neither tiers nor erasure coding need policies.
 #[derive(Default)]
 pub(crate) struct Summary {
     pub(crate) tiers: Vec<TierRow>,
@@ -70,6 +70,13 @@ pub(crate) fn is_read_only(tables: &Connection, id: u64) -> rusqlite::Result<boo
     Ok(recovery::TIMELINE.get(tables)? > owner.cluster_timeline || NAMES_TIMELINE.get(tables)? > owner.names_timeline)
 }
 
+/// Whether a bucket has an erasure policy, or chunks may still follow an earlier one.
+fn uses_erasure(tables: &Connection) -> rusqlite::Result<bool> {
+    Ok(level_of_tables(tables)? >= cluster_levels::ERASURE
+        && (USES_ERASURE.get(tables)? > 0
+            || row::first::<u64>(tables, "SELECT chunks FROM stripe_totals", [])?.is_some()))
+}
+
 pub(crate) fn find(tables: &Connection, id: u64) -> rusqlite::Result<Option<TierRow>> {
     row::first(tables, "SELECT * FROM tiers WHERE tier = ?1", [sql(id)])
 }
@@ -89,7 +96,7 @@ impl Summary {
         let query = "SELECT * FROM tiers ORDER BY tier";
         let tiers: Vec<TierRow> =
             if level_of_tables(tables)? >= cluster_levels::TIERS { row::all(tables, query, [])? } else { Vec::new() };
-        if tiers.is_empty() {
+        if tiers.is_empty() && !uses_erasure(tables)? {
             return Ok(Self::default());
         }
         let (mut next_moves, mut unencrypted, mut read_only) = (Vec::new(), Vec::new(), Vec::new());

@@ -1,0 +1,66 @@
+//! The conversions between replicas and fragments that are in progress. Soft state of a leader, which
+//! [`crate::erasure`] maintains.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use common::ids::{AttemptId, NodeId};
+use common::time::ClusterTime;
+use proto::erasure::chunk_of;
+use proto::erasure::v1::{ClusterReport, Tolerance};
+
+use crate::cluster::store::overview::Overview;
+use crate::cluster::store::stripe::Task;
+
+/// How long the report waits for drop orders that are due. Dead nodes and other deletions leave orders too.
+const DROPS_AWAITED: Duration = Duration::from_secs(10);
+
+#[derive(Debug, Default)]
+pub(crate) struct Conversions {
+    /// The node and the disk for each fragment that is not leased yet.
+    pub(crate) waiting: BTreeMap<AttemptId, (NodeId, i64)>,
+    /// For each chunk that is being coded, how many of its fragments were leased.
+    pub(crate) leases: BTreeMap<AttemptId, u32>,
+    pub(crate) held_because: Option<String>,
+    pub(crate) tolerance: Option<Tolerance>,
+}
+
+impl Conversions {
+    /// Returns the fragments that `node` may write now, and the disk for each.
+    pub(crate) fn waiting_for(&self, node: NodeId) -> BTreeMap<AttemptId, i64> {
+        let own = self.waiting.iter().filter(|(_, (target, _))| *target == node);
+        own.map(|(attempt, (_, disk))| (*attempt, *disk)).collect()
+    }
+
+    /// Records that a node has leased `attempt`, if it is a planned fragment.
+    pub(crate) fn mark_started(&mut self, attempt: AttemptId) {
+        if self.waiting.remove(&attempt).is_some() {
+            *self.leases.entry(chunk_of(attempt)).or_default() += 1;
+        }
+    }
+
+    /// `None` if erasure coding is not in use.
+    pub(crate) fn report(&self, overview: &Overview, now: ClusterTime) -> Option<ClusterReport> {
+        let (stripes, mut report) = (&overview.stripes, ClusterReport::default());
+        let is_dropping = overview.has_drop_orders && stripes.settles > ClusterTime::default();
+        let is_settling = now < stripes.settles || is_dropping && now < stripes.settles + DROPS_AWAITED;
+        for total in stripes.totals.iter().filter(|total| total.replaced_copies > 0) {
+            report.coded_chunks += total.chunks;
+            report.coded_bytes += total.bytes;
+            report.replica_bytes += total.bytes * u64::from(total.replaced_copies);
+            report.fragment_bytes +=
+                total.code.0.map_or(0, |code| total.bytes * u64::from(code.width()) / u64::from(code.data()));
+        }
+        (report.waiting_chunks, report.waiting_bytes) = stripes.sum(&[Task::Begin, Task::Finish]);
+        (report.reverting_chunks, report.reverting_bytes) = stripes.sum(&[Task::Revert, Task::Release]);
+        let is_counting = report.coded_chunks > 0 && self.tolerance.is_none();
+        (stripes.is_in_use() || is_settling).then(|| ClusterReport {
+            policy_revision: overview.tiering.policy_revision,
+            busy: overview.tiering.has_unassigned || stripes.has_work(now) || is_settling || is_counting,
+            frees_in_millis: stripes.settles.as_millis().saturating_sub(now.as_millis()),
+            held_because: self.held_because.clone().unwrap_or_default(),
+            tolerance: self.tolerance.filter(|_| report.coded_chunks > 0),
+            ..report
+        })
+    }
+}

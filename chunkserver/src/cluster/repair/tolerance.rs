@@ -1,0 +1,86 @@
+//! Finds how many nodes, hosts and zones may fail before a coded chunk is unreadable. As in [`super::misplaced`], a
+//! slow scan is repeated while the tables change. It starts again at once when a disk is lost or returns.
+
+use std::future::pending;
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::ids::LogIndex;
+use proto::erasure::v1::Tolerance;
+use proto::error::RpcError;
+use server::background::Step;
+
+use super::misplaced::Scan;
+use crate::cluster::Cluster;
+use crate::cluster::core::redundancy::{Copy, ReplicaAvailability};
+use crate::cluster::core::stripe::tolerated_failures;
+use crate::cluster::leadership::Leadership;
+use crate::cluster::store::stripe;
+
+const PERIOD: Duration = Duration::from_millis(500);
+const PAGE_PAUSE: Duration = Duration::from_millis(100);
+
+#[derive(Default)]
+struct Search {
+    scan: Scan,
+    absent_disks: Vec<i64>,
+    /// The revision of the tables when the scan began.
+    revision: Option<LogIndex>,
+    lowest: Option<Tolerance>,
+}
+
+pub(crate) async fn run((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)) {
+    let (mut pace, mut search) = (cluster.periodic_loop("tolerance", PERIOD), Search::default());
+    loop {
+        pace.pause(search.step(&cluster, &leadership).await, pending()).await;
+    }
+}
+
+impl Search {
+    async fn step(&mut self, cluster: &Cluster, leadership: &Leadership) -> Result<Step, RpcError> {
+        let (revision, conversions) = (cluster.group.revision(), &leadership.repairs.conversions);
+        if cluster.overview.view().await?.stripes.widest().is_none() {
+            (*self, conversions.lock().tolerance) = (Self::default(), None);
+            return Ok(Step::Idle);
+        }
+        let topology = cluster.topology.current().await?;
+        let absent = topology.disks.values().filter(|disk| topology.availability(disk) == ReplicaAvailability::Away);
+        let absent_disks = absent.map(|disk| disk.disk).collect();
+        if absent_disks != self.absent_disks {
+            *self = Self { absent_disks, ..Self::default() };
+        } else if self.revision != Some(revision) {
+            self.scan.restart_if_due(cluster.clock.now());
+        }
+        if self.scan.is_at_start() {
+            (self.revision, self.lowest) = (Some(revision), None);
+        }
+        let Some(page) = self.scan.page_of(cluster, &topology, stripe::page).await? else { return Ok(Step::Idle) };
+        let coded = page.chunks.iter().filter_map(|(chunk, _)| chunk.stripe.as_ref().filter(|it| it.is_coded));
+        let found = coded.map(|stripe| {
+            let (code, holders, row) = (stripe.code, stripe.holders(Copy::is_good), |node| topology.nodes.get(&node));
+            Tolerance {
+                nodes: tolerated_failures(code, &holders, |node| node),
+                hosts: tolerated_failures(code, &holders, |node| row(node).map(|it| &it.host)),
+                zones: tolerated_failures(code, &holders, |node| row(node).map(|it| &it.zone)),
+            }
+        });
+        self.lowest = found.chain(self.lowest).reduce(lower);
+        self.scan.advance(page.next, cluster.clock.now());
+        // A partial result can only lower the previous one.
+        let previous = conversions.lock().tolerance;
+        conversions.lock().tolerance = match self.scan.is_done() {
+            true => self.lowest,
+            false => previous.map(|previous| self.lowest.into_iter().fold(previous, lower)),
+        };
+        cluster.clock.sleep(PAGE_PAUSE).await;
+        Ok(Step::More)
+    }
+}
+
+fn lower(one: Tolerance, other: Tolerance) -> Tolerance {
+    Tolerance {
+        nodes: one.nodes.min(other.nodes),
+        hosts: one.hosts.min(other.hosts),
+        zones: one.zones.min(other.zones),
+    }
+}

@@ -1,0 +1,223 @@
+//! Tests that a chunk keeps its replicas or its fragments through every step of a conversion (P6), and that no
+//! fragment outlives its use (P8).
+
+use common::ids::{AttemptId, Generation, ReplicaId, VersionId};
+use proptest::prelude::*;
+use proto::cluster_log::v1::{self as wire, ConvertChunks, NodeMove, command::Command as C, reply::Reply};
+use proto::erasure::v1::Policy;
+use proto::erasure::{Code, Fragment};
+use proto::tier_log::v1::{self as tier, step::Step};
+use service::{recovery, row};
+
+use super::log::{Log, attempt, attempt_bytes, replica};
+use super::repair::end;
+use crate::cluster::core::readability::{DiskReach, Readability};
+use crate::cluster::repair::chunk_copies::read_with_copies;
+use crate::cluster::store::chunk::{self, ChunkRow};
+use crate::cluster::store::readability::{self, Evidence};
+use crate::cluster::store::stripe::{self, Task};
+use crate::cluster::store::topology::ClusterTopology;
+use crate::cluster::store::{counter, disk};
+use crate::id_list;
+
+const NODES: u64 = 5;
+
+fn fragment(code: &str, number: u32) -> AttemptId {
+    Fragment { chunk: attempt(1), code: code.parse().unwrap(), number }.id()
+}
+
+impl Log {
+    /// Chunk 1 has replicas on the nodes 1 and 2.
+    fn with_file() -> Self {
+        let mut log = Self::with_nodes(NODES);
+        log.open_and_seal(1, &[1]);
+        log.record_outcome(1, true);
+        log
+    }
+
+    /// Fragment N of the code 2+2 is on node N + 1, for each N below `count`.
+    fn with_fragments(count: u32) -> (Self, Vec<ReplicaId>) {
+        let mut log = Self::with_file();
+        log.set_policy("2+2");
+        log.convert("begin");
+        let stored = (0..count).map(|it| log.store(u64::from(it) + 1, fragment("2+2", it)).unwrap()).collect();
+        (log, stored)
+    }
+
+    fn coded() -> (Self, Vec<ReplicaId>) {
+        let (mut log, stored) = Self::with_fragments(4);
+        log.convert("finish");
+        log.drop_all_due();
+        (log, stored)
+    }
+
+    fn set_policy(&mut self, code: &str) {
+        let erasure = code.parse::<Code>().ok().map(|code| Policy { code: Some(code.into()), after_millis: 0 });
+        let versions = vec![tier::Assignment { version: 1, tier_id: Some(0), move_in_millis: None, erasure }];
+        self.apply(C::Tier(tier::Step { step: Some(Step::Assign(tier::Assign { versions })) }));
+    }
+
+    /// Returns the chunk's next task.
+    fn convert(&mut self, step: &str) -> Option<Task> {
+        let [begin, finish, revert, release, abort] = ["begin", "finish", "revert", "release", "abort"]
+            .map(|it| vec![attempt_bytes(1); 2 * usize::from(it == step)]);
+        self.apply(C::ConvertChunks(ConvertChunks { begin, finish, revert, release, abort, ..Default::default() }));
+        stripe::find(&self.connection, attempt(1)).unwrap().map(|row| row.task)
+    }
+
+    /// `None` if the copy is refused.
+    fn store(&mut self, node_id: u64, id: AttemptId) -> Option<ReplicaId> {
+        let copy =
+            wire::PlannedCopy { attempt: id.to_bytes().to_vec().into(), disk_id: vec![node_id as u8; 16].into() };
+        let Reply::Copies(begun) = self.apply(C::BeginCopies(wire::BeginCopies { node_id, copies: vec![copy] })) else {
+            panic!("not a reply to BeginCopies")
+        };
+        let copy = ReplicaId::new(id, Generation::new(begun.generations[0]));
+        end(self, node_id, copy, true);
+        (begun.generations[0] > 0).then_some(copy)
+    }
+
+    fn damage(&mut self, node_id: u64, copy: ReplicaId) {
+        self.apply(C::SuspectReplicas(wire::SuspectReplicas { node_id, replicas: id_list::encode([copy.to_bytes()]) }));
+    }
+
+    fn adopt(&mut self, node_id: u64, id: AttemptId, generation: u64) {
+        recovery::TIMELINE.set(&self.connection, 1000).unwrap();
+        recovery::pause_reclaim(&self.connection).unwrap();
+        let replicas = id_list::encode([ReplicaId::new(id, Generation::new(generation)).to_bytes()]);
+        self.apply(C::AdoptReplicas(wire::AdoptReplicas {
+            node_id,
+            disk_id: vec![node_id as u8; 16].into(),
+            replicas,
+        }));
+    }
+
+    fn drop_all_due(&mut self) {
+        for node_id in 1..=NODES {
+            let replicas = id_list::encode(self.drop_orders(node_id).into_iter().map(ReplicaId::to_bytes));
+            self.apply(C::ChunksDropped(wire::ChunksDropped { node_id, replicas }));
+        }
+    }
+
+    fn readability(&self) -> Readability {
+        // With a disk that is not online, every chunk is examined.
+        let disks = [(99, DiskReach::Lost)].into();
+        let evidence = Evidence { disks, given_up: vec![attempt(1)], is_rebuilt: false };
+        readability::of_version(&self.connection, &evidence, VersionId::new(1)).unwrap()
+    }
+
+    fn replication_factor(&self) -> u32 {
+        chunk::find(&self.connection, attempt(1)).unwrap().unwrap().copies
+    }
+}
+
+#[test]
+fn replicas_stay_until_every_fragment_is_on_its_own_live_node() {
+    let (mut log, stored) = Log::with_fragments(3);
+    assert_eq!((log.convert("finish"), log.counter(counter::SHORT_CHUNKS)), (Some(Task::Finish), 0));
+    assert_eq!(log.store(3, fragment("2+2", 3)), None, "node 3 has a sibling");
+    log.store(4, fragment("2+2", 3)).unwrap();
+    log.move_node(4, NodeMove::Suspect);
+    assert_eq!(log.convert("finish"), Some(Task::Finish));
+    log.move_node(4, NodeMove::Clear);
+    assert_eq!((log.convert("finish"), log.drop_orders(1)), (Some(Task::None), vec![replica(1)]));
+    log.damage(3, stored[2]);
+    assert_eq!(log.drop_orders(1), [], "the stripe is checked again when the order is due");
+}
+
+#[test]
+fn each_lost_fragment_makes_repair_more_urgent_until_the_file_is_lost() {
+    let (mut log, stored) = Log::coded();
+    for (node, copies, readability) in
+        [(1, 2, Readability::Readable), (2, 1, Readability::Readable), (3, 0, Readability::Damaged)]
+    {
+        log.damage(node, stored[node as usize - 1]);
+        let topology = ClusterTopology::read(&log.connection).unwrap();
+        let (first, its_copies) = read_with_copies(&log.connection, &topology, stored[0].attempt()).unwrap().unwrap();
+        let deficit = first.deficit(&topology, &its_copies);
+        assert_eq!((deficit.copies, deficit.wanted, deficit.missing, log.readability()), (copies, 3, 1, readability));
+    }
+}
+
+#[test]
+fn fragments_stay_until_the_replicas_are_back() {
+    let (mut log, stored) = Log::coded();
+    log.set_policy("off");
+    assert_eq!((log.convert("release"), log.convert("revert")), (Some(Task::Revert), Some(Task::Release)));
+    log.store(1, attempt(1)).unwrap();
+    assert_eq!(log.convert("release"), Some(Task::Release));
+    log.store(2, attempt(1)).unwrap();
+    assert_eq!((log.convert("release"), log.drop_orders(3)), (None, vec![stored[2]]));
+}
+
+#[test]
+fn abort_keeps_the_fragments_of_a_chunk_that_has_lost_a_replica() {
+    let (mut log, _) = Log::with_fragments(2);
+    log.damage(1, replica(1));
+    assert_eq!(log.convert("abort"), Some(Task::Finish));
+    log.store(3, attempt(1)).unwrap();
+    assert_eq!(log.convert("abort"), Some(Task::Begin));
+}
+
+#[test]
+fn restored_cluster_relies_on_adopted_fragments_once_the_replicas_are_gone() {
+    let mut log = Log::with_file();
+    log.adopt(3, fragment("2+2", 0), 50);
+    log.adopt(4, fragment("2+2", 3), 51);
+    log.damage(1, replica(1));
+    assert_eq!(log.replication_factor(), 2);
+    log.damage(2, replica(1));
+    assert_eq!((log.replication_factor(), log.readability()), (0, Readability::Readable));
+    assert_eq!(log.counter(counter::SHORT_CHUNKS), 2, "repair rebuilds the other fragments");
+}
+
+#[test]
+fn restored_cluster_follows_a_later_code_or_a_return_to_replicas() {
+    let (mut log, _) = Log::coded();
+    let code = |log: &Log| stripe::find(&log.connection, attempt(1)).unwrap().unwrap().code.0.unwrap().to_string();
+    log.adopt(5, fragment("3+1", 0), 1);
+    assert_eq!(code(&log), "2+2", "an older fragment is a leftover");
+    log.adopt(1, fragment("2+1", 0), 50);
+    log.adopt(2, fragment("2+1", 2), 51);
+    assert_eq!((code(&log).as_str(), log.replication_factor(), log.readability()), ("2+1", 0, Readability::Readable));
+    log.adopt(3, attempt(1), 60);
+    assert_eq!(log.replication_factor(), 2);
+}
+
+proptest! {
+    #[test]
+    fn any_order_of_steps_keeps_the_file_and_leaks_nothing(steps in prop::collection::vec((0..13_usize, 1..=NODES), 1..80)) {
+        let mut log = Log::with_file();
+        for (step, node) in steps {
+            match step {
+                0..5 => drop(log.convert(["begin", "finish", "revert", "release", "abort"][step])),
+                5 => log.set_policy(["2+1", "2+2", "off"][node as usize % 3]),
+                6 => log.drop_all_due(),
+                7 => drop(log.store(node, attempt(1))),
+                _ => {
+                    let row = stripe::find(&log.connection, attempt(1)).unwrap();
+                    let is_missing = |id: &AttemptId| chunk::find(&log.connection, *id).unwrap().unwrap().stored == 0;
+                    if let Some(id) = row.and_then(|row| row.fragment_ids().find(is_missing)) {
+                        log.store(node, id);
+                    }
+                }
+            }
+            prop_assert_eq!(log.readability(), Readability::Readable);
+            let rows: Vec<ChunkRow> = row::all(&log.connection, "SELECT * FROM chunks", []).unwrap();
+            let short = rows.iter().filter(|row| row.state.may_be_named() && row.is_under_replicated()).count();
+            prop_assert_eq!(log.counter(counter::SHORT_CHUNKS), short as u64);
+        }
+        log.release(&[(1, 1)]);
+        log.mark(1, 10);
+        log.now += 1000;
+        log.doom(&[1]);
+        log.now += 1000;
+        log.drop_all_due();
+        for table in ["chunks", "replicas", "drops", "stripes", "stripe_totals", "manifest"] {
+            let rows: u64 = row::one(&log.connection, &format!("SELECT count(*) FROM {table}"), []).unwrap();
+            prop_assert_eq!(rows, 0, "{}", table);
+        }
+        prop_assert!(disk::all(&log.connection).unwrap().iter().all(|disk| (disk.replicas, disk.bytes) == (0, 0)));
+        prop_assert_eq!([counter::CHUNKS, counter::SHORT_CHUNKS].map(|it| log.counter(it)), [0, 0]);
+    }
+}
