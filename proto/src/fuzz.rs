@@ -20,6 +20,7 @@ use crate::bulk::message::{Body, Failure, GetEnd, GetRequest, Goodbye, Hello, Pu
 use crate::bulk::receipt::{Copy, Receipt, Statement};
 use crate::bulk::transport::{Frame, FrameReader};
 use crate::control::{decoded_bytes, example, fuzz_targets};
+use crate::erasure::{self, Label};
 use crate::error::{ErrorCode, RpcError};
 use crate::metadata::{format_seconds, parse_seconds};
 use crate::objects::v1::SnapshotSchedule;
@@ -232,6 +233,25 @@ fn modification_times_and_aliases_are_refused_or_round_trip() {
             ["", "/a%b.txt"].map(str::to_owned),
             |rest| alias(rest, 0).into_bytes(),
             move |bytes| remainder_of_alias(&text(bytes)?),
+        ),
+    ]);
+}
+
+#[test]
+fn erasure_codes_and_labels_are_refused_or_round_trip() {
+    let label = |file_digest| Label { length: 70_000, file_digest, path_hint: "/a/b c".to_owned() };
+    run(&[
+        Target::new(
+            "erasure code",
+            [(2, 1), (16, 4)].map(|(data, parity)| erasure::Code::new(data, parity).unwrap()),
+            |code| code.to_string().into_bytes(),
+            |bytes| std::str::from_utf8(bytes).ok()?.parse().ok(),
+        ),
+        Target::new(
+            "fragment label",
+            [None, Some(Digest::new([7; 32]))].map(label),
+            |label| label.to_string().into_bytes(),
+            |bytes| Label::parse(std::str::from_utf8(bytes).ok()?),
         ),
     ]);
 }

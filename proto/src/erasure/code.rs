@@ -12,6 +12,8 @@ use std::str::FromStr;
 use bytes::Bytes;
 use common::ids::{AttemptId, Epoch};
 
+use super::decoder::Decoder;
+use super::layout::ALIGNMENT;
 use super::v1;
 
 /// The most data fragments of a code.
@@ -62,6 +64,7 @@ impl Code {
 
     /// Computes the parity cells. Returns `None` unless there are K cells of one length, a multiple of 64.
     pub fn encode(self, data: &[Bytes]) -> Option<Vec<Bytes>> {
+        common_length(data.iter())?;
         let parity = reed_solomon_simd::encode(self.data as usize, self.parity as usize, data).ok()?;
         Some(parity.into_iter().map(Bytes::from).collect())
     }
@@ -69,12 +72,20 @@ impl Code {
     /// Returns the K data cells. `cells` holds the same range of at least K fragments, by number. The range begins and
     /// ends at multiples of 64. Returns `None` if there are too few cells, or their lengths differ.
     pub fn decode(self, cells: &BTreeMap<u32, Bytes>) -> Option<Vec<Bytes>> {
-        let data = cells.range(..self.data).map(|(number, cell)| (*number as usize, cell));
-        let parity = cells.range(self.data..).map(|(number, cell)| ((number - self.data) as usize, cell));
-        let mut restored = reed_solomon_simd::decode(self.data as usize, self.parity as usize, data, parity).ok()?;
-        let cell = |number| cells.get(&number).cloned().or_else(|| Some(restored.remove(&(number as usize))?.into()));
+        let (decoder, length) = (Decoder::new(self, cells)?, common_length(cells.values())?);
+        let restore = |number| {
+            let mut cell = vec![0; length];
+            decoder.restore(number, &mut cell).map(|()| cell.into())
+        };
+        let cell = |number| cells.get(&number).cloned().or_else(|| restore(number));
         (0..self.data).map(cell).collect()
     }
+}
+
+/// The length of the cells, if it is the same for all and a multiple of 64.
+fn common_length<'a>(mut cells: impl Iterator<Item = &'a Bytes>) -> Option<usize> {
+    let length = cells.next()?.len();
+    (length.is_multiple_of(ALIGNMENT as usize) && cells.all(|cell| cell.len() == length)).then_some(length)
 }
 
 impl fmt::Display for Code {
@@ -134,7 +145,11 @@ impl Fragment {
     pub fn from_id(id: AttemptId) -> Option<Self> {
         let (tag, epoch) = ((id.epoch().get() >> TAG_SHIFT) as u32, id.epoch().get() % (1 << TAG_SHIFT));
         let (code, number) = (Code::new((tag >> 7) + 1, (tag >> 5 & 3) + 1).ok()?, tag & 31);
-        (number < code.width()).then_some(Self { chunk: AttemptId::new(Epoch::new(epoch), id.sequence()), code, number })
+        (number < code.width()).then_some(Self {
+            chunk: AttemptId::new(Epoch::new(epoch), id.sequence()),
+            code,
+            number,
+        })
     }
 }
 

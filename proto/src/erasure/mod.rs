@@ -9,6 +9,7 @@
 generated!(pub, "erasure");
 
 mod code;
+mod decoder;
 mod label;
 mod layout;
 mod reader;

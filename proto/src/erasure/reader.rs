@@ -10,6 +10,7 @@ use bytes::Bytes;
 use common::time::Clock;
 use futures::stream::{FuturesUnordered, StreamExt};
 
+use super::decoder::Decoder;
 use super::layout::{ALIGNMENT, Layout};
 
 /// The state of the reads of one chunk.
@@ -31,9 +32,29 @@ impl StripeReader {
     ///
     /// # Errors
     /// Too few fragments are readable. Lists the errors of `fetch`.
-    pub async fn read<E, F>(&mut self, wanted: Range<u64>, fetch: impl Fn(u32, Range<u64>) -> F) -> Result<Vec<Bytes>, Vec<E>>
+    pub async fn read<E, F>(
+        &mut self,
+        wanted: Range<u64>,
+        fetch: impl Fn(u32, Range<u64>) -> F,
+    ) -> Result<Vec<Bytes>, Vec<E>>
     where
         F: Future<Output = Result<Bytes, E>>,
+    {
+        self.read_with(wanted, fetch, || true, |length| vec![0; length]).await
+    }
+
+    /// Like [`StripeReader::read`], but asks other fragments after `patience` only if `may_hedge` returns true, and
+    /// decodes into buffers of the given length from `allocate`.
+    pub async fn read_with<E, F, B>(
+        &mut self,
+        wanted: Range<u64>,
+        fetch: impl Fn(u32, Range<u64>) -> F,
+        mut may_hedge: impl FnMut() -> bool,
+        allocate: impl Fn(usize) -> B,
+    ) -> Result<Vec<Bytes>, Vec<E>>
+    where
+        F: Future<Output = Result<Bytes, E>>,
+        B: AsMut<[u8]> + AsRef<[u8]> + Send + 'static,
     {
         let (code, parts) = (self.layout.code, self.locate(&wanted));
         let start = parts.values().map(|part| part.start).min().unwrap_or(0) / ALIGNMENT * ALIGNMENT;
@@ -57,21 +78,25 @@ impl StripeReader {
                 Some(Some((number, Ok(cell)))) => drop(cells.insert(number, cell)),
                 Some(Some((_, Err(error)))) => errors.push(error),
                 Some(None) => return Err(errors),
-                None => delays += 1,
+                None => delays += usize::from(asked < order.len() && may_hedge()),
             }
         }
+        drop(running);
         self.avoided.extend(order.iter().take(asked));
         self.avoided.retain(|number| !cells.contains_key(number));
         if cells.values().any(|cell| cell.len() as u64 != end - start) {
             return Err(errors);
         }
-        if !has_parts(&cells) {
-            cells = (0..).zip(code.decode(&cells).ok_or(errors)?).collect();
-        }
-        let cut = |(number, part): (u32, Range<u64>)| {
-            Some(cells.get(&number)?.slice((part.start - start) as usize..(part.end - start) as usize))
+        let decoder = if has_parts(&cells) { None } else { Decoder::new(code, &cells) };
+        let restore = |number| {
+            let mut cell = allocate((end - start) as usize);
+            decoder.as_ref()?.restore(number, cell.as_mut()).map(|()| Bytes::from_owner(cell))
         };
-        Ok(parts.into_iter().filter_map(cut).collect())
+        let cut = |(number, part): (u32, Range<u64>)| {
+            let cell = cells.get(&number).cloned().or_else(|| restore(number))?;
+            Some(cell.slice((part.start - start) as usize..(part.end - start) as usize))
+        };
+        parts.into_iter().map(cut).collect::<Option<_>>().ok_or(errors)
     }
 
     /// The ranges of the data fragments that hold the first row of `wanted`.
