@@ -37,6 +37,17 @@ impl BufferPool {
         let idle = self.0.lock().pop();
         Buffer { bytes: idle.unwrap_or_else(|| vec![0; FRAME_BYTES + PAGE_BYTES]), length: 0, home: self.clone() }
     }
+
+    /// Leases a buffer whose [`AsMut`] has `length` bytes, at most [`FRAME_BYTES`]. A short buffer is not pooled, so
+    /// that it does not occupy a whole frame.
+    pub(crate) fn lease_exactly(&self, length: usize) -> Buffer {
+        if length <= FRAME_BYTES / 2 {
+            return Buffer { bytes: vec![0; length + PAGE_BYTES], length, home: self.clone() };
+        }
+        let mut buffer = self.lease();
+        buffer.length = length;
+        buffer
+    }
 }
 
 impl Buffer {
@@ -63,10 +74,17 @@ impl AsRef<[u8]> for Buffer {
     }
 }
 
+impl AsMut<[u8]> for Buffer {
+    fn as_mut(&mut self) -> &mut [u8] {
+        let start = self.aligned_start();
+        self.bytes.get_mut(start..start + self.length).unwrap_or_default()
+    }
+}
+
 impl Drop for Buffer {
     fn drop(&mut self) {
         let mut idle = self.home.0.lock();
-        if idle.len() < IDLE_BUFFERS_MAX {
+        if idle.len() < IDLE_BUFFERS_MAX && self.bytes.len() > FRAME_BYTES {
             idle.push(std::mem::take(&mut self.bytes));
         }
     }

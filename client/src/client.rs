@@ -82,6 +82,15 @@ impl Client {
     /// # Errors
     /// `NotFound`, `NotAFile`, `Unreachable` if no member of the file's cluster answers.
     pub async fn placement(&self, path: &RemotePath, version: Option<VersionId>) -> Result<Placement, Error> {
+        Ok(self.placement_with_details(path, version).await?.placement)
+    }
+
+    /// Like [`Client::placement`], with the fragments of erasure-coded chunks.
+    pub async fn placement_with_details(
+        &self,
+        path: &RemotePath,
+        version: Option<VersionId>,
+    ) -> Result<download::PlacementDetails, Error> {
         download::placement(&self.0, path, version).await
     }
 

@@ -13,6 +13,7 @@ use common::error::Kind;
 use common::ids::ClusterId;
 use common::path::RemotePath;
 use common::retry::Schedule;
+use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use proto::bulk::error::Error as DataError;
@@ -21,12 +22,12 @@ use proto::error::ErrorCode;
 use tokio::sync::mpsc;
 
 use super::cached::CacheCollector;
-use super::manifest::{Chunk, ChunkCopy, CopyId, ReplicaState, Version};
+use super::manifest::{Chunk, ChunkCopy, CopyId, Version};
 use super::race::{Frame, Race, Search};
 use super::range::{Extent, trim};
+use super::stripe::StripeRead;
 use crate::busy_backoff::{BusyBackoff, is_busy};
 use crate::error::{BadCopy, Error};
-use crate::names::NodeState;
 use crate::progress::Progress;
 use crate::routing::{NodeProblem, Router};
 use crate::settings::Seams;
@@ -41,6 +42,8 @@ const BAD_COPIES_MAX: usize = 1000;
 const ROUNDS: Schedule = Schedule { first: Duration::from_millis(100), longest: Duration::from_secs(1), tries_max: 4 };
 /// The maximum number of times that expired grants are renewed without progress in between.
 const RENEWALS_MAX: u32 = 8;
+/// How often fragments are read again without progress, after expired grants or busy nodes.
+const STRIPE_RETRIES_MAX: u32 = 3;
 
 /// Whether the failure is temporary: the node is busy, is restarting, or has not received the newest leader's keys yet.
 /// Such a failure does not mean that the copy is bad.
@@ -94,7 +97,7 @@ pub(super) struct Fetcher {
 /// Reads chunks from their copies and remembers bad copies. Clones share the list of bad copies.
 #[derive(Clone)]
 pub(crate) struct CopyReader {
-    router: Arc<Router>,
+    pub(super) router: Arc<Router>,
     /// The path of the file, for errors.
     path: RemotePath,
     progress: Progress,
@@ -195,6 +198,48 @@ impl CopyReader {
     /// the copies.
     pub(crate) async fn read_range<L>(
         &self,
+        mut chunk: Arc<Chunk>,
+        mut left: Extent,
+        distrusted: &[CopyId],
+        out: &mpsc::Sender<Frame>,
+        locate: impl Fn(Arc<Chunk>) -> L,
+    ) -> Result<Vec<ChunkCopy>, ReadFailure>
+    where
+        L: Future<Output = Result<Arc<Chunk>, Error>>,
+    {
+        let settings = &self.router.settings;
+        let (mut served, mut busy, mut retries) = (Vec::new(), BusyBackoff::new(), 0);
+        while let Some(code) = chunk.code.filter(|_| distrusted.is_empty()) {
+            let (read, start) = (StripeRead::new(self, &chunk, code), left.start);
+            let errors = read.run(&mut left, out).boxed().await?;
+            if left.start > start {
+                served.extend(read.served());
+                (busy, retries) = (BusyBackoff::new(), 0);
+            }
+            if left.length() == 0 {
+                return Ok(served);
+            }
+            let wait = match errors.iter().filter(|error| is_transient(error)).map(DataError::retry_after).max() {
+                Some(floor) => busy.next_delay(settings, floor),
+                None => errors.iter().any(|error| error.kind() == Kind::Stale).then_some(Duration::ZERO),
+            };
+            let Some(wait) = wait.filter(|_| retries < STRIPE_RETRIES_MAX) else { break };
+            retries += 1;
+            settings.seams.clock.sleep(wait).await;
+            chunk = locate(chunk).await?;
+        }
+        served.extend(self.read_copies(chunk, left, distrusted, out, locate).await?);
+        Ok(served)
+    }
+
+    /// Whether a cluster other than the chunk's is known to store the version.
+    pub(super) fn has_other_cluster(&self, chunk: &Chunk) -> bool {
+        self.version.as_ref().is_some_and(|version| version.holders.best(&[chunk.cluster.id]).is_some())
+    }
+
+    /// Like [`CopyReader::read_range`], but ignores fragments.
+    async fn read_copies<L>(
+        &self,
         chunk: Arc<Chunk>,
         wanted: Extent,
         distrusted: &[CopyId],
@@ -248,7 +293,6 @@ impl CopyReader {
                     renewals += 1;
                     break;
                 }
-                self.progress.record_retry();
                 self.router.waits.report(progressed, "read a chunk", &error);
                 if is_transient(&error) {
                     asked_to_wait = asked_to_wait.max(Some(error.retry_after()));
@@ -289,7 +333,12 @@ impl CopyReader {
     }
 
     /// Sends the part of `frame` that lies within `left`, and advances `left` past it.
-    async fn forward_frame(&self, frame: Frame, left: &mut Extent, out: &mpsc::Sender<Frame>) -> Result<(), Error> {
+    pub(super) async fn forward_frame(
+        &self,
+        frame: Frame,
+        left: &mut Extent,
+        out: &mpsc::Sender<Frame>,
+    ) -> Result<(), Error> {
         let trimmed = trim(frame.offset, frame.bytes.len(), *left);
         let Some((offset, range)) = trimmed.filter(|(offset, _)| *offset == left.start) else {
             return Ok(());
@@ -321,11 +370,8 @@ impl CopyReader {
             .iter()
             .filter(|copy| !distrusted.contains(&copy.id()))
             .map(|copy| {
-                let doubtful = copy.state != ReplicaState::Stored;
-                let silent = matches!(copy.node_state, NodeState::Suspect | NodeState::Dead | NodeState::Gone);
-                let failed = avoided.contains(&copy.target.node);
                 let preference = if chunk.is_routed { (0, 0) } else { (self.distance(copy), position(copy)) };
-                (u8::from(doubtful) + 2 * u8::from(silent) + 4 * u8::from(failed), preference, copy)
+                (copy.penalty(&avoided), preference, copy)
             })
             .collect();
         ranked.sort_by_key(|(rank, preference, _)| (*rank, *preference));
@@ -343,7 +389,8 @@ impl CopyReader {
         distance.unwrap_or(2)
     }
 
-    fn report_failure(&self, chunk: &Chunk, copy: &ChunkCopy, error: &DataError) -> BadCopy {
+    pub(super) fn report_failure(&self, chunk: &Chunk, copy: &ChunkCopy, error: &DataError) -> BadCopy {
+        self.progress.record_retry();
         let bad = BadCopy {
             chunk: chunk.index,
             node: copy.target.node,
@@ -363,7 +410,7 @@ impl CopyReader {
         if out_of_reach {
             copy.cluster.health.avoid(bad.node, NodeProblem::Down, self.router.settings.seams.clock.now());
         }
-        // Only replicas are reported, not reads from a cache or an S3 tier. A node repairs its read cache by itself.
+        // Only replicas and fragments are reported. A node repairs its read cache by itself.
         let is_cache = copy.is_from_tier || chunk.is_routed && copy.cluster.id == chunk.cluster.id;
         if !is_cache && !is_transient(error) && self.record_bad_copy(copy.id(), bad.clone()) && is_copy_fault(error) {
             self.router.report_copy(&copy.cluster, &copy.grant);

@@ -17,6 +17,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use proto::BATCHED_FILE_BYTES_MAX;
 use proto::bulk::dial::Target;
+use proto::erasure::{Code, Fragment};
 use proto::files::v1 as files;
 use proto::names::v1 as names;
 use proto::overlay::v1 as overlay;
@@ -82,6 +83,16 @@ pub(crate) struct Chunk {
     pub(crate) cluster: Arc<Cluster>,
     /// Whether `copies` are read caches of the home cluster, which fetch the chunk on a miss.
     pub(super) is_routed: bool,
+    /// Set if the chunk is stored as fragments. `copies` are then nodes that decode it.
+    pub(super) code: Option<Code>,
+    /// The copies of the fragments, each with its fragment's number.
+    pub(super) fragments: Vec<(u32, ChunkCopy)>,
+}
+
+impl Chunk {
+    pub(super) fn fragment_copies(&self) -> impl Iterator<Item = &ChunkCopy> {
+        self.fragments.iter().map(|(_, copy)| copy)
+    }
 }
 
 /// A copy of a chunk on one node.
@@ -94,7 +105,7 @@ pub(crate) struct ChunkCopy {
     pub(crate) state: ReplicaState,
     pub(crate) node_state: NodeState,
     pub(crate) grant: Bytes,
-    /// The node has no replica, but reads the chunk from a tier.
+    /// The node has no replica, but reads the chunk from a tier or from fragments.
     pub(super) is_from_tier: bool,
     pub(super) cluster: Arc<Cluster>,
     /// The attempt id is kept per copy, because each cluster stores the chunk under its own id.
@@ -108,6 +119,13 @@ pub(crate) type CopyId = (ClusterId, NodeId, bool);
 impl ChunkCopy {
     pub(crate) fn id(&self) -> CopyId {
         (self.cluster.id, self.target.node, self.is_from_tier)
+    }
+
+    /// 0 for a stored copy on a responsive node; higher for a copy that is less likely to be readable.
+    pub(super) fn penalty(&self, avoided: &[NodeId]) -> u8 {
+        let doubtful = self.state != ReplicaState::Stored;
+        let silent = matches!(self.node_state, NodeState::Suspect | NodeState::Dead | NodeState::Gone);
+        u8::from(doubtful) + 2 * u8::from(silent) + 4 * u8::from(avoided.contains(&self.target.node))
     }
 }
 
@@ -334,6 +352,7 @@ impl Version {
             version: self.version.get(),
             first_index: first,
             limit: Some(limit),
+            with_fragments: true,
         };
         let renew = || -> BoxFuture<'_, _> { Box::pin(self.request_ticket()) };
         let ask = |spec| self.ticket.ask(&self.router, spec, &renew, message);
@@ -462,7 +481,7 @@ pub(crate) fn parse_chunk(wire: files::ChunkLocation, offset: u64, cluster: &Arc
     let index = wire.index;
     let wrong = |what| Error::protocol(format!("chunk {index} of a manifest without {what}"));
     let attempt = AttemptId::try_from(wire.attempt.as_ref()).map_err(|_| wrong("an attempt"))?;
-    let copies = wire.replicas.into_iter().map(|replica| ChunkCopy {
+    let copy = |replica: files::ReplicaLocation, attempt| ChunkCopy {
         state: replica.state().into(),
         node_state: replica.node_state().into(),
         target: Target { node: NodeId::new(replica.node_id), address: replica.data },
@@ -473,6 +492,12 @@ pub(crate) fn parse_chunk(wire: files::ChunkLocation, offset: u64, cluster: &Arc
         is_from_tier: replica.from_tier,
         cluster: Arc::clone(cluster),
         attempt,
+    };
+    // A chunk with a code that this build does not know is read through its decoding nodes.
+    let code = wire.code.and_then(|code| Code::try_from(code).ok());
+    let fragments = wire.fragments.into_iter().filter_map(|files::FragmentLocation { number, replica }| {
+        let code = code.filter(|code| number < code.width())?;
+        Some((number, copy(replica?, Fragment { chunk: attempt, code, number }.id())))
     });
     Ok(Chunk {
         index,
@@ -480,9 +505,11 @@ pub(crate) fn parse_chunk(wire: files::ChunkLocation, offset: u64, cluster: &Arc
         length: wire.length,
         digest: Digest::try_from(wire.digest.as_ref()).map_err(|_| wrong("a digest"))?,
         attempt,
-        copies: copies.collect(),
+        copies: wire.replicas.into_iter().map(|replica| copy(replica, attempt)).collect(),
         copies_wanted: wire.copies_wanted,
         cluster: Arc::clone(cluster),
         is_routed: false,
+        code,
+        fragments: fragments.collect(),
     })
 }

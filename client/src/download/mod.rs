@@ -1,8 +1,8 @@
 //! Download: reads one version from any intact copies, and verifies every byte.
 //!
 //! The steps: [`manifest`] finds the version and the locations of its chunks, [`parts`] starts a [`job`] for each part
-//! of the version, [`pieces`] splits the requested range, [`fetch`] reads each piece from a copy, and [`by_chunk`] or
-//! [`in_order`] checks digests and delivers the bytes.
+//! of the version, [`pieces`] splits the requested range, [`fetch`] reads each piece from a copy or a [`stripe`], and
+//! [`by_chunk`] or [`in_order`] checks digests and delivers the bytes.
 //!
 //! Invariant (P3): bytes are delivered only if they match the checksums computed when they were written. A file gets
 //! its final name only after its whole content has matched the digest of the version.
@@ -29,6 +29,7 @@ mod range;
 mod reader;
 mod sink;
 mod sparse;
+mod stripe;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -49,7 +50,7 @@ pub use options::{DamagedFile, DownloadOptions, DownloadReport, MissingRange};
 pub use output_kind::is_stdout;
 pub(crate) use part::stem as part_stem;
 pub(crate) use placement::placement;
-pub use placement::{PlacedChunk, PlacedCopy, Placement};
+pub use placement::{PlacedChunk, PlacedCopy, PlacedFragment, PlacedStripe, Placement, PlacementDetails};
 pub(crate) use range::Extent;
 pub use range::{ByteRange, ParseRangeError};
 pub use reader::Reader;

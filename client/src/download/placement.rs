@@ -1,11 +1,13 @@
 //! The locations of a version's chunks, for display.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use common::ids::{AttemptId, ClusterId, Digest, NodeId, VersionId};
 use common::path::RemotePath;
 use common::units::ByteCount;
 use futures::future::BoxFuture;
+use proto::erasure::Code;
 use serde::Serialize;
 
 use super::manifest::{self, ChunkCopy, PAGE_CHUNKS_MAX, Page, ReplicaState, Version};
@@ -45,7 +47,7 @@ pub struct PlacedChunk {
     /// The id of the write attempt that stored the chunk.
     #[serde(serialize_with = "json::text")]
     pub attempt: AttemptId,
-    /// How many copies the chunk should have; 0 if it was moved to a tier.
+    /// How many copies the chunk should have; 0 if it was moved to a tier or is erasure-coded.
     pub copies_wanted: u32,
     /// All copies of the chunk.
     pub copies: Vec<PlacedCopy>,
@@ -68,45 +70,82 @@ pub struct PlacedCopy {
     pub node_state: NodeState,
 }
 
+/// A [`Placement`] with the fragments of its erasure-coded chunks.
+#[derive(Clone, PartialEq, Debug)]
+#[non_exhaustive]
+pub struct PlacementDetails {
+    /// The chunks and their replicas.
+    pub placement: Placement,
+    /// The coded chunks, by [`PlacedChunk::index`].
+    pub stripes: BTreeMap<u32, PlacedStripe>,
+}
+
+/// The fragments of one chunk.
+#[derive(Clone, PartialEq, Debug)]
+#[non_exhaustive]
+pub struct PlacedStripe {
+    /// The chunk's erasure code.
+    pub code: Code,
+    /// By number. A lost fragment is not listed, and one that is being moved may be listed twice.
+    pub fragments: Vec<PlacedFragment>,
+}
+
+/// One copy of a fragment.
+#[derive(Clone, PartialEq, Debug, Serialize)]
+#[non_exhaustive]
+pub struct PlacedFragment {
+    /// From 0. The data fragments come first.
+    pub number: u32,
+    /// The location and the state.
+    #[serde(flatten)]
+    pub copy: PlacedCopy,
+}
+
 /// Reads the whole manifest of a file, from the first of its clusters that answers. If the file has several parts, its
 /// chunks are numbered consecutively across parts, and the cluster and the chunk size are those of the first part.
 pub(crate) fn placement<'a>(
     router: &'a Arc<Router>,
     path: &'a RemotePath,
     version: Option<VersionId>,
-) -> BoxFuture<'a, Result<Placement, Error>> {
+) -> BoxFuture<'a, Result<PlacementDetails, Error>> {
     Box::pin(async move {
         let first = manifest::find(router, path, version).await?;
         let (entry, chunk_size) = (first.entry.clone(), ByteCount::new(0));
-        let mut placement = Placement { entry, cluster_id: None, cluster: None, chunk_size, chunks: Vec::new() };
+        let placement = Placement { entry, cluster_id: None, cluster: None, chunk_size, chunks: Vec::new() };
+        let mut details = PlacementDetails { placement, stripes: BTreeMap::new() };
         let mut next = Some(first);
         while let Some(part) = next {
             if part.content.is_none() {
-                placement.add_chunks(&part).await?;
+                details.add_chunks(&part).await?;
             }
             next = Box::pin(part.next_part()).await?;
         }
-        Ok(placement)
+        Ok(details)
     })
 }
 
-impl Placement {
+impl PlacementDetails {
     async fn add_chunks(&mut self, version: &Version) -> Result<(), Error> {
-        let (first, base) = (version.page(0, PAGE_CHUNKS_MAX).await?, self.chunks.len() as u32);
+        let (first, base) = (version.page(0, PAGE_CHUNKS_MAX).await?, self.placement.chunks.len() as u32);
         let (count, cluster) = (first.chunk_count, Arc::clone(&first.cluster));
-        if self.cluster.is_none() {
-            (self.cluster_id, self.cluster) = (Some(cluster.id), Some(cluster.name.clone()));
-            self.chunk_size = ByteCount::new(first.chunk_bytes);
+        if self.placement.cluster.is_none() {
+            (self.placement.cluster_id, self.placement.cluster) = (Some(cluster.id), Some(cluster.name.clone()));
+            self.placement.chunk_size = ByteCount::new(first.chunk_bytes);
         }
         self.extend(first, base);
-        while let Some(next) = Some(self.chunks.len() as u32 - base).filter(|next| *next < count) {
+        while let Some(next) = Some(self.placement.chunks.len() as u32 - base).filter(|next| *next < count) {
             self.extend(version.page_from(Arc::clone(&cluster), next, PAGE_CHUNKS_MAX, None).await?, base);
         }
         Ok(())
     }
 
     fn extend(&mut self, page: Page, base: u32) {
-        self.chunks.extend(page.chunks.into_iter().map(|chunk| PlacedChunk {
+        let fragment = |(number, copy): &(u32, ChunkCopy)| PlacedFragment { number: *number, copy: copy.into() };
+        self.stripes.extend(page.chunks.iter().filter_map(|chunk| {
+            let fragments = chunk.fragments.iter().map(fragment).collect();
+            Some((base + chunk.index, PlacedStripe { code: chunk.code?, fragments }))
+        }));
+        self.placement.chunks.extend(page.chunks.into_iter().map(|chunk| PlacedChunk {
             index: base + chunk.index,
             size: ByteCount::new(chunk.length),
             digest: chunk.digest,

@@ -14,6 +14,7 @@ mod copies;
 mod deprecated;
 mod download;
 mod drafts;
+mod erasure;
 mod fake;
 mod many_files;
 mod memory;

@@ -1,6 +1,6 @@
 //! The locations of a file's chunks.
 
-use client::download::{PlacedChunk, PlacedCopy, ReplicaState};
+use client::download::{PlacedChunk, PlacedCopy, PlacedStripe, PlacementDetails, ReplicaState};
 use client::names::NodeState;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -35,6 +35,18 @@ struct Chunk {
     attempt: String,
     copies_wanted: u32,
     copies: Vec<Replica>,
+    /// The erasure code, such as `4+2`, if the chunk is stored as fragments.
+    #[schema(required)]
+    erasure: Option<String>,
+    fragments: Vec<Fragment>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct Fragment {
+    /// From 0. The data fragments come first.
+    number: u32,
+    #[serde(flatten)]
+    replica: Replica,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -53,8 +65,10 @@ struct Replica {
     node_state: NodeState,
 }
 
-impl From<PlacedChunk> for Chunk {
-    fn from(chunk: PlacedChunk) -> Self {
+impl Chunk {
+    fn new(stripe: Option<PlacedStripe>, chunk: PlacedChunk) -> Self {
+        let erasure = stripe.as_ref().map(|stripe| stripe.code.to_string());
+        let fragments = stripe.into_iter().flat_map(|stripe| stripe.fragments);
         Self {
             index: chunk.index,
             size: chunk.size.get(),
@@ -62,6 +76,8 @@ impl From<PlacedChunk> for Chunk {
             attempt: chunk.attempt.to_string(),
             copies_wanted: chunk.copies_wanted,
             copies: chunk.copies.into_iter().map(Replica::from).collect(),
+            erasure,
+            fragments: fragments.map(|found| Fragment { number: found.number, replica: found.copy.into() }).collect(),
         }
     }
 }
@@ -92,12 +108,12 @@ pub(super) async fn get_placement(
     // and each chunk of a large file holds at least 4 MiB.
     let needed = caller.stat(&path).await?.size().get() / 2048;
     let _memory = caller.reserve(needed.min(caller.exchange.gateway.memory.share_bytes())).await?;
-    let placement = caller.placement(&path, None).await?;
+    let PlacementDetails { placement, mut stripes, .. } = caller.placement_with_details(&path, None).await?;
     Ok(Json(Placement {
         entry: placement.entry.into(),
         cluster_id: placement.cluster_id.map(String::from),
         cluster: placement.cluster,
         chunk_bytes: placement.chunk_size.get(),
-        chunks: placement.chunks.into_iter().map(Chunk::from).collect(),
+        chunks: placement.chunks.into_iter().map(|chunk| Chunk::new(stripes.remove(&chunk.index), chunk)).collect(),
     }))
 }

@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 
 use common::ids::VersionId;
+use serde_json::{Value, json};
 
 use crate::context::Context;
 use crate::output::console::Colour;
 use crate::output::failure::Failure;
 use crate::output::human;
 use crate::transfer::remote::Remote;
-use client::download::{PlacedChunk, PlacedCopy, ReplicaState};
+use client::download::{PlacedChunk, PlacedCopy, PlacedStripe, PlacementDetails, ReplicaState};
 use client::names::NodeState;
 
 /// Shows each chunk of a file and where its copies are.
@@ -27,11 +28,11 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let remote: Remote = args.path.parse()?;
     let connection = context.connection(remote.profile.as_deref()).await?;
     let version = args.version.map(VersionId::new);
-    let placement = connection.client.placement(&remote.path, version).await;
-    let placement = placement.map_err(|error| Failure::from(error).at(remote.path.as_str()))?;
-    let console = &context.console;
+    let details = connection.client.placement_with_details(&remote.path, version).await;
+    let details = details.map_err(|error| Failure::from(error).at(remote.path.as_str()))?;
+    let (console, placement) = (&context.console, &details.placement);
     if console.is_json() {
-        return console.document(&placement);
+        return console.document(&document(&details));
     }
     let (path, size) = (console.name_out(placement.entry.path.as_str()), placement.entry.size());
     let Some(cluster) = &placement.cluster else {
@@ -40,34 +41,52 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let chunks = human::count(placement.chunks.len() as u64, "chunk");
     console.line(&format!("{path}  {size}, {chunks} in cluster {cluster}"))?;
     let mut rows = vec![["CHUNK", "SIZE", "DIGEST", "COPIES", "NODES"].map(str::to_owned).to_vec()];
-    rows.extend(placement.chunks.iter().map(|chunk| row(context, chunk)));
+    rows.extend(placement.chunks.iter().map(|chunk| row(context, chunk, details.stripes.get(&chunk.index))));
     console.table(&rows, &[true, true])
+}
+
+fn document(details: &PlacementDetails) -> Value {
+    let mut document = json!(details.placement);
+    let chunks = document.get_mut("chunks").and_then(Value::as_array_mut).into_iter().flatten();
+    for (index, chunk) in (0..).zip(chunks.filter_map(Value::as_object_mut)) {
+        let stripe = details.stripes.get(&index);
+        chunk.insert("erasure".to_owned(), json!(stripe.map(|stripe| stripe.code.to_string())));
+        chunk.insert("fragments".to_owned(), stripe.map_or(json!([]), |stripe| json!(stripe.fragments)));
+    }
+    document
+}
+
+fn is_good(copy: &PlacedCopy) -> bool {
+    copy.state == ReplicaState::Stored && copy.node_state == NodeState::Live
 }
 
 /// The number of live nodes that have a stored copy.
 fn live_replica_count(chunk: &PlacedChunk) -> usize {
-    let is_good = |copy: &&PlacedCopy| copy.state == ReplicaState::Stored && copy.node_state == NodeState::Live;
-    chunk.copies.iter().filter(is_good).map(|copy| copy.node).collect::<BTreeSet<_>>().len()
+    chunk.copies.iter().filter(|copy| is_good(copy)).map(|copy| copy.node).collect::<BTreeSet<_>>().len()
 }
 
-fn row(context: &Context, chunk: &PlacedChunk) -> Vec<String> {
+fn row(context: &Context, chunk: &PlacedChunk, stripe: Option<&PlacedStripe>) -> Vec<String> {
     let copy = |copy: &PlacedCopy| {
         let zone = if copy.zone == copy.host { String::new() } else { format!("/{}", copy.zone) };
         let text = format!("{} ({}{zone})", copy.name, copy.host);
-        if copy.state == ReplicaState::Stored && copy.node_state == NodeState::Live {
+        if is_good(copy) {
             return text;
         }
         let text = format!("{text} {}, node {}", human::word(&copy.state), human::word(&copy.node_state));
         context.console.paint_out(Colour::Yellow, &text)
     };
+    let fragments = || stripe.into_iter().flat_map(|stripe| &stripe.fragments);
+    let good: BTreeSet<u32> = fragments().filter(|found| is_good(&found.copy)).map(|found| found.number).collect();
+    let nodes = fragments().map(|found| format!("{}: {}", found.number, copy(&found.copy)));
     vec![
         chunk.index.to_string(),
         chunk.size.to_string(),
         chunk.digest.to_string().chars().take(12).collect(),
-        match chunk.copies_wanted {
-            0 => "in S3".to_owned(),
-            wanted => format!("{} of {wanted}", live_replica_count(chunk)),
+        match (stripe, chunk.copies_wanted) {
+            (Some(stripe), _) => format!("{} of {} fragments ({})", good.len(), stripe.code.width(), stripe.code),
+            (None, 0) => "in S3".to_owned(),
+            (None, wanted) => format!("{} of {wanted}", live_replica_count(chunk)),
         },
-        chunk.copies.iter().map(copy).collect::<Vec<_>>().join(", "),
+        nodes.chain(chunk.copies.iter().map(copy)).collect::<Vec<_>>().join(", "),
     ]
 }

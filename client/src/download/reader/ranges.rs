@@ -103,7 +103,9 @@ impl RangeReader {
 
     async fn fetch(&self, part: Arc<Part>, chunk: Arc<Chunk>, wanted: Extent) -> Result<Vec<Bytes>, Error> {
         let fetched = part.fetcher.fetch_to_memory(Arc::clone(&chunk), wanted).await;
-        let is_cached = |copy: &ChunkCopy| chunk.copies.iter().any(|cached| cached.grant == copy.grant);
+        let is_cached = |copy: &ChunkCopy| {
+            chunk.copies.iter().chain(chunk.fragment_copies()).any(|cached| cached.grant == copy.grant)
+        };
         if !fetched.as_ref().is_ok_and(|(_, served)| served.iter().all(is_cached)) {
             self.chunks.lock().clear();
         }

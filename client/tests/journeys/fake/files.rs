@@ -10,10 +10,10 @@ use proto::files::v1::files_server::Files;
 use proto::files::v1::seal_reply::Outcome;
 use proto::files::v1::{
     AbandonReply, AbandonRequest, BatchGetManifestReply, BatchGetManifestRequest, BatchPlanChunksReply,
-    BatchPlanChunksRequest, BatchSealReply, BatchSealRequest, ChunkLocation, ChunkPlan, CopyPlace, GetManifestReply,
-    GetManifestRequest, GetOutcomeRequest, LocateChunkRequest, NeedChunks, NodeAddress, Pending, PlanChunksReply,
-    PlanChunksRequest, Published, Refused, ReplicaLocation, ReplicaState, ReportCopiesReply, ReportCopiesRequest,
-    SealReply, SealRequest,
+    BatchPlanChunksRequest, BatchSealReply, BatchSealRequest, ChunkLocation, ChunkPlan, CopyPlace, FragmentLocation,
+    GetManifestReply, GetManifestRequest, GetOutcomeRequest, LocateChunkRequest, NeedChunks, NodeAddress, Pending,
+    PlanChunksReply, PlanChunksRequest, Published, Refused, ReplicaLocation, ReplicaState, ReportCopiesReply,
+    ReportCopiesRequest, SealReply, SealRequest,
 };
 use proto::names::v1::{Durability, NodeState, UploadState};
 use tonic::{Request, Response, Status};
@@ -165,29 +165,34 @@ fn reply(outcome: Outcome) -> SealReply {
 
 /// Returns the locations listed in the receipt, even if the copies were lost since.
 fn locate(world: &World, state: &mut State, receipt: &Receipt) -> ChunkLocation {
-    let statement = &receipt.statement;
-    let replicas = receipt.copies.iter().map(|copy| {
-        let node = &world.nodes.get().unwrap()[copy.node.get() as usize - 1];
-        ReplicaLocation {
-            from_tier: false,
-            node_id: copy.node.get(),
-            disk_id: copy.disk.bytes().to_vec().into(),
-            data: node.address.clone(),
-            node: format!("n{}", copy.node),
-            host: "h".to_owned(),
-            zone: "z".to_owned(),
-            state: ReplicaState::Stored.into(),
-            node_state: NodeState::Live.into(),
-            grant: grant(state, statement.version.get(), statement.index).into(),
-        }
-    });
+    let (statement, code) = (&receipt.statement, state.code);
+    let mut replica = |node: u64, decodes| ReplicaLocation {
+        from_tier: decodes,
+        decodes,
+        node_id: node,
+        disk_id: vec![node as u8; 16].into(),
+        data: world.nodes.get().unwrap()[node as usize - 1].address.clone(),
+        node: format!("n{node}"),
+        host: "h".to_owned(),
+        zone: "z".to_owned(),
+        state: ReplicaState::Stored.into(),
+        node_state: NodeState::Live.into(),
+        grant: grant(state, statement.version.get(), statement.index).into(),
+    };
+    let replicas = match code {
+        Some(code) => vec![replica(u64::from(code.width()) + 1, true)],
+        None => receipt.copies.iter().map(|copy| replica(copy.node.get(), false)).collect(),
+    };
+    let fragment = |number| FragmentLocation { number, replica: Some(replica(u64::from(number) + 1, false)) };
     ChunkLocation {
         index: statement.index,
         length: statement.length,
         digest: statement.digest.bytes().to_vec().into(),
         attempt: statement.attempt.to_bytes().to_vec().into(),
-        replicas: replicas.collect(),
-        copies_wanted: 2,
+        replicas,
+        copies_wanted: if code.is_some() { 0 } else { 2 },
+        code: code.map(Into::into),
+        fragments: (0..code.map_or(0, |code| code.width())).map(fragment).collect(),
     }
 }
 

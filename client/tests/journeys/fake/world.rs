@@ -39,6 +39,8 @@ pub(crate) struct State {
     pub(crate) members: Vec<String>,
     pub(crate) data: Vec<String>,
     pub(crate) cluster_leader: usize,
+    /// The code of every chunk. The first nodes hold its fragments, and the next one decodes.
+    pub(crate) code: Option<proto::erasure::Code>,
     pub(crate) cluster: ClusterId,
     /// The clusters that `resolve` returns; `None` means only the fake's own cluster.
     pub(crate) holders: Option<Vec<names::ClusterLocation>>,
@@ -109,6 +111,7 @@ impl Default for State {
             members: Vec::new(),
             data: Vec::new(),
             cluster_leader: 0,
+            code: None,
             cluster: CLUSTER,
             holders: None,
             cluster_policy: None,
