@@ -11,6 +11,7 @@ use cli::output::failure::Failure;
 use client::access::{BucketChange, BucketDetails, Grantee, Rights};
 use client::names::{Role, User};
 use common::units::ByteCount;
+use proto::erasure::Code;
 use proto::error::ErrorCode;
 use proto::objects::v1::{BucketRules, BucketSettings};
 use service::row::{self, Encoded, FromRow};
@@ -172,6 +173,11 @@ impl<'a> Accounts<'a> {
             if settings.versioning != 0 || settings.requires_encryption || rules != BucketRules::default() {
                 let warning = format!("the versioning, object lock and S3 rules of bucket {name} are not carried over");
                 self.report.console.warn(&warning);
+            }
+            // The target may have too few nodes for the code.
+            if let Some(code) = settings.erasure.and_then(|policy| Code::try_from(policy.code?).ok()) {
+                let command = format!("dbfs bucket set {name} --erasure {code}");
+                self.report.console.warn(&format!("bucket {name} was erasure-coded; code it again with `{command}`"));
             }
         }
         self.restrict()?;

@@ -11,6 +11,7 @@ use common::encryption::Cipher;
 use common::ids::{AttemptId, Digest, VersionId};
 use common::path::RemotePath;
 use consensus::copied::{StateCopy, group_of};
+use proto::erasure::{Fragment, Label, chunk_of};
 use rusqlite::{Connection, Params};
 use service::row::{self, FromRow, TableRow, sql};
 
@@ -29,15 +30,55 @@ service::row! {
         digest: Option<Digest>,
         checksums_at: Option<u64>,
         path_hint: String,
+        stored_as: AttemptId,
+        labelled_bytes: Option<u64>,
     }
 }
 
-/// One copy of a chunk.
+/// One copy of a chunk, or of one of its fragments.
 #[derive(Clone)]
 pub(super) struct Replica {
     pub(super) segment: Arc<Path>,
     pub(super) cipher: Cipher,
     pub(super) record: FoundRecord,
+    /// The chunk's length, if the record is a fragment with an intact label.
+    labelled_bytes: Option<u64>,
+}
+
+impl Replica {
+    pub(super) fn fragment(&self) -> Option<Fragment> {
+        Fragment::from_id(self.record.attempt)
+    }
+
+    /// The chunk's length, or an upper bound unless [`Replica::states_length`].
+    pub(super) fn chunk_bytes(&self) -> u64 {
+        let pieces = self.fragment().map_or(1, |fragment| fragment.code.data());
+        self.labelled_bytes.unwrap_or(self.record.length * u64::from(pieces))
+    }
+
+    pub(super) fn states_length(&self) -> bool {
+        self.labelled_bytes.is_some() || (self.fragment().is_none() && self.record.digest.is_some())
+    }
+}
+
+impl RecordRow {
+    /// A fragment is indexed by the attempt and the path of its chunk.
+    fn new(segment: u32, record: FoundRecord) -> Self {
+        let label = Fragment::from_id(record.attempt).and_then(|_| Label::parse(&record.path_hint));
+        Self {
+            version: record.version,
+            index: record.index,
+            attempt: chunk_of(record.attempt),
+            segment,
+            payload_at: record.payload_at,
+            length: record.length,
+            digest: record.digest,
+            checksums_at: record.checksums_at,
+            stored_as: record.attempt,
+            labelled_bytes: label.as_ref().map(|label| label.length),
+            path_hint: label.map_or(record.path_hint, |label| label.path_hint),
+        }
+    }
 }
 
 pub(super) struct ChunkIndex {
@@ -50,7 +91,8 @@ impl ChunkIndex {
         let tables = Connection::open(scratch.new_path()).map_err(failure)?;
         let create = "PRAGMA synchronous = OFF; BEGIN;
             CREATE TABLE kept (version, attempt, PRIMARY KEY (version, attempt)) WITHOUT ROWID;
-            CREATE TABLE records (version, idx, attempt, segment, payload_at, length, digest, checksums_at, path_hint)";
+            CREATE TABLE records (version, idx, attempt, segment, payload_at, length, digest, checksums_at, path_hint,
+                stored_as, labelled_bytes)";
         tables.execute_batch(create).map_err(failure)?;
         let segments =
             sources.segments.iter().map(|path| (Arc::<Path>::from(path.as_path()), sources.ciphers.for_file(path)));
@@ -62,11 +104,8 @@ impl ChunkIndex {
                 report.console.warn(&format!("cannot read {}: {error}", path.display()));
                 Vec::new()
             });
-            for FoundRecord { attempt, version, index, payload_at, length, digest, checksums_at, path_hint } in records
-            {
-                let row =
-                    RecordRow { version, index, attempt, segment, payload_at, length, digest, checksums_at, path_hint };
-                row.insert(&tables).map_err(failure)?;
+            for record in records {
+                RecordRow::new(segment, record).insert(&tables).map_err(failure)?;
             }
         }
         load_reused_chunks(&tables, sources, scratch, report)?;
@@ -92,7 +131,7 @@ impl ChunkIndex {
         (version, path, size): (VersionId, &RemotePath, u64),
         found: &[Replica],
     ) -> Result<Vec<Replica>, Failure> {
-        let lengths: BTreeMap<u32, u64> = found.iter().map(|it| (it.record.index, it.record.length)).collect();
+        let lengths: BTreeMap<u32, u64> = found.iter().map(|it| (it.record.index, it.chunk_bytes())).collect();
         if lengths.values().sum::<u64>() >= size {
             return Ok(Vec::new());
         }
@@ -108,11 +147,11 @@ impl ChunkIndex {
     fn query(&self, query: &str, parameters: impl Params) -> Result<Vec<Replica>, Failure> {
         let rows = row::all(&self.tables, query, parameters).map_err(failure)?;
         let replicas = rows.into_iter().filter_map(|row| {
-            let RecordRow { version, index, attempt, segment, payload_at, length, digest, checksums_at, path_hint } =
-                row;
+            let RecordRow { version, index, payload_at, length, digest, checksums_at, path_hint, .. } = row;
+            let attempt = row.stored_as;
             let record = FoundRecord { attempt, version, index, payload_at, length, digest, checksums_at, path_hint };
-            let (segment, cipher) = self.segments.get(segment as usize)?.clone();
-            Some(Replica { segment, cipher, record })
+            let (segment, cipher) = self.segments.get(row.segment as usize)?.clone();
+            Some(Replica { segment, cipher, record, labelled_bytes: row.labelled_bytes })
         });
         Ok(replicas.collect())
     }

@@ -1,4 +1,5 @@
-//! Assembles a file from the replicas of its chunks, taking each block from any replica in which it is intact.
+//! Assembles a file from the replicas of its chunks, taking each block from any replica in which it is intact, or
+//! else from fragments.
 //!
 //! Invariant (P3): a [`Reader`] reports the end of the file only if all its bytes match the file's digest.
 //!
@@ -15,6 +16,7 @@ use common::shutdown::Shutdown;
 use common::units::BLOCK_BYTES;
 
 use super::chunks::Replica;
+use super::fragments::Fragments;
 use super::report::damaged;
 
 /// A chunk has several variants if its write attempts stored different bytes. Choosing one variant for each chunk gives
@@ -31,13 +33,20 @@ pub(super) struct Content {
     pub(super) replicas: Vec<Replica>,
 }
 
-/// Replicas that were written with the same bytes.
+/// The replicas and fragments of the same bytes.
 #[derive(Clone)]
 struct Chunk {
     length: u64,
     /// `None` if no trailer is intact. The length is then an upper bound, and blocks have no checksums.
     digest: Option<Digest>,
     replicas: Vec<Replica>,
+}
+
+impl Chunk {
+    /// Whether `length` may include the padding of fragments, because all their labels are lost.
+    fn is_padded(&self) -> bool {
+        self.replicas.iter().all(|replica| replica.fragment().is_some() && !replica.states_length())
+    }
 }
 
 /// Returns the distinct contents that were written for each chunk index. Contents with a digest come first.
@@ -47,13 +56,20 @@ fn variants(replicas: &[Replica]) -> BTreeMap<u32, Vec<Chunk>> {
     for replica in complete.into_iter().chain(others) {
         let record = &replica.record;
         let known = all.entry(record.index).or_default();
-        let same = known.iter_mut().filter(|chunk| chunk.digest.is_some()).find(|chunk| match record.digest {
-            Some(_) => chunk.digest == record.digest,
-            None => chunk.replicas.iter().any(|other| other.record.attempt == record.attempt),
+        let same = known.iter_mut().find(|chunk| match (record.digest, replica.fragment()) {
+            (Some(_), _) => chunk.digest == record.digest,
+            (None, Some(own)) => chunk.replicas.iter().filter_map(Replica::fragment).any(|it| it.chunk == own.chunk),
+            (None, None) => {
+                chunk.digest.is_some() && chunk.replicas.iter().any(|it| it.record.attempt == record.attempt)
+            }
         });
+        let length = replica.chunk_bytes();
         match same {
-            Some(chunk) => chunk.replicas.push(replica.clone()),
-            None => known.push(Chunk { length: record.length, digest: record.digest, replicas: vec![replica.clone()] }),
+            Some(chunk) => {
+                chunk.length = if replica.states_length() { length } else { chunk.length };
+                chunk.replicas.push(replica.clone());
+            }
+            None => known.push(Chunk { length, digest: record.digest, replicas: vec![replica.clone()] }),
         }
     }
     all
@@ -70,7 +86,8 @@ impl Content {
             chunks.push_back(found.pop().filter(|_| index == expected && found.is_empty()).ok_or_else(unverifiable)?);
         }
         let (first, last) = chunks.front().zip(chunks.back()).ok_or_else(unverifiable)?;
-        if last.length.is_power_of_two() && last.length >= first.length.max(BLOCK_BYTES as u64) {
+        let is_full = last.length.is_power_of_two() && last.length >= first.length.max(BLOCK_BYTES as u64);
+        if is_full || chunks.iter().any(Chunk::is_padded) {
             return Err(unverifiable());
         }
         let size = chunks.iter().map(|chunk| chunk.length).sum();
@@ -104,6 +121,10 @@ impl Content {
             let missing = || damaged(format!("chunk {index} is on none of the disks"));
             let choices = variants.get(&index).ok_or_else(missing)?;
             let mut chunk = choices.get(number % choices.len()).ok_or_else(missing)?.clone();
+            // The length of every chunk but the last is a power of two.
+            if chunk.is_padded() && chunk.length < left {
+                chunk.length = 1 << chunk.length.max(1).ilog2();
+            }
             chunk.length = chunk.length.min(left);
             (number, left, index) = (number / choices.len(), left - chunk.length, index + 1);
             chunks.push_back(chunk);
@@ -171,9 +192,14 @@ impl Reader {
         let mut copies = self
             .files
             .iter()
+            .filter(|(_, replica)| replica.fragment().is_none())
             .filter_map(|(file, replica)| file.read_block(&replica.record, block, left.min(BLOCK_BYTES)));
         let lost = || damaged(format!("the block at byte {} is damaged in every copy", self.hasher.count()));
-        let bytes = copies.find(is_intact).ok_or_else(lost)?;
+        let fragments =
+            Fragments { files: &self.files, chunk_bytes: chunk.length, has_checksums: chunk.digest.is_some() };
+        let start = chunk.length - left as u64;
+        let decode = || fragments.read(start..start + left.min(BLOCK_BYTES) as u64);
+        let bytes = copies.find(is_intact).or_else(decode).ok_or_else(lost)?;
         self.block += 1;
         if left <= BLOCK_BYTES {
             self.chunks.pop_front();

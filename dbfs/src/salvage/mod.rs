@@ -18,6 +18,7 @@ pub(crate) mod pre_release;
 mod chunks;
 mod content;
 mod file;
+mod fragments;
 mod snapshots;
 mod tree;
 mod unnamed;

@@ -1,6 +1,7 @@
 //! `dbfs salvage` reads every stored format, writes only verified files, and never changes its sources.
 
 mod damage;
+mod erasure;
 mod history;
 mod migration;
 mod stopped;
@@ -12,8 +13,8 @@ use dbfs_tests::{Installation, Shape, until, write_generated};
 use crate::history_fixture;
 use crate::tier::fixture::{MOVED, OBJECTS};
 use crate::upgrade::{
-    CACHED, CACHED_BYTES, HELD, HELD_DIGEST_FILE, LENGTHS, MINIMAL, SMALL_BYTES, SMALL_FILES, UPDATED,
-    UPDATED_DIGEST_FILE, level_fixtures, released_fixtures,
+    CACHED, CACHED_BYTES, CODED, CODED_DIGEST_FILE, HELD, HELD_DIGEST_FILE, LENGTHS, MINIMAL, SMALL_BYTES, SMALL_FILES,
+    UPDATED, UPDATED_DIGEST_FILE, level_fixtures, released_fixtures,
 };
 use stopped::{Files, StoppedInstallation, expected_file, files_in, pre_release_files};
 
@@ -48,6 +49,8 @@ fn salvage_fixtures(archives: &[PathBuf]) {
         expected.extend(updated.map(|digest| (UPDATED[1..].to_owned(), digest)));
         let held = std::fs::read_to_string(stopped.path("data").join(HELD_DIGEST_FILE));
         expected.extend(held.map(|digest| (HELD[1..].to_owned(), digest)));
+        let coded = std::fs::read_to_string(stopped.path("data").join(CODED_DIGEST_FILE));
+        expected.extend(coded.map(|digest| (CODED[1..].to_owned(), digest)));
         // Salvage reads only disks, so a file that was moved to a tier is reported as not salvaged.
         let has_tier = stopped.path("data").join(OBJECTS).exists();
         if has_tier {
