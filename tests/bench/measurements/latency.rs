@@ -69,7 +69,7 @@ impl Reader {
         let Ok(found) = names.resolve(self.caller.request(path)).await else { return false };
         let found = found.into_inner();
         let (version, ticket) = (found.entry.unwrap().version, found.ticket);
-        let request = files::GetManifestRequest { ticket, version, first_index: 0, limit: None };
+        let request = files::GetManifestRequest { ticket, version, ..Default::default() };
         let Ok(manifest) = files.get_manifest(request).await else { return false };
         let chunk = &manifest.into_inner().chunks[0];
         let replica = &chunk.replicas[0];

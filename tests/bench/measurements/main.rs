@@ -19,6 +19,7 @@ mod builds;
 mod cache;
 mod changes;
 mod encryption;
+mod erasure;
 mod gateway;
 mod grants;
 mod kv;
@@ -96,6 +97,8 @@ enum Scenario {
     Tier,
     /// Compares transfers with and without encryption at rest
     Encryption,
+    /// Compares the space and the read rate of erasure coding with replicas and with MinIO
+    Erasure(erasure::Options),
     /// Compares small reads with and without the shared cache
     SharedCache,
     /// Times the repair of a node that held 1 GiB
@@ -138,6 +141,7 @@ impl Scenario {
             Self::ReadCache => read_cache::compare_cached_with_direct_reads(run),
             Self::Tier => read_cache::compare_tiered_with_local_reads(run),
             Self::Encryption => encryption::compare_encrypted_with_plain(run),
+            Self::Erasure(options) => erasure::compare_coded_with_replicated(run, &options),
             Self::SharedCache => cache::shared_cache_speedup(run),
             Self::RepairTime => run.repeat(servers::measure_repair_time),
             Self::SmallRecordRepair => run.repeat(servers::measure_small_record_repair),

@@ -2,7 +2,7 @@
 
 use std::any::Any;
 use std::net::TcpStream;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use common::units::ByteCount;
@@ -24,6 +24,8 @@ pub(crate) struct Server {
     secret: String,
     /// The URL of a SeaweedFS filer, as `weed filer.copy` takes it.
     pub(crate) filer: Option<String>,
+    /// The directory that holds all its files.
+    pub(crate) data: PathBuf,
     _processes: Box<dyn Any>,
 }
 
@@ -93,6 +95,12 @@ pub(crate) fn start_build(program: &Path, environment: &[(&str, &str)]) -> Insta
 
 pub(crate) fn start_dbfs(shape: Shape) -> Server {
     let mut installation = Installation::start_with_gateways(shape, 1, &[]);
+    let server = s3_of(&mut installation);
+    Server { _processes: Box::new(installation), ..server }
+}
+
+/// The S3 API of the first gateway. The caller keeps the processes.
+pub(crate) fn s3_of(installation: &mut Installation) -> Server {
     let key = installation.run(["key", "create", "--json"]).ok().json();
     let [key_id, secret] = ["access_key_id", "secret_access_key"].map(|field| key[field].as_str().unwrap().to_owned());
     Server {
@@ -100,12 +108,17 @@ pub(crate) fn start_dbfs(shape: Shape) -> Server {
         key_id,
         secret,
         filer: None,
-        _processes: Box::new(installation),
+        data: installation.data(),
+        _processes: Box::new(()),
     }
 }
 
 /// With several `directories`, MinIO uses erasure coding.
 pub(crate) fn start_minio(directories: u32) -> Server {
+    start_minio_with(directories, &[])
+}
+
+pub(crate) fn start_minio_with(directories: u32, environment: &[(&str, &str)]) -> Server {
     let address = format!("127.0.0.1:{}", own_ports(1));
     let mut minio = Command::new("minio");
     minio.args(["server", "--quiet", "--address", &address, "--certs-dir", "certs"]);
@@ -116,6 +129,7 @@ pub(crate) fn start_minio(directories: u32) -> Server {
     }
     minio.envs([("MINIO_ROOT_USER", PEER_KEY_ID), ("MINIO_ROOT_PASSWORD", PEER_SECRET)]);
     minio.envs([("MINIO_UPDATE", "off"), ("MINIO_BROWSER", "off"), ("MINIO_CALLHOME_ENABLE", "off")]);
+    minio.envs(environment.iter().copied());
     start_peer(vec![minio], tempfile::tempdir().unwrap(), &address)
 }
 
@@ -158,6 +172,7 @@ fn start_peer(commands: Vec<Command>, directory: TempDir, address: &str) -> Serv
         key_id: PEER_KEY_ID.to_owned(),
         secret: PEER_SECRET.to_owned(),
         filer: None,
+        data: directory.path().to_owned(),
         _processes: Box::new((processes, directory)),
     }
 }

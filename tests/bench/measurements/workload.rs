@@ -55,7 +55,7 @@ impl Files {
         ["1x512MiB", "1000x100KiB"].map(|files| Self::generate_in(memory, files.parse().unwrap()))
     }
 
-    fn generate_in(parent: &Path, UniformFiles { count, size }: UniformFiles) -> Self {
+    pub(crate) fn generate_in(parent: &Path, UniformFiles { count, size }: UniformFiles) -> Self {
         let directory = TempDir::with_prefix_in("files", parent).unwrap();
         let write = |number: u64| {
             let name = PathBuf::from(number.to_string());

@@ -16,6 +16,7 @@ mod store;
 mod tasks;
 
 pub use comparison::{Comparison, Scale};
+pub use page_cache::evict;
 pub use peer::Peer;
 pub use results::{Report, Spread, format_number};
 pub use store::Store;

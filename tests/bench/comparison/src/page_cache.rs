@@ -7,7 +7,7 @@ use std::path::Path;
 use rustix::fs::Advice;
 
 /// Flushes and evicts the cached pages of all files below `directory`.
-pub(crate) fn evict(directory: &Path) -> io::Result<()> {
+pub fn evict(directory: &Path) -> io::Result<()> {
     rustix::fs::syncfs(File::open(directory)?)?;
     for found in walkdir::WalkDir::new(directory).into_iter().flatten().filter(|found| found.file_type().is_file()) {
         // A file may be deleted meanwhile.
