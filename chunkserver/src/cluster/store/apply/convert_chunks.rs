@@ -132,8 +132,8 @@ pub(super) fn assign(
     if (known.is_some() || wanted.0.is_some())
         && let Some(chunk) = chunk::find(at.tables, attempt)?.filter(|chunk| chunk.state == Chunk::Live)
     {
-        // An update does not make the chunks that it keeps younger.
-        let earlier = known.filter(|row| row.wanted == wanted && chunk.version != version);
+        // An update does not make the chunks that it keeps younger, and a chunk with fragments is old enough.
+        let earlier = known.filter(|row| row.code.0.is_some() || row.wanted == wanted && chunk.version != version);
         let due = at.deadline_after(policy.after_millis).min(earlier.map_or(NEVER, |row| row.due));
         stripe::set(at.tables, StripeRow { wanted, due, ..known.unwrap_or(StripeRow::replicated(&chunk)) })?;
     }

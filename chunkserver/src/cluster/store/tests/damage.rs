@@ -11,8 +11,8 @@ use wire::command::Command as C;
 use super::log::{Log, abandon, attempt};
 use crate::cluster::store::topology::ClusterTopology;
 use crate::cluster::store::{
-    chunk, counter, disk, drop_order, key, manifest, names_group, node, replica, replica_range, schema, tiering,
-    upload, version,
+    chunk, counter, disk, drop_order, key, manifest, names_group, node, replica, replica_range, schema, stripe,
+    tiering, upload, version,
 };
 use crate::replica_sum::ReplicaSum;
 
@@ -45,7 +45,8 @@ fn populated_log() -> Log {
     log.doom(&[3]);
     let tier = "INSERT INTO tiers VALUES (1, x'', x'', 0, 0);
                 INSERT INTO tier_objects VALUES (1, 1, 1, 0, 100, 1, 5);
-                INSERT INTO tier_chunks VALUES (zeroblob(16), 10, 1, 5, 1, 1, 48, 0, 0, 0)";
+                INSERT INTO tier_chunks VALUES (zeroblob(16), 10, 1, 5, 1, 1, 48, 0, 0, 0);
+                INSERT INTO stripes VALUES (zeroblob(16), 10, 513, 5, 513, 2, 0)";
     log.connection.execute_batch(tier).unwrap();
     log
 }
@@ -76,6 +77,8 @@ fn read_everything(connection: &Connection) -> rusqlite::Result<()> {
     tiering::summary::Summary::read(connection)?;
     tiering::objects::find(connection, 1)?.ok_or_else(missing)?;
     tiering::chunks::in_object(connection, 1)?.first().ok_or_else(missing)?;
+    stripe::StripeSummary::read(connection)?;
+    stripe::find(connection, AttemptId::MIN)?.ok_or_else(missing)?;
     names_group::find(connection)?;
     for id in ids(connection, "SELECT upload_id FROM uploads") {
         upload::find(connection, UploadId::new(id))?.ok_or_else(missing)?;

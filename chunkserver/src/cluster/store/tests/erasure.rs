@@ -2,7 +2,7 @@
 //! fragment outlives its use (P8).
 
 use common::ids::{AttemptId, Generation, ReplicaId, VersionId};
-use proptest::prelude::*;
+use proptest::{prop_assert, prop_assert_eq, proptest};
 use proto::cluster_log::v1::{self as wire, ConvertChunks, NodeMove, command::Command as C, reply::Reply};
 use proto::erasure::v1::Policy;
 use proto::erasure::{Code, Fragment};
@@ -186,7 +186,7 @@ fn restored_cluster_follows_a_later_code_or_a_return_to_replicas() {
 
 proptest! {
     #[test]
-    fn any_order_of_steps_keeps_the_file_and_leaks_nothing(steps in prop::collection::vec((0..13_usize, 1..=NODES), 1..80)) {
+    fn any_order_of_steps_keeps_the_file_and_leaks_nothing(steps in proptest::collection::vec((0..13_usize, 1..=NODES), 1..80)) {
         let mut log = Log::with_file();
         for (step, node) in steps {
             match step {
