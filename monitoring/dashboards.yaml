@@ -65,6 +65,12 @@
         - {title: Written to tiers, unit: Bps, queries: {'{{cluster}}': 'sum by (cluster) (rate(dbfs_tier_written_bytes_total{@}[5m]))'}}
         - {title: Read from tiers, unit: Bps, queries: {'{{cluster}}': 'sum by (cluster) (rate(dbfs_tier_read_bytes_total{@}[5m]))'}}
         - {title: Failed tier reads, unit: ops, queries: {'{{cluster}}': 'sum by (cluster) (rate(dbfs_tier_read_failures_total{@}[5m]))'}}
+    - row: Erasure coding
+      panels:
+        - {title: Coded data and space saved, unit: bytes, queries: {'{{cluster}} coded': 'max by (namespace, cluster) (dbfs_erasure_coded_bytes{@namespace})', '{{cluster}} saved': 'max by (namespace, cluster) (dbfs_erasure_saved_bytes{@namespace})'}}
+        - {title: Conversion backlog, unit: bytes, queries: {'{{cluster}} waiting': 'max by (namespace, cluster) (dbfs_erasure_waiting_bytes{@namespace})', '{{cluster}} reverting': 'max by (namespace, cluster) (dbfs_erasure_reverting_bytes{@namespace})'}}
+        - {title: Conversion on hold, unit: bool, queries: {'{{cluster}}': 'max by (namespace, cluster) (dbfs_erasure_held{@namespace})'}}
+        - {title: Failures that coded chunks survive, unit: short, queries: {'{{cluster}} {{domain}}': 'max by (namespace, cluster, domain) (dbfs_erasure_tolerated_failures{@namespace})'}}
     - row: Backups
       panels:
         - {title: Age of the latest backup, unit: s, queries: {age: 'max(dbfs_backup_age_seconds{@namespace})'}}

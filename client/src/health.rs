@@ -1,6 +1,7 @@
 //! Derives the overall health and a list of problems from an installation's status. Performs no I/O.
 
 mod document;
+mod erasure;
 mod gateways;
 mod losses;
 mod replication;

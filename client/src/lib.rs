@@ -37,6 +37,7 @@ pub mod backup;
 pub mod buckets;
 pub mod copy;
 pub mod download;
+pub mod erasure;
 pub mod gateway;
 pub mod kv;
 pub mod losses;

@@ -45,6 +45,7 @@ const GROUPS: [(&str, &[&str]); 6] = [
             "cluster",
             "replication",
             "tier",
+            "erasure",
             "heal",
             "rebalance",
             "scrub",

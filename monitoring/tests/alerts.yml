@@ -420,6 +420,19 @@ tests:
           - exp_labels: {cluster: 'supernodes', severity: 'warning'}
             exp_annotations: {summary: "A recent scheduled backup lacks a key-value store", runbook_url: docs/operate/alerts.md#dbfsbackupincomplete}
       - {eval_time: 430m, alertname: DbfsBackupIncomplete}
+  - name: DbfsErasureHeld
+    interval: 1m
+    input_series:
+      - {series: 'dbfs_erasure_held{cluster="alpha", node="s1"}', values: '0x3 1x70 0x10'}
+      - {series: 'dbfs_erasure_held{cluster="beta", node="s1"}', values: '0x85'}
+    alert_rule_test:
+      - {eval_time: 60m, alertname: DbfsErasureHeld}
+      - eval_time: 70m
+        alertname: DbfsErasureHeld
+        exp_alerts:
+          - exp_labels: {cluster: 'alpha', severity: 'warning'}
+            exp_annotations: {summary: "Erasure coding in cluster alpha has been on hold for an hour", runbook_url: docs/operate/alerts.md#dbfserasureheld}
+      - {eval_time: 80m, alertname: DbfsErasureHeld}
   - name: DbfsTierFailing
     interval: 1m
     input_series:

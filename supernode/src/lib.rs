@@ -28,6 +28,7 @@ mod audit;
 mod backups;
 mod buckets;
 mod clusters;
+mod erasure;
 mod losses;
 mod mounts;
 mod objects;

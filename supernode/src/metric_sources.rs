@@ -8,7 +8,8 @@ use server::metrics::{MetricTable, PrometheusError, register_queue};
 use crate::context::Context;
 use crate::files::read::totals::UsageStats;
 use crate::metrics::{
-    BackupMetrics, CensusMetrics, ClusterMetrics, GatewayMetrics, LossMetrics, ReplicationMetrics, TierMetrics,
+    BackupMetrics, CensusMetrics, ClusterMetrics, ErasureMetrics, GatewayMetrics, LossMetrics, ReplicationMetrics,
+    TierMetrics,
 };
 use crate::replication::backlog::TaskKind;
 
@@ -36,6 +37,8 @@ pub(crate) fn register(registry: &Registry, context: &Arc<Context>) -> Result<()
     LossMetrics::read_with(registry, &[], move |metrics| set_loss_metrics(metrics, &shared))?;
     let shared = Arc::clone(context);
     TierMetrics::read_with(registry, &[], move |metrics| set_tier_metrics(metrics, &shared))?;
+    let shared = Arc::clone(context);
+    ErasureMetrics::read_with(registry, &[], move |metrics| set_erasure_metrics(metrics, &shared))?;
     let shared = Arc::clone(context);
     GatewayMetrics::read_with(registry, &[], move |metrics| set_gateway_metrics(metrics, &shared))?;
     let shared = Arc::clone(context);
@@ -141,5 +144,20 @@ fn set_tier_metrics(metrics: &TierMetrics, context: &Context) {
         metrics.bytes.set(name, usage.bytes as f64);
         metrics.moved_bytes.set(name, usage.moved_bytes as f64);
         metrics.waiting_bytes.set(name, usage.waiting_bytes as f64);
+    }
+}
+
+fn set_erasure_metrics(metrics: &ErasureMetrics, context: &Context) {
+    for report in context.reports.all(context.policy()).values().filter(|_| context.group.epoch().is_some()) {
+        let (name, erasure) = (report.status.name.as_str(), report.status.erasure.clone().unwrap_or_default());
+        metrics.coded.set([name], erasure.coded_bytes as f64);
+        metrics.saved.set([name], erasure.replica_bytes.saturating_sub(erasure.fragment_bytes) as f64);
+        metrics.waiting.set([name], erasure.waiting_bytes as f64);
+        metrics.reverting.set([name], erasure.reverting_bytes as f64);
+        metrics.held.set([name], f64::from(u8::from(!erasure.held_because.is_empty())));
+        let domains = erasure.tolerance.map(|it| [("node", it.nodes), ("host", it.hosts), ("zone", it.zones)]);
+        for (domain, failures) in domains.into_iter().flatten() {
+            metrics.tolerated.set([name, domain], f64::from(failures));
+        }
     }
 }

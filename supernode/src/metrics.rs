@@ -9,6 +9,7 @@ pub fn sections() -> Vec<Section> {
         section::<Metrics>(),
         section::<ClusterMetrics>(),
         section::<TierMetrics>(),
+        section::<ErasureMetrics>(),
         section::<LossMetrics>(),
         section::<BackupMetrics>(),
         section::<GatewayMetrics>(),
@@ -181,5 +182,24 @@ server::metrics! {
         moved_bytes: ReadGauge = "dbfs_tier_moved_bytes" ["tier"],
         /// Bytes of the chunks that wait for their upload.
         waiting_bytes: ReadGauge = "dbfs_tier_waiting_bytes" ["tier"],
+    }
+}
+
+server::metrics! {
+    /// Erasure coding, as reported to the supernode leader
+    pub(crate) struct ErasureMetrics {
+        /// Size of the chunks that are stored as fragments.
+        coded: ReadGauge = "dbfs_erasure_coded_bytes" ["cluster"],
+        /// Size that their replicas had, minus the size of their fragments.
+        saved: ReadGauge = "dbfs_erasure_saved_bytes" ["cluster"],
+        /// Size of the chunks that are too young or are being coded.
+        waiting: ReadGauge = "dbfs_erasure_waiting_bytes" ["cluster"],
+        /// Size of the chunks that are being converted back to replicas.
+        reverting: ReadGauge = "dbfs_erasure_reverting_bytes" ["cluster"],
+        /// 1 while conversion is on hold, otherwise 0.
+        held: ReadGauge = "dbfs_erasure_held" ["cluster"],
+        /// Further failures that every coded chunk survives, by domain: `node`, `host` or `zone`. Absent if no chunk is
+        /// coded.
+        tolerated: ReadGauge = "dbfs_erasure_tolerated_failures" ["cluster", "domain"],
     }
 }

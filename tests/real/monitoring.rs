@@ -213,6 +213,10 @@ fn run_typical_commands(installation: &Installation, source: &str) {
     installation.run(["upload", source, "/bob/f"]).ok();
     installation.run(["list", "/admin"]).ok();
     installation.run(["snapshot", "create", "bob"]).ok();
+    let coded = installation.scratch().join("coded");
+    write_generated(&coded, 1 << 20, 2);
+    installation.run(["bucket", "create", "coded", "--erasure", "2+1", "--erasure-after", "0s"]).ok();
+    installation.run(["upload", coded.to_str().unwrap(), "/coded/f"]).ok();
     installation.run(["kv", "create", "cache", "--shards", "1", "--quota", "1MiB"]).ok();
     installation.run(["kv", "put", "cache", "greeting", "hello"]).ok();
     Web::new(&installation.gateway_url(0)).get("/").expect(200);

@@ -8,6 +8,7 @@ use dbfs_tests::fuzz::{Target, run};
 use crate::output::human;
 use crate::transfer::remote::Remote;
 use crate::transfer::spellings;
+use client::erasure::Erasure;
 use client::profile::{Profile, Profiles};
 
 fn write_remote(remote: &Remote) -> Vec<u8> {
@@ -55,6 +56,12 @@ fn input_is_rejected_or_round_trips() {
             ["\u{feff}- ./a//*.{b,c}\r\n", "'.\\a[[:digit:]x-z]'"].map(|text| text.as_bytes().to_vec()),
             Vec::clone,
             read_pattern,
+        ),
+        Target::new(
+            "erasure",
+            [Erasure::Off, "4+2".parse().unwrap()],
+            |setting| setting.to_string().into_bytes(),
+            |bytes| from_utf8(bytes).ok()?.parse().ok(),
         ),
         Target::new(
             "profiles",

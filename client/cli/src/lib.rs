@@ -36,9 +36,9 @@ use std::time::Duration;
 #[cfg(test)]
 use client::names;
 use commands::{
-    apply, audit, bucket, check, cluster, cp, delete, download, du, explain, grant, group, heal, key, kv, leader,
-    lease, list, locate, login, mkdir, mv, node, placement, rebalance, replication, scrub, search, share, snapshot,
-    stat, status, sync, tier, top, trash, update, upload, user, versions,
+    apply, audit, bucket, check, cluster, cp, delete, download, du, erasure, explain, grant, group, heal, key, kv,
+    leader, lease, list, locate, login, mkdir, mv, node, placement, rebalance, replication, scrub, search, share,
+    snapshot, stat, status, sync, tier, top, trash, update, upload, user, versions,
 };
 use context::Context;
 use futures::future::BoxFuture;
@@ -101,6 +101,7 @@ pub enum Command {
     Node(node::Verb),
     Replication(replication::Args),
     Tier(tier::Args),
+    Erasure(erasure::Args),
     Heal(heal::Args),
     Rebalance(rebalance::Args),
     Scrub(scrub::Args),
@@ -148,6 +149,7 @@ const fn changes_something(command: &Command) -> bool {
         | Command::Du(_)
         | Command::Cat(_)
         | Command::Placement(_)
+        | Command::Erasure(_)
         | Command::Locate(_)
         | Command::Status(_)
         | Command::Top(_)
@@ -244,6 +246,7 @@ async fn dispatch(context: &Context, command: Command) -> Result<(), Failure> {
         Command::Node(verb) => node::run(context, verb).await,
         Command::Replication(args) => replication::run(context, args).await,
         Command::Tier(args) => tier::run(context, args).await,
+        Command::Erasure(args) => erasure::run(context, args).await,
         Command::Heal(args) => heal::run(context, args).await,
         Command::Rebalance(args) => rebalance::run(context, args).await,
         Command::Scrub(args) => scrub::run(context, args).await,

@@ -32,7 +32,8 @@ impl Client {
     ///
     /// # Errors
     /// `Denied`; `NotFound` for the bucket, the owner or the tier; `Invalid` for a bad name or value; `Conflict` if the
-    /// name is taken, or if the change would undo object lock; `Full` if the bucket exceeds the owner's limits.
+    /// name is taken, if the change would undo object lock, or if no cluster has enough nodes for the erasure code;
+    /// `Full` if the bucket exceeds the owner's limits.
     pub async fn configure_bucket(
         &self,
         name: &str,

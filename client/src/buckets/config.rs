@@ -6,6 +6,7 @@ use common::units::ByteCount;
 use proto::buckets::v1 as wire;
 use proto::objects::v1::VersioningState;
 
+use crate::erasure::Erasure;
 use crate::replication::ClusterAck;
 use crate::snapshots::SnapshotSchedule;
 use crate::tier::TierMode;
@@ -41,6 +42,10 @@ pub struct BucketConfig {
     pub tier_mode: Option<TierMode>,
     /// The age of a file at which its replicas are dropped. Only for [`TierMode::Move`]; initially 0.
     pub tier_after: Option<Duration>,
+    /// The erasure code, also for existing files. One cluster must have a node for each fragment.
+    pub erasure: Option<Erasure>,
+    /// The age of a file at which it is coded. Only with a code; initially 1 hour.
+    pub erasure_after: Option<Duration>,
     /// [`Versioning::Off`] suspends versioning if the bucket has ever had it.
     pub versioning: Option<Versioning>,
     /// How many earlier versions of each file are kept.
@@ -104,6 +109,8 @@ impl BucketConfig {
             tier: differing(self.tier, current.tier.as_ref()),
             tier_mode: differing(self.tier_mode, current.tier_mode.as_ref()),
             tier_after: differing(self.tier_after, current.tier_after.as_ref()),
+            erasure: differing(self.erasure, current.erasure.as_ref()),
+            erasure_after: differing(self.erasure_after, current.erasure_after.as_ref()),
             versioning,
             keep_versions: differing(self.keep_versions, current.keep_versions.as_ref()),
             keep_versions_for: differing(self.keep_versions_for, current.keep_versions_for.as_ref()),
@@ -138,6 +145,8 @@ impl From<BucketConfig> for wire::BucketConfig {
             tier: config.tier.map(Option::unwrap_or_default),
             tier_moves: config.tier_mode.map(|mode| mode == TierMode::Move),
             tier_after_millis: config.tier_after.map(millis),
+            erasure: config.erasure.map(|erasure| erasure.code().map(Into::into).unwrap_or_default()),
+            erasure_after_millis: config.erasure_after.map(millis),
             versioning: versioning.map(Into::into),
             keep_versions: config.keep_versions.map(|limit| limit.map(u64::from).into()),
             keep_versions_millis: config.keep_versions_for.map(|limit| limit.map(millis).into()),

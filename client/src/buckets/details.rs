@@ -8,6 +8,7 @@ use proto::names::v1 as names;
 use serde::Serialize;
 
 use super::config::BucketConfig;
+use crate::erasure::Erasure;
 use crate::json;
 use crate::names::Bucket;
 use crate::replication::ClusterPolicy;
@@ -42,6 +43,12 @@ pub struct BucketDetails {
     pub allowed_extensions: Vec<String>,
     /// `None` if the bucket uses no S3 tier.
     pub tier: Option<TierPolicy>,
+    /// `None` if the supernodes do not support erasure coding.
+    #[serde(serialize_with = "json::optional_text")]
+    pub erasure: Option<Erasure>,
+    /// The age of a file at which it is coded; `None` without a code.
+    #[serde(rename = "erasure_after_millis", serialize_with = "json::millis")]
+    pub erasure_after: Option<Duration>,
     /// Versioning, its limits and object lock.
     #[serde(flatten)]
     pub history: HistorySettings,
@@ -130,6 +137,8 @@ impl BucketDetails {
             link_max_age: self.links.map(|_| self.link_max_age),
             public: self.public,
             snapshots: self.snapshots,
+            erasure: self.erasure,
+            erasure_after: self.erasure_after,
         }
     }
 }
@@ -152,6 +161,8 @@ impl From<wire::Bucket> for BucketDetails {
             public: config.and_then(|config| config.public),
             snapshots: config.and_then(|config| config.snapshots),
             snapshot_count: wire.snapshot_count,
+            erasure: config.and_then(|config| config.erasure).and_then(Erasure::from_wire),
+            erasure_after: config.and_then(|config| config.erasure_after_millis).map(Duration::from_millis),
             usage: wire.usage.and_then(|usage| usage.breakdown).map(UsageBreakdown::from),
             ..names::Bucket::from(wire).into()
         }
@@ -178,6 +189,8 @@ impl From<names::Bucket> for BucketDetails {
             public: None,
             snapshots: None,
             snapshot_count: 0,
+            erasure: None,
+            erasure_after: None,
             usage: None,
             bucket: wire.into(),
         }

@@ -31,6 +31,7 @@ impl Report {
             "stores": self.stores,
             "overlay": self.overlay,
             "tiers": self.tiers,
+            "erasure": self.erasure,
         });
         merge(json!(self.installation), extra)
     }

@@ -4,6 +4,7 @@
 use common::human;
 
 use super::{Health, Problem};
+use crate::erasure::ErasureStatus;
 use crate::names::{ClusterState, Report, Safety};
 
 impl Report {
@@ -19,6 +20,11 @@ impl Report {
         }
         self.stores.iter().for_each(|store| super::stores::check(store, &mut found));
         self.tiers.iter().for_each(|tier| super::tiers::check(tier, &mut found));
+        for text in self.erasure.iter().filter_map(ErasureStatus::describe_hold) {
+            // The chunks keep their replicas or fragments, so no guarantee is at risk.
+            let fix = "conversion continues once the cause is removed: see `dbfs erasure status`";
+            found.push(Problem::new(Health::Healthy, text, fix));
+        }
         if let Some(key) = self.backup.as_ref().and_then(|backup| backup.key_without_backup.as_deref()) {
             // The servers work, and a rolling restart waits for a healthy installation between its steps.
             let fix = "run `dbfs backup create`, and keep the earlier keys until it has succeeded";

@@ -10,6 +10,7 @@ use super::installation::Installation;
 use crate::access::AccessStatus;
 use crate::backup::BackupStatus;
 use crate::client::Client;
+use crate::erasure::ErasureStatus;
 use crate::error::Error;
 use crate::health::REPORT_AGE_MAX;
 use crate::kv::{StoreState, StoreSummary};
@@ -50,6 +51,8 @@ pub struct Report {
     pub overlay: OverlayStatus,
     /// The S3 tiers, in order of name. Empty if the caller is not an administrator.
     pub tiers: Vec<TierStatus>,
+    /// The clusters that use erasure coding. Empty if the caller is not an administrator.
+    pub erasure: Vec<ErasureStatus>,
 }
 
 /// Details about the safety of one cluster's data. The fields that give reasons are empty for users who are not
@@ -112,6 +115,7 @@ impl From<Installation> for Report {
             stores: Vec::new(),
             overlay: OverlayStatus::default(),
             tiers: Vec::new(),
+            erasure: Vec::new(),
         }
     }
 }
@@ -138,6 +142,8 @@ impl TryFrom<wire::StatusReply> for Report {
         stores.sort_by(|a, b| a.name.cmp(&b.name));
         let overlay = OverlayStatus::from(&wire);
         let tiers = wire.tiers.drain(..).map(TierStatus::from).collect();
+        let erasure =
+            wire.clusters.iter().filter_map(|it| Some(ErasureStatus::new(&it.name, it.erasure.as_ref()?))).collect();
         Ok(Self {
             installation: Installation::try_from(wire)?,
             safety,
@@ -152,6 +158,7 @@ impl TryFrom<wire::StatusReply> for Report {
             stores,
             overlay,
             tiers,
+            erasure,
         })
     }
 }

@@ -54,6 +54,22 @@ scenario("the cluster graph shows links, caches, and unreachable and unlinked cl
   await checkAccessibility(page);
 });
 
+scenario("the table of erasure coding shows each cluster's saving and follows its state", async (page) => {
+  const status = await (await api(page, "GET", "status")).json();
+  await page.route("**/api/v1/status", (route) => route.fulfill({ json: status }));
+  const sizes = { coded_bytes: 2 ** 31, saved_bytes: 2 ** 30, waiting_bytes: 2 ** 20, reverting_bytes: 0 };
+  const cluster = { name: "alpha", busy: true, ...sizes, tolerance: { nodes: 2, hosts: 1, zones: 0 } };
+  status.erasure.push(cluster);
+  await visit(page, "cluster");
+  const card = page.locator("section", { has: page.getByRole("heading", { name: "Erasure coding" }) });
+  await card.waitFor();
+  const cells = ["alpha", "Busy", "2 GiB", "1 GiB", "1 MiB", "0 B", "2 nodes, 1 host, 0 zones"];
+  assert.deepEqual(await card.locator("td").allTextContents(), cells);
+  cluster.held_because = "repair is paused";
+  await see(card, "On hold");
+  await checkAccessibility(page);
+});
+
 scenario("the table of S3 tiers shows each tier's usage and follows its state", async (page) => {
   const status = await (await api(page, "GET", "status")).json();
   await page.route("**/api/v1/status", (route) => route.fulfill({ json: status }));

@@ -57,6 +57,12 @@ pub(super) struct Bucket {
     /// The S3 tier in use.
     #[schema(value_type = Option<BucketTier>, required)]
     tier: Option<TierPolicy>,
+    /// The erasure code, such as `4+2`, or `off`. Null until all supernodes support it.
+    #[schema(required)]
+    erasure: Option<String>,
+    /// The age of a file at which it is coded. Null without a code.
+    #[schema(required)]
+    erasure_after_millis: Option<u64>,
     versioning: Versioning,
     /// How many earlier versions of each file are kept.
     #[schema(required)]
@@ -127,6 +133,8 @@ impl From<BucketDetails> for Bucket {
             max_file_bytes: details.max_file_bytes,
             allowed_extensions: details.allowed_extensions,
             tier: details.tier,
+            erasure: details.erasure.map(|erasure| erasure.to_string()),
+            erasure_after_millis: details.erasure_after.map(millis),
             versioning: history.versioning.into(),
             keep_versions: history.keep_versions,
             keep_versions_for_millis: history.keep_versions_for.map(millis),
@@ -180,6 +188,10 @@ macro_rules! body_with_settings {
             tier_mode: Option<TierMode>,
             /// The age of a file at which its replicas are dropped. Only for `move`.
             tier_after_millis: Option<u64>,
+            /// An erasure code `K+M`, such as `4+2`, which needs K+M nodes. `off` converts back to replicas.
+            erasure: Option<String>,
+            /// The age of a file at which it is coded. Only with a code; initially 1 hour.
+            erasure_after_millis: Option<u64>,
             #[schema(example = true)]
             audit_reads: Option<bool>,
             #[serde(default, deserialize_with = "nullable")]
@@ -222,6 +234,8 @@ macro_rules! body_with_settings {
                 config.tier.clone_from(&self.tier);
                 config.tier_mode = self.tier_mode;
                 config.tier_after = self.tier_after_millis.map(Duration::from_millis);
+                config.erasure = self.erasure.as_deref().map(str::parse).transpose().map_err(Problem::invalid)?;
+                config.erasure_after = self.erasure_after_millis.map(Duration::from_millis);
                 config.audit_reads = self.audit_reads;
                 config.max_file_bytes = self.max_file_bytes;
                 config.allowed_extensions.clone_from(&self.allowed_extensions);

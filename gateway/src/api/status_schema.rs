@@ -25,6 +25,8 @@ pub(super) struct Status {
     overlay: Overlay,
     /// Empty for users who are not administrators.
     tiers: Vec<Tier>,
+    /// The clusters that use erasure coding. Empty for users who are not administrators.
+    erasure: Vec<ErasureStatus>,
 }
 
 #[derive(ToSchema)]
@@ -183,4 +185,24 @@ struct Tier {
     read_only: bool,
     settled: bool,
     problems: Vec<String>,
+}
+
+#[derive(ToSchema)]
+struct ErasureStatus {
+    name: String,
+    busy: bool,
+    coded_bytes: u64,
+    saved_bytes: u64,
+    waiting_bytes: u64,
+    reverting_bytes: u64,
+    held_because: Option<String>,
+    tolerance: Option<Tolerance>,
+}
+
+/// How many more failures of each kind every coded chunk survives.
+#[derive(ToSchema)]
+struct Tolerance {
+    nodes: u32,
+    hosts: u32,
+    zones: u32,
 }

@@ -277,6 +277,13 @@ spec:
           annotations:
             summary: "Tier {{ $labels.tier }} needs over an hour to upload its backlog of {{ $value | humanize1024 }}B"
             runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfstierbacklog"
+        - alert: DbfsErasureHeld
+          expr: max by (namespace, cluster) (dbfs_erasure_held) > 0
+          for: 60m
+          labels: {severity: warning}
+          annotations:
+            summary: "Erasure coding in cluster {{ $labels.cluster }} has been on hold for an hour"
+            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfserasureheld"
         - alert: DbfsMountFailing
           expr: max by (namespace, node) (dbfs_mount_failed + increase(dbfs_mount_unsaved_files_total[1h])) > 0
           labels: {severity: warning}

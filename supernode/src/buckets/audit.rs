@@ -20,6 +20,10 @@ pub(crate) fn details(config: &BucketConfig) -> Vec<String> {
         VersioningState::Enabled => "versioning=on".to_owned(),
         VersioningState::Suspended => "versioning=suspended".to_owned(),
     });
+    let erasure = config.erasure.map(|code| match (code.data, code.parity) {
+        (0, 0) => "erasure=off".to_owned(),
+        (data, parity) => format!("erasure={data}+{parity}"),
+    });
     let groups = [
         vec![
             config.owner.as_ref().filter(|owner| !owner.is_empty()).map(|owner| format!("owner={owner}")),
@@ -38,6 +42,7 @@ pub(crate) fn details(config: &BucketConfig) -> Vec<String> {
             choice("tier_mode", config.tier_moves, "move", "mirror"),
             config.tier_after_millis.map(|millis| format!("tier_after={millis}ms")),
         ],
+        vec![erasure, config.erasure_after_millis.map(|millis| format!("erasure_after={millis}ms"))],
         vec![versioning],
         vec![limit("keep_versions", config.keep_versions), limit("keep_versions_millis", config.keep_versions_millis)],
         vec![choice("object_lock", config.object_lock, "on", "off")],

@@ -70,6 +70,9 @@ pub(super) fn read(tables: &Connection, caller: Caller, bucket: &Bucket) -> Resu
         public: (level_of_tables(tables)? >= levels::PUBLIC_READ)
             .then_some(settings.public_access_block != Some(public::FULL_BLOCK)),
         snapshots: (level_of_tables(tables)? >= levels::SNAPSHOTS).then(|| settings.snapshots.unwrap_or_default()),
+        erasure: (level_of_tables(tables)? >= levels::ERASURE)
+            .then(|| settings.erasure.and_then(|policy| policy.code).unwrap_or_default()),
+        erasure_after_millis: settings.erasure.map(|policy| policy.after_millis),
         owner: Some(owner.name),
         quota_bytes: usage.map(|_| details.quota_bytes.into()),
         audit_reads: Some(details.audit_reads),

@@ -2,11 +2,13 @@
 
 use common::ids::BucketId;
 use consensus::level_of_tables;
+use proto::erasure::v1::Policy;
 use proto::objects::v1::{BucketRules, BucketSettings};
 use rusqlite::Connection;
 use service::row::{self, Encoded, TableRow, sql};
 
 use super::bucket::Bucket;
+use crate::machine::counter::{ERASURE_BUCKETS, TIER_POLICY};
 use crate::machine::levels;
 
 service::row! {
@@ -68,6 +70,22 @@ pub(crate) fn shown(tables: &Connection, bucket: &Bucket) -> rusqlite::Result<Bu
 }
 
 pub(super) fn store(tables: &Connection, changed: Configuration) -> rusqlite::Result<()> {
+    record_erasure_policy(tables, changed.bucket, changed.settings.0.erasure)?;
     row::execute(tables, "DELETE FROM bucket_settings WHERE bucket_id = ?1", [sql(changed.bucket)])?;
     Configuration { revision: changed.revision + 1, ..changed }.insert(tables)
+}
+
+/// Announces a changed policy to the clusters. Call it before the settings of `bucket` are replaced or deleted.
+pub(super) fn record_erasure_policy(
+    tables: &Connection,
+    bucket: BucketId,
+    new: Option<Policy>,
+) -> rusqlite::Result<()> {
+    let old = of_bucket(tables, bucket)?.erasure;
+    if old == new {
+        return Ok(());
+    }
+    let others = ERASURE_BUCKETS.get(tables)?.saturating_sub(old.is_some().into());
+    ERASURE_BUCKETS.set(tables, others + u64::from(new.is_some()))?;
+    TIER_POLICY.next(tables).map(drop)
 }

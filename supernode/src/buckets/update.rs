@@ -10,6 +10,7 @@ use common::error::Kind;
 use common::ids::{BucketId, DirectoryId, UserId};
 use prost::Message;
 use proto::buckets::v1::BucketConfig;
+use proto::erasure::{Code, v1 as erasure};
 use proto::error::ErrorCode;
 use proto::objects::v1::{BucketSettings, VersioningState};
 use proto::{COPIES_DEFAULT, COPIES_MAX};
@@ -36,6 +37,7 @@ use proto::objects::v1::SnapshotSchedule;
 const NEW_BUCKET: BucketId = BucketId::new(0);
 /// The longest delay, period or lifetime: 100 years.
 pub(crate) const SPAN_MILLIS_MAX: u64 = 36_500 * 86_400_000;
+const ERASURE_AFTER_MILLIS_DEFAULT: u64 = 3_600_000;
 /// The size limit of a bucket's lifecycle rules, CORS rules, tags and policy together.
 const RULES_BYTES_MAX: usize = 64 << 10;
 
@@ -178,6 +180,21 @@ impl Update {
         let policy = tier.map(|tier| Policy { bucket: self.bucket.id, tier, moves, after_millis });
         self.tier = (policy != current).then_some(policy);
         Ok(())
+    }
+
+    pub(super) fn set_erasure(&mut self, tables: &Connection, config: &BucketConfig) -> Result<(), ApplyError> {
+        let current = self.current_settings(tables)?.erasure;
+        let code = config.erasure.or(current.and_then(|it| it.code)).filter(|code| *code != erasure::Code::default());
+        code.map(Code::try_from).transpose().map_err(invalid)?;
+        if code.is_none() && config.erasure_after_millis.is_some() {
+            return Err(invalid("an erasure delay needs an erasure code"));
+        }
+        if config.erasure_after_millis > Some(SPAN_MILLIS_MAX) {
+            return Err(invalid("the erasure delay must be at most 100 years"));
+        }
+        let after = config.erasure_after_millis.or(current.map(|policy| policy.after_millis));
+        let policy = erasure::Policy { code, after_millis: after.unwrap_or(ERASURE_AFTER_MILLIS_DEFAULT) };
+        self.edit_settings(tables, |it| it.settings.0.erasure = code.map(|_| policy))
     }
 
     pub(super) fn set_trash_and_sharing(

@@ -43,8 +43,10 @@ pub(crate) const COPY_RATE_MAX: Counter = Counter("copy_rate_max");
 pub(crate) const VERSION_SCAN: Counter = Counter("version_scan");
 /// Like [`VERSION_SCAN`], for a scan of only the backlog of cross-cluster copies.
 pub(crate) const BACKLOG_SCAN: Counter = Counter("backlog_scan");
-/// The revision of the buckets' tier policies.
+/// The revision of the buckets' tier policies and erasure policies.
 pub(crate) const TIER_POLICY: Counter = Counter("tier_policy");
+/// The number of buckets with an erasure policy.
+pub(crate) const ERASURE_BUCKETS: Counter = Counter("erasure_buckets");
 /// Sequence numbers of the orders to verify a tier.
 pub(crate) const TIER_VERIFY: Counter = Counter("tier_verify");
 /// The cluster time at which a tier was last added, replaced or taken over.

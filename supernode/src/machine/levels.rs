@@ -107,8 +107,11 @@ pub(crate) const KEY_USE: FeatureLevel = BROWSING;
 
 pub(crate) const SNAPSHOTS: FeatureLevel = FeatureLevel::new(18);
 
+/// The erasure policies of buckets. This level adds no table.
+pub(crate) const ERASURE: FeatureLevel = FeatureLevel::new(19);
+
 /// The highest feature level that this build knows.
-pub(crate) const LATEST: FeatureLevel = SNAPSHOTS;
+pub(crate) const LATEST: FeatureLevel = ERASURE;
 
 /// The lowest level at which `command` may be proposed. The match has no wildcard, so that every new command must be
 /// assigned a level. A new field needs an arm with a guard, because older members exit when they meet an unknown field.
@@ -217,6 +220,9 @@ fn level_of_access(change: &Change) -> FeatureLevel {
 
 /// The lowest level that knows every setting of `config`.
 pub(crate) const fn level_of_config(config: &BucketConfig) -> FeatureLevel {
+    if config.erasure.is_some() || config.erasure_after_millis.is_some() {
+        return ERASURE;
+    }
     if config.snapshots.is_some() {
         return SNAPSHOTS;
     }

@@ -22,6 +22,7 @@ use super::{takeover, tier_status, tier_table};
 use crate::access::api::session::LoginSession;
 use crate::api::convert;
 use crate::api::serve::Call;
+use crate::buckets::settings;
 use crate::clusters::api::affiliation;
 use crate::context::Context;
 use crate::machine::counter::TIER_POLICY;
@@ -210,7 +211,7 @@ pub(crate) async fn rules(
     call.context.scan(query).await
 }
 
-fn rule(tables: &Connection, stored_as: VersionId) -> rusqlite::Result<wire::Rule> {
+pub(crate) fn rule(tables: &Connection, stored_as: VersionId) -> rusqlite::Result<wire::Rule> {
     let Some(file) = StoredFile::find(tables, location::version_of(tables, stored_as)?)? else {
         return Ok(wire::Rule::default());
     };
@@ -218,5 +219,6 @@ fn rule(tables: &Connection, stored_as: VersionId) -> rusqlite::Result<wire::Rul
     Ok(wire::Rule {
         tier_id: Some(policy.map_or(0, |policy| policy.tier)),
         move_after_millis: policy.filter(|policy| policy.moves).map(|policy| policy.after_millis),
+        erasure: settings::of_bucket(tables, file.bucket)?.erasure,
     })
 }

@@ -15,7 +15,7 @@ use crate::context::Context;
 use crate::machine::counter::TIER_POLICY;
 
 /// A report older than this is treated as missing.
-const REPORT_AGE_MAX: Duration = Duration::from_secs(10);
+pub(crate) const REPORT_AGE_MAX: Duration = Duration::from_secs(10);
 const RESTORE_ARCHIVED: &str = "remove the rule that archives objects, restore them, copy them to an online storage \
                                 class, and run";
 

@@ -11,7 +11,7 @@ use service::row::{self, Encoded, TableRow, sql};
 use super::ownership;
 use crate::clusters::cluster::Cluster;
 use crate::core::refusal::Refusal;
-use crate::machine::counter::TIER_POLICY;
+use crate::machine::counter::{ERASURE_BUCKETS, TIER_POLICY};
 use crate::machine::error::ApplyError;
 use crate::machine::levels;
 
@@ -82,7 +82,8 @@ pub(crate) fn definitions(tables: &Connection, cluster: &Cluster) -> rusqlite::R
     let define =
         |tier: Tier| ownership::owner(tables, tier.id, cluster.number).map(|owner| tier.definition(cluster.id, owner));
     let tiers = all(tables)?.into_iter().map(define).collect::<rusqlite::Result<_>>()?;
-    Ok(Some(wire::Definitions { tiers, policy_revision: TIER_POLICY.get(tables)? }))
+    let uses_erasure = ERASURE_BUCKETS.get(tables)? > 0;
+    Ok(Some(wire::Definitions { tiers, policy_revision: TIER_POLICY.get(tables)?, uses_erasure }))
 }
 
 pub(super) fn set(tables: &Connection, tier: &Tier) -> rusqlite::Result<()> {

@@ -130,6 +130,8 @@ fn changes_affect_only_their_targets_and_bad_input_changes_nothing() {
         ("PATCH buckets/team", json!({"copies": 1, "versioning": "on", "tier": "absent"}), 404),
         ("PATCH buckets/team", json!({"copies": 1, "versioning": "suspended", "object_lock": true}), 409),
         ("POST buckets", json!({"name": "new", "tier_mode": "move"}), 400),
+        ("PATCH buckets/team", json!({"copies": 1, "erasure": "4"}), 400),
+        ("PATCH buckets/team", json!({"copies": 1, "erasure": "16+4"}), 409),
         ("POST buckets", json!({"name": "new", "tier": "absent", "tier_after_millis": 1}), 404),
         ("PATCH users/alice", json!({"role": "admin", "password": "short"}), 400),
         ("PATCH users/alice", json!({"quota_bytes": u64::MAX}), 400),

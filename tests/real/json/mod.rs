@@ -1,6 +1,7 @@
 //! Tests the JSON contract. With `--json`, every command prints only JSON, whether it succeeds or fails, and uses the
 //! fields that `docs/reference/json.md` lists. A command without a row in `rows.rs` fails the test.
 
+mod erasure;
 mod page;
 mod rows;
 mod tiers;

@@ -12,6 +12,7 @@ pub(crate) mod delete;
 pub(crate) mod download;
 pub(crate) mod du;
 pub(crate) mod each_cluster;
+pub(crate) mod erasure;
 pub(crate) mod explain;
 pub(crate) mod grant;
 pub(crate) mod group;

@@ -165,6 +165,10 @@ fn lines(console: &Console, report: &Report, expiring: &[String]) -> Vec<String>
         lines.extend([String::new(), console.paint_out(Colour::Bold, "tiers")]);
         lines.extend(super::tier::status_lines(console, &report.tiers, "  "));
     }
+    if !report.erasure.is_empty() {
+        lines.extend([String::new(), console.paint_out(Colour::Bold, "erasure coding")]);
+        lines.extend(report.erasure.iter().map(|status| format!("  {}", super::erasure::summarize(status))));
+    }
     if !report.stores.is_empty() {
         lines.extend([String::new(), console.paint_out(Colour::Bold, "key-value stores")]);
         lines.extend(kv::show::status_lines(console, &report.stores));

@@ -258,8 +258,8 @@ codes! {
     NamesGroup, Unavailable, "A cluster is registered with a different names group (Raft group of supernodes). This \
         supernode probably lost its data and founded a second group.",
         "stop the supernode, empty its data_dir, and start it with the other supernodes in `join`, or restore its data";
-    NodesNeeded, Conflict, "The other nodes of the cluster are too few, or too full, to take over this node's data.",
-        "add a node first";
+    NodesNeeded, Conflict, "The other nodes of the cluster are too few, or too full, to take over this node's data. \
+        Or no cluster has a node for each fragment of an erasure code.", "add a node first";
     NodeDead, Conflict, "The node is dead, so nothing can be read from it. Its chunks are copied from other nodes.",
         "`dbfs heal status` shows the progress; `dbfs node decommission` retires the node";
     NodeKey, Denied, "The key in the node's identity_dir differs from the key that the cluster has registered for the node.", "restore the old identity; if it is lost, an administrator can accept the new key with `dbfs node accept-key`";
@@ -351,7 +351,8 @@ codes! {
     Precondition, Conflict, "A precondition in the headers of an HTTP request does not hold. Nothing was changed.",
         "read the current state and decide again";
     Problems, Other, "`dbfs doctor` or `dbfs status --check` found problems. `dbfs doctor` prints a fix for each \
-        one. `dbfs status --check` exits with status 5 if the installation is unavailable.", "";
+        one. `dbfs status --check` exits with status 5 if the installation is unavailable. `dbfs erasure status \
+        --wait` fails with this code if a conversion cannot continue.", "";
     Process, Other, "A process cannot be started, or failed while it ran. The message states why.", "";
     Profiles, Other, "The profile file is damaged, or a newer build wrote it. It was not changed.", "move the \
         file away and log in again";

@@ -110,7 +110,13 @@ impl<'a> Requests<'a> {
             link_max_age,
             public,
             snapshots,
+            erasure,
+            erasure_after,
         } = config;
+        if erasure.is_some() || erasure_after.is_some() {
+            let message = "erasure coding needs feature level 19 of the supernodes, and level 9 of the clusters";
+            return Err(refuse(Kind::Invalid, ErrorCode::FeatureLevel, message.to_owned()));
+        }
         if snapshots.is_some() {
             let message = "snapshots need feature level 18 of the supernodes";
             return Err(refuse(Kind::Invalid, ErrorCode::FeatureLevel, message.to_owned()));

@@ -8,7 +8,7 @@ import { createButton } from "../ui/buttons.js";
 import { ask, confirmAction } from "../ui/dialogs.js";
 import { h } from "../ui/dom.js";
 import { emptyState } from "../ui/feedback.js";
-import { bytes, count, DAY_MILLIS, parseBytes, parseList } from "../ui/format.js";
+import { bytes, count, DAY_MILLIS, HOUR_MILLIS, parseBytes, parseList } from "../ui/format.js";
 import { checkbox, checkField, field, input, select } from "../ui/forms.js";
 import { heading } from "../ui/heading.js";
 import { table } from "../ui/table.js";
@@ -55,6 +55,7 @@ export function bucketsPage({ user, isAdmin, signal }) {
 function cells({ name, owner, max_file_bytes, usage_hidden, ...bucket }, exposure) {
   const label = h("div", "row wrap tight", h("a", { href: folderUrl(`/${name}`) }, pathLabel(name, "bucket")));
   exposure.then((of) => label.append(publicBadge(of(`/${name}`)) || ""));
+  const code = erasureCode(bucket);
   const sizeLimit = max_file_bytes === null ? "" : ` up to ${bytes(max_file_bytes)}`;
   const ownerQuota = bucket.quota_bytes === null ? "Unlimited" : usage(bucket.used_bytes, bucket.quota_bytes);
   return {
@@ -64,10 +65,13 @@ function cells({ name, owner, max_file_bytes, usage_hidden, ...bucket }, exposur
       !usage_hidden &&
       h("div", {}, usage(bucket.bucket_used_bytes, bucket.bucket_quota_bytes), breakdown(bucket.bucket_usage)),
     "Owner’s quota": !usage_hidden && ownerQuota,
-    Redundancy: `${count(bucket.copies, "replica")}, ${count(bucket.clusters, "cluster")}`,
+    Redundancy: `${count(bucket.copies, "replica")}${code && `, then erasure code ${code}`}, ${count(bucket.clusters, "cluster")}`,
     Accepts: (bucket.allowed_extensions.join(", ") || "Any file") + sizeLimit,
   };
 }
+
+/** Empty if the bucket has none. @param {Pick<Bucket, "erasure">} bucket */
+const erasureCode = ({ erasure }) => (erasure && erasure !== "off" ? erasure : "");
 
 /** Says what holds the space, unless only current files do. @param {Bucket["bucket_usage"]} parts */
 function breakdown(parts) {
@@ -102,7 +106,8 @@ function edit(bucket) {
   });
   const audit = checkbox(bucket.audit_reads);
   const placement = placementFields(bucket);
-  const before = { ...bucket, ...placement.values() };
+  const erasure = erasureFields(bucket);
+  const before = { ...bucket, ...placement.values(), ...erasure.values() };
   return ask({
     title: `Edit ${bucket.name}`,
     action: "Save",
@@ -112,11 +117,13 @@ function edit(bucket) {
       field("Maximum file size", fileSize),
       field("Allowed extensions", extensions),
       ...placement.fields,
+      ...erasure.fields,
       checkField(audit, "Record downloads in the audit log"),
     ],
     submit: () =>
       patchChanged(`buckets/${bucket.name}`, before, {
         ...placement.values(),
+        ...erasure.values(),
         owner: owner.value.trim(),
         bucket_quota_bytes: parseBytes(quota.value),
         max_file_bytes: parseBytes(fileSize.value),
@@ -170,6 +177,23 @@ function placementFields(bucket) {
       tier_mode: name === null ? undefined : moves ? "move" : "mirror",
       tier_after_millis: moves ? Math.round(days.valueAsNumber * DAY_MILLIS) : undefined,
     };
+  }
+  return { fields, values };
+}
+
+/** @param {Bucket} bucket */
+function erasureFields(bucket) {
+  const code = input({ value: erasureCode(bucket), placeholder: "Off" });
+  const value = (bucket.erasure_after_millis ?? HOUR_MILLIS) / HOUR_MILLIS;
+  const hours = input({ type: "number", min: 0, step: "any", required: true, value });
+  const fields = [
+    field("Erasure code", code, "For example, 4+2 needs 6 nodes and survives the loss of 2."),
+    field("Hours until files are coded", hours),
+  ];
+  function values() {
+    const erasure = code.value.trim().toLowerCase() || "off";
+    const after = Math.round(hours.valueAsNumber * HOUR_MILLIS);
+    return { erasure, erasure_after_millis: erasure === "off" ? undefined : after };
   }
   return { fields, values };
 }

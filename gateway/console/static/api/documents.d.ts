@@ -36,6 +36,8 @@ export interface components {
             cluster_ack: string;
             clusters: number;
             copies: number;
+            erasure: string | null;
+            erasure_after_millis: number | null;
             keep_versions: number | null;
             keep_versions_for_millis: number | null;
             link_max_age_millis: number | null;
@@ -62,6 +64,8 @@ export interface components {
             cluster_ack?: string | null;
             clusters?: number | null;
             copies?: number | null;
+            erasure?: string | null;
+            erasure_after_millis?: number | null;
             keep_versions?: number | null;
             keep_versions_for_millis?: number | null;
             link_max_age_millis?: number | null;
@@ -98,6 +102,8 @@ export interface components {
             copies: components["schemas"]["Replica"][];
             copies_wanted: number;
             digest: string;
+            erasure: string | null;
+            fragments: components["schemas"]["Fragment"][];
             index: number;
             size: number;
         };
@@ -182,6 +188,16 @@ export interface components {
             rights: components["schemas"]["Right"][];
         };
         EntryKind: "file" | "directory" | "bucket";
+        ErasureStatus: {
+            busy: boolean;
+            coded_bytes: number;
+            held_because?: string | null;
+            name: string;
+            reverting_bytes: number;
+            saved_bytes: number;
+            tolerance?: components["schemas"]["Tolerance"] | null;
+            waiting_bytes: number;
+        };
         Explanation: {
             admin: boolean;
             disabled: boolean;
@@ -196,6 +212,9 @@ export interface components {
             fix: string;
             health: components["schemas"]["Health"];
             text: string;
+        };
+        Fragment: components["schemas"]["Replica"] & {
+            number: number;
         };
         Gateway: {
             cpu_permille: number;
@@ -279,6 +298,8 @@ export interface components {
             cluster_ack?: string | null;
             clusters?: number | null;
             copies?: number | null;
+            erasure?: string | null;
+            erasure_after_millis?: number | null;
             keep_versions?: number | null;
             keep_versions_for_millis?: number | null;
             link_max_age_millis?: number | null;
@@ -389,6 +410,8 @@ export interface components {
                 cluster_ack: string;
                 clusters: number;
                 copies: number;
+                erasure: string | null;
+                erasure_after_millis: number | null;
                 keep_versions: number | null;
                 keep_versions_for_millis: number | null;
                 link_max_age_millis: number | null;
@@ -715,6 +738,7 @@ export interface components {
         Status: {
             buckets_with_one_copy: number;
             clusters: components["schemas"]["Cluster"][];
+            erasure: components["schemas"]["ErasureStatus"][];
             files: number;
             findings: components["schemas"]["Finding"][];
             gateways: components["schemas"]["Gateway"][];
@@ -771,6 +795,11 @@ export interface components {
             settled: boolean;
             url: string;
             waiting_bytes: number;
+        };
+        Tolerance: {
+            hosts: number;
+            nodes: number;
+            zones: number;
         };
         TrashItem: {
             due_in_millis: number;
@@ -848,8 +877,10 @@ export type Emptied = components['schemas']['Emptied'];
 export type Entry = components['schemas']['Entry'];
 export type EntryDetails = components['schemas']['EntryDetails'];
 export type EntryKind = components['schemas']['EntryKind'];
+export type ErasureStatus = components['schemas']['ErasureStatus'];
 export type Explanation = components['schemas']['Explanation'];
 export type Finding = components['schemas']['Finding'];
+export type Fragment = components['schemas']['Fragment'];
 export type Gateway = components['schemas']['Gateway'];
 export type Grant = components['schemas']['Grant'];
 export type GrantChange = components['schemas']['GrantChange'];
@@ -916,6 +947,7 @@ export type StorageNode = components['schemas']['StorageNode'];
 export type Store = components['schemas']['Store'];
 export type StoreState = components['schemas']['StoreState'];
 export type Tier = components['schemas']['Tier'];
+export type Tolerance = components['schemas']['Tolerance'];
 export type TrashItem = components['schemas']['TrashItem'];
 export type User = components['schemas']['User'];
 export type UserChange = components['schemas']['UserChange'];

@@ -5,6 +5,7 @@ import { fill, h, patch } from "../ui/dom.js";
 import { loading } from "../ui/feedback.js";
 import { bytes, capitalize, describe } from "../ui/format.js";
 import { heading } from "../ui/heading.js";
+import { erasureTable } from "./erasure.js";
 import { clusterGraph } from "./graph.js";
 import { serverMap } from "./map.js";
 import { fetchStatus, healthBadge, TONES } from "./monitor.js";
@@ -37,6 +38,7 @@ export function clusterPage({ isAdmin, signal }, onStatus) {
       ...serverMap(status, isAdmin),
       clusterGraph(status),
       status.tiers.length > 0 && tierTable(status.tiers),
+      status.erasure.length > 0 && erasureTable(status.erasure),
       isAdmin && throughput.charts(),
       status.replication && replicationProgress(status.replication),
     ];

@@ -21,6 +21,7 @@ export function expireStatus(status) {
     gateways: [],
     replication: null,
     tiers: [],
+    erasure: [],
   };
 }
 

@@ -3,10 +3,11 @@
 import { h } from "../ui/dom.js";
 import { badge } from "../ui/feedback.js";
 import { bytes, count } from "../ui/format.js";
+import { statusTable } from "./status-table.js";
 
 /** @import { Tier } from "../api/documents.js" */
 
-/** @type {[string, (tier: Tier) => import("../ui/dom.js").Child][]} */
+/** @type {import("./status-table.js").Columns<Tier>} */
 const COLUMNS = [
   ["Tier", (tier) => h("strong", "path", tier.name)],
   ["State", stateBadge],
@@ -17,17 +18,7 @@ const COLUMNS = [
 ];
 
 /** @param {Tier[]} tiers */
-export function tierTable(tiers) {
-  /** @param {Tier} tier */
-  const row = (tier) => h("tr", {}, ...COLUMNS.map(([label, cell]) => h("td", { "data-label": label }, cell(tier))));
-  const header = h("tr", {}, ...COLUMNS.map(([label]) => h("th", {}, label)));
-  return h(
-    "section",
-    { class: "card table", tabindex: 0 },
-    h("h2", "padded", "S3 tiers"),
-    h("table", {}, h("thead", {}, header), h("tbody", {}, ...tiers.map(row))),
-  );
-}
+export const tierTable = (tiers) => statusTable("S3 tiers", COLUMNS, tiers);
 
 /** @param {Tier} tier */
 function stateBadge({ problems, damaged_chunks, read_only, removing, settled }) {

@@ -53,13 +53,16 @@ async function showPlacement(details, path) {
   try {
     /** @type {Entry & Placement} */
     const file = await get("placement", { path });
-    const chunks = file.chunks.map(({ index, size, copies, copies_wanted }) =>
+    const chunks = file.chunks.map(({ index, size, copies, copies_wanted, erasure, fragments }) =>
       h(
         "li",
         "row wrap",
         h("small", "grow", `#${index} · ${bytes(size)}`),
         ...copies.map(replicaBadge),
-        copies_wanted === 0 ? badge("S3 tier") : copies.length === 0 && badge("No replica", "bad"),
+        ...fragments.map(replicaBadge),
+        copies_wanted === 0
+          ? badge(erasure ? `Erasure code ${erasure}` : "S3 tier")
+          : copies.length === 0 && badge("No replica", "bad"),
       ),
     );
     const locations = file.cluster

@@ -2,6 +2,7 @@
 
 use prost::Message;
 use proto::buckets::v1 as wire;
+use proto::erasure::Code;
 use proto::error::{ErrorCode, RpcError};
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
@@ -12,6 +13,7 @@ use crate::api::serve::Call;
 use crate::buckets::apply::configure::validate;
 use crate::buckets::config;
 use crate::core::refusal::Refusal;
+use crate::erasure::admission;
 use crate::machine::context::ApplyContext;
 use crate::machine::levels;
 
@@ -23,11 +25,21 @@ pub(crate) async fn handle(
     let wire::ConfigureBucketRequest { name, config, create, dry_run, config_bytes } = request;
     let mut config = config.unwrap_or_default();
     context.require_level(levels::BUCKET_CONFIG, "atomic changes to buckets")?;
-    context
-        .require_level(levels::level_of_config(&config), "the trash, link, public and snapshot settings of buckets")?;
+    context.require_level(
+        levels::level_of_config(&config),
+        "the trash, link, public, snapshot and erasure settings of buckets",
+    )?;
     if config_bytes > config.encoded_len() as u64 {
         let refusal = Refusal::invalid(ErrorCode::FeatureLevel, "this supernode does not know all of the settings");
         return Err(refusal.hint("upgrade all supernodes").into());
+    }
+    // `validate` refuses other callers and invalid codes.
+    if let Some(Ok(code)) = config.erasure.map(Code::try_from) {
+        match session.require_admin(context, "change buckets").await {
+            Ok(()) => admission::require_clusters(context, code).await?,
+            Err(error) if error.code == ErrorCode::Denied => {}
+            Err(error) => return Err(error),
+        }
     }
     if dry_run {
         let (now, entries_max, buckets_max) = (context.now(), context.entries_per_user_max, context.buckets_max());

@@ -97,6 +97,7 @@ pub(crate) fn delete(at: ApplyContext<'_>, caller: Caller, name: &str) -> Result
 /// Deletes the rows and the grants of an empty bucket.
 pub(crate) fn remove(at: ApplyContext<'_>, bucket: &Bucket, details: Details) -> rusqlite::Result<()> {
     charge(at.tables, bucket.owner, details, -1)?;
+    settings::record_erasure_policy(at.tables, bucket.id, None)?;
     row::execute(at.tables, "DELETE FROM buckets WHERE bucket_id = ?1", [sql(bucket.id)])?;
     row::execute(at.tables, "DELETE FROM directories WHERE directory_id = ?1", [sql(bucket.directory)])?;
     inode::touch(at, DirectoryId::new(ROOT), 0)?;

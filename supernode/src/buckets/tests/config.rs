@@ -1,6 +1,7 @@
 //! The command that changes a whole configuration, its adapters, and the queries.
 
 use proto::buckets::v1::{BucketConfig, Extensions};
+use proto::erasure::v1::Code;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
 use proto::names_log::v1::change_replication::Change as ReplicationChange;
@@ -75,6 +76,8 @@ fn everything() -> BucketConfig {
         link_millis_max: Some(Some(90).into()),
         public: Some(false),
         snapshots: Some("daily=3".parse().unwrap()),
+        erasure: Some(Code { data: 4, parity: 2 }),
+        erasure_after_millis: Some(50),
     }
 }
 
@@ -137,6 +140,9 @@ fn one_bad_setting_changes_nothing() {
         (BucketConfig { tier: Some("warm".into()), ..everything() }, "E_TIER_NOT_FOUND"),
         (BucketConfig { tier_moves: Some(false), ..everything() }, "E_INVALID"),
         (BucketConfig { tier_after_millis: Some(u64::MAX), ..everything() }, "E_INVALID"),
+        (BucketConfig { erasure: Some(Code { data: 4, parity: 0 }), ..everything() }, "E_INVALID"),
+        (BucketConfig { erasure: Some(Code::default()), ..everything() }, "E_INVALID"),
+        (BucketConfig { erasure_after_millis: Some(u64::MAX), ..everything() }, "E_INVALID"),
         (BucketConfig { trash_millis: Some(u64::MAX), ..everything() }, "E_INVALID"),
         (BucketConfig { link_millis_max: Some(Some(0).into()), ..everything() }, "E_INVALID"),
         (BucketConfig { versioning: Some(9), ..everything() }, "E_INVALID"),
@@ -179,6 +185,9 @@ fn older_commands_write_the_same_rows_and_audit_records() {
         links: None,
         link_millis_max: None,
         public: None,
+        snapshots: None,
+        erasure: None,
+        erasure_after_millis: None,
         ..everything()
     };
     assert_eq!(create(&mut new, "root", "lab", older), "ok");
@@ -236,7 +245,14 @@ fn each_setting_needs_its_own_permission() {
     assert_eq!(create(&mut group, "ada", "lab", BucketConfig { quota_bytes: Some(Some(9).into()), ..history() }), "ok");
     assert_eq!(set(&mut group, "ada", "lab", history()), "ok");
     let before = read(&group, "root", "lab");
-    for config in [only!(owner: "bob"), only!(audit_reads: true), only!(copies: 2_u32), only!(tier: "warm")] {
+    for config in [
+        only!(owner: "bob"),
+        only!(audit_reads: true),
+        only!(copies: 2_u32),
+        only!(tier: "warm"),
+        only!(erasure: Code::default()),
+        only!(erasure_after_millis: 1_u64),
+    ] {
         let mixed = BucketConfig { keep_versions: Some(None.into()), ..config };
         assert_eq!(
             [create(&mut group, "ada", "new", mixed.clone()), set(&mut group, "ada", "lab", mixed)],

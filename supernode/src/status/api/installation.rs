@@ -22,6 +22,7 @@ use crate::buckets::bucket;
 use crate::clusters::cluster::{self, Cluster};
 use crate::clusters::cluster_reports::ReportView;
 use crate::context::Context;
+use crate::erasure::policies::Policies;
 use crate::files::read::totals::{AccessTotals, Total, UPLOADS_COUNTED_MAX, access_totals, installation};
 use crate::files::subtree_totals;
 use crate::machine::error::ApplyError;
@@ -48,6 +49,8 @@ struct StatusRows {
     tiers: tier_status::Rows,
     /// Only for administrators.
     snapshots: Option<wire::SnapshotStatus>,
+    /// Only for administrators.
+    erasure: Option<Policies>,
 }
 
 pub(crate) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::StatusReply, RpcError> {
@@ -66,11 +69,10 @@ pub(crate) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::S
     let facts = context.scan_local(move |tables| read_status_rows(tables, session, wall_millis)).await?;
     drop(turn);
     let mut reports = context.reports.all(context.policy());
-    let clusters = facts
-        .clusters
-        .iter()
-        .filter(|cluster| !cluster.retired)
-        .map(|cluster| cluster_status(cluster, &mut reports, facts.uploads_open.is_some()));
+    let clusters = facts.clusters.iter().filter(|cluster| !cluster.retired).map(|cluster| {
+        let erasure = facts.erasure.and_then(|policies| policies.status(reports.get(&cluster.id)));
+        wire::ClusterStatus { erasure, ..cluster_status(cluster, &mut reports, facts.uploads_open.is_some()) }
+    });
     let mut clusters = resolve_moved_version_ids(context, clusters.collect()).await?;
     // While a voter's metadata disk is nearly full, no upload can be opened, so no cluster receives files.
     if let Err(consensus::Error::Full { name, .. }) = context.group.check_space() {
@@ -152,6 +154,7 @@ fn read_status_rows(tables: &Connection, session: LoginSession, wall_millis: u64
             replication: Overview::read(tables)?,
             tiers: tier_status::Rows::read(tables)?,
             snapshots: crate::snapshots::read::status(tables, wall_millis)?,
+            erasure: Some(Policies::read(tables)?),
         });
     }
     let (mut total, mut buckets_with_one_copy) = (Total::default(), 0);
@@ -172,6 +175,7 @@ fn read_status_rows(tables: &Connection, session: LoginSession, wall_millis: u64
         replication: None,
         tiers: tier_status::Rows::default(),
         snapshots: None,
+        erasure: None,
     })
 }
 

@@ -50,6 +50,8 @@ An example file with every key:
       tier: cold                     # or none
       tier_mode: move                # or mirror
       tier_after: 30d                # only for move
+      erasure: 4+2                   # or off
+      erasure_after: 1h              # only with a code
       audit_reads: true
       max_file_size: 100MiB          # or none
       allowed_extensions: [pdf, txt] # or any
@@ -114,6 +116,8 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let secrets = keys::read_secrets(context, &desired, &mut current, &label, directory).await?;
     let steps = plan(&desired, &label, &current, &caller.name)?;
     check_buckets(client, &desired, &label, &steps).await?;
+    let codes = Vec::from_iter(desired.buckets.iter().filter_map(|bucket| bucket.config().erasure));
+    super::erasure::warn_about_clusters(console, client, &codes).await;
     let mut passwords = passwords::read(console, &desired, &label, &steps, directory)?;
     if args.dry_run {
         return steps.iter().try_for_each(|step| print(context, step, true));

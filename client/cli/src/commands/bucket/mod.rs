@@ -12,6 +12,7 @@ use common::path::RemotePath;
 use proto::account::check_name_of;
 use proto::error::ErrorCode;
 
+use crate::commands::erasure::warn_about_clusters;
 use crate::commands::preflight::{self, print_planned};
 use crate::commands::public::PublicPaths;
 use crate::context::Context;
@@ -100,6 +101,7 @@ async fn configure(
     let (console, settings) = (&context.console, setting::list(&config));
     if args.dry_run {
         client.check_bucket_config(name, &config, mode).await?;
+        warn_about_clusters(console, client, config.erasure.as_slice()).await;
         let options: Vec<_> = settings.iter().map(|it| format!("{} {}", it.key.replace('_', "-"), it.text)).collect();
         let (verb, colon) = (if is_new { "create" } else { "change" }, if options.is_empty() { "" } else { ": " });
         return print_planned(console, name, &format!("{verb} bucket {name}{colon}{}", options.join(", ")));
@@ -108,6 +110,7 @@ async fn configure(
     if !console.is_json() {
         notes(&config, &bucket, is_new).for_each(|note| console.note(note));
     }
+    warn_about_clusters(console, client, config.erasure.as_slice()).await;
     if config.public == Some(true) && !is_new {
         let path = RemotePath::root().join(&bucket.bucket.name)?;
         match PublicPaths::fetch(context, client, &path).await.describe(&path) {
@@ -127,10 +130,12 @@ async fn configure(
 /// Explains the effects of `config` that the resulting `bucket` does not show.
 fn notes(config: &BucketConfig, bucket: &BucketDetails, is_new: bool) -> impl Iterator<Item = &'static str> + use<> {
     let sets_tier = config.tier.is_some() || config.tier_mode.is_some() || config.tier_after.is_some();
+    let sets_erasure = config.erasure.is_some() || config.erasure_after.is_some();
     let sets_limits = config.keep_versions.is_some() || config.keep_versions_for.is_some();
     let versioning = (config.versioning, bucket.history.versioning);
     let notes = [
         (sets_tier && !is_new, "existing files follow in the background: see `dbfs tier status`"),
+        (sets_erasure && !is_new, "existing files are converted in the background: see `dbfs erasure status`"),
         (
             config.clusters > Some(1) && !is_new,
             "existing files are copied in the background: see `dbfs replication status`",

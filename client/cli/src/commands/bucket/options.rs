@@ -7,6 +7,7 @@ use std::str::FromStr;
 
 use clap::builder::{BoolValueParser, TypedValueParser};
 use client::buckets::BucketConfig;
+use client::erasure::Erasure;
 use client::replication::ClusterAck;
 use client::snapshots::SnapshotSchedule;
 use client::tier::TierMode;
@@ -51,6 +52,14 @@ pub(crate) struct BucketOptions {
     /// In move mode, keep the replicas until the file is this old, for example 30d. Initially 0s
     #[arg(long, value_name = "AGE")]
     tier_after: Option<Span>,
+    /// Store every file, including the existing ones, as K data and M parity fragments on K+M nodes, for example 4+2.
+    /// `off` converts back to replicas
+    #[arg(long, value_name = "K+M")]
+    #[serde(default, deserialize_with = "deserialize_text")]
+    erasure: Option<Erasure>,
+    /// With an erasure code, keep the replicas until the file is this old. Initially 1h
+    #[arg(long, value_name = "AGE")]
+    erasure_after: Option<Span>,
     /// Record downloads in the audit log: true or false
     #[arg(long, value_name = "BOOL", hide_possible_values = true)]
     audit_reads: Option<bool>,
@@ -90,7 +99,7 @@ pub(crate) struct BucketOptions {
     public: Option<Switch>,
     /// Take snapshots, and keep this many of each period (hourly, daily, weekly, monthly): hourly=24,daily=30 or `off`
     #[arg(long, value_name = "SCHEDULE")]
-    #[serde(default, deserialize_with = "deserialize_schedule")]
+    #[serde(default, deserialize_with = "deserialize_text")]
     snapshots: Option<SnapshotSchedule>,
 }
 
@@ -108,6 +117,8 @@ impl BucketOptions {
         config.tier = self.tier.as_ref().map(|name| Some(name.to_ascii_lowercase()).filter(|name| name != "none"));
         config.tier_mode = self.tier_mode;
         config.tier_after = self.tier_after.map(Span::get);
+        config.erasure = self.erasure;
+        config.erasure_after = self.erasure_after.map(Span::get);
         config.audit_reads = self.audit_reads;
         config.max_file_bytes = self.max_file_size.map(|size| size.0.map(ByteCount::get));
         config.allowed_extensions = self.allowed_extensions.clone().map(|list| list.0);
@@ -143,7 +154,9 @@ fn deserialize_versioning<'de, D: Deserializer<'de>>(deserializer: D) -> Result<
     text.as_deref().map(parse_versioning).transpose().map_err(de::Error::custom)
 }
 
-fn deserialize_schedule<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<SnapshotSchedule>, D::Error> {
+fn deserialize_text<'de, D: Deserializer<'de>, T: FromStr<Err: Display>>(
+    deserializer: D,
+) -> Result<Option<T>, D::Error> {
     Option::<String>::deserialize(deserializer)?.map(|text| text.parse()).transpose().map_err(de::Error::custom)
 }
 
@@ -288,7 +301,7 @@ mod tests {
         let line = "b --owner ada --quota 1KiB --copies 3 --clusters 2 --cluster-ack sync --tier cold --tier-mode move \
                     --tier-after 2d --audit-reads true --max-file-size 9 --allowed-extensions .PDF,txt --versioning on \
                     --keep-versions 0 --keep-versions-for 2m --object-lock --trash off --trash-strict on --links off \
-                    --link-max-age 3d --public off --snapshots daily=30,hourly=24";
+                    --link-max-age 3d --public off --snapshots daily=30,hourly=24 --erasure 4+2 --erasure-after 0s";
         let config = from_options(line).unwrap();
         let settings = setting::list(&config);
         let keys: Vec<_> = settings.iter().map(|it| format!("{}: '{}'", it.key, it.text)).collect();
@@ -305,6 +318,8 @@ mod tests {
             ("b --trash OFF --trash-strict off --links on", "trash: off, trash_strict: false, links: on"),
             ("b --trash 7d --link-max-age unlimited", "trash: 7d, link_max_age: forever"),
             ("b --snapshots off", "snapshots: off"),
+            ("b --erasure off", "erasure: off"),
+            ("b --erasure 4+2", "erasure: 4+2"),
             ("b --tier none --allowed-extensions any", "tier: none, allowed_extensions: []"),
             ("b --versioning on --keep-versions 4", "versioning: on, keep_versions: 4"),
             ("b --versioning off --allowed-extensions pdf,7z", "versioning: off, allowed_extensions: [.PDF, 7z]"),
@@ -320,6 +335,8 @@ mod tests {
             ("trash", "on"),
             ("links", "maybe"),
             ("snapshots", "yearly=1"),
+            ("erasure", "4"),
+            ("erasure", "0+0"),
         ] {
             assert!(from_options(&format!("b --{}={value}", key.replace('_', "-"))).is_err(), "{key}");
             assert_eq!(from_yaml(&format!("{key}: {value}")), None, "{key}");

@@ -1,5 +1,7 @@
 //! A bucket as one row of text.
 
+use std::time::Duration;
+
 use client::buckets::{BucketDetails, UsageBreakdown};
 use client::tier::TierMode;
 use client::versions::{HistorySettings, Versioning};
@@ -57,6 +59,10 @@ pub(super) fn cells(console: &Console, details: &BucketDetails) -> Vec<String> {
         (TierMode::Move, 0) => format!("moves to {}", tier.name),
         (TierMode::Move, after) => format!("moves to {} after {}", tier.name, Span::millis(after)),
         _ => format!("mirrors to {}", tier.name),
+    }));
+    row.extend(details.erasure.zip(details.erasure_after).map(|(code, after)| match after {
+        Duration::ZERO => format!("erasure {code}"),
+        _ => format!("erasure {code} after {}", span(after)),
     }));
     row.extend(details.audit_reads.then(|| "reads audited".to_owned()));
     row.extend(details.max_file_bytes.map(|bytes| format!("files up to {}", ByteCount::new(bytes))));

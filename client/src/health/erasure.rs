@@ -1,0 +1,91 @@
+//! Compares erasure codes with the nodes, voters and hosts of the clusters.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use common::human::count;
+use proto::erasure::{Code, v1 as wire};
+
+use crate::erasure::ErasureStatus;
+use crate::names::{ClusterState, NodeState, Report};
+
+impl Report {
+    /// The state of the cluster `name`. All figures are 0 if it does not use erasure coding.
+    pub fn erasure_of(&self, name: &str) -> ErasureStatus {
+        let found = self.erasure.iter().find(|status| status.name == name);
+        found.cloned().unwrap_or_else(|| ErasureStatus::new(name, &wire::ClusterReport::default()))
+    }
+
+    /// One sentence for each way in which a cluster survives fewer failures than one of `codes` suggests.
+    pub fn erasure_warnings(&self, codes: impl IntoIterator<Item = Code>) -> Vec<String> {
+        let codes = BTreeSet::from_iter(codes);
+        let reporting = self.installation.clusters.iter().filter(|cluster| cluster.report_age.is_some());
+        reporting.flat_map(|cluster| codes.iter().flat_map(|code| warnings(cluster, *code))).collect()
+    }
+}
+
+fn warnings(cluster: &ClusterState, code: Code) -> Vec<String> {
+    let (name, width, parity) = (&cluster.name, u64::from(code.width()), u64::from(code.parity()));
+    let mut hosts = BTreeMap::<&str, u64>::new();
+    for node in &cluster.nodes {
+        if !matches!(node.state, NodeState::Draining | NodeState::Drained | NodeState::Gone) {
+            *hosts.entry(&node.member.host).or_default() += 1;
+        }
+    }
+    let nodes: u64 = hosts.values().sum();
+    if nodes < width {
+        return vec![format!("{code} needs {width} nodes, but cluster {name} has {nodes}, so it keeps replicas")];
+    }
+    let mut found = Vec::new();
+    let (voters, wanted) = (cluster.nodes.iter().filter(|node| node.member.voter).count() as u64, 2 * parity + 1);
+    if voters < wanted {
+        found.push(format!(
+            "{code} survives the loss of {}, but cluster {name} needs {wanted} voters to stay available then, and has \
+             {voters} (`chunkserver.voters`, at most 5)",
+            count(parity, "node")
+        ));
+    }
+    if hosts.len() > 1 && hosts.values().map(|nodes| parity.min(*nodes)).sum::<u64>() < width {
+        found.push(format!(
+            "{code} does not survive the loss of a host in cluster {name}: one of its {} hosts must hold more than {} \
+             of each chunk; add hosts",
+            hosts.len(),
+            count(parity, "fragment")
+        ));
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::health::Health;
+    use crate::health::fixture::installation;
+
+    /// Each letter of `hosts` is the host of one node.
+    fn warn(hosts: &str, voters: usize) -> String {
+        let mut installation = installation();
+        let node = |(at, host): (usize, char)| {
+            let mut node = installation.clusters[0].nodes[0].clone();
+            (node.member.host, node.member.voter) = (host.into(), at < voters);
+            node
+        };
+        installation.clusters[0].nodes = hosts.char_indices().map(node).collect();
+        Report::from(installation).erasure_warnings([Code::new(4, 2).unwrap(); 2]).join("\n")
+    }
+
+    #[test]
+    fn too_few_nodes_voters_or_hosts_cause_a_warning() {
+        assert_eq!([warn("aabbcc", 5), warn("aaaaaa", 5), warn("aaaabbcd", 5)], [""; 3]);
+        assert_eq!(warn("abcde", 3), "4+2 needs 6 nodes, but cluster alpha has 5, so it keeps replicas");
+        assert!(warn("abcdef", 3).contains("needs 5 voters"));
+        assert!(warn("aaabbbc", 5).contains("loss of a host"));
+    }
+
+    #[test]
+    fn held_conversion_is_a_problem_that_keeps_the_installation_healthy() {
+        let held = wire::ClusterReport { held_because: "a disk\nis full".into(), ..wire::ClusterReport::default() };
+        let report = Report { erasure: vec![ErasureStatus::new("alpha", &held)], ..installation().into() };
+        let expected = "erasure coding in cluster alpha is on hold: a disk is full";
+        assert_eq!(report.assess(), (Health::Healthy, vec![expected.to_owned()]));
+    }
+}

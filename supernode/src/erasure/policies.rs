@@ -1,0 +1,39 @@
+//! Decides whether a cluster's report reflects the current erasure policies.
+
+use proto::erasure::v1::ClusterReport;
+use rusqlite::Connection;
+use service::cluster_levels;
+
+use crate::clusters::cluster_reports::ReportView;
+use crate::machine::counter::{ERASURE_BUCKETS, TIER_POLICY};
+use crate::tiers::tier_status::REPORT_AGE_MAX;
+
+/// A summary of the policies of all buckets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Policies {
+    pub(crate) revision: u64,
+    pub(crate) uses_erasure: bool,
+}
+
+impl Policies {
+    pub(crate) fn read(tables: &Connection) -> rusqlite::Result<Self> {
+        Ok(Self { revision: TIER_POLICY.get(tables)?, uses_erasure: ERASURE_BUCKETS.get(tables)? > 0 })
+    }
+
+    /// A cluster's state for the status. The cluster is busy unless a recent `report` has the current revision.
+    pub(crate) fn status(self, report: Option<&ReportView>) -> Option<ClusterReport> {
+        let reported = report.and_then(|report| report.status.erasure.clone());
+        let is_current = reported.as_ref().is_some_and(|it| it.policy_revision == self.revision);
+        let mut status = reported.or_else(|| self.uses_erasure.then(ClusterReport::default))?;
+        status.busy |= !is_current || report.is_none_or(|report| report.age > REPORT_AGE_MAX);
+        if report.is_some_and(needs_upgrade) {
+            "some of its nodes need an upgrade".clone_into(&mut status.held_because);
+        }
+        Some(status)
+    }
+}
+
+/// A new cluster needs a moment to raise its level.
+pub(super) fn needs_upgrade(report: &ReportView) -> bool {
+    report.level < cluster_levels::ERASURE && report.reporting_for > REPORT_AGE_MAX
+}
