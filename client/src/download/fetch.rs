@@ -13,7 +13,6 @@ use common::error::Kind;
 use common::ids::ClusterId;
 use common::path::RemotePath;
 use common::retry::Schedule;
-use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use proto::bulk::error::Error as DataError;
@@ -25,7 +24,6 @@ use super::cached::CacheCollector;
 use super::manifest::{Chunk, ChunkCopy, CopyId, Version};
 use super::race::{Frame, Race, Search};
 use super::range::{Extent, trim};
-use super::stripe::StripeRead;
 use crate::busy_backoff::{BusyBackoff, is_busy};
 use crate::error::{BadCopy, Error};
 use crate::progress::Progress;
@@ -42,12 +40,10 @@ const BAD_COPIES_MAX: usize = 1000;
 const ROUNDS: Schedule = Schedule { first: Duration::from_millis(100), longest: Duration::from_secs(1), tries_max: 4 };
 /// The maximum number of times that expired grants are renewed without progress in between.
 const RENEWALS_MAX: u32 = 8;
-/// How often fragments are read again without progress, after expired grants or busy nodes.
-const STRIPE_RETRIES_MAX: u32 = 3;
 
 /// Whether the failure is temporary: the node is busy, is restarting, or has not received the newest leader's keys yet.
 /// Such a failure does not mean that the copy is bad.
-fn is_transient(error: &DataError) -> bool {
+pub(super) fn is_transient(error: &DataError) -> bool {
     let restarts = matches!(error, DataError::Refused { goodbye, .. } if goodbye.kind == Kind::Retry);
     restarts || is_busy(error)
 }
@@ -194,51 +190,14 @@ impl CopyReader {
         Self { router, path, progress, bad: Arc::default(), version: None, collector: None, retries_damage: true }
     }
 
-    /// Sends the range `wanted` of the chunk to `out`. Calls `locate` between two rounds to refresh the locations of
-    /// the copies.
-    pub(crate) async fn read_range<L>(
-        &self,
-        mut chunk: Arc<Chunk>,
-        mut left: Extent,
-        distrusted: &[CopyId],
-        out: &mpsc::Sender<Frame>,
-        locate: impl Fn(Arc<Chunk>) -> L,
-    ) -> Result<Vec<ChunkCopy>, ReadFailure>
-    where
-        L: Future<Output = Result<Arc<Chunk>, Error>>,
-    {
-        let settings = &self.router.settings;
-        let (mut served, mut busy, mut retries) = (Vec::new(), BusyBackoff::new(), 0);
-        while let Some(code) = chunk.code.filter(|_| distrusted.is_empty()) {
-            let (read, start) = (StripeRead::new(self, &chunk, code), left.start);
-            let errors = read.run(&mut left, out).boxed().await?;
-            if left.start > start {
-                served.extend(read.served());
-                (busy, retries) = (BusyBackoff::new(), 0);
-            }
-            if left.length() == 0 {
-                return Ok(served);
-            }
-            let wait = match errors.iter().filter(|error| is_transient(error)).map(DataError::retry_after).max() {
-                Some(floor) => busy.next_delay(settings, floor),
-                None => errors.iter().any(|error| error.kind() == Kind::Stale).then_some(Duration::ZERO),
-            };
-            let Some(wait) = wait.filter(|_| retries < STRIPE_RETRIES_MAX) else { break };
-            retries += 1;
-            settings.seams.clock.sleep(wait).await;
-            chunk = locate(chunk).await?;
-        }
-        served.extend(self.read_copies(chunk, left, distrusted, out, locate).await?);
-        Ok(served)
-    }
-
     /// Whether a cluster other than the chunk's is known to store the version.
     pub(super) fn has_other_cluster(&self, chunk: &Chunk) -> bool {
         self.version.as_ref().is_some_and(|version| version.holders.best(&[chunk.cluster.id]).is_some())
     }
 
-    /// Like [`CopyReader::read_range`], but ignores fragments.
-    async fn read_copies<L>(
+    /// Sends the range `wanted` of the chunk to `out`. Calls `locate` between two rounds to refresh the locations of
+    /// the copies.
+    pub(super) async fn read_copies<L>(
         &self,
         chunk: Arc<Chunk>,
         wanted: Extent,

@@ -1,17 +1,20 @@
 //! Reads a range of a coded chunk directly from its fragments.
 //!
-//! The caller reads any remainder from the chunk's listed copies, which are nodes that decode it, or from another
+//! Any remainder is read from the chunk's listed copies, which are nodes that decode it, or from another
 //! cluster. As with replicas, a node is late only while no bytes arrive from it, and hedges have a budget.
 //!
 //! Invariant (P10): a read holds at most one row and its parity, and no connection while it waits for the receiver.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use common::error::Kind;
 use common::ids::NodeId;
 use common::units::BLOCK_BYTES;
+use futures::FutureExt;
 use parking_lot::Mutex;
 use proto::bulk::activity::{Activity, while_moving};
 use proto::bulk::error::Error as DataError;
@@ -21,10 +24,11 @@ use proto::bulk::pipeline::PIPELINED_BYTES_MAX;
 use proto::erasure::{CELL_BYTES_MAX, Code, Layout, StripeReader};
 use tokio::sync::mpsc;
 
-use super::fetch::CopyReader;
-use super::manifest::{Chunk, ChunkCopy};
+use super::fetch::{CopyReader, ReadFailure, is_transient};
+use super::manifest::{Chunk, ChunkCopy, CopyId};
 use super::race::Frame;
 use super::range::Extent;
+use crate::busy_backoff::BusyBackoff;
 use crate::error::Error;
 use crate::routing::NodeProblem;
 
@@ -32,10 +36,51 @@ use crate::routing::NodeProblem;
 const SILENT_DELAYS_MAX: u32 = 4;
 /// A pool never evicts a pipeline, so pipelines are used only while it has fewer connections than this.
 const PIPELINING_CONNECTIONS_MAX: usize = 96;
+/// How often fragments are read again without progress, after expired grants or busy nodes.
+const STRIPE_RETRIES_MAX: u32 = 3;
 const BLOCK: u64 = BLOCK_BYTES as u64;
 
+impl CopyReader {
+    /// Like [`CopyReader::read_copies`], but tries the fragments of a coded chunk first, unless a copy is distrusted.
+    pub(crate) async fn read_range<L>(
+        &self,
+        mut chunk: Arc<Chunk>,
+        mut left: Extent,
+        distrusted: &[CopyId],
+        out: &mpsc::Sender<Frame>,
+        locate: impl Fn(Arc<Chunk>) -> L,
+    ) -> Result<Vec<ChunkCopy>, ReadFailure>
+    where
+        L: Future<Output = Result<Arc<Chunk>, Error>>,
+    {
+        let settings = &self.router.settings;
+        let (mut served, mut busy, mut retries) = (Vec::new(), BusyBackoff::new(), 0);
+        while let Some(code) = chunk.code.filter(|_| distrusted.is_empty()) {
+            let (read, start) = (StripeRead::new(self, &chunk, code), left.start);
+            let errors = read.run(&mut left, out).boxed().await?;
+            if left.start > start {
+                served.extend(read.served());
+                (busy, retries) = (BusyBackoff::new(), 0);
+            }
+            if left.length() == 0 {
+                return Ok(served);
+            }
+            let wait = match errors.iter().filter(|error| is_transient(error)).map(DataError::retry_after).max() {
+                Some(floor) => busy.next_delay(settings, floor),
+                None => errors.iter().any(|error| error.kind() == Kind::Stale).then_some(Duration::ZERO),
+            };
+            let Some(wait) = wait.filter(|_| retries < STRIPE_RETRIES_MAX) else { break };
+            retries += 1;
+            settings.seams.clock.sleep(wait).await;
+            chunk = locate(chunk).await?;
+        }
+        served.extend(self.read_copies(chunk, left, distrusted, out, locate).await?);
+        Ok(served)
+    }
+}
+
 /// One attempt to read a range from the fragments that a manifest lists.
-pub(super) struct StripeRead<'a> {
+struct StripeRead<'a> {
     reader: &'a CopyReader,
     chunk: &'a Chunk,
     layout: Layout,
@@ -53,12 +98,12 @@ struct State {
 }
 
 impl<'a> StripeRead<'a> {
-    pub(super) fn new(reader: &'a CopyReader, chunk: &'a Chunk, code: Code) -> Self {
+    fn new(reader: &'a CopyReader, chunk: &'a Chunk, code: Code) -> Self {
         Self { reader, chunk, layout: Layout { code, length: chunk.length }, state: Mutex::default() }
     }
 
     /// Sends `left` to `out`, and advances it. If bytes are left, returns the errors that stopped the read.
-    pub(super) async fn run(&self, left: &mut Extent, out: &mpsc::Sender<Frame>) -> Result<Vec<DataError>, Error> {
+    async fn run(&self, left: &mut Extent, out: &mpsc::Sender<Frame>) -> Result<Vec<DataError>, Error> {
         let budget_bytes = left.length().max(CELL_BYTES_MAX);
         while left.length() > 0 {
             match self.read_step(*left, budget_bytes).await {
@@ -74,7 +119,7 @@ impl<'a> StripeRead<'a> {
     }
 
     /// The fragments that sent data.
-    pub(super) fn served(&self) -> Vec<ChunkCopy> {
+    fn served(&self) -> Vec<ChunkCopy> {
         let state = self.state.lock();
         self.chunk.fragment_copies().filter(|copy| state.served.contains(&copy.target.node)).cloned().collect()
     }

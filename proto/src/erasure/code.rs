@@ -12,8 +12,7 @@ use std::str::FromStr;
 use bytes::Bytes;
 use common::ids::{AttemptId, Epoch};
 
-use super::decoder::Decoder;
-use super::layout::ALIGNMENT;
+use super::decoder::{ALIGNMENT, Decoder};
 use super::v1;
 
 /// The most data fragments of a code.
@@ -72,7 +71,7 @@ impl Code {
     /// Returns the K data cells. `cells` holds the same range of at least K fragments, by number. The range begins and
     /// ends at multiples of 64. Returns `None` if there are too few cells, or their lengths differ.
     pub fn decode(self, cells: &BTreeMap<u32, Bytes>) -> Option<Vec<Bytes>> {
-        let (decoder, length) = (Decoder::new(self, cells)?, common_length(cells.values())?);
+        let (decoder, length) = (Decoder::new(self.data, self.parity, cells)?, common_length(cells.values())?);
         let restore = |number| {
             let mut cell = vec![0; length];
             decoder.restore(number, &mut cell).map(|()| cell.into())

@@ -9,9 +9,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use reed_solomon_simd::engine::{DefaultEngine, Engine, tables};
 
-use super::code::Code;
-use super::layout::ALIGNMENT;
-
+/// The library codes each run of this many bytes by itself.
+pub(super) const ALIGNMENT: u64 = 64;
 /// A group holds the low bytes of 32 symbols, and then their high bytes.
 const GROUP_BYTES: usize = ALIGNMENT as usize;
 const RUN_GROUPS: usize = 128;
@@ -24,13 +23,13 @@ pub(super) struct Decoder<'a> {
 
 impl<'a> Decoder<'a> {
     /// Returns `None` if there are fewer than K cells.
-    pub(super) fn new(code: Code, cells: &'a BTreeMap<u32, Bytes>) -> Option<Self> {
-        let needed = code.data() as usize;
+    pub(super) fn new(data_count: u32, parity_count: u32, cells: &'a BTreeMap<u32, Bytes>) -> Option<Self> {
+        let needed = data_count as usize;
         let unit = |one| std::array::from_fn::<u8, GROUP_BYTES, _>(|at| u8::from(at == one));
         let units = cells.keys().take(needed).enumerate().map(|(at, number)| (*number as usize, unit(at)));
         let data = units.clone().filter(|(number, _)| *number < needed);
         let parity = units.filter_map(|(number, unit)| Some((number.checked_sub(needed)?, unit)));
-        let restored = reed_solomon_simd::decode(needed, code.parity() as usize, data, parity).ok()?;
+        let restored = reed_solomon_simd::decode(needed, parity_count as usize, data, parity).ok()?;
         Some(Self { sources: cells.values().take(needed).collect(), coefficients: restored.into_iter().collect() })
     }
 

@@ -10,11 +10,10 @@
 use std::ops::Range;
 
 use super::code::Code;
+use super::decoder::ALIGNMENT;
 
 /// The length of a cell in every row but the last.
 pub const CELL_BYTES_MAX: u64 = 1 << 20;
-/// The library codes each run of this many bytes by itself.
-pub(super) const ALIGNMENT: u64 = 64;
 
 /// The arrangement of one chunk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -10,8 +10,8 @@ use bytes::Bytes;
 use common::time::Clock;
 use futures::stream::{FuturesUnordered, StreamExt};
 
-use super::decoder::Decoder;
-use super::layout::{ALIGNMENT, Layout};
+use super::decoder::{ALIGNMENT, Decoder};
+use super::layout::Layout;
 
 /// The state of the reads of one chunk.
 #[derive(Clone, Debug)]
@@ -87,7 +87,7 @@ impl StripeReader {
         if cells.values().any(|cell| cell.len() as u64 != end - start) {
             return Err(errors);
         }
-        let decoder = if has_parts(&cells) { None } else { Decoder::new(code, &cells) };
+        let decoder = if has_parts(&cells) { None } else { Decoder::new(code.data(), code.parity(), &cells) };
         let restore = |number| {
             let mut cell = allocate((end - start) as usize);
             decoder.as_ref()?.restore(number, cell.as_mut()).map(|()| Bytes::from_owner(cell))
