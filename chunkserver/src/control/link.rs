@@ -23,6 +23,8 @@ const HERE: &str = "this node";
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(2);
 /// A heartbeat is retried only briefly, because the next one carries newer state.
 const HEARTBEAT_PATIENCE: Patience = Patience::of(Duration::from_millis(100));
+/// A request for copy jobs waits for two commits. The limit is well below the duration of a lease.
+const LEASE_TIMEOUT: Duration = Duration::from_secs(8);
 /// Timeout of one page of inventory.
 const INVENTORY_TIMEOUT: Duration = Duration::from_secs(30);
 const INVENTORY_PATIENCE: Patience = Patience::of(Duration::from_secs(35));
@@ -52,7 +54,7 @@ impl LeaderLink {
         request: wire::LeaseCopiesRequest,
     ) -> Result<wire::LeaseCopiesReply, RpcError> {
         let group = self.group();
-        let call = CallSpec::leader("lease copies", &group).within(HEARTBEAT_TIMEOUT);
+        let call = CallSpec::leader("lease copies", &group).within(LEASE_TIMEOUT);
         self.ask(call, HEARTBEAT_PATIENCE, request, lease_copies::lease_copies).await
     }
 

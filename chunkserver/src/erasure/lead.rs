@@ -56,8 +56,7 @@ impl Converter {
     async fn step(&mut self) -> Result<Step, RpcError> {
         let Ok(leadership) = self.cluster.require_leadership() else { return Ok(Step::Idle) };
         let repairs = &leadership.repairs;
-        // No fragment may be leased between reading the tables and replacing the plan.
-        let picking = repairs.picking.lock().await;
+        repairs.conversions.lock().begin_planning();
         let (plan, now) = (self.plan(&leadership).await?, self.cluster.clock.now());
         let [begin, revert, release, abort] = [&plan.begin, &plan.revert, &plan.release, &plan.abort]
             .map(|attempts| id_list::encode(attempts.iter().map(|attempt| attempt.to_bytes())));
@@ -72,9 +71,10 @@ impl Converter {
             if held_because.is_some() && held_because != shared.held_because {
                 tracing::warn!(reason = held_because, "erasure coding is suspended");
             }
-            (shared.waiting, shared.leases, shared.held_because) = (plan.waiting, plan.leases, held_because);
+            shared.held_because = held_because;
+            shared.replace_plan(plan.waiting, &plan.continued);
         }
-        drop(picking);
+
         if !plan.revert.is_empty() {
             repairs.changed.notify_one();
         }

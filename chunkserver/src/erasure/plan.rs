@@ -42,8 +42,8 @@ pub(super) struct Plan {
     pub(super) has_failures: bool,
     /// The node and the disk for each fragment that is yet to be written.
     pub(super) waiting: BTreeMap<AttemptId, (NodeId, i64)>,
-    /// The entries of [`Planner::leases`] that still matter.
-    pub(super) leases: BTreeMap<AttemptId, u32>,
+    /// The chunks whose coding had begun, and continues.
+    pub(super) continued: BTreeSet<AttemptId>,
     /// Where the next search for fragments to release continues.
     pub(super) released_to: Option<AttemptId>,
     pub(super) held_because: Option<String>,
@@ -83,7 +83,7 @@ impl Planner {
             self.plan.has_failures |= has_failed;
             let continues = !has_failed && self.place(row, code, &stripe.fragments);
             if continues {
-                self.plan.leases.insert(row.attempt, leases);
+                self.plan.continued.insert(row.attempt);
             } else if may_release_fragments(tables, &self.topology, row.attempt)? {
                 self.plan.abort.push(row.attempt);
             }

@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use common::error::Kind;
 use common::ids::{AttemptId, ClusterUploadSeq, DiskId, Generation, NodeId, ReplicaId};
@@ -36,6 +37,9 @@ const COPIES_MAX: usize = 256;
 const EXAMINED_MAX: usize = 2048;
 /// After this many consecutive failures, a chunk goes to any node that can hold it.
 const FAILURES_BEFORE_ANY_TARGET: u32 = 3;
+/// A request that waits longer for its turn gets no work. If it timed out after its commit instead, its copies would
+/// be stuck until their leases expire.
+const PICKING_WAIT_MAX: Duration = Duration::from_secs(1);
 /// Chunks read at a time.
 const PAGE: usize = 256;
 
@@ -66,9 +70,10 @@ pub(crate) async fn lease_copies(
     end_copies(&cluster, &leadership, node, &stored, &failed).await?;
     repairs.queue.lock().renew(node, &running, cluster.clock.now());
     let mut copies = Vec::new();
-    if request.copies_max > 0 && repairs.findings.lock().held_because.is_none() {
-        // Without this lock, concurrent requests would pick the same chunks.
-        let _picking = repairs.picking.lock().await;
+    if request.copies_max > 0 && repairs.findings.lock().held_because.is_none()
+// Without this lock, concurrent requests would pick the same chunks.
+&& let Some(_picking) = cluster.clock.timeout(PICKING_WAIT_MAX, repairs.picking.lock()).await
+    {
         // Check for a pause here: the background loops notice it only at their next step.
         let overview = cluster.overview.current().await?;
         if overview.repair_paused {

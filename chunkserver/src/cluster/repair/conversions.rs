@@ -1,7 +1,7 @@
 //! The conversions between replicas and fragments that are in progress. Soft state of a leader, which
 //! [`crate::erasure`] maintains.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use common::ids::{AttemptId, NodeId};
@@ -18,7 +18,9 @@ const DROPS_AWAITED: Duration = Duration::from_secs(10);
 #[derive(Debug, Default)]
 pub(crate) struct Conversions {
     /// The node and the disk for each fragment that is not leased yet.
-    pub(crate) waiting: BTreeMap<AttemptId, (NodeId, i64)>,
+    waiting: BTreeMap<AttemptId, (NodeId, i64)>,
+    /// The fragments that were leased while the next plan was being made.
+    just_started: Vec<AttemptId>,
     /// For each chunk that is being coded, how many of its fragments were leased.
     pub(crate) leases: BTreeMap<AttemptId, u32>,
     pub(crate) held_because: Option<String>,
@@ -26,6 +28,24 @@ pub(crate) struct Conversions {
 }
 
 impl Conversions {
+    /// Call this before reading the tables for [`Conversions::replace_plan`].
+    pub(crate) fn begin_planning(&mut self) {
+        self.just_started.clear();
+    }
+
+    /// Also forgets the leases of the chunks that are not `continued`.
+    pub(crate) fn replace_plan(
+        &mut self,
+        waiting: BTreeMap<AttemptId, (NodeId, i64)>,
+        continued: &BTreeSet<AttemptId>,
+    ) {
+        self.waiting = waiting;
+        for attempt in &self.just_started {
+            self.waiting.remove(attempt);
+        }
+        self.leases.retain(|chunk, _| continued.contains(chunk));
+    }
+
     /// Returns the fragments that `node` may write now, and the disk for each.
     pub(crate) fn waiting_for(&self, node: NodeId) -> BTreeMap<AttemptId, i64> {
         let own = self.waiting.iter().filter(|(_, (target, _))| *target == node);
@@ -36,6 +56,7 @@ impl Conversions {
     pub(crate) fn mark_started(&mut self, attempt: AttemptId) {
         if self.waiting.remove(&attempt).is_some() {
             *self.leases.entry(chunk_of(attempt)).or_default() += 1;
+            self.just_started.push(attempt);
         }
     }
 

@@ -429,7 +429,12 @@ async fn settle_leases(
     if !cluster.overview.current().await?.has_copies_in_progress {
         return Ok(has_ended);
     }
-    let writing = read_page(cluster, topology, |tables| replica::attempts_being_written(tables, PAGE)).await?;
+    let leased = leadership.repairs.queue.lock().leased(false);
+    let leased: BTreeSet<AttemptId> = leased.into_values().flatten().map(|copy| copy.attempt()).collect();
+    let unknown = move |tables: &Connection| {
+        Ok(replica::attempts_being_written(tables, PAGE)?.into_iter().filter(|it| !leased.contains(it)).collect())
+    };
+    let writing = read_page(cluster, topology, unknown).await?;
     let mut queue = leadership.repairs.queue.lock();
     for (chunk, copies) in writing.chunks {
         for copy in copies.iter().filter(|copy| copy.state == Replica::Writing) {
