@@ -41,6 +41,7 @@
 //!   orders by epoch. A chunk is written to all nodes of the model at once. `replicas.rs` is a separate model of
 //!   repair, return, drain and doom.
 //! * Several clusters: `locations.rs` is a separate model of copy, release, drain and retirement.
+//! * Erasure coding: `stripes.rs` is a separate model of the conversion between replicas and fragments.
 //! * Leases for small files, quotas, lost state and rebuild, and two clients that create the same
 //!   path (the only race over the path is the update against the deletion).
 
@@ -63,6 +64,7 @@ mod rules;
 
 mod locations;
 mod replicas;
+mod stripes;
 
 use std::collections::BTreeSet;
 
