@@ -19,6 +19,7 @@ mod descriptors;
 mod disks;
 mod drain;
 mod encryption;
+mod erasure;
 mod fail_points;
 mod faults;
 mod file_moves;
@@ -83,6 +84,12 @@ fn a_plan_of_random_faults_loses_nothing() {
 #[ignore = "soak"]
 fn a_plan_of_random_faults_loses_nothing_with_encryption() {
     torture::run(torture::Scope::EncryptedServers);
+}
+
+#[test]
+#[ignore = "soak"]
+fn a_plan_of_random_faults_loses_nothing_with_erasure_coding() {
+    torture::run(torture::Scope::CodedServers);
 }
 
 #[test]

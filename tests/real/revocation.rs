@@ -169,7 +169,7 @@ impl LoginCredentials {
 
 fn manifest_request(version: u64, caller: &Caller) -> files::GetManifestRequest {
     let ticket = caller.read_ticket.clone().into();
-    files::GetManifestRequest { ticket, version, first_index: 0, limit: None }
+    files::GetManifestRequest { ticket, version, ..Default::default() }
 }
 
 /// Starts a command of `user` that takes half a minute.

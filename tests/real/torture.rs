@@ -71,13 +71,15 @@ pub(super) enum Scope {
     Servers,
     /// The faults of `Servers`, on an installation that is encrypted at rest.
     EncryptedServers,
+    /// The faults of `Servers`, while every new chunk is erasure-coded at once.
+    CodedServers,
     Clusters,
 }
 
 impl Scope {
     const fn shape(self) -> Shape {
         match self {
-            Self::Servers | Self::EncryptedServers => Shape { nodes: 4, ..Shape::ONE_CLUSTER },
+            Self::Servers | Self::EncryptedServers | Self::CodedServers => Shape { nodes: 4, ..Shape::ONE_CLUSTER },
             Self::Clusters => Shape::FULL,
         }
     }
@@ -148,6 +150,12 @@ pub(super) fn run(faults: Scope) {
         clients.iter_mut().for_each(LoadClient::read_all);
         torture.installation.start_missing();
     }
+    if faults == Scope::CodedServers {
+        torture.wait_for_coding();
+        torture.installation.process("alpha-1").kill();
+        clients.iter_mut().for_each(LoadClient::read_all);
+        torture.installation.start_missing();
+    }
     let orphans = torture.delete_all_and_find_leaks(&mut clients);
     let tallies: Vec<Tally> = clients.into_iter().map(|client| client.tally).collect();
     report(&tallies, healed, orphans.len());
@@ -196,6 +204,9 @@ impl Torture {
         installation.wait_until_healthy();
         if faults == Scope::Clusters {
             installation.run(["bucket", "set", "admin", "--clusters", "2"]).ok();
+        }
+        if faults == Scope::CodedServers {
+            installation.run(["bucket", "set", "admin", "--erasure", "2+1", "--erasure-after", "0s"]).ok();
         }
         Self { installation, network, disks, begun: Instant::now() }
     }
@@ -337,6 +348,16 @@ impl Torture {
         retire_dead_nodes(&self.installation);
         self.installation.wait_until_healthy();
         healed
+    }
+
+    /// Waits until all chunks are stored as fragments alone.
+    fn wait_for_coding(&self) {
+        within(PATIENCE, "every chunk to be coded", || {
+            let status = self.installation.try_run(["erasure", "status", "--json"])?.json();
+            let cluster = &status["clusters"][0];
+            let is_coded = status["settled"] == true && cluster["waiting_chunks"] == 0 && cluster["coded_chunks"] != 0;
+            dbfs_tests::transient(if is_coded { Ok(()) } else { Err(status.to_string()) })
+        });
     }
 
     /// Deletes all files, and describes any leftovers that are not reclaimed in time.

@@ -58,6 +58,10 @@ pub(crate) const UPDATED: &str = "/far/updated";
 pub(crate) const HELD_DIGEST_FILE: &str = "held.b3";
 /// A chunked file that only a locked snapshot has. Its bucket has a schedule.
 pub(crate) const HELD: &str = "/frozen@locked/dir/held";
+/// A file in the fixtures from feature level 19 on. It holds the digest of [`CODED`].
+pub(crate) const CODED_DIGEST_FILE: &str = "coded.b3";
+/// A file that is stored only as the fragments of a 2+1 code.
+pub(crate) const CODED: &str = "/coded/file";
 /// Settings that prevent eviction from a fixture's read cache because of age or low disk space.
 const KEEP_CACHE: [(&str, &str); 2] =
     [("DBFS__CHUNKSERVER__CACHE__UNUSED_MAX", "36500d"), ("DBFS__CHUNKSERVER__CACHE__FREE_PERCENT_MIN", "0")];
@@ -199,6 +203,7 @@ fn write_the_data_of_this_release() {
     if caller.run(["snapshot", "--help"]).code == 0 {
         write_snapshots(&installation, &caller);
     }
+    write_coded(&installation, &caller);
     let place = data.to_str().unwrap();
     installation.run(["down", "--data", place]).ok();
     until("all processes to exit", || installation.processes.iter().all(|process| !process.is_running()).then_some(()));
@@ -262,6 +267,33 @@ fn check_snapshots(installation: &Installation) {
         installation.run(["download", path, copy.to_str().unwrap()]).ok();
         assert_eq!(digest_of(&copy), digest, "{path}");
     }
+}
+
+fn write_coded(installation: &Installation, caller: &Caller) {
+    // Earlier releases have no erasure coding.
+    if caller.run(["erasure", "--help"]).code != 0 {
+        return;
+    }
+    let source = installation.scratch().join("source");
+    std::fs::write(installation.data().join(CODED_DIGEST_FILE), write_generated(&source, 70_001, 4)).unwrap();
+    caller.run(["bucket", "create", "coded"]).ok();
+    caller.run(["upload", source.to_str().unwrap(), CODED]).ok();
+    caller.run(["bucket", "set", "coded", "--erasure", "2+1", "--erasure-after", "0s"]).ok();
+    caller.run(["erasure", "status", "--wait"]).ok();
+}
+
+/// Reads [`CODED`] without its first fragment, so that the stored parity is decoded.
+fn check_coded(installation: &mut Installation) {
+    let Ok(digest) = std::fs::read_to_string(installation.data().join(CODED_DIGEST_FILE)) else { return };
+    let chunk = installation.run(["placement", "--json", CODED]).ok().json()["chunks"][0].take();
+    assert_eq!(chunk["erasure"], "2+1");
+    let node = chunk["fragments"][0]["name"].as_str().unwrap();
+    installation.process(node).kill();
+    let copy = installation.scratch().join("copy");
+    installation.run(["download", CODED, copy.to_str().unwrap()]).ok();
+    assert_eq!(digest_of(&copy), digest);
+    installation.restart(node, &KEEP_CACHE);
+    until("the node to be ready", || dbfs_tests::is_ready(&installation.process(node).metrics));
 }
 
 fn check_protected_link(installation: &Installation, target: &str) {
@@ -343,6 +375,7 @@ fn read_fixture(archive: &Path) {
     }
     Ran::from(up.output().unwrap()).ok();
     installation.adopt();
+    check_coded(&mut installation);
     let (source, copy) = (installation.scratch().join("source"), installation.scratch().join("copy"));
     let check = |path: &str, length, seed| {
         let digest = write_generated(&source, length, seed);

@@ -297,7 +297,7 @@ impl OpenFile {
         run(&self.filesystem, self.filesystem.attributes(self.id))
     }
 
-    pub(super) fn read_at(&self, offset: usize, length: usize) -> Result<Vec<u8>> {
+    pub(crate) fn read_at(&self, offset: usize, length: usize) -> Result<Vec<u8>> {
         run(&self.filesystem, self.filesystem.read(self.handle, offset as u64, length as u64)).map(Vec::from)
     }
 

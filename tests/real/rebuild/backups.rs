@@ -14,7 +14,7 @@ fn directory(installation: &Installation) -> String {
     installation.data().join("backups").display().to_string()
 }
 
-pub(super) fn create(installation: &Installation) -> PathBuf {
+pub(crate) fn create(installation: &Installation) -> PathBuf {
     installation.run(["backup", "create", "--json", &directory(installation)]).ok().json()["path"]
         .as_str()
         .unwrap()
@@ -34,7 +34,7 @@ pub(super) fn destroy(installation: &mut Installation, prefix: &str) {
     }
 }
 
-pub(super) fn destroy_and_restore(installation: &mut Installation, prefix: &str) {
+pub(crate) fn destroy_and_restore(installation: &mut Installation, prefix: &str) {
     destroy(installation, prefix);
     restore(installation, &["--yes"]).ok();
     installation.start_missing();

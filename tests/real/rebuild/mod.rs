@@ -1,6 +1,6 @@
 //! Groups that are rebuilt from one survivor or from a backup.
 
-mod backups;
+pub(crate) mod backups;
 mod losses;
 mod survivor;
 
@@ -64,7 +64,7 @@ fn wait_for_replicas(installation: &Installation, count: u32) {
 }
 
 /// The findings about files.
-fn report(installation: &Installation) -> Value {
+pub(crate) fn report(installation: &Installation) -> Value {
     let mut found = until("the report", || installation.try_run(["backup", "report", "--json"])).json();
     found.as_object_mut().unwrap().retain(|key, _| !key.ends_with("_stores"));
     found
@@ -80,7 +80,7 @@ fn wait_until_recovered(installation: &Installation) {
     });
 }
 
-fn confirm(installation: &Installation) {
+pub(crate) fn confirm(installation: &Installation) {
     confirm_with(installation, &[]);
 }
 

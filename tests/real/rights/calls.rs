@@ -533,7 +533,7 @@ fn directory(path: &str) -> names::MakeDirectoryRequest {
 }
 
 fn manifest(version: u64, ticket: &[u8]) -> files::GetManifestRequest {
-    files::GetManifestRequest { ticket: ticket.to_vec().into(), version, first_index: 0, limit: None }
+    files::GetManifestRequest { ticket: ticket.to_vec().into(), version, ..Default::default() }
 }
 
 /// Uses a grant for `operation`. Users present their own grants. For operations between nodes, every caller gets a
