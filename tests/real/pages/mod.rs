@@ -57,6 +57,9 @@ const REBUILDS: [&str; 2] = ["docs/operate/recover-one-survivor.md", "docs/opera
 /// A page that starts and deletes an encrypted installation.
 const ENCRYPTION: &str = "docs/operate/encryption.md";
 
+/// A page that starts and deletes an installation with seven nodes.
+const ERASURE: &str = "docs/operate/erasure-coding.md";
+
 /// A page that starts and deletes an installation, and needs an S3 server.
 const TIER: &str = "docs/operate/s3-tier.md";
 
@@ -168,6 +171,14 @@ fn encryption_examples_work() {
 
 #[test]
 #[ignore = "soak"]
+fn erasure_coding_examples_work() {
+    let mut reader = PageRunner::new(Shape { nodes: 7, ..Shape::ONE_CLUSTER }.processes(), &[]);
+    reader.shell.run("export DBFS__CHUNKSERVER__TIMINGS__{DROP_DELAY,GRANT_LIFETIME}=15s");
+    reader.run_page(ERASURE);
+}
+
+#[test]
+#[ignore = "soak"]
 fn tier_examples_work() {
     let Some(server) = S3Server::start() else { return };
     PageRunner::new(Shape::ONE_CLUSTER.processes(), &[("127.0.0.1:9000", server.address().to_owned())]).run_page(TIER);
@@ -243,6 +254,7 @@ fn every_page_with_commands_is_run_or_says_why_not() {
             LOST_CLUSTER,
             OVERLAY,
             ENCRYPTION,
+            ERASURE,
             TIER,
             ALERTS,
             machines::PAGE,
