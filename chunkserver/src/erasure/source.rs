@@ -150,7 +150,9 @@ impl Sources {
 
     /// Returns the failure that says most about the chances of another try.
     fn summarize(&self, failures: Vec<Failure>) -> Failure {
-        let rank = |it: &Failure| (it.kind != Kind::Busy, it.kind != Kind::Corrupt, it.kind == Kind::NotFound);
+        // Readers wait for a node that is busy or has just started.
+        let passes = |it: &Failure| it.kind == Kind::Busy || it.code == ErrorCode::GrantKeyUnknown;
+        let rank = |it: &Failure| (!passes(it), it.kind != Kind::Corrupt, it.kind == Kind::NotFound);
         failures.into_iter().min_by_key(rank).unwrap_or_else(|| no_source(&self.plane))
     }
 

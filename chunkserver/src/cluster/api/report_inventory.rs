@@ -279,7 +279,7 @@ fn evaluate(
                 if has_chunk && recorded.as_ref().is_some_and(|recorded| recorded.is_unrecorded(replica)) =>
             {
                 let is_old = replica.generation().get().max(epoch.get()) < timeline;
-                if !(is_old && is_unconfirmed) && !part.is_held && is_surplus(connection, &topology, attempt)? {
+                if !(part.is_held || is_old && is_unconfirmed) && is_surplus(connection, &topology, attempt)? {
                     judged.dead.push(*replica);
                 } else if is_old {
                     judged.adopted.push(*replica);
