@@ -5,8 +5,10 @@
 //! The cells are then combined in runs that fit the L1 cache.
 
 use std::collections::BTreeMap;
+use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
+use quick_cache::sync::Cache;
 use reed_solomon_simd::engine::{DefaultEngine, Engine, tables};
 
 /// The library codes each run of this many bytes by itself.
@@ -15,10 +17,15 @@ pub(super) const ALIGNMENT: u64 = 64;
 const GROUP_BYTES: usize = ALIGNMENT as usize;
 const RUN_GROUPS: usize = 128;
 
+/// One group per missing data cell. Its symbol N is the coefficient of source N.
+type Coefficients = Arc<BTreeMap<usize, Vec<u8>>>;
+
+/// Keyed by M and the numbers of the sources. Computing the coefficients takes longer than decoding a small chunk.
+static KNOWN: LazyLock<Cache<(u32, Vec<u32>), Coefficients>> = LazyLock::new(|| Cache::new(1024));
+
 pub(super) struct Decoder<'a> {
     sources: Vec<&'a Bytes>,
-    /// One group per missing data cell. Its symbol N is the coefficient of source N.
-    coefficients: BTreeMap<usize, Vec<u8>>,
+    coefficients: Coefficients,
 }
 
 impl<'a> Decoder<'a> {
@@ -29,8 +36,13 @@ impl<'a> Decoder<'a> {
         let units = cells.keys().take(needed).enumerate().map(|(at, number)| (*number as usize, unit(at)));
         let data = units.clone().filter(|(number, _)| *number < needed);
         let parity = units.filter_map(|(number, unit)| Some((number.checked_sub(needed)?, unit)));
-        let restored = reed_solomon_simd::decode(needed, parity_count as usize, data, parity).ok()?;
-        Some(Self { sources: cells.values().take(needed).collect(), coefficients: restored.into_iter().collect() })
+        let compute = || {
+            reed_solomon_simd::decode(needed, parity_count as usize, data, parity)
+                .map(|it| Arc::new(it.into_iter().collect()))
+        };
+        let numbers = Some(Vec::from_iter(cells.keys().take(needed).copied())).filter(|it| it.len() == needed)?;
+        let coefficients = KNOWN.get_or_insert_with(&(parity_count, numbers), compute).ok()?;
+        Some(Self { sources: cells.values().take(needed).collect(), coefficients })
     }
 
     /// Overwrites `cell` with the missing data cell `number`. Returns `None` unless all cells have the same length, a
