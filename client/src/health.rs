@@ -204,8 +204,8 @@ fn check_cluster(cluster: &ClusterState, found: &mut Vec<Problem>) {
         found.push(Problem::new(Health::Degraded, text, AWAIT_REPAIR));
         if cluster.repair.needs_nodes {
             let text = format!(
-                "cluster {name} has fewer nodes than some files should have copies: add nodes, or lower the copies of \
-                 their buckets"
+                "cluster {name} has fewer nodes than some files should have copies or fragments: add nodes, or lower \
+                 the copies or the erasure code of their buckets"
             );
             found.push(Problem::new(Health::Degraded, text, "`dbfs bucket ls` shows the copies of each bucket"));
         }

@@ -387,8 +387,7 @@ pub(crate) async fn prepare(installation: &Installation, name: &'static str) -> 
     let mut to_files = FilesClient::new(user.channel(&control[1], &Role::Chunkserver("alpha".to_owned())));
     let version = resolved.entry.unwrap().version;
     let ticket = resolved.ticket;
-    let stored =
-        to_files.get_manifest(files::GetManifestRequest { ticket, version, ..Default::default() }).await;
+    let stored = to_files.get_manifest(files::GetManifestRequest { ticket, version, ..Default::default() }).await;
     let stored = stored.unwrap().into_inner();
     let key = common::random::Random::system().bytes();
     let opened = names.open_upload(user.request(open(time, &format!("/{name}/new"), key))).await;
