@@ -8,7 +8,7 @@ use proto::error::RpcError;
 use proto::kv::OPERATIONS_MAX;
 use proto::kv::v1::{Batch, BatchReply, Target};
 use proto::rights::Rights;
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 
 /// Further sequences join a request up to this size, so that large values delay few others.
 const MERGED_BYTES_MAX: usize = 1 << 20;
@@ -50,22 +50,34 @@ impl Size {
     }
 }
 
-/// A lane has an entry while a task serves it.
 #[derive(Default)]
-pub(crate) struct Lanes(Mutex<HashMap<Lane, VecDeque<Sequence>>>);
+pub(crate) struct Lanes {
+    /// A lane has an entry while a task serves it.
+    queues: Mutex<HashMap<Lane, VecDeque<Sequence>>>,
+    /// Counts the sequences of all lanes, because a client's next command may take another lane.
+    arrivals: watch::Sender<usize>,
+}
 
 impl Lanes {
     /// Returns whether the caller must start a task that calls [`Lanes::take`] until that returns `None`.
     pub(crate) fn push(&self, lane: Lane, sequence: Sequence) -> bool {
-        let mut lanes = self.0.lock();
+        let mut lanes = self.queues.lock();
         let is_new = !lanes.contains_key(&lane);
         lanes.entry(lane).or_default().push_back(sequence);
+        self.arrivals.send_modify(|count| *count += 1);
         is_new
+    }
+
+    /// Returns a future that completes once `count` more sequences have arrived after this call.
+    pub(crate) fn expect(&self, count: usize) -> impl Future<Output = ()> + use<> {
+        let mut arrivals = self.arrivals.subscribe();
+        let expected = *arrivals.borrow() + count;
+        async move { drop(arrivals.wait_for(|arrived| *arrived >= expected).await) }
     }
 
     /// The sequences for the next request.
     pub(crate) fn take(&self, lane: Lane) -> Option<Vec<Sequence>> {
-        let (mut lanes, mut size) = (self.0.lock(), Size::default());
+        let (mut lanes, mut size) = (self.queues.lock(), Size::default());
         let waiting = lanes.get_mut(&lane)?;
         waiting.retain(|sequence| !sequence.reply.is_closed());
         let count = waiting.iter().take_while(|sequence| size.try_add(sequence.size)).count();

@@ -21,10 +21,10 @@ use crate::lanes::{Lane, Sequence, Size};
 use crate::node::Node;
 use crate::shard::requests::refusal_error;
 
-/// After a request for this many connections, a lane pauses for their next commands. Those would otherwise just miss
+/// After a request for this many connections, a lane waits for their next commands. Those would otherwise just miss
 /// the next request, and the clients would take turns in two halves.
 const BUSY_SEQUENCES: usize = 4;
-const BUSY_PAUSE: Duration = Duration::from_micros(500);
+const BUSY_PAUSE_MAX: Duration = Duration::from_micros(500);
 
 /// A ticket, and what it allows.
 pub(crate) struct Caller {
@@ -82,13 +82,14 @@ impl Node {
             let target = sequences.last().map(|sequence| sequence.target.clone());
             let request = ExecuteBatchesRequest { target, shard: lane.shard, write_id: None, batches };
             let mut outcome = self.execute_batches(request).await.map(|reply| reply.batches.into_iter());
+            let returned = self.lanes.expect(counts.len());
             for (sequence, count) in sequences.into_iter().zip(counts) {
                 let own = outcome.as_mut().map(|replies| replies.take(count).collect()).map_err(|error| error.clone());
                 // The connection may have closed.
                 let _ = sequence.reply.send(own);
             }
             if is_busy {
-                self.seams.clock.sleep(BUSY_PAUSE).await;
+                self.seams.clock.timeout(BUSY_PAUSE_MAX, returned).await;
             }
         }
     }
