@@ -13,7 +13,7 @@ use futures::future::try_join_all;
 use futures::stream::{self, StreamExt};
 use prost::bytes::Bytes;
 use proto::bulk::message::Failure;
-use proto::erasure::{CELL_BYTES_MAX, Fragment, Label, Layout, chunk_of};
+use proto::erasure::{CELL_BYTES_MAX, Code, Fragment, Label, Layout, chunk_of};
 use proto::ticket::Principal;
 use rusqlite::Connection;
 
@@ -113,14 +113,37 @@ pub(super) async fn verify(cluster: &Arc<Cluster>, plane: &DataPlane, attempt: A
     for row in layout.rows() {
         let reads = (0..layout.code.width()).map(|number| sources.read_fragment(number, row.in_fragment.clone()));
         let cells = try_join_all(reads).await?;
-        // Decoding without the first M data cells uses every parity cell.
-        let last: BTreeMap<u32, Bytes> = (0..).zip(cells.clone()).skip(layout.code.parity() as usize).collect();
-        let data =
-            layout.code.decode(&last).filter(|data| cells.starts_with(data)).ok_or_else(|| sources.mismatch())?;
+        let data = consistent_data(layout.code, &cells).ok_or_else(|| sources.mismatch())?;
         for (number, cell) in (0..).zip(data) {
             let content = row.content_of(number);
             hasher.update(&cell.slice(..(content.end - content.start) as usize));
         }
     }
     if hasher.finish() == sources.described.chunk.digest { Ok(()) } else { Err(sources.mismatch()) }
+}
+
+/// Returns the data cells of a row, if its parity cells agree with them.
+fn consistent_data(code: Code, cells: &[Bytes]) -> Option<Vec<Bytes>> {
+    // Decoding without the first M data cells uses every parity cell.
+    let last: BTreeMap<u32, Bytes> = (0..).zip(cells.iter().cloned()).skip(code.parity() as usize).collect();
+    code.decode(&last).filter(|data| cells.starts_with(data))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_wrong_cell_makes_its_row_inconsistent() {
+        for code in ["2+2", "4+2", "16+4"].map(|text| text.parse::<Code>().unwrap()) {
+            let data: Vec<Bytes> = (0..code.data()).map(|number| vec![number as u8; 64].into()).collect();
+            let cells = [data.clone(), code.encode(&data).unwrap()].concat();
+            assert_eq!(consistent_data(code, &cells), Some(data));
+            for wrong in 0..cells.len() {
+                let mut cells = cells.clone();
+                cells[wrong] = cells[wrong].iter().map(|byte| byte ^ 1).collect();
+                assert_eq!(consistent_data(code, &cells), None, "{code}, cell {wrong}");
+            }
+        }
+    }
 }
