@@ -17,7 +17,7 @@ use service::row::{self, NUMBER_MAX, TableRow, sql};
 
 use super::{ApplyContext, chunk_replicas};
 use crate::cluster::store::chunk::{self, ChunkRow};
-use crate::cluster::store::stripe::{self, StoredCode, Stripe, StripeRow, StripeSummary, Task};
+use crate::cluster::store::stripe::{self, StoredCode, Stripe, StripeRow, Task};
 use crate::cluster::store::tiering::{self, summary};
 use crate::cluster::store::topology::ClusterTopology;
 use crate::cluster::store::{counter, manifest};
@@ -143,7 +143,7 @@ pub(super) fn assign(
 /// Gives the fragments of a chunk that was marked or spared the same state. A marked chunk is not worth coding, so it
 /// forgets its policy, and asks for it again if it is spared.
 pub(super) fn follow_mark(tables: &Connection, chunk: &ChunkRow, state: Chunk) -> rusqlite::Result<()> {
-    if state == Chunk::Live && StripeSummary::read(tables)?.is_in_use() {
+    if state == Chunk::Live && summary::uses_erasure(tables)? {
         tiering::queue::add(tables, manifest::newest_holder(tables, chunk)?)?;
     }
     let Some(row) = stripe::find(tables, chunk.attempt)? else { return Ok(()) };

@@ -71,7 +71,7 @@ pub(crate) fn is_read_only(tables: &Connection, id: u64) -> rusqlite::Result<boo
 }
 
 /// Whether a bucket has an erasure policy, or chunks may still follow an earlier one.
-fn uses_erasure(tables: &Connection) -> rusqlite::Result<bool> {
+pub(in crate::cluster::store) fn uses_erasure(tables: &Connection) -> rusqlite::Result<bool> {
     Ok(level_of_tables(tables)? >= cluster_levels::ERASURE
         && (USES_ERASURE.get(tables)? > 0
             || row::first::<u64>(tables, "SELECT chunks FROM stripe_totals", [])?.is_some()))
