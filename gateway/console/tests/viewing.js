@@ -80,6 +80,33 @@ scenario(
   },
 );
 
+scenario("a file stays open if it was opened before the previous viewer's close event", async (page, folder) => {
+  for (const name of ["a.txt", "b.txt"]) await store(page, `${folder}/${name}`, `text of ${name}`);
+  await visit(page, `files${folder}`);
+  const backAndForward = async () => {
+    await page.goBack();
+    await page.getByRole("dialog").waitFor({ state: "detached" });
+    await page.goForward();
+  };
+  const openAnother = async () => {
+    await page.keyboard.press("Escape");
+    await button(page, "b.txt").click();
+  };
+  for (const [name, reopen] of Object.entries({ "a.txt": backAndForward, "b.txt": openAnother })) {
+    await button(page, "a.txt").click();
+    const first = await page.getByRole("dialog").elementHandle();
+    await first.evaluate((dialog) =>
+      dialog.addEventListener("close", (event) => event.isTrusted && event.stopImmediatePropagation(), true),
+    );
+    await reopen();
+    await seeFile(page, name);
+    await first.dispatchEvent("close");
+    await see(page, `text of ${name}`);
+    await button(page, "Close").click();
+    await page.waitForURL(`${site.url}/#/files${folder}`);
+  }
+});
+
 scenario("an image with too many pixels or bytes is not displayed", async (page, folder) => {
   // A valid GIF of 35 bytes, with a canvas of 9000 by 9000 pixels.
   const gif = Buffer.from("47494638396128232823800000000000ffffff2c00000000010001000002024401003b", "hex");

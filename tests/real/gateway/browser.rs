@@ -46,8 +46,11 @@ fn console_works_in_a_browser() {
 
     let mut tests = Command::new(node);
     tests.args(["--test-reporter=spec", "tests/main.js"]).current_dir(console);
-    Ran::from(tests.env("CONSOLE_TEST_SITE", site.to_string()).output().unwrap()).ok();
+    let ran = Ran::from(tests.env("CONSOLE_TEST_SITE", site.to_string()).output().unwrap());
 
+    // CI shows only the first lines of a panic, so the list of passed tests is left out.
+    let failures = ran.out.split_once("failing tests:").map_or(&*ran.out, |(_, failures)| failures.trim());
+    assert!(ran.code == 0, "{failures}\n{}", ran.err);
     assert!(!installation.process(victim).is_running(), "the last browser test did not run");
 }
 

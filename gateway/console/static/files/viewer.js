@@ -36,7 +36,7 @@ export function connectViewer(listing) {
   function follow(entry) {
     const path = pathInUrl();
     if (!path) return viewer?.dialog.close();
-    viewer ??= openViewer(listing, onStep, onClose);
+    if (!viewer?.dialog.open) viewer = openViewer(listing, onStep, onClose);
     return viewer.show(path, entry);
   }
 
@@ -46,8 +46,12 @@ export function connectViewer(listing) {
     follow(entry);
   }
 
-  function onClose() {
+  /** @param {HTMLDialogElement} dialog @param {string} path The file that it showed last. */
+  function onClose(dialog, path) {
+    // The event comes with the next frame. By then, another viewer may have opened.
+    if (dialog !== viewer?.dialog) return;
     viewer = undefined;
+    listing.reveal(path);
     if (!pathInUrl()) return;
     if (history.state === OVER_LISTING) history.back();
     else history.replaceState(null, "", withoutOpenFile(location.href));
@@ -58,12 +62,15 @@ export function connectViewer(listing) {
   // The router has yet to put the page into the document.
   queueMicrotask(() => follow());
   return (/** @type {Entry} */ entry) => {
-    history.pushState(OVER_LISTING, "", urlOf(entry.path));
-    follow(entry);
+    if (!pathInUrl()) history.pushState(OVER_LISTING, "");
+    onStep(entry);
   };
 }
 
-/** @param {Listing} listing @param {(entry: Entry) => void} onStep @param {() => void} onClose */
+/**
+ * @param {Listing} listing @param {(entry: Entry) => void} onStep
+ * @param {(dialog: HTMLDialogElement, path: string) => void} onClose
+ */
 function openViewer(listing, onStep, onClose) {
   const content = h("div", "viewer");
   const dialog = openDialog("", content);
@@ -119,10 +126,7 @@ function openViewer(listing, onStep, onClose) {
     const usesArrows = event.target instanceof HTMLMediaElement || event.target instanceof HTMLInputElement;
     if (direction && !usesArrows && !event.altKey && !event.metaKey) step(direction);
   });
-  dialog.addEventListener("close", () => {
-    onClose();
-    listing.reveal(current);
-  });
+  dialog.addEventListener("close", () => onClose(dialog, current));
   return { dialog, show };
 }
 
