@@ -210,10 +210,8 @@ impl<'a> StripeRead<'a> {
         let (node, connection) = (copy.target.node, copy.cluster.pool.connection(&copy.target).await?);
         self.state.lock().pending.insert(node, Some(connection.activity().clone()));
         let mut get = Get::begin(connection, request).await?;
-        let (mut buffer, mut filled) = (self.reader.router.buffers.lease_exactly(request.length as usize), 0);
-        while let Some(received) = get.next(buffer.as_mut().get_mut(filled..).unwrap_or_default()).await? {
-            filled += received.length;
-        }
+        let mut buffer = self.reader.router.buffers.lease_exactly(request.length as usize);
+        let filled = get.read_to_end(buffer.as_mut()).await?;
         if filled as u64 != request.length {
             let block = ((request.offset + filled as u64) / BLOCK) as u32;
             return Err(DataError::Corrupt { node, attempt: copy.attempt, block });

@@ -74,6 +74,18 @@ impl<C: DerefMut<Target = Connection>> Get<C> {
         })
     }
 
+    /// Receives all remaining blocks into the start of `into`, and returns their length.
+    ///
+    /// # Errors
+    /// As for [`Get::next`].
+    pub async fn read_to_end(&mut self, into: &mut [u8]) -> Result<usize, Error> {
+        let mut filled = 0;
+        while let Some(received) = self.next(into.get_mut(filled..).unwrap_or_default()).await? {
+            filled += received.length;
+        }
+        Ok(filled)
+    }
+
     /// Receives the next blocks into the start of `into`, which needs room for
     /// [`DATA_BYTES_MAX`](super::frame::DATA_BYTES_MAX) bytes. Returns `None` when the range is complete. Await the
     /// future to its end: dropping it early makes the connection unusable.
