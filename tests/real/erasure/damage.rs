@@ -12,13 +12,11 @@ fn corrupt(coded: &ErasureFixture, stripe: &[String], path: &str, offset: usize)
     damage(&coded.installation, &stripe[offset / MIB % 2], &coded.files[path][offset..offset + 4096]);
 }
 
-/// Waits until `scrub status` lists `count` repaired records of [`FILE`].
-fn wait_for_repairs(coded: &ErasureFixture, count: usize) {
-    until(&format!("{count} repaired fragments"), || {
-        let found = coded.retry("scrub status --json").json()["scrub"]["damaged_copies"].take();
-        let repaired = found.as_array().unwrap().iter().filter(|it| it["state"] == "repaired" && it["path"] == FILE);
-        if repaired.count() == count { Ok(()) } else { Err(found.to_string()) }
-    });
+/// Checks that `scrub status` lists a repaired record of [`FILE`] on `node`.
+fn check_repaired(coded: &ErasureFixture, node: &str) -> Result<(), String> {
+    let found = coded.retry("scrub status --json").json()["scrub"]["damaged_copies"].take();
+    let is_meant = |it: &Value| it["state"] == "repaired" && it["path"] == FILE && it["node"] == node;
+    if found.as_array().unwrap().iter().any(is_meant) { Ok(()) } else { Err(found.to_string()) }
 }
 
 #[test]
@@ -30,13 +28,16 @@ fn corrupt_fragments_are_found_by_reads_and_scrubbing_and_rebuilt() {
 
     coded.run("scrub pause").ok();
     corrupt(&coded, &stripe, FILE, 2 * MIB);
-    coded.assert_readable();
-    wait_for_repairs(&coded, 1);
+    // A read avoids a slow node, and then does not see the damage.
+    until("a read to cause a repair", || {
+        coded.assert_readable();
+        check_repaired(&coded, &stripe[0])
+    });
 
     // The same row is damaged again, so this repair needs the fragment that the first one has built.
     corrupt(&coded, &stripe, FILE, 3 * MIB);
     coded.run("scrub start").ok();
-    wait_for_repairs(&coded, 2);
+    until("scrubbing to cause a repair", || check_repaired(&coded, &stripe[1]));
     coded.convert("off");
     coded.assert_readable();
 }
@@ -56,7 +57,7 @@ fn more_than_m_fragments_with_damage_in_different_blocks_are_combined() {
     coded.assert_readable();
 
     coded.run("heal start").ok();
-    wait_for_repairs(&coded, 2);
+    until("both repairs", || stripe[..2].iter().try_for_each(|node| check_repaired(&coded, node)));
     coded.wait_until_stored_as("2+1");
     coded.installation.process(&stripe[2]).kill();
     coded.assert_readable();

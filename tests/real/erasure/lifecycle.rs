@@ -3,7 +3,6 @@
 use dbfs_tests::until;
 
 use super::{ErasureFixture, FILE, LENGTH, MIB};
-use crate::faults::retire_dead_nodes;
 use crate::placement::set_capacity;
 use crate::settings::{DEAD_SOON, Overrides};
 
@@ -33,15 +32,14 @@ fn coded_bucket_needs_less_space_and_survives_two_destroyed_nodes() {
     coded.wait_for_status("the tolerance", |it| it["tolerance"]["nodes"] == 2 && it["tolerance"]["hosts"] == 0);
 
     let victims = coded.stripe(FILE);
+    let ids = [0, 1].map(|at| coded.retry(&format!("node info --json {}", victims[at])).json()["node"].take());
     victims[..2].iter().for_each(|node| coded.destroy(node));
     coded.assert_readable();
 
     coded.installation.start_missing();
-    let mut retired = 0;
-    until("the destroyed nodes to be retired", || {
-        retired += retire_dead_nodes(&coded.installation);
-        retired >= 2
-    });
+    for id in ids {
+        coded.retry(&format!("node decommission --force --yes alpha/{id}"));
+    }
     coded.wait_until_stored_as("4+2");
     coded.installation.wait_until_healthy();
 

@@ -94,8 +94,11 @@ fn every_increment_is_answered(installation: &mut Installation, store: &str, add
     let closed = clients.into_iter().map(|client| client.join().unwrap()).filter(Option::is_none).count();
     assert_eq!(closed, 2, "only the clients of the stopped node lose their connections");
     wait_until_healthy(installation, store);
-    let counter: u64 = until("the counter", || transient(connect(&addresses[0], key).get("b")));
-    assert_eq!(counter, replies.load(Ordering::Relaxed), "store {store}");
+    // This also waits for the restarted node, which an old report may show as healthy.
+    for address in addresses {
+        let counter: u64 = until("the counter", || transient(connect(address, key).get("b")));
+        assert_eq!(counter, replies.load(Ordering::Relaxed), "store {store}");
+    }
 }
 
 /// Drains the shard's leader, and returns its name and its address.
@@ -103,7 +106,7 @@ fn drained_node_leaves_the_slot_maps(installation: &Installation, addresses: &[S
     let nodes = |address: &String| call::<String>(&mut connect(address, key), "CLUSTER NODES").unwrap_or_default();
     let open = Vec::from_iter(addresses.iter().map(|address| connect(address, key)));
     let leader = leader_of(installation, "data", 0);
-    installation.run(["node", "drain", &leader]).ok();
+    until("the drain to be accepted", || installation.try_run(["node", "drain", &leader]));
     let mut open = Vec::from_iter(addresses.iter().zip(open));
     let address = until("the draining node to close its connection", || {
         open.iter_mut().find_map(|(address, connection)| call::<()>(connection, "PING").err().map(|_| address.clone()))

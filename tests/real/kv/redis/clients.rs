@@ -58,7 +58,7 @@ fn libraries_work(installation: &Installation, url: &str) {
     if !Command::new("python3").args(["-c", "import django, limits"]).output().unwrap().status.success() {
         return skip("install Django and limits with `pip install django limits`");
     }
-    Ran::from(python(installation, "libraries.py").arg(url).output().unwrap()).ok();
+    Ran::from(python(installation, "libraries.py").arg(format!("{url}?socket_timeout=60")).output().unwrap()).ok();
 }
 
 fn a_lock_has_one_holder_while_nodes_are_killed(installation: &mut Installation, urls: &[String]) {

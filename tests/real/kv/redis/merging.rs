@@ -45,10 +45,13 @@ fn pipelines_scripts_and_deadlines_work_through_every_node() {
 
 fn a_pipeline_shares_log_entries(installation: &Installation, raw: &mut RawConnection) {
     let commands = Vec::from_iter((0..100).map(|number| format!("SET key{number} {number:0100}")));
-    let before = committed_writes(installation);
-    raw.check(&Vec::from_iter(commands.iter().map(|command| (command.as_str(), "+OK"))));
-    let entries = committed_writes(installation) - before;
-    assert!((1.0..=3.0).contains(&entries), "{entries} entries");
+    // The metric also counts the retries during an election.
+    until("a pipeline in at most 3 entries", || {
+        let before = committed_writes(installation);
+        raw.check(&Vec::from_iter(commands.iter().map(|command| (command.as_str(), "+OK"))));
+        let entries = committed_writes(installation) - before;
+        if (1.0..=3.0).contains(&entries) { Ok(()) } else { Err(entries) }
+    });
 }
 
 /// No single request can hold the values or the replies of this pipeline.

@@ -14,7 +14,8 @@ ca, key_id, secret, victim, *addresses = sys.argv[1:]
 
 
 def connect(kind, address, **options):
-    return kind.from_url(f"rediss://{key_id}:{secret}@{address}", ssl_ca_certs=ca, decode_responses=True, **options)
+    url = f"rediss://{key_id}:{secret}@{address}?socket_timeout=60"
+    return kind.from_url(url, ssl_ca_certs=ca, decode_responses=True, **options)
 
 
 def exercise(client, prefix):
