@@ -13,6 +13,7 @@ use std::time::Duration;
 use common::ids::{AttemptId, DiskId, Epoch, NodeId, UploadId, UserId};
 use common::random::Random;
 use common::time::Instant;
+use common::units::CHUNK_BYTES_MAX;
 use parking_lot::{Mutex, RwLock};
 use proto::bulk::grant::DataPlaneKeys;
 use proto::names::v1::{ClusterStatus, DiskStatus, Load};
@@ -303,6 +304,12 @@ impl Leadership {
         disks
             .filter(|disks| disks.iter().all(|disk| !disk.refuses_because.is_empty()) && disks.iter().any(is_full))
             .count()
+    }
+
+    /// The nodes that report no writable disk with room for the longest fragment.
+    pub(crate) fn nodes_too_full_for_fragments(&self) -> BTreeSet<NodeId> {
+        let has_room = |disk: &DiskStatus| disk.refuses_because.is_empty() && disk.free_bytes >= CHUNK_BYTES_MAX / 2;
+        self.nodes.lock().iter().filter(|(_, said)| !said.disks.iter().any(has_room)).map(|(node, _)| *node).collect()
     }
 
     /// Returns the usage of the disks that can take part in rebalancing.

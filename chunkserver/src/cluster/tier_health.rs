@@ -7,6 +7,8 @@ use common::time::Instant;
 use proto::tier::v1::Survey;
 use tier::deletion::Retained;
 
+use super::store::tiering::summary::Summary;
+
 /// The limit on the objects in one [`SuspectObjects`].
 const SUSPECTS_MAX: usize = 64;
 /// The limit on the archived objects that are remembered per tier.
@@ -57,12 +59,13 @@ impl TierHealth {
         self.archived.get(&tier).map_or(0, |archived| archived.len() as u64)
     }
 
-    /// The tiers that are audited, and have no problem and no archived object.
-    pub(crate) fn working(&self) -> BTreeSet<u64> {
+    /// The tiers that are audited and writable, and have no problem and no archived object.
+    pub(crate) fn working(&self, summary: &Summary) -> BTreeSet<u64> {
         self.audited
             .iter()
             .copied()
             .filter(|tier| self.problem(*tier).is_none() && self.count_archived(*tier) == 0)
+            .filter(|tier| !summary.read_only.contains(tier))
             .collect()
     }
 }

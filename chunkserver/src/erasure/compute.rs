@@ -108,7 +108,7 @@ impl Computation {
 
 /// Reads every fragment of the chunk, and checks that any K of them yield its digest.
 pub(super) async fn verify(cluster: &Arc<Cluster>, plane: &DataPlane, attempt: AttemptId) -> Result<(), Failure> {
-    let sources = Sources::find(cluster, plane, attempt, Principal::NOBODY).await?;
+    let sources = Sources::find(cluster, plane, attempt, Principal::NOBODY).await?.with_good_fragments_only();
     let (layout, mut hasher) = (sources.layout.ok_or_else(|| sources.mismatch())?, sources.described.hasher());
     for row in layout.rows() {
         let reads = (0..layout.code.width()).map(|number| sources.read_fragment(number, row.in_fragment.clone()));

@@ -28,6 +28,8 @@ use crate::id_list;
 const PERIOD: Duration = Duration::from_millis(500);
 /// The delay before an aborted conversion begins again.
 const RETRY_AFTER: Duration = Duration::from_secs(10);
+/// How long other nodes are preferred to one that has failed to write a fragment.
+const AVOID_FOR: Duration = Duration::from_secs(60);
 /// Limit on concurrent verifications. Each holds one row and its parity (P10).
 const VERIFICATIONS_MAX: usize = 4;
 /// Conversion leaves this percentage of a disk free, and at least the room for one chunk.
@@ -95,10 +97,9 @@ impl Converter {
         if held_because.is_some() || !leadership.is_all_compared(&topology) {
             return Ok(Plan { held_because, ..Plan::default() });
         }
-        let mut working_tiers = Vec::from_iter(leadership.tiers.lock().working());
-        working_tiers.retain(|tier| !overview.tiering.read_only.contains(tier));
-        let (targets, plan) =
-            (targets(leadership, &topology), Plan { released_to: self.released_to, ..Plan::default() });
+        let working_tiers = leadership.tiers.lock().working(&overview.tiering);
+        let targets = targets(leadership, &topology, cluster.clock.now());
+        let plan = Plan { released_to: self.released_to, ..Plan::default() };
         let leases = repairs.conversions.lock().leases.clone();
         let is_repairing = !repairs.queue.lock().is_empty();
         let planner = Planner { overview, topology, targets, now, leases, is_repairing, working_tiers, plan };
@@ -142,13 +143,15 @@ fn suspension(leadership: &Leadership, overview: &Overview) -> Option<String> {
     leadership.repairs.findings.lock().held_because.as_ref().map(|reason| format!("repair is suspended ({reason})"))
 }
 
-fn targets(leadership: &Leadership, topology: &ClusterTopology) -> Vec<Target> {
+fn targets(leadership: &Leadership, topology: &ClusterTopology, now: Instant) -> Vec<Target> {
+    let failed_at = leadership.repairs.conversions.lock().failed_at.clone();
     let reports = leadership.node_reports();
     let target = |usage: DiskUse| {
         let free_bytes = reports.get(&usage.node)?.disk(topology.disks.get(&usage.disk)?.id)?.free_bytes;
         let reserve = (usage.room / 100 * RESERVE_PERCENT).max(CHUNK_BYTES_MAX);
         let spare_bytes = if usage.takes_writes { free_bytes.saturating_sub(reserve) } else { 0 };
-        Some(Target { domain: domain(topology.nodes.get(&usage.node)?), usage, spare_bytes })
+        let has_failed = failed_at.get(&usage.node).is_some_and(|at| now < *at + AVOID_FOR);
+        Some(Target { domain: domain(topology.nodes.get(&usage.node)?), usage, spare_bytes, has_failed })
     };
     leadership.disk_uses(topology).into_values().filter_map(target).collect()
 }

@@ -16,4 +16,4 @@ mod source;
 pub(crate) mod compute;
 pub(crate) mod decode;
 pub(crate) mod lead;
-mod plan;
+pub(crate) mod plan;

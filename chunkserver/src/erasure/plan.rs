@@ -31,40 +31,40 @@ const TRIES_MAX: u32 = 3;
 
 /// The chunks for each list of `ConvertChunks`.
 #[derive(Default)]
-pub(super) struct Plan {
-    pub(super) begin: Vec<AttemptId>,
+pub(crate) struct Plan {
+    pub(crate) begin: Vec<AttemptId>,
     /// These can be finished once they are verified.
-    pub(super) complete: Vec<(AttemptId, Code)>,
-    pub(super) revert: Vec<AttemptId>,
-    pub(super) release: Vec<AttemptId>,
-    pub(super) abort: Vec<AttemptId>,
+    pub(crate) complete: Vec<(AttemptId, Code)>,
+    pub(crate) revert: Vec<AttemptId>,
+    pub(crate) release: Vec<AttemptId>,
+    pub(crate) abort: Vec<AttemptId>,
     /// Whether some conversion is aborted for another reason than a lack of nodes or space.
-    pub(super) has_failures: bool,
+    pub(crate) has_failures: bool,
     /// The node and the disk for each fragment that is yet to be written.
-    pub(super) waiting: BTreeMap<AttemptId, (NodeId, i64)>,
+    pub(crate) waiting: BTreeMap<AttemptId, (NodeId, i64)>,
     /// The chunks whose coding had begun, and continues.
-    pub(super) continued: BTreeSet<AttemptId>,
+    pub(crate) continued: BTreeSet<AttemptId>,
     /// Where the next search for fragments to release continues.
-    pub(super) released_to: Option<AttemptId>,
-    pub(super) held_because: Option<String>,
+    pub(crate) released_to: Option<AttemptId>,
+    pub(crate) held_because: Option<String>,
 }
 
-pub(super) struct Planner {
-    pub(super) overview: Arc<Overview>,
-    pub(super) topology: Arc<ClusterTopology>,
-    pub(super) targets: Vec<Target>,
-    pub(super) now: ClusterTime,
+pub(crate) struct Planner {
+    pub(crate) overview: Arc<Overview>,
+    pub(crate) topology: Arc<ClusterTopology>,
+    pub(crate) targets: Vec<Target>,
+    pub(crate) now: ClusterTime,
     /// How many fragments of each chunk were leased.
-    pub(super) leases: BTreeMap<AttemptId, u32>,
+    pub(crate) leases: BTreeMap<AttemptId, u32>,
     /// Whether repair has chunks to copy, reverted ones included.
-    pub(super) is_repairing: bool,
+    pub(crate) is_repairing: bool,
     /// The tiers that chunks may rely on.
-    pub(super) working_tiers: Vec<u64>,
-    pub(super) plan: Plan,
+    pub(crate) working_tiers: BTreeSet<u64>,
+    pub(crate) plan: Plan,
 }
 
 impl Planner {
-    pub(super) fn plan(mut self, tables: &Connection) -> rusqlite::Result<Plan> {
+    pub(crate) fn plan(mut self, tables: &Connection) -> rusqlite::Result<Plan> {
         self.continue_coding(tables)?;
         self.release(tables)?;
         self.begin(tables)?;
@@ -130,7 +130,8 @@ impl Planner {
             target.for_each(|target| target.spare_bytes = target.spare_bytes.saturating_sub(length));
         }
         let is_placed = |copy: &Copy| copy.counts() || copy.state == Replica::Writing;
-        let placed = existing.iter().flatten().filter(|copy| is_placed(copy));
+        // A copy on a failing or draining disk must be replaced, but still occupies its node.
+        let placed = existing.iter().flatten().filter(|copy| is_placed(copy) || copy.is_good());
         let mut siblings = self.topology.domains_of(placed.map(|copy| copy.node));
         let is_missing = |it: &Fragment| existing.get(it.number as usize).is_none_or(|all| !all.iter().any(is_placed));
         let mut missing: Vec<Fragment> = code.fragments(row.attempt).filter(is_missing).collect();
@@ -179,6 +180,9 @@ impl Planner {
             let is_due = record.is_none_or(|record| row.due <= self.now && self.working_tiers.contains(&record.tier));
             if is_due && may_release_fragments(tables, &self.topology, row.attempt)? {
                 self.plan.release.push(row.attempt);
+            } else if record.is_some_and(|record| !self.working_tiers.contains(&record.tier)) {
+                self.plan.held_because =
+                    Some("chunks keep their fragments while their tier is failing or read-only".to_owned());
             } else if record.is_none() {
                 let stripe = Stripe::read(tables, row.attempt)?;
                 self.plan.has_failures |= stripe.is_some_and(|it| it.copies(&self.topology).equivalent_copies() == 0);

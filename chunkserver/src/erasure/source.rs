@@ -90,6 +90,12 @@ impl Sources {
         })
     }
 
+    /// Rules out the damaged and leaving copies of fragments.
+    pub(super) fn with_good_fragments_only(mut self) -> Self {
+        self.fragments.iter_mut().for_each(|copies| copies.retain(Copy::is_good));
+        self
+    }
+
     /// Reads a range of at most 1 MiB of one fragment.
     pub(super) async fn read_fragment(&self, number: u32, range: Range<u64>) -> Result<Bytes, Failure> {
         let found = self.layout.zip(self.fragments.get(number as usize));
@@ -138,10 +144,8 @@ impl Sources {
         let of_peer = |error| failure::from_delegate_error(me, error);
         let mut connection = self.plane.peers().connection(&self.plane.target(node)?).await.map_err(of_peer)?;
         let mut get = connection.get(&request).await.map_err(of_peer)?;
-        let (mut blocks, mut filled) = (vec![0; request.length.next_multiple_of(BLOCK) as usize], 0);
-        while let Some(received) = get.next(blocks.split_at_mut(filled).1).await.map_err(of_peer)? {
-            filled += received.length;
-        }
+        let mut blocks = vec![0; request.length.next_multiple_of(BLOCK) as usize];
+        let filled = get.read_to_end(&mut blocks).await.map_err(of_peer)?;
         if (filled as u64) < request.length {
             return Err(failure::malformed(node, "the chunk is shorter than its recorded length"));
         }

@@ -4,6 +4,7 @@ use dbfs_tests::until;
 
 use super::{ErasureFixture, FILE, LENGTH, holders};
 use crate::placement::set_capacity;
+use crate::settings::DEAD_SOON;
 
 #[test]
 #[ignore = "soak"]
@@ -40,6 +41,29 @@ fn drain_moves_fragments_and_is_refused_without_a_spare_node() {
     coded.wait_until_stored_as("2+1");
     coded.installation.process(&stripe[1]).kill();
     coded.assert_readable();
+}
+
+#[test]
+#[ignore = "soak"]
+fn fragments_whose_only_target_is_full_wait_for_space_and_block_nothing() {
+    for (code, capacity) in [("off", None), ("2+1", Some("4GiB"))] {
+        let mut coded = ErasureFixture::start(4, DEAD_SOON);
+        // This leaves 1 MiB beside the reserve, which is too little for a fragment.
+        set_capacity(&mut coded.installation, "alpha-4", "257MiB");
+        until("the smaller disk to be reported", || {
+            coded.retry("node info --json alpha-4").json()["disks"][0]["capacity_bytes"] == 257 << 20
+        });
+        coded.upload(FILE, 4 << 20);
+        coded.convert("2+1");
+        coded.destroy("alpha-1");
+        until("repair to lack a node", || coded.run("heal status").out.contains("need more nodes"));
+        match capacity {
+            Some(capacity) => set_capacity(&mut coded.installation, "alpha-4", capacity),
+            None => coded.set_policy(code),
+        }
+        coded.wait_until_stored_as(code);
+        coded.assert_readable();
+    }
 }
 
 /// Codes 12 chunks on three nodes, while `alpha-4` is drained.

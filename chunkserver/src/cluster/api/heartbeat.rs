@@ -236,9 +236,9 @@ async fn due_drops(
     }
     let is_held = leadership.repairs.findings.lock().held_because.is_some();
     let surplus = (!is_held && leadership.is_all_compared(topology)).then(|| Arc::clone(topology));
-    let (now, mut working_tiers) = (cluster.group.now(), leadership.tiers.lock().working());
+    let now = cluster.group.now();
     let overview = cluster.overview.current().await?;
-    working_tiers.retain(|tier| !overview.tiering.read_only.contains(tier));
+    let working_tiers = leadership.tiers.lock().working(&overview.tiering);
     cluster
         .read_local(move |connection| {
             let mut orders = Vec::new();

@@ -70,9 +70,10 @@ pub(crate) async fn lease_copies(
     end_copies(&cluster, &leadership, node, &stored, &failed).await?;
     repairs.queue.lock().renew(node, &running, cluster.clock.now());
     let mut copies = Vec::new();
-    if request.copies_max > 0 && repairs.findings.lock().held_because.is_none()
-// Without this lock, concurrent requests would pick the same chunks.
-&& let Some(_picking) = cluster.clock.timeout(PICKING_WAIT_MAX, repairs.picking.lock()).await
+    // Without the lock `picking`, concurrent requests would pick the same chunks.
+    if request.copies_max > 0
+        && repairs.findings.lock().held_because.is_none()
+        && let Some(_picking) = cluster.clock.timeout(PICKING_WAIT_MAX, repairs.picking.lock()).await
     {
         // Check for a pause here: the background loops notice it only at their next step.
         let overview = cluster.overview.current().await?;
@@ -260,7 +261,7 @@ fn planned_copy(
     let chunk = &pick.chunk;
     // Healthy sources come first, and sources on another disk of the same node last. Ties are broken at random to
     // spread the load.
-    let mut sources: Vec<&Copy> = pick.copies.iter().filter(|copy| copy.is_source()).collect();
+    let mut sources: Vec<&Copy> = pick.copies.iter().filter(|copy| chunk.may_copy_from(copy)).collect();
     sources.sort_by_cached_key(|source| (!source.is_good(), source.node == node, cluster.random.number()));
     // Unlike a reader, a copy operation cannot renew its grant, so its grant lasts longer than a reader's. A source
     // replica may be dropped while this longer grant is still valid. The operation then uses the next source.

@@ -110,13 +110,13 @@ pub(crate) fn has_enough(copies: &[Copy], wanted: u32) -> bool {
 }
 
 /// Returns the copies that can be dropped while the chunk keeps `wanted` copies. `domain` returns a node's failure
-/// domains, and `free_share` returns the free share of a disk's capacity. The remaining copies span as many zones and
-/// hosts as possible. Among equal choices, the copy on the fullest disk is dropped.
+/// domains, and `merit` ranks the disks, usually by their free share. The remaining copies span as many zones and
+/// hosts as possible. Among equal choices, the copy on the disk with the least merit is dropped.
 pub(crate) fn surplus<R: Ord>(
     copies: &[Copy],
     wanted: u32,
     domain: impl Fn(NodeId) -> Option<Domain>,
-    free_share: impl Fn(i64) -> R,
+    merit: impl Fn(i64) -> R,
 ) -> Vec<Copy> {
     let mut left = copies.to_vec();
     let mut surplus = Vec::new();
@@ -133,7 +133,7 @@ pub(crate) fn surplus<R: Ord>(
         // Damaged copies and copies on draining nodes do not count, and are dropped first.
         let worth = |copy: &&Copy| {
             let spread = spread_without(copy);
-            (copy.counts(), std::cmp::Reverse(spread), free_share(copy.disk), copy.disk, copy.generation)
+            (copy.counts(), std::cmp::Reverse(spread), merit(copy.disk), copy.disk, copy.generation)
         };
         let Some(worst) = left.iter().filter(is_free).min_by_key(worth).copied() else {
             return surplus;

@@ -92,14 +92,17 @@ pub(crate) struct Target {
     pub(crate) usage: DiskUse,
     /// The bytes that the disk can take before it is nearly full.
     pub(crate) spare_bytes: u64,
+    /// Whether the node has recently failed to write a fragment.
+    pub(crate) has_failed: bool,
 }
 
-/// Chooses the least crowded and then emptiest disk for a fragment of `length` bytes. Updates that disk's usage, and
-/// adds its node to `siblings`.
+/// Chooses a disk for a fragment of `length` bytes: the least crowded, then one that has not failed, then the emptiest.
+/// Updates that disk's usage, and adds its node to `siblings`.
 pub(crate) fn place(targets: &mut [Target], siblings: &mut Vec<Domain>, length: u64) -> Option<(NodeId, i64)> {
     let is_free = |node| siblings.iter().all(|sibling| sibling.node != node);
     let possible = targets.iter_mut().filter(|target| target.spare_bytes >= length && is_free(target.domain.node));
-    let best = possible.min_by_key(|it| (crowding(&it.domain, siblings), it.usage.used_share(), it.usage.bytes))?;
+    let best = possible
+        .min_by_key(|it| (crowding(&it.domain, siblings), it.has_failed, it.usage.used_share(), it.usage.bytes))?;
     best.spare_bytes -= length;
     best.usage.bytes += length;
     siblings.push(best.domain.clone());
@@ -115,7 +118,8 @@ mod tests {
         let target = |(disk, (host, zone)): (i64, (char, char))| {
             let node = NodeId::new(disk as u64);
             let usage = DiskUse { disk, node, bytes: 0, room: 1000, takes_writes: true };
-            Target { domain: Domain { node, host: host.into(), zone: zone.into() }, usage, spare_bytes: 10 }
+            let domain = Domain { node, host: host.into(), zone: zone.into() };
+            Target { domain, usage, spare_bytes: 10, has_failed: false }
         };
         (0..).zip(hosts.chars().zip(zones.chars())).map(target).collect()
     }
@@ -135,6 +139,13 @@ mod tests {
                 |names: &str| tolerated_failures(code, &nodes, |node| names.as_bytes()[node.get() as usize]);
             assert_eq!(["01234567", hosts, zones].map(tolerated), expected, "{hosts} {zones}");
         }
+    }
+
+    #[test]
+    fn node_that_has_failed_is_the_last_choice_even_if_it_is_the_emptiest() {
+        let (mut targets, mut siblings) = (targets("ab", "xx"), Vec::new());
+        (targets[0].has_failed, targets[1].usage.bytes) = (true, 500);
+        assert_eq!([1, 1].map(|length| place(&mut targets, &mut siblings, length).unwrap().1), [1, 0]);
     }
 
     #[test]

@@ -43,7 +43,11 @@ pub(crate) async fn end_copies(
     let ids = |copies: &[ReplicaId]| id_list::encode(copies.iter().map(|copy| copy.to_bytes()));
     let command = EndCopies { node_id: node.get(), stored: ids(stored), failed: ids(failed) };
     cluster.commit(leadership.epoch, Command::EndCopies(command)).await?;
-    let (mut queue, now) = (leadership.repairs.queue.lock(), cluster.clock.now());
+    let now = cluster.clock.now();
+    if failed.iter().any(|copy| Fragment::from_id(copy.attempt()).is_some()) {
+        leadership.repairs.conversions.lock().failed_at.insert(node, now);
+    }
+    let mut queue = leadership.repairs.queue.lock();
     stored.iter().for_each(|copy| queue.finish_copy(*copy, true, now));
     failed.iter().for_each(|copy| queue.finish_copy(*copy, false, now));
     Ok(())
@@ -160,6 +164,32 @@ impl LiveChunk {
             needs_tier: local.copies == 0 && self.record.is_some(),
             ..local
         }
+    }
+
+    /// The deficit for the repair queue. A fragment has few possible nodes, and must not hold up other work while all
+    /// of them are `full`.
+    pub(crate) fn queued_deficit(
+        &self,
+        topology: &ClusterTopology,
+        copies: &[Copy],
+        full: &BTreeSet<NodeId>,
+    ) -> ReplicaDeficit {
+        let mut deficit = self.deficit(topology, copies);
+        if self.is_fragment() && deficit.copies > 0 {
+            deficit.places =
+                topology.eligible_nodes().filter(|node| !full.contains(node) && self.may_hold(copies, *node)).count()
+                    as u32;
+        }
+        deficit
+    }
+
+    /// Whether `copy` may be copied as it is. A fragment has no digest, and a leaving one may have failed verification.
+    pub(crate) fn may_copy_from(&self, copy: &Copy) -> bool {
+        copy.is_source() && !(self.is_fragment() && copy.state == Replica::Leaving)
+    }
+
+    fn is_fragment(&self) -> bool {
+        Fragment::from_id(self.attempt).is_some()
     }
 
     pub(crate) fn may_hold(&self, copies: &[Copy], node: NodeId) -> bool {

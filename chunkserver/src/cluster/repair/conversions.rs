@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use common::ids::{AttemptId, NodeId};
-use common::time::ClusterTime;
+use common::time::{ClusterTime, Instant};
 use proto::erasure::chunk_of;
 use proto::erasure::v1::{ClusterReport, Tolerance};
 
@@ -23,6 +23,8 @@ pub(crate) struct Conversions {
     just_started: Vec<AttemptId>,
     /// For each chunk that is being coded, how many of its fragments were leased.
     pub(crate) leases: BTreeMap<AttemptId, u32>,
+    /// When each node last failed to write a fragment.
+    pub(crate) failed_at: BTreeMap<NodeId, Instant>,
     pub(crate) held_because: Option<String>,
     pub(crate) tolerance: Option<Tolerance>,
 }

@@ -66,7 +66,8 @@ async fn global_obstacles(
     leadership: &Leadership,
     topology: &Arc<ClusterTopology>,
 ) -> Result<BTreeSet<Obstacle>, RpcError> {
-    let first = leadership.repairs.queue.lock().attempts_after(None, PAGE as usize);
+    let mut first = leadership.repairs.queue.lock().attempts_after(None, PAGE as usize);
+    first.retain(|attempt| !leadership.repairs.queue.lock().lacks_target(*attempt));
     let mut obstacles = page_obstacles(cluster, leadership, topology, move |_| Ok(first)).await?;
     // Drains wait for the repair queue to empty, and only these two obstacles keep a chunk waiting in that queue.
     obstacles.retain(|obstacle| matches!(obstacle, Obstacle::NoSpace | Obstacle::CopiesFail));

@@ -146,9 +146,11 @@ impl RepairQueue {
         self.remove(attempt);
         let is_given_up = (deficit.copies == 0 || deficit.needs_tier) && self.failures(attempt) >= RETRIES_OF_DAMAGED;
         let is_blocked = !deficit.has_source || deficit.places == 0;
+        // Readable chunks must leave room for unreadable ones, which are reported as lost content.
+        let stuck_max = if deficit.copies == 0 { 2 * WAITING_MAX } else { WAITING_MAX };
         if !is_blocked && !is_given_up {
             self.waiting.insert(attempt, deficit);
-        } else if self.stuck.len() < WAITING_MAX {
+        } else if self.stuck.len() < stuck_max {
             self.stuck.insert(attempt, deficit);
         } else {
             return;
@@ -181,6 +183,11 @@ impl RepairQueue {
             }
             Some(_) => {}
         }
+    }
+
+    /// Whether the chunk is stuck because no node can take it.
+    pub(crate) fn lacks_target(&self, attempt: AttemptId) -> bool {
+        self.stuck.get(&attempt).is_some_and(|deficit| deficit.places == 0)
     }
 
     fn was_added(&self, attempt: AttemptId) -> bool {
@@ -523,6 +530,16 @@ mod tests {
         assert!(!queue.has_work(now) && queue.is_empty(), "every node has a copy");
         let backlog = queue.backlog(now);
         assert_eq!((backlog.chunks, backlog.bytes, backlog.needs_nodes), (1, 0, true));
+    }
+
+    #[test]
+    fn unreadable_chunk_is_reported_however_many_readable_ones_are_stuck() {
+        let (mut queue, now) = (RepairQueue::default(), Instant::default());
+        for sequence in 2..WAITING_MAX as u64 + 9 {
+            queue.add(attempt(sequence), ReplicaDeficit { places: 0, ..DEFICIT }, now);
+        }
+        queue.add(attempt(1), ReplicaDeficit { copies: 0, has_source: false, ..DEFICIT }, now);
+        assert_eq!((queue.unreadable(), queue.len()), (vec![attempt(1)], WAITING_MAX + 1));
     }
 
     #[test]

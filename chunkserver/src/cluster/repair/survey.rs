@@ -79,6 +79,8 @@ impl ScanKind {
 struct Survey {
     /// The nodes that may hold copies.
     nodes: BTreeSet<NodeId>,
+    /// The nodes that cannot take fragments; empty unless the cluster has fragments.
+    full: BTreeSet<NodeId>,
     /// Lost disks, with the scan position in their replicas.
     lost: BTreeMap<i64, LostDisk>,
     /// Chunks that may be under-replicated for a reason other than a lost disk.
@@ -157,6 +159,7 @@ pub(crate) async fn run((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)) 
     let mut pace = cluster.periodic_loop("repair_survey", PERIOD);
     let mut survey = Survey {
         nodes: BTreeSet::new(),
+        full: BTreeSet::new(),
         lost: BTreeMap::new(),
         short: ScanSequence::under_replicated(),
         short_since: cluster.clock.now(),
@@ -182,11 +185,12 @@ pub(crate) async fn run((cluster, leadership): (Arc<Cluster>, Arc<Leadership>)) 
 impl Survey {
     async fn step(&mut self, cluster: &Cluster, leadership: &Leadership) -> Result<Step, RpcError> {
         let topology = leadership.with_doubtful_disks(cluster.topology.view().await?);
-        self.track_topology(&topology, leadership, cluster.clock.now());
+        let overview = cluster.overview.current().await?;
+        let full = overview.stripes.widest().map(|_| leadership.nodes_too_full_for_fragments()).unwrap_or_default();
+        self.track_topology(&topology, full, leadership, cluster.clock.now());
         if settle_leases(cluster, leadership, &topology).await? {
             self.short = ScanSequence::under_replicated();
         }
-        let overview = cluster.overview.current().await?;
         let short = overview.short_chunks;
         let nodes: Vec<_> = topology.nodes.values().cloned().collect();
         let held_because = match overview.repair_paused {
@@ -237,8 +241,14 @@ impl Survey {
         self.drop_surplus(cluster, leadership, &topology).await
     }
 
-    /// Notices disks that were lost or have returned, and nodes that have joined.
-    fn track_topology(&mut self, topology: &ClusterTopology, leadership: &Leadership, now: Instant) {
+    /// Notices disks that were lost or have returned, and nodes that have joined or are no longer full.
+    fn track_topology(
+        &mut self,
+        topology: &ClusterTopology,
+        full: BTreeSet<NodeId>,
+        leadership: &Leadership,
+        now: Instant,
+    ) {
         let mut lost = BTreeMap::new();
         for disk in topology.disks.values().filter(|disk| disk.replicas > 0) {
             let is_draining = match topology.availability(disk) {
@@ -251,8 +261,8 @@ impl Survey {
             lost.insert(disk.disk, known.unwrap_or(begun));
         }
         let nodes: BTreeSet<NodeId> = topology.eligible_nodes().collect();
-        let has_changed = !self.lost.is_empty() || !nodes.is_subset(&self.nodes);
-        (self.lost, self.nodes) = (lost, nodes);
+        let has_changed = !self.lost.is_empty() || !nodes.is_subset(&self.nodes) || !self.full.is_subset(&full);
+        (self.lost, self.nodes, self.full) = (lost, nodes, full);
         if has_changed {
             // Copies made in the meantime may now be surplus, and stuck chunks may now be repairable.
             self.restart_surplus_scan();
@@ -306,7 +316,7 @@ impl Survey {
             // Skip chunks with a copy in progress. `deficit` assumes that such a copy will succeed, but the copy may
             // have failed since its row was read.
             if copies.iter().all(|copy| copy.state != Replica::Writing) {
-                queue.refresh(chunk.attempt, Some(chunk.deficit(topology, copies)), now);
+                queue.refresh(chunk.attempt, Some(chunk.queued_deficit(topology, copies, &self.full)), now);
             }
         }
         deleted.into_iter().for_each(|attempt| queue.refresh(attempt, None, now));
@@ -324,9 +334,8 @@ impl Survey {
             return Ok(false);
         }
         if let Some((kind, after, pass)) = self.short.current() {
-            *pass =
-                examine_page(cluster, leadership, topology, RepairQueue::add, move |tables| kind.page(tables, after))
-                    .await?;
+            let page = move |tables: &Connection| kind.page(tables, after);
+            *pass = examine_page(cluster, leadership, topology, &self.full, RepairQueue::add, page).await?;
             return Ok(true);
         }
         let (now, patience) = (cluster.clock.now(), cluster.config.timings.dead_after.get());
@@ -344,7 +353,7 @@ impl Survey {
             };
             let disk = *disk;
             let page = move |tables: &Connection| ScanKind::On(disk).page(tables, after);
-            *pass = examine_page(cluster, leadership, topology, record, page).await?;
+            *pass = examine_page(cluster, leadership, topology, &self.full, record, page).await?;
             return Ok(true);
         }
         Ok(false)
@@ -374,11 +383,11 @@ impl Survey {
             let is_sibling = |it: &ReplicaId| chunk_of(it.attempt()) == chunk_of(chunk.attempt);
             siblings.retain(|it| !surplus.get(&it.node).is_some_and(|dropped| dropped.iter().any(is_sibling)));
             let crowding = |disk| Some(crowding(&domain(topology.disks.get(&disk)?.node)?, &siblings));
-            let free_share = |disk| (Reverse(crowding(disk)), uses.get(&disk).map_or(0, free_share));
+            let merit = |disk| (Reverse(crowding(disk)), uses.get(&disk).map_or(0, free_share));
             let wanted = topology.attainable_copies(chunk.copies);
             let is_hot = leadership.repairs.hot.lock().contains(chunk.attempt);
             let goes = |copy: &Copy| !is_hot || !copy.counts();
-            for copy in redundancy::surplus(copies, wanted, domain, free_share).into_iter().filter(goes) {
+            for copy in redundancy::surplus(copies, wanted, domain, merit).into_iter().filter(goes) {
                 let replica = ReplicaId::new(chunk.attempt, copy.generation);
                 surplus.entry(copy.node).or_default().push(replica);
             }
@@ -457,13 +466,14 @@ async fn examine_page(
     cluster: &Cluster,
     leadership: &Leadership,
     topology: &Arc<ClusterTopology>,
+    full: &BTreeSet<NodeId>,
     record: EnqueueFn,
     page: impl FnOnce(&Connection) -> rusqlite::Result<Vec<AttemptId>> + Send + 'static,
 ) -> Result<ScanCursor, RpcError> {
     let page = read_page(cluster, topology, page).await?;
     let (mut queue, now) = (leadership.repairs.queue.lock(), cluster.clock.now());
     for (chunk, copies) in &page.chunks {
-        let deficit = chunk.deficit(topology, copies);
+        let deficit = chunk.queued_deficit(topology, copies, full);
         if deficit.missing > 0 {
             record(&mut queue, chunk.attempt, deficit, now);
         }

@@ -68,6 +68,12 @@ pub(super) fn exists(tables: &Connection) -> rusqlite::Result<bool> {
     tables.prepare_cached("SELECT 1 FROM drops LIMIT 1")?.exists([])
 }
 
+/// Whether the replica has an order with [`Reason::Useless`].
+pub(super) fn is_useless(tables: &Connection, of: &ReplicaRow) -> rusqlite::Result<bool> {
+    let query = "SELECT 1 FROM drops WHERE disk = ?1 AND attempt = ?2 AND generation = ?3 AND NOT surplus";
+    tables.prepare_cached(query)?.exists(params![of.disk, sql(of.attempt), sql(of.generation)])
+}
+
 /// Returns the `attempts` that `node` may drop because no version references them. Returns an empty list while
 /// reclamation is suspended on `node`.
 pub(crate) fn unreferenced(

@@ -4,6 +4,7 @@ use common::ids::AttemptId;
 use common::lifecycle::{ChunkEvent, Node, ReplicaEvent};
 use common::time::ClusterTime;
 use proto::cluster_log::v1 as log;
+use proto::erasure::Fragment;
 use rusqlite::Connection;
 use service::row::amount;
 
@@ -32,7 +33,10 @@ pub(super) fn doom(
             replica::set_state(tables, &copy, next)?;
             disk::adjust_counters(tables, copy.disk, -1, -amount(chunk.length)?)?;
         }
-        drop_order::add(tables, &copy, Reason::Useless, due)?;
+        // Each aborted conversion dooms the same fragments, which must not postpone the drops of the earlier ones.
+        if Fragment::from_id(chunk.attempt).is_none() || !drop_order::is_useless(tables, &copy)? {
+            drop_order::add(tables, &copy, Reason::Useless, due)?;
+        }
     }
     delete_if_no_replica(at, chunk.attempt, done)
 }

@@ -1,7 +1,8 @@
 //! Tests that a chunk keeps its replicas or its fragments through every step of a conversion (P6), and that no
 //! fragment outlives its use (P8).
 
-use common::ids::{AttemptId, Generation, ReplicaId, VersionId};
+use common::ids::{AttemptId, Generation, NodeId, ReplicaId, VersionId};
+use common::time::ClusterTime;
 use proptest::{prop_assert, prop_assert_eq, proptest};
 use proto::cluster_log::v1::{self as wire, ConvertChunks, NodeMove, command::Command as C, reply::Reply};
 use proto::erasure::v1::Policy;
@@ -11,13 +12,18 @@ use service::{recovery, row};
 
 use super::log::{Log, attempt, attempt_bytes, replica};
 use super::repair::end;
+use super::tiering::{TIER, log_with_pending_move};
+use crate::cluster::core::balance::DiskUse;
 use crate::cluster::core::readability::{DiskReach, Readability};
+use crate::cluster::core::stripe::Target;
 use crate::cluster::repair::chunk_copies::read_with_copies;
 use crate::cluster::store::chunk::{self, ChunkRow};
+use crate::cluster::store::overview::Overview;
 use crate::cluster::store::readability::{self, Evidence};
 use crate::cluster::store::stripe::{self, Task};
-use crate::cluster::store::topology::ClusterTopology;
+use crate::cluster::store::topology::{ClusterTopology, domain};
 use crate::cluster::store::{counter, disk};
+use crate::erasure::plan::{Plan, Planner};
 use crate::id_list;
 
 const NODES: u64 = 5;
@@ -52,8 +58,13 @@ impl Log {
     }
 
     fn set_policy(&mut self, code: &str) {
+        self.assign(code, None);
+    }
+
+    fn assign(&mut self, code: &str, move_to: Option<u64>) {
+        let (tier_id, move_in_millis) = (move_to.or(Some(0)), move_to.map(|_| 0));
         let erasure = code.parse::<Code>().ok().map(|code| Policy { code: Some(code.into()), after_millis: 0 });
-        let versions = vec![tier::Assignment { version: 1, tier_id: Some(0), move_in_millis: None, erasure }];
+        let versions = vec![tier::Assignment { version: 1, tier_id, move_in_millis, erasure }];
         self.apply(C::Tier(tier::Step { step: Some(Step::Assign(tier::Assign { versions })) }));
     }
 
@@ -97,6 +108,25 @@ impl Log {
             let replicas = id_list::encode(self.drop_orders(node_id).into_iter().map(ReplicaId::to_bytes));
             self.apply(C::ChunksDropped(wire::ChunksDropped { node_id, replicas }));
         }
+    }
+
+    /// Plans with room on the `targets`, which are nodes, and with no working tier.
+    fn plan(&self, topology: ClusterTopology, targets: &[u64]) -> Plan {
+        let target = |node: NodeId| {
+            let usage = DiskUse { disk: 99, node, bytes: 0, room: 1 << 40, takes_writes: true };
+            Target { domain: domain(&topology.nodes[&node]), usage, spare_bytes: 1 << 40, has_failed: false }
+        };
+        let planner = Planner {
+            overview: Overview::read(&self.connection).unwrap().into(),
+            targets: targets.iter().copied().map(NodeId::new).map(target).collect(),
+            topology: topology.into(),
+            now: ClusterTime::from_millis(self.now),
+            leases: [].into(),
+            is_repairing: false,
+            working_tiers: [].into(),
+            plan: Plan::default(),
+        };
+        planner.plan(&self.connection).unwrap()
     }
 
     fn readability(&self) -> Readability {
@@ -157,6 +187,51 @@ fn abort_keeps_the_fragments_of_a_chunk_that_has_lost_a_replica() {
     assert_eq!(log.convert("abort"), Some(Task::Finish));
     log.store(3, attempt(1)).unwrap();
     assert_eq!(log.convert("abort"), Some(Task::Begin));
+}
+
+#[test]
+fn repeated_aborts_do_not_postpone_the_drops() {
+    let (mut log, stored) = Log::with_fragments(3);
+    for _ in 0..2 {
+        let abort = vec![attempt_bytes(1)];
+        log.apply(C::ConvertChunks(ConvertChunks { abort, drop_delay_millis: 1000, ..Default::default() }));
+        assert_eq!((log.drop_orders(3), log.convert("begin")), (vec![], Some(Task::Finish)));
+        log.now += 600;
+    }
+    assert_eq!(log.drop_orders(3), [stored[2]]);
+}
+
+#[test]
+fn fragment_of_an_aborted_conversion_is_not_copied() {
+    let (mut log, stored) = Log::with_fragments(1);
+    log.convert("abort");
+    log.convert("begin");
+    log.store(2, stored[0].attempt()).unwrap();
+    let topology = ClusterTopology::read(&log.connection).unwrap();
+    let (first, copies) = read_with_copies(&log.connection, &topology, stored[0].attempt()).unwrap().unwrap();
+    assert_eq!(
+        Vec::from_iter(copies.iter().map(|it| (it.node.get(), first.may_copy_from(it)))),
+        [(1, false), (2, true)]
+    );
+}
+
+#[test]
+fn new_fragment_on_a_failing_disk_goes_to_another_node_or_aborts_the_conversion() {
+    let (log, stored) = Log::with_fragments(4);
+    let topology = ClusterTopology::read(&log.connection).unwrap();
+    let failing = || topology.with_doubtful(topology.disks_of(NodeId::new(4)).map(|row| row.disk).collect());
+    assert_eq!(log.plan(failing(), &[4]).abort, [attempt(1)]);
+    assert_eq!(log.plan(failing(), &[4, 5]).waiting[&stored[3].attempt()].0, NodeId::new(5));
+}
+
+#[test]
+fn fragments_stay_while_the_tier_of_their_chunk_fails_and_the_plan_says_so() {
+    let mut log = log_with_pending_move();
+    log.assign("2+1", Some(TIER));
+    log.convert("begin");
+    log.end_object(1, false);
+    let plan = log.plan(ClusterTopology::read(&log.connection).unwrap(), &[]);
+    assert!(plan.release.is_empty() && plan.held_because.is_some_and(|reason| reason.contains("tier")));
 }
 
 #[test]

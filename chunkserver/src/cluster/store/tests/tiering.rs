@@ -11,14 +11,14 @@ use crate::cluster::store::tiering::objects::{self, ObjectState};
 use crate::cluster::store::{chunk, counter};
 use crate::tiering::node::ChunkDescriptor;
 
-const TIER: u64 = 7;
+pub(super) const TIER: u64 = 7;
 
 impl Log {
     fn step(&mut self, step: Step) -> Reply {
         self.apply(C::Tier(wire::Step { step: Some(step) }))
     }
 
-    fn end_object(&mut self, object: u64, damaged: bool) {
+    pub(super) fn end_object(&mut self, object: u64, damaged: bool) {
         let verified = Some(verified(object, damaged));
         self.step(Step::EndObject(wire::EndObject { tier_id: TIER, bytes: 100, encrypted: false, verified }));
     }
@@ -46,7 +46,7 @@ fn verified(object: u64, damaged: bool) -> wire::Verified {
 }
 
 /// Returns a log in which one chunk is due to be moved, and the upload of object 1 has begun.
-fn log_with_pending_move() -> Log {
+pub(super) fn log_with_pending_move() -> Log {
     let mut log = Log::with_nodes(2);
     let tiers = vec![Definition { id: TIER, ..Definition::default() }];
     log.step(Step::Define(Definitions { tiers, policy_revision: 1, uses_erasure: false }));
