@@ -95,6 +95,12 @@ export async function visit(page, route) {
   await page.locator("[aria-busy]").waitFor({ state: "detached" });
 }
 
+/** Also stops the health polls, which could open the login dialog before the test's next click. */
+export async function endSession(page) {
+  await page.route("**/api/v1/status", (route) => route.abort());
+  await page.context().clearCookies({ name: "dbfs_session" });
+}
+
 /** Fills in the dialog that has the button `action`, presses the button, and waits until the dialog closes. */
 export async function submit(page, action, fields = {}) {
   const dialog = page.getByRole("dialog").filter({ has: button(page, action) });
@@ -112,6 +118,16 @@ export async function chooseFromMenu(page, menu, item) {
 export async function pick(page, action, ...folders) {
   for (const name of folders) await button(page.getByRole("dialog"), name).click();
   await submit(page, action);
+}
+
+/** An image of 1280 by 720 pixels. A screenshot would fail until the browser has drawn its first frame. */
+export async function sampleImage(page, type = "image/png") {
+  const url = await page.evaluate((type) => {
+    const canvas = Object.assign(document.createElement("canvas"), { width: 1280, height: 720 });
+    canvas.getContext("2d", { alpha: false });
+    return canvas.toDataURL(type);
+  }, type);
+  return Buffer.from(url.split(",")[1], "base64");
 }
 
 export async function localFile(name, content) {

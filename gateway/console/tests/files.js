@@ -5,6 +5,7 @@ import {
   checkAccessibility,
   chooseFromMenu,
   pick,
+  sampleImage,
   scenario,
   see,
   store,
@@ -71,7 +72,7 @@ scenario("one row of the trash is purged alone, and no restore is promised once 
 
 scenario("markup in names stays text, and images are shown", async (page, folder) => {
   const name = `"><img src=x onerror=alert(1)> &amp; %2F #?`;
-  await store(page, `${folder}/${name}/${name}.png`, await page.screenshot());
+  await store(page, `${folder}/${name}/${name}.png`, await sampleImage(page));
   await store(page, `${folder}/photo\u202egnp.exe`, "disguised");
   await visit(page, `files${folder}`);
   await button(page, "photo\ufffdgnp.exe").waitFor();

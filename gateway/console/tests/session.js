@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { button, checkAccessibility, chooseFromMenu, scenario, see, site, submit } from "./browser.js";
+import { button, checkAccessibility, chooseFromMenu, endSession, scenario, see, site, submit } from "./browser.js";
 
 scenario("a user logs in, renews an ended session and logs out", async (page, folder) => {
   await page.context().clearCookies();
@@ -16,7 +16,7 @@ scenario("a user logs in, renews an ended session and logs out", async (page, fo
   await see(page, "This folder is empty");
   assert.equal(await page.evaluate(() => document.cookie), "");
 
-  await page.context().clearCookies();
+  await endSession(page);
   await page.getByRole("link", { name: "Users" }).click();
   await submit(page, "Log in", { "Password of admin": site.password });
   await see(page, "Administrator");

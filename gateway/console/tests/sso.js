@@ -3,7 +3,7 @@ import { execFile } from "node:child_process";
 import { generateKeyPairSync, sign } from "node:crypto";
 import { once } from "node:events";
 import { promisify } from "node:util";
-import { api, button, checkAccessibility, newPage, scenario, see, site, visit } from "./browser.js";
+import { api, button, checkAccessibility, endSession, newPage, scenario, see, site, visit } from "./browser.js";
 import { logInThroughProvider, provider, signIn } from "./provider.js";
 
 const get = async (page, route) => (await api(page, "GET", route)).json();
@@ -35,7 +35,7 @@ scenario("the provider creates a user and sets their groups and role, also after
   assert.equal(Math.round(key.expires_in_millis / 86_400_000), 30);
 
   // The session ends, and the provider still knows the browser.
-  await page.context().clearCookies({ name: "dbfs_session" });
+  await endSession(page);
   await page.getByRole("link", { name: "Groups" }).click();
   await button(page.getByRole("dialog"), "Log in").click();
   await see(page, "design.web");

@@ -5,6 +5,7 @@ import {
   chooseFromMenu,
   newPage,
   pick,
+  sampleImage,
   scenario,
   see,
   store,
@@ -16,7 +17,7 @@ import { logInThroughProvider } from "./provider.js";
 scenario("a photo is found, copied and shared with a group, and a member opens it through WebDAV", async () => {
   const [owner, member] = [await newPage(), await newPage()];
   await logInThroughProvider(owner, { name: "olga", groups: ["Crew"] });
-  const photo = await owner.screenshot({ type: "jpeg" });
+  const photo = await sampleImage(owner, "image/jpeg");
   await store(owner, "/olga/Camera/Harbour at Sunset.JPG", photo);
 
   await owner.keyboard.press("/");

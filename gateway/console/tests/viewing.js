@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { api, button, checkAccessibility, scenario, see, site, store, visit } from "./browser.js";
+import { api, button, checkAccessibility, sampleImage, scenario, see, site, store, visit } from "./browser.js";
 
 /** Waits until the listing shows these names in this order. */
 const seeOrder = (page, ...names) =>
@@ -36,7 +36,7 @@ scenario(
 scenario(
   "the grid shows thumbnails, and the viewer steps through files that have their own URL",
   async (page, folder) => {
-    const photo = await page.screenshot();
+    const photo = await sampleImage(page);
     const odd = "2 ?open=a&b #+%é.png";
     for (const name of ["1.png", odd, "sub/3.png"]) await store(page, `${folder}/${name}`, photo);
     await store(page, `${folder}/4.png`, "not an image");
@@ -88,17 +88,27 @@ scenario("a file stays open if it was opened before the previous viewer's close 
     await page.getByRole("dialog").waitFor({ state: "detached" });
     await page.goForward();
   };
+  const closeBeforeHashChange = async (first) => {
+    await first.evaluate((dialog) =>
+      addEventListener("popstate", () => location.hash.includes("open=") && dialog.dispatchEvent(new Event("close"))),
+    );
+    await backAndForward();
+  };
   const openAnother = async () => {
     await page.keyboard.press("Escape");
     await button(page, "b.txt").click();
   };
-  for (const [name, reopen] of Object.entries({ "a.txt": backAndForward, "b.txt": openAnother })) {
+  for (const [name, reopen] of [
+    ["a.txt", backAndForward],
+    ["b.txt", openAnother],
+    ["a.txt", closeBeforeHashChange],
+  ]) {
     await button(page, "a.txt").click();
     const first = await page.getByRole("dialog").elementHandle();
     await first.evaluate((dialog) =>
       dialog.addEventListener("close", (event) => event.isTrusted && event.stopImmediatePropagation(), true),
     );
-    await reopen();
+    await reopen(first);
     await seeFile(page, name);
     await first.dispatchEvent("close");
     await see(page, `text of ${name}`);
@@ -117,7 +127,7 @@ scenario("an image with too many pixels or bytes is not displayed", async (page,
   await checkAccessibility(page);
 
   // The test supplies the size, which saves a large upload.
-  await store(page, `${folder}/bytes.png`, await page.screenshot());
+  await store(page, `${folder}/bytes.png`, await sampleImage(page));
   const entry = await (await api(page, "GET", `stat?path=${folder}/bytes.png`)).json();
   await page.route("**/api/v1/stat?*bytes.png*", (route) => route.fulfill({ json: { ...entry, size: 2 ** 30 } }));
   await page.goto(`/#/files${folder}?open=bytes.png`);

@@ -35,7 +35,7 @@ export function connectViewer(listing) {
   /** @param {Entry} [entry] The URL's file, if it is known. */
   function follow(entry) {
     const path = pathInUrl();
-    if (!path) return viewer?.dialog.close();
+    if (!path) return viewer?.close();
     if (!viewer?.dialog.open) viewer = openViewer(listing, onStep, onClose);
     return viewer.show(path, entry);
   }
@@ -48,7 +48,7 @@ export function connectViewer(listing) {
 
   /** @param {HTMLDialogElement} dialog @param {string} path The file that it showed last. */
   function onClose(dialog, path) {
-    // The event comes with the next frame. By then, another viewer may have opened.
+    // The close event comes with the next frame. By then, another viewer may have opened.
     if (dialog !== viewer?.dialog) return;
     viewer = undefined;
     listing.reveal(path);
@@ -127,7 +127,13 @@ function openViewer(listing, onStep, onClose) {
     if (direction && !usesArrows && !event.altKey && !event.metaKey) step(direction);
   });
   dialog.addEventListener("close", () => onClose(dialog, current));
-  return { dialog, show };
+
+  /** Does not wait for the close event, because the URL may name a file again by then. */
+  function close() {
+    dialog.close();
+    onClose(dialog, current);
+  }
+  return { dialog, show, close };
 }
 
 /** @param {Entry} entry @param {Listing} listing @param {() => void} close */
