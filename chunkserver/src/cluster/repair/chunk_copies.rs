@@ -176,9 +176,8 @@ impl LiveChunk {
     ) -> ReplicaDeficit {
         let mut deficit = self.deficit(topology, copies);
         if self.is_fragment() && deficit.copies > 0 {
-            deficit.places =
-                topology.eligible_nodes().filter(|node| !full.contains(node) && self.may_hold(copies, *node)).count()
-                    as u32;
+            let with_room = topology.eligible_nodes().filter(|node| !full.contains(node));
+            deficit.places = with_room.filter(|node| self.may_hold(copies, *node)).count() as u32;
         }
         deficit
     }
