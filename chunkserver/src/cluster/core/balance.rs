@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use common::ids::{Generation, NodeId};
 use common::lifecycle::Replica;
 
-use super::copy_sets::{CopySets, Domain, crowding};
+use super::copy_sets::{CopySets, Domain, count_siblings};
 use super::redundancy::{Copy, ReplicaAvailability, holders, may_hold, surplus};
 
 /// Two disks are balanced if their used shares differ by at most this many millionths (5 %).
@@ -127,9 +127,9 @@ impl Balance<'_> {
         let mut after = nodes.clone();
         after.remove(&source.node);
         after.insert(target.node);
-        let crowding = |node| self.domains.get(&node).map(|it| crowding(it, chunk.siblings));
+        let siblings_near = |node| self.domains.get(&node).map(|it| count_siblings(it, chunk.siblings));
         let is_better = taken.bytes <= taken.room
-            && crowding(target.node) <= crowding(source.node)
+            && siblings_near(target.node) <= siblings_near(source.node)
             && taken.used_share() <= given.used_share();
         (is_better && self.pairs_outside_copy_sets(&after) <= self.pairs_outside_copy_sets(nodes))
             .then_some((given, taken))

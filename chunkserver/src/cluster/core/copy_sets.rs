@@ -74,7 +74,7 @@ pub(crate) fn closeness(one: &Domain, other: &Domain) -> u8 {
 }
 
 /// How many `siblings`, the other fragments of a chunk, share the node, the host and the zone of `one`.
-pub(crate) fn crowding(one: &Domain, siblings: &[Domain]) -> [usize; 3] {
+pub(crate) fn count_siblings(one: &Domain, siblings: &[Domain]) -> [usize; 3] {
     let count = |shares: &dyn Fn(&Domain) -> bool| siblings.iter().filter(|other| shares(other)).count();
     [count(&|it| it.node == one.node), count(&|it| it.host == one.host), count(&|it| it.zone == one.zone)]
 }

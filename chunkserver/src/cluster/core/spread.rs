@@ -2,7 +2,7 @@
 //!
 //! A chunk is misplaced if moving one of its copies to another node would increase its number of zones or hosts and
 //! decrease neither. This happens when a failure domain is added or relabelled, or was down or full when the chunk was
-//! written. A fragment is misplaced if another node would be less crowded by its siblings.
+//! written. A fragment is misplaced if another node has fewer of its siblings in its failure domains.
 //!
 //! Invariant (P1): every move spreads its chunk further over zones or hosts, so the moves terminate.
 
@@ -13,7 +13,7 @@ use common::ids::NodeId;
 use common::lifecycle::Replica;
 
 use super::balance::{ChunkCopies, DiskUse};
-use super::copy_sets::{CopySets, Domain, crowding};
+use super::copy_sets::{CopySets, Domain, count_siblings};
 use super::redundancy::{ReplicaAvailability, holders};
 
 /// A move may fill a disk up to this share of its capacity, in millionths (90 %). The rest is left for repair and
@@ -120,7 +120,7 @@ impl Domains {
     fn improvements(&self, nodes: &BTreeSet<NodeId>, chunk: ChunkCopies<'_>) -> Vec<Improvement> {
         let ChunkCopies { wanted, siblings, .. } = chunk;
         if let Some(from) = nodes.first().and_then(|node| self.nodes.get(node)).filter(|_| !siblings.is_empty()) {
-            let better = self.nodes.values().filter(|to| crowding(to, siblings) < crowding(from, siblings));
+            let better = self.nodes.values().filter(|to| count_siblings(to, siblings) < count_siblings(from, siblings));
             let spread = |to| Spread::of(siblings.iter().chain([to]));
             return better.map(|to| Improvement { from: from.node, to: to.node, spread: spread(to) }).collect();
         }

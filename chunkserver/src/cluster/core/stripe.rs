@@ -11,7 +11,7 @@ use common::lifecycle::Replica;
 use proto::erasure::Code;
 
 use super::balance::DiskUse;
-use super::copy_sets::{Domain, crowding};
+use super::copy_sets::{Domain, count_siblings};
 use super::redundancy::{self, Copy, ReplicaAvailability};
 
 /// Everything that the nodes store of a chunk that has fragments.
@@ -96,13 +96,14 @@ pub(crate) struct Target {
     pub(crate) has_failed: bool,
 }
 
-/// Chooses a disk for a fragment of `length` bytes: the least crowded, then one that has not failed, then the emptiest.
-/// Updates that disk's usage, and adds its node to `siblings`.
+/// Chooses a disk for a fragment of `length` bytes. Prefers the fewest siblings in its failure domains, then a node
+/// that has not failed, then the emptiest disk. Updates that disk's usage, and adds its node to `siblings`.
 pub(crate) fn place(targets: &mut [Target], siblings: &mut Vec<Domain>, length: u64) -> Option<(NodeId, i64)> {
     let is_free = |node| siblings.iter().all(|sibling| sibling.node != node);
     let possible = targets.iter_mut().filter(|target| target.spare_bytes >= length && is_free(target.domain.node));
-    let best = possible
-        .min_by_key(|it| (crowding(&it.domain, siblings), it.has_failed, it.usage.used_share(), it.usage.bytes))?;
+    let best = possible.min_by_key(|it| {
+        (count_siblings(&it.domain, siblings), it.has_failed, it.usage.used_share(), it.usage.bytes)
+    })?;
     best.spare_bytes -= length;
     best.usage.bytes += length;
     siblings.push(best.domain.clone());

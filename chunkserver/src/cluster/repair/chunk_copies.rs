@@ -17,7 +17,7 @@ use super::damage_log::{ChunkDamage, FINDINGS_MAX};
 use super::queue::ReplicaDeficit;
 use crate::cluster::Cluster;
 use crate::cluster::core::balance::ChunkCopies;
-use crate::cluster::core::copy_sets::{Domain, crowding};
+use crate::cluster::core::copy_sets::{Domain, count_siblings};
 use crate::cluster::core::placement::Candidate;
 use crate::cluster::core::redundancy::{self, Copy, ReplicaAvailability};
 use crate::cluster::core::stripe::StripeCopies;
@@ -195,7 +195,7 @@ impl LiveChunk {
         redundancy::may_hold(copies, node) && self.siblings.iter().all(|sibling| sibling.node != node)
     }
 
-    /// See [`redundancy::is_best_target`]. The best targets for a fragment are the least crowded.
+    /// See [`redundancy::is_best_target`]. A fragment goes to the failure domains with the fewest siblings.
     pub(crate) fn is_best_target(
         &self,
         topology: &ClusterTopology,
@@ -209,7 +209,7 @@ impl LiveChunk {
         }
         let possible =
             candidates.iter().filter(|it| it.free_bytes >= self.length && self.may_hold(copies, it.domain.node));
-        let best = possible.min_by_key(|it| (crowding(&it.domain, &self.siblings), it.domain.node != node));
+        let best = possible.min_by_key(|it| (count_siblings(&it.domain, &self.siblings), it.domain.node != node));
         best.is_some_and(|best| best.domain.node == node)
     }
 

@@ -21,7 +21,7 @@ use super::chunk_copies::{LiveChunk, drop_surplus, end_copies, read_with_copies}
 use super::queue::{RepairQueue, ReplicaDeficit};
 use crate::cluster::Cluster;
 use crate::cluster::core::balance::free_share;
-use crate::cluster::core::copy_sets::crowding;
+use crate::cluster::core::copy_sets::count_siblings;
 use crate::cluster::core::outage::detect_outage;
 use crate::cluster::core::redundancy::{self, Copy, ReplicaAvailability};
 use crate::cluster::leadership::Leadership;
@@ -378,12 +378,12 @@ impl Survey {
         let mut surplus: BTreeMap<NodeId, Vec<ReplicaId>> = BTreeMap::new();
         for (chunk, copies) in &page.chunks {
             let domain = |node| topology.nodes.get(&node).map(domain);
-            // A fragment stays where it is least crowded once the drops of its siblings are done.
+            // A fragment stays in the failure domains that have the fewest siblings once their drops are done.
             let mut siblings = chunk.siblings.clone();
             let is_sibling = |it: &ReplicaId| chunk_of(it.attempt()) == chunk_of(chunk.attempt);
             siblings.retain(|it| !surplus.get(&it.node).is_some_and(|dropped| dropped.iter().any(is_sibling)));
-            let crowding = |disk| Some(crowding(&domain(topology.disks.get(&disk)?.node)?, &siblings));
-            let merit = |disk| (Reverse(crowding(disk)), uses.get(&disk).map_or(0, free_share));
+            let siblings_near = |disk| Some(count_siblings(&domain(topology.disks.get(&disk)?.node)?, &siblings));
+            let merit = |disk| (Reverse(siblings_near(disk)), uses.get(&disk).map_or(0, free_share));
             let wanted = topology.attainable_copies(chunk.copies);
             let is_hot = leadership.repairs.hot.lock().contains(chunk.attempt);
             let goes = |copy: &Copy| !is_hot || !copy.counts();
