@@ -85,10 +85,7 @@ fn conversion_is_held_while_a_disk_is_nearly_full_or_a_node_is_down() {
         coded.assert_readable();
     };
     // The disk's reserve takes 256 MiB.
-    set_capacity(&mut coded.installation, "alpha-3", "264MiB");
-    until("the smaller disk to be reported", || {
-        coded.retry("node info --json alpha-3").json()["disks"][0]["capacity_bytes"] == 264 * MIB
-    });
+    coded.shrink_disk("alpha-3", 264);
     coded.upload(FILE, LENGTH);
     coded.set_policy("2+1");
     assert_held(&coded, "nearly full");

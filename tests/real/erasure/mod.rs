@@ -16,6 +16,7 @@ use dbfs_tests::{Installation, Ran, Role, Shape, until, within};
 use proto::erasure::Code;
 use serde_json::Value;
 
+use crate::placement::set_capacity;
 use crate::settings::{DROP_SOON, Overrides, SMALL_CHUNKS, SMALL_SEGMENTS};
 
 const MIB: usize = 1 << 20;
@@ -175,6 +176,14 @@ impl ErasureFixture {
     fn destroy(&mut self, node: &str) {
         self.installation.process(node).kill();
         std::fs::remove_dir_all(self.installation.data().join(node).join("data")).unwrap();
+    }
+
+    /// Restarts a node with a capacity of `mib` MiB, and waits until that is reported.
+    fn shrink_disk(&mut self, node: &str, mib: usize) {
+        set_capacity(&mut self.installation, node, &format!("{mib}MiB"));
+        until("the smaller disk to be reported", || {
+            self.retry(&format!("node info --json {node}")).json()["disks"][0]["capacity_bytes"] == mib * MIB
+        });
     }
 
     fn start_missing(&mut self) {

@@ -49,10 +49,7 @@ fn fragments_whose_only_target_is_full_wait_for_space_and_block_nothing() {
     for (code, capacity) in [("off", None), ("2+1", Some("4GiB"))] {
         let mut coded = ErasureFixture::start(4, DEAD_SOON);
         // This leaves 1 MiB beside the reserve, which is too little for a fragment.
-        set_capacity(&mut coded.installation, "alpha-4", "257MiB");
-        until("the smaller disk to be reported", || {
-            coded.retry("node info --json alpha-4").json()["disks"][0]["capacity_bytes"] == 257 << 20
-        });
+        coded.shrink_disk("alpha-4", 257);
         coded.upload(FILE, 4 << 20);
         coded.convert("2+1");
         coded.destroy("alpha-1");
