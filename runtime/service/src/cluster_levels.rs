@@ -25,5 +25,8 @@ pub const TIER_VIRTUAL_HOST: FeatureLevel = ORIGINS;
 /// Adds erasure coding.
 pub const ERASURE: FeatureLevel = FeatureLevel::new(9);
 
+/// Content and redundancy are given up only on complete evidence (P6).
+pub const SAFEGUARDS: FeatureLevel = FeatureLevel::new(10);
+
 /// The highest feature level that this build knows.
-pub const LATEST: FeatureLevel = ERASURE;
+pub const LATEST: FeatureLevel = SAFEGUARDS;

@@ -110,8 +110,11 @@ pub(crate) const SNAPSHOTS: FeatureLevel = FeatureLevel::new(18);
 /// The erasure policies of buckets. This level adds no table.
 pub(crate) const ERASURE: FeatureLevel = FeatureLevel::new(19);
 
+/// Content and redundancy are given up only on complete evidence (P6, P15).
+pub(crate) const SAFEGUARDS: FeatureLevel = FeatureLevel::new(20);
+
 /// The highest feature level that this build knows.
-pub(crate) const LATEST: FeatureLevel = ERASURE;
+pub(crate) const LATEST: FeatureLevel = SAFEGUARDS;
 
 /// The lowest level at which `command` may be proposed. The match has no wildcard, so that every new command must be
 /// assigned a level. A new field needs an arm with a guard, because older members exit when they meet an unknown field.

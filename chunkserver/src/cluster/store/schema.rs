@@ -179,6 +179,8 @@ const MIGRATIONS: [&str; LATEST.get() as usize - 1] = [
      END;",
     // ERASURE
     include_str!("stripe.sql"),
+    // SAFEGUARDS
+    "",
 ];
 
 /// Migrates the tables from the level below `to` to the level `to`.
